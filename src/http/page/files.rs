@@ -53,7 +53,7 @@ mod tests {
     #[test]
     fn the_page_is_small() {
         let bytes: usize = FILES.iter().map(|file| file.text.len()).sum();
-        assert!(bytes < 61_000, "{bytes} bytes");
+        assert!(bytes < 60_000, "{bytes} bytes");
     }
 
     #[test]

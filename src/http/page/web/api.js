@@ -38,14 +38,15 @@ export async function ask(path, options) {
   return response.status === 204 ? null : exact(await response.text());
 }
 
-/** Sends JSON text. */
 export const send = (path, body) => ask(path, { method: "POST", body, headers: { "content-type": "application/json" } });
 
-/** The refusal in a response. */
 export async function problemOf(response) {
   const none = { detail: `the host answered with status ${response.status}` };
   return new Problem(response.status, await response.json().catch(() => none));
 }
+
+// Browsers that give the source of a number can also write it.
+BigInt.prototype.toJSON = function () { return JSON.rawJSON(String(this)); };
 
 /** JSON with whole numbers as they are written, where a browser's own would be rounded. */
 function exact(text) {

@@ -11,7 +11,7 @@ export function h(name, ...children) {
     else element.classList.add(mark.slice(1));
   }
   for (const [key, value] of Object.entries(props)) {
-    if (value === null || value === undefined || value === false) continue;
+    if ((value ?? false) === false) continue;
     if (typeof value === "function") element.addEventListener(key.slice(2), value);
     else if (key === "value") element.value = value;
     else element.setAttribute(key, value === true ? "" : value);
@@ -21,7 +21,7 @@ export function h(name, ...children) {
 
 /** Puts `children` into `element`, behind what is there. */
 export function add(element, ...children) {
-  const some = children.flat(9).filter((child) => child !== null && child !== undefined && child !== false);
+  const some = children.flat(9).filter((child) => (child ?? false) !== false);
   element.append(...some.map((child) => (child instanceof Node ? child : String(child))));
   return element;
 }

@@ -10,12 +10,12 @@ let count = 0;
 export function field(name, schema, required) {
   const id = `field-${(count += 1)}`;
   const { type } = schema;
-  const given = schema.default === undefined ? "" : `default: ${written(schema.default).slice(0, 80)}`;
+  const given = schema.default === undefined ? "" : `default: ${JSON.stringify(schema.default).slice(0, 80)}`;
   const about = { id, "aria-required": String(required), "aria-describedby": `${id}-doc ${id}-fault` };
   const typed = { ...about, ...TYPED, placeholder: given };
   const choices = type === "boolean" ? [true, false] : schema.enum;
   const control = choices ? h("select", about, h("option", { value: "" }, given || "not given"),
-    choices.map((choice) => h("option", { value: written(choice) }, typeof choice === "string" ? choice : written(choice))))
+    choices.map((choice) => h("option", { value: JSON.stringify(choice) }, String(typeof choice === "object" ? JSON.stringify(choice) : choice))))
     : type === "integer" || type === "number" ? h("input", { ...typed, inputmode: "decimal" }) : h("textarea", { ...typed, rows: 1 });
   const fault = h("div.fault", { id: `${id}-fault`, "aria-live": "polite" });
   const element = h("div.field",
@@ -26,10 +26,6 @@ export function field(name, schema, required) {
     read: () => (type === "string" && !choices ? control.value && JSON.stringify(control.value) : json(control.value)),
   };
 }
-
-const plain = (value) => (typeof value === "bigint" ? String(value) : value);
-/** A value as JSON text; large numbers inside of others become text. */
-const written = (value) => (typeof value === "bigint" ? String(value) : JSON.stringify(value, (_, inner) => plain(inner)));
 
 /** An input that no schema names: with its name. */
 export function named() {
@@ -42,8 +38,7 @@ export function named() {
 
 function showing(control, place) {
   return (message, hint) => {
-    if (message) control.setAttribute("aria-invalid", "true");
-    else control.removeAttribute("aria-invalid");
+    control.ariaInvalid = message ? "true" : null;
     fill(place, message, hintOf(hint));
   };
 }

@@ -5,10 +5,10 @@ import { fill, h, place } from "./dom.js";
 import { field, named } from "./fields.js";
 import { problemBox } from "./problem.js";
 
-/** The form for version `version` of workflow `name`; `connected` are inputs that connections give, as `node\ninput`.
- * If the document has `declared` inputs, these belong to no node. */
-export function executeForm(name, version, schema, connected, declared) {
-  const nodes = (declared ? [[null, schema]] : Object.entries(schema.properties)).map(([id, of]) => node(id, of, connected)).filter(Boolean);
+/** The form for version `version` of workflow `name`, with the schemas of its nodes, or that of the workflow under no name;
+ * `connected` are inputs that connections give, as `node\ninput`. */
+export function executeForm(name, version, schemas, connected) {
+  const nodes = Object.entries(schemas).map(([id, schema]) => node(id, schema, connected)).filter(Boolean);
   const [needed, others] = [true, false].map((needed) => nodes.filter((node) => node.needed === needed));
   const told = h("div");
   const go = h("button.first", { type: "submit" }, "Execute");
@@ -69,7 +69,7 @@ function collect(nodes) {
     return [id, given.filter(Boolean)];
   });
   wrong?.focus();
-  const text = all.filter(([, given]) => given.length > 0).map(([id, given]) => (id === null ? given : `${JSON.stringify(id)}:{${given}}`));
+  const text = all.filter(([, given]) => given.length > 0).map(([id, given]) => (id ? `${JSON.stringify(id)}:{${given}}` : given));
   return wrong ? null : `{${text}}`;
 }
 

@@ -17,7 +17,6 @@ export function hostTime(at) {
 /** The host's time, in milliseconds. */
 export const now = () => Date.now() + skew;
 
-/** How something stands. */
 export function badge(state, text = state) {
   return h("span", { class: `badge ${LOOKS[state] ?? "none"}` }, text);
 }

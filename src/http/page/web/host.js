@@ -13,7 +13,7 @@ const place = document.getElementById("standing");
 
 function show() {
   const button = key() ? h("button.plain#forget", { onclick: forget }, "Forget the key")
-    : stream.state === "refused" && h("button.plain", { onclick: () => askForKey() }, "Give a key");
+    : stream.state === "refused" && h("button.plain", { onclick: askForKey }, "Give a key");
   fill(place, badge(host.status), h("span#stream", { title: "Events of the host as they happen" }, badge(stream.state, stream.text)), button);
   bus.dispatchEvent(new Event("host"));
 }

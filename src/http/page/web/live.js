@@ -9,7 +9,7 @@ const LOOKS = { finished: "good", failed: "bad", retrying: "bad", started: "busy
 
 function line(event) {
   const time = h("time", { datetime: event.at }, clock(event.at));
-  if (event.gap) return h("li", time, h("span.gap", event.gap));
+  if (event.gap) return h("li", time, h("span.gap.type.wait", event.gap));
   const look = event.data?.status === "failed" ? "bad" : LOOKS[event.type.split(".")[1]];
   return h("li", time, h("span", { class: `type ${look ?? ""}` }, event.type),
     h("a.mono", { href: place(["runs", event.run]), title: event.run }, short(event.run)),
@@ -37,7 +37,7 @@ export function eventsPage(main, { query }, signal) {
   };
   const pause = h("button", { "aria-pressed": "false", onclick: () => {
     paused = paused ? null : [...recent];
-    pause.setAttribute("aria-pressed", String(Boolean(paused)));
+    pause.ariaPressed = String(paused !== null);
     draw();
   } }, "Pause");
   const soon = calmly(draw, 250, signal);

@@ -28,8 +28,7 @@ async function show(moved) {
   document.title = `${title} · Kailash`;
   for (const link of document.querySelectorAll("nav a")) {
     const here = link.hash.slice(2) === (/^(runs|events)$/.test(parts[0]) ? parts[0] : "");
-    if (here) link.setAttribute("aria-current", "page");
-    else link.removeAttribute("aria-current");
+    link.ariaCurrent = here ? "page" : null;
   }
   const done = page(main, { parts, query: new URLSearchParams(query) }, signal);
   if (moved) {

@@ -23,7 +23,6 @@ export async function attempt(into, signal, act) {
   }
 }
 
-/** What to do about it. */
 export const hintOf = (hint) => hint && h("p.hint", hint);
 
 function parts({ code, kind, place, hint, retry }, message) {

@@ -34,7 +34,7 @@ function rowsOf(events) {
   const close = ({ unit, data }, to, state, note = "") => {
     const row = rows.of(unit);
     let bar = open.get(unit);
-    // One that began before anybody looked.
+    // It began before the page was opened.
     if (!bar) row.bars.push((bar = { from: to - (data?.duration_ms ?? 0) }));
     const took = state === "done" ? data?.duration_ms : undefined;
     Object.assign(bar, { to, state, from: took === undefined ? bar.from : Math.max(bar.from, to - took) });

@@ -24,7 +24,7 @@ export async function workflowPage(main, { parts: [, name], query }, signal) {
       fact("Nodes", told.nodes), fact("Connections", told.connections),
       fact("Runs", h("a", { href: place(["runs"], { workflow: name }) }, "of this workflow"))),
     told.warnings.map((warning) => h("div.notice", warning)),
-    picture, executeForm(name, told.version, schema, connected(told.document), told.document.inputs),
+    picture, executeForm(name, told.version, told.document.inputs ? { "": schema } : schema.properties, connected(told.document)),
     h("details.sheet", h("summary", "Document"), tree(told.document, 2)));
   const alt = `The graph of ${name}: ${told.nodes} nodes, ${told.connections} connections`;
   await attempt(picture, signal, () => draw(picture, `${path}/graph?${at}`, alt, signal));
