@@ -24,6 +24,9 @@ pub(super) struct TimeColumn {
 #[derive(Debug, Default, clap::Args)]
 #[command(next_help_heading = "How the file is read, where it is not recognised")]
 struct TableOptions {
+    /// The sheet of a workbook [default: the first visible one with cells]
+    #[arg(long, value_name = "NAME")]
+    sheet: Option<String>,
     /// The character between two cells
     #[arg(long, value_name = "CHARACTER")]
     delimiter: Option<char>,
@@ -167,7 +170,7 @@ fn open(path: &Path, columns: &TimeColumn) -> Result<Table> {
     (settings.delimiter, settings.encoding) = (options.delimiter, options.encoding.clone());
     (settings.decimal, settings.thousands, settings.dates) =
         (options.decimal, options.thousands, options.dates);
-    settings.skip_lines = options.skip_lines;
+    (settings.skip_lines, settings.sheet) = (options.skip_lines, options.sheet.clone());
     let table = match path.to_str() {
         Some("-") => Table::read(&mut std::io::stdin().lock(), path, settings),
         _ => Table::open(path, settings),

@@ -62,11 +62,13 @@ pub(super) fn open(path: &Path) -> Result<File> {
     Ok(file)
 }
 
-/// Whether the file at `path` is packed with gzip or zstd, by its first bytes. Blocks.
+/// Whether the file at `path` is packed with gzip or zstd or is a workbook, by its first bytes. Blocks.
 pub(super) fn is_packed(path: &Path) -> Result<bool> {
     let mut head = Vec::new();
     open(path)?.take(4).read_to_end(&mut head).map_err(|error| Error::io(path, error))?;
-    Ok(head.starts_with(&[0x1f, 0x8b]) || head == [0x28, 0xb5, 0x2f, 0xfd])
+    Ok(head.starts_with(&[0x1f, 0x8b])
+        || head == [0x28, 0xb5, 0x2f, 0xfd]
+        || super::table::is_workbook(&head))
 }
 
 /// Opens the file at `path` for a reader that keeps it whole and takes at most `max_bytes`. Blocks.

@@ -151,17 +151,17 @@ impl ExistingFile {
 
 /// Refuses files in which rows of text would stand behind packed data.
 pub(super) fn check_unpacked(path: &Path) -> Result<()> {
-    let is_named_so = path
-        .extension()
-        .is_some_and(|ending| ending.eq_ignore_ascii_case("gz") || ending.eq_ignore_ascii_case("zst"));
+    let is_named_so = path.extension().is_some_and(|ending| {
+        ["gz", "zst", "xlsx", "ods"].iter().any(|packed| ending.eq_ignore_ascii_case(packed))
+    });
     let is_packed = is_named_so || (path.is_file() && files::is_packed(path)?);
     if !is_packed {
         return Ok(());
     }
-    Err(Error::invalid("csv.append", "rows cannot be added to a packed file")
+    Err(Error::invalid("csv.append", "rows cannot be added to a packed file or a workbook")
         .at(path.display().to_string())
         .with_hint(
-            "unpack it and append to the unpacked file, such as `log.csv`; pack that when it is complete",
+            "unpack it or save it as CSV, and append to that file, such as `log.csv`; pack that when it is complete",
         ))
 }
 

@@ -22,7 +22,7 @@ use crate::data::{
     table::{ColumnType, DateFormat, Inference, TableSettings},
 };
 
-/// Reads a table: CSV and other delimited text, also packed as `.gz` or `.zst`.
+/// Reads a table: CSV and other delimited text, also packed as `.gz` or `.zst`, or a sheet of an `.xlsx`, `.ods` or `.xls`.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(in crate::data) struct CsvReader {
@@ -31,6 +31,8 @@ pub(in crate::data) struct CsvReader {
     infer_types: bool,
     /// Types of columns by name, such as `{ zip: text, price: number }`: text, integer, number, boolean or time.
     types: BTreeMap<String, ColumnType>,
+    /// The sheet of a workbook; the first visible one with cells if it is not set.
+    sheet: Option<String>,
     /// The decimal sign of typed numbers, `.` or `,`; recognised if it is not set.
     decimal: Option<char>,
     /// What groups the digits of typed numbers by thousands: `,`, `.`, a space or `'`; recognised if it is not set.
@@ -65,7 +67,7 @@ const INDEX_COLUMN: usize = 4;
 
 impl NodeType for CsvReader {
     fn spec() -> Spec {
-        Spec::new("CSVReader", "data", "Reads the rows of a CSV file.")
+        Spec::new("CSVReader", "data", "Reads the rows of a CSV file or of a sheet of a workbook.")
             .inputs([
                 Input::required("file_path", Kind::Text, "The file to read."),
                 Input::with_default(
@@ -156,6 +158,7 @@ impl CsvReader {
         TableSettings {
             inference: if self.infer_types { Inference::Values } else { Inference::Off },
             types: self.types.iter().map(|(name, kind)| (name.clone(), *kind)).collect(),
+            sheet: self.sheet.clone(),
             decimal: self.decimal,
             thousands: self.thousands,
             dates: self.dates,

@@ -68,8 +68,7 @@ impl Input {
 /// Files that people take for tables, and what to do with them.
 fn foreign(head: &[u8]) -> Option<(&'static str, &'static str)> {
     match head {
-        [0xd0, 0xcf, 0x11, 0xe0] => Some(("a workbook of Excel 97", "save the sheet as CSV")),
-        b"PK\x03\x04" => Some(("a workbook or another ZIP archive", "save the sheet as CSV")),
+        _ if super::is_workbook(head) => Some(("a workbook in a pipe", "save it to a file first")),
         b"%PDF" => Some(("a PDF", "export the table as CSV")),
         b"PAR1" => Some(("a Parquet file", "export it as CSV")),
         _ => None,

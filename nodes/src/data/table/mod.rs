@@ -1,4 +1,4 @@
-//! One reader for tables: delimited text to batches of typed columns.
+//! One reader for tables: delimited text and sheets of workbooks to batches of typed columns.
 //!
 //! ```text
 //! Input ──unpack, decode──> text ──Layout──> Scanner ──> Cells ──Schema──> Batch: rows of values, or typed columns
@@ -8,24 +8,29 @@
 
 mod batch;
 mod cells;
+mod format;
 mod input;
 mod layout;
 mod number;
 mod profile;
 mod reader;
+mod rows;
 mod scanner;
 mod schema;
 mod settings;
 #[cfg(test)]
 mod tests;
 mod time;
+mod workbook;
 mod zstd;
 
 pub(super) use input::{Transcoder, failure};
+pub(super) use workbook::is_workbook;
 
 pub use batch::{Batch, ColumnData};
+pub use format::TableFormat;
 pub use number::NumberFormat;
-pub use reader::{Table, TableFormat};
+pub use reader::Table;
 pub use schema::Column;
 pub use settings::{ColumnType, Inference, TableSettings};
 pub use time::DateFormat;

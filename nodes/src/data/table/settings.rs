@@ -49,6 +49,8 @@ pub enum Inference {
 pub struct TableSettings {
     /// Whether the first row names the columns.
     pub headers: bool,
+    /// The sheet of a workbook; the first visible one with cells if it is not set.
+    pub sheet: Option<String>,
     /// The character between two cells.
     pub delimiter: Option<char>,
     /// The encoding, by its WHATWG name, such as `utf-8` or `windows-1252`.
@@ -72,12 +74,15 @@ pub struct TableSettings {
     pub is_stream: bool,
     /// How many bytes a packed file may unpack to.
     pub max_bytes: u64,
+    /// Whether the text was made of a sheet.
+    pub(crate) is_sheet: bool,
 }
 
 impl Default for TableSettings {
     fn default() -> Self {
         Self {
             headers: true,
+            sheet: None,
             delimiter: None,
             encoding: None,
             decimal: None,
@@ -89,6 +94,7 @@ impl Default for TableSettings {
             inference: Inference::Off,
             is_stream: false,
             max_bytes: u64::MAX,
+            is_sheet: false,
         }
     }
 }

@@ -1,0 +1,141 @@
+//! Refuses small workbooks that would unpack to more than the memory allows, before calamine loads them.
+
+use std::io::{self, BufReader, Read, Seek};
+
+use kailash_core::{Error, ErrorKind, Result, Retry};
+use quick_xml::events::{BytesStart, Event};
+
+use super::damaged;
+
+/// The text of a sheet over a stream connection, which has no `max_bytes`: it is held in memory all the same.
+const STREAM_TEXT_BYTES: u64 = 256 << 20;
+/// XML takes about this many times the bytes of the same table as CSV.
+const XML_PER_TEXT_BYTE: u64 = 8;
+/// The memory that calamine takes for a cell of `.ods` or `.xls`, with its formula.
+const CELL_BYTES: u64 = 56;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limits {
+    /// The most bytes of a sheet as comma-separated text.
+    pub(super) text_bytes: u64,
+    /// The most bytes of XML, and of cells in memory.
+    unpacked_bytes: u64,
+}
+
+impl Limits {
+    pub(super) fn new(max_bytes: u64) -> Self {
+        let text_bytes = if max_bytes == u64::MAX { STREAM_TEXT_BYTES } else { max_bytes };
+        Self { text_bytes, unpacked_bytes: text_bytes.saturating_mul(XML_PER_TEXT_BYTE) }
+    }
+
+    /// The most cells that are loaded at once, empty ones included.
+    pub(super) fn cells(self) -> usize {
+        usize::try_from(self.unpacked_bytes / CELL_BYTES).unwrap_or(usize::MAX)
+    }
+
+    /// Unpacks every part and counts its bytes, because the sizes that an archive states may be false.
+    pub(super) fn check_archive<R: Read + Seek>(self, archive: &mut zip::ZipArchive<R>) -> Result<()> {
+        let mut left = self.unpacked_bytes;
+        for index in 0..archive.len() {
+            let part = archive.by_index(index).map_err(damaged)?;
+            if part.size() > left {
+                return Err(too_large());
+            }
+            let bytes = io::copy(&mut part.take(left.saturating_add(1)), &mut io::sink()).map_err(damaged)?;
+            left = left.checked_sub(bytes).ok_or_else(too_large)?;
+        }
+        Ok(())
+    }
+
+    /// Estimates the memory of all sheets in the `content.xml` of an `.ods`, where one attribute can repeat a cell a
+    /// million times.
+    pub(super) fn check_ods_cells(self, content: impl Read) -> Result<()> {
+        let mut reader = quick_xml::Reader::from_reader(BufReader::new(content));
+        reader.config_mut().expand_empty_elements = true;
+        let (mut buffer, mut size) = (Vec::new(), OdsSize::default());
+        loop {
+            buffer.clear();
+            let start = reader.buffer_position();
+            match reader.read_event_into(&mut buffer).map_err(damaged)? {
+                Event::Start(element) => match element.name().as_ref() {
+                    "table:table" => size.begin_sheet(),
+                    "table:table-row" => size.begin_row(repeats(&element, "table:number-rows-repeated")),
+                    "table:table-cell" | "table:covered-table-cell" => {
+                        let has_value = element.attributes().flatten().any(|attribute| {
+                            attribute.key.as_ref().starts_with("office:")
+                                || attribute.key.as_ref() == "table:formula"
+                        });
+                        size.begin_cell(repeats(&element, "table:number-columns-repeated"), has_value);
+                    }
+                    _ => {}
+                },
+                Event::Eof => return Ok(()),
+                _ => {}
+            }
+            size.add_xml(reader.buffer_position() - start);
+            if size.bytes() > self.unpacked_bytes {
+                return Err(too_large());
+            }
+        }
+    }
+}
+
+fn repeats(element: &BytesStart<'_>, attribute: &str) -> u64 {
+    let found = element.attributes().flatten().find(|candidate| candidate.key.as_ref() == attribute);
+    found.and_then(|attribute| attribute.value.parse().ok()).unwrap_or(1)
+}
+
+/// The rectangles of used cells in the sheets so far, and the content of repeated cells.
+#[derive(Default)]
+struct OdsSize {
+    cells_of_earlier_sheets: u64,
+    rows: u64,
+    columns: u64,
+    used_rows: u64,
+    used_columns: u64,
+    row_repeats: u64,
+    /// How often the current cell is copied.
+    copies: u64,
+    copied_bytes: u64,
+}
+
+impl OdsSize {
+    fn begin_sheet(&mut self) {
+        *self = Self {
+            cells_of_earlier_sheets: self.cells(),
+            copied_bytes: self.copied_bytes,
+            ..Self::default()
+        };
+    }
+
+    fn begin_row(&mut self, repeats: u64) {
+        (self.rows, self.row_repeats) = (self.rows.saturating_add(repeats), repeats);
+        (self.columns, self.copies) = (0, 0);
+    }
+
+    fn begin_cell(&mut self, repeats: u64, has_value: bool) {
+        (self.columns, self.copies) = (self.columns.saturating_add(repeats), 0);
+        if has_value {
+            (self.used_rows, self.used_columns) = (self.rows, self.used_columns.max(self.columns));
+            self.copies = repeats.saturating_mul(self.row_repeats).saturating_sub(1);
+        }
+    }
+
+    fn add_xml(&mut self, bytes: u64) {
+        self.copied_bytes = self.copied_bytes.saturating_add(bytes.saturating_mul(self.copies));
+    }
+
+    fn cells(&self) -> u64 {
+        self.cells_of_earlier_sheets.saturating_add(self.used_rows.saturating_mul(self.used_columns))
+    }
+
+    fn bytes(&self) -> u64 {
+        self.cells().saturating_mul(CELL_BYTES).saturating_add(self.copied_bytes)
+    }
+}
+
+pub(super) fn too_large() -> Error {
+    Error::new(ErrorKind::Limit, "table.workbook_size", "the workbook is too large to unpack in memory")
+        .with_retry(Retry::Never)
+        .with_hint("save the sheet as CSV, which streams in any size, or raise `max_bytes`")
+}

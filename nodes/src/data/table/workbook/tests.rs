@@ -1,0 +1,129 @@
+//! Workbooks that other programs wrote (`nodes/tests/workbooks/make.py`), and damaged or inflated ones.
+
+use std::{
+    io::{Cursor, Write},
+    path::PathBuf,
+};
+
+use kailash_core::{Result, Value, value};
+
+use crate::data::table::{ColumnType, Inference, Table, TableSettings};
+
+const ORDERS: [&str; 3] = ["orders.xlsx", "orders.ods", "orders.xls"];
+
+fn sample(name: &str) -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/workbooks").join(name)
+}
+
+fn inferred() -> TableSettings {
+    TableSettings { inference: Inference::Values, ..TableSettings::default() }
+}
+
+fn sheet(name: &str) -> TableSettings {
+    TableSettings { sheet: Some(name.to_owned()), ..inferred() }
+}
+
+fn rows(mut table: Table) -> Result<Value> {
+    let mut rows = Vec::new();
+    while let Some(batch) = table.next_batch()? {
+        for row in 0..batch.len() {
+            rows.push(batch.row(row)?);
+        }
+    }
+    Ok(Value::list(rows))
+}
+
+fn read_bytes(bytes: &[u8], settings: TableSettings) -> Result<Value> {
+    rows(Table::read(&mut &*bytes, "upload".as_ref(), settings)?)
+}
+
+fn archive(parts: &[(&str, &[u8])]) -> Vec<u8> {
+    let mut writer = zip::ZipWriter::new(Cursor::new(Vec::new()));
+    for (name, content) in parts {
+        writer.start_file(*name, zip::write::SimpleFileOptions::default()).unwrap();
+        writer.write_all(content).unwrap();
+    }
+    writer.finish().unwrap().into_inner()
+}
+
+#[test]
+fn every_format_gives_the_values_that_the_sheet_shows() {
+    let expected = value!([
+        {"zip": "01067", "note": "two\nlines, \"quoted\"", "kg": 1.234, "sum": 0.3, "paid": true, "due": "2026-03-02", "start": "08:30:00"},
+        {"zip": "10115", "note": "Zoë", "kg": 2.345, "sum": 12, "paid": false, "due": "2026-03-13 12:30:00", "start": "17:00:05"},
+        {"zip": "80331", "note": null, "kg": 3.456, "sum": (-7.5), "paid": true, "due": null, "start": null},
+    ]);
+    for name in ORDERS {
+        let table = Table::open(&sample(name), inferred()).unwrap();
+        assert_eq!(table.format().to_string(), "sheet `Orders`, 3 lines above the table skipped", "{name}");
+        assert_eq!(rows(table).unwrap(), expected, "{name}");
+        assert_eq!(
+            read_bytes(&std::fs::read(sample(name)).unwrap(), inferred()).unwrap(),
+            expected,
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn number_cells_keep_their_value_whatever_text_cells_and_settings_say() {
+    for name in ORDERS {
+        let read = |settings| rows(Table::open(&sample(name), settings).unwrap()).unwrap();
+        assert_eq!(
+            read(sheet("mixed")),
+            value!([{"kg": 1.234, "price": "7,5"}, {"kg": 2.345, "price": "8,25"}])
+        );
+        let german = TableSettings { decimal: Some(','), ..sheet("mixed") };
+        assert_eq!(read(german), value!([{"kg": 1.234, "price": 7.5}, {"kg": 2.345, "price": 8.25}]));
+    }
+}
+
+#[test]
+fn errors_name_the_row_of_the_sheet_and_the_nearest_sheet() {
+    for name in ORDERS {
+        let types = vec![("sum".to_owned(), ColumnType::Integer), ("note".to_owned(), ColumnType::Text)];
+        let error =
+            rows(Table::open(&sample(name), TableSettings { types, ..inferred() }).unwrap()).unwrap_err();
+        assert!(error.place().unwrap().ends_with("line 5"), "{error:?}");
+        let error = Table::open(&sample(name), sheet("Order")).err().unwrap();
+        assert_eq!((error.code(), error.hint()), ("table.sheet", Some("did you mean `Orders`?")));
+    }
+    let error = read_bytes(b"a,b\n1,2\n", sheet("Orders")).unwrap_err();
+    assert_eq!(error.code(), "table.sheet");
+}
+
+#[test]
+fn a_formula_without_a_result_is_not_read_as_empty() {
+    let error = Table::open(&sample("orders.xlsx"), sheet("Formulas")).err().unwrap();
+    assert_eq!(error.message(), "the formula in cell B2 has no stored result");
+}
+
+#[test]
+fn other_archives_and_cut_off_workbooks_are_refused() {
+    let error = read_bytes(&archive(&[("a.csv", b"a\n1\n")]), inferred()).unwrap_err();
+    assert_eq!(error.message(), "the file is a ZIP archive, but no .xlsx or .ods workbook");
+    for name in ORDERS {
+        let bytes = std::fs::read(sample(name)).unwrap();
+        for length in (4..bytes.len() / 2).step_by(97) {
+            assert_eq!(
+                read_bytes(&bytes[..length], inferred()).unwrap_err().code(),
+                "table.format",
+                "{name}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_small_workbook_cannot_fill_the_memory() {
+    let inflated = archive(&[("[Content_Types].xml", &vec![b' '; 1 << 20])]);
+    let small = TableSettings { max_bytes: 1 << 16, ..inferred() };
+    assert_eq!(read_bytes(&inflated, small).unwrap_err().code(), "table.workbook_size");
+
+    let content = br#"<table:table table:name="s"><table:table-row table:number-rows-repeated="6000">
+        <table:table-cell table:number-columns-repeated="16000" office:value-type="float" office:value="1"/>
+        </table:table-row></table:table>"#;
+    let repeated =
+        archive(&[("mimetype", b"application/vnd.oasis.opendocument.spreadsheet"), ("content.xml", content)]);
+    assert_eq!(read_bytes(&repeated, inferred()).unwrap_err().code(), "table.workbook_size");
+}

@@ -1,0 +1,153 @@
+//! Writes the cells of a sheet as comma-separated text, one line for each row.
+
+use std::borrow::Cow;
+
+use calamine::{Data, ExcelDateTime};
+use jiff::SignedDuration;
+use kailash_core::Result;
+
+use super::{damaged, limits};
+use crate::data::table::number::Spellings;
+
+/// Stand-ins for line breaks within cells, so that lines count rows. Neither byte occurs in UTF-8.
+const LINE_FEED: u8 = 0xff;
+const CARRIAGE_RETURN: u8 = 0xfe;
+
+/// Puts back the line breaks within cells, once the text is split into rows.
+pub(in crate::data::table) fn restore_line_breaks(text: &mut [u8]) {
+    for byte in text {
+        *byte = match *byte {
+            LINE_FEED => b'\n',
+            CARRIAGE_RETURN => b'\r',
+            other => other,
+        };
+    }
+}
+
+pub(super) struct SheetText {
+    text: Vec<u8>,
+    /// Row and column of the last cell.
+    last: Option<(u32, u32)>,
+    first_column: u32,
+    decimal: char,
+    has_ambiguous_numbers: bool,
+    max_bytes: u64,
+}
+
+impl SheetText {
+    pub(super) fn new(decimal: char, max_bytes: u64) -> Self {
+        Self {
+            text: Vec::new(),
+            last: None,
+            first_column: u32::MAX,
+            decimal,
+            has_ambiguous_numbers: false,
+            max_bytes,
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.last.is_none()
+    }
+
+    pub(super) fn has_ambiguous_numbers(&self) -> bool {
+        self.has_ambiguous_numbers
+    }
+
+    /// Adds a cell. Cells come row by row, from left to right.
+    pub(super) fn push(&mut self, (row, column): (u32, u32), value: &Data) -> Result<()> {
+        let cell = self.format(value);
+        if cell.is_empty() {
+            return Ok(());
+        }
+        if self.last.is_some_and(|last| last >= (row, column)) {
+            return Err(damaged(format!("cell {} is out of order", cell_name((row, column)))));
+        }
+        let (last_row, last_column) = self.last.unwrap_or_default();
+        let (lines, commas) = (row - last_row, if row == last_row { column - last_column } else { column });
+        if (self.text.len() + cell.len()) as u64 + u64::from(lines) + u64::from(commas) > self.max_bytes {
+            return Err(limits::too_large());
+        }
+        self.text.extend(std::iter::repeat_n(b'\n', lines as usize));
+        self.text.extend(std::iter::repeat_n(b',', commas as usize));
+        let cell = match cell.contains([',', '"']) {
+            true => Cow::Owned(format!("\"{}\"", cell.replace('"', "\"\""))),
+            false => cell,
+        };
+        self.text.extend(cell.bytes().map(|byte| match byte {
+            b'\n' => LINE_FEED,
+            b'\r' => CARRIAGE_RETURN,
+            other => other,
+        }));
+        (self.last, self.first_column) = (Some((row, column)), self.first_column.min(column));
+        Ok(())
+    }
+
+    /// The text, without the empty columns to the left of the table.
+    pub(super) fn finish(mut self) -> Vec<u8> {
+        let mut to_skip = self.first_column;
+        self.text.retain(|byte| {
+            let is_kept = *byte == b'\n' || to_skip == 0;
+            to_skip = if *byte == b'\n' { self.first_column } else { to_skip.saturating_sub(1) };
+            is_kept
+        });
+        self.text
+    }
+
+    fn format<'a>(&mut self, value: &'a Data) -> Cow<'a, str> {
+        match value {
+            Data::Empty => "".into(),
+            Data::String(text) => text.into(),
+            Data::Int(number) => number.to_string().into(),
+            Data::Float(number) => self.format_number(*number).into(),
+            Data::Bool(truth) => truth.to_string().into(),
+            Data::DateTime(time) => format_time(time).into(),
+            Data::DateTimeIso(time) => time.trim_end_matches("T00:00:00").replacen('T', " ", 1).into(),
+            Data::DurationIso(text) => text.parse::<SignedDuration>().map_or(text.into(), |duration| {
+                format_clock(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)).into()
+            }),
+            Data::Error(error) => error.to_string().into(),
+        }
+    }
+
+    fn format_number(&mut self, number: f64) -> String {
+        // Spreadsheets show 15 digits: the stored sum of 0.1 and 0.2 is 0.3 to their users.
+        let shown =
+            if number.fract() == 0.0 { number } else { format!("{number:.14e}").parse().unwrap_or(number) };
+        let text = if shown.abs() < 9e18 { shown.to_string() } else { format!("{shown:e}") };
+        self.has_ambiguous_numbers |= matches!(Spellings::of(&text).best(), Some((_, Some(_))));
+        if self.decimal == ',' { text.replace('.', ",") } else { text }
+    }
+}
+
+/// `2026-03-02`, `2026-03-02 12:30:00`, or `12:30:00` for a time of day or a duration.
+fn format_time(time: &ExcelDateTime) -> String {
+    if time.is_duration() || time.as_f64() < 1.0 {
+        return format_clock((time.as_f64() * 86_400_000.0).round() as i64);
+    }
+    let (year, month, day, hour, minute, second, milli) = time.to_ymd_hms_milli();
+    let seconds = (i64::from(hour) * 60 + i64::from(minute)) * 60 + i64::from(second);
+    match seconds * 1000 + i64::from(milli) {
+        0 => format!("{year:04}-{month:02}-{day:02}"),
+        millis => format!("{year:04}-{month:02}-{day:02} {}", format_clock(millis)),
+    }
+}
+
+fn format_clock(millis: i64) -> String {
+    let (sign, seconds) = (if millis < 0 { "-" } else { "" }, millis.unsigned_abs() / 1000);
+    let clock = format!("{sign}{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60);
+    match millis.unsigned_abs() % 1000 {
+        0 => clock,
+        fraction => format!("{clock}.{fraction:03}"),
+    }
+}
+
+/// The name of a cell in a spreadsheet, such as `AB12`.
+pub(super) fn cell_name((row, column): (u32, u32)) -> String {
+    let (mut letters, mut left) = (String::new(), u64::from(column) + 1);
+    while left > 0 {
+        letters.insert(0, char::from(b'A' + ((left - 1) % 26) as u8));
+        left = (left - 1) / 26;
+    }
+    format!("{letters}{}", u64::from(row) + 1)
+}
