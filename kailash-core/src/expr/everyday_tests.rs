@@ -98,6 +98,31 @@ fn everyday_templates_give_what_people_expect() {
 }
 
 #[test]
+fn groups_unique_items_and_lists_follow_the_rule_for_text_and_numbers() {
+    let groups = |values: &str, options: &str| {
+        let rows: Vec<String> = values.split(' ').map(|value| format!("{{'k': {value}}}")).collect();
+        let each = "{{ key }}:{{ list|length }} {% endfor %}";
+        fill(&format!("{{% for key, list in [{}]|groupby('k'{options}) %}}{each}", rows.join(", "))).unwrap()
+    };
+    assert_eq!(groups("'10' '9' 'b' '100' 'A' '9' 'a'", ""), "9:2 10:1 100:1 A:2 b:1 ");
+    assert_eq!(groups("'a' 'A'", ", case_sensitive=true"), "A:1 a:1 ");
+    assert_eq!(groups("10 '9' '10.0'", ""), "9:1 10:2 ", "a number equals text that holds it");
+    assert_eq!(groups("'01067' '1067' '01067'", ""), "01067:2 1067:1 ", "codes stay apart");
+    for (source, expected) in [
+        ("(rows|groupby('p'))[1].grouper", value!("10")),
+        ("(rows|groupby(attribute='p'))[0].list", value!([{"p": "9"}])),
+        ("rows|groupby('q', default='all')|map(attribute='grouper')|list", value!(["all"])),
+        ("[10, '9', '10', 9, '09', 'Ä', 'ä']|unique|list", value!([10, "9", "09", "Ä"])),
+        ("[{'k': 1}, {'k': '1'}]|unique(attribute='k')|length", value!(1)),
+        ("[['10', 'a'], ['9', 'b'], ['9']]|sort", value!([["9"], ["9", "b"], ["10", "a"]])),
+        ("[['10'], ['9']]|max", value!(["10"])),
+        ("['2024', '9'] < ['2024', '10']", value!(true)),
+    ] {
+        assert_eq!(eval(source), Ok(expected), "{source}");
+    }
+}
+
+#[test]
 fn joined_text_has_a_bound() {
     let long = value!({"a": ("x".repeat(super::MAX_TEXT / 2))}).into_map().unwrap();
     let refused = Expr::compile("a + a + '!'").unwrap().eval(long).unwrap_err();

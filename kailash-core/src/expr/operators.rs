@@ -90,9 +90,22 @@ pub(super) fn order(a: &Value, b: &Value) -> Option<Ordering> {
         }
         (ValueKind::Bool | ValueKind::Number, ValueKind::Bool | ValueKind::Number) => a.partial_cmp(b),
         (ValueKind::None | ValueKind::Undefined, _) => None,
+        (ValueKind::Seq, ValueKind::Seq) => list_order(a, b),
         (one, other) if one == other => a.partial_cmp(b),
         _ => None,
     }
+}
+
+/// The order of two lists: that of their first items that differ, else that of their lengths.
+fn list_order(a: &Value, b: &Value) -> Option<Ordering> {
+    for (a, b) in a.try_iter().ok()?.zip(b.try_iter().ok()?) {
+        match order(&a, &b) {
+            Some(Ordering::Equal) => {}
+            None if a.is_none() && b.is_none() => {}
+            order => return order,
+        }
+    }
+    Some(a.len().cmp(&b.len()))
 }
 
 /// Whether `part` is in `whole`: an item of a list, a key of a map, a part of text.

@@ -1,10 +1,11 @@
-//! Filters that put values in order, by the rule for text and numbers: `sort`, `min`, `max`, `unique`, `dictsort`.
+//! Filters that put values in order, by the rule for text and numbers: `sort`, `min`, `max`, `unique`, `dictsort`,
+//! `groupby`.
 
-use std::cmp::Ordering;
+use std::{cmp::Ordering, fmt, sync::Arc};
 
 use minijinja::{
-    Environment, Error, State, filters,
-    value::{Kwargs, Value, ValueKind},
+    Environment, Error,
+    value::{Enumerator, Kwargs, Object, ObjectRepr, Value, ValueKind},
 };
 
 use super::operators::{items, number, part, refused};
@@ -15,15 +16,18 @@ pub(super) fn install(environment: &mut Environment<'_>) {
     environment.add_filter("sort", sort);
     environment.add_filter("dictsort", dictsort);
     environment.add_filter("unique", unique);
+    environment.add_filter("groupby", groupby);
     environment.add_filter("min", |list: &Value, options: Kwargs| extreme(list, &options, Ordering::is_lt));
     environment.add_filter("max", |list: &Value, options: Kwargs| extreme(list, &options, Ordering::is_ge));
 }
 
-/// A value as sorting sees it: truth values, numbers (also in text), text, other values, null, what is not defined.
+/// A value as sorting sees it: truth values, numbers (also in text), text, lists, other values, null, what is not defined.
 struct Key {
     rank: u8,
     number: Option<Number>,
     text: String,
+    /// The keys of the items of a list.
+    parts: Vec<Self>,
     value: Value,
 }
 
@@ -35,24 +39,41 @@ impl Key {
             ValueKind::Bool => 0,
             _ if number.is_some() => 1,
             ValueKind::String => 2,
-            ValueKind::None => 4,
-            ValueKind::Undefined => 5,
-            _ => 3,
+            ValueKind::Seq => 3,
+            ValueKind::None => 5,
+            ValueKind::Undefined => 6,
+            _ => 4,
         };
         let text = match value.as_str() {
             Some(text) if rank == 2 && case_sensitive => text.to_owned(),
             Some(text) if rank == 2 => text.to_ascii_lowercase(),
             _ => String::new(),
         };
-        Self { rank, number, text, value }
+        let parts = match rank {
+            3 => value.try_iter().into_iter().flatten().map(|part| Self::new(part, true)).collect(),
+            _ => Vec::new(),
+        };
+        Self { rank, number, text, parts, value }
     }
 
     fn order(&self, other: &Self) -> Ordering {
         self.rank.cmp(&other.rank).then_with(|| match (self.number, other.number) {
             (Some(a), Some(b)) => a.total_order(b),
             _ if self.rank == 2 => self.text.cmp(&other.text),
+            _ if self.rank == 3 => {
+                order(&self.parts, &other.parts).then(self.parts.len().cmp(&other.parts.len()))
+            }
             _ => self.value.cmp(&other.value),
         })
+    }
+
+    /// Whether two keys that sort alike are also equal: `"01"` and `"1"` are not, though each equals the number 1.
+    fn is_equal(&self, other: &Self) -> bool {
+        match (self.rank, self.value.as_str(), other.value.as_str()) {
+            (1, Some(a), Some(b)) => a == b,
+            (3, ..) => self.value == other.value,
+            _ => true,
+        }
     }
 }
 
@@ -121,7 +142,98 @@ fn extreme(list: &Value, options: &Kwargs, better: fn(Ordering) -> bool) -> Resu
     Ok(best.map(|(_, item)| item).unwrap_or_default())
 }
 
-fn unique(state: &State<'_, '_>, list: Value, options: Kwargs) -> Result<Value, Error> {
-    items(&list)?;
-    filters::unique(state, list, options)
+/// The positions of equal keys: groups in the order of their keys, positions in ascending order.
+fn groups(keys: &[Key]) -> Vec<Vec<usize>> {
+    let mut positions: Vec<usize> = (0..keys.len()).collect();
+    positions.sort_by(|a, b| keys[*a].order(&keys[*b]));
+    let mut groups = Vec::new();
+    for alike in positions.chunk_by(|a, b| keys[*a].order(&keys[*b]).is_eq()) {
+        // Each group has the key that new members must equal: text, once the group has any.
+        let mut split: Vec<(&Key, Vec<usize>)> = Vec::new();
+        for at in alike {
+            let key = &keys[*at];
+            match split.iter_mut().find(|(known, _)| known.is_equal(key)) {
+                Some((known, members)) => {
+                    if key.value.as_str().is_some() {
+                        *known = key;
+                    }
+                    members.push(*at);
+                }
+                None => split.push((key, vec![*at])),
+            }
+        }
+        groups.extend(split.into_iter().map(|(_, members)| members));
+    }
+    groups
+}
+
+/// The key by which `value` is grouped; of text in lower case, unless case counts.
+fn group_key(value: Value, case_sensitive: bool) -> Key {
+    match value.as_str() {
+        Some(text) if !case_sensitive => Key::new(text.to_lowercase().into(), true),
+        _ => Key::new(value, true),
+    }
+}
+
+/// The first of each set of equal items, in the order of the list.
+#[expect(clippy::needless_pass_by_value, reason = "the engine hands options over by value")]
+fn unique(list: &Value, options: Kwargs) -> Result<Value, Error> {
+    let (attribute, case_sensitive) =
+        (options.get::<Option<&str>>("attribute")?, flag(&options, "case_sensitive")?);
+    options.assert_all_used()?;
+    let items = items(list)?;
+    let compared = |item: &Value| attribute.map_or_else(|| item.clone(), |name| part(item, name));
+    let keys: Vec<Key> = items.iter().map(|item| group_key(compared(item), case_sensitive)).collect();
+    let mut firsts: Vec<usize> = groups(&keys).iter().map(|members| members[0]).collect();
+    firsts.sort_unstable();
+    Ok(firsts.into_iter().map(|at| items[at].clone()).collect::<Vec<_>>().into())
+}
+
+/// The items grouped by an attribute, in the order of its values.
+#[expect(clippy::needless_pass_by_value, reason = "the engine hands options over by value")]
+fn groupby(list: &Value, attribute: Option<&str>, options: Kwargs) -> Result<Value, Error> {
+    let attribute = attribute.map_or_else(|| options.get::<&str>("attribute"), Ok)?;
+    let default = options.get::<Option<Value>>("default")?.unwrap_or_default();
+    let case_sensitive = flag(&options, "case_sensitive")?;
+    options.assert_all_used()?;
+    let items = items(list)?;
+    let grouper = |item: &Value| match part(item, attribute) {
+        found if found.is_undefined() => default.clone(),
+        found => found,
+    };
+    let keys: Vec<Key> = items.iter().map(|item| group_key(grouper(item), case_sensitive)).collect();
+    let group = |members: Vec<usize>| {
+        let list: Vec<Value> = members.iter().map(|at| items[*at].clone()).collect();
+        Value::from_object(Group { grouper: grouper(&items[members[0]]), list: list.into() })
+    };
+    Ok(groups(&keys).into_iter().map(group).collect::<Vec<_>>().into())
+}
+
+/// One group of `groupby`: a pair whose parts also have the names `grouper` and `list`, as in Jinja2.
+#[derive(Debug)]
+struct Group {
+    grouper: Value,
+    list: Value,
+}
+
+impl Object for Group {
+    fn repr(self: &Arc<Self>) -> ObjectRepr {
+        ObjectRepr::Seq
+    }
+
+    fn get_value(self: &Arc<Self>, key: &Value) -> Option<Value> {
+        match (key.as_usize(), key.as_str()) {
+            (Some(0), None) | (None, Some("grouper")) => Some(self.grouper.clone()),
+            (Some(1), None) | (None, Some("list")) => Some(self.list.clone()),
+            _ => None,
+        }
+    }
+
+    fn enumerate(self: &Arc<Self>) -> Enumerator {
+        Enumerator::Seq(2)
+    }
+
+    fn render(self: &Arc<Self>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("").field(&self.grouper).field(&self.list).finish()
+    }
 }
