@@ -1,9 +1,14 @@
 //! `JSONLinesReader`: a file of one JSON value a line to a list or a stream of values.
 
-use std::path::Path;
+use std::{
+    fs::File,
+    io::{BufRead, BufReader},
+    path::Path,
+    sync::Arc,
+};
 
 use kailash_core::{
-    Kind, Result, Value,
+    Error, Kind, Result, Value,
     node::{
         Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Source, Spec,
     },
@@ -12,9 +17,11 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::data::{
+    encoding::Encoding,
     files::{self, DEFAULT_MAX_BYTES, WorkDir},
     lines::Lines,
     stream::{FileSource, Held, Rows},
+    table::Transcoder,
 };
 
 /// Reads a JSON Lines file.
@@ -37,7 +44,7 @@ impl NodeType for JsonLinesReader {
             .inputs([Input::required(
                 "file_path",
                 Kind::Text,
-                "The file to read; UTF-8, empty lines are skipped.",
+                "The file to read; UTF-8 or UTF-16, empty lines are skipped.",
             )])
             .outputs([Output::new("data", Kind::List, "The values, one for each line.").streaming()])
             .effect(Effect::Idempotent)
@@ -51,7 +58,7 @@ impl NodeType for JsonLinesReader {
             async move {
                 let (path, check) = (path?, cx.clone());
                 let rows = cx.blocking(move || {
-                    JsonRows::new(files::open_bounded(&path, max_bytes)?, &path).all(&check)
+                    JsonRows::new(files::open_bounded(&path, max_bytes)?, &path)?.all(&check)
                 });
                 Ok(Outcome::Done(Outputs::one(rows.await?)))
             }
@@ -59,7 +66,7 @@ impl NodeType for JsonLinesReader {
         let source = move |mut inputs: Inputs, _: &Context| {
             let name = inputs.text(0)?;
             let path = source_dir.checked(&name)?;
-            let rows = Held::closed(move || Ok(JsonRows::new(files::open(&path)?, &path)));
+            let rows = Held::closed(move || JsonRows::new(files::open(&path)?, &path));
             Ok(Box::new(FileSource::new(rows, 0, name)) as Box<dyn Source>)
         };
         Ok(Body::future(whole).with_source(source))
@@ -69,14 +76,27 @@ impl NodeType for JsonLinesReader {
 struct JsonRows(Lines);
 
 impl JsonRows {
-    fn new(file: std::fs::File, path: &Path) -> Self {
-        Self(Lines::new(file, path))
+    /// Reads `file` as UTF-8, unless it begins with a byte order mark or with the zeros of UTF-16.
+    fn new(file: File, path: &Path) -> Result<Self> {
+        let mut file = BufReader::new(file);
+        let head = file.fill_buf().map_err(|error| Error::io(path, error))?;
+        let declared = head.iter().take(2).all(|byte| *byte != 0).then_some(Encoding::UTF_8);
+        Ok(Self(Lines::new(Transcoder::new(Box::new(file), declared, Arc::default()), path)))
+    }
+
+    /// Reads the next line; whether there was one.
+    fn advance(&mut self) -> Result<bool> {
+        // The decoder's hint names the setting `encoding`, which this node does not have.
+        self.0.advance().map_err(|error| match error.code() {
+            "text.encoding" => error.with_hint("save the file as UTF-8"),
+            _ => error,
+        })
     }
 }
 
 impl Rows for JsonRows {
     fn next_row(&mut self) -> Result<Option<Value>> {
-        while self.0.advance()? {
+        while self.advance()? {
             let line = self.0.line();
             if line.iter().all(u8::is_ascii_whitespace) {
                 continue;
@@ -111,6 +131,28 @@ mod tests {
         assert_eq!(node.run(value!({})).await.unwrap().get("data"), Some(&expected));
         let streamed = node.stream(value!({}), vec![]).await.unwrap();
         assert_eq!(Value::list(streamed.items[0].clone()), expected);
+    }
+
+    #[tokio::test]
+    async fn utf_16_is_read_whole_or_streamed() {
+        // U+010A has the byte of a line feed.
+        let text = "{\"a\": \"ü € \u{10a} 🦀\"}\r\n".repeat(3000);
+        let expected = Value::list(vec![value!({"a": "ü € \u{10a} 🦀"}); 3000]);
+        let (little, big): (Vec<u8>, Vec<u8>) = (
+            text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        );
+        for content in [[b"\xff\xfe", &little[..]].concat(), [b"\xfe\xff", &big[..]].concat()] {
+            let (_file, node) = node(content);
+            assert_eq!(node.run(value!({})).await.unwrap().get("data"), Some(&expected));
+            let streamed = node.stream(value!({}), vec![]).await.unwrap();
+            assert_eq!(Value::list(streamed.items[0].clone()), expected);
+        }
+        let (_file, without_mark) = node(b"1\0\n\x002\0");
+        assert_eq!(without_mark.run(value!({})).await.unwrap().get("data"), Some(&value!([1, 2])));
+        let (_file, cut) = node(b"\xff\xfe1\0\n\x002");
+        let error = cut.run(value!({})).await.unwrap_err();
+        assert_eq!((error.code(), error.hint()), ("text.encoding", Some("save the file as UTF-8")));
     }
 
     #[tokio::test]
