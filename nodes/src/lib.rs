@@ -31,7 +31,7 @@ pub mod stream;
 mod testing;
 pub mod text;
 #[cfg(any(feature = "http", feature = "mqtt"))]
-mod tls;
+pub mod tls;
 #[cfg(feature = "vision")]
 pub mod vision;
 pub mod wait;

@@ -6,6 +6,7 @@
 
 use std::{
     collections::HashSet,
+    path::Path,
     sync::{Arc, OnceLock},
 };
 
@@ -35,6 +36,40 @@ pub(crate) enum Trust<'p> {
     Only(&'p [u8]),
 }
 
+/// The TLS settings of an HTTP client that trusts what nodes trust: the certificates in `ca_file`, or else those of the
+/// platform. `protocols` are the versions of HTTP as ALPN names them. Reads files.
+///
+/// # Errors
+/// A file that cannot be read; kind `Invalid`, code `tls.ca_file`, for one without a usable certificate.
+pub fn http_config(ca_file: Option<&Path>, protocols: &[&str]) -> Result<ClientConfig> {
+    const CODE: &str = "tls.ca_file";
+    let Some(file) = ca_file else { return optional_config(&Trust::Platform, protocols, CODE) };
+    let pem = std::fs::read(file).map_err(|error| Error::io(file, error))?;
+    client_config(&Trust::Only(&pem), protocols, CODE).map_err(|error| error.at(file.display().to_string()))
+}
+
+/// Like [`client_config`], for clients that also connect without TLS. On a platform without trusted certificates only their
+/// TLS connections fail.
+pub(crate) fn optional_config(
+    trust: &Trust<'_>,
+    protocols: &[&str],
+    code: &'static str,
+) -> Result<ClientConfig> {
+    match client_config(trust, protocols, code) {
+        Err(error) if error.code() == NO_PLATFORM => {
+            let provider = provider();
+            let refusal = format!("{}; {}", error.message(), error.hint().unwrap_or_default());
+            let verifier =
+                NoAuthority(provider.signature_verification_algorithms, rustls::Error::General(refusal));
+            with_verifier(provider, Arc::new(verifier), protocols)
+        }
+        config => config,
+    }
+}
+
+/// The code of the error for a platform without trusted certificates.
+const NO_PLATFORM: &str = "tls.platform";
+
 /// How clients speak TLS; `protocols` are those within it, as ALPN names them. Reads files.
 ///
 /// # Errors
@@ -45,13 +80,12 @@ pub(crate) fn client_config(
     protocols: &[&str],
     code: &'static str,
 ) -> Result<ClientConfig> {
-    let provider = CryptoProvider::get_default().cloned();
-    let provider = provider.unwrap_or_else(|| Arc::new(aws_lc_rs::default_provider()));
+    let provider = provider();
     let verifier = match trust {
         Trust::Platform => {
             let verifier = Verifier::new(Arc::clone(&provider)).map_err(|error| {
                 let message = "the certificates that this machine trusts cannot be read";
-                Error::new(ErrorKind::Unavailable, "tls.platform", message)
+                Error::new(ErrorKind::Unavailable, NO_PLATFORM, message)
                     .with_retry(Retry::Never)
                     .with_hint("install `ca-certificates`, or name a file in SSL_CERT_FILE")
                     .with_source(error)
@@ -60,10 +94,22 @@ pub(crate) fn client_config(
         }
         Trust::Only(pem) => of_file(pem, &provider, code)?,
     };
+    with_verifier(provider, Arc::new(verifier), protocols)
+}
+
+fn provider() -> Arc<CryptoProvider> {
+    CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(aws_lc_rs::default_provider()))
+}
+
+fn with_verifier(
+    provider: Arc<CryptoProvider>,
+    verifier: Arc<dyn ServerCertVerifier>,
+    protocols: &[&str],
+) -> Result<ClientConfig> {
     let failed = |error: rustls::Error| Error::internal(format!("no TLS: {error}"));
     let config = ClientConfig::builder_with_provider(provider);
     let config = config.with_safe_default_protocol_versions().map_err(failed)?;
-    let config = config.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+    let config = config.dangerous().with_custom_certificate_verifier(verifier);
     let mut config = config.with_no_client_auth();
     config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
     Ok(config)
@@ -83,7 +129,10 @@ fn of_file(pem: &[u8], provider: &Arc<CryptoProvider>, code: &'static str) -> Re
         roots.add(certificate.clone()).map_err(|error| wrong(error.to_string()))?;
     }
     let authorities: Arc<dyn ServerCertVerifier> = if roots.is_empty() {
-        Arc::new(NoAuthority(provider.signature_verification_algorithms))
+        Arc::new(NoAuthority(
+            provider.signature_verification_algorithms,
+            CertificateError::UnknownIssuer.into(),
+        ))
     } else {
         let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider));
         verifier.build().map_err(|error| wrong(error.to_string()))?
@@ -98,9 +147,9 @@ fn is_authority(certificate: &CertificateDer<'_>) -> bool {
     matches!(constraints, Ok(Ok(Some((_, BasicConstraints { ca: true, .. })))))
 }
 
-/// Trusts no authority, for files that hold certificates of devices alone.
+/// Trusts no authority, and refuses with its error: for files with certificates of devices alone, and platforms without any.
 #[derive(Debug)]
-struct NoAuthority(WebPkiSupportedAlgorithms);
+struct NoAuthority(WebPkiSupportedAlgorithms, rustls::Error);
 
 impl ServerCertVerifier for NoAuthority {
     fn verify_server_cert(
@@ -111,7 +160,7 @@ impl ServerCertVerifier for NoAuthority {
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        Err(CertificateError::UnknownIssuer.into())
+        Err(self.1.clone())
     }
 
     fn verify_tls12_signature(

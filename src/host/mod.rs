@@ -40,6 +40,7 @@ mod webhook;
 mod worker;
 pub mod workflows;
 
+pub use client::client_builder;
 pub use cluster::{Cluster, ClusterEvent};
 pub use events::Bus;
 pub use files::random_hex;

@@ -60,7 +60,7 @@ impl Webhook {
     /// The webhook that `section` names, if it does, for the alerts of `host`. Blocks while the secret is read.
     ///
     /// # Errors
-    /// A missing secret, or one that is no token.
+    /// A missing secret, or one that is no token; an unusable `webhook_ca_file`.
     pub(super) fn of(section: &MonitorSection, monitoring: &Monitoring, host: &str) -> Result<Option<Self>> {
         let Some(webhook) = &section.webhook else { return Ok(None) };
         let wrong = |message: String| Error::invalid("config.webhook", message);
@@ -71,7 +71,7 @@ impl Webhook {
             bearer(secret)?;
         }
         Ok(Some(Self {
-            client: client(&url)?,
+            client: client(&url, section.webhook_ca_file.as_deref())?,
             url,
             token,
             monitoring: monitoring.clone(),

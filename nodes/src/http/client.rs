@@ -10,7 +10,7 @@ use blake3::Hash;
 use kailash_core::{Error, Result, node::Context};
 use reqwest::{Client, ClientBuilder};
 
-use crate::tls::{Trust, client_config};
+use crate::tls::{Trust, optional_config};
 
 /// A handle to a host's HTTP client, which is made when the first request is sent: reading the trusted certificates
 /// takes more than 10 ms.
@@ -114,7 +114,7 @@ async fn of(place: &OnceLock<Client>, make: fn() -> Result<Client>, cx: &Context
 fn make(builder: ClientBuilder, trust: &Trust<'_>, protocols: &[&str]) -> Result<Client> {
     // Redirects are followed by `send`, which knows what of a request is secret.
     let builder = builder
-        .tls_backend_preconfigured(client_config(trust, protocols, "http.ca_file")?)
+        .tls_backend_preconfigured(optional_config(trust, protocols, "http.ca_file")?)
         .redirect(reqwest::redirect::Policy::none())
         .user_agent(concat!("kailash/", env!("CARGO_PKG_VERSION")));
     builder.build().map_err(|error| Error::internal("the HTTP client cannot be made").with_source(error))

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kailash::host::client_builder;
 use kailash_core::{Error, validate::Issue};
 use kailash_nodes::SecretRef;
 use reqwest::{
@@ -52,8 +53,10 @@ impl Client {
             base.set_path(&format!("{}/", base.path()));
         }
         let token = key.map(token).transpose()?;
-        let mut http =
-            Http::builder().connect_timeout(CONNECT).read_timeout(SILENCE).redirect(Policy::none());
+        let mut http = client_builder(None, false)?
+            .connect_timeout(CONNECT)
+            .read_timeout(SILENCE)
+            .redirect(Policy::none());
         if is_here(&base) {
             // What runs here is not asked for elsewhere.
             http = http.no_proxy();

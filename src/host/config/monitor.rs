@@ -1,5 +1,7 @@
 //! The section on monitoring: how often the machine is looked at, how long samples are kept, and who is told of alerts.
 
+use std::path::PathBuf;
+
 use kailash_core::{Error, Result};
 use kailash_edge::monitor::{
     MonitorSettings, alerts::AlertSettings, collect::usable_memory, health::HealthSettings,
@@ -38,6 +40,9 @@ pub struct MonitorSection {
     /// The secret that the webhook is shown, as a bearer token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub webhook_token: Option<SecretRef>,
+    /// A PEM file with the certificate of the webhook's server, or of its authority. No other server is trusted then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub webhook_ca_file: Option<PathBuf>,
 }
 
 impl Default for MonitorSection {
@@ -49,6 +54,7 @@ impl Default for MonitorSection {
             deep: Vec::new(),
             webhook: None,
             webhook_token: None,
+            webhook_ca_file: None,
         }
     }
 }

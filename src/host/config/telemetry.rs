@@ -1,5 +1,7 @@
 //! The section on logs, traces and metrics.
 
+use std::path::PathBuf;
+
 use kailash_core::{Error, Result};
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +21,9 @@ pub struct TelemetrySection {
     /// secret, come from the variable OTEL_EXPORTER_OTLP_HEADERS.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub otlp_endpoint: Option<Endpoint>,
+    /// A PEM file with the certificate of the collector, or of its authority. No other server is trusted then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub otlp_ca_file: Option<PathBuf>,
     /// What this host is called in traces and metrics.
     pub service_name: String,
 }
@@ -41,6 +46,7 @@ impl Default for TelemetrySection {
             log: "info,openraft=error".to_owned(),
             log_format: LogFormat::default(),
             otlp_endpoint: None,
+            otlp_ca_file: None,
             service_name: "kailash".to_owned(),
         }
     }

@@ -138,7 +138,8 @@ impl HostPeers {
         let mut secret = HeaderValue::from_str(&elsewhere.secret).map_err(|_| wrong())?;
         secret.set_sensitive(true);
         // Hosts reach each other without help: a proxy would have to know the protocol.
-        let client = Client::builder().http1_only().connect_timeout(CONNECT).no_proxy().tcp_nodelay(true);
+        let client =
+            crate::host::client_builder(None, true)?.connect_timeout(CONNECT).no_proxy().tcp_nodelay(true);
         // A secret is for the host that was named.
         let client = client.redirect(Policy::none());
         let client = client.build().map_err(|error| Error::internal(format!("no HTTP client: {error}")))?;

@@ -72,7 +72,7 @@ pub(in crate::host) fn begin(
     })?;
     let told = env::var(OTEL_EXPORTER_OTLP_METRICS_HEADERS).or_else(|_| env::var(OTEL_EXPORTER_OTLP_HEADERS));
     let sender = Sender {
-        client: client(&url)?,
+        client: client(&url, section.otlp_ca_file.as_deref())?,
         url,
         headers: headers(&told.unwrap_or_default()),
         resource: resource(section)

@@ -1,11 +1,12 @@
 //! The way of spans to an OTLP collector: in batches, off the threads of runs, flushed at the end.
 
-use std::time::Duration;
+use std::{thread, time::Duration};
 
 use kailash_core::{Error, ErrorKind, Result};
 use opentelemetry::{KeyValue, trace::TracerProvider};
-use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig};
+use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig, WithHttpConfig};
 use opentelemetry_sdk::{Resource, resource::ResourceBuilder, trace::SdkTracerProvider};
+use reqwest::blocking;
 use tracing::Subscriber;
 use tracing_subscriber::{
     Layer,
@@ -14,7 +15,10 @@ use tracing_subscriber::{
 };
 
 use super::{NODES, PEERS, RUNS, TASKS};
-use crate::host::config::{Endpoint, TelemetrySection};
+use crate::host::{
+    client_builder,
+    config::{Endpoint, TelemetrySection},
+};
 
 /// How long one request to the collector may take.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -46,16 +50,29 @@ pub(in crate::host) fn resource(section: &TelemetrySection) -> ResourceBuilder {
         .with_attribute(KeyValue::new("service.version", env!("CARGO_PKG_VERSION")))
 }
 
+/// The client that posts spans.
+fn client(section: &TelemetrySection) -> Result<blocking::Client> {
+    let failed = |message: String| Error::new(ErrorKind::Internal, "otlp.start", message);
+    let builder = blocking::ClientBuilder::from(client_builder(section.otlp_ca_file.as_deref(), false)?);
+    // A blocking client cannot be built on a thread of an async runtime.
+    let building = thread::Builder::new().spawn(move || builder.timeout(TIMEOUT).build());
+    let built = building.map_err(|error| failed(error.to_string()))?.join();
+    built
+        .map_err(|_| failed("building the client panicked".to_owned()))?
+        .map_err(|error| failed(error.to_string()))
+}
+
 /// The layer that sends spans of runs, nodes and what is done for others to `endpoint`, and what flushes it.
 ///
 /// # Errors
-/// Kind `Internal`, code `otlp.start`, if there is no thread or no client for it.
+/// Kind `Internal`, code `otlp.start`, if there is no thread or no client for it; an unusable `otlp_ca_file`.
 pub fn export<S>(endpoint: &Endpoint, section: &TelemetrySection) -> Result<(impl Layer<S>, Exporter)>
 where
     S: Subscriber + for<'s> LookupSpan<'s>,
 {
     let exporter = SpanExporter::builder()
         .with_http()
+        .with_http_client(client(section)?)
         .with_protocol(Protocol::HttpBinary)
         .with_endpoint(endpoint.traces())
         .with_timeout(TIMEOUT)

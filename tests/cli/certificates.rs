@@ -1,0 +1,157 @@
+//! Which servers a host and its nodes trust: self-signed certificates, and machines without any trusted certificate.
+
+use std::{
+    collections::BTreeSet,
+    io::{BufRead, BufReader, Read, Write},
+    net::TcpListener,
+    process::{Child, Command, Stdio},
+    sync::{
+        Arc,
+        mpsc::{Receiver, channel},
+    },
+    thread,
+    time::{Duration, Instant},
+};
+
+use serde_json::json;
+use tokio_rustls::rustls::{
+    ServerConfig, ServerConnection, StreamOwned,
+    crypto::aws_lc_rs,
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+};
+
+use crate::support::{Folder, Said};
+
+/// What a server reports for a connection that brought no request.
+const REFUSED: &str = "refused";
+
+/// The paths of alerts, metrics and spans.
+const PATHS: [&str; 3] = ["/alerts", "/v1/metrics", "/v1/traces"];
+
+/// A folder with two self-signed certificates, `server.pem` and `other.pem`, and the empty file `none.pem`.
+fn folder() -> Folder {
+    let folder = Folder::with("none.pem", "");
+    for name in ["server", "other"] {
+        let arguments = format!(
+            "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout {name}.key -out {name}.pem \
+             -days 2 -subj /CN={name} -addext subjectAltName=IP:127.0.0.1"
+        );
+        let made = Command::new("openssl").args(arguments.split(' ')).current_dir(folder.path("")).output();
+        assert!(made.unwrap().status.success());
+    }
+    folder
+}
+
+/// A server that accepts every request: its URL, and the paths of the requests.
+fn server(folder: &Folder, scheme: &'static str) -> (String, Receiver<String>) {
+    let chain = vec![CertificateDer::from_pem_file(folder.path("server.pem")).unwrap()];
+    let key = PrivateKeyDer::from_pem_file(folder.path("server.key")).unwrap();
+    let config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()));
+    let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let config = Arc::new(config.with_single_cert(chain, key).unwrap());
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (url, (sender, paths)) = (format!("{scheme}://{}", listener.local_addr().unwrap()), channel());
+    thread::spawn(move || {
+        for stream in listener.incoming().map(Result::unwrap) {
+            let path = match scheme {
+                "https" => {
+                    answer(StreamOwned::new(ServerConnection::new(Arc::clone(&config)).unwrap(), stream))
+                }
+                _ => answer(stream),
+            };
+            drop(sender.send(path.unwrap_or_else(|| REFUSED.to_owned())));
+        }
+    });
+    (url, paths)
+}
+
+/// Answers one request, and returns its path.
+fn answer(stream: impl Read + Write) -> Option<String> {
+    let mut stream = BufReader::new(stream);
+    let head: Vec<String> =
+        stream.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+    let path = head.first()?.split(' ').nth(1)?.to_owned();
+    let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse::<usize>().ok());
+    stream.read_exact(&mut vec![0; length.unwrap_or(0)]).ok()?;
+    let mut stream = stream.into_inner();
+    stream.write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 0\r\n\r\n").ok()?;
+    stream.flush().ok().map(|()| path)
+}
+
+/// The program on a machine that trusts only the certificates in `trusted`.
+fn command(folder: &Folder, trusted: &str, arguments: &[&str]) -> Command {
+    let mut command = folder.command(arguments);
+    command.env("SSL_CERT_FILE", trusted).env_remove("SSL_CERT_DIR");
+    command
+}
+
+/// A host that is killed when this is dropped.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // It may have ended.
+        drop(self.0.kill());
+        drop(self.0.wait());
+    }
+}
+
+/// Starts a host that sends an alert, metrics and spans to a server. Returns the paths that arrived, once all did or a
+/// connection was refused.
+async fn delivered(scheme: &'static str, trusted: &str, settings: &[&str]) -> Vec<String> {
+    let folder = folder();
+    let (url, paths) = server(&folder, scheme);
+    let mut serve = command(&folder, trusted, &["serve", "--data", "data", "--listen", "127.0.0.1:0"]);
+    let targets = [format!("monitor.webhook={url}/alerts"), format!("telemetry.otlp_endpoint={url}")];
+    for setting in targets.iter().map(String::as_str).chain(settings.iter().copied()) {
+        serve.args(["--set", setting]);
+    }
+    serve.env("OTEL_BSP_SCHEDULE_DELAY", "200").env("OTEL_METRIC_EXPORT_INTERVAL", "1000");
+    let mut host = Running(serve.stderr(Stdio::piped()).spawn().unwrap());
+    let mut lines = BufReader::new(host.0.stderr.take().unwrap()).lines();
+    let url = lines.find_map(|line| Some(line.unwrap().strip_prefix("kailash serves ")?.to_owned()));
+    let url = url.expect("the host starts");
+    thread::spawn(move || lines.for_each(drop));
+
+    let slow =
+        json!({"operation": "record_metric", "edge_node": "press", "metric_type": "latency", "value": 3});
+    let workflow = json!({"format": "1.0", "name": "slow", "nodes": {"slow": {"type": "EdgeMonitoring", "config": slow}}});
+    let run = reqwest::Client::new().post(format!("{url}/execute")).json(&json!({"workflow": workflow}));
+    let run = run.send().await.unwrap();
+    assert_eq!(run.status(), 200, "{:?}", run.text().await);
+    let asked = Said::of(command(&folder, trusted, &["monitor", "--once", "--url", &url]).output().unwrap());
+    assert_eq!(asked.code, 0, "{asked:?}");
+
+    let (mut arrived, end) = (BTreeSet::new(), Instant::now() + Duration::from_secs(60));
+    while arrived.len() < PATHS.len() && !arrived.contains(REFUSED) && Instant::now() < end {
+        arrived.extend(paths.recv_timeout(Duration::from_secs(1)).ok());
+    }
+    arrived.into_iter().collect()
+}
+
+#[tokio::test]
+async fn webhook_and_collector_with_a_self_signed_certificate_are_trusted_if_it_is_named() {
+    assert_eq!(delivered("https", "server.pem", &[]).await, PATHS);
+    let named = ["monitor.webhook_ca_file=server.pem", "telemetry.otlp_ca_file=server.pem"];
+    assert_eq!(delivered("https", "none.pem", &named).await, PATHS);
+    assert_eq!(delivered("https", "other.pem", &[]).await, [REFUSED]);
+}
+
+#[tokio::test]
+async fn a_host_needs_no_trusted_certificates_for_plain_http() {
+    assert_eq!(delivered("http", "none.pem", &[]).await, PATHS);
+    assert_eq!(delivered("https", "none.pem", &[]).await, [REFUSED]);
+}
+
+#[test]
+fn a_node_needs_no_trusted_certificates_for_plain_http() {
+    let folder = folder();
+    let request = |scheme| {
+        let node = json!({"type": "HTTPRequest", "config": {"url": server(&folder, scheme).0}});
+        folder.write("w.json", json!({"format": "1.0", "nodes": {"get": node}}).to_string());
+        Said::of(command(&folder, "none.pem", &["run", "w.json", "--json"]).output().unwrap())
+    };
+    let (plain, secure) = (request("http"), request("https"));
+    assert_eq!(plain.code, 0, "{plain:?}");
+    assert!(secure.code != 0 && secure.out.contains("install `ca-certificates`"), "{secure:?}");
+}
