@@ -35,6 +35,29 @@ fn declared_inputs_are_listed_and_given_by_name() {
 }
 
 #[test]
+fn enum_limits_the_values_given_to_a_nested_workflow() {
+    let run = |kind: &str, config: &str| {
+        let node = format!("{{ type: {kind}, config: {{ workflow_file: w.yaml, {config} }} }}");
+        let folder = Folder::with("w.yaml", WEATHER);
+        folder.write("outer.yaml", format!("format: \"1.0\"\nnodes:\n  inner: {node}\n"));
+        folder.kailash(&["run", "outer.yaml", "--json"])
+    };
+    let each = "item: find.unit, input_mapping: { z: find.zip }, z: a, items: [F, UNIT, C]";
+    for (kind, config) in [
+        ("Workflow", "zip: a, unit: UNIT"),
+        ("Workflow", "input_mapping: { z: find.zip, u: find.unit }, z: a, u: UNIT"),
+        ("ForEach", each),
+    ] {
+        let accepted = run(kind, &config.replace("UNIT", "F"));
+        assert_eq!(accepted.code, 0, "{accepted:?}");
+        let refused = run(kind, &config.replace("UNIT", "K"));
+        assert_eq!(refused.codes(), ["param.enum"], "{refused:?}");
+    }
+    let skipped = run("ForEach", &format!("on_error: \"null\", {each}")).json();
+    assert_eq!(skipped["results"]["inner"]["results"], serde_json::json!([["a", "F"], null, ["a", "C"]]));
+}
+
+#[test]
 fn without_a_declaration_open_inputs_are_listed() {
     let document = r#"{"format": "1.0", "nodes": {
         "read": {"type": "TextReader", "config": {"encoding": "utf-8"}},

@@ -15,6 +15,7 @@ use kailash_core::{
 use super::{
     Away, Errand, NestedPlan, Plan, ScopePlan, TapPlan, Work,
     bind::{Extra, document_parameters},
+    enums::EnumChecks,
     group::components,
     model::EachPlan,
     scope::{Placed, Source, Way, output_names, place},
@@ -209,6 +210,7 @@ impl Compiler<'_> {
                 let names = output_names(workflow, plan);
                 Work::Nested(Box::new(NestedPlan {
                     scope: at,
+                    enums: EnumChecks::of(scope),
                     taps,
                     results_at: results_at.map(position),
                     error_at: error_at.map(position),
@@ -221,6 +223,7 @@ impl Compiler<'_> {
                     tap.ok_or_else(|| Error::invalid("scope.tap", "a foreach needs an output to collect"))?;
                 Work::Each(Box::new(EachPlan {
                     scope: at,
+                    enums: EnumChecks::of(scope),
                     items: position(*items),
                     tap,
                     max_concurrency: position(*max_concurrency).max(1),

@@ -13,6 +13,7 @@ mod bind;
 mod building;
 mod compile;
 mod cost;
+mod enums;
 mod flow;
 mod group;
 mod model;

@@ -13,7 +13,7 @@ use kailash_core::{
     node::{Effect, Lift, OnItemError, Ready, Run, RunAsync, Streaming},
 };
 
-use super::{Errand, bind::Extra, cost::Cost, versions::Versions};
+use super::{Errand, bind::Extra, cost::Cost, enums::EnumChecks, versions::Versions};
 
 /// A workflow resolved against its types and a host's services, ready to run any number of times.
 pub struct Plan {
@@ -133,6 +133,7 @@ pub(crate) struct CycleCheck {
 /// A workflow run once inside another.
 pub(crate) struct NestedPlan {
     pub(crate) scope: u32,
+    pub(crate) enums: EnumChecks,
     pub(crate) taps: Vec<TapPlan>,
     pub(crate) results_at: Option<u32>,
     /// The output that is the error of a failure within, which then is no failure of the node.
@@ -144,6 +145,7 @@ pub(crate) struct NestedPlan {
 /// A workflow run for each item of a list.
 pub(crate) struct EachPlan {
     pub(crate) scope: u32,
+    pub(crate) enums: EnumChecks,
     pub(crate) items: u32,
     pub(crate) tap: TapPlan,
     pub(crate) max_concurrency: u32,

@@ -54,6 +54,9 @@ impl Schedule {
             }
             Work::Nested(nested) => {
                 let outer = outer(&mut inputs);
+                if let Err(error) = nested.enums.check(&outer) {
+                    return self.fail(unit, error);
+                }
                 self.enter(Frame::open(nested.scope, &plan.scopes[nested.scope as usize], Some(unit), outer));
             }
             Work::Each(each) => match inputs.list(each.items as usize) {
@@ -79,9 +82,19 @@ impl Schedule {
             let Some(item) = state.items.next() else { break };
             let mut outer = state.outer.clone();
             outer[each.items as usize] = Some(item);
-            let mut frame = Frame::open(each.scope, scope, Some(unit), outer);
-            frame.item = state.started;
+            let index = state.started;
             state.started += 1;
+            match each.enums.check(&outer) {
+                Ok(()) => {}
+                // The result of the item is null already.
+                Err(_) if each.on_error == OnItemError::Null => continue,
+                Err(error) => {
+                    self.give_up_items(unit);
+                    return self.fail(unit, error.at(format!("item {index}")));
+                }
+            }
+            let mut frame = Frame::open(each.scope, scope, Some(unit), outer);
+            frame.item = index;
             state.under_way += 1;
             self.enter(frame);
         }
