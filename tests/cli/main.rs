@@ -4,6 +4,8 @@
 
 mod backlog;
 mod catalog;
+#[cfg(all(feature = "http", feature = "otlp"))]
+mod certificates;
 mod cluster;
 mod convert;
 mod flow;
@@ -26,6 +28,7 @@ mod series;
 mod serve;
 mod signals;
 mod sink;
+mod stream_warnings;
 mod support;
 #[cfg(all(feature = "otlp", feature = "redis"))]
 mod traces;

@@ -3,7 +3,7 @@
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -59,6 +59,7 @@ pub struct Context {
 pub struct StreamProgress {
     items: AtomicU64,
     settled: AtomicBool,
+    warning: Mutex<Option<Error>>,
 }
 
 impl StreamProgress {
@@ -76,6 +77,17 @@ impl StreamProgress {
     /// Notes that it is settled.
     pub fn settle(&self) {
         self.settled.store(true, Ordering::Relaxed);
+    }
+
+    /// Sets the warning that the runtime logs if the stream ends unsettled. Only the first call counts.
+    pub fn warn_at_end(&self, warning: impl FnOnce() -> Error) {
+        self.warning.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(warning);
+    }
+
+    /// Takes the warning of a stream that has ended, unless it was settled; for runtimes.
+    #[must_use]
+    pub fn take_warning(&self) -> Option<Error> {
+        self.warning.lock().unwrap_or_else(PoisonError::into_inner).take().filter(|_| !self.is_settled())
     }
 }
 

@@ -14,7 +14,7 @@ use super::{
     member::{End, Member, guarded},
     portion::{Portion, TURN},
 };
-use crate::plan::FlowMember;
+use crate::{plan::FlowMember, run::report_end};
 
 impl Member {
     /// Works on batches of items.
@@ -182,6 +182,7 @@ impl Member {
             }
         }
         self.losses.figures.missed(joins.map_or(0, |joins| joins.left()));
+        report_end(&self.cx);
         let nothing = Outputs::default();
         Ok(if self.pauses() { End::Pause(nothing) } else { End::Last(nothing) })
     }

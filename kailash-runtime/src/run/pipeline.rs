@@ -22,7 +22,11 @@ use tokio::{
     task::JoinSet,
 };
 
-use super::{Run, body, engine::Compute};
+use super::{
+    Run, body,
+    engine::Compute,
+    stream_warnings::{CollectedSize, report_end},
+};
 use crate::{
     plan::{Form, PipelineMember, PipelinePlan},
     schedule::too_many,
@@ -94,7 +98,8 @@ fn connect(run: &Arc<Run>, plan: &Arc<PipelinePlan>, given: Vec<Option<Given>>) 
         let links = plan.links.iter().filter(|link| link.from == at && runs[link.to]);
         let links = links.map(|link| (link.output, link.input, senders[link.to].clone())).collect();
         let collected = plan.members[at].collects.iter().map(|collects| collects.then(Vec::new));
-        let mut out = Links { links, collected: collected.collect() };
+        let mut out =
+            Links { links, collected: collected.collect(), size: CollectedSize::new(given.cx.clone()) };
         let (run, plan) = (Arc::clone(run), Arc::clone(plan));
         let work = async move {
             let whole = member_run(&run, &plan.members[at], given, receiver, &mut out).await?;
@@ -167,6 +172,7 @@ async fn member_run(
                     out.emit(port, Item::all(values)).await?;
                 }
             }
+            report_end(cx);
             Ok(Outputs::default())
         }
     }
@@ -257,6 +263,7 @@ struct Links {
     links: Vec<(usize, usize, Sender<Batch>)>,
     /// For each output the items so far, if they are collected into a list.
     collected: Vec<Option<Vec<Value>>>,
+    size: CollectedSize,
 }
 
 impl Links {
@@ -278,6 +285,7 @@ impl Emit for Links {
         }
         if let Some(Some(collected)) = self.collected.get_mut(port) {
             collected.extend(items.iter().map(|item| item.value.clone()));
+            self.size.add(&items);
         }
         let last = self.links.iter().rposition(|(output, ..)| *output == port);
         let mut items = Some(items);

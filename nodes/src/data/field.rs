@@ -52,7 +52,7 @@ impl Field {
     }
 
     /// Refuses a field that no map in `items` has: a slip in its name must not pass as missing data. In a stream, which may
-    /// have it later, it is a warning after [`PATIENT_ITEMS`].
+    /// have it later, it is a warning after [`PATIENT_ITEMS`] or at the end, whichever comes first.
     ///
     /// # Errors
     /// Kind `Missing`, code `data.field`, with the nearest field as hint.
@@ -68,6 +68,7 @@ impl Field {
                 stream.settle();
                 self.warn(items, cx);
             }
+            Some(stream) if has_maps => stream.warn_at_end(|| self.absent(items)),
             None if has_maps && !is_there => return Err(self.absent(items)),
             _ => {}
         }

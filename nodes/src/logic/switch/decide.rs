@@ -39,13 +39,9 @@ impl Decision {
         cx: &Context,
     ) -> Result<(Vec<Option<Value>>, Value)> {
         let count = cases.map_or(2, |cases| cases.cases.len() + 1);
+        self.check_field(&input, cx)?;
         let items = match (&self.checked, input) {
-            (Checked::Field(field), Value::List(items)) => {
-                if !self.optional && !matches!(self.operator, Operator::IsNull | Operator::NotNull) {
-                    field.check_in(&items, cx)?;
-                }
-                items
-            }
+            (Checked::Field(_), Value::List(items)) => items,
             (_, input) => {
                 let taken = self.taken(&input, cases, against)?;
                 let mut branches = vec![None; count];
@@ -74,6 +70,21 @@ impl Decision {
         }
         let branches = groups.into_iter().map(|group| (!group.is_empty()).then(|| Value::list(group)));
         Ok((branches.collect(), result_of_items))
+    }
+
+    /// Reports a field that no item has, in a list or in a stream. A single value may lack it.
+    fn check_field(&self, input: &Value, cx: &Context) -> Result<()> {
+        let Checked::Field(field) = &self.checked else { return Ok(()) };
+        if self.optional || matches!(self.operator, Operator::IsNull | Operator::NotNull) {
+            return Ok(());
+        }
+        let Some(stream) = cx.stream() else {
+            return input.as_list().map_or(Ok(()), |items| field.check_in(items, cx));
+        };
+        let items = input.as_list().unwrap_or(std::slice::from_ref(input));
+        field.check_in(items, cx)?;
+        stream.advance(items.len());
+        Ok(())
     }
 
     /// The branches that one value takes; never none.

@@ -1,0 +1,55 @@
+//! Warnings about streams: a field that no item had, and items that fill the memory.
+
+use std::{
+    io::{BufRead, BufReader},
+    process::Stdio,
+};
+
+use serde_json::{Value, json};
+
+use crate::support::Folder;
+
+/// A folder with `w.json`, which streams `rows` to the input `input` of `node`.
+fn streamed(rows: &str, node: &Value, input: &str) -> Folder {
+    let document = json!({"format": "1.0", "name": "w",
+        "nodes": {"read": {"type": "JSONLinesReader", "config": {"file_path": "rows.jsonl"}}, "last": node},
+        "connections": [{"from": "read.data", "to": format!("last.{input}"), "stream": true}]});
+    let folder = Folder::with("w.json", document.to_string());
+    folder.write("rows.jsonl", rows);
+    folder
+}
+
+#[test]
+fn a_field_that_no_item_of_a_stream_had_is_reported_once() {
+    let row = "{\"price\": 1}\n";
+    let filter = json!({"type": "Filter", "config": {"field": "prise", "operator": ">", "value": 0}});
+    let switch =
+        json!({"type": "Switch", "config": {"condition_field": "prise", "operator": "==", "value": 0}});
+    for (node, input) in [(filter, "data"), (switch, "input_data")] {
+        let late = row.repeat(2) + "{\"prise\": 1}\n";
+        for (rows, warnings) in [(row.repeat(3), 1), (row.repeat(1100), 1), (late, 0), (String::new(), 0)] {
+            for command in [&["run", "w.json", "--json"][..], &["flow", "run", "w.json", "--json"]] {
+                let said = streamed(&rows, &node, input).kailash(command);
+                let counts = ["no item has a field `prise`", "did you mean `price`?"]
+                    .map(|text| said.err.matches(text).count());
+                assert_eq!((said.code, counts), (0, [warnings; 2]), "{command:?} {node}: {}", said.err);
+            }
+        }
+    }
+}
+
+#[test]
+fn items_that_fill_the_memory_are_reported_with_the_way_out() {
+    let large = json!({"type": "Map", "config": {"expression": "'x' * 1000000"}});
+    assert!(!streamed("1\n", &large, "data").kailash(&["run", "w.json"]).err.contains("held in memory"));
+    let folder = streamed(&"1\n".repeat(70), &large, "data");
+    let mut run =
+        folder.command(&["run", "w.json"]).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(run.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let warning = lines.find(|line| line.contains("held in memory"));
+    // The run may have ended.
+    drop(run.kill());
+    run.wait().unwrap();
+    let warning = warning.expect("a warning");
+    assert!(warning.contains("last") && warning.contains("kailash flow run"), "{warning}");
+}
