@@ -67,6 +67,7 @@ impl Given<'_> {
                 None => flags.set_everywhere(name, value),
             }
         }
+        let flags = workflow.translate_params(&flags).into_owned();
         // A name for all nodes also goes before what the file gives to single nodes.
         let single: Vec<_> = params.nodes().map(|(node, inputs)| (node.clone(), inputs.clone())).collect();
         for (node, inputs) in single {

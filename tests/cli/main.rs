@@ -24,6 +24,7 @@ mod refused;
 mod run;
 mod salvage;
 mod sdk_documents;
+mod sdk_semantics;
 mod series;
 mod serve;
 mod signals;

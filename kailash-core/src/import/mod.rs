@@ -43,6 +43,7 @@
 mod cycle_state;
 mod inputs;
 mod node_record;
+mod run_params;
 mod sdk_config;
 mod sdk_node;
 mod shared_context;
@@ -55,4 +56,6 @@ pub use sdk_config::SdkConfig;
 pub use sdk_node::SdkNode;
 pub use translate::translate;
 
-pub(crate) use node_record::{RECORD, is_added, is_record, sdk_form, sdk_input, sdk_type, sets_order};
+pub(crate) use node_record::{
+    RECORD, is_added, is_record, is_sequential, sdk_form, sdk_input, sdk_type, sets_order,
+};

@@ -5,6 +5,7 @@
 //!                    type: {our type: the SDK's}}
 //! connection  $sdk: {our input: the SDK's}; an input of the same name is one that no node reads: it sets the order;
 //!             {added: ""} if the SDK has no such connection
+//! document    $sdk: {translated: "1", order: "sequential" if nodes with side effects run one at a time}
 //! ```
 
 use std::borrow::Cow;
@@ -17,6 +18,8 @@ const CONFIG: &str = "config";
 const SET: &str = "set";
 const TYPE: &str = "type";
 const ADDED: &str = "added";
+const ORDER: &str = "order";
+const SEQUENTIAL: &str = "sequential";
 
 /// The record of a config that was `before` and is `after`, if anything differs; `types` is our type and the SDK's, if
 /// they differ.
@@ -85,8 +88,17 @@ pub(crate) fn sdk_input(input: &Text, extra: &Map) -> Text {
 }
 
 /// The record of a document that was translated.
-pub(super) fn of_document() -> Value {
-    Map::from_iter([(Text::from("translated"), Value::from("1"))]).into()
+pub(super) fn of_document(sequential: bool) -> Value {
+    let mut record = Map::from_iter([(Text::from("translated"), Value::from("1"))]);
+    if sequential {
+        record.insert(ORDER, SEQUENTIAL);
+    }
+    record.into()
+}
+
+/// Whether the document with this `extra` runs its nodes with side effects one at a time.
+pub(crate) fn is_sequential(extra: &Map) -> bool {
+    extra.get(RECORD).and_then(|record| record.get(ORDER)).and_then(Value::as_str) == Some(SEQUENTIAL)
 }
 
 /// The `extra` of a connection that the SDK's document does not have.

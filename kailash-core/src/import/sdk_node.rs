@@ -100,6 +100,12 @@ impl SdkNode {
         self.fixed.iter().any(|fixed| fixed.key == key)
     }
 
+    /// Whether `value` under `key` changes no result.
+    pub(super) fn drops(&self, key: &str, value: &Value) -> bool {
+        self.without_effect.contains(&key)
+            || self.fixed.iter().any(|fixed| fixed.key == key && fixed.accepted.contains(value))
+    }
+
     /// What input `name` of the SDK is called here.
     pub(super) fn input(&self, name: &str) -> Option<&'static str> {
         self.renamed.iter().find(|(key, _)| *key == name).map(|(_, ours)| *ours)

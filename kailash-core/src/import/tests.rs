@@ -9,7 +9,7 @@ use crate::{
     format::{document_of, write},
     node::{Body, BuildContext, Effect, Input, NodeType, Output, Outputs, Spec},
     value,
-    workflow::{Dialect, Document},
+    workflow::{Dialect, Document, Params},
 };
 
 #[derive(Deserialize, JsonSchema)]
@@ -180,6 +180,21 @@ fn a_node_can_become_one_of_another_type() {
     for document in [document, document_of(&own).unwrap()] {
         assert_eq!(write(&document, Dialect::Builder).unwrap(), source);
     }
+}
+
+#[test]
+fn run_parameters_get_the_names_of_the_inputs() {
+    let workflow =
+        WorkflowBuilder::from(document_of(&builder(value!({}))).unwrap()).build(&registry()).unwrap();
+    let params = |given: Value| workflow.params(given.into_map().unwrap());
+    let token = Params::new().with("a", "token", "t");
+    // The input of `b` is connected: only a parameter for this node replaces the connection.
+    assert_eq!(params(value!({"auth_token": "t", "log_level": "INFO"})), token);
+    assert_eq!(params(value!({"a": {"auth_token": "t", "log_requests": false}})), token);
+    assert_eq!(params(value!({"b": {"auth_token": "t"}})), Params::new().with("b", "token", "t"));
+    assert_eq!(*workflow.translate_params(&token), token);
+    let refused = Params::new().with("a", "log_requests", true);
+    assert_eq!(*workflow.translate_params(&refused), refused);
 }
 
 #[test]

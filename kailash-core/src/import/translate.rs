@@ -24,7 +24,9 @@ pub fn translate(document: &mut Document, registry: &Registry) -> Vec<Issue> {
         return Vec::new();
     }
     document.dialect = Dialect::Own;
-    document.extra.insert(RECORD, node_record::of_document());
+    // The SDK's type names end in `Node`. A document with our names was not written for the SDK's runtime.
+    let sequential = document.nodes.iter().filter(|node| node.type_name.ends_with("Node")).count() > 1;
+    document.extra.insert(RECORD, node_record::of_document(sequential));
     let mut connected = ends(&document.connections);
     let mut sdk_nodes: HashMap<Text, SdkNode> = HashMap::new();
     for node in &document.nodes {

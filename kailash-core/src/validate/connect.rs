@@ -8,7 +8,7 @@ use crate::{
     expr::Expr,
     import::sets_order,
     nearest,
-    workflow::{ConnectionDraft, Cycle, CycleDraft, Edge, Node, Qos},
+    workflow::{ConnectionDraft, Cycle, CycleDraft, CycleLimits, Edge, Node, Qos},
 };
 
 impl Check<'_> {
@@ -17,7 +17,7 @@ impl Check<'_> {
         let document = self.document;
         let mut edges = Vec::with_capacity(document.connections.len());
         for (index, draft) in document.connections.iter().enumerate() {
-            self.unenforced(index, draft);
+            self.cycle_limits(index, draft);
             match self.edge(draft, nodes) {
                 Ok(Some(edge)) => {
                     self.order_only(index, draft, nodes[edge.to].as_ref(), edge.input);
@@ -33,18 +33,11 @@ impl Check<'_> {
         edges
     }
 
-    /// Warns of limits that an export sets on a cycle and that only the run as a whole has here.
-    fn unenforced(&mut self, index: usize, draft: &ConnectionDraft) {
-        if draft.cycle.is_none() {
-            return;
-        }
-        for field in ["timeout", "memory_limit"] {
-            if draft.extra.get(field).is_some_and(|limit| !limit.is_null()) {
-                let message = format!("`{field}` of a cycle is kept, but not enforced");
-                let issue =
-                    Issue::warning("cycle.limit", message).at(format!("connections[{index}].{field}"));
-                self.issues.push(issue.hint("`max_iterations` and the time limit of the run end it"));
-            }
+    /// Reports limits of a cycle that are not positive numbers.
+    fn cycle_limits(&mut self, index: usize, draft: &ConnectionDraft) {
+        for (field, expected) in CycleLimits::invalid(draft) {
+            let issue = Issue::error("cycle.limit", format!("`{field}` of a cycle must be {expected}"));
+            self.issues.push(issue.at(format!("connections[{index}].{field}")));
         }
     }
 

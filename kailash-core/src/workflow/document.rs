@@ -129,6 +129,12 @@ impl Document {
         self.extra.contains_key(crate::import::RECORD)
     }
 
+    /// Whether its nodes with side effects run one at a time, in the order of the Kailash SDK for Python.
+    #[must_use]
+    pub fn is_sequential(&self) -> bool {
+        crate::import::is_sequential(&self.extra)
+    }
+
     /// A piece of text that the document carries beside the workflow: `description`, `version`, `author`.
     #[must_use]
     pub fn note(&self, field: &str) -> Option<&str> {

@@ -199,7 +199,10 @@ impl Workflow {
     /// id of a node has values for its inputs, anything else goes to every node that has the input.
     #[must_use]
     pub fn params(&self, map: Map) -> Params {
-        Params::from_map(map, |name| self.input(name).is_none() && self.position(name).is_some())
+        let params =
+            Params::from_map(map, |name| self.input(name).is_none() && self.position(name).is_some());
+        // A host checks the caller's rights on the result, so the names must be final here.
+        if self.document().is_translated() { self.translate_params(&params).into_owned() } else { params }
     }
 
     /// The run parameters that a map of declared inputs stands for: what a caller sends who may set nothing else.

@@ -1,6 +1,7 @@
 //! Workflows: as written (`Document`), as assembled (`WorkflowBuilder`), and validated (`Workflow`).
 
 mod builder;
+mod cycle_limits;
 mod document;
 mod graph;
 mod input_schema;
@@ -10,6 +11,7 @@ mod open;
 mod params;
 
 pub use builder::WorkflowBuilder;
+pub use cycle_limits::CycleLimits;
 pub use document::{ConnectionDraft, CycleDraft, Dialect, Document, NodeDraft};
 pub use graph::{Cycle, Edge, Node, Workflow};
 pub use inputs::{DeclaredInput, InputDraft, InputType};

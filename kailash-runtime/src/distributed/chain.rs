@@ -91,11 +91,13 @@ impl Follows {
             spoilt[edge.to] |= std::mem::replace(&mut from[edge.to][edge.input], output).is_some();
             (next[edge.from], before[edge.to]) = (Some(edge.to), Some(edge.from));
         }
+        // In a document of the SDK a run parameter can replace the value of a connection.
+        let replaceable = workflow.document().is_translated();
         let may_follow = |at: usize| {
             let node = &nodes[at];
             let (config, options) = (&node.config, &node.options);
             let stays = node.registered.spec().stays || config.ports.open_inputs;
-            config.effect == Effect::Pure && options.is_default() && !stays && !spoilt[at]
+            config.effect == Effect::Pure && options.is_default() && !stays && !spoilt[at] && !replaceable
         };
         let follower = |at: usize| {
             let node = next[at].filter(|next| !spoilt[at] && may_follow(*next))?;

@@ -40,7 +40,10 @@ pub struct Happened {
 pub(super) async fn read(journal: &Journal, run: RunId) -> Result<Vec<Happened>> {
     let (mut records, mut history) = (Records::of(journal, run), Vec::new());
     while let Some(page) = records.page().await? {
-        history.extend(page.into_iter().map(|(seq, record)| happened(run, seq, record)));
+        let shown = page.into_iter().filter(
+            |(_, record)| !matches!(record, Record::Done { unit, .. } if super::time_checks::is_check(unit)),
+        );
+        history.extend(shown.map(|(seq, record)| happened(run, seq, record)));
     }
     Ok(history)
 }

@@ -18,6 +18,7 @@ mod salvage;
 mod scribe;
 mod signals;
 mod summary;
+pub(crate) mod time_checks;
 mod waiting;
 
 use std::sync::Arc;

@@ -286,7 +286,7 @@ impl Past {
     /// How many units have given their outputs or failed for good.
     #[must_use]
     pub fn answered(&self) -> usize {
-        self.units.answered.len()
+        self.units.answered.keys().filter(|unit| !super::time_checks::is_check(unit)).count()
     }
 
     /// What the run was before, for one that goes on.

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use kailash_core::{Result, RunStatus, exec::FailurePolicy, validate::Issues};
 
-use super::{Answer, Past};
+use super::{Answer, Past, time_checks};
 use crate::{
     plan::Plan,
     run::{NodeError, Results},
-    schedule::{Failure, Lineage, Schedule},
+    schedule::{Failure, Lineage, Schedule, TimedCycle},
 };
 
 /// The results of a run whose journal is `past`.
@@ -33,7 +33,12 @@ pub(crate) fn recall(plan: Arc<Plan>, past: Past, policy: FailurePolicy) -> Resu
                 None => unknown.push(ready.unit),
             }
         }
-        if !failed.is_empty() {
+        if let Some(event) = schedule.next_timed() {
+            if let TimedCycle::Paused(check) = event {
+                let path = time_checks::path(lineage.unit_id(run, &plan, check.unit).path, &check);
+                schedule.resume_cycle(check.unit, units.take(&path).is_some_and(time_checks::has_expired));
+            }
+        } else if !failed.is_empty() {
             for (unit, member, error) in failed.drain(..) {
                 schedule.fail_member(unit, lineage.member(&plan, unit, member.as_ref()), error);
             }

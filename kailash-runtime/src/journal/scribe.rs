@@ -92,6 +92,11 @@ impl Scribe {
         self.buffer.push(resumed);
     }
 
+    /// Takes what the journal has recorded for `unit`.
+    pub(crate) fn recorded(&mut self, unit: &UnitPath) -> Option<Answer> {
+        self.units.take(unit)
+    }
+
     /// Decides about a unit that is ready. `keyed` says that whoever it acts on remembers idempotency keys.
     pub(crate) fn admit(
         &mut self,

@@ -21,9 +21,23 @@ pub(crate) type Extra = Option<Arc<HashMap<u32, Arc<[Named]>>>>;
 pub(crate) struct Bound {
     pub(crate) values: Arc<[Option<Value>]>,
     extra: Extra,
+    /// The positions in `values` that replace what a connection brings.
+    replacing: Vec<u32>,
 }
 
 impl Bound {
+    /// Whether any run parameter replaces the value of a connection.
+    #[inline]
+    pub(crate) fn replaces_any(&self) -> bool {
+        !self.replacing.is_empty()
+    }
+
+    /// Whether the value at position `at` replaces the value of a connection.
+    #[inline]
+    pub(crate) fn replaces(&self, at: u32) -> bool {
+        self.replacing.contains(&at)
+    }
+
     /// The parameters that go by name to node `node` of the workflow.
     pub(crate) fn extra(&self, node: u32) -> Option<&Arc<[Named]>> {
         self.extra.as_ref()?.get(&node)
@@ -38,16 +52,23 @@ impl Plan {
     pub(crate) fn bind(&self, params: &Params) -> Result<Bound, Issues> {
         if params.is_empty() {
             self.check_supplied(&self.template)?;
-            return Ok(Bound { values: Arc::clone(&self.template), extra: self.extra.clone() });
+            let (values, extra) = (Arc::clone(&self.template), self.extra.clone());
+            return Ok(Bound { values, extra, replacing: Vec::new() });
         }
         let mut values = self.template.to_vec();
+        let mut replacing = Vec::new();
         let mut binding = Binding::new(&self.workflow, &self.bound_at, &mut values);
+        binding.replacing = Some(&mut replacing);
         binding.start_with(&self.extra);
         let (extra, mut issues) = binding.take(params);
         if let Err(missing) = self.check_supplied(&values) {
             issues.extend(missing.0);
         }
-        if issues.is_empty() { Ok(Bound { values: values.into(), extra }) } else { Err(Issues(issues)) }
+        if issues.is_empty() {
+            Ok(Bound { values: values.into(), extra, replacing })
+        } else {
+            Err(Issues(issues))
+        }
     }
 
     fn check_supplied(&self, values: &[Option<Value>]) -> Result<(), Issues> {
@@ -132,6 +153,8 @@ struct Binding<'p> {
     issues: Vec<Issue>,
     /// Where the parameters come from, as a place in messages.
     origin: &'static str,
+    /// Collects the values that replace a connection; a flow has no such values.
+    replacing: Option<&'p mut Vec<u32>>,
 }
 
 impl<'p> Binding<'p> {
@@ -139,7 +162,7 @@ impl<'p> Binding<'p> {
         let positions =
             workflow.nodes().iter().enumerate().map(|(at, node)| (node.id.as_str(), at)).collect();
         let (extra, issues) = (HashMap::new(), Vec::new());
-        Self { workflow, bound_at, values, positions, extra, issues, origin: "parameters" }
+        Self { workflow, bound_at, values, positions, extra, issues, origin: "parameters", replacing: None }
     }
 
     fn start_with(&mut self, extra: &Extra) {
@@ -148,8 +171,9 @@ impl<'p> Binding<'p> {
     }
 
     fn take(mut self, params: &Params) -> (Extra, Vec<Issue>) {
-        self.everywhere(params);
-        self.nodes(params);
+        let params = self.workflow.translate_params(params);
+        self.everywhere(&params);
+        self.nodes(&params);
         let extra: HashMap<_, _> = self.extra.into_iter().map(|(node, named)| (node, named.into())).collect();
         ((!extra.is_empty()).then(|| Arc::new(extra)), self.issues)
     }
@@ -223,10 +247,28 @@ impl<'p> Binding<'p> {
         }
     }
 
-    /// Whether a connection of a document of the SDK gives the input its value in any case.
-    fn is_connected(&self, at: usize, input: usize) -> bool {
-        self.workflow.document().is_translated()
-            && self.workflow.edges().iter().any(|e| (e.to, e.input) == (at, input) && e.cycle.is_none())
+    /// Lets a run parameter replace the connections into an input, as the SDK does in a workflow without cycles. Returns
+    /// false if it cannot, because items flow over them.
+    fn replace_connections(&mut self, at: usize, input: usize) -> bool {
+        let workflow = self.workflow;
+        if self.origin != "parameters"
+            || !workflow.document().is_translated()
+            || !workflow.cycles().is_empty()
+        {
+            return true;
+        }
+        let mut entering =
+            workflow.edges().iter().filter(|edge| (edge.to, edge.input) == (at, input)).peekable();
+        if entering.peek().is_none() {
+            return true;
+        }
+        match &mut self.replacing {
+            Some(replacing) if entering.all(|edge| edge.stream.is_none()) => {
+                replacing.push(self.bound_at[at] + position(input));
+                true
+            }
+            _ => false,
+        }
     }
 
     fn set(&mut self, at: usize, node: &Node, name: &Text, value: &Value) {
@@ -241,10 +283,9 @@ impl<'p> Binding<'p> {
             }
             return;
         };
-        if self.origin == "parameters" && self.is_connected(at, input) {
-            let message = format!(
-                "`{name}` has a connection, which goes before a run parameter here; in the SDK the parameter does"
-            );
+        if !self.replace_connections(at, input) {
+            let message =
+                format!("items flow into `{name}` over a connection, which a run parameter cannot replace");
             let issue =
                 Issue::error("param.connected", message).hint("leave out the connection or the parameter");
             self.issues.push(issue.in_node(&node.id, self.origin));

@@ -20,6 +20,7 @@ mod model;
 mod order;
 mod pipeline;
 mod scope;
+mod sequence;
 mod versions;
 
 pub(crate) use away::{Away, Errand};

@@ -11,6 +11,7 @@ use kailash_core::{
     exec::NodeOptions,
     expr::Expr,
     node::{Effect, Lift, OnItemError, Ready, Run, RunAsync, Streaming},
+    workflow::CycleLimits,
 };
 
 use super::{Errand, bind::Extra, cost::Cost, enums::EnumChecks, versions::Versions};
@@ -56,6 +57,8 @@ pub(crate) struct ScopePlan {
     pub(crate) input_names: Vec<Text>,
     /// Units that wait for a unit, by [`Unit::successors`].
     pub(crate) successors: Vec<u32>,
+    /// For each unit, the one that starts after it although no connection joins them; empty if there is no such order.
+    pub(crate) next_in_sequence: Vec<Option<u32>>,
     /// How many units each unit waits for.
     pub(crate) waits: Vec<u32>,
     /// How many values its nodes give.
@@ -115,6 +118,7 @@ pub(crate) enum Work {
 pub(crate) struct CyclePlan {
     pub(crate) scope: u32,
     pub(crate) max_iterations: u32,
+    pub(crate) limits: CycleLimits,
     pub(crate) checks: Vec<CycleCheck>,
     /// Each member's output names, for the conditions.
     pub(crate) names: Vec<Vec<Text>>,

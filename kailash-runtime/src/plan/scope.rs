@@ -8,7 +8,7 @@ use std::{
 use kailash_core::{
     Error, Result, Text, Workflow,
     node::{Body, Effect, Whole},
-    workflow::{Edge, Node},
+    workflow::{CycleLimits, Edge, Node},
 };
 
 use super::{
@@ -20,6 +20,7 @@ use super::{
     model::{CycleCheck, CyclePlan, Member},
     order::order,
     pipeline,
+    sequence::sequence,
 };
 
 /// One workflow on its way into scopes.
@@ -108,7 +109,11 @@ impl Compiler<'_> {
             self.unit(source, &mut building, &groups[*group], &entering, placed, &inner)?;
         }
         let pairs = pairs.map(|(from, to)| (unit_of[from], unit_of[to])).collect();
-        Ok(building.finish(pairs))
+        let mut plan = building.finish(pairs);
+        if workflow.document().is_sequential() {
+            sequence(&mut plan);
+        }
+        Ok(plan)
     }
 
     fn unit(
@@ -246,6 +251,10 @@ impl Compiler<'_> {
             }
         }
         let checks = checks.into_iter().map(|(_, check)| check).collect();
+        let closing = placed.iter().filter(|(_, way)| *way == Way::Back);
+        let limits = closing
+            .map(|(at, _)| CycleLimits::of(&workflow.document().connections[*at]))
+            .fold(CycleLimits::default(), CycleLimits::strictest);
         let names = output_names(workflow, &plan);
         let slot_of =
             |edge: &Edge| plan.members[member_of(edge.from) as usize].slots.start + position(edge.output);
@@ -256,7 +265,7 @@ impl Compiler<'_> {
             building.member(workflow, member.node as usize);
         }
         self.scopes[scope as usize] = plan;
-        Ok(Work::Cycle(Box::new(CyclePlan { scope, max_iterations, checks, names, back_slots })))
+        Ok(Work::Cycle(Box::new(CyclePlan { scope, max_iterations, limits, checks, names, back_slots })))
     }
 }
 

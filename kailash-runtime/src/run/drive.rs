@@ -71,6 +71,8 @@ pub(super) struct State {
     pub(super) kept: HashMap<UnitKey, Ready>,
     /// When nested workflows began; kept only while somebody listens.
     pub(super) opened: HashMap<UnitKey, Monotonic>,
+    /// When cycles with a time limit started in this process.
+    pub(super) cycle_starts: HashMap<UnitKey, Monotonic>,
     /// What the journal is still to be told, if there is one.
     pub(super) scribe: Option<Scribe>,
     /// The task that carries what the journal is told, once there is one.
@@ -122,6 +124,7 @@ impl Run {
             helpers: 0,
             failed_members: HashMap::new(),
             opened: HashMap::new(),
+            cycle_starts: HashMap::new(),
             asleep: Asleep::new(signals),
             kept: HashMap::new(),
             scribe,

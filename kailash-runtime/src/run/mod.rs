@@ -3,6 +3,7 @@
 mod asleep;
 mod attempt;
 mod body;
+mod cycle_timeout;
 mod drive;
 mod engine;
 mod error;

@@ -44,7 +44,7 @@ impl Run {
             if self.shared.cancelled.load(Ordering::Relaxed) {
                 return true;
             }
-            let next = state.schedule.next();
+            let next = self.next_ready(state);
             if self.shared.events.is_some() {
                 self.tell_notes(state);
             }

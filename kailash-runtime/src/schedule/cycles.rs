@@ -5,6 +5,7 @@ use std::sync::Arc;
 use kailash_core::{Error, ErrorKind, MAX_DEPTH, Map, Result, Retry, Value, node::UnitKey};
 
 use super::{
+    cycle_limits::exceeds_memory,
     frame::{Frame, Status},
     scopes::named,
     state::{Note, Schedule},
@@ -41,12 +42,29 @@ impl Schedule {
                     Error::new(ErrorKind::Limit, "value.depth", message).with_retry(Retry::Never),
                 );
             }
-            let mut next = Frame::open(frame.scope, scope, Some(unit), frame.outer);
-            next.lost = frame.lost;
-            next.previous = frame.slots;
-            next.iteration = iteration + 1;
-            return self.enter(next);
+            if !exceeds_memory(cycle, &frame) {
+                return match cycle.limits.timeout {
+                    Some(timeout) => self.pause_cycle(unit, timeout, frame),
+                    None => self.next_turn(unit, scope, frame),
+                };
+            }
+            let node = scope.unit_name(0);
+            tracing::warn!(target: "kailash::data", %node, iteration, "a cycle ends early because it exceeds its `memory_limit`");
         }
+        self.end_cycle(unit, frame);
+    }
+
+    /// Starts the iteration after `frame`.
+    pub(super) fn next_turn(&mut self, unit: UnitKey, scope: &ScopePlan, frame: Frame) {
+        let mut next = Frame::open(frame.scope, scope, Some(unit), frame.outer);
+        next.lost = frame.lost;
+        next.previous = frame.slots;
+        next.iteration = frame.iteration + 1;
+        self.enter(next);
+    }
+
+    /// Ends a cycle with the results of the iteration `frame`.
+    pub(super) fn end_cycle(&mut self, unit: UnitKey, frame: Frame) {
         let failed = frame.failed;
         self.take_turn(unit, frame);
         if failed { self.after_failure(unit) } else { self.advance(unit, Status::Done, false) }

@@ -19,7 +19,7 @@ pub(super) fn gather(
     bound: &Bound,
     inputs: &mut Inputs,
 ) -> Result<bool> {
-    if unit.plain && frame.reads.is_empty() {
+    if unit.plain && frame.reads.is_empty() && !bound.replaces_any() {
         if gather_plain(frame, plan.unit_inputs(unit), bound, inputs) {
             return Ok(true);
         }
@@ -68,6 +68,10 @@ pub(super) fn gather_any(
     for (input, name) in plan.named_inputs(range) {
         let wired = match &input.sources {
             Sources::None => None,
+            sources if bound.replaces(input.bound) => {
+                discard(frame, plan, sources, name, &mut alive);
+                None
+            }
             Sources::One(wire) => read(frame, plan, wire, name, &mut alive)?,
             Sources::Many(wires) => {
                 let mut last = None;
@@ -98,6 +102,20 @@ pub(super) fn gather_any(
         inputs.push(value);
     }
     Ok(Gathered { alive, lacking })
+}
+
+/// Reads connections whose value a run parameter replaces. They still decide whether a branch leads to the node.
+#[cold]
+fn discard(frame: &mut Frame, plan: &ScopePlan, sources: &Sources, name: &Text, alive: &mut bool) {
+    let wires = match sources {
+        Sources::None => &[][..],
+        Sources::One(wire) => std::slice::from_ref(wire),
+        Sources::Many(wires) => plan.wires(wires),
+    };
+    for wire in wires {
+        // A dot path that leads nowhere does not matter for a value that is not used.
+        drop(read(frame, plan, wire, name, alive));
+    }
 }
 
 fn read(

@@ -10,6 +10,7 @@
 //! A cycle, a nested workflow or a foreach opens *frames*: arrays of their own for each turn or item. Frame numbers are
 //! never used twice, so that a result that comes too late finds nobody.
 
+mod cycle_limits;
 mod cycles;
 mod frame;
 mod gather;
@@ -19,5 +20,6 @@ mod state;
 #[cfg(all(test, feature = "testing"))]
 mod tests;
 
+pub(crate) use cycle_limits::{TimeCheck, TimedCycle};
 pub(crate) use frame::{Lineage, Status};
 pub(crate) use state::{Failure, Note, Ready, Schedule, SuspendedAttempt, too_many};

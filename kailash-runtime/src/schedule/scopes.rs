@@ -8,6 +8,7 @@ use kailash_core::{
 };
 
 use super::{
+    cycle_limits::TimedCycle,
     frame::{Caught, Frame, Status},
     state::{Note, Schedule},
 };
@@ -48,6 +49,9 @@ impl Schedule {
         }
         match work {
             Work::Cycle(cycle) => {
+                if cycle.limits.timeout.is_some() {
+                    self.timed.events.push_back(TimedCycle::Started(unit));
+                }
                 let outer = outer(&mut inputs);
                 let turn = Frame::open(cycle.scope, &plan.scopes[cycle.scope as usize], Some(unit), outer);
                 self.enter(Frame { lost, ..turn });

@@ -13,6 +13,7 @@ use kailash_core::{
 use serde::{Deserialize, Serialize};
 
 use super::{
+    cycle_limits::TimedCycles,
     frame::{Frame, Lineage, Status},
     gather::gather,
     scopes::{Catcher, EachState},
@@ -82,6 +83,7 @@ pub(crate) struct Schedule {
     pub(super) frames: Vec<Option<Box<Frame>>>,
     ready: VecDeque<UnitKey>,
     pub(super) each: HashMap<UnitKey, EachState>,
+    pub(super) timed: TimedCycles,
     policy: FailurePolicy,
     failures: Vec<Failure>,
     stopped: bool,
@@ -109,6 +111,7 @@ impl Schedule {
             frames: Vec::new(),
             ready: VecDeque::new(),
             each: HashMap::new(),
+            timed: TimedCycles::default(),
             policy,
             failures: Vec::new(),
             stopped: false,
@@ -125,7 +128,7 @@ impl Schedule {
 
     /// Whether [`Schedule::next`] may find something.
     pub(crate) fn has_ready(&self) -> bool {
-        !self.ready.is_empty()
+        !self.ready.is_empty() || !self.timed.events.is_empty()
     }
 
     /// Ends the run: nothing more becomes ready, and completions are ignored.
@@ -290,7 +293,8 @@ impl Schedule {
         if poison {
             frame.poison(successors);
         }
-        for successor in successors {
+        let in_sequence = scope.next_in_sequence.get(unit.node as usize).and_then(Option::as_ref);
+        for successor in successors.iter().chain(in_sequence) {
             let waits = &mut frame.waits[*successor as usize];
             *waits -= 1;
             if *waits == 0 {

@@ -56,7 +56,7 @@ pub struct AsyncPythonCode {
     #[serde(default)]
     ready_modules: bool,
     /// Whether a data frame reaches other Python code as one, and a map whose keys were numbers can be read by them.
-    /// Other nodes see such a frame as a map of `$frame`.
+    /// Other nodes see such a frame as a map of `$frame`. NaN and infinities pass, too.
     #[serde(default)]
     pass_objects: bool,
     /// Whether the code has `get_workflow_context(key)` and `set_workflow_context(key, value)`. They read and change the

@@ -18,7 +18,7 @@ pub(crate) struct Environment {
     pub(crate) context: bool,
     /// Whether `data` stays the input for every transformation.
     pub(crate) fixed_data: bool,
-    /// Whether data frames, and maps whose keys are numbers, reach other Python code as such.
+    /// Whether data frames, NaN, infinities and maps whose keys are numbers reach other Python code as such.
     pub(crate) objects: bool,
 }
 

@@ -4,6 +4,7 @@ mod assigned;
 mod async_python_code;
 mod data_transformer;
 pub(crate) mod environment;
+mod non_finite;
 pub mod python;
 mod python_code;
 pub(crate) mod script;

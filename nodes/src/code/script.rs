@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     environment::Environment,
+    non_finite,
     python::{Call, Mode, PythonError, PythonPool, Sandbox},
 };
 use crate::logic::variables;
@@ -111,14 +112,20 @@ impl Script {
         if !reply.printed.is_empty() {
             tracing::info!(target: "kailash::python", unit = %cx.unit(), "{}", reply.printed.trim_end());
         }
-        Value::from_json_slice(&reply.value).map_err(|error| {
+        let value = Value::from_json_slice(&reply.value).map_err(|error| {
             let message = format!("the result is no value: {}", error.message());
             Error::invalid("python.value", message).at("result")
-        })
+        })?;
+        let tagged = self.environment.objects && non_finite::has_tag(&reply.value);
+        Ok(if tagged { non_finite::untag(&value) } else { value })
     }
 
     fn call(&self, given: &Map) -> Result<Call> {
-        let inputs = serde_json::to_vec(given).map_err(|error| {
+        let inputs = match serde_json::to_vec(given) {
+            Err(_) if self.environment.objects => serde_json::to_vec(&non_finite::tag_fields(given)),
+            encoded => encoded,
+        };
+        let inputs = inputs.map_err(|error| {
             let wrong = given.iter().find(|(_, value)| value.to_json().is_err());
             let error = Error::invalid("python.value", format!("an input cannot go to python: {error}"));
             match wrong {

@@ -8,14 +8,28 @@ use kailash_core::{
     value,
 };
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 /// How many values are kept, and how many of them the metrics show.
 const KEPT: usize = 100;
 const SHOWN: usize = 10;
 
+/// The fields of [`Criterion`]. Each is also an input, which replaces it.
+pub(super) const FIELDS: [&str; 8] = [
+    "threshold",
+    "mode",
+    "stability_window",
+    "min_variance",
+    "improvement_window",
+    "min_improvement",
+    "early_stop_iterations",
+    "patience",
+];
+/// The position of the first of these inputs.
+const FIRST_FIELD: usize = 3;
+
 /// When a value has converged.
-#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Criterion {
     /// The value to reach.
@@ -51,7 +65,7 @@ impl Default for Criterion {
     }
 }
 
-#[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Mode {
     Threshold,
@@ -223,16 +237,22 @@ impl NodeType for ConvergenceReport {
             "logic",
             "Says whether a value has converged, with the metrics of the SDK.",
         )
-        .inputs([
-            Input::with_default(
-                "value",
-                Kind::Any,
-                0.0,
-                "The value of this turn: a number, or true or false.",
+        .inputs(
+            [
+                Input::with_default(
+                    "value",
+                    Kind::Any,
+                    0.0,
+                    "The value of this turn: a number, or true or false.",
+                ),
+                Input::optional("data", Kind::Any, "Anything to pass on."),
+                Input::optional("_cycle_state", Kind::Map, "The output `_cycle_state` of the turn before."),
+            ]
+            .into_iter()
+            .chain(
+                FIELDS.map(|name| Input::optional(name, Kind::Any, "Replaces this field of `criterion`.")),
             ),
-            Input::optional("data", Kind::Any, "Anything to pass on."),
-            Input::optional("_cycle_state", Kind::Map, "The output `_cycle_state` of the turn before."),
-        ])
+        )
         .outputs([
             Output::new("converged", Kind::Bool, "Whether the value has converged."),
             Output::new("reason", Kind::Text, "Why, for people."),
@@ -248,6 +268,33 @@ impl NodeType for ConvergenceReport {
         let criterion = self.criterion.clone();
         Ok(Body::compute(move |mut inputs: Inputs, _: &Context| report(&criterion, &mut inputs)))
     }
+
+    fn overrides() -> &'static [(&'static str, &'static [&'static str])] {
+        &[
+            ("threshold", &["criterion"]),
+            ("mode", &["criterion"]),
+            ("stability_window", &["criterion"]),
+            ("min_variance", &["criterion"]),
+            ("improvement_window", &["criterion"]),
+            ("min_improvement", &["criterion"]),
+            ("early_stop_iterations", &["criterion"]),
+            ("patience", &["criterion"]),
+        ]
+    }
+}
+
+/// `criterion` with the fields that inputs replace.
+fn replaced(criterion: &Criterion, inputs: &mut Inputs) -> Result<Criterion> {
+    let given = FIELDS.into_iter().zip(FIRST_FIELD..).filter_map(|(name, at)| {
+        inputs.take(at).filter(|value| !value.is_null()).map(|value| (name.into(), value))
+    });
+    let given: Map = given.collect();
+    if given.is_empty() {
+        return Ok(criterion.clone());
+    }
+    let mut fields = kailash_core::to_value(criterion)?.into_map().unwrap_or_default();
+    fields.extend(given);
+    kailash_core::from_value(&fields.into())
 }
 
 fn report(criterion: &Criterion, inputs: &mut Inputs) -> Result<Outcome> {
@@ -256,7 +303,7 @@ fn report(criterion: &Criterion, inputs: &mut Inputs) -> Result<Outcome> {
         None | Some(Value::Null) => State::default(),
         Some(state) => kailash_core::from_value(&state)?,
     };
-    let verdict = criterion.judge(number(&value)?, value.as_bool().is_some(), state);
+    let verdict = replaced(criterion, inputs)?.judge(number(&value)?, value.as_bool().is_some(), state);
     let iteration = verdict.metrics.get("iteration").cloned();
     let outputs = [
         Some(verdict.converged.into()),

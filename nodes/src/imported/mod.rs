@@ -29,20 +29,7 @@ pub(crate) fn convergence_checker() -> SdkNode {
             return;
         }
         let mut criterion = Map::new();
-        for key in [
-            "threshold",
-            "mode",
-            "stability_window",
-            "min_variance",
-            "improvement_window",
-            "min_improvement",
-            "early_stop_iterations",
-            "patience",
-        ] {
-            if config.has_input(key) {
-                let message = format!("`{key}` cannot come from a connection: set it in the config");
-                config.refuse(key, message);
-            }
+        for key in convergence::FIELDS {
             if let Some(value) = config.take(key) {
                 criterion.insert(key, value);
             }

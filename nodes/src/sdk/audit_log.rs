@@ -2,14 +2,20 @@
 
 use kailash_core::{
     Kind, Map, Result, Value,
-    node::{Body, Context, Effect, Input, Inputs, Output, Outputs, Spec},
+    import::SdkConfig,
+    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Spec},
 };
+use schemars::JsonSchema;
+use serde::Deserialize;
 
 use super::parameter::text;
 
 /// The SDK's parameters.
 pub(super) const KEYS: &[&str] =
     &["event_data", "event_type", "user_id", "message", "log_level", "include_timestamp", "output_format"];
+
+/// The parameters that the SDK's node reads from connections and run parameters only, each with its input here.
+const EVENT: [(&str, usize); 4] = [("event_data", 0), ("event_type", 1), ("user_id", 2), ("message", 3)];
 
 /// Parts of names whose values are secrets.
 const SECRETS: [&str; 10] = [
@@ -30,7 +36,28 @@ const LONGEST_DATA: usize = 256;
 const LONGEST_NAME: usize = 128;
 const LONGEST_MESSAGE: usize = 512;
 
-pub(super) fn spec() -> Spec {
+/// Makes an entry about an event and writes it to the host's log.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SdkAuditLog {
+    /// Values for `event_data`, `event_type`, `user_id` and `message` that go to the log only, not to the outputs.
+    #[serde(default)]
+    #[schemars(with = "serde_json::Map<String, serde_json::Value>")]
+    log_fields: Map,
+}
+
+impl NodeType for SdkAuditLog {
+    fn spec() -> Spec {
+        spec()
+    }
+
+    fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
+        let fields = self.log_fields.clone();
+        Ok(Body::inline(move |inputs, cx| run(inputs, &fields, cx).map(Into::into)))
+    }
+}
+
+fn spec() -> Spec {
     Spec::new("SDKAuditLog", "sdk", "Makes an entry about an event and writes it to the host's log.")
         .inputs([
             Input::required(
@@ -78,35 +105,84 @@ pub(super) fn spec() -> Spec {
         .effect(Effect::Effectful)
 }
 
-pub(super) fn body() -> Body {
-    Body::inline(|inputs, cx| run(inputs, cx).map(Into::into))
+/// Moves the configured fields of the event to `log_fields`. The SDK leaves them out of the outputs, and so does this node;
+/// the log keeps them, because an audit record must not lose its user or message.
+pub(super) fn translate(config: &mut SdkConfig<'_>) {
+    let mut fields = Map::new();
+    for (key, _) in EVENT {
+        let Some(value) = config.take(key).filter(|_| !config.has_input(key)) else { continue };
+        if key == "event_data" {
+            config.set(key, Map::new());
+        }
+        let is_default =
+            matches!((key, value.as_str()), ("event_type", Some("info")) | ("message", Some("")));
+        if !is_default {
+            let message = format!(
+                "`{key}` from the config goes to the log but, as in the SDK, not to the outputs: connect it, or use the type AuditLog"
+            );
+            config.warn(key, message);
+            fields.insert(key, value);
+        }
+    }
+    if !fields.is_empty() {
+        config.set("log_fields", fields);
+    }
 }
 
-fn run(mut inputs: Inputs, cx: &Context) -> Result<Outputs> {
-    let data = redacted(inputs.take(0).unwrap_or_default());
-    let event = clean(&text(&inputs, 1).unwrap_or("info".into()), LONGEST_NAME);
-    let user = text(&inputs, 2).map(|user| clean(&user, LONGEST_NAME));
-    let message = clean(&text(&inputs, 3).unwrap_or_default(), LONGEST_MESSAGE);
-    let time = cx.clock().now().to_string();
-    let mut entry = Map::with_capacity(5);
-    entry.insert("event_type", event.as_str());
-    entry.insert("message", message.as_str());
-    entry.insert("user_id", user.clone());
-    entry.insert("data", data);
-    let with_time = inputs.bool(5)?.unwrap_or(true);
-    if with_time {
-        entry.insert("timestamp", time.as_str());
+/// An event without secrets and control characters.
+struct Event {
+    kind: String,
+    message: String,
+    user: Option<String>,
+    data: Value,
+}
+
+impl Event {
+    fn of(inputs: &Inputs) -> Self {
+        Self {
+            kind: clean(&text(inputs, 1).unwrap_or("info".into()), LONGEST_NAME),
+            message: clean(&text(inputs, 3).unwrap_or_default(), LONGEST_MESSAGE),
+            user: text(inputs, 2).map(|user| clean(&user, LONGEST_NAME)),
+            data: redacted(inputs.get(0).cloned().unwrap_or_default()),
+        }
     }
-    let entry = Value::from(entry);
+
+    /// The event for the log: `fields` replace the inputs.
+    fn for_log(inputs: &mut Inputs, fields: &Map) -> Self {
+        for (key, index) in EVENT {
+            if let Some(value) = fields.get(key) {
+                inputs.set(index, value.clone());
+            }
+        }
+        Self::of(inputs)
+    }
+
+    fn entry(&self, time: Option<&str>) -> Value {
+        let mut entry = Map::with_capacity(5);
+        entry.insert("event_type", self.kind.as_str());
+        entry.insert("message", self.message.as_str());
+        entry.insert("user_id", self.user.clone());
+        entry.insert("data", self.data.clone());
+        if let Some(time) = time {
+            entry.insert("timestamp", time);
+        }
+        entry.into()
+    }
+}
+
+fn run(mut inputs: Inputs, log_fields: &Map, cx: &Context) -> Result<Outputs> {
+    let time = inputs.bool(5)?.unwrap_or(true).then(|| cx.clock().now().to_string());
+    let event = Event::of(&inputs);
+    let logged = Event::for_log(&mut inputs, log_fields);
     let line = if text(&inputs, 6).is_none_or(|format| format == "json") {
-        entry.to_json()?
+        logged.entry(time.as_deref()).to_json()?
     } else {
-        let data = entry.get("data").map(Value::to_json).transpose()?.unwrap_or_default();
-        format!("[{event}] {message} - User: {} - Data: {data}", user.as_deref().unwrap_or("none"))
+        let (user, data) = (logged.user.as_deref().unwrap_or("none"), logged.data.to_json()?);
+        format!("[{}] {} - User: {user} - Data: {data}", logged.kind, logged.message)
     };
-    write(&event, &text(&inputs, 4).unwrap_or("INFO".into()), &line);
-    let time = if with_time { time.into() } else { Value::Null };
-    Ok([entry, true.into(), event.into(), time].into_iter().map(Some).collect())
+    write(&logged.kind, &text(&inputs, 4).unwrap_or("INFO".into()), &line);
+    let entry = event.entry(time.as_deref());
+    Ok([entry, true.into(), event.kind.into(), time.into()].into_iter().map(Some).collect())
 }
 
 /// Writes `line` at the level of `event`, unless that is below `lowest`.

@@ -25,7 +25,7 @@ pub use output_form::OutputForm;
 /// # Errors
 /// A name that is taken.
 pub fn register(registry: &mut Registry) -> Result<()> {
-    registry.register_body(audit_log::spec(), |_| Ok(audit_log::body()))?;
+    registry.register::<audit_log::SdkAuditLog>()?;
     registry.register_body(batch_processor::spec(), batch_processor::build)?;
     registry.register_body(cache::spec(), cache::build)?;
     registry.register_body(health_check::spec(), health_check::build)?;
@@ -60,6 +60,7 @@ fn only(config: &mut SdkConfig<'_>, key: &str, accepted: &[Value], reason: &str)
 pub(crate) fn audit_log(config: &mut SdkConfig<'_>) {
     if is_of_sdk(config, audit_log::KEYS) {
         config.set_type("SDKAuditLog");
+        audit_log::translate(config);
     }
 }
 

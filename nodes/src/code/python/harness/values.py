@@ -25,7 +25,8 @@ def numpy_if_there():
 
 OBJECTS = b'"objects":true'  # in the environment of a call, which comes last
 NUMBER_KEY = None  # a pattern of `"1":` in JSON, made at its first use
-FRAMES = [False]  # whether a data frame stays one on its way to other Python code
+FRAMES = [False]  # whether data frames and non-finite numbers stay what they are on their way to other Python code
+NON_FINITE = ("nan", "inf", "-inf")  # what {"$float": ...} can hold
 
 
 def keep_frames(keep):
@@ -87,6 +88,8 @@ def revive(pairs):
         return binascii.a2b_base64(pairs["$bytes"])
     if "$array" in pairs:
         return revive_array(**pairs["$array"])
+    if pairs.get("$float") in NON_FINITE:
+        return float(pairs["$float"])
     if "$frame" in pairs:
         import pandas
 
@@ -180,11 +183,31 @@ _encode = json.JSONEncoder(
 def encode(value):
     """The value as UTF-8 JSON; NotJson names the place of what does not fit."""
     try:
-        return _encode(value).encode("utf-8")
+        try:
+            text = _encode(value)
+        except ValueError:
+            if not FRAMES[0]:
+                raise
+            text = _encode(tag_non_finite(value))
+        return text.encode("utf-8")
     except MemoryError:
         raise
     except Exception as error:
         raise NotJson(misfit(value, "result", ()) or "result: %s" % error) from None
+
+
+def tag_non_finite(value):
+    """A copy of the value in which NaN and infinities are {"$float": ...}."""
+    if isinstance(value, float):
+        name = repr(float(value))
+        return {"$float": name} if name in NON_FINITE else value
+    if value is None or isinstance(value, (str, int)):
+        return value
+    if isinstance(value, dict):
+        return {key: tag_non_finite(item) for key, item in value.items()}
+    if isinstance(value, (list, tuple)):
+        return [tag_non_finite(item) for item in value]
+    return tag_non_finite(plain(value))
 
 
 def misfit(value, place, above):
@@ -198,7 +221,7 @@ def misfit(value, place, above):
             return "%s holds half a surrogate pair, which is not text" % place
         return None
     if isinstance(value, float):
-        if value != value or value in (float("inf"), float("-inf")):
+        if not FRAMES[0] and repr(float(value)) in NON_FINITE:
             return "%s is %r, which JSON cannot hold" % (place, float(value))
         return None
     if isinstance(value, int):

@@ -1,0 +1,103 @@
+//! The time and memory limits of cycles.
+//!
+//! The scheduler has no clock. A cycle with a time limit pauses between two iterations until the driver has checked it.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
+
+use kailash_core::{Value, node::UnitKey};
+
+use super::{frame::Frame, state::Schedule};
+use crate::plan::CyclePlan;
+
+/// What the driver must know of a cycle with a time limit.
+pub(crate) enum TimedCycle {
+    /// Its first iteration starts.
+    Started(UnitKey),
+    /// It waits for [`Schedule::resume_cycle`].
+    Paused(TimeCheck),
+}
+
+/// A cycle between two iterations.
+pub(crate) struct TimeCheck {
+    pub(crate) unit: UnitKey,
+    /// The scope inside the cycle.
+    pub(crate) scope: u32,
+    /// The iteration that is complete.
+    pub(crate) iteration: u32,
+    pub(crate) timeout: Duration,
+}
+
+/// The cycles of a run that have a time limit.
+#[derive(Default)]
+pub(super) struct TimedCycles {
+    pub(super) events: VecDeque<TimedCycle>,
+    /// The last iteration of each paused cycle.
+    paused: HashMap<UnitKey, Frame>,
+}
+
+impl Schedule {
+    /// The next event of a cycle with a time limit.
+    #[inline]
+    pub(crate) fn next_timed(&mut self) -> Option<TimedCycle> {
+        self.timed.events.pop_front()
+    }
+
+    pub(super) fn pause_cycle(&mut self, unit: UnitKey, timeout: Duration, frame: Frame) {
+        let check = TimeCheck { unit, scope: frame.scope, iteration: frame.iteration, timeout };
+        self.timed.events.push_back(TimedCycle::Paused(check));
+        self.timed.paused.insert(unit, frame);
+    }
+
+    /// Ends a paused cycle if its time has `expired`, or starts its next iteration.
+    pub(crate) fn resume_cycle(&mut self, unit: UnitKey, expired: bool) {
+        let Some(frame) = self.timed.paused.remove(&unit) else { return };
+        if !self.is_live(unit) {
+            return;
+        }
+        if expired {
+            self.end_cycle(unit, frame);
+        } else {
+            let plan = Arc::clone(&self.plan);
+            self.next_turn(unit, &plan.scopes[frame.scope as usize], frame);
+        }
+    }
+}
+
+/// Whether the values for the next iteration exceed those that entered the cycle by more than its memory limit.
+pub(super) fn exceeds_memory(cycle: &CyclePlan, frame: &Frame) -> bool {
+    let Some(limit) = cycle.limits.memory else { return false };
+    let limit = limit.saturating_add(size(frame.outer.iter().flatten().collect(), u64::MAX));
+    let mut slots = cycle.back_slots.clone();
+    slots.sort_unstable();
+    slots.dedup();
+    size(slots.iter().filter_map(|slot| frame.slots[*slot as usize].as_ref()).collect(), limit) > limit
+}
+
+/// About how many bytes `values` hold. Counting stops above `most`.
+fn size(mut values: Vec<&Value>, most: u64) -> u64 {
+    let mut total = 0_u64;
+    while total <= most
+        && let Some(value) = values.pop()
+    {
+        let content = match value {
+            Value::Str(text) => text.len(),
+            Value::Bytes(bytes) => bytes.len(),
+            Value::Array(array) => size_of::<f64>() * array.len(),
+            Value::List(items) => {
+                values.extend(items.iter());
+                0
+            }
+            Value::Map(map) => {
+                values.extend(map.values());
+                map.keys().map(|key| key.len()).sum()
+            }
+            _ => 0,
+        };
+        total = total.saturating_add((size_of::<Value>() + content) as u64);
+    }
+    total
+}
