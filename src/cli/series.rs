@@ -24,7 +24,7 @@ pub(super) struct TimeColumn {
 #[derive(Debug, Default, clap::Args)]
 #[command(next_help_heading = "How the file is read, where it is not recognised")]
 struct TableOptions {
-    /// The sheet of a workbook [default: the first visible one with cells]
+    /// The sheet of a workbook [default: the first visible one with a table]
     #[arg(long, value_name = "NAME")]
     sheet: Option<String>,
     /// The character between two cells

@@ -8,9 +8,9 @@ import openpyxl
 import xlwt
 from odf import opendocument, table, text
 
-# An empty first sheet, a title of two lines, and a table that begins in column B.
+# A cover sheet, a title of two lines, and a table that begins in column B.
 SHEETS = {
-    "Cover": [],
+    "Cover": [["Exported from the shop"]],
     "Orders": [
         [],
         [None, "Orders of March\nDresden"],

@@ -31,7 +31,7 @@ pub(in crate::data) struct CsvReader {
     infer_types: bool,
     /// Types of columns by name, such as `{ zip: text, price: number }`: text, integer, number, boolean or time.
     types: BTreeMap<String, ColumnType>,
-    /// The sheet of a workbook; the first visible one with cells if it is not set.
+    /// The sheet of a workbook; the first visible one with a table if it is not set.
     sheet: Option<String>,
     /// The decimal sign of typed numbers, `.` or `,`; recognised if it is not set.
     decimal: Option<char>,

@@ -49,7 +49,7 @@ pub enum Inference {
 pub struct TableSettings {
     /// Whether the first row names the columns.
     pub headers: bool,
-    /// The sheet of a workbook; the first visible one with cells if it is not set.
+    /// The sheet of a workbook; the first visible one with a table if it is not set.
     pub sheet: Option<String>,
     /// The character between two cells.
     pub delimiter: Option<char>,

@@ -40,7 +40,7 @@ pub(super) struct Sheet {
     pub(super) decimal: Option<char>,
 }
 
-/// Reads the sheet that `settings` name, or the first visible one with cells; `None` if `input` is no workbook. Blocks.
+/// Reads the sheet that `settings` name, or the first visible one with a table; `None` if `input` is no workbook. Blocks.
 pub(super) fn read(input: &Input, settings: &TableSettings) -> Result<Option<Sheet>> {
     let sheet = match input {
         Input::Bytes(bytes, _) => read_from(Cursor::new(bytes), settings),
@@ -77,18 +77,24 @@ fn read_from<R: Read + Seek>(mut source: R, settings: &TableSettings) -> Result<
         }
     };
     let decimal = settings.decimal.unwrap_or(if settings.thousands == Some('.') { ',' } else { '.' });
+    let mut chosen: Option<(&str, SheetText)> = None;
     for name in candidates {
         let mut text = SheetText::new(decimal, limits.text_bytes);
         write_cells(&mut workbook, name, &mut text)?;
-        if !text.is_empty() {
-            return Ok(Some(Sheet {
-                picked: (settings.sheet.is_none() && sheets.len() > 1).then(|| name.to_owned()),
-                decimal: text.has_ambiguous_numbers().then_some(decimal),
-                text: text.finish(),
-            }));
+        if !text.is_cover() {
+            chosen = Some((name, text));
+            break;
         }
+        chosen = chosen.or((!text.is_empty()).then_some((name, text)));
     }
-    Ok(Some(Sheet { text: Vec::new(), picked: None, decimal: None }))
+    let Some((name, text)) = chosen else {
+        return Ok(Some(Sheet { text: Vec::new(), picked: None, decimal: None }));
+    };
+    Ok(Some(Sheet {
+        picked: (settings.sheet.is_none() && sheets.len() > 1).then(|| name.to_owned()),
+        decimal: text.has_ambiguous_numbers().then_some(decimal),
+        text: text.finish(),
+    }))
 }
 
 fn open<R: Read + Seek>(mut source: R, head: &[u8], limits: Limits) -> Result<Sheets<R>> {

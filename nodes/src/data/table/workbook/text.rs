@@ -29,6 +29,7 @@ pub(super) struct SheetText {
     /// Row and column of the last cell.
     last: Option<(u32, u32)>,
     first_column: u32,
+    cells: u64,
     decimal: char,
     has_ambiguous_numbers: bool,
     max_bytes: u64,
@@ -40,6 +41,7 @@ impl SheetText {
             text: Vec::new(),
             last: None,
             first_column: u32::MAX,
+            cells: 0,
             decimal,
             has_ambiguous_numbers: false,
             max_bytes,
@@ -47,7 +49,12 @@ impl SheetText {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.last.is_none()
+        self.cells == 0
+    }
+
+    /// Whether the sheet has at most a title and a note.
+    pub(super) fn is_cover(&self) -> bool {
+        self.cells <= 2
     }
 
     pub(super) fn has_ambiguous_numbers(&self) -> bool {
@@ -79,6 +86,7 @@ impl SheetText {
             b'\r' => CARRIAGE_RETURN,
             other => other,
         }));
+        self.cells += 1;
         (self.last, self.first_column) = (Some((row, column)), self.first_column.min(column));
         Ok(())
     }
