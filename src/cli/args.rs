@@ -3,8 +3,8 @@
 use clap::{ArgAction, Parser, Subcommand};
 
 use super::{
-    cluster, completions, convert, detect, flow, forecast, graph, keys, monitor, new, nodes, resume, run,
-    runs, schema, serve, validate, warm,
+    audit, cluster, completions, convert, detect, flow, forecast, graph, keys, monitor, new, nodes, resume,
+    run, runs, schema, serve, validate, warm,
 };
 #[cfg(feature = "redis")]
 use super::{fleet, worker};
@@ -26,7 +26,7 @@ Data goes to stdout, talk to stderr. NO_COLOR turns colours off, RUST_LOG turns 
 #[command(name = "kailash", version, about, after_help = EXAMPLES, propagate_version = true)]
 #[command(arg_required_else_help = true, max_term_width = 110)]
 pub(super) struct Cli {
-    /// Log what is done, on stderr: -v what an operator cares about, -vv details, -vvv everything
+    /// Log what is done, on stderr: -v what an operator cares about, -vv details, -vvv all that Kailash logs
     #[arg(short, long, global = true, action = ArgAction::Count)]
     pub(super) verbose: u8,
     #[command(subcommand)]
@@ -52,6 +52,7 @@ pub(super) enum Command {
     Cluster(cluster::Args),
     Monitor(monitor::Args),
     Keys(keys::Args),
+    Audit(audit::Args),
     Validate(validate::Args),
     Nodes(nodes::Args),
     Schema(schema::Args),

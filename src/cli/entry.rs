@@ -12,7 +12,7 @@ use kailash_core::validate::Issue;
 use super::{
     answer,
     args::{Cli, Command},
-    cluster, completions, convert, detect, flow, forecast, graph, keys, logs, monitor, new, nodes,
+    audit, cluster, completions, convert, detect, flow, forecast, graph, keys, logs, monitor, new, nodes,
     refusal::Refusal,
     resume, run, runs, schema, serve,
     term::{Paint, err},
@@ -51,6 +51,7 @@ pub(crate) fn main() -> ExitCode {
         Command::Cluster(args) => cluster::main(args),
         Command::Monitor(args) => monitor::main(args),
         Command::Keys(args) => keys::main(args),
+        Command::Audit(args) => audit::main(args),
         Command::Validate(args) => validate::main(args),
         Command::Nodes(args) => nodes::main(args),
         Command::Schema(args) => schema::main(args),

@@ -17,6 +17,9 @@ use super::term::Paint;
 const INFO: &str = "info,openraft=error";
 const DETAILS: &str = "info,openraft=error,kailash=debug,kailash_core=debug,kailash_runtime=debug,kailash_nodes=debug,kailash_edge=debug";
 
+/// What `-vvv` logs. A target is a prefix, so this covers all crates of Kailash; libraries would drown them out.
+const EVERYTHING: &str = "info,openraft=error,kailash=trace";
+
 /// What is logged by default: that data is probably not what a workflow expects.
 const DATA: &str = "off,kailash::data=warn";
 
@@ -34,7 +37,7 @@ fn asked(verbose: u8) -> Option<String> {
         (_, 0) => None,
         (_, 1) => Some(INFO.to_owned()),
         (_, 2) => Some(DETAILS.to_owned()),
-        _ => Some("trace".to_owned()),
+        _ => Some(EVERYTHING.to_owned()),
     }
 }
 

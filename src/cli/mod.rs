@@ -8,6 +8,7 @@
 
 mod answer;
 mod args;
+mod audit;
 #[cfg(feature = "redis")]
 mod broker;
 mod cluster;
@@ -44,6 +45,7 @@ mod source;
 #[cfg(feature = "redis")]
 mod telemetry;
 mod term;
+mod time_argument;
 mod validate;
 mod warm;
 #[cfg(feature = "redis")]

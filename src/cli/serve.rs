@@ -5,19 +5,21 @@ use std::{path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 use anyhow::{Context, Result};
 use kailash::{
     host::{
-        Host, Tls,
+        Host, Tls, check_cluster_token,
         config::{Config, Layers, LogFormat},
+        exposure,
         keys::Keys,
     },
     http::{Listener, Socket},
 };
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::{
     logs::{self, Telemetry},
     refusal::Refusal,
-    term::err,
+    term::{Paint, clean, err},
 };
 
 const EXAMPLES: &str = "\
@@ -26,7 +28,7 @@ Examples:
   kailash serve --config host.toml
   kailash serve --workflows flows --listen 127.0.0.1:9000
   kailash serve --set runs.max_running=8 --set journal.keep_days=7
-  kailash serve --check --config host.toml           print the whole config, begin nothing
+  kailash serve --check --config host.toml           print the whole config and what it leaves open
 
 Logs go to stderr: `telemetry.log` says what, `info` at first; RUST_LOG and -v go before it. `telemetry.log_format=json`
 makes each an object.
@@ -63,7 +65,7 @@ pub(super) struct Args {
     /// Any setting
     #[arg(long, value_name = "SECTION.KEY=VALUE")]
     set: Vec<String>,
-    /// Print the config that all layers make and begin nothing
+    /// Print the config that all layers make, and on stderr what it leaves open; begin nothing
     #[arg(long)]
     check: bool,
 }
@@ -98,12 +100,27 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
     logs::filter(&config.telemetry).map_err(Refusal::from)?;
     if args.check {
         use std::io::Write;
-        Tls::open(&config).map_err(Refusal::from)?;
+        let tls = Tls::open(&config).map_err(Refusal::from)?;
+        check_cluster_token(&config).map_err(Refusal::from)?;
         kailash::host::prices::open(config.resources.prices.as_deref()).map_err(Refusal::from)?;
         let text = toml::to_string(&config).context("the config has no text")?;
         super::term::out().write_all(text.as_bytes())?;
+        let findings =
+            Keys::open(&config.host.data).and_then(|keys| exposure::findings(&config, &keys, tls.as_ref()));
+        for finding in findings.map_err(Refusal::from)? {
+            let head =
+                if finding.warning { Paint::stderr().red("warning") } else { Paint::stderr().yellow("open") };
+            writeln!(
+                err(),
+                "{head}[{}]: {}\n  hint: {}",
+                finding.code,
+                clean(&finding.message),
+                finding.hint
+            )?;
+        }
         return Ok(ExitCode::SUCCESS);
     }
+    raise_file_limit();
     let telemetry = Telemetry::begin(&config.telemetry, verbose).map_err(Refusal::from)?;
     let executor = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let executor = executor.context("cannot make an executor")?;
@@ -112,6 +129,18 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
     executor.shutdown_timeout(Duration::from_secs(1));
     telemetry.end();
     served
+}
+
+/// Raises the soft limit on open files: the usual 1,024 are fewer than the connections that a host accepts.
+fn raise_file_limit() {
+    // Not the hard limit itself: it may be a billion, and some child processes close every descriptor up to the limit.
+    const WANTED: u64 = 65_536;
+    let limit = getrlimit(Resource::Nofile);
+    let raised = Some(limit.maximum.map_or(WANTED, |maximum| maximum.min(WANTED)));
+    if limit.current.is_some() && limit.current < raised {
+        // With the lower limit, the listener closes idle connections earlier.
+        setrlimit(Resource::Nofile, Rlimit { current: raised, ..limit }).unwrap_or_default();
+    }
 }
 
 /// Says what goes on, in the form of the log.

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use kailash_core::{Error, Result};
 
-use super::{Tls, config::Config, private_folder};
+use super::{Tls, check_cluster_token, config::Config, keys::prepare_folder};
 
 /// The file of the id in the data folder.
 const FILE: &str = "host-id";
@@ -26,7 +26,8 @@ impl Identity {
     /// # Errors
     /// An id with other signs, a missing secret, files of TLS that do not fit, a folder that cannot be written.
     pub(super) fn open(config: &Config) -> Result<Self> {
-        private_folder(&config.host.data)?;
+        check_cluster_token(config)?;
+        prepare_folder(&config.host.data)?;
         let id = match &config.identity.id {
             Some(id) => id.clone(),
             None => kept(&config.host.data.join(FILE))?,

@@ -161,6 +161,15 @@ impl Metrics {
         lock(&self.0.registry).register_collector(Box::new(Standing(runs)));
     }
 
+    /// Adds the losses of the audit log, and when certificates expire.
+    pub(super) fn add_security(&self, audit: &super::audit::AuditLog, tls: Option<super::Tls>) {
+        let mut registry = lock(&self.0.registry);
+        registry.register("audit_lost", "Audit entries that could not be written", audit.lost());
+        if let Some(tls) = tls {
+            registry.register_collector(Box::new(tls));
+        }
+    }
+
     /// Adds what nodes count.
     pub(super) fn tell_of_nodes(&self, metrics: NodeMetrics) {
         lock(&self.0.nodes_own).register_collector(Box::new(NodeFamilies(metrics)));
@@ -230,6 +239,10 @@ impl Collector for Standing {
             let gauge = ConstGauge::new(i64::try_from(runs.count(status)).unwrap_or(i64::MAX));
             gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)?;
         }
+        let quarantined = ConstGauge::new(i64::try_from(runs.quarantined().len()).unwrap_or(i64::MAX));
+        let (name, help) =
+            ("runs_quarantined", "Runs that are not resumed after repeated crashes of the host");
+        quarantined.encode(encoder.encode_descriptor(name, help, None, quarantined.metric_type())?)?;
         let waits = ConstGauge::new(i64::from(runs.wait_for_journal()));
         let (name, help) = ("journal_waits_for_room", "Whether runs wait because the journal takes nothing");
         waits.encode(encoder.encode_descriptor(name, help, None, waits.metric_type())?)

@@ -5,12 +5,15 @@
 //!                                                     listeners ──> Runs     (stopped)
 //! ```
 
+pub mod audit;
 mod availability;
 pub(crate) mod caller_params;
 mod client;
 mod cluster;
+mod cluster_token;
 pub mod config;
 mod events;
+pub mod exposure;
 mod files;
 pub mod flows;
 mod identity;
@@ -42,6 +45,7 @@ pub mod workflows;
 
 pub use client::client_builder;
 pub use cluster::{Cluster, ClusterEvent};
+pub use cluster_token::check_cluster_token;
 pub use events::Bus;
 pub use files::random_hex;
 pub(crate) use files::whole_file;

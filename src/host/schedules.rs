@@ -21,7 +21,7 @@ use super::{
     Cluster,
     caller_params::{self, InputRights},
     config::{Config, ScheduleSection},
-    runs::{Request, Runs, SubmitKey},
+    runs::{Request, Runs, SubmitKey, Submitter},
     workflows::Workflows,
 };
 
@@ -124,7 +124,7 @@ impl Schedules {
             parent: None,
         };
         self.runs
-            .submit(request)
+            .submit_as(request, Submitter::internal(format!("schedule {}", schedule.name)))
             .await
             .map_err(|refused| placed(Error::invalid("schedule.refused", refused.to_string())))?;
         Ok(true)

@@ -10,8 +10,11 @@ use kailash_nodes::{Surroundings, ops::NodeMetrics};
 use kailash_runtime::Settings;
 
 use super::{
-    Bus, Cluster, Identity, Metrics, availability,
+    Bus, Cluster, Identity, Metrics,
+    audit::AuditLog,
+    availability,
     config::Config,
+    exposure,
     flows::Flows,
     keys::Keys,
     latencies::Latencies,
@@ -21,7 +24,7 @@ use super::{
     runtime, saved,
     schedules::Schedules,
     supervise::{Policy, Supervisor},
-    trace::Spans,
+    trace::{Spans, log_hook},
     warming::Warmer,
     webhook::Webhook,
     workflows::Workflows,
@@ -48,6 +51,8 @@ pub struct Host {
     pub bus: Bus,
     /// Who may do what.
     pub keys: Keys,
+    /// Who did what.
+    pub audit: AuditLog,
     /// The hosts it acts with.
     pub cluster: Cluster,
     /// What it knows of the machine, its runs, and what its nodes measure.
@@ -104,6 +109,8 @@ impl Host {
         spans: Spans,
     ) -> Result<Self> {
         let keys = Keys::open(&config.host.data)?;
+        let findings = exposure::findings(&config, &keys, identity.tls.as_ref())?;
+        findings.iter().filter(|finding| finding.warning).for_each(exposure::Finding::log);
         let monitoring = match services.get::<Monitoring>() {
             Some(own) => own.clone(),
             None => monitor::open(&config).await?,
@@ -125,7 +132,7 @@ impl Host {
         let settings = Settings {
             max_concurrency: config.runs.max_concurrency,
             timeout: (config.runs.timeout_s > 0).then(|| Duration::from_secs(config.runs.timeout_s)),
-            hooks: vec![metrics.hook(), spans.hook(), bus.hook()],
+            hooks: [metrics.hook(), spans.hook(), bus.hook()].into_iter().chain(log_hook()).collect(),
             tracer: Some(Arc::new(spans.clone())),
             journal: kept.as_ref().map(|kept| kept.journal.clone()),
             park: kept.is_some(),
@@ -135,16 +142,20 @@ impl Host {
             metrics.tell_of_nodes(kept.clone());
         }
         let mut supervisor = Supervisor::default();
+        // Started first, so that it stops last and writes the entries of all other tasks.
+        let audit = AuditLog::new(&config.host.data, &config.audit);
+        let writer = audit.clone();
+        supervisor.start("audit", Policy::Restart, move |stop| writer.clone().write_until(stop));
+        metrics.add_security(&audit, identity.tls.clone());
         let of_flows = services.clone();
         let runtime = runtime::make(&config, services, settings, &metrics, &mut supervisor).await?;
-        let limits = (config.runs.max_running, config.runs.max_waiting);
         if let Some(warming) = &warming {
             warming.serve(Arc::new(Warmer::new(workflows.clone(), &runtime)));
             saved::begin(warming, &mut supervisor);
         }
         let latencies = Latencies::new(monitoring.clone(), warming.clone());
-        let told = (metrics.clone(), spans, latencies);
-        let runs = Runs::new(runtime, kept, workflows.clone(), told, limits);
+        let told = (metrics.clone(), spans, latencies, audit.clone());
+        let runs = Runs::new(runtime, kept, workflows.clone(), told, &config.runs);
         runs.recover().await?;
         metrics.watch(runs.downgrade());
         cluster.tell(&metrics);
@@ -188,6 +199,7 @@ impl Host {
             metrics,
             bus,
             keys,
+            audit,
             cluster,
             monitoring,
             allocation,

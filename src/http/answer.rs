@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! {"run_id", "execution_id", "status", "workflow_id", "version", "began", "ended"?, "execution_time"?,
-//!  "outputs"?, "errors"?, "skipped"?, "waits"?}
+//!  "outputs"?, "errors"?, "skipped"?, "waits"?, "started_by"?, "quarantined"?}
 //! ```
 
 use std::cell::{Cell, RefCell};
@@ -17,8 +17,11 @@ use kailash_runtime::{NodeError, Results, Wait};
 use serde::{Serialize, Serializer};
 use serde_json::{Value as Json, json};
 
-use super::problem::Problem;
-use crate::host::runs::{Ended, Head};
+use super::{caller::Caller, problem::Problem};
+use crate::host::runs::{Ended, Head, RunOrigin};
+
+/// Stands for a message that the caller's key may not read.
+pub(super) const HIDDEN: &str = "hidden from this API key";
 
 /// A run as clients see it.
 #[derive(Serialize)]
@@ -43,6 +46,10 @@ pub(super) struct Told<'a> {
     skipped: Vec<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     waits: Option<&'a Wait>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    started_by: Option<RunOrigin>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    quarantined: bool,
 }
 
 /// What the nodes of a run gave, by node and output.
@@ -85,6 +92,8 @@ impl<'a> Told<'a> {
                 _ => Vec::new(),
             },
             waits: ended.wait.as_ref(),
+            started_by: None,
+            quarantined: false,
         }
     }
 
@@ -108,7 +117,28 @@ impl<'a> Told<'a> {
             errors: Vec::new(),
             skipped: Vec::new(),
             waits: None,
+            started_by: None,
+            quarantined: false,
         }
+    }
+
+    pub(super) fn started_by(self, origin: Option<RunOrigin>) -> Self {
+        Self { started_by: origin, ..self }
+    }
+
+    pub(super) fn quarantined(self, quarantined: bool) -> Self {
+        Self { quarantined, ..self }
+    }
+
+    /// Removes outputs, and messages that may quote values, unless `caller` reads them.
+    pub(super) fn visible_to(mut self, caller: &Caller) -> Self {
+        if !caller.sees_outputs() {
+            self.outputs = None;
+            for error in &mut self.errors {
+                (error["message"], error["place"], error["hint"]) = (HIDDEN.into(), Json::Null, Json::Null);
+            }
+        }
+        self
     }
 }
 

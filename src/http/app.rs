@@ -18,7 +18,9 @@ use super::{
     guard::{Guard, guard},
     monitor, nodes, openapi, page,
     problem::Problem,
-    runs, system, workflows,
+    runs,
+    streams::StreamCounts,
+    system, workflows,
 };
 use crate::host::{Host, config::HttpSection};
 
@@ -30,6 +32,7 @@ pub(super) struct Shared {
     pub(super) host: Arc<Host>,
     pub(super) config: HttpSection,
     pub(super) guard: Guard,
+    pub(super) streams: StreamCounts,
     pub(super) drawing: Drawing,
     /// Cancelled when no more is served: streams without end come to theirs.
     pub(super) stopping: CancellationToken,
@@ -38,8 +41,15 @@ pub(super) struct Shared {
 impl App {
     pub(super) fn new(host: Arc<Host>, address: SocketAddr, stopping: CancellationToken) -> Self {
         let config = host.config.http.clone();
-        let guard = Guard::new(&config, address);
-        Self(Arc::new(Shared { host, config, guard, drawing: Drawing::default(), stopping }))
+        let guard = Guard::new(&config, address, &host.keys);
+        Self(Arc::new(Shared {
+            host,
+            config,
+            guard,
+            streams: StreamCounts::default(),
+            drawing: Drawing::default(),
+            stopping,
+        }))
     }
 }
 
@@ -69,6 +79,7 @@ pub(super) fn routes() -> Vec<Route> {
         route(GET, "/health", system::health),
         route(GET, "/ready", system::ready),
         route(GET, "/metrics", system::metrics),
+        route(GET, "/security", system::security),
         route(GET, "/openapi.json", openapi::answer),
         route(GET, "/nodes", nodes::list),
         route(GET, "/nodes/{type}", nodes::one),
@@ -90,6 +101,7 @@ pub(super) fn routes() -> Vec<Route> {
         route(GET, "/runs/{run}/history", runs::history),
         route(GET, "/runs/{run}/events", events::of_run),
         route(POST, "/runs/{run}/cancel", runs::cancel),
+        route(POST, "/runs/{run}/resume", runs::resume),
         route(POST, "/runs/{run}/signal", runs::signal),
         route(GET, "/flows", flows::list),
         route(GET, "/flows/{name}", flows::one),

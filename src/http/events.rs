@@ -3,7 +3,6 @@
 use std::{convert::Infallible, pin::Pin, sync::Arc, time::Duration};
 
 use axum::{
-    Extension,
     body::Bytes,
     extract::{
         Query, State, WebSocketUpgrade,
@@ -23,7 +22,13 @@ use tokio::{
 };
 
 use super::{
-    answer::Told, app::App, guard::Reader, path::Path, problem::Problem, runs::asked_run, server::Place,
+    answer::{HIDDEN, Told},
+    app::App,
+    caller::{Caller, Reader},
+    path::Path,
+    problem::Problem,
+    runs::asked_run,
+    streams::StreamPermit,
     workflows::query,
 };
 use crate::host::runs::Submitted;
@@ -44,50 +49,94 @@ pub(super) struct Wanted {
     run: Option<RunId>,
 }
 
-impl Wanted {
-    fn takes(&self, event: &Event) -> bool {
-        self.run.is_none_or(|run| event.run == run)
+/// The events that one client asked for and may see.
+struct Subscription {
+    events: broadcast::Receiver<Arc<Event>>,
+    run: Option<RunId>,
+    app: App,
+    caller: Caller,
+}
+
+impl Subscription {
+    fn new(app: &App, caller: &Caller, run: Option<RunId>) -> Self {
+        Self { events: app.0.host.bus.watch(), run, app: app.clone(), caller: caller.clone() }
     }
+
+    async fn next(&mut self) -> Option<Next> {
+        loop {
+            match self.events.recv().await {
+                Ok(event)
+                    if self.run.is_none_or(|run| event.run == run)
+                        && self.caller.sees_run(&self.app, event.run) =>
+                {
+                    return Some(Next::Event(if self.caller.sees_outputs() {
+                        event
+                    } else {
+                        without_messages(event)
+                    }));
+                }
+                Ok(_) => {}
+                Err(RecvError::Lagged(missed)) => return Some(Next::Missed(missed)),
+                Err(RecvError::Closed) => return None,
+            }
+        }
+    }
+}
+
+/// Messages may quote values.
+fn without_messages(mut event: Arc<Event>) -> Arc<Event> {
+    if let What::NodeFailed { message, .. }
+    | What::NodeRetrying { message, .. }
+    | What::NodeProgress { message, .. } = &mut Arc::make_mut(&mut event).what
+    {
+        HIDDEN.clone_into(message);
+    }
+    event
 }
 
 /// `GET /events`
 pub(super) async fn all(
-    _: Reader,
+    Reader { 0: caller }: Reader,
     State(app): State<App>,
     wanted: Result<Query<Wanted>, axum::extract::rejection::QueryRejection>,
 ) -> Result<Response, Problem> {
-    let wanted = query(wanted)?;
-    Ok(until_the_end(&app, watching(app.0.host.bus.watch(), wanted, None)))
+    let (wanted, permit) = (query(wanted)?, StreamPermit::take(&app, &caller)?);
+    Ok(event_stream(permit, watching(Subscription::new(&app, &caller, wanted.run), None)))
 }
 
 /// `GET /runs/{run}/events`: until the run ends or is put aside.
 pub(super) async fn of_run(
-    _: Reader,
+    Reader { 0: caller }: Reader,
     State(app): State<App>,
     Path(run): Path<String>,
 ) -> Result<Response, Problem> {
-    let run = asked_run(&app, &run).await?;
+    let (run, permit) = (asked_run(&app, &run).await?, StreamPermit::take(&app, &caller)?);
     // Watched first, so that an end between both is not missed.
-    let events = app.0.host.bus.watch();
+    let events = Subscription::new(&app, &caller, Some(run));
     let head = app.0.host.runs.head(run)?;
     if head.status.is_end() {
-        return Ok(until_the_end(&app, stream::empty::<Result<Sent, Infallible>>()));
+        return Ok(event_stream(permit, stream::empty::<Result<Sent, Infallible>>()));
     }
-    Ok(until_the_end(&app, watching(events, Wanted { run: Some(run) }, Some(app.0.host.runs.over(run)))))
+    Ok(event_stream(permit, watching(events, Some(app.0.host.runs.over(run)))))
 }
 
 /// The events of a run that was just submitted, and how it ended.
-pub(super) fn of_submitted(app: &App, mut submitted: Submitted) -> Response {
-    let wanted = Wanted { run: Some(submitted.run) };
+pub(super) fn of_submitted(
+    app: &App,
+    permit: StreamPermit,
+    caller: &Caller,
+    mut submitted: Submitted,
+) -> Response {
     let events: Sending = match submitted.events.take() {
         Some(events) => Box::pin(stream::unfold(events, |mut events| async {
             let event = events.next().await?;
             Some((Ok(sent(&event)), events))
         })),
         // An earlier request began it: what happened before is not told again.
-        None if submitted.is_live() => {
-            watching(app.0.host.bus.watch(), wanted, Some(app.0.host.runs.over(submitted.run)))
-        }
+        None if submitted.is_live() => watching(
+            Subscription::new(app, caller, Some(submitted.run)),
+            Some(app.0.host.runs.over(submitted.run)),
+        ),
         None => Box::pin(stream::empty()),
     };
     let end = stream::once(async move {
@@ -97,18 +146,18 @@ pub(super) fn of_submitted(app: &App, mut submitted: Submitted) -> Response {
         };
         Ok(told.unwrap_or_else(|error| Sent::default().comment(error.to_string())))
     });
-    until_the_end(app, events.chain(end))
+    event_stream(permit, events.chain(end))
 }
 
-/// A stream of events that ends when no more is served.
-pub(super) fn until_the_end<E>(
-    app: &App,
+/// A response of server-sent events, which ends with its permit at the latest.
+pub(super) fn event_stream<E>(
+    permit: StreamPermit,
     events: impl Stream<Item = Result<Sent, E>> + Send + 'static,
 ) -> Response
 where
     E: Into<axum::BoxError> + Send + 'static,
 {
-    let events = events.take_until(app.0.stopping.clone().cancelled_owned());
+    let events = events.take_until(permit.expired());
     Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response()
 }
 
@@ -129,16 +178,12 @@ fn sent(event: &Event) -> Sent {
 }
 
 /// The wanted events; with `over` those of one run, until it is over.
-fn watching(
-    events: broadcast::Receiver<Arc<Event>>,
-    wanted: Wanted,
-    over: Option<BoxFuture<'static, ()>>,
-) -> Sending {
-    Box::pin(stream::unfold(Some((events, wanted, over)), async |state| {
-        let (mut events, wanted, mut over) = state?;
+fn watching(events: Subscription, over: Option<BoxFuture<'static, ()>>) -> Sending {
+    Box::pin(stream::unfold(Some((events, over)), async |state| {
+        let (mut events, mut over) = state?;
         let event = tokio::select! {
             biased;
-            event = next(&mut events, &wanted) => event?,
+            event = events.next() => event?,
             // The last event may be among those that were missed.
             () = at_the_end(&mut over) => return None,
         };
@@ -147,7 +192,7 @@ fn watching(
             Next::Event(event) => sent(event),
             Next::Missed(missed) => Sent::default().event("lagged").data(format!("{{\"missed\":{missed}}}")),
         };
-        Some((Ok(sent), (!last).then_some((events, wanted, over))))
+        Some((Ok(sent), (!last).then_some((events, over))))
     }))
 }
 
@@ -163,26 +208,14 @@ enum Next {
     Missed(u64),
 }
 
-async fn next(events: &mut broadcast::Receiver<Arc<Event>>, wanted: &Wanted) -> Option<Next> {
-    loop {
-        match events.recv().await {
-            Ok(event) if wanted.takes(&event) => return Some(Next::Event(event)),
-            Ok(_) => {}
-            Err(RecvError::Lagged(missed)) => return Some(Next::Missed(missed)),
-            Err(RecvError::Closed) => return None,
-        }
-    }
-}
-
 fn is_last(event: &Event) -> bool {
     matches!(event.what, What::RunFinished { .. } | What::RunSuspended { .. })
 }
 
 /// `GET /ws`
 pub(super) async fn socket(
-    _: Reader,
+    Reader { 0: caller }: Reader,
     State(app): State<App>,
-    Extension(place): Extension<Place>,
     wanted: Result<Query<Wanted>, axum::extract::rejection::QueryRejection>,
     upgrade: Result<WebSocketUpgrade, axum::extract::ws::rejection::WebSocketUpgradeRejection>,
 ) -> Result<Response, Problem> {
@@ -190,23 +223,23 @@ pub(super) async fn socket(
     let upgrade = upgrade.map_err(|error| Error::invalid("http.websocket", error.body_text()))?;
     // Nothing but closing is expected of the client.
     let upgrade = upgrade.max_message_size(4096).max_frame_size(4096);
+    let permit = StreamPermit::take(&app, &caller)?;
     Ok(upgrade.on_upgrade(move |socket| async move {
         tokio::select! {
-            () = tell(socket, app.0.host.bus.watch(), wanted) => {}
-            () = app.0.stopping.cancelled() => {}
+            () = tell(socket, Subscription::new(&app, &caller, wanted.run)) => {}
+            () = permit.expired() => {}
         }
-        drop(place);
     }))
 }
 
-async fn tell(mut socket: WebSocket, mut events: broadcast::Receiver<Arc<Event>>, wanted: Wanted) {
+async fn tell(mut socket: WebSocket, mut events: Subscription) {
     let mut silent = tokio::time::interval(KEEP_ALIVE);
     silent.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // What is sent in the first moment.
     silent.reset();
     loop {
         let message = tokio::select! {
-            event = next(&mut events, &wanted) => match event {
+            event = events.next() => match event {
                 Some(Next::Event(event)) => {
                     Message::Text(serde_json::to_string(&*event).unwrap_or_default().into())
                 }

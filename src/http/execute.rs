@@ -7,22 +7,24 @@ use axum::{
     http::{HeaderValue, StatusCode, request::Parts},
     response::{IntoResponse, Response},
 };
-use kailash_core::{Error, Map, Value, Workflow, exec::Priority, format::document_of};
+use kailash_core::{Error, Map, Text, Value, Workflow, exec::Priority, format::document_of};
 use serde::{Deserialize, Deserializer, de::Error as _};
 
 use super::{
     answer::{Told, at_status, json_answer, outcome, repeated},
     app::App,
+    audit::RunStarted,
     body::Content,
+    caller::{Caller, Executor},
     events,
-    guard::{Caller, Executor},
     path::Path,
     problem::Problem,
+    streams::StreamPermit,
 };
 use crate::host::{
     caller_params,
     keys::Scope,
-    runs::{Executed, Request, SubmitKey, Submitted},
+    runs::{Executed, Request, SubmitKey, Submitted, Submitter},
     trace::TraceParent,
 };
 
@@ -95,7 +97,7 @@ pub(super) async fn registered(
         return Err(error.into());
     }
     let found = find(&app, &name, asked.version)?;
-    execute(&app, &caller, found, asked, headers).await
+    execute(&app, &caller, "POST /workflows/{name}/execute", found, asked, headers).await
 }
 
 /// `POST /execute`
@@ -107,7 +109,10 @@ pub(super) async fn any(
 ) -> Result<Response, Problem> {
     let asked = content.json::<Asked>()?;
     let (workflow, version) = match &asked.workflow {
-        Some(Value::Str(name)) => find(&app, name, asked.version)?,
+        Some(Value::Str(name)) => {
+            caller.require_workflow(name)?;
+            find(&app, name, asked.version)?
+        }
         Some(document @ Value::Map(_)) => {
             caller.require(Scope::Manage)?;
             if asked.version.is_some() {
@@ -120,7 +125,7 @@ pub(super) async fn any(
             let message = format!("a workflow is a name or a document, not {}", other.kind());
             return Err(Error::invalid("http.json", message).at("workflow").into());
         }
-        None => match app.0.host.workflows.names().as_slice() {
+        None => match visible_names(&app, &caller).as_slice() {
             [only] => find(&app, only, asked.version)?,
             names => {
                 let message = format!("which of {} workflows?", names.len());
@@ -129,7 +134,11 @@ pub(super) async fn any(
             }
         },
     };
-    execute(&app, &caller, (workflow, version), asked, headers).await
+    execute(&app, &caller, "POST /execute", (workflow, version), asked, headers).await
+}
+
+fn visible_names(app: &App, caller: &Caller) -> Vec<Text> {
+    app.0.host.workflows.names().into_iter().filter(|name| caller.sees_workflow(name)).collect()
 }
 
 fn find(app: &App, name: &str, version: Option<u32>) -> Result<(Workflow, u32), Problem> {
@@ -144,6 +153,7 @@ fn find(app: &App, name: &str, version: Option<u32>) -> Result<(Workflow, u32), 
 async fn execute(
     app: &App,
     caller: &Caller,
+    route: &'static str,
     (workflow, version): (Workflow, u32),
     asked: Asked,
     headers: Headers,
@@ -156,23 +166,30 @@ async fn execute(
     let listened = asked.mode == Mode::Stream;
     let priority = asked.priority;
     let request = Request { workflow, version, params, priority, key, listened, parent };
+    let submitter = Submitter {
+        key: caller.key.clone(),
+        address: Some(caller.connection.address()),
+        route: route.into(),
+    };
     let runs = &app.0.host.runs;
-    let (response, again) = match asked.mode {
+    let (mut response, again) = match asked.mode {
         Mode::Sync => {
-            let Executed { ended, repeated } = runs.execute(request).await?;
+            let Executed { ended, repeated } = runs.execute_as(request, submitter).await?;
             (outcome(&ended).unwrap_or_else(IntoResponse::into_response), repeated)
         }
         Mode::Async => {
-            let submitted = runs.submit(request).await?;
+            let submitted = runs.submit_as(request, submitter).await?;
             let repeated = submitted.repeated;
             (Box::pin(pending(app, submitted)).await?, repeated)
         }
         Mode::Stream => {
-            let submitted = runs.submit(request).await?;
+            let permit = StreamPermit::take(app, caller)?;
+            let submitted = runs.submit_as(request, submitter).await?;
             let repeated = submitted.repeated;
-            (events::of_submitted(app, submitted), repeated)
+            (events::of_submitted(app, permit, caller, submitted), repeated)
         }
     };
+    response.extensions_mut().insert(RunStarted);
     Ok(if again { repeated(response) } else { response })
 }
 

@@ -18,11 +18,11 @@ use super::{
     answer::json_answer,
     app::App,
     body::Content,
+    caller::{Caller, Manager, Reader},
+    connections::Connection,
     execute::whole,
-    guard::{Manager, Reader},
     path::Path,
     problem::Problem,
-    server::Place,
 };
 use crate::{
     host::flows::{Elsewhere, FlowState, Isolate, PROTOCOL, Places, SECRET},
@@ -48,18 +48,19 @@ pub(super) struct Wanted {
 }
 
 /// `GET /flows`
-pub(super) async fn list(_: Reader, State(app): State<App>) -> Result<Response, Problem> {
-    let flows: Vec<Json> = app.0.host.flows.all().iter().map(glance).collect();
+pub(super) async fn list(Reader { 0: caller }: Reader, State(app): State<App>) -> Result<Response, Problem> {
+    let flows = app.0.host.flows.all().into_iter().filter(|flow| caller.sees_workflow(&flow.name));
+    let flows: Vec<Json> = flows.map(|flow| glance(&visible(flow, &caller))).collect();
     json_answer(StatusCode::OK, &json!({ "flows": flows }))
 }
 
 /// `GET /flows/{name}`
 pub(super) async fn one(
-    _: Reader,
+    Reader { 0: caller }: Reader,
     State(app): State<App>,
     Path(name): Path<String>,
 ) -> Result<Response, Problem> {
-    shown(&app.0.host.flows.one(&name)?)
+    shown(&visible(app.0.host.flows.one(&name)?, &caller))
 }
 
 /// `PUT /flows/{name}`
@@ -105,7 +106,7 @@ pub(super) async fn remove(
 /// `GET /flows/{name}/links`: what the links of a flow to another host hold, over a protocol of their own.
 pub(super) async fn links(
     State(app): State<App>,
-    Extension(place): Extension<Place>,
+    Extension(connection): Extension<Connection>,
     Path(name): Path<String>,
     mut request: Request,
 ) -> Result<Response, Problem> {
@@ -115,7 +116,7 @@ pub(super) async fn links(
         let message = format!("this is for other hosts, which ask for the protocol `{PROTOCOL}`");
         return Err(Error::invalid("http.upgrade", message).into());
     }
-    let upgraded = hyper::upgrade::on(&mut request);
+    let (upgraded, in_use) = (hyper::upgrade::on(&mut request), connection.hold());
     tokio::spawn(async move {
         let serving = async {
             let wire = upgraded.await.map_err(|error| Error::internal(error.to_string()))?;
@@ -127,10 +128,19 @@ pub(super) async fn links(
             },
             () = app.0.stopping.cancelled() => {}
         }
-        drop(place);
+        drop(in_use);
     });
     let headers = [(header::CONNECTION, "upgrade"), (header::UPGRADE, PROTOCOL)];
     Ok((StatusCode::SWITCHING_PROTOCOLS, headers).into_response())
+}
+
+/// Removes results, and messages that may quote values, for a key that does not read outputs.
+fn visible(mut flow: FlowState, caller: &Caller) -> FlowState {
+    if !caller.sees_outputs() {
+        (flow.results, flow.notes) = Default::default();
+        flow.nodes.iter_mut().for_each(|node| node.error = None);
+    }
+    flow
 }
 
 fn glance(flow: &FlowState) -> Json {

@@ -12,7 +12,7 @@ use tokio::sync::Semaphore;
 
 use super::{
     app::App,
-    guard::Reader,
+    caller::Reader,
     path::Path,
     problem::Problem,
     workflows::{Which, found, query},

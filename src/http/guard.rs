@@ -2,27 +2,34 @@
 //! whether the host lives and is ready is answered however busy it is.
 
 use std::{
+    collections::HashMap,
     net::{IpAddr, SocketAddr},
     num::NonZeroU32,
-    sync::Arc,
+    sync::{Arc, Mutex, PoisonError},
     time::Instant,
 };
 
 use axum::{
-    extract::{ConnectInfo, FromRequestParts, MatchedPath, Request, State},
-    http::{HeaderMap, Method, StatusCode, header, request::Parts},
+    extract::{MatchedPath, Request, State},
+    http::{HeaderMap, Method, StatusCode, header},
     middleware::Next,
     response::{IntoResponse, Response},
 };
-use governor::{DefaultKeyedRateLimiter, Quota};
-use kailash_core::{Error, ErrorKind, Retry};
+use governor::{DefaultDirectRateLimiter, DefaultKeyedRateLimiter, Quota};
+use kailash_core::{Error, ErrorKind};
 use tokio::sync::Semaphore;
 
-use super::{app::App, problem::Problem};
+use super::{
+    app::App,
+    audit::AuditedRequest,
+    caller::{Caller, Client},
+    connections::Connection,
+    problem::Problem,
+};
 use crate::host::{
-    caller_params::InputRights,
+    audit::Series,
     config::HttpSection,
-    keys::{Key, Keys, Scope},
+    keys::{Key, Keys},
 };
 
 /// How many tokens are hashed at a time: each takes 19 MiB and tens of milliseconds.
@@ -34,72 +41,56 @@ const ALWAYS: [&str; 2] = ["/health", "/ready"];
 /// The state of the guard.
 pub(super) struct Guard {
     names: Vec<String>,
-    key_needed: bool,
+    key_rule: KeyRule,
     requests: Semaphore,
     hashing: Arc<Semaphore>,
-    rate: Option<DefaultKeyedRateLimiter<Sender>>,
+    rate: Option<DefaultKeyedRateLimiter<Client>>,
+    /// Of keys with a rate of their own, by id.
+    key_rates: Mutex<HashMap<String, DefaultDirectRateLimiter>>,
 }
 
-/// Whose requests are counted together.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Sender {
-    Key(String),
-    Address(IpAddr),
-}
-
-/// Who sends a request.
-#[derive(Clone, Debug)]
-pub(super) enum Caller {
-    /// Somebody on this machine, where no key is needed.
-    Local,
-    /// The owner of a key.
-    Key(Arc<Key>),
-}
-
-impl Caller {
-    pub(super) fn allows(&self, scope: Scope) -> bool {
-        match self {
-            Self::Local => true,
-            Self::Key(key) => key.scopes.allow(scope),
-        }
-    }
-
-    /// Which inputs of a registered workflow the caller may set.
-    pub(super) fn input_rights(&self, config: &HttpSection) -> InputRights {
-        if config.execute_overrides_config || self.allows(Scope::Manage) {
-            InputRights::All
-        } else {
-            InputRights::Open
-        }
-    }
-
-    /// Refuses what the caller may not do.
-    pub(super) fn require(&self, scope: Scope) -> Result<(), Problem> {
-        if self.allows(scope) {
-            return Ok(());
-        }
-        let message = format!("the API key lacks the scope `{}`", scope.as_str());
-        Err(Error::new(ErrorKind::Denied, "key.scope", message).into())
-    }
+/// When a request needs an API key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum KeyRule {
+    Always,
+    AfterFirstKey,
+    Never,
 }
 
 impl Guard {
     /// The guard of a listener at `address`.
-    pub(super) fn new(section: &HttpSection, address: SocketAddr) -> Self {
+    pub(super) fn new(section: &HttpSection, address: SocketAddr, keys: &Keys) -> Self {
+        let key_rule = if section.require_key || !address.ip().is_loopback() {
+            KeyRule::Always
+        } else if section.trust_loopback || keys.is_legacy_folder() {
+            KeyRule::Never
+        } else {
+            KeyRule::AfterFirstKey
+        };
         let rate = NonZeroU32::new(section.rate_per_s)
             .map(|rate| DefaultKeyedRateLimiter::keyed(Quota::per_second(rate)));
         Self {
             names: section.names.iter().map(|name| name.to_ascii_lowercase()).collect(),
-            key_needed: section.require_key || !address.ip().is_loopback(),
+            key_rule,
             requests: Semaphore::new(section.max_requests),
             hashing: Arc::new(Semaphore::new(HASHED_AT_ONCE)),
             rate,
+            key_rates: Mutex::default(),
         }
     }
 
     /// Whether requests need an API key.
-    pub(super) fn key_needed(&self) -> bool {
-        self.key_needed
+    pub(super) fn key_needed(&self, keys: &Keys) -> bool {
+        match self.key_rule {
+            KeyRule::Always => true,
+            KeyRule::AfterFirstKey => keys.were_issued().unwrap_or(true),
+            KeyRule::Never => false,
+        }
+    }
+
+    /// Whether a caller that was admitted earlier would still be.
+    pub(super) fn is_still_authorised(&self, keys: &Keys, caller: &Caller) -> bool {
+        caller.key.as_ref().map_or_else(|| !self.key_needed(keys), |key| keys.is_valid(key))
     }
 
     /// Whether a request names this host as it is called: else a page elsewhere may have got a name for it.
@@ -129,83 +120,104 @@ impl Guard {
         }
     }
 
+    /// The caller; none for a request without a key where one is needed, which only open routes answer.
     async fn caller(
         &self,
         keys: &Keys,
         headers: &HeaderMap,
-        from: IpAddr,
+        connection: &Connection,
     ) -> Result<Option<Caller>, Problem> {
-        let Some(token) = token(headers) else {
-            return Ok((!self.key_needed).then_some(Caller::Local));
+        let key = match token(headers) {
+            Some(token) => Some(self.authenticate(keys, token, connection.address()).await?),
+            None => None,
         };
-        if let Some(key) = keys.remembered(token)? {
-            return Ok(Some(Caller::Key(Arc::new(key))));
+        self.check_rate(key.as_deref(), connection.address())?;
+        match &key {
+            Some(key) => connection.set_key(key),
+            None if self.key_needed(keys) => return Ok(None),
+            None => {}
+        }
+        Ok(Some(Caller { key, connection: connection.clone() }))
+    }
+
+    async fn authenticate(&self, keys: &Keys, token: &str, from: IpAddr) -> Result<Arc<Key>, Problem> {
+        if let Some(key) = keys.remembered_shared(token).map_err(|error| unauthorized(&error))? {
+            return Ok(key);
         }
         self.check_rate(None, from)?;
         let one = Arc::clone(&self.hashing).acquire_owned().await;
         let (keys, token) = (keys.clone(), token.to_owned());
         let check = move || {
             let checked = keys.check(&token);
-            // Held as long as it is hashed, also if whoever asked goes away.
+            // Held for as long as the hashing takes, even if the client leaves.
             drop(one);
             checked
         };
         let checked = tokio::task::spawn_blocking(check).await;
         let checked = checked.unwrap_or_else(|error| Err(Error::internal(error.to_string())));
-        Ok(Some(Caller::Key(Arc::new(checked.map_err(|error| unauthorized(&error))?))))
+        checked.map(Arc::new).map_err(|error| unauthorized(&error))
     }
 
-    fn check_rate(&self, caller: Option<&Caller>, from: IpAddr) -> Result<(), Problem> {
-        let Some(rate) = &self.rate else { return Ok(()) };
-        let sender = match caller {
-            Some(Caller::Key(key)) => Sender::Key(key.id.clone()),
-            _ => Sender::Address(from),
+    fn check_rate(&self, key: Option<&Key>, from: IpAddr) -> Result<(), Problem> {
+        let own = key.and_then(|key| Some((key, key.restrictions.rate_per_s?)));
+        let is_allowed = match (own, &self.rate) {
+            (Some((key, rate)), _) => {
+                let mut limiters = self.key_rates.lock().unwrap_or_else(PoisonError::into_inner);
+                let new = || DefaultDirectRateLimiter::direct(Quota::per_second(rate));
+                limiters.entry(key.id.clone()).or_insert_with(new).check().is_ok()
+            }
+            (None, Some(limiter)) => {
+                if limiter.len() > 10_000 {
+                    limiter.retain_recent();
+                }
+                limiter
+                    .check_key(&key.map_or(Client::Address(from), |key| Client::Key(key.id.clone())))
+                    .is_ok()
+            }
+            (None, None) => true,
         };
-        if rate.len() > 10_000 {
-            rate.retain_recent();
-        }
-        rate.check_key(&sender).map_err(|_| busy("http.rate", "too many requests in this second"))
+        if is_allowed { Ok(()) } else { Err(Problem::busy("http.rate", "too many requests in this second")) }
     }
 }
 
-/// Lets a request pass, or answers it; both is counted.
-pub(super) async fn guard(
-    State(app): State<App>,
-    ConnectInfo(from): ConnectInfo<SocketAddr>,
-    mut request: Request,
-    next: Next,
-) -> Response {
+/// Passes a request on or rejects it, and counts it.
+pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) -> Response {
     let began = Instant::now();
     let (method, route) = (method(request.method()), request.extensions().get::<MatchedPath>().cloned());
     let route = route.as_ref().map_or("", |route| route.as_str());
-    let response = match admit(&app, from, route, &mut request).await {
-        Ok(_permit) => next.run(request).await,
-        Err(problem) => problem.into_response(),
-    };
-    app.0.host.metrics.request(method, route, response.status().as_u16(), began.elapsed().as_secs_f64());
+    let response = admit(&app, route, request, next).await.unwrap_or_else(IntoResponse::into_response);
+    let (status, seconds) = (response.status().as_u16(), began.elapsed().as_secs_f64());
+    tracing::trace!(method, route, status, seconds, "request answered");
+    app.0.host.metrics.request(method, route, status, seconds);
     response
 }
 
-async fn admit<'a>(
-    app: &'a App,
-    from: SocketAddr,
-    route: &str,
-    request: &mut Request,
-) -> Result<Option<tokio::sync::SemaphorePermit<'a>>, Problem> {
-    let guard = &app.0.guard;
-    if ALWAYS.contains(&route) {
-        guard.check_names(request.headers())?;
-        return Ok(None);
-    }
-    let permit = guard.requests.try_acquire();
-    let permit = permit.map_err(|_| busy("http.requests", "too many requests are under way"))?;
+async fn admit(app: &App, route: &str, mut request: Request, next: Next) -> Result<Response, Problem> {
+    let (guard, host) = (&app.0.guard, &app.0.host);
+    let connection = request.extensions().get::<Connection>().cloned();
+    let connection = connection.ok_or_else(|| Error::internal("the request has no connection"))?;
     guard.check_names(request.headers())?;
-    let caller = guard.caller(&app.0.host.keys, request.headers(), from.ip()).await?;
-    guard.check_rate(caller.as_ref(), from.ip())?;
-    if let Some(caller) = caller {
+    if ALWAYS.contains(&route) {
+        let _in_use = connection.hold();
+        return Ok(next.run(request).await);
+    }
+    let _permit = guard
+        .requests
+        .try_acquire()
+        .map_err(|_| Problem::busy("http.requests", "too many requests are in progress"))?;
+    let _in_use = connection
+        .begin_request()
+        .ok_or_else(|| Problem::busy("http.connections", "all connections are in use"))?;
+    let mut audited = None;
+    if let Some(caller) = guard.caller(&host.keys, request.headers(), &connection).await? {
+        audited = AuditedRequest::of(&host.audit, &caller, route, &request);
         request.extensions_mut().insert(caller);
     }
-    Ok(Some(permit))
+    let response = next.run(request).await;
+    if audited.is_some_and(|audited| audited.finish(&response)) {
+        host.audit.flush(Series::Changes).await;
+    }
+    Ok(response)
 }
 
 fn token(headers: &HeaderMap) -> Option<&str> {
@@ -215,12 +227,6 @@ fn token(headers: &HeaderMap) -> Option<&str> {
         scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
     });
     bearer.or_else(|| text("x-api-key"))
-}
-
-fn busy(code: &'static str, message: &str) -> Problem {
-    Error::new(ErrorKind::Limit, code, message)
-        .with_retry(Retry::After(std::time::Duration::from_secs(1)))
-        .into()
 }
 
 fn unauthorized(error: &Error) -> Problem {
@@ -236,33 +242,5 @@ fn method(method: &Method) -> &'static str {
         Method::DELETE => "DELETE",
         Method::HEAD => "HEAD",
         _ => "other",
-    }
-}
-
-/// The caller of a request, who may do what `SCOPE` says: see [`Reader`], [`Executor`], [`Manager`].
-pub(super) struct Allowed<const SCOPE: u8>(pub(super) Caller);
-
-/// Whoever may look.
-pub(super) type Reader = Allowed<0>;
-/// Whoever may execute registered workflows.
-pub(super) type Executor = Allowed<1>;
-/// Whoever may change workflows.
-pub(super) type Manager = Allowed<2>;
-
-impl<const SCOPE: u8> FromRequestParts<App> for Allowed<SCOPE> {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, _: &App) -> Result<Self, Problem> {
-        let Some(caller) = parts.extensions.get::<Caller>() else {
-            let error = Error::new(ErrorKind::Denied, "key.none", "an API key is needed here");
-            let error = error.with_hint("send `Authorization: Bearer KEY`; `kailash keys add` makes one");
-            return Err(Problem::from(error).with_status(StatusCode::UNAUTHORIZED));
-        };
-        caller.require(match SCOPE {
-            0 => Scope::Read,
-            1 => Scope::Execute,
-            _ => Scope::Manage,
-        })?;
-        Ok(Self(caller.clone()))
     }
 }

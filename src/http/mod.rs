@@ -6,8 +6,11 @@
 
 mod answer;
 mod app;
+mod audit;
 mod body;
+mod caller;
 mod cluster;
+mod connections;
 mod events;
 mod execute;
 mod flows;
@@ -21,6 +24,7 @@ mod path;
 mod problem;
 mod runs;
 mod server;
+mod streams;
 mod system;
 #[cfg(feature = "redis")]
 mod worker;

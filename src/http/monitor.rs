@@ -17,7 +17,7 @@ use serde_json::json;
 use super::{
     answer::json_answer,
     app::App,
-    guard::{Executor, Reader},
+    caller::{Executor, Reader},
     path::Path,
     problem::Problem,
     workflows::query,

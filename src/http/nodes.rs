@@ -7,7 +7,7 @@ use kailash_core::{
 };
 use serde_json::{Value as Json, json};
 
-use super::{answer::json_answer, app::App, guard::Reader, path::Path, problem::Problem};
+use super::{answer::json_answer, app::App, caller::Reader, path::Path, problem::Problem};
 
 /// `GET /nodes`
 pub(super) async fn list(_: Reader, State(app): State<App>) -> Result<Response, Problem> {

@@ -30,6 +30,11 @@ impl Problem {
         self
     }
 
+    /// A limit that is reached at the moment: the client may try again in a second.
+    pub(super) fn busy(code: &'static str, message: impl Into<String>) -> Self {
+        Error::new(ErrorKind::Limit, code, message).with_retry(Retry::After(Duration::from_secs(1))).into()
+    }
+
     /// The problem as JSON.
     pub(super) fn into_json(self) -> Json {
         self.body.into()

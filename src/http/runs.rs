@@ -10,10 +10,10 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::{
-    answer::{Told, json_answer},
+    answer::{HIDDEN, Told, json_answer},
     app::App,
     body::Content,
-    guard::{Executor, Manager, Reader},
+    caller::{Caller, Executor, Manager, Reader},
     path::Path,
     problem::Problem,
     workflows::query,
@@ -48,31 +48,34 @@ pub(super) async fn asked_run(app: &App, text: &str) -> Result<RunId, Problem> {
 
 /// `GET /runs`
 pub(super) async fn list(
-    _: Reader,
+    Reader { 0: caller }: Reader,
     State(app): State<App>,
     asked: Result<Query<Asked>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let asked = query(asked)?;
     let limit = page_of(asked.limit, PAGE.0)?;
     let filter = Filter { workflow: asked.workflow, status: asked.status, before: asked.before };
-    let runs = app.0.host.runs.list(&filter, limit);
+    let runs = app.0.host.runs.list_of(&filter, limit, |workflow| caller.sees_workflow(workflow));
     let next = runs.last().filter(|_| runs.len() == limit).map(|(run, _)| *run);
-    let told: Vec<Told<'_>> = runs.iter().map(|(run, head)| Told::head(*run, head)).collect();
+    let told: Vec<Told<'_>> = runs
+        .iter()
+        .map(|(run, head)| Told::head(*run, head).quarantined(app.0.host.runs.is_quarantined(*run)))
+        .collect();
     json_answer(StatusCode::OK, &json!({ "runs": told, "next": next }))
 }
 
 /// `GET /status/{run}` and `GET /runs/{run}`
 pub(super) async fn status(
-    _: Reader,
+    Reader { 0: caller }: Reader,
     State(app): State<App>,
     Path(run): Path<String>,
 ) -> Result<Response, Problem> {
-    shown(&app, asked_run(&app, &run).await?).await
+    shown(&app, &caller, asked_run(&app, &run).await?).await
 }
 
 /// `GET /workflows/{name}/status/{run}`
 pub(super) async fn status_of(
-    _: Reader,
+    Reader { 0: caller }: Reader,
     State(app): State<App>,
     Path((name, run)): Path<(String, String)>,
 ) -> Result<Response, Problem> {
@@ -81,32 +84,39 @@ pub(super) async fn status_of(
         let message = format!("workflow `{name}` has no run {run}");
         return Err(Error::missing("run.unknown", message).into());
     }
-    shown(&app, run).await
+    shown(&app, &caller, run).await
 }
 
-async fn shown(app: &App, run: RunId) -> Result<Response, Problem> {
+async fn shown(app: &App, caller: &Caller, run: RunId) -> Result<Response, Problem> {
     let runs = &app.0.host.runs;
-    let head = runs.head(run)?;
+    let (head, origin) = (runs.head(run)?, runs.origin(run).await);
+    let respond = |told: Told<'_>| json_answer(StatusCode::OK, &told.started_by(origin).visible_to(caller));
     match head.status {
-        status if status.is_end() => json_answer(StatusCode::OK, &Told::ended(&*runs.recall(run).await?)),
+        status if status.is_end() => respond(Told::ended(&*runs.recall(run).await?)),
         RunStatus::Suspended => {
             let wait = runs.waits_for(run).await?;
-            json_answer(StatusCode::OK, &Told::waiting(run, &head, wait.as_ref()))
+            respond(Told::waiting(run, &head, wait.as_ref()).quarantined(runs.is_quarantined(run)))
         }
-        _ => json_answer(StatusCode::OK, &Told::head(run, &head)),
+        _ => respond(Told::head(run, &head)),
     }
 }
 
 /// `GET /runs/{run}/history`
 pub(super) async fn history(
-    _: Reader,
+    Reader { 0: caller }: Reader,
     State(app): State<App>,
     Path(run): Path<String>,
     which: Result<Query<Positions>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let Positions { from, limit } = query(which)?;
     let limit = page_of(limit, PAGE.1)?;
-    let history = app.0.host.runs.history(asked_run(&app, &run).await?, from, limit).await?;
+    let mut history = app.0.host.runs.history(asked_run(&app, &run).await?, from, limit).await?;
+    if !caller.sees_outputs() {
+        history
+            .iter_mut()
+            .filter_map(|entry| entry.message.as_mut())
+            .for_each(|message| HIDDEN.clone_into(message));
+    }
     let next = history.last().filter(|_| history.len() == limit).map(|last| last.seq + 1);
     json_answer(StatusCode::OK, &json!({ "history": history, "next": next }))
 }
@@ -133,12 +143,23 @@ fn page_of(asked: Option<usize>, default: usize) -> Result<usize, Problem> {
 
 /// `POST /runs/{run}/cancel`
 pub(super) async fn cancel(
-    _: Executor,
+    Executor { 0: caller }: Executor,
     State(app): State<App>,
     Path(run): Path<String>,
 ) -> Result<Response, Problem> {
     let ended = app.0.host.runs.cancel(asked_run(&app, &run).await?).await?;
-    json_answer(StatusCode::OK, &Told::ended(&ended))
+    json_answer(StatusCode::OK, &Told::ended(&ended).visible_to(&caller))
+}
+
+/// `POST /runs/{run}/resume`
+pub(super) async fn resume(
+    _: Manager,
+    State(app): State<App>,
+    Path(run): Path<String>,
+) -> Result<Response, Problem> {
+    let (runs, run) = (&app.0.host.runs, asked_run(&app, &run).await?);
+    runs.resume_quarantined(run).await?;
+    json_answer(StatusCode::ACCEPTED, &Told::head(run, &runs.head(run)?))
 }
 
 /// A signal.

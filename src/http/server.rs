@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
-use axum::{Router, body::Body, extract::ConnectInfo};
+use axum::{Router, body::Body};
 use hyper::{body::Incoming, server::conn::http1};
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
@@ -12,13 +12,15 @@ use kailash_core::{Error, ErrorKind, Result, Retry};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
-    sync::{OwnedSemaphorePermit, Semaphore},
 };
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tower::{Service, ServiceExt};
 
-use super::app::{self, App};
+use super::{
+    app::{self, App},
+    connections::{Connection, Connections, IDLE_AFTER},
+};
 use crate::host::{Host, Tls, config::HttpSection, keys::Keys};
 
 /// The most bytes of a request's head, and the most headers in it.
@@ -28,9 +30,8 @@ const MAX_HEADERS: usize = 100;
 /// The wait after a failure to take a connection: most often there are too many open files.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The place that a connection takes among those allowed. What outlives the HTTP on it, a WebSocket, keeps it.
-#[derive(Clone)]
-pub(super) struct Place(#[expect(dead_code, reason = "it is held, not read")] Arc<OwnedSemaphorePermit>);
+/// How often a connection that waits for room checks for it.
+const ROOM_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The address of a listener, taken before anything else is begun.
 pub struct Socket {
@@ -74,7 +75,7 @@ pub struct Listener {
     router: Router,
     /// Cancelled when the listener stops.
     stopping: CancellationToken,
-    max_connections: usize,
+    connections: Arc<Connections>,
     head_timeout: Duration,
     /// None for plain HTTP.
     tls: Option<TlsAcceptor>,
@@ -98,9 +99,9 @@ impl Listener {
         let tls = host.identity.tls.as_ref().map(Tls::acceptor).transpose()?;
         let stopping = CancellationToken::new();
         let head_timeout = Duration::from_secs(host.config.http.head_timeout_s);
-        let max_connections = host.config.http.max_connections;
+        let connections = Connections::new(&host.config.http);
         let router = app::router(App::new(host, address, stopping.clone()));
-        Ok(Self { listener, address, router, stopping, max_connections, head_timeout, tls })
+        Ok(Self { listener, address, router, stopping, connections, head_timeout, tls })
     }
 
     /// Pages without a host behind them, on `address`.
@@ -109,8 +110,8 @@ impl Listener {
         let (Socket { listener, address }, section) = (Socket::take(address).await?, HttpSection::default());
         let (stopping, head_timeout) =
             (CancellationToken::new(), Duration::from_secs(section.head_timeout_s));
-        let max_connections = section.max_connections;
-        Ok(Self { listener, address, router, stopping, max_connections, head_timeout, tls: None })
+        let connections = Connections::new(&section);
+        Ok(Self { listener, address, router, stopping, connections, head_timeout, tls: None })
     }
 
     /// The address that was bound.
@@ -128,66 +129,69 @@ impl Listener {
 
     /// Serves connections until `stop`; then requests under way are answered, for `patience` at most.
     pub async fn serve(self, stop: CancellationToken, patience: Duration) {
-        let permits = Arc::new(Semaphore::new(self.max_connections));
-        loop {
-            let permit = tokio::select! {
-                permit = Arc::clone(&permits).acquire_owned() => permit,
-                () = stop.cancelled() => break,
-            };
-            let taken = tokio::select! {
-                taken = self.listener.accept() => taken,
-                () = stop.cancelled() => break,
-            };
-            match (taken, permit) {
-                (Ok((stream, from)), Ok(permit)) => self.connection(stream, from, permit),
-                (Err(error), _) => {
-                    tracing::warn!(%error, "no connection could be taken");
-                    tokio::time::sleep(PAUSE).await;
+        let mut sweep = tokio::time::interval(IDLE_AFTER);
+        let accepting = async {
+            loop {
+                tokio::select! {
+                    accepted = self.listener.accept() => self.admit(accepted).await,
+                    _ = sweep.tick() => self.connections.close_surplus_idle(),
                 }
-                (_, Err(_)) => break,
             }
-        }
+        };
+        stop.run_until_cancelled(accepting).await;
         drop(self.listener);
         self.stopping.cancel();
-        // Every connection gives its permit back.
-        let all = u32::try_from(self.max_connections).unwrap_or(u32::MAX);
-        if tokio::time::timeout(patience, permits.acquire_many(all)).await.is_err() {
+        if tokio::time::timeout(patience, self.connections.closed()).await.is_err() {
             tracing::warn!("connections were closed before their requests were answered");
         }
     }
 
-    fn connection(&self, stream: TcpStream, from: SocketAddr, permit: OwnedSemaphorePermit) {
+    async fn admit(&self, accepted: std::io::Result<(TcpStream, SocketAddr)>) {
+        let (stream, from) = match accepted {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                let has_made_room = self.connections.close_one_idle();
+                if !has_made_room {
+                    tracing::warn!(%error, "cannot accept a connection");
+                }
+                return tokio::time::sleep(if has_made_room { ROOM_POLL_INTERVAL } else { PAUSE }).await;
+            }
+        };
+        loop {
+            match self.connections.try_add(from.ip()) {
+                Some(connection) => return self.spawn(stream, connection),
+                None => tokio::time::sleep(ROOM_POLL_INTERVAL).await,
+            }
+        }
+    }
+
+    fn spawn(&self, stream: TcpStream, connection: Connection) {
         // Answers are small: they need not wait for each other.
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%error, "a connection without TCP_NODELAY");
         }
-        let permit = Arc::new(permit);
-        let place = Arc::clone(&permit);
+        let of_requests = connection.clone();
         let service = self.router.clone().map_request(move |mut request: hyper::Request<_>| {
-            request.extensions_mut().insert(ConnectInfo(from));
-            request.extensions_mut().insert(Place(Arc::clone(&place)));
+            request.extensions_mut().insert(of_requests.clone());
             request.map(Body::new)
         });
         let service = TowerToHyperService::new(service);
         let (stopping, timeout, tls) = (self.stopping.clone(), self.head_timeout, self.tls.clone());
         tokio::spawn(async move {
-            match tls {
-                None => converse(stream, service, timeout, stopping, from).await,
-                Some(tls) => {
-                    let greeted = tokio::select! {
-                        greeted = tokio::time::timeout(timeout, tls.accept(stream)) => greeted,
-                        () = stopping.cancelled() => return,
-                    };
-                    match greeted {
-                        Ok(Ok(stream)) => converse(stream, service, timeout, stopping, from).await,
-                        Ok(Err(error)) => {
-                            tracing::debug!(%from, %error, "a client does not speak TLS as it should");
-                        }
-                        Err(_) => tracing::debug!(%from, "a client took too long to begin TLS"),
-                    }
-                }
+            let Some(tls) = tls else {
+                return converse(stream, service, timeout, stopping, connection).await;
+            };
+            let greeted = tokio::select! {
+                greeted = tokio::time::timeout(timeout, tls.accept(stream)) => greeted,
+                () = stopping.cancelled() => return,
+                () = connection.evicted() => return,
+            };
+            let from = connection.address();
+            match greeted {
+                Ok(Ok(stream)) => converse(stream, service, timeout, stopping, connection).await,
+                Ok(Err(error)) => tracing::debug!(%from, %error, "a TLS handshake failed"),
+                Err(_) => tracing::debug!(%from, "a TLS handshake timed out"),
             }
-            drop(permit);
         });
     }
 }
@@ -198,7 +202,7 @@ async fn converse<S>(
     service: TowerToHyperService<S>,
     head_timeout: Duration,
     stopping: CancellationToken,
-    from: SocketAddr,
+    connection: Connection,
 ) where
     S: Service<hyper::Request<Incoming>, Response = axum::response::Response, Error = Infallible>
         + Clone
@@ -211,16 +215,25 @@ async fn converse<S>(
         .header_read_timeout(head_timeout)
         .max_buf_size(MAX_HEAD)
         .max_headers(MAX_HEADERS);
-    let connection = http.serve_connection(TokioIo::new(stream), service).with_upgrades();
-    let mut connection = std::pin::pin!(connection);
+    let mut serving = std::pin::pin!(http.serve_connection(TokioIo::new(stream), service).with_upgrades());
+    // The connection comes first, so that a request which has just arrived is answered.
     let ended = tokio::select! {
-        ended = &mut connection => ended,
-        () = stopping.cancelled() => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
+        biased;
+        ended = &mut serving => Some(ended),
+        () = stopping.cancelled() => None,
+        () = connection.evicted() => match connection.is_in_use() {
+            true => None,
+            false => return,
+        },
+    };
+    let ended = match ended {
+        Some(ended) => ended,
+        None => {
+            serving.as_mut().graceful_shutdown();
+            serving.await
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(%from, %error, "a connection ended badly");
+        tracing::debug!(from = %connection.address(), %error, "a connection ended badly");
     }
 }

@@ -5,10 +5,10 @@ use axum::{
     http::{HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use kailash_core::RunStatus;
+use kailash_core::{Error, RunStatus};
 use serde_json::json;
 
-use super::{answer::json_answer, app::App, guard::Reader, problem::Problem};
+use super::{answer::json_answer, app::App, caller::Reader, problem::Problem};
 
 /// `GET /health`: for anybody.
 pub(super) async fn health() -> Result<Response, Problem> {
@@ -39,6 +39,13 @@ fn readiness(stops: bool, wait: bool) -> (StatusCode, &'static str) {
 /// `GET /metrics`
 pub(super) async fn metrics(_: Reader, State(app): State<App>) -> Result<Response, Problem> {
     Ok(openmetrics(app.0.host.metrics.text().await?))
+}
+
+/// `GET /security`
+pub(super) async fn security(_: Reader, State(app): State<App>) -> Result<Response, Problem> {
+    let findings = tokio::task::spawn_blocking(move || app.0.host.findings()).await;
+    let findings = findings.map_err(|error| Error::internal(error.to_string()))??;
+    json_answer(StatusCode::OK, &json!({ "findings": findings }))
 }
 
 /// An answer with metrics.

@@ -17,7 +17,7 @@ use super::{
     answer::json_answer,
     app::App,
     body::Content,
-    guard::{Manager, Reader},
+    caller::{Manager, Reader},
     path::Path,
     problem::Problem,
 };
@@ -50,7 +50,7 @@ pub(super) fn query<T>(query: Result<Query<T>, QueryRejection>) -> Result<T, Pro
 
 /// `GET /workflows`
 pub(super) async fn list(
-    _: Reader,
+    Reader { 0: caller }: Reader,
     State(app): State<App>,
     part: Result<Query<Part>, QueryRejection>,
 ) -> Result<Response, Problem> {
@@ -62,7 +62,8 @@ pub(super) async fn list(
     }
     let workflows = &app.0.host.workflows;
     let behind = |name: &Text| after.as_ref().is_none_or(|after| name.as_str() > after.as_str());
-    let names: Vec<Text> = workflows.names().into_iter().filter(behind).take(limit).collect();
+    let visible = workflows.names().into_iter().filter(|name| caller.sees_workflow(name));
+    let names: Vec<Text> = visible.filter(behind).take(limit).collect();
     let mut told = Vec::with_capacity(names.len());
     for name in &names {
         // One that was deleted meanwhile is left out.

@@ -25,6 +25,7 @@ mod run;
 mod salvage;
 mod sdk_documents;
 mod sdk_semantics;
+mod security;
 mod series;
 mod serve;
 mod signals;

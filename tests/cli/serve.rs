@@ -34,7 +34,8 @@ pub(crate) struct Serving {
 
 impl Serving {
     fn start(folder: &Folder, client: &Client) -> Self {
-        Self::with(folder, client, &[])
+        // These hosts are killed so often that innocent runs would be quarantined.
+        Self::with(folder, client, &["--set", "runs.max_crashes=0"])
     }
 
     /// Starts a host with more arguments.

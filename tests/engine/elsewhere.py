@@ -64,7 +64,7 @@ class Host:
 
     def start(self):
         self.url = f"http://127.0.0.1:{free_port()}"
-        words = [self.lab.program, "serve", "--data", ".host", "--listen", self.url[7:]]
+        words = [self.lab.program, "serve", "--data", ".host", "--listen", self.url[7:], "--set", "runs.max_crashes=0"]
         words += ["--set", f"runs.runtime={self.runtime}"]
         self.process = subprocess.Popen(
             words, cwd=self.place, env=self.lab.environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL

@@ -14,8 +14,10 @@ fn token(root: &std::path::Path, name: &str, token: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_host_with_another_token_or_of_another_cluster_gets_nothing() {
     let secrets = tempfile::tempdir().unwrap();
-    let (right, wrong) =
-        (token(secrets.path(), "right", "the token"), token(secrets.path(), "wrong", "guessed"));
+    let (right, wrong) = (
+        token(secrets.path(), "right", "the token of this cluster"),
+        token(secrets.path(), "wrong", "guessed, and wrongly"),
+    );
     let mut cluster = Cluster::with(1, |_| Started::default(), &[&right]).await;
     let stranger = cluster.prepare(Started::default(), &[&wrong]).await;
     cluster.start(stranger);

@@ -121,6 +121,8 @@ guides! {
     durability_works_as_written: "durability.md";
     serving_works_as_written: "serving.md";
     operating_works_as_written: "operating.md";
+    keys_work_as_written: "keys.md";
+    security_works_as_written: "security.md";
     edge_coordination_works_as_written: "edge-coordination-guide.md";
     edge_monitoring_works_as_written: "edge-monitoring-guide.md";
     resource_allocation_works_as_written: "resource-allocation-guide.md";

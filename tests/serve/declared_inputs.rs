@@ -92,7 +92,7 @@ async fn schedules_flows_and_repeated_requests_follow_the_declaration() {
     };
     let good = schedule("good", r#"{city = "Wien"}"#);
     let bad = schedule("bad", r#"{city = "Graz", find = {days = 9}}"#);
-    let (served, _, _) = host(&[&good, &bad], &[weather()]).await;
+    let (served, _, _) = host(&[&good, &bad, "http.trust_loopback=true"], &[weather()]).await;
     let cities = async || {
         let runs = served.get("/runs?workflow=weather&status=completed").await.1;
         let mut cities = Vec::new();

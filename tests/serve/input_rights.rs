@@ -79,7 +79,7 @@ async fn a_key_that_executes_sets_what_the_document_leaves_open() {
 #[tokio::test(flavor = "multi_thread")]
 async fn loopback_without_a_key_and_a_setting_keep_the_earlier_rule() {
     let closed = json!({"inputs": {"set": {"item": "mine"}}});
-    let (served, key, _) = host(&[], &[calc()]).await;
+    let (served, key, _) = host(&["http.trust_loopback=true"], &[calc()]).await;
     let (status, told) = served.post("/workflows/calc/execute", &closed).await;
     assert_eq!((status, &told["outputs"]["set"]["text"]), (StatusCode::OK, &json!("mine")), "{told}");
     assert_eq!(

@@ -5,6 +5,7 @@
     reason = "a test stops where something it needs is missing"
 )]
 
+mod availability;
 mod bad_input;
 mod certificates;
 mod cluster;
@@ -14,6 +15,7 @@ mod execute;
 mod flows;
 mod guard;
 mod input_rights;
+mod key_restrictions;
 mod load;
 mod metrics;
 mod monitor;

@@ -98,3 +98,25 @@ async fn files_that_do_not_fit_are_refused_at_the_start() {
     fs::write(folder.path().join("host.key"), good).unwrap();
     host(folder.path()).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_expired_certificate_is_a_warning_and_a_metric_until_it_is_renewed() {
+    let folder = TempDir::new().unwrap();
+    certificates::authority(folder.path(), "first");
+    certificates::certificate(folder.path(), "first", "host", "IP:127.0.0.1", -1);
+    let host = host(folder.path()).await.unwrap();
+    let state = async || {
+        let metrics = host.metrics.text().await.unwrap();
+        let name = r#"kailash_certificate_expiry_timestamp_seconds{setting="identity.tls.certificates"} "#;
+        let expiry: i64 = metrics.lines().find_map(|line| line.strip_prefix(name)).unwrap().parse().unwrap();
+        let days_left = ((expiry - jiff::Timestamp::now().as_second()) as f64 / 86_400.0).round() as i64;
+        (
+            days_left,
+            host.findings().unwrap().iter().any(|finding| finding.warning && finding.code == "tls.expired"),
+        )
+    };
+    assert_eq!(state().await, (-1, true));
+    certificates::certificate(folder.path(), "first", "host", "IP:127.0.0.1", 100);
+    assert!(host.identity.tls.as_ref().unwrap().read_again().unwrap());
+    assert_eq!(state().await, (100, false));
+}

@@ -1,8 +1,11 @@
 //! The requests to a host.
 
-use std::time::Duration;
+use std::{io::Write, time::Duration};
 
-use kailash::host::client_builder;
+use kailash::host::{
+    client_builder,
+    exposure::{is_loopback, is_plain_and_remote},
+};
 use kailash_core::{Error, validate::Issue};
 use kailash_nodes::SecretRef;
 use reqwest::{
@@ -14,6 +17,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 
 use super::trouble::Trouble;
+use crate::cli::term::{Paint, err};
 
 /// How long a connection may take to be made, an answer to begin, and a stream to be silent: a host says every 15 s that
 /// it is alive.
@@ -53,11 +57,16 @@ impl Client {
             base.set_path(&format!("{}/", base.path()));
         }
         let token = key.map(token).transpose()?;
+        if token.is_some() && is_plain_and_remote(&base) {
+            let head = Paint::stderr().yellow("warning");
+            // A closed stderr is no reason not to ask the host.
+            drop(writeln!(err(), "{head}: the API key travels to {base} without TLS; use an https:// URL"));
+        }
         let mut http = client_builder(None, false)?
             .connect_timeout(CONNECT)
             .read_timeout(SILENCE)
             .redirect(Policy::none());
-        if is_here(&base) {
+        if is_loopback(&base) {
             // What runs here is not asked for elsewhere.
             http = http.no_proxy();
         }
@@ -174,13 +183,6 @@ fn token(text: &str) -> Result<HeaderValue, Trouble> {
     Ok(header)
 }
 
-/// Whether `url` is on this machine.
-fn is_here(url: &Url) -> bool {
-    let name = url.host_str().unwrap_or_default();
-    let address = name.trim_start_matches('[').trim_end_matches(']').parse::<std::net::IpAddr>();
-    name == "localhost" || address.is_ok_and(|address| address.is_loopback())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -222,7 +224,7 @@ mod tests {
 
     #[test]
     fn only_what_is_on_this_machine_is_asked_without_a_proxy() {
-        let here = |url: &str| is_here(&url.parse().unwrap());
+        let here = |url: &str| is_loopback(&url.parse().unwrap());
         assert!(here("http://127.0.0.1:1") && here("http://[::1]:1") && here("http://localhost"));
         assert!(!here("http://10.0.0.1") && !here("http://localhost.example"));
     }

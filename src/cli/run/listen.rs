@@ -71,7 +71,7 @@ impl Listener {
 
     /// The hooks for the run's settings.
     pub(super) fn hooks(&self) -> Vec<Hook> {
-        self.hooks.clone()
+        self.hooks.iter().cloned().chain(kailash::host::trace::log_hook()).collect()
     }
 
     /// Waits until everything heard is written, and gives what each node took. The run has ended, or never began.

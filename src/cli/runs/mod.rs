@@ -1,5 +1,6 @@
 //! `kailash runs`: the runs of a journal, and those of a host as they happen.
 
+mod control;
 mod prune;
 mod report;
 mod salvage;
@@ -10,6 +11,7 @@ use std::{io::Write, path::PathBuf, process::ExitCode};
 
 use anyhow::Result;
 use clap::Subcommand;
+use kailash::host::runs::RunOrigin;
 use kailash_core::{RunStatus, validate::Issue};
 use kailash_runtime::{Journal, Summary};
 use serde_json::{Value as Json, json};
@@ -34,7 +36,7 @@ Examples:
 A run is `open` until it has ended: under way elsewhere, or cut off. `kailash resume` goes on with one. One that is
 `suspended` was put aside until a time comes or a signal is sent to it.";
 
-/// List, show and forget the runs of a journal, or watch those of a host
+/// List, show and forget the runs of a journal, or watch, resume and cancel those of a host
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
@@ -54,6 +56,10 @@ enum Command {
     Sound(Sound),
     Salvage(salvage::Args),
     Watch(watch::Args),
+    /// Resume a run that a host quarantined after repeated crashes
+    Resume(control::Args),
+    /// Cancel a run of a host
+    Cancel(control::Args),
 }
 
 /// Commands for a journal that can be opened.
@@ -75,8 +81,11 @@ enum Sound {
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
     // A host is asked, and not the journal that it keeps.
-    if let Some(Command::Watch(watch)) = &args.command {
-        return watch::main(watch, args.json);
+    match &args.command {
+        Some(Command::Watch(watch)) => return watch::main(watch, args.json),
+        Some(Command::Resume(run)) => return control::main(run, "resume", args.json),
+        Some(Command::Cancel(run)) => return control::main(run, "cancel", args.json),
+        _ => {}
     }
     let Some(folder) = &args.journal else {
         let issue = Issue::error("journal.none", "which journal?");
@@ -86,7 +95,7 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let command = match &args.command {
         Some(Command::Salvage(salvage)) => return salvage::main(folder, salvage, args.json),
         Some(Command::Sound(command)) => Some(command),
-        Some(Command::Watch(_)) | None => None,
+        _ => None,
     };
     let journal = journal::open(folder)?;
     let printed = journal::wait(async {
@@ -117,6 +126,7 @@ fn summary(run: &Summary) -> Json {
         "ended": run.end.as_ref().map(|end| end.at),
         "records": run.records,
         "waits": run.wait,
+        "started_by": RunOrigin::from_labels(&run.labels),
         "error": run.end.as_ref().and_then(|end| end.error.as_ref()).map(|error| json!({
             "kind": error.kind().as_str(), "code": error.code(), "message": error.to_string(), "hint": error.hint(),
         })),

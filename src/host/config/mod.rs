@@ -6,6 +6,7 @@
 //! flag          --set http.listen=0.0.0.0:8470
 //! ```
 
+mod audit;
 mod cluster;
 mod distributed;
 mod endpoint;
@@ -14,7 +15,9 @@ mod monitor;
 mod schedules;
 mod sections;
 mod telemetry;
+mod validate;
 
+pub use audit::AuditSection;
 pub use cluster::{ClusterSection, ClusterTlsSection};
 pub use distributed::DistributedSection;
 pub use endpoint::Endpoint;

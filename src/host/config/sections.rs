@@ -1,16 +1,13 @@
 //! The sections of the config with their defaults. Units stand in the names.
 
-use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
-use kailash_core::{Error, Result};
 use kailash_nodes::SecretRef;
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterSection, DistributedSection, MonitorSection, ScheduleSection, TelemetrySection};
-
-/// The most of anything at a time, and the longest time in seconds.
-const MAX_COUNT: usize = 1 << 24;
-const MAX_SECONDS: u64 = 366 * 24 * 60 * 60;
+use super::{
+    AuditSection, ClusterSection, DistributedSection, MonitorSection, ScheduleSection, TelemetrySection,
+};
 
 /// Everything that a host is told.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -22,6 +19,8 @@ pub struct Config {
     pub http: HttpSection,
     /// What runs leave behind.
     pub journal: JournalSection,
+    /// The log of who changed and ran what.
+    pub audit: AuditSection,
     /// How runs are run.
     pub runs: RunsSection,
     /// Where nodes are sent, if workers run them.
@@ -81,15 +80,22 @@ pub struct HostSection {
 pub struct HttpSection {
     /// The address. Any other than a loopback address needs an API key.
     pub listen: SocketAddr,
-    /// Whether requests need an API key on a loopback address too.
+    /// Whether requests need an API key on a loopback address even before the first key is made.
     pub require_key: bool,
+    /// Whether requests on a loopback address need no API key even if there are keys.
+    pub trust_loopback: bool,
     /// Names by which clients may call this host beside its addresses and `localhost`; others are refused, so that a
     /// web page elsewhere cannot reach a host on loopback under a name of its own.
     pub names: Vec<String>,
     /// The most bytes of a request's content.
     pub max_body_bytes: usize,
-    /// The most connections at a time; further ones wait to be taken.
+    /// The most connections with a request or a stream at a time, half of them streams; further requests get 429. Idle
+    /// connections are closed to make room.
     pub max_connections: usize,
+    /// The most open event streams of one key, and of one address.
+    pub max_streams_per_client: usize,
+    /// The most connections of one key, and of one address, that stay open after a second without a request.
+    pub max_idle_per_client: usize,
     /// The most requests under way at a time; further ones are answered with 429.
     pub max_requests: usize,
     /// The longest time for a client to send the head of a request, in seconds.
@@ -142,6 +148,10 @@ pub struct RunsSection {
     pub max_running: usize,
     /// The most runs that wait; further ones are refused with 429.
     pub max_waiting: usize,
+    /// The most runs that wait for a time or a signal. At the limit, new runs of workflows with such runs get 429.
+    pub max_suspended: usize,
+    /// A run that was running at this many crashes of the host in a row is quarantined instead of resumed; 0 sets no limit.
+    pub max_crashes: u32,
     /// The most async nodes of one run under way at a time.
     pub max_concurrency: usize,
     /// The longest time for one run, in seconds; 0 sets no limit.
@@ -217,9 +227,12 @@ impl Default for HttpSection {
         Self {
             listen: SocketAddr::from(([127, 0, 0, 1], 8470)),
             require_key: false,
+            trust_loopback: false,
             names: Vec::new(),
             max_body_bytes: 4 << 20,
             max_connections: 1024,
+            max_streams_per_client: 128,
+            max_idle_per_client: 128,
             max_requests: 512,
             head_timeout_s: 10,
             body_timeout_s: 30,
@@ -248,80 +261,11 @@ impl Default for RunsSection {
             runtime: RuntimeName::default(),
             max_running: 64,
             max_waiting: 16_384,
+            max_suspended: 250_000,
+            max_crashes: 2,
             max_concurrency: 64,
             timeout_s: 0,
             slow_start_s: 10,
         }
-    }
-}
-
-impl Config {
-    /// Checks the numbers, and that this build can do what is asked for.
-    ///
-    /// # Errors
-    /// Kind `Invalid` with every limit that allows nothing; what this build cannot do.
-    pub fn validate(&self) -> Result<()> {
-        let zeros = [
-            ("http.max_body_bytes", self.http.max_body_bytes),
-            ("http.max_connections", self.http.max_connections),
-            ("http.max_requests", self.http.max_requests),
-            ("http.head_timeout_s", usize::from(self.http.head_timeout_s > 0)),
-            ("http.body_timeout_s", usize::from(self.http.body_timeout_s > 0)),
-            ("journal.keep_runs", self.journal.keep_runs),
-            ("journal.cluster_bytes", usize::from(self.journal.cluster_bytes > 0)),
-            ("runs.max_running", self.runs.max_running),
-            ("runs.max_concurrency", self.runs.max_concurrency),
-        ];
-        let zeros: Vec<&str> = zeros.iter().filter(|(_, value)| *value == 0).map(|(key, _)| *key).collect();
-        if !zeros.is_empty() {
-            return Err(
-                Error::invalid("config.zero", "a limit of 0 would allow nothing").at(zeros.join(", "))
-            );
-        }
-        self.check_bounds()?;
-        let tls = &self.identity.tls;
-        if tls.certificates.is_some() != tls.key.is_some() {
-            let error = Error::invalid("config.tls", "TLS needs both a certificate and its key");
-            return Err(error.at("identity.tls").with_hint("give `certificates` and `key`, or neither"));
-        }
-        self.distributed.validate(self.runs.runtime)?;
-        self.cluster.validate(&self.identity)?;
-        self.monitor.validate()?;
-        for (name, schedule) in &self.schedules {
-            schedule.times().map_err(|error| error.at(format!("schedules.{name}")))?;
-        }
-        self.telemetry.validate()
-    }
-
-    /// Checks what no host could do.
-    fn check_bounds(&self) -> Result<()> {
-        let counts = [
-            ("http.max_connections", self.http.max_connections),
-            ("http.max_requests", self.http.max_requests),
-            ("runs.max_running", self.runs.max_running),
-            ("runs.max_waiting", self.runs.max_waiting),
-            ("runs.max_concurrency", self.runs.max_concurrency),
-        ];
-        let seconds = [
-            ("host.drain_s", self.host.drain_s),
-            ("http.head_timeout_s", self.http.head_timeout_s),
-            ("http.body_timeout_s", self.http.body_timeout_s),
-            ("runs.timeout_s", self.runs.timeout_s),
-            ("runs.slow_start_s", self.runs.slow_start_s),
-        ];
-        let counts = counts.iter().filter(|(_, count)| *count > MAX_COUNT).map(|(key, _)| *key);
-        let seconds = seconds.iter().filter(|(_, seconds)| *seconds > MAX_SECONDS).map(|(key, _)| *key);
-        let beyond: Vec<&str> = counts.chain(seconds).collect();
-        if beyond.is_empty() {
-            return Ok(());
-        }
-        let message = format!("a number is at most {MAX_COUNT}, a time at most {MAX_SECONDS} s");
-        Err(Error::invalid("config.bounds", message).at(beyond.join(", ")))
-    }
-
-    /// How long runs and requests may take when the host stops.
-    #[must_use]
-    pub fn drain(&self) -> Duration {
-        Duration::from_secs(self.host.drain_s)
     }
 }

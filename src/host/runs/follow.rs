@@ -81,6 +81,9 @@ impl Runs {
         let runs = self.clone();
         let drive = async move {
             let told = Told::from(prepared.drive().await);
+            if let Some(kept) = runs.0.kept.as_ref().filter(|_| resumed) {
+                kept.crashes.clear(run);
+            }
             let ended = runs.ended(run, version, told, control.ended());
             if !resumed {
                 runs.0.latencies.note(&ended);

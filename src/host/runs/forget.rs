@@ -49,6 +49,7 @@ impl Runs {
         let Some(kept) = &self.0.kept else { return Ok(()) };
         let every = if kept.in_cluster().is_some() { EVERY_IN_CLUSTER } else { EVERY };
         loop {
+            self.clear_stale_crashes();
             self.keep_within(kept).await;
             tokio::select! {
                 () = tokio::time::sleep(every) => {}

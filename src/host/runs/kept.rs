@@ -10,12 +10,14 @@ use kailash_core::{
 use kailash_edge::coordinate::{Coordination, Journals};
 use kailash_runtime::Journal;
 
+use super::quarantine::CrashCounts;
 use crate::host::config::{Config, JournalPlace, JournalSection};
 
 /// Where runs are kept beyond the life of the process.
 pub(in crate::host) struct Kept {
     pub(in crate::host) journal: Journal,
     pub(in crate::host) section: JournalSection,
+    pub(super) crashes: CrashCounts,
     place: Place,
 }
 
@@ -31,10 +33,11 @@ impl Kept {
     /// A folder that cannot be used, a damaged journal.
     pub(in crate::host) async fn open(config: &Config, coordination: &Coordination) -> Result<Self> {
         let section = config.journal.clone();
+        let crashes = CrashCounts::open(&config.host.data, config.runs.max_crashes)?;
         if section.place == JournalPlace::Cluster {
             let journals = Journals::new(coordination.coordinator().await?.clone(), section.cluster_bytes);
             let journal = Journal::new(Arc::new(journals.clone()), Arc::new(journals.clone()));
-            return Ok(Self { journal, section, place: Place::Cluster(journals) });
+            return Ok(Self { journal, section, crashes, place: Place::Cluster(journals) });
         }
         let folder = config.host.data.join("journal");
         let log = Arc::new(SegmentRunLog::open(Folder::open(folder.join("log"))?, LogSettings::default())?);
@@ -45,7 +48,7 @@ impl Kept {
             tracing::info!(runs = freed, "large values of runs that are forgotten were freed");
         }
         let journal = Journal::new(Arc::clone(&log) as _, Arc::new(blobs));
-        Ok(Self { journal, section, place: Place::Host(log) })
+        Ok(Self { journal, section, crashes, place: Place::Host(log) })
     }
 
     /// The journals of all hosts, if the cluster keeps them.

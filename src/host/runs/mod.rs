@@ -15,8 +15,10 @@ mod ended;
 mod follow;
 mod forget;
 mod kept;
+mod origin;
 mod others;
 mod places;
+mod quarantine;
 mod recall;
 mod recover;
 mod reserve;
@@ -42,14 +44,19 @@ use kailash_runtime::{Happened, RunControl, Runtime, Wait};
 use tokio::sync::{Notify, watch};
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
+pub(crate) use self::origin::Submitter;
 pub(super) use self::{catch_up::Ramp, kept::Kept};
 pub use self::{
     ended::Ended,
+    origin::RunOrigin,
     submit::{Executed, Refused, Request, Submitted},
     table::{Filter, Head, SubmitKey},
 };
 use self::{places::Places, table::Table};
-use super::{latencies::Latencies, metrics::Metrics, trace::Spans, workflows::Workflows};
+use super::{
+    audit::AuditLog, config::RunsSection, latencies::Latencies, metrics::Metrics, trace::Spans,
+    workflows::Workflows,
+};
 
 /// A handle to the runs of a host.
 #[derive(Clone)]
@@ -71,6 +78,7 @@ struct Inner {
     metrics: Metrics,
     spans: Spans,
     latencies: Latencies,
+    audit: AuditLog,
     clock: SystemClock,
     state: Mutex<State>,
     /// Told when a run begins, ends or is put aside.
@@ -80,6 +88,7 @@ struct Inner {
     /// One for each run that may be under way.
     places: Places,
     max_waiting: usize,
+    max_suspended: usize,
     waiting: AtomicUsize,
     /// Whether no more runs are taken. Set under the lock of the state.
     draining: AtomicBool,
@@ -97,6 +106,8 @@ struct State {
     unfit: HashMap<RunId, u64>,
     /// The runs for which the key of a request is being taken.
     reserving: HashSet<RunId>,
+    /// The runs of keys with a limit. Some may have ended since.
+    runs_by_key: HashMap<Text, Vec<RunId>>,
     /// The last runs that ended, where no journal keeps them.
     remembered: std::collections::VecDeque<Arc<Ended>>,
 }
@@ -114,8 +125,8 @@ impl Runs {
         runtime: Arc<dyn Runtime>,
         kept: Option<Kept>,
         workflows: Workflows,
-        (metrics, spans, latencies): (Metrics, Spans, Latencies),
-        (max_running, max_waiting): (usize, usize),
+        (metrics, spans, latencies, audit): (Metrics, Spans, Latencies, AuditLog),
+        limits: &RunsSection,
     ) -> Self {
         Self(Arc::new(Inner {
             runtime,
@@ -124,12 +135,14 @@ impl Runs {
             metrics,
             spans,
             latencies,
+            audit,
             clock: SystemClock::default(),
             state: Mutex::default(),
             changed: Notify::new(),
             timer: Notify::new(),
-            places: Places::new(max_running),
-            max_waiting,
+            places: Places::new(limits.max_running),
+            max_waiting: limits.max_waiting,
+            max_suspended: limits.max_suspended,
             waiting: AtomicUsize::new(0),
             draining: AtomicBool::new(false),
             tasks: TaskTracker::new(),
@@ -155,7 +168,19 @@ impl Runs {
     /// The runs that `filter` names, the newest first, at most `limit`.
     #[must_use]
     pub fn list(&self, filter: &Filter, limit: usize) -> Vec<(RunId, Head)> {
-        self.lock().table.list(filter, limit)
+        self.list_of(filter, limit, |_| true)
+    }
+
+    /// [`Runs::list`] among the runs of some workflows.
+    pub(crate) fn list_of(
+        &self,
+        filter: &Filter,
+        limit: usize,
+        workflows: impl Fn(&str) -> bool,
+    ) -> Vec<(RunId, Head)> {
+        let state = self.lock();
+        let wanted = state.table.list(filter).filter(|(_, head)| workflows(&head.workflow));
+        wanted.take(limit).map(|(run, head)| (run, head.clone())).collect()
     }
 
     /// How many runs stand as `status`; of those that run, only this host's.

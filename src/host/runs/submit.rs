@@ -8,7 +8,7 @@ use kailash_core::{
 use kailash_runtime::{Events, Permit, RunError, Start};
 
 use super::{
-    Ended, Head, Live, Runs, SubmitKey,
+    Ended, Head, Live, Runs, SubmitKey, Submitter,
     follow::{self, Driving},
     stopping,
     wake::whatever_becomes_of_the_caller,
@@ -21,6 +21,9 @@ pub(super) mod label {
     pub(in super::super) const SCOPE: &str = "key_scope";
     pub(in super::super) const PAYLOAD: &str = "key_payload";
 }
+
+/// The route of runs that an embedding program submits.
+const LIBRARY: &str = "library";
 
 /// What is to be run.
 pub struct Request {
@@ -144,9 +147,17 @@ impl Runs {
     ///
     /// # Errors
     /// What keeps the run from beginning; kind `Conflict`, code `submit.key`, for another request with the same key;
-    /// kind `Limit`, code `runs.waiting`, if too many wait; kind `Unavailable` while the host stops.
+    /// kind `Limit`, code `runs.waiting` or `runs.suspended`, if too many wait; kind `Unavailable` while the host stops.
     pub async fn submit(&self, request: Request) -> Result<Submitted, Refused> {
-        let (submitted, driving) = self.begin(request).await?;
+        self.submit_as(request, Submitter::internal(LIBRARY)).await
+    }
+
+    pub(crate) async fn submit_as(
+        &self,
+        request: Request,
+        submitter: Submitter,
+    ) -> Result<Submitted, Refused> {
+        let (submitted, driving) = self.begin(request, submitter).await?;
         driving.into_iter().for_each(Driving::spawn);
         Ok(submitted)
     }
@@ -157,7 +168,15 @@ impl Runs {
     /// # Errors
     /// As [`Runs::submit`] and [`Submitted::ended`].
     pub async fn execute(&self, request: Request) -> Result<Executed, Refused> {
-        let (submitted, driving) = self.begin(request).await?;
+        self.execute_as(request, Submitter::internal(LIBRARY)).await
+    }
+
+    pub(crate) async fn execute_as(
+        &self,
+        request: Request,
+        submitter: Submitter,
+    ) -> Result<Executed, Refused> {
+        let (submitted, driving) = self.begin(request, submitter).await?;
         let repeated = submitted.repeated;
         let ended = match driving {
             Some(driving) => driving.await,
@@ -167,20 +186,24 @@ impl Runs {
         Ok(Executed { ended, repeated })
     }
 
-    async fn begin(&self, request: Request) -> Result<(Submitted, Option<Driving>), Refused> {
+    async fn begin(
+        &self,
+        request: Request,
+        submitter: Submitter,
+    ) -> Result<(Submitted, Option<Driving>), Refused> {
         let run = RunId::generate();
         if let Some(kept) = &self.0.kept {
             kept.check_new().await?;
         }
         let Some(key) = request.key.filter(|_| self.is_in_cluster()) else {
-            return self.begin_as(run, request);
+            return self.begin_as(run, request, &submitter);
         };
         let runs = self.clone();
         // Boxed, because few requests come here.
         whatever_becomes_of_the_caller(Box::pin(async move {
             runs.lock().reserving.insert(run);
             let begun = match runs.reserve(run, key).await {
-                Ok(None) => runs.begin_as(run, request),
+                Ok(None) => runs.begin_as(run, request, &submitter),
                 Ok(Some(first)) => {
                     let live = runs.lock().live.get(&first).cloned();
                     let first =
@@ -198,13 +221,19 @@ impl Runs {
         .await
     }
 
-    fn begin_as(&self, run: RunId, request: Request) -> Result<(Submitted, Option<Driving>), Refused> {
+    fn begin_as(
+        &self,
+        run: RunId,
+        request: Request,
+        submitter: &Submitter,
+    ) -> Result<(Submitted, Option<Driving>), Refused> {
+        let began = self.now();
         let head = Head {
             workflow: request.workflow.name().clone(),
             version: request.version,
             priority: request.priority,
             status: RunStatus::Pending,
-            began: self.now(),
+            began,
             ended: None,
             until: None,
             key: request.key,
@@ -220,13 +249,15 @@ impl Runs {
                 let first = Submitted { run: first, repeated: true, events: None, live, runs: self.clone() };
                 return Ok((first, None));
             }
+            state.table.check_suspended(&head, self.0.max_suspended)?;
+            state.count_for_key(run, submitter)?;
             state.table.insert(run, head);
             token
         };
         if let Some(parent) = request.parent {
             self.0.spans.asked_for(run, parent);
         }
-        let labels = if self.0.kept.is_some() { labels(&request) } else { Map::new() };
+        let labels = if self.0.kept.is_some() { labels(&request, submitter) } else { Map::new() };
         let Request { workflow, version, params, priority, listened, .. } = request;
         let begun = self.admission(run).map_err(Refused::from).and_then(|admission| {
             let start = Start { id: Some(run), labels, priority, listened, admission, signal: None };
@@ -234,6 +265,7 @@ impl Runs {
         });
         match begun {
             Ok(mut prepared) => {
+                self.audit_start(run, workflow.name(), began, submitter);
                 let events = prepared.events();
                 let (live, driving) = self.follow(prepared, version, false, token);
                 let submitted =
@@ -315,8 +347,9 @@ impl Drop for Turn {
     }
 }
 
-fn labels(request: &Request) -> Map {
-    let mut labels = Map::new();
+fn labels(request: &Request, submitter: &Submitter) -> Map {
+    let mut labels = Map::with_capacity(6);
+    submitter.add_labels(&mut labels);
     labels.insert(label::VERSION, i64::from(request.version));
     if let Some(SubmitKey { scope, payload }) = request.key {
         labels.insert(label::SCOPE, Value::from(format!("{scope:032x}")));

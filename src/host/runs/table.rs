@@ -1,9 +1,12 @@
 //! What a host knows of its runs at a glance, for lists, keys and timers. Pure, and all in memory: about 150 bytes a run.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    time::Duration,
+};
 
 use kailash_core::{
-    Error, ErrorKind, Result, RunId, RunStatus, Text,
+    Error, ErrorKind, Result, Retry, RunId, RunStatus, Text,
     exec::{Priority, Timestamp},
 };
 
@@ -80,8 +83,31 @@ pub(super) struct Table {
     timers: BTreeSet<(Timestamp, RunId)>,
     /// Runs whose time had come when the host began.
     backlog: BTreeSet<(Priority, Timestamp, RunId)>,
-    /// How many runs stand as each status, in the order of [`RunStatus`].
-    counts: [usize; STATUSES],
+    counts: Counts,
+}
+
+#[derive(Default)]
+struct Counts {
+    by_status: [usize; STATUSES],
+    suspended_by_workflow: HashMap<Text, usize>,
+}
+
+impl Counts {
+    fn add(&mut self, head: &Head) {
+        self.by_status[head.status as usize] += 1;
+        if head.status == RunStatus::Suspended {
+            *self.suspended_by_workflow.entry(head.workflow.clone()).or_default() += 1;
+        }
+    }
+
+    fn subtract(&mut self, head: &Head) {
+        self.by_status[head.status as usize] -= 1;
+        if head.status == RunStatus::Suspended
+            && let Some((workflow, count @ 2..)) = self.suspended_by_workflow.remove_entry(&head.workflow)
+        {
+            self.suspended_by_workflow.insert(workflow, count - 1);
+        }
+    }
 }
 
 /// The key of a request was used for another one.
@@ -107,9 +133,9 @@ impl Table {
             self.keys.insert(key.scope, run);
         }
         self.timers.extend(head.until.map(|until| (until, run)));
-        self.counts[head.status as usize] += 1;
+        self.counts.add(&head);
         if let Some(before) = self.heads.insert(run, head) {
-            self.counts[before.status as usize] -= 1;
+            self.counts.subtract(&before);
         }
     }
 
@@ -137,9 +163,9 @@ impl Table {
     ) {
         let Some(head) = self.heads.get_mut(&run) else { return };
         let (priority, before) = (head.priority, head.until.take());
-        self.counts[head.status as usize] -= 1;
-        self.counts[status as usize] += 1;
+        self.counts.subtract(head);
         (head.status, head.ended, head.until) = (status, ended, until);
+        self.counts.add(head);
         self.strike_out(run, priority, before);
         self.timers.extend(until.map(|until| (until, run)));
     }
@@ -179,7 +205,7 @@ impl Table {
     /// Forgets a run.
     pub(super) fn remove(&mut self, run: RunId) {
         let Some(head) = self.heads.remove(&run) else { return };
-        self.counts[head.status as usize] -= 1;
+        self.counts.subtract(&head);
         self.strike_out(run, head.priority, head.until);
         if let Some(key) = head.key
             && self.keys.get(&key.scope) == Some(&run)
@@ -199,8 +225,8 @@ impl Table {
         self.backlog.first().map(|(.., run)| *run)
     }
 
-    /// The runs that `filter` names, the newest first, at most `limit`.
-    pub(super) fn list(&self, filter: &Filter, limit: usize) -> Vec<(RunId, Head)> {
+    /// The runs that `filter` names, the newest first.
+    pub(super) fn list(&self, filter: &Filter) -> impl Iterator<Item = (RunId, &Head)> {
         let newest_first = match filter.before {
             Some(before) => self.heads.range(..before).rev(),
             None => self.heads.range(..).rev(),
@@ -209,7 +235,7 @@ impl Table {
             filter.workflow.as_ref().is_none_or(|name| *head.workflow == **name)
                 && filter.status.is_none_or(|status| head.status == status)
         });
-        wanted.take(limit).map(|(run, head)| (*run, head.clone())).collect()
+        wanted.map(|(run, head)| (*run, head))
     }
 
     /// The runs that have ended, the oldest first.
@@ -224,7 +250,21 @@ impl Table {
 
     /// How many runs stand as each status.
     pub(super) fn count(&self, status: RunStatus) -> usize {
-        self.counts[status as usize]
+        self.counts.by_status[status as usize]
+    }
+
+    /// Rejects a new run that would probably be suspended, if `limit` runs are. Workflows that never wait keep working.
+    pub(super) fn check_suspended(&self, new: &Head, limit: usize) -> Result<()> {
+        // A document that comes with its request can have any name.
+        let may_wait = || new.version == 0 || self.counts.suspended_by_workflow.contains_key(&new.workflow);
+        if self.count(RunStatus::Suspended) < limit || !may_wait() {
+            return Ok(());
+        }
+        let error =
+            Error::new(ErrorKind::Limit, "runs.suspended", format!("{limit} runs are suspended already"));
+        Err(error
+            .with_retry(Retry::After(Duration::from_secs(60)))
+            .with_hint("signal or cancel some, or raise `runs.max_suspended`"))
     }
 }
 
@@ -303,12 +343,10 @@ mod tests {
         let mut table = Table::default();
         table.insert(A, head(RunStatus::Completed));
         table.insert(B, Head { workflow: "other".into(), key: None, ..head(RunStatus::Failed) });
-        let runs =
-            |filter: Filter| table.list(&filter, 10).into_iter().map(|(run, _)| run).collect::<Vec<_>>();
+        let runs = |filter: Filter| table.list(&filter).map(|(run, _)| run).collect::<Vec<_>>();
         assert_eq!(runs(Filter::default()), [B, A]);
         assert_eq!(runs(Filter { before: Some(B), ..Filter::default() }), [A]);
         assert_eq!(runs(Filter { workflow: Some("other".into()), ..Filter::default() }), [B]);
         assert_eq!(runs(Filter { status: Some(RunStatus::Completed), ..Filter::default() }), [A]);
-        assert_eq!(table.list(&Filter::default(), 1).len(), 1);
     }
 }

@@ -132,6 +132,9 @@ impl Runs {
                 self.resume_from(kept, run, Start { signal, admission, ..Start::default() }, token).await
             }
         };
+        if let (Err(_), Some(kept)) = (&resumed, &self.0.kept) {
+            kept.crashes.abandon(run);
+        }
         if let Err(error) = &resumed
             && error.code() == TAKEN_OVER
         {
@@ -167,6 +170,8 @@ impl Runs {
         token: TaskTrackerToken,
     ) -> Result<Live> {
         self.take_over(run).await?;
+        // Before the journal is loaded: that alone may be what exhausts the memory.
+        kept.crashes.begin(run, kept.journal.tail(run).await?.wait.is_none())?;
         let past = kept.journal.past(run).await?;
         let version = self.head(run)?.version;
         let workflow = self.workflow_of(&past, version).map_err(|error| unbuildable(&error))?;

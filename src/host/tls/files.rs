@@ -15,6 +15,7 @@ use tokio_rustls::rustls::{
     sign::CertifiedKey,
 };
 
+use super::expiry::Expiry;
 use crate::host::config::Config;
 
 /// The files that a config names.
@@ -61,6 +62,16 @@ impl Files {
             wrong(&self.key, error.to_string())
                 .with_hint("is it the key of the first certificate in the other file?")
         })
+    }
+
+    /// When the host's certificates and the cluster's authority expire.
+    pub(super) fn expiries(&self, own: &CertifiedKey) -> Result<Vec<Expiry>> {
+        let mut expiries = Vec::from_iter(Expiry::of("identity.tls.certificates", &own.cert));
+        if let Some(file) = &self.authority {
+            let setting = "cluster.tls.authority";
+            expiries.extend(Expiry::of(setting, &certificates(file, setting)?));
+        }
+        Ok(expiries)
     }
 
     /// Who signs the certificates of a cluster's members, if the config says so.

@@ -1,5 +1,6 @@
 //! TLS: the certificate by which a host proves who it is, read again when its files change.
 
+mod expiry;
 mod files;
 mod peers;
 
@@ -8,7 +9,10 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{Error, Result};
+use kailash_core::{
+    Error, Result,
+    exec::{Clock, SystemClock},
+};
 use tokio_rustls::{
     TlsAcceptor,
     rustls::{
@@ -20,12 +24,18 @@ use tokio_rustls::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::files::{Changed, Files};
 pub use self::peers::PeerTls;
-use super::config::Config;
+use self::{
+    expiry::Expiry,
+    files::{Changed, Files},
+};
+use super::{config::Config, exposure::Finding};
 
 /// How often the files are looked at.
 const LOOK: Duration = Duration::from_secs(30);
+
+/// How often a warning about an expiry is repeated.
+const WARNING_INTERVAL: Duration = Duration::from_secs(6 * 60 * 60);
 
 /// The TLS side of a host's listeners. Cloning shares the certificate.
 #[derive(Clone)]
@@ -42,6 +52,7 @@ struct Inner {
 struct Current {
     key: Arc<CertifiedKey>,
     changed: Changed,
+    expiries: Vec<Expiry>,
 }
 
 impl Tls {
@@ -58,7 +69,7 @@ impl Tls {
         let peers = files.authority()?;
         let peers = peers.map(|authority| PeerTls::new(&config.cluster, &key, authority, &provider));
         let peers = peers.transpose()?;
-        let current = RwLock::new(Current { key, changed });
+        let current = RwLock::new(Current { expiries: files.expiries(&key)?, key, changed });
         Ok(Some(Self(Arc::new(Inner { files, provider, current, peers }))))
     }
 
@@ -81,8 +92,20 @@ impl Tls {
         Ok(TlsAcceptor::from(Arc::new(config)))
     }
 
+    /// A warning for each file with a certificate that has expired or soon will.
+    pub(super) fn warnings(&self) -> Vec<Finding> {
+        let now = SystemClock::default().now();
+        self.expiries().into_iter().filter_map(|expiry| expiry.warning(now)).collect()
+    }
+
+    fn expiries(&self) -> Vec<Expiry> {
+        self.0.current.read().unwrap_or_else(PoisonError::into_inner).expiries.clone()
+    }
+
     /// Reads the files again when they change, until `stop`. Files that are wrong change nothing: they may be half written.
     pub(super) async fn follow_files(self, stop: CancellationToken) -> Result<()> {
+        // The start of the host has logged them.
+        let (mut warnings, mut warned) = (self.warnings(), tokio::time::Instant::now());
         loop {
             tokio::select! {
                 () = tokio::time::sleep(LOOK) => {}
@@ -94,6 +117,11 @@ impl Tls {
                 Ok(true) => tracing::info!("the certificate was renewed"),
                 Ok(false) => {}
                 Err(error) => tracing::warn!(%error, "the certificate was not renewed, the old one stays"),
+            }
+            let current = self.warnings();
+            if current != warnings || warned.elapsed() >= WARNING_INTERVAL {
+                current.iter().for_each(Finding::log);
+                (warnings, warned) = (current, tokio::time::Instant::now());
             }
         }
     }
@@ -112,7 +140,8 @@ impl Tls {
         if let (Some(peers), Some(authority)) = (peers, files.authority()?) {
             peers.renew(&key, authority, provider)?;
         }
-        *current.write().unwrap_or_else(PoisonError::into_inner) = Current { key, changed };
+        let expiries = files.expiries(&key)?;
+        *current.write().unwrap_or_else(PoisonError::into_inner) = Current { key, changed, expiries };
         Ok(true)
     }
 }

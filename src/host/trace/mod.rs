@@ -23,3 +23,13 @@ pub(super) use export::resource;
 pub use export::{Exporter, export};
 pub use kailash_core::TraceParent;
 pub use spans::{NODES, RUNS, Spans};
+
+/// A hook that logs every event of a run; none unless the level TRACE is on for `kailash::event`.
+#[must_use]
+pub fn log_hook() -> Option<kailash_runtime::Hook> {
+    let log = |event: &kailash_core::Event| {
+        let unit = event.unit.as_deref();
+        tracing::trace!(target: "kailash::event", run = %event.run, unit, attempt = event.attempt, what = ?event.what);
+    };
+    tracing::enabled!(target: "kailash::event", tracing::Level::TRACE).then(|| std::sync::Arc::new(log) as _)
+}

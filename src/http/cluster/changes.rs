@@ -15,7 +15,10 @@ use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use super::{
-    super::{app::App, events::until_the_end, guard::Reader, problem::Problem, workflows::query},
+    super::{
+        app::App, caller::Reader, events::event_stream, problem::Problem, streams::StreamPermit,
+        workflows::query,
+    },
     in_query, member,
 };
 
@@ -36,7 +39,7 @@ type Place = (u64, u64);
 
 /// `GET /cluster/watch`
 pub(in crate::http) async fn watch(
-    _: Reader,
+    Reader { 0: caller }: Reader,
     State(app): State<App>,
     wanted: Result<Query<Wanted>, QueryRejection>,
     headers: HeaderMap,
@@ -62,7 +65,7 @@ pub(in crate::http) async fn watch(
             }
         }
     });
-    Ok(until_the_end(&app, changes))
+    Ok(event_stream(StreamPermit::take(&app, &caller)?, changes))
 }
 
 fn place(id: &str) -> Result<Place, Problem> {

@@ -15,7 +15,7 @@ use super::{
         answer::json_answer,
         app::App,
         body::Content,
-        guard::{Executor, Reader},
+        caller::{Executor, Reader},
         path::Path,
         problem::Problem,
         workflows::query,

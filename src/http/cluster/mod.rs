@@ -26,10 +26,11 @@ use tokio::sync::broadcast::error::RecvError;
 use super::{
     answer::json_answer,
     app::App,
-    events::until_the_end,
-    guard::{Manager, Reader},
+    caller::{Manager, Reader},
+    events::event_stream,
     path::Path,
     problem::Problem,
+    streams::StreamPermit,
 };
 
 /// How many entries or leases a page has, if the client does not say, and at most.
@@ -217,7 +218,10 @@ pub(super) async fn step_down(_: Manager, State(app): State<App>) -> Result<Resp
 }
 
 /// `GET /cluster/events`
-pub(super) async fn events(_: Reader, State(app): State<App>) -> Result<Response, Problem> {
+pub(super) async fn events(
+    Reader { 0: caller }: Reader,
+    State(app): State<App>,
+) -> Result<Response, Problem> {
     member(&app).await?;
     let events = stream::unfold(app.0.host.cluster.events(), async |mut events| {
         let sent = match events.recv().await {
@@ -229,5 +233,5 @@ pub(super) async fn events(_: Reader, State(app): State<App>) -> Result<Response
         };
         Some((sent, events))
     });
-    Ok(until_the_end(&app, events))
+    Ok(event_stream(StreamPermit::take(&app, &caller)?, events))
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value as Json, json};
 
-use crate::host::workflows::Workflows;
+use crate::{host::workflows::Workflows, http::caller::Caller};
 
 /// How many workflows get an operation of their own.
 const MOST: usize = 1000;
@@ -11,10 +11,11 @@ const MOST: usize = 1000;
 const EXECUTE: &str = "/workflows/{name}/execute";
 
 /// Adds an operation for the newest version of each workflow that declares its inputs.
-pub(super) fn add(document: &mut Json, workflows: &Workflows) {
+pub(super) fn add(document: &mut Json, workflows: &Workflows, caller: &Caller) {
     let any = document["paths"][EXECUTE]["post"].clone();
     let request = document["components"]["schemas"]["Execute"].clone();
-    let newest = workflows.names().into_iter().filter_map(|name| workflows.newest(&name).ok());
+    let visible = workflows.names().into_iter().filter(|name| caller.sees_workflow(name));
+    let newest = visible.filter_map(|name| workflows.newest(&name).ok());
     let declared = newest.map(|version| version.workflow).filter(|workflow| workflow.inputs().is_some());
     for workflow in declared.take(MOST) {
         let (name, mut inputs) = (workflow.name(), workflow.input_schema());

@@ -4,7 +4,7 @@ use axum::{Extension, extract::State, http::StatusCode, response::Response};
 use serde_json::{Map as JsonMap, Value as Json, json};
 
 use super::{
-    super::{answer::json_answer, app::App, guard::Caller, problem::Problem},
+    super::{answer::json_answer, app::App, caller::Caller, problem::Problem},
     cluster, declared, events, execute, flows, monitor, nodes, runs, schemas, system, workflows,
 };
 use crate::host::keys::Scope;
@@ -16,7 +16,7 @@ Every refusal is a problem (RFC 9457) with a stable `code`. An unknown path is a
 does not take with 405 and `Allow`; `HEAD` is taken wherever `GET` is. What is no HTTP, or has a head of more than 64 KiB, \
 is refused before it reaches the API, without a problem.
 
-A host on a loopback address needs no key unless `http.require_key` is set; on any other address it always does. A key is \
+A host on a loopback address needs no key until the first one is made; on any other address it always does. A key is \
 sent as `Authorization: Bearer KEY` or as `X-API-Key: KEY`, and has scopes: `read` (look), `execute` (execute registered \
 workflows, signal, cancel, acknowledge alerts, change entries and leases of the cluster) and `manage` (change workflows, \
 execute documents that come with a request, forget runs, say who takes part in the cluster). A key without `manage` sets only \
@@ -29,9 +29,9 @@ pub(in crate::http) async fn answer(
     caller: Option<Extension<Caller>>,
     State(app): State<App>,
 ) -> Result<Response, Problem> {
-    let mut document = document(app.0.guard.key_needed());
-    if caller.is_some_and(|Extension(caller)| caller.allows(Scope::Read)) {
-        declared::add(&mut document, &app.0.host.workflows);
+    let mut document = document(app.0.guard.key_needed(&app.0.host.keys));
+    if let Some(Extension(caller)) = caller.filter(|caller| caller.allows(Scope::Read)) {
+        declared::add(&mut document, &app.0.host.workflows, &caller);
     }
     json_answer(StatusCode::OK, &document)
 }

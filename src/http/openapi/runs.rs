@@ -81,7 +81,12 @@ pub(super) fn paths() -> Json {
         }))
         .done(204, "The journal has it.")
         .refuses(404, UNKNOWN)
-        .refuses(409, "It has ended already.");
+        .refuses(409, "It has ended already, or is quarantined.");
+    let resume = Operation::new(Scope::Manage, "resumeRun", "runs", "Resume a quarantined run")
+        .parameters([in_paths()])
+        .answers(202, "It is resumed.", json_of("Run"))
+        .refuses(404, UNKNOWN)
+        .refuses(409, "It is not quarantined, or cannot be resumed.");
     let forget = Operation::new(Scope::Manage, "forgetRun", "runs", "Forget a run that has ended")
         .parameters([in_paths()])
         .done(204, "It is forgotten.")
@@ -94,6 +99,7 @@ pub(super) fn paths() -> Json {
         "/runs/{run}": { "get": Json::from(run), "delete": Json::from(forget) },
         "/runs/{run}/history": { "get": Json::from(history) },
         "/runs/{run}/cancel": { "post": Json::from(cancel) },
+        "/runs/{run}/resume": { "post": Json::from(resume) },
         "/runs/{run}/signal": { "post": Json::from(signal) },
     })
 }
@@ -117,11 +123,21 @@ pub(super) fn run() -> Json {
         "errors": { "type": "array", "minItems": 1, "items": reference("Failure") },
         "skipped": { "type": "array", "minItems": 1, "description": "Nodes that were not run.", "items": { "type": "string" } },
         "waits": reference("Wait"),
+        "started_by": object("Who started it. Only in the status of one run, and only with a journal.", &json!({
+            "key": { "type": ["string", "null"], "description": "The id of the API key." },
+            "address": { "type": ["string", "null"] },
+            "route": { "type": "string", "examples": ["POST /execute", "schedule morning"] },
+        }), &[]),
+        "quarantined": {
+            "const": true,
+            "description": "It was running at `runs.max_crashes` crashes of the host in a row, and waits to be resumed or cancelled.",
+        },
     })
 }
 
 pub(super) fn schemas() -> Json {
-    let optional = ["ended", "execution_time", "outputs", "errors", "skipped", "waits"];
+    let optional =
+        ["ended", "execution_time", "outputs", "errors", "skipped", "waits", "started_by", "quarantined"];
     let text = json!({ "type": "string" });
     json!({
         "Run": object("A run.", &run(), &optional),

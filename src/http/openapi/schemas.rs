@@ -11,13 +11,13 @@ pub(super) fn responses() -> Json {
     let waits = json!({ "Retry-After": retry_after() });
     json!({
         "Unauthorized": {
-            "description": "A key is needed, or the one that was sent is not known here.", "content": content,
+            "description": "A key is needed, or the one that was sent is unknown or has expired.", "content": content,
             "headers": {
                 "WWW-Authenticate": { "description": "The way to send one.", "required": true, "schema": { "const": "Bearer" } },
             },
         },
         "Forbidden": {
-            "description": "The key lacks the scope, the host is not called so, or a page of another origin asks.",
+            "description": "The key lacks the scope or is restricted, the host is not called so, or a page of another origin asks.",
             "content": content,
         },
         "TooMany": { "description": "Too much at a time, or too much altogether.", "content": content, "headers": waits },

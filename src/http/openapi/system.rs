@@ -12,6 +12,7 @@ pub(super) fn paths() -> Json {
     let health = Operation::open("health", "system", "Whether the host lives").always();
     let ready = Operation::open("ready", "system", "Whether the host takes runs").always();
     let metrics = Operation::new(Scope::Read, "metrics", "system", "What the host counts");
+    let security = Operation::new(Scope::Read, "security", "system", "What the host leaves open");
     let openapi = Operation::open("openapi", "system", "This document");
     json!({
         "/health": { "get": Json::from(health.answers(200, "It does.", json_of("Health"))) },
@@ -28,6 +29,7 @@ pub(super) fn paths() -> Json {
                 "application/openmetrics-text": { "schema": { "type": "string" } },
             }))),
         },
+        "/security": { "get": Json::from(security.answers(200, "The findings, warnings first.", json_of("Security"))) },
         "/openapi.json": {
             "get": Json::from(openapi.answers(200, "The document, OpenAPI 3.1.", json!({
                 "application/json": { "schema": { "type": "object", "required": ["openapi", "info", "paths"] } },
@@ -41,6 +43,14 @@ pub(super) fn schemas() -> Json {
         "Health": object("A host that lives.", &json!({
             "status": { "const": "healthy" },
             "version": { "type": "string", "description": "Its release." },
+        }), &[]),
+        "Security": object("What a host leaves open.", &json!({
+            "findings": { "type": "array", "items": object("", &json!({
+                "code": { "type": "string", "description": "Stable, for programs.", "examples": ["http.plain"] },
+                "warning": { "type": "boolean", "description": "Whether it calls for action." },
+                "message": { "type": "string" },
+                "hint": { "type": "string", "description": "How to close it." },
+            }), &[]) },
         }), &[]),
         "Readiness": object("Whether a host takes runs.", &json!({
             "status": {

@@ -1,11 +1,14 @@
 //! The document and the router have the same routes, and the document hangs together.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::routing::MethodFilter;
 use serde_json::Value as Json;
 
-use super::{super::app::routes, document::document};
+use super::{
+    super::{app::routes, caller::is_filtered_by_workflow},
+    document::document,
+};
 
 /// Every operation of the document, with its path and method.
 fn operations(document: &Json) -> impl Iterator<Item = (&str, &str, &Json)> {
@@ -95,4 +98,25 @@ fn a_key_is_optional_only_where_the_host_needs_none() {
             assert_eq!(ways.contains(&serde_json::json!({})), !needed && !open, "{path}");
         }
     }
+}
+
+#[test]
+fn the_security_guide_lists_every_route_with_its_scope() {
+    let document = document(true);
+    let mut table = String::from("| route | methods | scope | with `--workflows` |\n|---|---|---|---|\n");
+    let mut rows = BTreeMap::<(&str, &str), Vec<String>>::new();
+    for (path, method, operation) in operations(&document) {
+        let scope = operation["security"][0]["bearer"][0].as_str().unwrap_or("none");
+        rows.entry((path, scope)).or_default().push(method.to_uppercase());
+    }
+    for ((path, scope), methods) in rows {
+        let listed = match scope {
+            "none" | "manage" => "",
+            _ if is_filtered_by_workflow(path) => "filtered",
+            _ => "denied",
+        };
+        table += &format!("| `{path}` | {} | {scope} | {listed} |\n", methods.join(", "));
+    }
+    let guide = include_str!("../../../guides/security.md");
+    assert!(guide.contains(&table), "the table of routes in guides/security.md should be:\n{table}");
 }

@@ -62,6 +62,8 @@ impl Host {
         let words: Vec<String> = self.started.by.iter().cloned().chain([program]).collect();
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).arg("serve").arg("--data").arg(&self.data);
+        // Hosts are killed so often that innocent runs would be quarantined.
+        command.args(["--set", "runs.max_crashes=0"]);
         command.args(["--listen", self.url.trim_start_matches("http://")]);
         for setting in &self.settings {
             command.args(["--set", setting]);

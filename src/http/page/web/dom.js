@@ -19,7 +19,6 @@ export function h(name, ...children) {
   return add(element, children);
 }
 
-/** Puts `children` into `element`, behind what is there. */
 export function add(element, ...children) {
   const some = children.flat(9).filter((child) => (child ?? false) !== false);
   element.append(...some.map((child) => (child instanceof Node ? child : String(child))));
@@ -35,7 +34,6 @@ export function fill(element, ...children) {
 /** Fields whose content no browser should better or remember. */
 export const TYPED = { autocomplete: "off", spellcheck: "false" };
 
-/** A name and a value of a list of facts. */
 export const fact = (name, value) => h("div", {}, h("dt", {}, name), h("dd", {}, value));
 
 /** What stands above a page; it takes the focus when one comes to it. */

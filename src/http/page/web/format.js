@@ -36,10 +36,8 @@ export function span(ms) {
 /** A day and time of the place where the browser is. */
 export const moment = (at) => new Date(at).toLocaleString("sv");
 
-/** A time of day with milliseconds. */
 export const clock = (at) => new Date(at).toLocaleTimeString("en-GB", { hour: "2-digit", minute: "2-digit", second: "2-digit", fractionalSecondDigits: 3 });
 
-/** How long ago something was. */
 export function ago(at) {
   return h("time", { datetime: at, title: moment(at), "data-ago": at }, agoText(at));
 }

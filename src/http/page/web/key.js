@@ -6,7 +6,6 @@ const input = document.getElementById("key-input");
 let kept = null;
 let asking = null;
 
-/** The key, if there is one. */
 export function key() {
   try {
     return sessionStorage.getItem(PLACE) ?? kept;
@@ -15,7 +14,6 @@ export function key() {
   }
 }
 
-/** Keeps a key, or forgets it. */
 export function keep(value) {
   kept = value;
   try {

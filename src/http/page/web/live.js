@@ -16,7 +16,6 @@ function line(event) {
     h("span.what", event.unit && h("code", event.unit), ` ${text(event)}`));
 }
 
-/** What an event holds, whatever its type. */
 function text({ attempt = 1, data = {} }) {
   const parts = Object.entries(data).map(([name, value]) => {
     if (name.endsWith("_ms")) return span(value);

@@ -9,7 +9,6 @@ export function problemBox(problem, issues = problem.told?.issues ?? []) {
   return h("div.problem", { role: "alert" }, parts(told, told.detail), list.length > 0 && h("ul", list));
 }
 
-/** The failure of a node or of a run. */
 export function failure(error) {
   return h("div.problem", error.node && h("p.quiet", "Node ", h("code", error.node)), parts(error, error.message));
 }

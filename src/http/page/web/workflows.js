@@ -5,7 +5,7 @@ import { fact, fill, h, place, title } from "./dom.js";
 import { bus } from "./events.js";
 import { ago, badge } from "./format.js";
 import { host } from "./host.js";
-import { attempt } from "./problem.js";
+import { attempt, hintOf } from "./problem.js";
 import { followRuns } from "./runs.js";
 
 const PAGE = 60;
@@ -14,14 +14,19 @@ export function workflowsPage(main, _, signal) {
   const tiles = h("dl.tiles");
   const cards = h("ul.cards");
   const below = h("div");
+  const open = h("div");
   const latest = h("section.sheet");
-  fill(main, title("Workflows"), tiles, h("section", { "aria-label": "Workflows" }, cards, below), latest);
+  fill(main, title("Workflows"), tiles, h("section", { "aria-label": "Workflows" }, cards, below), latest, open);
   const show = () => fill(tiles, [["Host", badge(host.status)], ["Running", host.running], ["Queued", host.pending],
     ["Suspended", host.suspended]]
     .map(([name, value]) => Object.assign(fact(name, value ?? "–"), { className: "tile" })));
   bus.addEventListener("host", show, { signal });
   show();
   attempt(below, signal, () => more(cards, below, "", signal));
+  // Some keys may not read this.
+  ask("/security", { signal }).then(({ findings }) => fill(open, findings.length > 0 &&
+    h("section.sheet#open", h("h2", "What is open"), findings.map(({ warning, message, hint }) =>
+      h(warning ? "div.notice" : "div", message, hintOf(hint))))), () => {});
   const head = h("div.head", h("h2", "Latest runs"), h("a.end", { href: place(["runs"]) }, "All runs"));
   return followRuns(latest, { limit: 6 }, signal, head);
 }

@@ -1,0 +1,101 @@
+//! `kailash audit`: prints the audit log of a data folder.
+
+use std::{collections::HashMap, io::Write, path::PathBuf, process::ExitCode};
+
+use anyhow::Result;
+use kailash::host::{
+    audit::{self, AuditEntry, Series},
+    keys::Keys,
+};
+use kailash_core::{RunId, exec::Timestamp, validate::Issue};
+
+use super::{
+    refusal::Refusal,
+    term::{Paint, clean, err, out},
+    time_argument,
+};
+
+const EXAMPLES: &str = "\
+Examples:
+  kailash audit --data /var/lib/kailash --changes     who changed workflows, flows, members and keys
+  kailash audit --key ci --since 12h
+  kailash audit --run 01920000-0000-7000-8000-000000000000
+  kailash audit --json | jq 'select(.status == 403)'
+
+The oldest entry comes first. The host may be running.";
+
+/// Show who changed and ran what on a host
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct Args {
+    /// The data folder of the host
+    #[arg(long, value_name = "FOLDER", env = "KAILASH_HOST__DATA", default_value = "kailash-data")]
+    data: PathBuf,
+    /// Only changes of workflows, flows, members and keys
+    #[arg(long)]
+    changes: bool,
+    /// Only entries of this key, by id or name
+    #[arg(long, value_name = "KEY")]
+    key: Option<String>,
+    /// Only entries of this run
+    #[arg(long, value_name = "RUN")]
+    run: Option<RunId>,
+    /// Only entries from this time on, such as `2026-07-01` (UTC), or from this long ago, such as `12h` or `7d`
+    #[arg(long, value_name = "TIME", value_parser = time_argument::past)]
+    since: Option<Timestamp>,
+    /// Print one JSON object a line
+    #[arg(long)]
+    json: bool,
+}
+
+/// Runs the command.
+pub(super) fn main(args: &Args) -> Result<ExitCode> {
+    if !args.data.is_dir() {
+        let issue =
+            Issue::error("audit.folder", format!("there is no data folder `{}`", args.data.display()));
+        return Err(Refusal::of(issue.hint("give the host's folder with --data")).into());
+    }
+    let keys = Keys::open(&args.data).and_then(|keys| keys.list()).map_err(Refusal::from)?;
+    let names: HashMap<&str, &str> = keys.iter().map(|key| (key.id.as_str(), key.name.as_str())).collect();
+    let series: &[Series] =
+        if args.changes { &[Series::Changes] } else { &[Series::Changes, Series::Activity] };
+    let mut out = out();
+    for entry in audit::read(&args.data, series).map_err(Refusal::from)? {
+        let entry = match entry {
+            Ok(entry) => entry,
+            Err(error) if error.code() == "audit.line" => {
+                writeln!(err(), "{}: {error}", Paint::stderr().yellow("warning"))?;
+                continue;
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let name = entry.key.as_deref().and_then(|id| names.get(id).copied());
+        let is_wanted =
+            args.key.as_deref().is_none_or(|key| [entry.key.as_deref(), name].contains(&Some(key)))
+                && args.run.is_none_or(|run| entry.run == Some(run))
+                && args.since.is_none_or(|since| entry.at >= since);
+        if is_wanted && args.json {
+            writeln!(out, "{}", serde_json::to_string(&entry)?)?;
+        } else if is_wanted {
+            writeln!(out, "{}", clean(&line(&entry, name)))?;
+        }
+    }
+    out.flush()?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn line(entry: &AuditEntry<'_>, key_name: Option<&str>) -> String {
+    let second = Timestamp::from_unix_millis(entry.at.unix_millis() / 1000 * 1000);
+    let key = entry.key.as_deref().unwrap_or("-");
+    let address = entry.address.map_or("-".to_owned(), |address| address.to_string());
+    let status = entry.status.map_or("-".to_owned(), |status| status.to_string());
+    let mut line =
+        format!("{second}  {key:<16}  {address:<15}  {status:<3}  {}  {}", entry.route, entry.target);
+    if let Some(run) = entry.run.filter(|_| entry.status.is_none()) {
+        line += &format!("  run {run}");
+    }
+    if let Some(name) = key_name {
+        line += &format!("  by {name}");
+    }
+    line
+}

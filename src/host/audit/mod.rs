@@ -1,0 +1,150 @@
+//! The audit log: who changed what, and who started which run.
+//!
+//! ```text
+//! workflows, flows, members, keys ──synced before the response──> audit/changes.jsonl
+//! runs, signals, entries, rejected requests ──buffered──────────> audit/activity.jsonl
+//! ```
+//! Each file is rotated by itself, so that a busy or hostile client cannot push the changes out of the log.
+
+mod entry;
+mod files;
+
+use std::{
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use kailash_core::{Error, Result};
+use prometheus_client::metrics::counter::Counter;
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+
+pub use self::{
+    entry::{AuditEntry, Series},
+    files::read,
+};
+use super::config::AuditSection;
+
+/// How long entries are collected for one write.
+const FLUSH_DELAY: Duration = Duration::from_millis(100);
+/// The most bytes of a series that wait for a slow disk.
+const MAX_BUFFER_BYTES: usize = 8 << 20;
+
+/// A handle to the audit log of a data folder.
+#[derive(Clone)]
+pub struct AuditLog(Arc<Inner>);
+
+struct Inner {
+    data: PathBuf,
+    section: AuditSection,
+    changes: SeriesWriter,
+    activity: SeriesWriter,
+    has_entries: Notify,
+    lost: Counter,
+}
+
+#[derive(Default)]
+struct SeriesWriter {
+    buffer: Mutex<Vec<u8>>,
+    /// Whether the last write failed. Locked while the file is written, which keeps the entries in order.
+    is_failing: Mutex<bool>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl AuditLog {
+    pub(super) fn new(data: &Path, section: &AuditSection) -> Self {
+        Self(Arc::new(Inner {
+            data: data.to_owned(),
+            section: section.clone(),
+            changes: SeriesWriter::default(),
+            activity: SeriesWriter::default(),
+            has_entries: Notify::new(),
+            lost: Counter::default(),
+        }))
+    }
+
+    /// Appends a change from outside the host, such as a new key. Blocks until it is on the disk.
+    ///
+    /// # Errors
+    /// A file that cannot be written.
+    pub fn append_change(data: &Path, entry: &AuditEntry<'_>) -> Result<()> {
+        let mut line = Vec::new();
+        entry.write_line(&mut line);
+        // Only the host knows the size at which to rotate.
+        files::append(data, Series::Changes, &line, u64::MAX)
+    }
+
+    /// Buffers an entry.
+    pub(crate) fn record(&self, series: Series, entry: &AuditEntry<'_>) {
+        if !self.0.section.enabled {
+            return;
+        }
+        let mut buffer = lock(&self.writer(series).buffer);
+        if buffer.is_empty() {
+            self.0.has_entries.notify_one();
+        }
+        if buffer.len() < MAX_BUFFER_BYTES {
+            entry.write_line(&mut buffer);
+        } else {
+            self.0.lost.inc();
+        }
+    }
+
+    /// Writes the buffered entries of a series. A failure is logged and counted; it does not stop the host.
+    pub(crate) async fn flush(&self, series: Series) {
+        let log = self.clone();
+        if let Err(error) = tokio::task::spawn_blocking(move || log.write(series)).await {
+            tracing::error!(%error, "cannot write the audit log");
+        }
+    }
+
+    /// Writes entries shortly after they are recorded, and the last ones at `stop`.
+    pub(super) async fn write_until(self, stop: CancellationToken) -> Result<(), Error> {
+        loop {
+            let collected = async {
+                self.0.has_entries.notified().await;
+                tokio::time::sleep(FLUSH_DELAY).await;
+            };
+            let is_last = stop.run_until_cancelled(collected).await.is_none();
+            self.flush(Series::Activity).await;
+            self.flush(Series::Changes).await;
+            if is_last {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Counts the entries that could not be written.
+    pub(super) fn lost(&self) -> Counter {
+        self.0.lost.clone()
+    }
+
+    fn writer(&self, series: Series) -> &SeriesWriter {
+        match series {
+            Series::Changes => &self.0.changes,
+            Series::Activity => &self.0.activity,
+        }
+    }
+
+    fn write(&self, series: Series) {
+        let writer = self.writer(series);
+        let mut is_failing = lock(&writer.is_failing);
+        let lines = std::mem::take(&mut *lock(&writer.buffer));
+        if lines.is_empty() {
+            return;
+        }
+        // Two series of two files each.
+        let written = files::append(&self.0.data, series, &lines, self.0.section.max_bytes / 4);
+        if let Err(error) = &written {
+            self.0.lost.inc_by(lines.split_inclusive(|byte| *byte == b'\n').count() as u64);
+            if !*is_failing {
+                tracing::error!(%error, "cannot write the audit log, entries are lost");
+            }
+        }
+        *is_failing = written.is_err();
+    }
+}

@@ -1,0 +1,90 @@
+//! The checks of a whole config, after its layers are merged.
+
+use std::time::Duration;
+
+use kailash_core::{Error, Result};
+
+use super::Config;
+
+/// The most of anything at a time, and the longest time in seconds.
+const MAX_COUNT: usize = 1 << 24;
+const MAX_SECONDS: u64 = 366 * 24 * 60 * 60;
+
+impl Config {
+    /// Checks the numbers, and that this build can do what is asked for.
+    ///
+    /// # Errors
+    /// Kind `Invalid` with every limit that allows nothing; what this build cannot do.
+    pub fn validate(&self) -> Result<()> {
+        let zeros = [
+            ("http.max_body_bytes", self.http.max_body_bytes),
+            ("http.max_connections", self.http.max_connections),
+            ("http.max_requests", self.http.max_requests),
+            ("http.max_streams_per_client", self.http.max_streams_per_client),
+            ("audit.max_bytes", usize::from(self.audit.max_bytes > 0)),
+            ("runs.max_suspended", self.runs.max_suspended),
+            ("http.head_timeout_s", usize::from(self.http.head_timeout_s > 0)),
+            ("http.body_timeout_s", usize::from(self.http.body_timeout_s > 0)),
+            ("journal.keep_runs", self.journal.keep_runs),
+            ("journal.cluster_bytes", usize::from(self.journal.cluster_bytes > 0)),
+            ("runs.max_running", self.runs.max_running),
+            ("runs.max_concurrency", self.runs.max_concurrency),
+        ];
+        let zeros: Vec<&str> = zeros.iter().filter(|(_, value)| *value == 0).map(|(key, _)| *key).collect();
+        if !zeros.is_empty() {
+            return Err(
+                Error::invalid("config.zero", "a limit of 0 would allow nothing").at(zeros.join(", "))
+            );
+        }
+        self.check_bounds()?;
+        if self.http.require_key && self.http.trust_loopback {
+            let error =
+                Error::invalid("config.invalid", "`require_key` and `trust_loopback` contradict each other");
+            return Err(error.at("http").with_hint("remove one of them"));
+        }
+        let tls = &self.identity.tls;
+        if tls.certificates.is_some() != tls.key.is_some() {
+            let error = Error::invalid("config.tls", "TLS needs both a certificate and its key");
+            return Err(error.at("identity.tls").with_hint("give `certificates` and `key`, or neither"));
+        }
+        self.distributed.validate(self.runs.runtime)?;
+        self.cluster.validate(&self.identity)?;
+        self.monitor.validate()?;
+        for (name, schedule) in &self.schedules {
+            schedule.times().map_err(|error| error.at(format!("schedules.{name}")))?;
+        }
+        self.telemetry.validate()
+    }
+
+    /// Checks what no host could do.
+    fn check_bounds(&self) -> Result<()> {
+        let counts = [
+            ("http.max_connections", self.http.max_connections),
+            ("http.max_requests", self.http.max_requests),
+            ("runs.max_running", self.runs.max_running),
+            ("runs.max_waiting", self.runs.max_waiting),
+            ("runs.max_concurrency", self.runs.max_concurrency),
+        ];
+        let seconds = [
+            ("host.drain_s", self.host.drain_s),
+            ("http.head_timeout_s", self.http.head_timeout_s),
+            ("http.body_timeout_s", self.http.body_timeout_s),
+            ("runs.timeout_s", self.runs.timeout_s),
+            ("runs.slow_start_s", self.runs.slow_start_s),
+        ];
+        let counts = counts.iter().filter(|(_, count)| *count > MAX_COUNT).map(|(key, _)| *key);
+        let seconds = seconds.iter().filter(|(_, seconds)| *seconds > MAX_SECONDS).map(|(key, _)| *key);
+        let beyond: Vec<&str> = counts.chain(seconds).collect();
+        if beyond.is_empty() {
+            return Ok(());
+        }
+        let message = format!("a number is at most {MAX_COUNT}, a time at most {MAX_SECONDS} s");
+        Err(Error::invalid("config.bounds", message).at(beyond.join(", ")))
+    }
+
+    /// How long runs and requests may take when the host stops.
+    #[must_use]
+    pub fn drain(&self) -> Duration {
+        Duration::from_secs(self.host.drain_s)
+    }
+}

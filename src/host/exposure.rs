@@ -1,0 +1,136 @@
+//! What a host leaves open, for `serve --check`, the log, `GET /security` and the page.
+
+use std::net::IpAddr;
+
+use kailash_core::Result;
+use serde::Serialize;
+
+use super::{Host, Tls, cluster_token, config::Config, keys::Keys};
+
+/// Something that is open or at risk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Finding {
+    /// Stable, for programs.
+    pub code: &'static str,
+    /// Whether it calls for action, and is logged when the host starts. Other findings may well be intended.
+    pub warning: bool,
+    /// What is open.
+    pub message: String,
+    /// How to close it.
+    pub hint: String,
+}
+
+impl Finding {
+    pub(super) fn open(code: &'static str, message: impl Into<String>, hint: impl Into<String>) -> Self {
+        Self { code, warning: false, message: message.into(), hint: hint.into() }
+    }
+
+    pub(super) fn warning(code: &'static str, message: impl Into<String>, hint: impl Into<String>) -> Self {
+        Self { warning: true, ..Self::open(code, message, hint) }
+    }
+
+    pub(super) fn log(&self) {
+        tracing::warn!(code = self.code, hint = self.hint, "{}", self.message);
+    }
+}
+
+/// What a host with this config leaves open, the warnings first. Blocks.
+///
+/// # Errors
+/// A file of keys that cannot be read.
+pub fn findings(config: &Config, keys: &Keys, tls: Option<&Tls>) -> Result<Vec<Finding>> {
+    let mut findings = callers(config, keys)?;
+    findings.extend(transport(config));
+    findings.extend(tls.into_iter().flat_map(Tls::warnings));
+    findings.extend(cluster_token::warning(config));
+    if !config.audit.enabled {
+        findings.push(Finding::open(
+            "audit.off",
+            "the host writes no audit log",
+            "set `audit.enabled = true`",
+        ));
+    }
+    findings.sort_by_key(|finding| !finding.warning);
+    Ok(findings)
+}
+
+impl Host {
+    /// What this host leaves open now, after its quarantined runs. Blocks.
+    ///
+    /// # Errors
+    /// As [`findings`].
+    pub fn findings(&self) -> Result<Vec<Finding>> {
+        let quarantined = self.runs.quarantined().into_iter().map(|run| {
+            let message =
+                format!("run {run} is quarantined: it was running at several crashes of the host in a row");
+            let hint = format!("`kailash runs resume {run}` or `kailash runs cancel {run}`");
+            Finding::warning("run.quarantined", message, hint)
+        });
+        Ok(quarantined.chain(findings(&self.config, &self.keys, self.identity.tls.as_ref())?).collect())
+    }
+}
+
+fn callers(config: &Config, keys: &Keys) -> Result<Vec<Finding>> {
+    let (http, mut findings) = (&config.http, Vec::new());
+    if http.listen.ip().is_loopback() && !http.require_key {
+        let message = "every user of this machine has all scopes without an API key";
+        if http.trust_loopback {
+            findings.push(Finding::open("keys.loopback", message, "remove `http.trust_loopback`"));
+        } else if keys.is_legacy_folder() {
+            let message =
+                format!("{message}, even once there are keys: the data folder is from an earlier release");
+            let hint = "set `http.require_key = true`, or `http.trust_loopback = true` to keep it so";
+            findings.push(Finding::warning("keys.loopback", message, hint));
+        } else if !keys.were_issued()? {
+            findings.push(Finding::open(
+                "keys.loopback",
+                message,
+                "make the first key: `kailash keys add NAME`",
+            ));
+        }
+    }
+    if http.execute_overrides_config {
+        let message = "keys with the scope `execute` can replace queries, paths and URLs of every workflow";
+        findings.push(Finding::open("keys.overrides", message, "remove `http.execute_overrides_config`"));
+    }
+    Ok(findings)
+}
+
+fn transport(config: &Config) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if !config.http.listen.ip().is_loopback() && config.identity.tls.certificates.is_none() {
+        let message = format!("API keys travel to {} without TLS", config.http.listen);
+        let hint = "set `identity.tls`, or listen on 127.0.0.1 behind a proxy with TLS";
+        findings.push(Finding::warning("http.plain", message, hint));
+    }
+    let peers = config.cluster.listen.filter(|address| !address.ip().is_loopback());
+    if let (Some(address), None) = (peers, &config.cluster.tls.authority) {
+        let message = format!("the cluster's data travels to {address} without TLS");
+        findings.push(Finding::warning(
+            "cluster.plain",
+            message,
+            "set `cluster.tls.authority` on all members",
+        ));
+    }
+    let webhook = config.monitor.webhook.as_ref().filter(|_| config.monitor.webhook_token.is_some());
+    if webhook.and_then(|url| url.as_str().parse().ok()).is_some_and(|url| is_plain_and_remote(&url)) {
+        let message = "the webhook's token travels to another machine without TLS";
+        findings.push(Finding::warning("webhook.plain", message, "give `monitor.webhook` an https:// URL"));
+    }
+    findings
+}
+
+/// Whether `url` names this machine.
+#[must_use]
+pub fn is_loopback(url: &reqwest::Url) -> bool {
+    let name = url.host_str().unwrap_or_default();
+    let address = name.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();
+    name == "localhost" || address.is_ok_and(|address| address.is_loopback())
+}
+
+/// Whether what is sent to `url` leaves this machine without TLS.
+#[must_use]
+pub fn is_plain_and_remote(url: &reqwest::Url) -> bool {
+    url.scheme() == "http" && !is_loopback(url)
+}

@@ -1,0 +1,29 @@
+//! Tells new data folders, where the first key also closes the loopback address, from those of release 0.1.0.
+
+use std::path::Path;
+
+use kailash_core::Result;
+
+use crate::host::{private_folder, whole_file};
+
+const MARKER: &str = "keys-required";
+const MARKER_TEXT: &[u8] =
+    b"Once this folder has an API key, every caller needs one, on a loopback address too.\n";
+
+/// A data folder that was in use has at least one of these.
+const SIGNS_OF_USE: [&str; 4] = ["host-id", "keys.json", "journal", "workflows"];
+
+/// Makes the data folder if it is missing, and marks it if it is new. Blocks.
+pub(in crate::host) fn prepare_folder(data: &Path) -> Result<()> {
+    private_folder(data)?;
+    if is_legacy_folder(data) || data.join(MARKER).exists() {
+        return Ok(());
+    }
+    whole_file(&data.join(MARKER), MARKER_TEXT)
+}
+
+/// Whether an earlier release made the folder. Blocks.
+pub(super) fn is_legacy_folder(data: &Path) -> bool {
+    // In this order, because another process may be writing the marker and then the first key.
+    SIGNS_OF_USE.iter().any(|name| data.join(name).exists()) && !data.join(MARKER).exists()
+}

@@ -1,0 +1,72 @@
+//! What narrows a key beyond its scopes: an expiry, a list of workflows, hidden data, limits of its own.
+
+use std::num::{NonZeroU32, NonZeroUsize};
+
+use kailash_core::{Error, Result, exec::Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::{Scope, Scopes};
+
+/// The restrictions of a key; none by default.
+// A restriction of a later release must not be ignored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Restrictions {
+    /// The time from which the key is rejected.
+    pub expires: Option<Timestamp>,
+    /// The only workflows that the key sees and runs. A name that ends in `*` is a prefix.
+    pub workflows: Option<Vec<String>>,
+    /// Whether outputs and error messages of runs and flows are left out of what the key reads.
+    pub hide_outputs: bool,
+    /// Whether the key is denied reading entries and leases of the cluster.
+    pub hide_entries: bool,
+    /// The most requests a second, in place of `http.rate_per_s`.
+    pub rate_per_s: Option<NonZeroU32>,
+    /// The most runs of the key that have not ended, suspended ones included.
+    pub max_runs: Option<NonZeroUsize>,
+    /// The most open event streams, in place of `http.max_streams_per_client`.
+    pub max_streams: Option<NonZeroUsize>,
+}
+
+impl Restrictions {
+    /// Whether the key may see and run the workflow called `name`.
+    #[must_use]
+    pub fn allow_workflow(&self, name: &str) -> bool {
+        let matches = |pattern: &String| match pattern.strip_suffix('*') {
+            Some(prefix) => name.starts_with(prefix),
+            None => name == pattern,
+        };
+        self.workflows.as_ref().is_none_or(|patterns| patterns.iter().any(matches))
+    }
+
+    /// Whether the key has expired at `now`.
+    #[must_use]
+    pub fn is_expired(&self, now: Timestamp) -> bool {
+        self.expires.is_some_and(|expires| expires <= now)
+    }
+
+    /// Rejects restrictions that would not hold, or would allow nothing.
+    pub(super) fn check(&self, scopes: &Scopes, now: Timestamp) -> Result<()> {
+        let invalid = |message: String| Error::invalid("key.restriction", message);
+        if let Some(expires) = self.expires.filter(|_| self.is_expired(now)) {
+            return Err(invalid(format!("the expiry {expires} is in the past")));
+        }
+        let is_bad = |pattern: &&String| {
+            let name = pattern.strip_suffix('*').unwrap_or(pattern);
+            pattern.is_empty()
+                || !name.chars().all(|sign| sign.is_ascii_alphanumeric() || "._-".contains(sign))
+        };
+        if let Some(pattern) = self.workflows.iter().flatten().find(is_bad) {
+            let error = invalid(format!("`{pattern}` is not the name of a workflow"));
+            return Err(error.with_hint("give a name, or a prefix such as `billing-*`"));
+        }
+        if scopes.allow(Scope::Manage) && (self.workflows.is_some() || self.hide_outputs || self.hide_entries)
+        {
+            let error =
+                invalid("a key with the scope `manage` cannot be kept from workflows or data".to_owned());
+            return Err(error.with_hint("it could store a workflow that reads them: leave `manage` out"));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,173 @@
+//! Stops resuming a run that was running at several crashes in a row: it may be their cause.
+//!
+//! ```text
+//! resume ──> file `resumed/RUN` with the crashes so far ──run ends or is suspended──> file removed
+//!                        └──found at the next start──> one crash more ──at `runs.max_crashes`──> quarantined
+//! ```
+//! The files are not synced, because they only have to outlive the process. The journal cannot count instead: a run may crash
+//! the host before its first record is written.
+
+use std::{
+    collections::HashMap,
+    fs, io,
+    path::{Path, PathBuf},
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use kailash_core::{Error, ErrorKind, Result, Retry, RunId, RunStatus};
+
+use super::Runs;
+use crate::host::private_folder;
+
+/// How many crashes in a row each run was running at.
+pub(super) struct CrashCounts {
+    folder: PathBuf,
+    /// 0 sets no limit.
+    limit: u32,
+    counts: Mutex<HashMap<RunId, u32>>,
+}
+
+impl CrashCounts {
+    /// Reads what the last process left in `data`. Blocks.
+    pub(super) fn open(data: &Path, limit: u32) -> Result<Self> {
+        let folder = data.join("resumed");
+        let files = match fs::read_dir(&folder) {
+            Ok(files) => Some(files),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(error) => return Err(Error::io(&folder, error)),
+        };
+        let count = |file: fs::DirEntry| {
+            // A power loss may leave the file empty.
+            let before = fs::read_to_string(file.path()).ok().and_then(|text| text.parse::<u32>().ok());
+            Some((file.file_name().to_str()?.parse().ok()?, before.unwrap_or(0).saturating_add(1)))
+        };
+        let counts = files.into_iter().flatten().flatten().filter_map(count).collect();
+        Ok(Self { folder, limit, counts: Mutex::new(counts) })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<RunId, u32>> {
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records that a run is about to be resumed. One that `was_interrupted` has been through one crash at least.
+    ///
+    /// # Errors
+    /// Kind `Conflict`, code `run.quarantined`, at the limit.
+    pub(super) fn begin(&self, run: RunId, was_interrupted: bool) -> Result<()> {
+        if self.limit == 0 {
+            return Ok(());
+        }
+        let crashes = *self.lock().entry(run).or_insert(u32::from(was_interrupted));
+        if crashes >= self.limit {
+            let message =
+                format!("run {run} is quarantined: it was running at {crashes} crashes of the host in a row");
+            return Err(Error::new(ErrorKind::Conflict, "run.quarantined", message)
+                .with_retry(Retry::Never)
+                .with_hint(format!("`kailash runs resume {run}` or `kailash runs cancel {run}`")));
+        }
+        let path = self.folder.join(run.to_string());
+        let written = private_folder(&self.folder)
+            .and_then(|()| fs::write(&path, crashes.to_string()).map_err(|error| Error::io(&path, error)));
+        if let Err(error) = written {
+            tracing::warn!(%run, %error, "cannot record that a run is resumed, so a crash would not count");
+        }
+        Ok(())
+    }
+
+    /// Takes back [`CrashCounts::begin`] for a run that could not be resumed after all.
+    pub(super) fn abandon(&self, run: RunId) {
+        if !self.is_at_limit(run) {
+            self.clear(run);
+        }
+    }
+
+    /// Forgets the crashes of a run that ended or was suspended.
+    pub(super) fn clear(&self, run: RunId) {
+        if self.lock().remove(&run).is_some()
+            && let Err(error) = fs::remove_file(self.folder.join(run.to_string()))
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(%run, %error, "cannot delete the crash count of a run");
+        }
+    }
+
+    fn is_at_limit(&self, run: RunId) -> bool {
+        self.limit > 0 && self.lock().get(&run).is_some_and(|crashes| *crashes >= self.limit)
+    }
+
+    fn runs(&self) -> Vec<RunId> {
+        self.lock().keys().copied().collect()
+    }
+}
+
+impl Runs {
+    /// Whether the host no longer resumes this run by itself, because it was running at `runs.max_crashes` crashes in a row.
+    #[must_use]
+    pub fn is_quarantined(&self, run: RunId) -> bool {
+        self.0.kept.as_ref().is_some_and(|kept| kept.crashes.is_at_limit(run))
+            && self.lock().table.get(run).is_some_and(|head| head.status == RunStatus::Suspended)
+    }
+
+    /// The quarantined runs, the oldest first.
+    #[must_use]
+    pub fn quarantined(&self) -> Vec<RunId> {
+        let mut runs = self.0.kept.as_ref().map(|kept| kept.crashes.runs()).unwrap_or_default();
+        runs.retain(|run| self.is_quarantined(*run));
+        runs.sort_unstable();
+        runs
+    }
+
+    /// Resumes a quarantined run. The next crash quarantines it again.
+    ///
+    /// # Errors
+    /// Kind `Missing` for an unknown run; kind `Conflict`, code `run.not_quarantined`, for any other run; what keeps it from
+    /// resuming.
+    pub async fn resume_quarantined(&self, run: RunId) -> Result<()> {
+        let status = self.head(run)?.status;
+        let Some(kept) = self.0.kept.as_ref().filter(|_| self.is_quarantined(run)) else {
+            let message = format!("run {run} is not quarantined: it is {}", status.as_str());
+            return Err(Error::new(ErrorKind::Conflict, "run.not_quarantined", message));
+        };
+        kept.crashes.lock().insert(run, kept.crashes.limit - 1);
+        let resumed = self.reach(run).await;
+        if resumed.is_err() {
+            // It stays quarantined, so that the command can be repeated.
+            kept.crashes.lock().insert(run, kept.crashes.limit);
+        }
+        resumed.map(drop)
+    }
+
+    /// Forgets the crashes of runs that ended without this process: just before a crash, or on another host.
+    pub(super) fn clear_stale_crashes(&self) {
+        let Some(kept) = &self.0.kept else { return };
+        for run in kept.crashes.runs() {
+            // The runs of a cluster become known one by one.
+            if self.head(run).map_or(!self.is_in_cluster(), |head| head.status.is_end()) {
+                kept.crashes.clear(run);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RUN: RunId = RunId::from_u128(1);
+
+    #[test]
+    fn only_crashes_in_a_row_count_and_only_while_the_run_is_running() {
+        let data = tempfile::tempdir().unwrap();
+        let start = || CrashCounts::open(data.path(), 2).unwrap();
+        // Woken by its timer, it crashes the host before the journal knows.
+        start().begin(RUN, false).unwrap();
+        // The host crashes while the run waits in the backlog.
+        drop(start());
+        let host = start();
+        host.begin(RUN, false).unwrap();
+        host.clear(RUN);
+        start().begin(RUN, true).unwrap();
+        assert_eq!(start().begin(RUN, true).unwrap_err().code(), "run.quarantined");
+        CrashCounts::open(data.path(), 0).unwrap().begin(RUN, true).unwrap();
+    }
+}

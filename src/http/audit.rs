@@ -1,0 +1,94 @@
+//! Writes an audit entry for each request of a known caller that is not a plain read.
+
+use axum::{
+    extract::Request,
+    http::{Method, Uri, header},
+    response::Response,
+};
+
+use super::caller::{Caller, has_cluster_entries};
+use crate::host::{
+    audit::{AuditEntry, AuditLog, Series},
+    keys::Scope,
+};
+
+/// The most characters of a path in an entry.
+const MAX_TARGET: usize = 256;
+
+/// Marks the response to a request that started or repeated a run. The run has its entry already.
+#[derive(Clone, Copy)]
+pub(super) struct RunStarted;
+
+/// A request whose entry is not recorded yet. If the client leaves, the handler is dropped half way and may have made its
+/// change, so dropping this records the entry without a status.
+pub(super) struct AuditedRequest<'a> {
+    log: &'a AuditLog,
+    caller: Caller,
+    method: Method,
+    route: &'a str,
+    uri: Uri,
+    is_recorded: bool,
+}
+
+impl<'a> AuditedRequest<'a> {
+    pub(super) fn of(log: &'a AuditLog, caller: &Caller, route: &'a str, request: &Request) -> Option<Self> {
+        (!request.method().is_safe() && !route.is_empty()).then(|| Self {
+            log,
+            caller: caller.clone(),
+            method: request.method().clone(),
+            route,
+            uri: request.uri().clone(),
+            // A run that starts is recorded then, whatever becomes of the request.
+            is_recorded: route.ends_with("/execute"),
+        })
+    }
+
+    /// Records the entry. Returns whether it is a change, which should be flushed before the response is sent.
+    pub(super) fn finish(mut self, response: &Response) -> bool {
+        self.is_recorded = true;
+        if response.extensions().get::<RunStarted>().is_some() {
+            return false;
+        }
+        // A server error leaves open whether the change was made.
+        let series = if response.status().is_client_error() { Series::Activity } else { self.series() };
+        let mut entry = self.entry();
+        entry.status = Some(response.status().as_u16());
+        // It names the workflow and the version that were registered.
+        if let Some(location) = response.headers().get(header::LOCATION).and_then(|value| value.to_str().ok())
+        {
+            entry.target = location.into();
+        }
+        self.log.record(series, &entry);
+        series == Series::Changes
+    }
+
+    fn series(&self) -> Series {
+        let is_activity = has_cluster_entries(self.route)
+            || ["/execute", "/signal", "/cancel", "/acknowledge"]
+                .iter()
+                .any(|action| self.route.ends_with(action));
+        if is_activity { Series::Activity } else { Series::Changes }
+    }
+
+    fn entry(&self) -> AuditEntry<'_> {
+        let path = self.uri.path();
+        let mut entry = AuditEntry::new(
+            format!("{} {}", self.method, self.route),
+            path.get(..MAX_TARGET).unwrap_or(path),
+        );
+        entry.key = self.caller.key.as_ref().map(|key| key.id.as_str().into());
+        entry.address = Some(self.caller.connection.address());
+        let run = self.route.split('/').zip(path.split('/')).find(|(part, _)| *part == "{run}");
+        entry.run = run.and_then(|(_, run)| run.parse().ok());
+        entry
+    }
+}
+
+impl Drop for AuditedRequest<'_> {
+    fn drop(&mut self) {
+        if !self.is_recorded {
+            let series = if self.caller.allows(Scope::Manage) { self.series() } else { Series::Activity };
+            self.log.record(series, &self.entry());
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Who sends a request, and what its key allows on each route.
+
+use std::{net::IpAddr, sync::Arc};
+
+use axum::{
+    extract::{FromRequestParts, MatchedPath, RawPathParams},
+    http::{StatusCode, request::Parts},
+};
+use kailash_core::{Error, ErrorKind, RunId};
+
+use super::{app::App, connections::Connection, problem::Problem, runs::asked_run};
+use crate::host::{
+    caller_params::InputRights,
+    config::HttpSection,
+    keys::{Key, Restrictions, Scope},
+};
+
+/// The sender of a request that has passed the guard.
+#[derive(Clone)]
+pub(super) struct Caller {
+    /// None on a loopback address where no key is needed; such a caller has all scopes.
+    pub(super) key: Option<Arc<Key>>,
+    pub(super) connection: Connection,
+}
+
+/// What limits are counted by.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Client {
+    Key(String),
+    Address(IpAddr),
+}
+
+impl Caller {
+    pub(super) fn allows(&self, scope: Scope) -> bool {
+        self.key.as_ref().is_none_or(|key| key.scopes.allow(scope))
+    }
+
+    pub(super) fn restrictions(&self) -> Option<&Restrictions> {
+        self.key.as_ref().map(|key| &key.restrictions)
+    }
+
+    /// The caller's key, if it has one, and its address.
+    pub(super) fn clients(&self) -> impl Iterator<Item = Client> + use<> {
+        let key = self.key.as_ref().map(|key| Client::Key(key.id.clone()));
+        key.into_iter().chain([Client::Address(self.connection.address())])
+    }
+
+    pub(super) fn sees_workflow(&self, name: &str) -> bool {
+        self.restrictions().is_none_or(|restrictions| restrictions.allow_workflow(name))
+    }
+
+    pub(super) fn sees_run(&self, app: &App, run: RunId) -> bool {
+        !self.has_workflow_list()
+            || app.0.host.runs.head(run).is_ok_and(|head| self.sees_workflow(&head.workflow))
+    }
+
+    /// Whether the caller reads outputs, and error messages, which may quote values.
+    pub(super) fn sees_outputs(&self) -> bool {
+        self.restrictions().is_none_or(|restrictions| !restrictions.hide_outputs)
+    }
+
+    /// Which inputs of a registered workflow the caller may set.
+    pub(super) fn input_rights(&self, config: &HttpSection) -> InputRights {
+        if config.execute_overrides_config || self.allows(Scope::Manage) {
+            InputRights::All
+        } else {
+            InputRights::Open
+        }
+    }
+
+    /// Rejects a caller without `scope`.
+    pub(super) fn require(&self, scope: Scope) -> Result<(), Problem> {
+        if self.allows(scope) {
+            return Ok(());
+        }
+        Err(denied("key.scope", format!("the API key lacks the scope `{}`", scope.as_str())))
+    }
+
+    /// Rejects a workflow that the key does not list, whether or not it exists.
+    pub(super) fn require_workflow(&self, name: &str) -> Result<(), Problem> {
+        if self.sees_workflow(name) {
+            return Ok(());
+        }
+        Err(denied("key.workflow", format!("the API key does not list the workflow `{name}`")))
+    }
+
+    fn has_workflow_list(&self) -> bool {
+        self.restrictions().is_some_and(|restrictions| restrictions.workflows.is_some())
+    }
+
+    /// Applies the restrictions of the key that follow from the path alone. Handlers filter lists and events.
+    async fn check_path(&self, scope: Scope, parts: &mut Parts, app: &App) -> Result<(), Problem> {
+        let route = parts.extensions.get::<MatchedPath>().map_or("", MatchedPath::as_str);
+        let hides_entries = self.restrictions().is_some_and(|restrictions| restrictions.hide_entries);
+        if hides_entries && scope == Scope::Read && has_cluster_entries(route) {
+            return Err(denied("key.entries", "the API key may not read entries of the cluster".to_owned()));
+        }
+        if !self.has_workflow_list() {
+            return Ok(());
+        }
+        if !is_filtered_by_workflow(route) {
+            let message = format!("the API key lists its workflows, and `{route}` is about the whole host");
+            return Err(denied("key.workflow", message));
+        }
+        let parameters = RawPathParams::from_request_parts(parts, app).await;
+        for (name, value) in &parameters.map_err(|error| Error::invalid("http.path", error.body_text()))? {
+            match name {
+                "name" => self.require_workflow(value)?,
+                "run" => {
+                    let run = asked_run(app, value).await?;
+                    if !self.sees_run(app, run) {
+                        return Err(Error::missing("run.unknown", format!("there is no run {run}")).into());
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether a route answers keys that list their workflows. Any other is denied to them, so a new route is closed at first.
+pub(super) fn is_filtered_by_workflow(route: &str) -> bool {
+    let first = route.split('/').nth(1).unwrap_or_default();
+    ["workflows", "execute", "status", "runs", "flows", "events", "ws", "nodes"].contains(&first)
+}
+
+pub(super) fn has_cluster_entries(route: &str) -> bool {
+    ["/cluster/map", "/cluster/leases", "/cluster/watch"].iter().any(|prefix| route.starts_with(prefix))
+}
+
+fn denied(code: &'static str, message: String) -> Problem {
+    Error::new(ErrorKind::Denied, code, message).into()
+}
+
+/// Extracts a caller that has a scope: see [`Reader`], [`Executor`], [`Manager`].
+pub(super) struct Allowed<const SCOPE: u8>(pub(super) Caller);
+
+/// A caller with the scope `read`.
+pub(super) type Reader = Allowed<0>;
+/// A caller with the scope `execute`.
+pub(super) type Executor = Allowed<1>;
+/// A caller with the scope `manage`.
+pub(super) type Manager = Allowed<2>;
+
+impl<const SCOPE: u8> FromRequestParts<App> for Allowed<SCOPE> {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, Problem> {
+        let Some(caller) = parts.extensions.remove::<Caller>() else {
+            let error = Error::new(ErrorKind::Denied, "key.none", "an API key is needed here");
+            let error = error.with_hint("send `Authorization: Bearer KEY`; `kailash keys add` makes one");
+            return Err(Problem::from(error).with_status(StatusCode::UNAUTHORIZED));
+        };
+        let scope = match SCOPE {
+            0 => Scope::Read,
+            1 => Scope::Execute,
+            _ => Scope::Manage,
+        };
+        caller.require(scope)?;
+        if caller.key.is_some() {
+            // Boxed, because it would make the future of every request as large as its own.
+            Box::pin(caller.check_path(scope, parts, app)).await?;
+        }
+        Ok(Self(caller))
+    }
+}

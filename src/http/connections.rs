@@ -1,0 +1,219 @@
+//! The open connections of a listener: which are in use, and which idle ones are closed to make room.
+//!
+//! At most `max_connections` are in use, by a request or a stream. [`SPARE`] more may be open, so some are always idle, and
+//! closing one of those makes room for a health check under any load.
+
+use std::{
+    cmp::Reverse,
+    collections::HashMap,
+    hash::Hash,
+    net::IpAddr,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use tokio_util::{
+    sync::CancellationToken,
+    task::{TaskTracker, task_tracker::TaskTrackerToken},
+};
+
+use crate::host::{config::HttpSection, keys::Key};
+
+/// Connections that may be open beyond `max_connections`.
+const SPARE: usize = 64;
+/// How long a new connection is safe from being closed for room, so that its first request can be read.
+const FIRST_REQUEST_GRACE: Duration = Duration::from_millis(250);
+/// How long a connection is unused before it counts against the idle limit of its client.
+pub(super) const IDLE_AFTER: Duration = Duration::from_secs(1);
+
+/// The connections of a listener.
+pub(super) struct Connections {
+    max_in_use: usize,
+    max_idle_per_client: usize,
+    in_use: AtomicUsize,
+    open: Mutex<OpenConnections>,
+    tasks: TaskTracker,
+}
+
+#[derive(Default)]
+struct OpenConnections {
+    next_id: u64,
+    by_id: HashMap<u64, Arc<Entry>>,
+}
+
+struct Entry {
+    id: u64,
+    address: IpAddr,
+    close: CancellationToken,
+    usage: Mutex<Usage>,
+}
+
+#[derive(Clone)]
+struct Usage {
+    /// Requests and streams that hold the connection.
+    users: usize,
+    is_new: bool,
+    idle_since: Instant,
+    /// The key of the last request.
+    key: Option<Arc<Key>>,
+}
+
+/// An open connection. Clones share it, and it counts as open until the last is dropped.
+#[derive(Clone)]
+pub(super) struct Connection(Arc<Registration>);
+
+struct Registration {
+    entry: Arc<Entry>,
+    connections: Arc<Connections>,
+    _task: TaskTrackerToken,
+}
+
+/// Keeps a connection from counting as idle.
+pub(super) struct InUse(Connection);
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Connections {
+    pub(super) fn new(section: &HttpSection) -> Arc<Self> {
+        Arc::new(Self {
+            max_in_use: section.max_connections,
+            max_idle_per_client: section.max_idle_per_client,
+            in_use: AtomicUsize::new(0),
+            open: Mutex::default(),
+            tasks: TaskTracker::new(),
+        })
+    }
+
+    /// Registers a connection; none if all places are taken and no idle connection can be closed yet.
+    pub(super) fn try_add(self: &Arc<Self>, address: IpAddr) -> Option<Connection> {
+        let is_full = lock(&self.open).by_id.len() >= self.max_in_use + SPARE;
+        if is_full && !self.close_one_idle() {
+            return None;
+        }
+        let mut open = lock(&self.open);
+        open.next_id += 1;
+        let usage = Mutex::new(Usage { users: 0, is_new: true, idle_since: Instant::now(), key: None });
+        let entry = Arc::new(Entry {
+            id: open.next_id,
+            address: address.to_canonical(),
+            close: CancellationToken::new(),
+            usage,
+        });
+        open.by_id.insert(entry.id, Arc::clone(&entry));
+        Some(Connection(Arc::new(Registration {
+            entry,
+            connections: Arc::clone(self),
+            _task: self.tasks.token(),
+        })))
+    }
+
+    /// Closes the oldest idle connection of the address that has the most of them, and returns whether there was one.
+    pub(super) fn close_one_idle(&self) -> bool {
+        let idle = self.idle(|usage| !usage.is_new || usage.idle_since.elapsed() >= FIRST_REQUEST_GRACE);
+        let mut counts = HashMap::<IpAddr, usize>::new();
+        for (entry, _) in &idle {
+            *counts.entry(entry.address).or_default() += 1;
+        }
+        let chosen =
+            idle.iter().max_by_key(|(entry, usage)| (counts.get(&entry.address), Reverse(usage.idle_since)));
+        chosen.inspect(|(entry, _)| self.close(entry)).is_some()
+    }
+
+    /// Closes the oldest idle connections of each address and key that has more than its limit.
+    pub(super) fn close_surplus_idle(&self) {
+        self.close_surplus_by(|entry, _| Some(entry.address));
+        self.close_surplus_by(|_, usage| usage.key.as_ref().map(|key| key.id.clone()));
+    }
+
+    /// Waits until all connections are closed.
+    pub(super) async fn closed(&self) {
+        self.tasks.close();
+        self.tasks.wait().await;
+    }
+
+    fn close_surplus_by<C: Hash + Eq>(&self, client_of: impl Fn(&Entry, &Usage) -> Option<C>) {
+        let mut idle = self.idle(|usage| usage.idle_since.elapsed() >= IDLE_AFTER);
+        idle.sort_by_key(|(_, usage)| Reverse(usage.idle_since));
+        let mut counts = HashMap::<C, usize>::new();
+        for (entry, usage) in &idle {
+            let Some(client) = client_of(entry, usage) else { continue };
+            let count = counts.entry(client).or_default();
+            *count += 1;
+            if *count > self.max_idle_per_client {
+                self.close(entry);
+            }
+        }
+    }
+
+    fn idle(&self, is_wanted: impl Fn(&Usage) -> bool) -> Vec<(Arc<Entry>, Usage)> {
+        let snapshot = |entry: &Arc<Entry>| {
+            let usage = lock(&entry.usage);
+            (usage.users == 0 && is_wanted(&usage)).then(|| (Arc::clone(entry), usage.clone()))
+        };
+        lock(&self.open).by_id.values().filter_map(snapshot).collect()
+    }
+
+    fn close(&self, entry: &Entry) {
+        lock(&self.open).by_id.remove(&entry.id);
+        entry.close.cancel();
+    }
+}
+
+impl Connection {
+    pub(super) fn address(&self) -> IpAddr {
+        self.0.entry.address
+    }
+
+    /// Marks the connection as in use for a request; none if `max_connections` others are.
+    pub(super) fn begin_request(&self) -> Option<InUse> {
+        let in_use = self.hold();
+        let connections = &self.0.connections;
+        (connections.in_use.load(Ordering::Relaxed) <= connections.max_in_use).then_some(in_use)
+    }
+
+    /// Keeps the connection of a request in use beyond its response, for a stream.
+    pub(super) fn hold(&self) -> InUse {
+        let mut usage = lock(&self.0.entry.usage);
+        if usage.users == 0 {
+            self.0.connections.in_use.fetch_add(1, Ordering::Relaxed);
+        }
+        usage.users += 1;
+        InUse(self.clone())
+    }
+
+    /// Counts the connection against the idle limit of `key` from now on.
+    pub(super) fn set_key(&self, key: &Arc<Key>) {
+        lock(&self.0.entry.usage).key = Some(Arc::clone(key));
+    }
+
+    pub(super) fn is_in_use(&self) -> bool {
+        lock(&self.0.entry.usage).users > 0
+    }
+
+    /// Waits until the connection is to be closed.
+    pub(super) async fn evicted(&self) {
+        self.0.entry.close.cancelled().await;
+    }
+}
+
+impl Drop for InUse {
+    fn drop(&mut self) {
+        let mut usage = lock(&self.0.0.entry.usage);
+        usage.users -= 1;
+        if usage.users == 0 {
+            (usage.is_new, usage.idle_since) = (false, Instant::now());
+            self.0.0.connections.in_use.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        lock(&self.connections.open).by_id.remove(&self.entry.id);
+    }
+}

@@ -1,0 +1,202 @@
+//! What an operator does with the commands: quarantined runs, keys, the audit log, `serve --check`.
+
+use std::time::{Duration, Instant};
+
+use reqwest::{Client, Method};
+use serde_json::{Value, json};
+
+use crate::{
+    serve::Serving,
+    support::{ADD, Folder, signal},
+};
+
+/// A host that is killed when the test ends.
+struct Host(Serving);
+
+impl Host {
+    fn start(folder: &Folder, arguments: &[&str]) -> Self {
+        std::fs::create_dir_all(folder.path("flows")).unwrap();
+        Self(Serving::with(folder, &Client::new(), arguments))
+    }
+
+    async fn send(&self, method: Method, path: &str, key: Option<&str>, body: &str) -> String {
+        let mut request = Client::new().request(method, format!("{}{path}", self.0.url));
+        if let Some(key) = key {
+            request = request.bearer_auth(key);
+        }
+        let request = request.header("content-type", "application/json").body(body.to_owned());
+        request.send().await.unwrap().text().await.unwrap()
+    }
+
+    async fn get(&self, path: &str) -> String {
+        self.send(Method::GET, path, None, "").await
+    }
+
+    async fn until(&self, path: &str, text: &str) -> String {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        loop {
+            let body = self.get(path).await;
+            if body.contains(text) {
+                return body;
+            }
+            assert!(Instant::now() < deadline, "{path} never had `{text}`: {body}");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    fn stop(mut self) {
+        signal(&self.0.child, "-TERM");
+        assert!(self.0.child.wait().unwrap().success());
+    }
+}
+
+impl Drop for Host {
+    fn drop(&mut self) {
+        drop(self.0.child.kill());
+        drop(self.0.child.wait());
+    }
+}
+
+fn parse(text: &str) -> Value {
+    serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn runs_that_were_running_at_two_crashes_wait_to_be_resumed_or_cancelled() {
+    // A server that accepts and never answers keeps the runs running.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/", silent.local_addr().unwrap());
+    let folder = Folder::new();
+    let start = || Host::start(&folder, &["--set", "runs.slow_start_s=0"]);
+    let host = start();
+    let document = json!({"format": "1.0", "nodes": {"ask": {"type": "HTTPRequest", "config": {"url": url, "idempotent": true}}}});
+    host.send(Method::PUT, "/workflows/hang", None, &document.to_string()).await;
+    let mut runs = Vec::new();
+    for _ in 0..2 {
+        let started = host.send(Method::POST, "/workflows/hang/execute", None, r#"{"mode": "async"}"#).await;
+        runs.push(parse(&started)["run_id"].as_str().unwrap().to_owned());
+    }
+    drop(host);
+    let host = start();
+    host.until("/ready", r#""running":2"#).await;
+    drop(host);
+
+    // A further restart changes nothing.
+    start().stop();
+    let host = start();
+    host.until("/metrics", "kailash_runs_quarantined 2").await;
+    for run in &runs {
+        let status = parse(&host.until(&format!("/runs/{run}"), r#""quarantined":true"#).await);
+        assert_eq!(status["status"], "suspended");
+        host.until("/security", &format!("kailash runs resume {run}")).await;
+    }
+    let command = |action: &str, run: &str| folder.kailash(&["runs", action, run, "--url", &host.0.url]);
+    assert_eq!(command("cancel", &runs[0]).out, format!("{} cancelled\n", runs[0]));
+    assert!(command("resume", &runs[0]).err.contains("is not quarantined"));
+    assert_eq!(command("resume", &runs[1]).code, 0);
+    host.until(&format!("/runs/{}", runs[1]), r#""status":"running""#).await;
+    assert!(host.get("/metrics").await.contains("kailash_runs_quarantined 0"));
+
+    drop(host);
+    start().until(&format!("/runs/{}", runs[1]), r#""quarantined":true"#).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_audit_log_names_key_route_run_and_address_and_no_secret() {
+    let folder = Folder::new();
+    let add = |arguments: &[&str]| {
+        folder.kailash(&[&["keys", "--data", "data", "--json", "add"], arguments].concat()).json()
+    };
+    let (admin, shop) =
+        (add(&["admin", "--scopes", "manage"]), add(&["shop", "--workflows", "add", "--expires", "90d"]));
+    let (admin_token, shop_token) = (admin["token"].as_str(), shop["token"].as_str());
+    let audit = |arguments: &[&str]| -> Vec<Value> {
+        let printed = folder.kailash(&[&["audit", "--data", "data", "--json"], arguments].concat());
+        printed.out.lines().map(parse).collect()
+    };
+    let host = Host::start(&folder, &[]);
+    host.send(Method::POST, "/workflows?token=hunter2", admin_token, ADD).await;
+    // A change is on the disk before its response.
+    drop(host);
+    let changes = audit(&["--changes"]);
+    assert_eq!(
+        changes.iter().map(|entry| &entry["route"]).collect::<Vec<_>>(),
+        ["keys add", "keys add", "POST /workflows"]
+    );
+    assert_eq!(
+        (&changes[2]["key"], &changes[2]["target"]),
+        (&admin["id"], &json!("/workflows/add?version=1"))
+    );
+
+    let host = Host::start(&folder, &[]);
+    let body = r#"{"inputs": {"a": "hunter2", "b": "!"}}"#;
+    let run =
+        parse(&host.send(Method::POST, "/workflows/add/execute", shop_token, body).await)["run_id"].clone();
+    host.send(Method::DELETE, "/workflows/add", shop_token, "").await;
+    host.stop();
+    let entries = audit(&["--key", "shop", "--since", "1h"]);
+    let origin =
+        json!({"key": shop["id"], "address": "127.0.0.1", "route": "POST /workflows/{name}/execute"});
+    assert!(
+        origin.as_object().unwrap().iter().all(|(name, value)| entries[0][name] == *value),
+        "{entries:?}"
+    );
+    assert_eq!((entries.len(), &entries[0]["run"], &entries[1]["status"]), (2, &run, &json!(403)));
+    assert_eq!(audit(&["--run", run.as_str().unwrap()]), entries[..1]);
+
+    let host = Host::start(&folder, &[]);
+    let status = host.send(Method::GET, &format!("/runs/{}", run.as_str().unwrap()), shop_token, "").await;
+    assert_eq!(parse(&status)["started_by"], origin);
+    let stored = folder.read("data/audit/changes.jsonl") + &folder.read("data/audit/activity.jsonl");
+    for secret in
+        [Some("hunter2"), admin_token, shop_token].map(|token| token.unwrap().rsplit('_').next().unwrap())
+    {
+        assert!(!stored.contains(secret), "{stored}");
+    }
+}
+
+#[test]
+fn a_check_lists_what_is_open_beside_the_config() {
+    let folder = Folder::new();
+    let check = |settings: &[&str]| {
+        let settings = settings.iter().flat_map(|setting| ["--set", setting]);
+        folder.kailash(&["serve", "--check"].into_iter().chain(settings).collect::<Vec<_>>())
+    };
+    let default = check(&[]);
+    assert!(default.err.contains("open[keys.loopback]") && !default.err.contains("warning"), "{default:?}");
+    assert!(!default.out.contains("open[") && !folder.path("kailash-data").exists());
+
+    folder.write("token", "sixteen letters!");
+    let exposed = check(&[
+        "http.listen=0.0.0.0:8470",
+        "identity.cluster_token=file:token",
+        "monitor.webhook=http://alerts.example/",
+        "monitor.webhook_token=file:token",
+    ]);
+    for code in ["http.plain", "cluster.token_length", "webhook.plain"] {
+        assert!(exposed.err.contains(&format!("warning[{code}]")), "{exposed:?}");
+    }
+}
+
+#[test]
+fn a_short_cluster_token_is_rejected_for_a_new_cluster_only() {
+    let folder = Folder::with("token", "hunter2");
+    let serve =
+        ["serve", "--data", "data", "--listen", "127.0.0.1:0", "--set", "identity.cluster_token=file:token"];
+    let refused = folder.kailash(&serve);
+    assert!(refused.code == 2 && refused.err.contains("cluster.token_length"), "{refused:?}");
+    assert!(!refused.err.contains("hunter2"));
+    std::fs::create_dir_all(folder.path("data/cluster")).unwrap();
+    let existing = folder.kailash(&[&serve[..], &["--check"]].concat());
+    assert!(existing.code == 0 && existing.err.contains("warning[cluster.token_length]"), "{existing:?}");
+}
+
+#[test]
+fn the_most_verbose_log_is_about_kailash() {
+    let document = r#"{"format": "1.0", "nodes": {"lead": {"type": "EdgeCoordination", "config": {"operation": "elect_leader"}}}}"#;
+    let run = Folder::with("lead.json", document).kailash(&["-vvv", "run", "lead.json"]);
+    assert_eq!(run.code, 0, "{run:?}");
+    let details = run.err.lines().filter(|line| line.contains(" DEBUG ") || line.contains(" TRACE "));
+    let (own, others): (Vec<&str>, Vec<&str>) = details.partition(|line| line.contains(" kailash"));
+    assert!(!own.is_empty() && others.is_empty(), "{run:?}");
+}

@@ -1,0 +1,122 @@
+//! A host whose connections are taken by streams and slow clients, and one with too many suspended runs.
+
+use std::{net::SocketAddr, time::Duration};
+
+use kailash::host::keys::Scopes;
+use reqwest::{Method, StatusCode};
+use serde_json::json;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpSocket, TcpStream},
+    time::timeout,
+};
+
+use crate::support::{Served, inputs, read};
+
+const PATIENCE: Duration = Duration::from_secs(20);
+const SLOW_HEAD: &str = "GET /runs HTTP/1.1\r\nhost: localhost\r\nx";
+const SLOW_BODY: &str = "POST /execute HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: 99\r\n\r\n{";
+
+/// Connects from 127.0.0.`client` and sends `text`.
+async fn send(served: &Served, client: u8, text: &str) -> TcpStream {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(SocketAddr::from(([127, 0, 0, client], 0))).unwrap();
+    let mut connection = socket.connect(served.address).await.unwrap();
+    connection.write_all(text.as_bytes()).await.unwrap();
+    connection
+}
+
+/// The status of a `GET` on a new connection, which stays open.
+async fn get(served: &Served, client: u8, path: &str, key: Option<&str>) -> (u16, TcpStream) {
+    let key = key.map(|key| format!("x-api-key: {key}\r\n")).unwrap_or_default();
+    let mut connection =
+        send(served, client, &format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n{key}\r\n")).await;
+    let mut head = [0; 12];
+    timeout(PATIENCE, connection.read_exact(&mut head)).await.expect("the host answers").unwrap();
+    (String::from_utf8_lossy(&head[9..]).parse().unwrap(), connection)
+}
+
+async fn is_closed(mut connection: TcpStream, within: Duration) -> bool {
+    timeout(within, connection.read_to_end(&mut Vec::new())).await.is_ok()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn health_is_answered_while_streams_and_slow_clients_take_all_connections() {
+    let served =
+        Served::with(&["http.max_connections=20", "http.head_timeout_s=600", "http.body_timeout_s=600"])
+            .await;
+    let (mut held, mut statuses) = (Vec::new(), Vec::new());
+    for client in 2..14 {
+        let (status, connection) = get(&served, client, "/events", None).await;
+        statuses.push(status);
+        held.push(connection);
+    }
+    assert_eq!(statuses, [[200; 10].as_slice(), &[429; 2]].concat(), "streams get half of the connections");
+    assert_eq!(served.post("/workflows/count/execute", &inputs(1)).await.0, StatusCode::OK);
+    for client in 0..240 {
+        held.push(send(&served, client + 2, if client % 4 == 0 { SLOW_BODY } else { SLOW_HEAD }).await);
+    }
+    for path in ["/health", "/ready"].repeat(5) {
+        assert_eq!(get(&served, 1, path, None).await.0, 200, "{path}");
+    }
+    assert_eq!(get(&served, 1, "/runs", None).await.0, 429, "slow bodies hold the other half");
+    assert!(
+        !is_closed(held.swap_remove(0), Duration::from_millis(200)).await,
+        "a stream is not closed for room"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn streams_are_limited_by_address_and_by_key() {
+    let served = Served::with(&["http.max_streams_per_client=2", "http.trust_loopback=true"]).await;
+    let (_, key) = served.host.keys.add("one", Scopes::all()).unwrap();
+    let (mut held, key) = (Vec::new(), Some(key.as_str()));
+    for (client, key, expected) in [
+        (2, None, 200),
+        (2, None, 200),
+        (2, None, 429),
+        (3, key, 200),
+        (4, key, 200),
+        (5, key, 429),
+        (5, None, 200),
+    ] {
+        let (status, connection) = get(&served, client, "/events", key).await;
+        assert_eq!(status, expected, "client {client}");
+        held.push(connection);
+    }
+    held.clear();
+    let freed = async { while get(&served, 2, "/events", None).await.0 != 200 {} };
+    timeout(PATIENCE, freed).await.expect("a closed stream frees its place");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_connections_are_limited_by_address_and_by_key() {
+    let settings = ["http.max_idle_per_client=1", "http.head_timeout_s=600", "http.trust_loopback=true"];
+    let served = Served::with(&settings).await;
+    let (_, key) = served.host.keys.add("one", Scopes::all()).unwrap();
+    let (_, older_of_key) = get(&served, 2, "/runs", Some(&key)).await;
+    let (_, newer_of_key) = get(&served, 3, "/runs", Some(&key)).await;
+    let older_of_address = send(&served, 4, SLOW_HEAD).await;
+    let (_, newer_of_address) = get(&served, 4, "/runs", None).await;
+    assert!(is_closed(older_of_key, PATIENCE).await && is_closed(older_of_address, PATIENCE).await);
+    let sweep = Duration::from_millis(1500);
+    assert_eq!(
+        tokio::join!(is_closed(newer_of_key, sweep), is_closed(newer_of_address, sweep)),
+        (false, false)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn suspended_runs_have_a_limit_that_spares_workflows_which_never_wait() {
+    let served = Served::with(&["runs.max_suspended=2"]).await;
+    let runs = [served.begin("wait").await, served.begin("wait").await];
+    for run in &runs {
+        served.until(run, "suspended").await;
+    }
+    let third = served.request(Method::POST, "/workflows/wait/execute").json(&json!({}));
+    let (status, problem) = read(third.send().await.unwrap()).await;
+    assert_eq!((status, &problem["code"]), (StatusCode::TOO_MANY_REQUESTS, &json!("runs.suspended")));
+    assert_eq!(served.post("/workflows/count/execute", &inputs(1)).await.0, StatusCode::OK);
+    served.post(&format!("/runs/{}/cancel", runs[0]), &json!({})).await;
+    served.begin("wait").await;
+}
