@@ -58,3 +58,14 @@ fn what_a_key_does_not_allow_is_told() {
     browser.click("#execute button[type=submit]");
     browser.until_text("the API key lacks the scope `execute`");
 }
+
+#[test]
+fn the_first_page_shows_what_the_host_leaves_open() {
+    let host = Host::with_settings(&[REPORT], &["http.execute_overrides_config=true"]);
+    let mut browser = Browser::start();
+    browser.open(&host.url(""));
+    browser.until("document.querySelector('#open')");
+    let open = browser.text("#open");
+    assert!(open.contains("without an API key") && open.contains("http.execute_overrides_config"), "{open}");
+    browser.keep("open");
+}

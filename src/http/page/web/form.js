@@ -78,7 +78,7 @@ function refuse(problem, nodes, told) {
   let first = null;
   const rest = (problem.told?.issues ?? []).filter((issue) => {
     const names = [...issue.message.matchAll(/`([^`]*)`/g)].map((match) => match[1]);
-    const [, field] = nodes.find((node) => node.id === issue.node)?.all().find(([name]) => names.includes(name)) ?? [];
+    const [, field] = nodes.find((node) => node.id === (issue.node ?? ""))?.all().find(([name]) => names.includes(name)) ?? [];
     field?.fault(issue.message, issue.hint);
     first ??= field;
     return !field;

@@ -14,7 +14,6 @@ export function hostTime(at) {
   if (Math.abs(ahead - skew) > 250) skew = ahead;
 }
 
-/** The host's time, in milliseconds. */
 export const now = () => Date.now() + skew;
 
 export function badge(state, text = state) {
