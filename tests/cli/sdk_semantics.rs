@@ -3,7 +3,6 @@
 use std::{
     io::{BufRead, BufReader},
     process::Stdio,
-    time::Duration,
 };
 
 use serde_json::{Value, json};
@@ -120,7 +119,6 @@ fn a_resumed_run_ends_a_cycle_after_the_same_iteration() {
     let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let mut events = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
     assert!(events.any(|line| line.contains("node.started") && line.contains("\"last\"")));
-    std::thread::sleep(Duration::from_millis(300));
     child.kill().unwrap();
     child.wait().unwrap();
     let said = folder.kailash(&["resume", "last", "--journal", "j", "--json"]);

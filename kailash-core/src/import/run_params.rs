@@ -39,7 +39,7 @@ impl Workflow {
                     Meaning::Renamed(ours) => translated.set(id.clone(), ours, value.clone()),
                     Meaning::Dropped => {}
                     Meaning::Same | Meaning::Unknown => {
-                        translated.set(id.clone(), name.clone(), value.clone())
+                        translated.set(id.clone(), name.clone(), value.clone());
                     }
                 }
             }
