@@ -9,9 +9,9 @@ use kailash_core::Result;
 use super::{damaged, limits};
 use crate::data::table::number::Spellings;
 
-/// Stand-ins for line breaks within cells, so that lines count rows. Neither byte occurs in UTF-8.
-const LINE_FEED: u8 = 0xff;
-const CARRIAGE_RETURN: u8 = 0xfe;
+/// Stand-ins for line breaks within cells, so that lines count rows. Neither byte occurs in UTF-8 or in a byte order mark.
+const LINE_FEED: u8 = 0xf8;
+const CARRIAGE_RETURN: u8 = 0xf9;
 
 /// Puts back the line breaks within cells, once the text is split into rows.
 pub(in crate::data::table) fn restore_line_breaks(text: &mut [u8]) {
@@ -30,6 +30,8 @@ pub(super) struct SheetText {
     last: Option<(u32, u32)>,
     first_column: u32,
     cells: u64,
+    /// Whether a row has two cells, or a cell is no text.
+    is_tabular: bool,
     decimal: char,
     has_ambiguous_numbers: bool,
     max_bytes: u64,
@@ -42,6 +44,7 @@ impl SheetText {
             last: None,
             first_column: u32::MAX,
             cells: 0,
+            is_tabular: false,
             decimal,
             has_ambiguous_numbers: false,
             max_bytes,
@@ -52,9 +55,9 @@ impl SheetText {
         self.cells == 0
     }
 
-    /// Whether the sheet has at most a title and a note.
+    /// Whether the sheet has at most a title and a note below it.
     pub(super) fn is_cover(&self) -> bool {
-        self.cells <= 2
+        self.cells <= 2 && !self.is_tabular
     }
 
     pub(super) fn has_ambiguous_numbers(&self) -> bool {
@@ -86,6 +89,7 @@ impl SheetText {
             b'\r' => CARRIAGE_RETURN,
             other => other,
         }));
+        self.is_tabular |= (self.cells > 0 && lines == 0) || !matches!(value, Data::String(_));
         self.cells += 1;
         (self.last, self.first_column) = (Some((row, column)), self.first_column.min(column));
         Ok(())
@@ -158,4 +162,31 @@ pub(super) fn cell_name((row, column): (u32, u32)) -> String {
         left = (left - 1) / 26;
     }
     format!("{letters}{}", u64::from(row) + 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data::encoding::Encoding;
+
+    fn sheet(cells: &[((u32, u32), Data)]) -> SheetText {
+        let mut text = SheetText::new('.', u64::MAX);
+        cells.iter().for_each(|(position, value)| text.push(*position, value).unwrap());
+        text
+    }
+
+    #[test]
+    fn a_header_without_rows_and_a_single_value_are_no_cover() {
+        let text = || Data::String("a".to_owned());
+        assert!(sheet(&[((0, 0), text()), ((2, 0), text())]).is_cover());
+        assert!(!sheet(&[((0, 0), text()), ((0, 1), text())]).is_cover());
+        assert!(!sheet(&[((0, 0), text()), ((1, 0), Data::Float(7.0))]).is_cover());
+    }
+
+    #[test]
+    fn line_breaks_in_the_first_cell_are_no_byte_order_mark() {
+        for cell in ["\r\nid", "\n\rid"] {
+            assert!(Encoding::of_mark(&sheet(&[((0, 0), Data::String(cell.to_owned()))]).finish()).is_none());
+        }
+    }
 }
