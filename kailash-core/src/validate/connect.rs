@@ -33,10 +33,13 @@ impl Check<'_> {
         edges
     }
 
-    /// Reports limits of a cycle that are not positive numbers.
+    /// Warns of limits of a cycle that are not positive numbers. Release 0.1.0 stored such documents, so they are no error.
     fn cycle_limits(&mut self, index: usize, draft: &ConnectionDraft) {
         for (field, expected) in CycleLimits::invalid(draft) {
-            let issue = Issue::error("cycle.limit", format!("`{field}` of a cycle must be {expected}"));
+            let issue = Issue::warning(
+                "cycle.limit",
+                format!("`{field}` of a cycle is ignored: it must be {expected}"),
+            );
             self.issues.push(issue.at(format!("connections[{index}].{field}")));
         }
     }

@@ -388,15 +388,16 @@ fn a_document_of_nothing_but_wrong_names_is_told_of_briefly() {
 }
 
 #[test]
-fn limits_of_a_cycle_must_be_positive() {
+fn a_limit_of_a_cycle_that_is_not_positive_is_a_warning() {
     let document = r#"{"nodes": {"a": {"node_type": "Work", "config": {}}}, "connections": [{
         "source_node": "a", "source_output": "result", "target_node": "a", "target_input": "data",
         "cycle": true, "max_iterations": 3, "timeout": 2.5, "memory_limit": 0}]}"#;
     let document = crate::format::read(document, crate::format::Syntax::Json).unwrap();
     let mut registry = Registry::new();
     registry.register::<Work>().unwrap();
-    let issues = WorkflowBuilder::from(document).build(&registry).unwrap_err();
-    let found: Vec<_> = issues.0.iter().map(|issue| (&*issue.code, issue.place.as_deref())).collect();
+    let workflow = WorkflowBuilder::from(document).build(&registry).unwrap();
+    let found: Vec<_> =
+        workflow.warnings().iter().map(|issue| (&*issue.code, issue.place.as_deref())).collect();
     assert_eq!(found, [("cycle.limit", Some("connections[0].memory_limit"))]);
 }
 

@@ -2,7 +2,7 @@
 
 use kailash_core::{
     Result, Text, Workflow,
-    workflow::{Cycle, CycleDraft, CycleLimits, Edge, Link, Qos},
+    workflow::{Cycle, CycleDraft, Edge, Link, Qos},
 };
 
 use super::refused;
@@ -40,12 +40,8 @@ pub(super) fn circles(workflow: &Workflow, here: &impl Fn(&Text) -> bool) -> Res
             || cycle.condition.is_some()
             || cycle.max_iterations != CycleDraft::default().max_iterations
     };
-    let mut connections = edges.iter().zip(&workflow.document().connections);
-    let limited = connections.find(|(edge, draft)| {
-        edge.cycle.is_some_and(|at| limits(&workflow.cycles()[at]))
-            || CycleLimits::of(draft) != CycleLimits::default()
-    });
-    if let Some((edge, _)) = limited {
+    if let Some(edge) = edges.iter().find(|edge| edge.cycle.is_some_and(|at| limits(&workflow.cycles()[at])))
+    {
         let message = "an item of a flow goes round until a node sends it elsewhere, not until a limit";
         return Err(refused(&nodes[edge.from], "flow.cycle", message)
             .with_hint("`cycle: {}`, and a Switch or Filter"));
