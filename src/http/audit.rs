@@ -5,6 +5,7 @@ use axum::{
     http::{Method, Uri, header},
     response::Response,
 };
+use percent_encoding::percent_decode_str;
 
 use super::caller::{Caller, has_cluster_entries};
 use crate::host::{
@@ -15,7 +16,7 @@ use crate::host::{
 /// The most characters of a path in an entry.
 const MAX_TARGET: usize = 256;
 
-/// Marks the response to a request that started or repeated a run. The run has its entry already.
+/// Marks the response to a request that started a run. The run has its entry already.
 #[derive(Clone, Copy)]
 pub(super) struct RunStarted;
 
@@ -71,10 +72,10 @@ impl<'a> AuditedRequest<'a> {
     }
 
     fn entry(&self) -> AuditEntry<'_> {
-        let path = self.uri.path();
+        let path = percent_decode_str(self.uri.path()).decode_utf8_lossy();
         let mut entry = AuditEntry::new(
             format!("{} {}", self.method, self.route),
-            path.get(..MAX_TARGET).unwrap_or(path),
+            path.chars().take(MAX_TARGET).collect::<String>(),
         );
         entry.key = self.caller.key.as_ref().map(|key| key.id.as_str().into());
         entry.address = Some(self.caller.connection.address());

@@ -15,6 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio_util::{
     sync::CancellationToken,
     task::{TaskTracker, task_tracker::TaskTrackerToken},
@@ -35,6 +36,8 @@ pub(super) struct Connections {
     max_idle_per_client: usize,
     in_use: AtomicUsize,
     open: Mutex<OpenConnections>,
+    /// Places of closed connections that still send their last response.
+    lingering: Semaphore,
     tasks: TaskTracker,
 }
 
@@ -48,6 +51,7 @@ struct Entry {
     id: u64,
     address: IpAddr,
     close: CancellationToken,
+    abort: CancellationToken,
     usage: Mutex<Usage>,
 }
 
@@ -85,6 +89,7 @@ impl Connections {
             max_idle_per_client: section.max_idle_per_client,
             in_use: AtomicUsize::new(0),
             open: Mutex::default(),
+            lingering: Semaphore::new(section.max_connections),
             tasks: TaskTracker::new(),
         })
     }
@@ -102,6 +107,7 @@ impl Connections {
             id: open.next_id,
             address: address.to_canonical(),
             close: CancellationToken::new(),
+            abort: CancellationToken::new(),
             usage,
         });
         open.by_id.insert(entry.id, Arc::clone(&entry));
@@ -191,8 +197,19 @@ impl Connection {
         lock(&self.0.entry.usage).key = Some(Arc::clone(key));
     }
 
-    pub(super) fn is_in_use(&self) -> bool {
-        lock(&self.0.entry.usage).users > 0
+    /// A place for an evicted connection that may be sending a response; none if it cannot be, or too many are.
+    pub(super) fn linger(&self) -> Option<SemaphorePermit<'_>> {
+        let usage = lock(&self.0.entry.usage);
+        self.0.connections.lingering.try_acquire().ok().filter(|_| !usage.is_new || usage.users > 0)
+    }
+
+    /// Closes the connection without sending what is buffered.
+    pub(super) fn abort(&self) {
+        self.0.entry.abort.cancel();
+    }
+
+    pub(super) async fn aborted(&self) {
+        self.0.entry.abort.cancelled().await;
     }
 
     /// Waits until the connection is to be closed.

@@ -157,7 +157,7 @@ pub(super) fn event_stream<E>(
 where
     E: Into<axum::BoxError> + Send + 'static,
 {
-    let events = events.take_until(permit.expired());
+    let events = permit.limit(events);
     Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response()
 }
 

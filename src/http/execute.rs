@@ -160,7 +160,7 @@ async fn execute(
 ) -> Result<Response, Problem> {
     let inputs = asked.inputs.unwrap_or_default();
     let Headers { key, parent } = headers;
-    let key = key.map(|key| submit_key(&workflow, version, &inputs, &key)).transpose()?;
+    let key = key.map(|key| submit_key(caller, &workflow, version, &inputs, &key)).transpose()?;
     // Before the key is looked up: nobody gets the result of a run that they may not begin.
     let params = caller_params::params(&workflow, inputs, caller.input_rights(&app.0.config))?;
     let listened = asked.mode == Mode::Stream;
@@ -189,8 +189,11 @@ async fn execute(
             (events::of_submitted(app, permit, caller, submitted), repeated)
         }
     };
+    if again {
+        return Ok(repeated(response));
+    }
     response.extensions_mut().insert(RunStarted);
-    Ok(if again { repeated(response) } else { response })
+    Ok(response)
 }
 
 async fn pending(app: &App, submitted: Submitted) -> Result<Response, Problem> {
@@ -202,6 +205,7 @@ async fn pending(app: &App, submitted: Submitted) -> Result<Response, Problem> {
 
 /// The `Idempotency-Key` header: up to 255 printable signs.
 fn submit_key(
+    caller: &Caller,
     workflow: &Workflow,
     version: u32,
     inputs: &Map,
@@ -210,9 +214,17 @@ fn submit_key(
     let key = key.to_str().ok().filter(|key| !key.is_empty() && key.len() <= 255);
     let wrong = || Error::invalid("submit.key", "an idempotency key has 1 to 255 printable ASCII signs");
     let key = key.ok_or_else(wrong)?;
+    // No header has a line break, so these are namespaces of their own.
+    let key = match &caller.key {
+        // Repeating the request of another caller would give it the outputs.
+        Some(api_key) if !caller.sees_outputs() => format!("{}\n{key}", api_key.id),
+        // The keys of schedules are predictable: taking one would suppress a run.
+        _ if key.starts_with("schedule/") => format!("\n{key}"),
+        _ => key.to_owned(),
+    };
     let mut payload = Value::from(inputs.clone()).to_json()?.into_bytes();
     if version == 0 {
         payload.extend_from_slice(&workflow.fingerprint().to_be_bytes());
     }
-    Ok(SubmitKey::new(workflow.name(), key, &payload))
+    Ok(SubmitKey::new(workflow.name(), &key, &payload))
 }

@@ -44,6 +44,8 @@ pub(super) struct Guard {
     key_rule: KeyRule,
     requests: Semaphore,
     hashing: Arc<Semaphore>,
+    /// Places of requests that wait for the hashing, so that guessed tokens leave room for known ones.
+    hashing_queue: Semaphore,
     rate: Option<DefaultKeyedRateLimiter<Client>>,
     /// Of keys with a rate of their own, by id.
     key_rates: Mutex<HashMap<String, DefaultDirectRateLimiter>>,
@@ -74,6 +76,7 @@ impl Guard {
             key_rule,
             requests: Semaphore::new(section.max_requests),
             hashing: Arc::new(Semaphore::new(HASHED_AT_ONCE)),
+            hashing_queue: Semaphore::new(section.max_requests.div_ceil(2)),
             rate,
             key_rates: Mutex::default(),
         }
@@ -145,10 +148,15 @@ impl Guard {
             return Ok(key);
         }
         self.check_rate(None, from)?;
+        let _queued = self
+            .hashing_queue
+            .try_acquire()
+            .map_err(|_| Problem::busy("http.requests", "too many API keys are being checked"))?;
         let one = Arc::clone(&self.hashing).acquire_owned().await;
         let (keys, token) = (keys.clone(), token.to_owned());
         let check = move || {
-            let checked = keys.check(&token);
+            // A request before it in the queue may have had the same token.
+            let checked = keys.remembered(&token).transpose().unwrap_or_else(|| keys.check(&token));
             // Held for as long as the hashing takes, even if the client leaves.
             drop(one);
             checked

@@ -30,6 +30,9 @@ const MAX_HEADERS: usize = 100;
 /// The wait after a failure to take a connection: most often there are too many open files.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// How long a connection that is closed as idle may still take to send its last response.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(120);
+
 /// How often a connection that waits for room checks for it.
 const ROOM_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -216,21 +219,20 @@ async fn converse<S>(
         .max_buf_size(MAX_HEAD)
         .max_headers(MAX_HEADERS);
     let mut serving = std::pin::pin!(http.serve_connection(TokioIo::new(stream), service).with_upgrades());
-    // The connection comes first, so that a request which has just arrived is answered.
     let ended = tokio::select! {
+        // The connection comes first, so that a request which has just arrived is answered.
         biased;
-        ended = &mut serving => Some(ended),
-        () = stopping.cancelled() => None,
-        () = connection.evicted() => match connection.is_in_use() {
-            true => None,
-            false => return,
-        },
-    };
-    let ended = match ended {
-        Some(ended) => ended,
-        None => {
+        ended = &mut serving => ended,
+        () = connection.aborted() => return,
+        () = stopping.cancelled() => {
             serving.as_mut().graceful_shutdown();
             serving.await
+        }
+        () = connection.evicted() => {
+            let Some(_lingering) = connection.linger() else { return };
+            serving.as_mut().graceful_shutdown();
+            let Ok(ended) = tokio::time::timeout(LINGER_TIMEOUT, serving).await else { return };
+            ended
         }
     };
     if let Err(error) = ended {

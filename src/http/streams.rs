@@ -7,6 +7,9 @@ use std::{
     time::Duration,
 };
 
+use futures_util::{Stream, StreamExt};
+use tokio_util::sync::CancellationToken;
+
 use super::{
     app::App,
     caller::{Caller, Client},
@@ -76,8 +79,25 @@ impl StreamPermit {
         Ok(Self { app: app.clone(), caller: caller.clone(), _connection: caller.connection.hold() })
     }
 
-    /// Holds the permit until the host stops or the caller is no longer authorised.
-    pub(super) async fn expired(self) {
+    /// Lets `events` end when the permit expires.
+    pub(super) fn limit<S: Stream>(self, events: S) -> impl Stream<Item = S::Item> + use<S> {
+        let (expired, dropped) = (CancellationToken::new(), CancellationToken::new());
+        let (end, on_drop) = (expired.clone().cancelled_owned(), dropped.clone().drop_guard());
+        // In a task of its own, because a stream is not polled while its client does not read.
+        tokio::spawn(dropped.run_until_cancelled_owned(async move {
+            self.expired().await;
+            expired.cancel();
+            tokio::time::sleep(KEY_CHECK_INTERVAL).await;
+            self.caller.connection.abort();
+        }));
+        events.take_until(async move {
+            end.await;
+            drop(on_drop);
+        })
+    }
+
+    /// Waits until the host stops or the caller is no longer authorised.
+    pub(super) async fn expired(&self) {
         let revoked = async {
             while self.app.0.guard.is_still_authorised(&self.app.0.host.keys, &self.caller) {
                 tokio::time::sleep(KEY_CHECK_INTERVAL).await;

@@ -120,3 +120,43 @@ async fn suspended_runs_have_a_limit_that_spares_workflows_which_never_wait() {
     served.post(&format!("/runs/{}/cancel", runs[0]), &json!({})).await;
     served.begin("wait").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_response_that_is_read_slowly_is_not_cut_off_as_idle() {
+    let served = Served::with(&["http.max_idle_per_client=1", "http.max_body_bytes=20000000"]).await;
+    let body = inputs("x".repeat(12_000_000).as_str()).to_string();
+    let head =
+        SLOW_BODY.replace("/execute", "/workflows/count/execute").replace("99", &body.len().to_string());
+    let mut slow = send(&served, 2, &(head.trim_end_matches('{').to_owned() + &body)).await;
+    slow.read_exact(&mut [0; 12]).await.unwrap();
+    let (_, older) = get(&served, 2, "/runs", None).await;
+    let (_, _newest) = get(&served, 2, "/runs", None).await;
+    assert!(is_closed(older, PATIENCE).await);
+    let rest = timeout(PATIENCE, slow.read_to_end(&mut Vec::new())).await.unwrap().unwrap();
+    assert!(rest > 12_000_000, "{rest} bytes");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_that_is_not_read_loses_its_place_with_its_key() {
+    let served = Served::with(&["http.max_streams_per_client=1", "http.trust_loopback=true"]).await;
+    let (_, key) = served.host.keys.add("one", Scopes::all()).unwrap();
+    let (_, _stalled) = get(&served, 2, "/cluster/watch", Some(&key)).await;
+    // More than the buffers of the sockets take.
+    let entry = json!({"value": "\u{1}".repeat(200_000)});
+    for _ in 0..12 {
+        assert!(
+            served
+                .request(Method::PUT, "/cluster/map/a")
+                .json(&entry)
+                .send()
+                .await
+                .unwrap()
+                .status()
+                .is_success()
+        );
+    }
+    assert_eq!(get(&served, 2, "/events", None).await.0, 429);
+    served.host.keys.revoke("one").unwrap();
+    let freed = async { while get(&served, 2, "/events", None).await.0 != 200 {} };
+    timeout(PATIENCE, freed).await.expect("the stream is closed");
+}

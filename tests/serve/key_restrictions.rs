@@ -49,7 +49,9 @@ async fn ends(stream: Response) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_key_closes_loopback_and_revoking_it_does_not_open_it() {
-    let served = Served::new().await;
+    let data = tempfile::tempdir().unwrap();
+    std::fs::create_dir(data.path().join("workflows")).unwrap();
+    let served = Served::again::<1>(Arc::new(data), &[]).await;
     let stream = served.request(Method::GET, "/events").send().await.unwrap();
     assert_eq!(stream.status(), StatusCode::OK);
     let (_, key) = served.host.keys.add("first", Scopes::all()).unwrap();
@@ -179,6 +181,13 @@ async fn a_key_can_be_kept_from_outputs_messages_and_entries() {
         let (status, body) = get(&served, &key, &path).await;
         assert!(status.is_success() && !body.to_string().contains(secret), "{body}");
     }
+    let execute = async |key: &str| {
+        let request =
+            served.request(Method::POST, "/workflows/count/execute").header("idempotency-key", "same");
+        read(request.bearer_auth(key).json(&inputs(1)).send().await.unwrap()).await.1["run_id"].clone()
+    };
+    let (of_admin, own) = (execute(&admin).await, execute(&key).await);
+    assert!(own != of_admin && own == execute(&key).await, "it repeats only its own requests");
     for path in ["/cluster/map", "/cluster/map/x", "/cluster/leases", "/cluster/watch"] {
         assert_eq!(code(&get(&served, &key, path).await), (403, "key.entries"), "{path}");
     }

@@ -10,8 +10,8 @@ const MARKER: &str = "keys-required";
 const MARKER_TEXT: &[u8] =
     b"Once this folder has an API key, every caller needs one, on a loopback address too.\n";
 
-/// A data folder that was in use has at least one of these.
-const SIGNS_OF_USE: [&str; 4] = ["host-id", "keys.json", "journal", "workflows"];
+/// A data folder that was in use has at least one of these. Folders that people make beforehand, such as `workflows`, do not count.
+const SIGNS_OF_USE: [&str; 4] = ["host-id", "keys.json", "journal/log", "monitor"];
 
 /// Makes the data folder if it is missing, and marks it if it is new. Blocks.
 pub(in crate::host) fn prepare_folder(data: &Path) -> Result<()> {

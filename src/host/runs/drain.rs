@@ -25,6 +25,10 @@ impl Runs {
             self.put_all_aside(|_| true);
             if timeout_at(until + WIND_DOWN, self.at_rest()).await.is_err() {
                 tracing::warn!(runs = self.0.tasks.len(), "runs did not come to rest in time");
+                if let Some(kept) = &self.0.kept {
+                    let running: Vec<_> = self.lock().live.keys().copied().collect();
+                    running.into_iter().for_each(|run| kept.crashes.stopped(run));
+                }
             }
         }
     }

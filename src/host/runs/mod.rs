@@ -106,8 +106,8 @@ struct State {
     unfit: HashMap<RunId, u64>,
     /// The runs for which the key of a request is being taken.
     reserving: HashSet<RunId>,
-    /// The runs of keys with a limit. Some may have ended since.
-    runs_by_key: HashMap<Text, Vec<RunId>>,
+    /// The runs that count against the limit of each key. Some may have ended since.
+    runs_by_key: HashMap<Text, HashSet<RunId>>,
     /// The last runs that ended, where no journal keeps them.
     remembered: std::collections::VecDeque<Arc<Ended>>,
 }

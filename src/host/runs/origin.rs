@@ -3,6 +3,7 @@
 use std::{borrow::Cow, net::IpAddr, sync::Arc};
 
 use kailash_core::{Error, ErrorKind, Map, Result, Retry, RunId, Text, exec::Timestamp};
+use kailash_runtime::Summary;
 use serde::Serialize;
 
 use super::{Runs, State};
@@ -62,6 +63,18 @@ impl RunOrigin {
 }
 
 impl State {
+    /// Counts a run that is known from its journal against the limit of its key.
+    pub(super) fn count_journalled(&mut self, summary: &Summary) {
+        let key = summary.labels.get(KEY).and_then(|key| key.as_str()).filter(|_| summary.end.is_none());
+        let Some(runs) = key.map(|key| self.runs_by_key.entry(key.into()).or_default()) else { return };
+        // Before the set grows: keys without a limit are cleaned nowhere else.
+        if runs.len() == runs.capacity() {
+            runs.retain(|run| self.table.is_open(*run));
+            runs.reserve(runs.len());
+        }
+        runs.insert(summary.run);
+    }
+
     /// Counts `run` against the limit of the submitter's key.
     ///
     /// # Errors
@@ -74,7 +87,7 @@ impl State {
         };
         let runs = self.runs_by_key.entry(key.id.as_str().into()).or_default();
         if runs.len() >= limit.get() {
-            runs.retain(|run| self.table.get(*run).is_some_and(|head| !head.status.is_end()));
+            runs.retain(|run| self.table.is_open(*run));
         }
         if runs.len() >= limit.get() {
             let message = format!("this API key has {limit} runs that have not ended, which is its limit");
@@ -82,7 +95,7 @@ impl State {
                 .with_retry(Retry::After(std::time::Duration::from_secs(1)))
                 .with_hint("wait for one to end, or cancel one"));
         }
-        runs.push(run);
+        runs.insert(run);
         Ok(())
     }
 }

@@ -235,8 +235,12 @@ impl Runs {
             Some(_) if only_new => return Ok(()),
             known => known.is_none(),
         };
-        let head = if first { Some(head_of(&kept.journal.summary(run).await?, self.now())) } else { None };
+        let summary = if first { Some(kept.journal.summary(run).await?) } else { None };
+        let head = summary.as_ref().map(|summary| head_of(summary, self.now()));
         let tail = kept.journal.tail(run).await?;
+        if tail.wait.is_some() && self.has_run_elsewhere(run, tail.records) {
+            kept.crashes.clear(run);
+        }
         if is_here && !first && tail.end.is_none() {
             // The end is on its way.
             return Ok(());
@@ -244,7 +248,16 @@ impl Runs {
         let until = tail.wait.as_ref().and_then(|wait| wait.until);
         let seen = seen(tail.status(), until, driver, self.now(), journals.spread(run));
         self.note(run, head, (tail.records, tail.end.map(|end| end.at)), seen);
+        if let Some(summary) = &summary {
+            self.lock().count_journalled(summary);
+        }
         Ok(())
+    }
+
+    /// Whether another host has driven the run since this one looked at it.
+    fn has_run_elsewhere(&self, run: RunId, records: u64) -> bool {
+        let state = self.lock();
+        state.elsewhere.contains_key(&run) || state.unfit.get(&run).is_some_and(|before| *before != records)
     }
 
     /// Notes how a run stands; with `head` one that was not known.

@@ -19,6 +19,9 @@ use kailash_core::{Error, ErrorKind, Result, Retry, RunId, RunStatus};
 use super::Runs;
 use crate::host::private_folder;
 
+/// The content of the file of a run that was still running when the host stopped in good order.
+const STOPPED: &str = "stopped";
+
 /// How many crashes in a row each run was running at.
 pub(super) struct CrashCounts {
     folder: PathBuf,
@@ -38,8 +41,9 @@ impl CrashCounts {
         };
         let count = |file: fs::DirEntry| {
             // A power loss may leave the file empty.
-            let before = fs::read_to_string(file.path()).ok().and_then(|text| text.parse::<u32>().ok());
-            Some((file.file_name().to_str()?.parse().ok()?, before.unwrap_or(0).saturating_add(1)))
+            let text = fs::read_to_string(file.path()).unwrap_or_default();
+            let crashes = if text == STOPPED { 0 } else { text.parse().unwrap_or(0_u32).saturating_add(1) };
+            Some((file.file_name().to_str()?.parse().ok()?, crashes))
         };
         let counts = files.into_iter().flatten().flatten().filter_map(count).collect();
         Ok(Self { folder, limit, counts: Mutex::new(counts) })
@@ -65,13 +69,23 @@ impl CrashCounts {
                 .with_retry(Retry::Never)
                 .with_hint(format!("`kailash runs resume {run}` or `kailash runs cancel {run}`")));
         }
+        self.write(run, &crashes.to_string());
+        Ok(())
+    }
+
+    /// Records that the host stops in good order although the run has not come to rest.
+    pub(super) fn stopped(&self, run: RunId) {
+        self.lock().insert(run, 0);
+        self.write(run, STOPPED);
+    }
+
+    fn write(&self, run: RunId, text: &str) {
         let path = self.folder.join(run.to_string());
         let written = private_folder(&self.folder)
-            .and_then(|()| fs::write(&path, crashes.to_string()).map_err(|error| Error::io(&path, error)));
+            .and_then(|()| fs::write(&path, text).map_err(|error| Error::io(&path, error)));
         if let Err(error) = written {
-            tracing::warn!(%run, %error, "cannot record that a run is resumed, so a crash would not count");
+            tracing::warn!(%run, %error, "cannot store the crash count of a run");
         }
-        Ok(())
     }
 
     /// Takes back [`CrashCounts::begin`] for a run that could not be resumed after all.
@@ -133,6 +147,7 @@ impl Runs {
         if resumed.is_err() {
             // It stays quarantined, so that the command can be repeated.
             kept.crashes.lock().insert(run, kept.crashes.limit);
+            kept.crashes.write(run, &(kept.crashes.limit - 1).to_string());
         }
         resumed.map(drop)
     }
@@ -169,5 +184,15 @@ mod tests {
         start().begin(RUN, true).unwrap();
         assert_eq!(start().begin(RUN, true).unwrap_err().code(), "run.quarantined");
         CrashCounts::open(data.path(), 0).unwrap().begin(RUN, true).unwrap();
+    }
+
+    #[test]
+    fn a_stop_that_does_not_wait_for_the_run_is_no_crash() {
+        let data = tempfile::tempdir().unwrap();
+        let start = || CrashCounts::open(data.path(), 2).unwrap();
+        start().stopped(RUN);
+        start().begin(RUN, true).unwrap();
+        start().begin(RUN, true).unwrap();
+        assert!(start().begin(RUN, true).is_err());
     }
 }

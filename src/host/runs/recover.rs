@@ -3,7 +3,7 @@
 use kailash_core::{Map, Result, RunId, RunStatus, exec::Timestamp};
 use kailash_runtime::Summary;
 
-use super::{Head, RunOrigin, Runs, SubmitKey, submit::label};
+use super::{Head, Runs, SubmitKey, submit::label};
 
 /// How many runs are read at a time.
 const PAGE: usize = 1000;
@@ -28,11 +28,8 @@ impl Runs {
                 let summary = kept.journal.summary(run).await?;
                 (known, cut_off) = (known + 1, cut_off + u64::from(summary.status() == RunStatus::Running));
                 let head = head_of(&summary, now);
-                let origin = RunOrigin::from_labels(&summary.labels).filter(|_| !head.status.is_end());
                 let mut state = self.lock();
-                if let Some(key) = origin.and_then(|origin| origin.key) {
-                    state.runs_by_key.entry(key).or_default().push(run);
-                }
+                state.count_journalled(&summary);
                 state.table.recover(run, head, now);
             }
         }

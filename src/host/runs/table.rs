@@ -127,6 +127,11 @@ impl Table {
         self.heads.get(&run)
     }
 
+    /// Whether the run is known and has not ended.
+    pub(super) fn is_open(&self, run: RunId) -> bool {
+        self.get(run).is_some_and(|head| !head.status.is_end())
+    }
+
     /// Adds a run.
     pub(super) fn insert(&mut self, run: RunId, head: Head) {
         if let Some(key) = head.key {
