@@ -9,7 +9,7 @@ pub(crate) fn tool(name: &str) -> Command {
     assert!(
         path.is_file(),
         "{} is missing. Install the tools of tests/openapi/requirements.txt with `tests/run openapi_tools`, or by hand: \
-         python3 -m venv {target}/schemathesis && {target}/schemathesis/bin/pip install -r tests/openapi/requirements.txt",
+         python3 -m venv {target}/schemathesis && {target}/schemathesis/bin/pip install --require-hashes -r tests/openapi/requirements.txt",
         path.display(),
         target = target.display(),
     );
