@@ -18,6 +18,7 @@ mod journals;
 mod keeper;
 mod lease;
 mod members;
+mod msgpack;
 pub mod net;
 mod noticing;
 mod observer;

@@ -52,7 +52,11 @@ impl Table {
         let (meta, written) = rest.split_at(meta_length);
         let crc = checksum(&[&header, index, meta, &written[..28]]);
         let places = Place::decode_all(index).filter(|_| written[28..32] == crc.to_le_bytes());
-        let Some(places) = places else { return Err(damaged(name, "its index or footer is wrong")) };
+        // A block is read in one piece: its length must not claim more than the file has.
+        let inside = |place: &Place| place.offset.saturating_add(place.length.into()) <= footer.index_at;
+        let Some(places) = places.filter(|places| places.iter().all(inside)) else {
+            return Err(damaged(name, "its index or footer is wrong"));
+        };
         let meta = Bytes::copy_from_slice(meta);
         Ok(Some(Self { name: name.to_owned(), file, size, places, meta, entries: footer.entries }))
     }

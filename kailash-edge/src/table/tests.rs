@@ -6,7 +6,11 @@ use bytes::Bytes;
 use kailash_core::{log::Disk, testing::SimulatedDisk};
 use proptest::prelude::*;
 
-use super::{Changes, Table, TableWriter, merge};
+use super::{
+    Changes, Table, TableWriter,
+    layout::{Footer, Place, header},
+    merge,
+};
 
 fn write(disk: &SimulatedDisk, name: &str, entries: &Changes) -> Arc<Table> {
     let mut writer = TableWriter::create(disk, name).unwrap();
@@ -23,6 +27,17 @@ fn entries(table: &Arc<Table>, from: &[u8]) -> Vec<(Bytes, Bytes)> {
         cursor.advance().unwrap();
     }
     all
+}
+
+#[test]
+fn an_index_that_claims_gigabytes_is_refused_before_a_block_is_read() {
+    let mut index = Vec::new();
+    Place { first: Box::default(), offset: 16, length: u32::MAX }.encode(&mut index);
+    let index_length = u32::try_from(index.len()).unwrap();
+    let footer = Footer { index_at: 16, index_length, meta_length: 0, entries: 1 }.encode(&index, &[]);
+    let disk = SimulatedDisk::default();
+    disk.create("table").unwrap().write(0, &[&header()[..], &index, &footer].concat()).unwrap();
+    assert_eq!(Table::open(&disk, "table").err().unwrap().code(), "table.damaged");
 }
 
 /// Keys `k0000`, `k0001` and so on with values that fill several blocks.

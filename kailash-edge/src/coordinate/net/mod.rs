@@ -20,6 +20,7 @@ mod network;
 mod server;
 mod snapshot;
 mod unanswered;
+mod validate;
 
 pub use ask::{Ask, Told};
 pub use client::{Dial, Dialed, Peer, Peers, Wire, plain_dial};
@@ -53,7 +54,7 @@ fn pack<T: Serialize + ?Sized>(message: &T) -> Result<Vec<u8>> {
 
 /// The message in `bytes`.
 fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
-    rmp_serde::from_slice(bytes).map_err(|error| {
+    super::msgpack::decode(bytes).map_err(|error| {
         Error::invalid("peer.message", format!("a message of a peer cannot be read: {error}"))
     })
 }

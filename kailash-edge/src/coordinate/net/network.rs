@@ -14,7 +14,7 @@ use openraft::{
     },
 };
 
-use super::{Peer, Peers, client::request, frame, snapshot, unanswered::Unanswered};
+use super::{Peer, Peers, client::request, frame, snapshot, unanswered::Unanswered, validate};
 use crate::coordinate::{
     raft::{ANSWER, Member, MemberId, Snapshot, Types, Vote},
     store::SnapshotFile,
@@ -40,6 +40,14 @@ impl RaftNetworkFactory<Types> for Network {
 }
 
 type Rpc<T> = Result<T, RPCError<Types>>;
+
+impl To {
+    async fn request_vote(&self, path: &str, rpc: &VoteRequest<Types>) -> Rpc<VoteResponse<Types>> {
+        let response: VoteResponse<Types> = self.0.call(path, rpc, ANSWER).await.map_err(rpc_error)?;
+        validate::vote(&response.vote, response.last_log_id.as_ref()).map_err(rpc_error)?;
+        Ok(response)
+    }
+}
 
 impl RaftNetworkV2<Types> for To {
     type SnapshotData = SnapshotFile;
@@ -82,6 +90,12 @@ impl RaftNetworkV2<Types> for To {
                     drop(heard);
                     loop {
                         match tokio::time::timeout(ENTRIES, answers.next()).await {
+                            Ok(Some(Ok(answer))) if !unanswered.expects(&answer) => {
+                                return Some((
+                                    Err(broken("a peer answers entries that were not sent")),
+                                    None,
+                                ));
+                            }
                             Ok(Some(Ok(answer))) => {
                                 if let Some(hearing) = unanswered.answered(&answer) {
                                     return Some((Ok(answer), Some((answers, Some(hearing)))));
@@ -103,11 +117,11 @@ impl RaftNetworkV2<Types> for To {
     }
 
     async fn vote(&mut self, rpc: VoteRequest<Types>, _: RPCOption) -> Rpc<VoteResponse<Types>> {
-        self.0.call("/vote", &rpc, ANSWER).await.map_err(rpc_error)
+        self.request_vote("/vote", &rpc).await
     }
 
     async fn pre_vote(&mut self, rpc: VoteRequest<Types>, _: RPCOption) -> Rpc<VoteResponse<Types>> {
-        self.0.call("/pre-vote", &rpc, ANSWER).await.map_err(rpc_error)
+        self.request_vote("/pre-vote", &rpc).await
     }
 
     async fn full_snapshot(

@@ -13,6 +13,7 @@ use hyper::{
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use kailash_core::{Error, ErrorKind, Result, TraceParent};
+use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -21,9 +22,12 @@ use super::{
     ask::Failed,
     frame,
     handshake::{Known, Session},
-    pack, snapshot, unpack, whole,
+    pack, snapshot, unpack, validate, whole,
 };
-use crate::coordinate::{raft::Raft, store::MachineStore};
+use crate::coordinate::{
+    raft::{Raft, Types},
+    store::MachineStore,
+};
 
 /// How many requests of one peer may be under way.
 const STREAMS: u32 = 256;
@@ -124,14 +128,25 @@ async fn route<A: Answering>(
     if head.uri.path() == "/ask" {
         let parent =
             head.headers.get(TRACEPARENT).and_then(|parent| TraceParent::parse(parent.to_str().ok()?));
-        return told(&answering.ask(peer, read(body, MAX_MESSAGE).await?, parent).await?);
+        let ask = read(body, MAX_MESSAGE).await?;
+        if let Ask::Propose(proposed) = &ask {
+            // In the log, an unreadable proposal would stop every member, after each restart too.
+            proposed
+                .proposal()
+                .map_err(|error| Error::invalid("peer.message", error.message().to_owned()))?;
+        }
+        return told(&answering.ask(peer, ask, parent).await?);
     }
     let (raft, store) = answering.raft().ok_or_else(|| {
         Error::new(ErrorKind::Unavailable, "coordinate.stopped", "the member does not take part at present")
     })?;
     match head.uri.path() {
         "/append" => {
-            let entries = frame::messages(body).take_while(|message| std::future::ready(message.is_ok()));
+            let entries = frame::messages(body).map(|message| {
+                let valid = message.and_then(|request| validate::append(&request).map(|()| request));
+                valid.inspect_err(|error| tracing::debug!(%error, "a stream of entries ends"))
+            });
+            let entries = entries.take_while(|message| std::future::ready(message.is_ok()));
             let (hearing, peer) = (Arc::clone(answering), peer.clone());
             let entries = entries.filter_map(move |message| {
                 hearing.heard(&peer);
@@ -142,12 +157,22 @@ async fn route<A: Answering>(
             let answers = answers.filter_map(|answer| std::future::ready(answer.ok()));
             Ok(Response::new(frame::body(answers)))
         }
-        "/vote" => within(raft.vote(read(body, 1 << 16).await?)).await,
-        "/pre-vote" => within(raft.pre_vote(read(body, 1 << 16).await?)).await,
-        "/transfer" => within(raft.handle_transfer_leader(read(body, 1 << 16).await?)).await,
+        "/vote" => within(raft.vote(vote_request(body).await?)).await,
+        "/pre-vote" => within(raft.pre_vote(vote_request(body).await?)).await,
+        "/transfer" => {
+            let request: TransferLeaderRequest<Types> = read(body, 1 << 16).await?;
+            validate::leader(request.from_leader(), request.last_log_id())?;
+            within(raft.handle_transfer_leader(request)).await
+        }
         "/snapshot" => told(&snapshot::take(&raft, &store, body).await?),
         _ => Err(unknown()),
     }
+}
+
+async fn vote_request(body: Incoming) -> Result<VoteRequest<Types>> {
+    let request: VoteRequest<Types> = read(body, 1 << 16).await?;
+    validate::vote(&request.vote, request.last_log_id.as_ref())?;
+    Ok(request)
 }
 
 /// Answers what the group says.

@@ -9,7 +9,7 @@ use hyper::body::{Frame, Incoming};
 use kailash_core::{Error, ErrorKind, Result, log::disk_error};
 use openraft::raft::SnapshotResponse;
 
-use super::{Body, MAX_MESSAGE, Peer, client::request, frame, unpack};
+use super::{Body, MAX_MESSAGE, Peer, client::request, frame, unpack, validate};
 use crate::coordinate::{
     raft::{Raft, Snapshot, Types, Vote},
     store::{MachineStore, SnapshotFile},
@@ -40,7 +40,9 @@ pub(super) async fn send(peer: &Peer, vote: Vote, snapshot: SnapshotFile) -> Res
     let broken = |error: Box<dyn std::error::Error + Send + Sync>| {
         Error::new(ErrorKind::Unavailable, "peer.broken", error.to_string())
     };
-    unpack(&content.map_err(broken)?.to_bytes())
+    let response: SnapshotResponse<Types> = unpack(&content.map_err(broken)?.to_bytes())?;
+    validate::vote(&response.vote, None)?;
+    Ok(response)
 }
 
 /// Takes a snapshot that a leader sends, and lets the state be that.
@@ -60,7 +62,9 @@ pub(super) async fn take(
     let name = store.incoming()?;
     let taken = arriving.write(&**disk, &name).await.and_then(|()| {
         let opened = crate::coordinate::store::blocking(|| SnapshotFile::open(&**disk, &name))?;
-        Ok((opened.meta()?, opened))
+        let meta = opened.meta()?;
+        validate::snapshot(&vote, &meta)?;
+        Ok((meta, opened))
     });
     let (meta, snapshot) = match taken {
         Ok(taken) => taken,
@@ -72,7 +76,13 @@ pub(super) async fn take(
     let install = raft.install_full_snapshot(vote, Snapshot { meta, snapshot });
     let late = |_| Error::new(ErrorKind::Timeout, "peer.timeout", "a snapshot was not taken in time");
     let installed = tokio::time::timeout(INSTALL, install).await.map_err(late)?;
-    installed.map_err(|error| Error::new(ErrorKind::Unavailable, "coordinate.stopped", error.to_string()))
+    let response = installed
+        .map_err(|error| Error::new(ErrorKind::Unavailable, "coordinate.stopped", error.to_string()))?;
+    // Raft ignores a snapshot that is outdated or comes from a former leader. The next start would load it as the newest.
+    if !store.has_installed(&name) {
+        disk.remove(&name).map_err(|failed| disk_error(&failed, "removing an outdated snapshot"))?;
+    }
+    Ok(response)
 }
 
 /// A body as it arrives.

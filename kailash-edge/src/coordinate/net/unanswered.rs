@@ -15,8 +15,9 @@ use std::{
 };
 
 use futures_util::{Stream, StreamExt};
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
 
+use super::validate;
 use crate::coordinate::raft::{LogId, Types};
 
 /// What was sent on one stream and is not answered yet.
@@ -25,12 +26,20 @@ pub(super) struct Unanswered(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// The last entry that the follower has once it has taken a request, of each in order.
-    lasts: VecDeque<Option<LogId>>,
+    /// The requests, oldest first.
+    sent: VecDeque<Sent>,
     /// Whether openraft looks at an answer: what is sent meanwhile would be taken for answered.
     is_heard: bool,
     /// Who waits until it is done with that.
     waker: Option<Waker>,
+}
+
+/// What the answer to a request can name.
+struct Sent {
+    /// The entry before those of the request.
+    previous: Option<LogId>,
+    /// The last entry that the follower has once it has taken the request.
+    last: Option<LogId>,
 }
 
 impl Unanswered {
@@ -40,7 +49,7 @@ impl Unanswered {
 
     /// Whether everything is answered.
     pub(super) fn is_empty(&self) -> bool {
-        self.lock().lasts.is_empty()
+        self.lock().sent.is_empty()
     }
 
     /// The next request of `input`, which is asked for none while an answer is looked at.
@@ -57,17 +66,26 @@ impl Unanswered {
         let next = input.poll_next_unpin(cx);
         if let Poll::Ready(Some(request)) = &next {
             let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-            state.lasts.push_back(last);
+            state.sent.push_back(Sent { previous: request.prev_log_id, last });
         }
         next
+    }
+
+    /// Whether `answer` fits the oldest request. openraft would count any entry that it names as replicated.
+    pub(super) fn expects(&self, answer: &StreamAppendResult<Types>) -> bool {
+        self.lock().sent.front().is_some_and(|sent| match answer {
+            Ok(matching) => *matching == sent.last,
+            Err(StreamAppendError::Conflict(missing)) => Some(*missing) == sent.previous,
+            Err(StreamAppendError::HigherVote(vote)) => validate::vote(vote, None).is_ok(),
+        })
     }
 
     /// Takes in the next answer. If it may be given, nothing is sent until what this returns is dropped: until openraft asks
     /// for the next answer, or for none any more.
     pub(super) fn answered(self: &Arc<Self>, answer: &StreamAppendResult<Types>) -> Option<Hearing> {
         let mut state = self.lock();
-        state.lasts.pop_front();
-        let covers = |matching: &Option<LogId>| state.lasts.iter().any(|last| last <= matching);
+        state.sent.pop_front();
+        let covers = |matching: &Option<LogId>| state.sent.iter().any(|sent| sent.last <= *matching);
         if answer.as_ref().is_ok_and(covers) {
             return None;
         }

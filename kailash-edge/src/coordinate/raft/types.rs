@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::RaftRuntime;
 use crate::coordinate::{
+    msgpack,
     state::{Answered, Proposal},
     store::{MachineStore, SnapshotFile},
 };
@@ -78,7 +79,7 @@ impl Proposed {
     /// # Errors
     /// Kind `Internal` for bytes that are none.
     pub fn proposal(&self) -> Result<Proposal> {
-        rmp_serde::from_slice(&self.0)
+        msgpack::decode(&self.0)
             .map_err(|error| Error::internal(format!("a proposal cannot be read: {error}")))
     }
 }

@@ -4,6 +4,11 @@ use bytes::Bytes;
 use kailash_core::{Error, Result, Value};
 use serde::{Deserialize, Serialize};
 
+use crate::coordinate::msgpack;
+
+/// The nesting limit of a replicated value: twice that of JSON and of expressions.
+const MAX_DEPTH: usize = 256;
+
 /// A value in MessagePack. Members pass it on without reading it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -26,7 +31,7 @@ impl Encoded {
     /// # Errors
     /// Kind `Internal` for bytes that are none.
     pub fn value(&self) -> Result<Value> {
-        rmp_serde::from_slice(&self.0)
+        msgpack::decode_nested(&self.0, MAX_DEPTH)
             .map_err(|error| Error::internal(format!("a replicated value cannot be read: {error}")))
     }
 

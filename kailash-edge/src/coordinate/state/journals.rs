@@ -25,6 +25,9 @@ const RESERVE: u64 = 8;
 /// The largest record, in bytes, for which a run under way needs no room: it can always come to its end.
 const SMALL: usize = 4 << 10;
 
+/// The longest request key, holder or hash, in bytes. They become keys of a snapshot, which must stay below 64 KiB.
+const MAX_NAME: usize = 32 << 10;
+
 /// What a record or a run takes beside its bytes, about.
 pub(super) const OVERHEAD: u64 = 96;
 
@@ -165,7 +168,7 @@ pub fn journal_bytes(keys: &impl Keys) -> Result<u64> {
 }
 
 pub(super) fn weigh<K: Keys>(turn: &mut Turn<'_, K>, more: u64, less: u64) -> Result<()> {
-    let bytes = (journal_bytes(turn.keys)? + more).saturating_sub(less);
+    let bytes = journal_bytes(turn.keys)?.saturating_add(more).saturating_sub(less);
     turn.keys.put(Space::Weight.key(""), Bytes::copy_from_slice(&bytes.to_le_bytes()));
     Ok(())
 }
@@ -179,7 +182,7 @@ pub(in crate::coordinate) fn check_room(
 ) -> Result<std::result::Result<(), Refusal>> {
     let free = if beside_reserve { most - most / RESERVE } else { most };
     let taken = journal_bytes(keys)?;
-    if taken + more <= free {
+    if taken.checked_add(more).is_some_and(|total| total <= free) {
         return Ok(Ok(()));
     }
     let message = format!("the journals in the cluster take {taken} of {most} bytes");
@@ -187,6 +190,15 @@ pub(in crate::coordinate) fn check_room(
 }
 
 pub(super) fn carry_out<K: Keys>(turn: &mut Turn<'_, K>, asked: Journaling) -> Result<Answered> {
+    let longest = match &asked {
+        Journaling::Reserve { key, .. } => key.len(),
+        Journaling::Hold { holder, hash, .. } => holder.len().max(hash.len()),
+        _ => 0,
+    };
+    if longest > MAX_NAME {
+        let message = format!("a name in a journal has {longest} bytes, more than {MAX_NAME}");
+        return Ok(Err(Refusal::invalid("coordinate.name", message)));
+    }
     match asked {
         Journaling::Append { run, expected, records, most, fence } => {
             append(turn, run, expected, records, most, fence)

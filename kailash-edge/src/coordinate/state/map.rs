@@ -131,8 +131,9 @@ pub(super) fn put<K: Keys>(
 
 pub(super) fn increment<K: Keys>(turn: &mut Turn<'_, K>, key: &Text, by: &Encoded) -> Result<Answered> {
     change(turn, key.clone(), Expect::Any, |before| {
-        let old = before.map_or(Ok(Value::Int(0)), |entry| entry.value.value())?;
-        let Some(sum) = sum(&old, &by.value()?) else {
+        // An unreadable value is a refusal. An error would stop every member at this entry, after each restart too.
+        let old = before.map_or(Some(Value::Int(0)), |entry| entry.value.value().ok());
+        let Some((sum, old)) = old.and_then(|old| Some((sum(&old, &by.value().ok()?)?, old))) else {
             let message = format!("`{key}` and what is added to it are no numbers, or their sum is none");
             return Ok(Err(Refusal::conflict("map.number", message)));
         };
@@ -152,11 +153,17 @@ fn sum(old: &Value, by: &Value) -> Option<Value> {
 
 pub(super) fn append<K: Keys>(turn: &mut Turn<'_, K>, key: &Text, value: &Encoded) -> Result<Answered> {
     change(turn, key.clone(), Expect::Any, |before| {
-        let list = before.map_or(Ok(Value::list(Vec::new())), |entry| entry.value.value())?;
-        let Ok(mut list) = list.into_list() else {
+        let list = before.map_or(Ok(Value::list(Vec::new())), |entry| entry.value.value());
+        let Some(mut list) = list.ok().and_then(|list| list.into_list().ok()) else {
             return Ok(Err(Refusal::conflict("map.list", format!("`{key}` is no list"))));
         };
-        list.push(value.value()?);
+        let Ok(value) = value.value() else {
+            return Ok(Err(Refusal::invalid(
+                "map.list",
+                format!("the value to append to `{key}` cannot be read"),
+            )));
+        };
+        list.push(value);
         let tells = Tells { length: list.len() as u64, ..Tells::default() };
         let value = Encoded::of(&Value::list(list))?;
         Ok(Ok(Changed { value, ttl: before.and_then(|entry| entry.ttl), tells }))

@@ -155,6 +155,11 @@ impl MachineStore {
         self.0.read().snapshot.as_ref().map(|(_, status)| *status)
     }
 
+    /// Whether the state rests on the snapshot file `name`.
+    pub(in crate::coordinate) fn has_installed(&self, name: &str) -> bool {
+        self.0.read().snapshot.as_ref().is_some_and(|(snapshot, _)| snapshot.name() == name)
+    }
+
     /// The disk, for snapshots that arrive.
     pub(in crate::coordinate) fn disk(&self) -> &Arc<dyn Disk> {
         &self.0.disk

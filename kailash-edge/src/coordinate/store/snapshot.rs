@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     coordinate::{
-        SnapshotStatus,
+        SnapshotStatus, msgpack,
         raft::{LogId, SnapshotMeta, StoredMembership},
         state::Meta,
     },
@@ -65,7 +65,7 @@ impl SnapshotFile {
     }
 
     pub(super) fn about(&self) -> Result<About> {
-        rmp_serde::from_slice(self.0.meta()).map_err(|error| unusable(self.0.name(), &error.to_string()))
+        msgpack::decode(self.0.meta()).map_err(|error| unusable(self.0.name(), &error.to_string()))
     }
 
     pub(super) fn name(&self) -> &str {
