@@ -14,6 +14,7 @@ mod clock;
 mod dice;
 mod disk;
 mod faults;
+mod fuzz;
 mod host;
 mod life;
 mod mutants;
