@@ -13,6 +13,7 @@ mod declared_inputs;
 mod events;
 mod execute;
 mod flows;
+mod fuzz;
 mod guard;
 mod input_rights;
 mod key_restrictions;

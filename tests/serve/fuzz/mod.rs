@@ -1,0 +1,97 @@
+//! Seeded fuzzing of the HTTP API: raw bytes to a real host on loopback, for every operation of its OpenAPI document.
+//!
+//! ```text
+//! KAILASH_FUZZ_SEED=7        the seed of the first round [1]
+//! KAILASH_FUZZ_SECONDS=600   how long the test runs [two rounds]
+//! ```
+//! Each round has a new host. No request may cause status 500 or a panic, `/health` must answer, and memory stays below a limit.
+
+mod bodies;
+mod host;
+mod mutate;
+mod requests;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Instant,
+};
+
+use rand::{SeedableRng, rngs::StdRng};
+
+use self::{host::FuzzedHost, requests::Api};
+
+/// How often a round sends each operation.
+const PASSES: usize = 8;
+/// The most resident memory of the test process with its host, in KiB.
+const MAX_MEMORY_KIB: u64 = 1 << 20;
+/// The test stops after this many different findings.
+const MAX_FINDINGS: usize = 12;
+
+fn variable(name: &str) -> Option<u64> {
+    std::env::var(name).ok().map(|text| text.parse().expect("the variable is a number"))
+}
+
+/// The peak resident memory of this process; 0 where the system does not report it.
+fn peak_memory_kib() -> u64 {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    peak.and_then(|peak| peak.split_whitespace().next()?.parse().ok()).unwrap_or(0)
+}
+
+/// What the rounds saw.
+#[derive(Default)]
+struct Report {
+    /// The number of responses by status; 0 stands for no response.
+    statuses: BTreeMap<u16, usize>,
+    /// The operations that succeeded at least once.
+    succeeded: BTreeSet<String>,
+    /// The first example of each fault.
+    findings: BTreeMap<String, String>,
+}
+
+fn round(seed: u64, report: &mut Report) {
+    let (host, mut rng) = (FuzzedHost::start(), StdRng::seed_from_u64(seed));
+    let api = Api::of(&host);
+    for _ in 0..PASSES {
+        for operation in api.operations(&mut rng) {
+            let request = api.request(&operation, &mut rng);
+            let (status, response) = host.send(&request.bytes, request.is_complete);
+            *report.statuses.entry(status).or_default() += 1;
+            if (200..300).contains(&status) {
+                report.succeeded.insert(operation.to_string());
+            }
+            let internal = (status == 500).then(|| (format!("500 from {operation}"), response));
+            for (fault, details) in host::take_panics().into_iter().chain(internal) {
+                let sent = request.bytes.escape_ascii().to_string();
+                let example = format!("KAILASH_FUZZ_SEED={seed}: {sent:.900} => {details:.600}");
+                report.findings.entry(fault).or_insert(example);
+            }
+        }
+        assert_eq!(host.ask("GET /health", "").0, 200, "KAILASH_FUZZ_SEED={seed}");
+        let peak = peak_memory_kib();
+        assert!(peak < MAX_MEMORY_KIB, "KAILASH_FUZZ_SEED={seed}: {peak} KiB of memory");
+    }
+    // A stopped cluster member answers 503, which the loop accepts.
+    let (status, response) = host.ask("PUT /cluster/map/probe", r#"{"value": 1}"#);
+    assert!((200..300).contains(&status), "KAILASH_FUZZ_SEED={seed}: {response}");
+    host.stop();
+    report.findings.extend(host::take_panics());
+}
+
+#[test]
+fn mutated_requests_cause_no_internal_error() {
+    let (first, seconds) = (variable("KAILASH_FUZZ_SEED").unwrap_or(1), variable("KAILASH_FUZZ_SECONDS"));
+    let (began, mut rounds, mut report) = (Instant::now(), 0, Report::default());
+    while (rounds < 2 || seconds.is_some_and(|seconds| began.elapsed().as_secs() < seconds))
+        && report.findings.len() < MAX_FINDINGS
+    {
+        round(first.wrapping_add(rounds), &mut report);
+        rounds += 1;
+    }
+    let Report { statuses, succeeded, findings } = report;
+    let (requests, peak) = (statuses.values().sum::<usize>(), peak_memory_kib());
+    println!("{requests} requests in {rounds} rounds from seed {first}, {peak} KiB at most");
+    println!("{} operations succeeded; statuses: {statuses:?}", succeeded.len());
+    assert!(findings.is_empty(), "{findings:#?}");
+    assert!(succeeded.len() >= 30, "too few requests reach their handlers: {succeeded:?}");
+}
