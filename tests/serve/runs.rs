@@ -207,6 +207,7 @@ async fn a_runs_history_is_what_its_journal_knows() {
     let (_, page) = served.get(&format!("{path}?limit=2")).await;
     assert_eq!((types(&page).len(), &page["next"]), (2, &json!(2)));
     assert_eq!(types(&served.get(&format!("{path}?limit=2&from=2")).await.1), ["ended"]);
+    assert!(types(&served.get(&format!("{path}?from={}", u64::MAX)).await.1).is_empty());
     for wrong in ["limit=0", "limit=1001", "from=x", "odd=1"] {
         assert_eq!(
             served.get(&format!("{path}?{wrong}")).await.0,

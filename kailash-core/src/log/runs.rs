@@ -255,7 +255,7 @@ impl RunLog for SegmentRunLog {
             places[from..].iter().take(limit).copied().collect()
         };
         let mut entries = Vec::with_capacity(places.len());
-        for (seq, place) in (from..).zip(places) {
+        for (place, seq) in places.into_iter().zip(from..) {
             // A record that was moved or forgotten meanwhile is looked up again, or ends the page.
             let Some(bytes) = self.record(run, seq, place)? else { break };
             entries.push(Entry { seq, body: bytes.slice(HEAD..) });
