@@ -34,8 +34,8 @@ pub use registry::{NodeConfig, RegisteredType, Registry, nearest};
 pub use services::{Services, ServicesBuilder};
 pub use trace::{AnswerSpan, TraceParent};
 pub use value::{
-    ARRAY_TAG, Array, BYTES_TAG, Kind, List, MAX_DEPTH, Map, Numbers, Path, Text, Value, comparison,
-    from_value, to_value,
+    ARRAY_TAG, Array, BYTES_TAG, DEFAULT_MAX_VALUE_BYTES, Kind, List, MAX_DEPTH, Map, Numbers, Path, Size,
+    SizeCache, Text, Value, comparison, from_value, memory_of, to_value,
 };
 pub use version::FormatVersion;
 pub use workflow::{Workflow, WorkflowBuilder};

@@ -38,6 +38,10 @@ pub trait RunScope: Send + Sync {
     fn priority(&self) -> Priority {
         Priority::default()
     }
+    /// The memory that the values of the run may take, in bytes.
+    fn max_value_bytes(&self) -> u64 {
+        crate::DEFAULT_MAX_VALUE_BYTES
+    }
     /// Tells listeners, if there are any.
     fn emit(&self, unit: UnitKey, attempt: u32, what: What);
     /// Runs a job on a thread that may block.
@@ -168,6 +172,22 @@ impl Context {
             return Err(Error::new(ErrorKind::Timeout, "node.timeout", "the time limit passed"));
         }
         Ok(())
+    }
+
+    /// The memory that the values of the run may take, in bytes. The runtime checks outputs when the body returns. A body
+    /// whose output can be many times its input checks earlier, with [`Context::check_value_bytes`].
+    #[must_use]
+    pub fn max_value_bytes(&self) -> u64 {
+        self.run.max_value_bytes()
+    }
+
+    /// Checks that `bytes` of output fit the limit of the run; `subject` names them, such as "the joined rows".
+    ///
+    /// # Errors
+    /// Kind `Limit`, code `value.memory`.
+    pub fn check_value_bytes(&self, subject: &str, bytes: u64) -> Result<()> {
+        let limit = self.max_value_bytes();
+        if bytes <= limit { Ok(()) } else { Err(crate::Size::exceeded(subject, limit)) }
     }
 
     /// The clock of the run.

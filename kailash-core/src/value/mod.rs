@@ -19,6 +19,7 @@ mod map;
 pub(crate) mod number;
 mod path;
 mod ser;
+mod size;
 mod text;
 
 use std::sync::Arc;
@@ -31,6 +32,7 @@ pub use kind::Kind;
 pub use map::Map;
 pub use path::Path;
 pub use ser::to_value;
+pub use size::{DEFAULT_MAX_VALUE_BYTES, Size, SizeCache, memory_of};
 pub use text::Text;
 
 /// How many lists and maps may stand in each other: what JSON texts may have, and less than any stack is deep.

@@ -1,0 +1,291 @@
+//! How much memory values take: the one measure behind the limits of runs, cycles and streams.
+//!
+//! Values share what they hold, so there are two figures. [`Size`] counts a shared part wherever it occurs, as a journal
+//! or a JSON answer writes it. [`memory_of`] counts it once, as the process holds it.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{Arc, Weak},
+};
+
+use super::{Map, Numbers, Value};
+use crate::{Error, ErrorKind, Retry};
+
+/// The memory that the values of one run may take unless its settings say otherwise: 16 GiB.
+pub const DEFAULT_MAX_VALUE_BYTES: u64 = 16 << 30;
+
+/// The bytes of a value itself, without what it points to.
+const SLOT: u64 = size_of::<Value>() as u64;
+/// The longest text that needs no allocation.
+const INLINE_TEXT: usize = 15;
+/// Rows share their keys, so only the bytes of a key beyond these count.
+const SHARED_KEY: usize = 64;
+/// The shortest text or buffer that is recognised when it occurs again.
+const LARGE_BUFFER: u64 = 256;
+/// How many values a list or map needs for a place in a [`SizeCache`]: as the measured value, and as a part of it.
+const CACHED_WHOLE: u64 = 32;
+const CACHED_PART: u64 = 1024;
+
+/// The size of a value with every shared part counted wherever it occurs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Size {
+    /// The estimated bytes.
+    pub bytes: u64,
+    /// The number of values, the measured one included.
+    pub values: u64,
+    /// How many lists and maps are nested in each other.
+    pub depth: usize,
+}
+
+impl Size {
+    /// The deepest nesting that is measured. A deeper value reports one level more.
+    pub const MAX_DEPTH: usize = 512;
+
+    /// The size of `value`. Measuring stops soon after `max_bytes`, which bounds its time.
+    #[must_use]
+    pub fn of(value: &Value, max_bytes: u64) -> Self {
+        Walk { max_bytes, bytes: 0, values: 0, reused: 0, cache: None }.measure(value)
+    }
+
+    /// The error of a run whose values exceed `max_bytes`; `subject` names them, such as "the joined rows".
+    #[must_use]
+    pub fn exceeded(subject: &str, max_bytes: u64) -> Error {
+        let limit = match max_bytes % (1 << 20) {
+            0 => format!("{} MiB", max_bytes >> 20),
+            _ => format!("{max_bytes} bytes"),
+        };
+        let message = format!("{subject} would take more than {limit}, the limit for the values of one run");
+        Error::new(ErrorKind::Limit, "value.memory", message).with_retry(Retry::Never).with_hint(
+            "pass large data as a stream (`stream: true`) that ends in a writer, or raise the limit: \
+             `--max-value-bytes` of `kailash run`, `runs.max_value_bytes` of a host",
+        )
+    }
+}
+
+/// The sizes of large lists and maps that were measured before, so that passing one on costs no second walk.
+#[derive(Debug, Default)]
+pub struct SizeCache {
+    entries: HashMap<usize, (Anchor, Size)>,
+    /// The number of entries at which those of dropped values are removed.
+    prune_at: usize,
+}
+
+/// Keeps the address of a list or map from being used again, but not its contents alive.
+#[derive(Debug)]
+enum Anchor {
+    List(Weak<Vec<Value>>),
+    Map(Weak<Map>),
+}
+
+impl SizeCache {
+    /// The size of `value` as [`Size::of`] gives it, and how many of its bytes were not measured before.
+    pub fn measure(&mut self, value: &Value, max_bytes: u64) -> (Size, u64) {
+        let mut walk = Walk { max_bytes, bytes: 0, values: 0, reused: 0, cache: Some(self) };
+        let size = walk.measure(value);
+        (size, size.bytes.saturating_sub(walk.reused))
+    }
+
+    /// Forgets the size of `value`, so that it counts as new the next time.
+    pub fn forget(&mut self, value: &Value) {
+        if let Some(address) = anchored(value) {
+            self.entries.remove(&address);
+        }
+    }
+
+    fn insert(&mut self, value: &Value, size: Size) {
+        let (address, anchor) = match value {
+            Value::List(items) => (Arc::as_ptr(items).addr(), Anchor::List(Arc::downgrade(items))),
+            Value::Map(map) => (Arc::as_ptr(map).addr(), Anchor::Map(Arc::downgrade(map))),
+            _ => return,
+        };
+        if self.entries.len() >= self.prune_at {
+            self.entries.retain(|_, (anchor, _)| match anchor {
+                Anchor::List(list) => list.strong_count() > 0,
+                Anchor::Map(map) => map.strong_count() > 0,
+            });
+            self.prune_at = (2 * self.entries.len()).max(64);
+        }
+        self.entries.insert(address, (anchor, size));
+    }
+}
+
+/// The address of a list or map that may be in a cache. Most are not, and need no lookup.
+fn anchored(value: &Value) -> Option<usize> {
+    match value {
+        Value::List(items) if Arc::weak_count(items) > 0 => Some(Arc::as_ptr(items).addr()),
+        Value::Map(map) if Arc::weak_count(map) > 0 => Some(Arc::as_ptr(map).addr()),
+        _ => None,
+    }
+}
+
+struct Walk<'c> {
+    max_bytes: u64,
+    bytes: u64,
+    values: u64,
+    /// The bytes that came from the cache.
+    reused: u64,
+    cache: Option<&'c mut SizeCache>,
+}
+
+impl Walk<'_> {
+    fn measure(&mut self, value: &Value) -> Size {
+        let depth = self.visit(value, 0);
+        Size { bytes: self.bytes, values: self.values, depth }
+    }
+
+    /// Adds `value`, which stands in `level` lists and maps, and returns its depth.
+    #[inline]
+    fn visit(&mut self, value: &Value, level: usize) -> usize {
+        match value {
+            Value::List(items) => self.nested(value, items.iter(), level),
+            Value::Map(map) => self.nested(value, map.values(), level),
+            _ => {
+                self.add(SLOT + own_bytes(value), 1);
+                0
+            }
+        }
+    }
+
+    #[inline]
+    fn add(&mut self, bytes: u64, values: u64) {
+        self.bytes = self.bytes.saturating_add(bytes);
+        self.values = self.values.saturating_add(values);
+    }
+
+    fn nested<'v>(&mut self, value: &Value, parts: impl Iterator<Item = &'v Value>, level: usize) -> usize {
+        let cached = self.cache.as_ref().and_then(|cache| cache.entries.get(&anchored(value)?));
+        if let Some(&(_, size)) = cached {
+            self.add(size.bytes, size.values);
+            self.reused = self.reused.saturating_add(size.bytes);
+            return size.depth;
+        }
+        if level >= Size::MAX_DEPTH {
+            return 1;
+        }
+        let (bytes, values) = (self.bytes, self.values);
+        self.add(SLOT + own_bytes(value), 1);
+        let mut depth = 1;
+        for part in parts {
+            if self.bytes <= self.max_bytes {
+                depth = depth.max(self.visit(part, level + 1) + 1);
+            }
+            if self.bytes > self.max_bytes || level + depth > Size::MAX_DEPTH {
+                return depth;
+            }
+        }
+        let size = Size { bytes: self.bytes - bytes, values: self.values - values, depth };
+        if size.values >= if level == 0 { CACHED_WHOLE } else { CACHED_PART }
+            && let Some(cache) = &mut self.cache
+        {
+            cache.insert(value, size);
+        }
+        depth
+    }
+}
+
+/// The bytes that `value` points to, without the values in it.
+#[inline]
+fn own_bytes(value: &Value) -> u64 {
+    let bytes = match value {
+        Value::Str(text) if text.len() > INLINE_TEXT => 16 + text.len(),
+        Value::Bytes(bytes) => 48 + bytes.len(),
+        Value::Array(array) => {
+            let width = match array.numbers() {
+                Numbers::U8(_) => 1,
+                Numbers::I16(_) => 2,
+                Numbers::I32(_) | Numbers::F32(_) => 4,
+                Numbers::I64(_) | Numbers::F64(_) => 8,
+            };
+            64 + width * array.len()
+        }
+        Value::List(_) => 40,
+        // An entry has a key, a hash and a place in the index.
+        Value::Map(map) => {
+            88 + map.keys().map(|key| 32 + key.len().saturating_sub(SHARED_KEY)).sum::<usize>()
+        }
+        _ => 0,
+    };
+    bytes as u64
+}
+
+/// The estimated bytes that `values` hold together, with every shared part counted once. Counting stops soon after
+/// `max_bytes`.
+pub fn memory_of<'v>(values: impl IntoIterator<Item = &'v Value>, max_bytes: u64) -> u64 {
+    let (mut seen, mut pending, mut total) = (HashSet::new(), Vec::new(), 0_u64);
+    let mut count = |value: &'v Value, pending: &mut Vec<&'v Value>| {
+        total += SLOT;
+        let shared = match value {
+            Value::List(items) => (Arc::strong_count(items) > 1).then(|| (Arc::as_ptr(items).addr(), 0)),
+            Value::Map(map) => (Arc::strong_count(map) > 1).then(|| (Arc::as_ptr(map).addr(), 0)),
+            _ if own_bytes(value) < LARGE_BUFFER => None,
+            Value::Str(text) => Some((text.as_ptr().addr(), text.len())),
+            Value::Bytes(bytes) => Some((bytes.as_ptr().addr(), bytes.len())),
+            Value::Array(array) => Some((Arc::as_ptr(array).addr(), 0)),
+            _ => None,
+        };
+        if shared.is_none_or(|place| seen.insert(place)) {
+            total += own_bytes(value);
+            if matches!(value, Value::List(_) | Value::Map(_)) {
+                pending.push(value);
+            }
+        }
+        total
+    };
+    for value in values {
+        count(value, &mut pending);
+        while let Some(value) = pending.pop() {
+            let entries = value.as_map().into_iter().flat_map(Map::values);
+            for part in value.as_list().unwrap_or_default().iter().chain(entries) {
+                let so_far = count(part, &mut pending);
+                if so_far > max_bytes {
+                    return so_far;
+                }
+            }
+        }
+    }
+    total
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::value;
+
+    fn doubled(times: usize) -> Value {
+        (0..times).fold(value!(1), |half, _| Value::list(vec![half.clone(), half]))
+    }
+
+    #[test]
+    fn both_figures_agree_without_sharing() {
+        let value = value!({"a": [1, ("x".repeat(1000)), {"b": null}], "raw": (Value::bytes(vec![0; 500]))});
+        let size = Size::of(&value, u64::MAX);
+        assert_eq!((size.bytes, size.values, size.depth), (memory_of([&value], u64::MAX), 7, 3));
+    }
+
+    #[test]
+    fn a_shared_part_counts_once_in_memory_and_everywhere_in_size() {
+        let value = doubled(50);
+        assert!(memory_of([&value, &value], u64::MAX) < 10_000);
+        assert!((1001..2000).contains(&Size::of(&value, 1000).bytes), "measuring stops at the limit");
+        assert_eq!(SizeCache::default().measure(&value, u64::MAX).0.values, (1 << 51) - 1);
+    }
+
+    #[test]
+    fn a_cached_list_is_not_new_until_it_changes() {
+        let (mut cache, mut list) = (SizeCache::default(), Value::list(vec![value!(1); 100]));
+        let (size, new) = cache.measure(&list, u64::MAX);
+        assert_eq!((new, cache.measure(&list.clone(), u64::MAX)), (size.bytes, (size, 0)));
+        if let Value::List(items) = &mut list {
+            Arc::make_mut(items).push(value!(2));
+        }
+        assert_eq!(cache.measure(&list, u64::MAX).1, size.bytes + SLOT);
+    }
+
+    #[test]
+    fn measuring_stops_at_the_deepest_level() {
+        let nested = |levels| (0..levels).fold(value!(1), |inner, _| Value::list(vec![inner]));
+        let depths = [512, 513, 900].map(|levels| Size::of(&nested(levels), u64::MAX).depth);
+        assert_eq!(depths, [512, 513, 513]);
+    }
+}
