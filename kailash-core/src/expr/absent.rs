@@ -65,14 +65,21 @@ impl Absent {
     }
 }
 
+/// How many absent names are considered for an error.
+const MAX_SEARCHED: usize = 256;
+
 /// What the engine knows by itself.
-const GLOBALS: [&str; 4] = ["debug", "dict", "namespace", "range"];
+const GLOBALS: [&str; 3] = ["dict", "namespace", "range"];
 
 /// The first of the names that `source` uses which is absent and not allowed to be.
 #[must_use]
 pub fn absent_name(used: HashSet<String>, source: &str, names: &dyn Names) -> Option<Absent> {
     let absent = used.into_iter().filter(|name| !names.has(name) && !GLOBALS.contains(&name.as_str()));
-    let placed = absent.filter_map(|name| Some((unguarded(source, &name)?, name)));
+    let mut absent: Vec<String> = absent.collect();
+    // Each name is searched for in the whole source.
+    absent.sort_unstable();
+    absent.truncate(MAX_SEARCHED);
+    let placed = absent.into_iter().filter_map(|name| Some((unguarded(source, &name)?, name)));
     let (_, name) = placed.min()?;
     let like = names.like(&name);
     Some(Absent { name, like })

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use minijinja::value::{Enumerator, Object, ObjectRepr, Value as Jinja, ValueKind};
 
-use crate::{List, Map, Text, Value};
+use super::{budget, guard};
+use crate::{Array, List, Map, Text, Value};
 
 /// A value as minijinja sees it; lists and maps are looked at where they are, not copied.
 #[must_use]
@@ -15,24 +16,49 @@ pub fn to_jinja(value: &Value) -> Jinja {
         Value::Int(n) => Jinja::from(*n),
         Value::UInt(n) => Jinja::from(*n),
         Value::Float(x) => Jinja::from(*x),
-        Value::Str(text) => Jinja::from(text.as_str()),
-        Value::Bytes(bytes) => Jinja::from_bytes(bytes.to_vec()),
-        Value::Array(array) => {
-            (0..array.len()).filter_map(|i| array.numbers().get(i)).map(|n| to_jinja(&n)).collect()
-        }
+        Value::Str(text) if text.len() < budget::LARGE_TEXT => Jinja::from(text.as_str()),
+        Value::Str(text) => copied(text.len(), || Jinja::from(text.as_str())),
+        Value::Bytes(bytes) => copied(bytes.len(), || Jinja::from_bytes(bytes.to_vec())),
+        Value::Array(array) => Jinja::from_object(ArrayView(Arc::clone(array))),
         Value::List(items) => Jinja::from_object(ListView(items.clone())),
         Value::Map(map) => Jinja::from_object(MapView(map.clone())),
     }
 }
 
+/// The engine's copy of a text or buffer. Beyond the budget it is empty, and the evaluation fails.
+fn copied(length: usize, copy: impl FnOnce() -> Jinja) -> Jinja {
+    if !budget::is_active() {
+        return copy();
+    }
+    let charged = !budget::is_exceeded() && budget::afford(length).is_ok();
+    charged.then(copy).and_then(|copy| guard::admit(copy).ok()).unwrap_or_else(|| Jinja::from(""))
+}
+
+/// Whether `value` shows a list, map or array of the inputs.
+#[inline]
+pub(super) fn is_view(value: &Jinja) -> bool {
+    value.downcast_object_ref::<MapView>().is_some()
+        || value.downcast_object_ref::<ListView>().is_some()
+        || value.downcast_object_ref::<ArrayView>().is_some()
+}
+
+/// The list or map of the inputs that `value` shows.
+pub(super) fn viewed(value: &Jinja) -> Option<Value> {
+    let map = value.downcast_object_ref::<MapView>().map(|view| Value::Map(Arc::clone(&view.0)));
+    map.or_else(|| value.downcast_object_ref::<ListView>().map(|view| Value::List(Arc::clone(&view.0))))
+}
+
 /// The value that minijinja gave; `None` if it is undefined or not data.
 #[must_use]
 pub fn from_jinja(value: &Jinja) -> Option<Value> {
-    if let Some(view) = value.downcast_object_ref::<ListView>() {
-        return Some(Value::List(view.0.clone()));
+    if let Some(data) = viewed(value) {
+        return Some(data);
     }
-    if let Some(view) = value.downcast_object_ref::<MapView>() {
-        return Some(Value::Map(view.0.clone()));
+    // The engine may share a text or list that is copied here wherever it occurs.
+    let items = value.as_object().and_then(|object| object.enumerator_len()).unwrap_or(0);
+    let bytes = value.as_bytes().map_or(0, <[u8]>::len) + items * size_of::<Value>();
+    if bytes > 0 && budget::is_active() {
+        budget::spend(items).and_then(|()| budget::hold(bytes)).ok()?;
     }
     Some(match value.kind() {
         ValueKind::None => Value::Null,
@@ -51,11 +77,39 @@ pub fn from_jinja(value: &Jinja) -> Option<Value> {
         ValueKind::Map => value
             .try_iter()
             .ok()?
-            .map(|key| Some((Text::from(key.to_string()), from_jinja(&value.get_item(&key).ok()?)?)))
+            .map(|key| Some((key_text(&key)?, from_jinja(&value.get_item(&key).ok()?)?)))
             .collect::<Option<Map>>()?
             .into(),
         _ => return None,
     })
+}
+
+fn key_text(key: &Jinja) -> Option<Text> {
+    let text = match key.as_str() {
+        Some(text) => Text::from(text),
+        None => guard::printed(key).ok()?.into(),
+    };
+    if text.len() >= budget::LARGE_TEXT {
+        budget::hold(text.len()).ok()?;
+    }
+    Some(text)
+}
+
+#[derive(Debug)]
+struct ArrayView(Arc<Array>);
+
+impl Object for ArrayView {
+    fn repr(self: &Arc<Self>) -> ObjectRepr {
+        ObjectRepr::Seq
+    }
+
+    fn get_value(self: &Arc<Self>, key: &Jinja) -> Option<Jinja> {
+        self.0.numbers().get(key.as_usize()?).as_ref().map(to_jinja)
+    }
+
+    fn enumerate(self: &Arc<Self>) -> Enumerator {
+        Enumerator::Seq(self.0.len())
+    }
 }
 
 #[derive(Debug)]
@@ -88,7 +142,14 @@ impl Object for MapView {
     }
 
     fn enumerate(self: &Arc<Self>) -> Enumerator {
-        Enumerator::Values(self.0.keys().map(|key| Jinja::from(key.as_str())).collect())
+        let map = Arc::clone(&self.0);
+        let key =
+            move |at| map.entry_at(at).map(|(key, _)| to_jinja(&key.clone().into())).unwrap_or_default();
+        Enumerator::Iter(Box::new((0..self.0.len()).map(key)))
+    }
+
+    fn enumerator_len(self: &Arc<Self>) -> Option<usize> {
+        Some(self.0.len())
     }
 }
 

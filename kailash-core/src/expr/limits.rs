@@ -5,31 +5,28 @@ use minijinja::{
     value::{Kwargs, Value},
 };
 
-use super::{MAX_TEXT, operators, output};
+use super::{
+    guard::{self, printed, within},
+    operators,
+};
 
 /// Prepares `environment` for expressions and templates of users: text and numbers follow the rule of
-/// [`comparison`](crate::comparison), and what multiplies is bounded. Filters make [`MAX_TEXT`] bytes at most, `range` makes
-/// 10,000 numbers; `pprint` is not there.
+/// [`comparison`](crate::comparison), and each operation is bounded. `range` makes 10,000 numbers at most; `pprint` and
+/// `debug` are not there. Only [`Expr`](super::Expr) and [`Template`](super::Template) also bound the sum of all operations.
 pub fn confine(environment: &mut Environment<'_>) {
     operators::install(environment);
-    environment.add_filter("replace", replace);
-    environment.add_filter("join", join);
-    environment.add_filter("indent", indent);
-    environment.add_filter("tojson", output::tojson);
-    environment.add_filter("urlencode", output::urlencode);
-    environment.add_filter("format", output::format);
-    environment.add_filter("batch", output::batch);
-    environment.add_filter("slice", output::slice);
-    environment.add_function("range", range);
+    guard::install(environment);
     environment.remove_filter("pprint");
+    environment.remove_global("debug");
 }
 
 /// How many numbers a range may have.
 pub(super) const MAX_RANGE: usize = 10_000;
 
-fn range(lower: i64, upper: Option<i64>, step: Option<usize>) -> Result<Vec<i64>, Error> {
+pub(super) fn range(lower: i64, upper: Option<i64>, step: Option<usize>) -> Result<Vec<Value>, Error> {
     let (lower, upper) = upper.map_or((0, lower), |upper| (lower, upper));
-    let numbers: Vec<i64> = (lower..upper).step_by(step.unwrap_or(1).max(1)).take(MAX_RANGE + 1).collect();
+    let numbers: Vec<Value> =
+        (lower..upper).step_by(step.unwrap_or(1).max(1)).take(MAX_RANGE + 1).map(Value::from).collect();
     if numbers.len() > MAX_RANGE {
         let message = format!("a range has {MAX_RANGE} numbers at most");
         return Err(Error::new(ErrorKind::InvalidOperation, message));
@@ -57,21 +54,14 @@ pub(super) fn operators(source: &str) -> usize {
     count + words.filter(|word| ["not", "and", "or", "in", "is", "if"].contains(word)).count()
 }
 
-pub(super) fn within(length: usize) -> Result<(), Error> {
-    if length <= MAX_TEXT {
-        return Ok(());
-    }
-    Err(Error::new(ErrorKind::InvalidOperation, format!("the text would have more than {MAX_TEXT} bytes")))
-}
-
-fn replace(text: &str, from: &str, to: &str) -> Result<String, Error> {
+pub(super) fn replace(text: &str, from: &str, to: &str) -> Result<String, Error> {
     let count = if from.is_empty() { text.chars().count() + 1 } else { text.matches(from).count() };
     within(text.len().saturating_add(count.saturating_mul(to.len())))?;
     Ok(text.replace(from, to))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "the engine hands options over by value")]
-fn join(items: &Value, joiner: Option<&str>, options: Kwargs) -> Result<String, Error> {
+pub(super) fn join(items: &Value, joiner: Option<&str>, options: Kwargs) -> Result<String, Error> {
     let joiner = joiner.map_or_else(|| options.get::<Option<&str>>("d"), |joiner| Ok(Some(joiner)))?;
     let attribute: Option<&str> = options.get("attribute")?;
     options.assert_all_used()?;
@@ -86,21 +76,21 @@ fn join(items: &Value, joiner: Option<&str>, options: Kwargs) -> Result<String, 
         };
         match item.as_str() {
             Some(text) => joined.push_str(text),
-            None => joined.push_str(&item.to_string()),
+            None => joined.push_str(&printed(&item)?),
         }
         within(joined.len())?;
     }
     Ok(joined)
 }
 
-fn indent(
+pub(super) fn indent(
     text: &str,
     width: Option<usize>,
     first_line: Option<bool>,
     blank_lines: Option<bool>,
 ) -> Result<String, Error> {
     let width = width.unwrap_or(4);
-    within(text.lines().count().saturating_mul(width).saturating_add(text.len()))?;
+    within(text.lines().count().max(1).saturating_mul(width).saturating_add(text.len()))?;
     let margin = " ".repeat(width);
     let mut indented = String::new();
     for (at, line) in text.lines().enumerate() {

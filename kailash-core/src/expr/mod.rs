@@ -5,15 +5,23 @@
 //! is an error, except under `is defined` and `default(..)`.
 
 mod absent;
+mod budget;
+#[cfg(test)]
+mod budget_tests;
 mod convert;
 #[cfg(test)]
 mod everyday_tests;
+#[cfg(test)]
+mod fuzz_tests;
+mod guard;
 mod limits;
+mod nesting;
 mod operators;
 mod output;
 mod path;
 mod rewrite;
 mod sorting;
+mod template;
 
 use std::{
     fmt,
@@ -25,15 +33,24 @@ use minijinja::{Environment, Expression, UndefinedBehavior, value::Value as Jinj
 use self::convert::{EntryView, MapView};
 pub use self::{
     absent::{Absent, Names, absent_name},
+    budget::MemoryCeiling,
     convert::{from_jinja, to_jinja},
     limits::confine,
     rewrite::template as rewrite_template,
+    template::Template,
 };
 use crate::{Error, ErrorKind, MAX_DEPTH, Map, Result, Text, Value};
 
-/// Instructions that one evaluation may take. Work inside a filter (sorting a list) counts as one: it is bounded by the
-/// data, by [`MAX_SOURCE`] and by [`MAX_TEXT`].
+/// Instructions that one evaluation may take. A filter counts as one; its work is bounded by [`MAX_STEPS`].
 pub const FUEL: u64 = 100_000;
+
+/// Steps over values that one evaluation may take: about one for each item that a filter or operator visits. Large inputs
+/// raise the limit in proportion to their size.
+pub const MAX_STEPS: u64 = 50_000_000;
+
+/// The bytes that the values made by one evaluation may take at a time. Large inputs raise the limit in proportion to their
+/// size, up to the [`MemoryCeiling`].
+pub const MAX_MEMORY: u64 = 128 << 20;
 
 /// The longest text that one filter may make, in bytes.
 pub const MAX_TEXT: usize = 16 << 20;
@@ -42,7 +59,7 @@ pub const MAX_TEXT: usize = 16 << 20;
 pub const MAX_SOURCE: usize = 4096;
 
 static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
-    let mut environment = Environment::new();
+    let mut environment = Environment::empty();
     environment.set_fuel(Some(FUEL));
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
     confine(&mut environment);
@@ -78,7 +95,7 @@ impl Expr {
     ///
     /// # Errors
     /// Kind `Invalid`, code `expression.syntax`; kind `Limit`, code `expression.length`, beyond
-    /// [`MAX_SOURCE`], or `expression.operators`, beyond [`MAX_OPERATORS`].
+    /// [`MAX_SOURCE`], or `expression.operators`, beyond [`MAX_OPERATORS`], or `expression.nesting`.
     pub fn compile(source: &str) -> Result<Self> {
         if source.len() > MAX_SOURCE {
             let message = format!("the expression has {} bytes, {MAX_SOURCE} are allowed", source.len());
@@ -87,6 +104,7 @@ impl Expr {
             );
         }
         check_operators(source, MAX_OPERATORS)?;
+        nesting::check(source, true)?;
         let compile = |source| ENVIRONMENT.compile_expression_owned(source);
         let compiled = rewrite::expression(source).and_then(compile).map_err(|error| {
             let detail = error.detail().unwrap_or("not an expression").to_owned();
@@ -104,7 +122,8 @@ impl Expr {
     /// The value of the expression where the names of `variables` are known.
     ///
     /// # Errors
-    /// Kind `Limit`, code `expression.fuel`, if it takes more than [`FUEL`] instructions; kind `Invalid`, code
+    /// Kind `Limit`, code `expression.fuel`, if it takes more than [`FUEL`] instructions; `expression.steps`,
+    /// `expression.memory`, `expression.text` or `value.depth` beyond the other limits; kind `Invalid`, code
     /// `expression.eval`, for an unknown name or operands that do not fit.
     pub fn eval(&self, variables: impl Into<Arc<Map>>) -> Result<Value> {
         let variables = variables.into();
@@ -112,9 +131,8 @@ impl Expr {
         {
             return self.checked(found);
         }
-        let names = MapView(variables);
-        let view = Arc::new(names);
-        self.run(Jinja::from_dyn_object(Arc::clone(&view)), &*view)
+        let view = Arc::new(MapView(Arc::clone(&variables)));
+        self.run(Jinja::from_dyn_object(Arc::clone(&view)), &*view, Value::Map(variables))
     }
 
     /// The value of the expression for one item: its entries are known by their names, and the item itself as `name`.
@@ -127,13 +145,21 @@ impl Expr {
             return self.checked(found);
         }
         let view = Arc::new(view);
-        self.run(Jinja::from_dyn_object(Arc::clone(&view)), &*view)
+        self.run(Jinja::from_dyn_object(Arc::clone(&view)), &*view, item.clone())
     }
 
-    fn run(&self, variables: Jinja, names: &dyn Names) -> Result<Value> {
-        let result = self.compiled.eval(variables).map_err(|error| self.error(&error, names))?;
-        let value = from_jinja(&result).ok_or_else(|| self.without_value(names))?;
-        self.checked(value)
+    fn run(&self, variables: Jinja, names: &dyn Names, inputs: Value) -> Result<Value> {
+        budget::evaluate(
+            "expression",
+            || format!("`{}`", self.source),
+            inputs,
+            || {
+                let result = self.compiled.eval(variables).map_err(|error| self.error(&error, names))?;
+                let value = from_jinja(&result).ok_or_else(|| self.without_value(names))?;
+                guard::walk_data(&value, MAX_DEPTH).map_err(|error| self.error(&error, names))?;
+                Ok(value)
+            },
+        )
     }
 
     /// Refuses what is nested too deep: what holds what was there may be deeper than anything that was, turn after turn

@@ -9,7 +9,11 @@ use minijinja::{
     value::{Kwargs, Value, ValueIter, ValueKind},
 };
 
-use super::{convert::from_jinja, limits::within, sorting};
+use super::{
+    budget,
+    convert::from_jinja,
+    guard::{self, within},
+};
 use crate::value::{
     comparison::{shown, text_order},
     number::Number,
@@ -21,6 +25,9 @@ pub(super) fn install(environment: &mut Environment<'_>) {
     environment.add_filter("_add", add);
     environment.add_filter("_joined", joined);
     environment.add_filter("_times", times);
+    environment.add_filter("_plus", |a: Value, b: Value| plus(&number_of(a)?, &number_of(b)?));
+    environment.add_filter("_product", |a: Value, b: Value| product(&number_of(a)?, &number_of(b)?));
+    environment.add_filter("_repeat", product);
     environment.add_filter("_chain", chain);
     for (names, test) in TESTS {
         let strict = move |a: &Value, b: &Value| defined(a, b).and_then(|()| test(a, b));
@@ -31,23 +38,28 @@ pub(super) fn install(environment: &mut Environment<'_>) {
     }
     environment.add_test("odd", |value: &Value| remainder(value, 2) == Some(1));
     environment.add_test("even", |value: &Value| remainder(value, 2) == Some(0));
-    environment.add_filter("sum", sum);
-    sorting::install(environment);
 }
 
 type Test = fn(&Value, &Value) -> Result<bool, Error>;
 
 /// The comparisons: first the name for the operator, which fails for what is not defined, then those of Jinja2.
 const TESTS: [(&[&str], Test); 8] = [
-    (&["_eq", "eq", "equalto", "=="], |a, b| Ok(equal(a, b))),
-    (&["_ne", "ne", "!="], |a, b| Ok(!equal(a, b))),
-    (&["_lt", "lt", "lessthan", "<"], |a, b| Ok(order(a, b) == Some(Ordering::Less))),
-    (&["_le", "le", "<="], |a, b| Ok(order(a, b).is_some_and(Ordering::is_le))),
-    (&["_gt", "gt", "greaterthan", ">"], |a, b| Ok(order(a, b) == Some(Ordering::Greater))),
-    (&["_ge", "ge", ">="], |a, b| Ok(order(a, b).is_some_and(Ordering::is_ge))),
+    (&["_eq", "eq", "equalto", "=="], |a, b| guard::compare(a, b).map(|()| equal(a, b))),
+    (&["_ne", "ne", "!="], |a, b| guard::compare(a, b).map(|()| !equal(a, b))),
+    (&["_lt", "lt", "lessthan", "<"], |a, b| ordered(a, b, Ordering::is_lt)),
+    (&["_le", "le", "<="], |a, b| ordered(a, b, Ordering::is_le)),
+    (&["_gt", "gt", "greaterthan", ">"], |a, b| ordered(a, b, Ordering::is_gt)),
+    (&["_ge", "ge", ">="], |a, b| ordered(a, b, Ordering::is_ge)),
     (&["_in", "in"], contains),
     (&["_not_in"], |a, b| contains(a, b).map(|found| !found)),
 ];
+
+/// Whether `a` and `b` have an order, and it is the `wanted` one.
+fn ordered(a: &Value, b: &Value, wanted: fn(Ordering) -> bool) -> Result<bool, Error> {
+    guard::walk(a)?;
+    guard::walk(b)?;
+    Ok(order(a, b).is_some_and(wanted))
+}
 
 fn defined(a: &Value, b: &Value) -> Result<(), Error> {
     if a.is_undefined() || b.is_undefined() { Err(ErrorKind::UndefinedError.into()) } else { Ok(()) }
@@ -58,7 +70,7 @@ pub(super) fn number(value: &Value) -> Option<Number> {
     match value.kind() {
         ValueKind::Number if value.is_integer() => i128::try_from(value.clone()).ok().map(Number::Int),
         ValueKind::Number => f64::try_from(value.clone()).ok().map(Number::Float),
-        ValueKind::String => Number::parse(value.as_str()?),
+        ValueKind::String => guard::scan(value).ok().and_then(|()| Number::parse(value.as_str()?)),
         _ => None,
     }
 }
@@ -113,13 +125,22 @@ fn contains(part: &Value, whole: &Value) -> Result<bool, Error> {
     match whole.kind() {
         ValueKind::Undefined => Ok(false),
         ValueKind::String => {
+            guard::scan(whole)?;
             let whole = whole.as_str().unwrap_or_default();
-            Ok(part.as_str().map_or_else(|| whole.contains(&part.to_string()), |part| whole.contains(part)))
+            match part.as_str() {
+                Some(text) => guard::scan(part).map(|()| whole.contains(text)),
+                None => Ok(whole.contains(&guard::printed(part)?)),
+            }
         }
-        ValueKind::Map => Ok(whole.get_item(part).is_ok_and(|found| !found.is_undefined())),
+        ValueKind::Map => {
+            guard::walk(part).map(|()| whole.get_item(part).is_ok_and(|found| !found.is_undefined()))
+        }
         ValueKind::Seq | ValueKind::Iterable => {
             for item in whole.try_iter()?.checked() {
-                if equal(part, &item?) {
+                let item = item?;
+                budget::spend(1)?;
+                guard::compare(part, &item)?;
+                if equal(part, &item) {
                     return Ok(true);
                 }
             }
@@ -168,13 +189,19 @@ fn joined(first: Value, rest: minijinja::value::Rest<Value>) -> Result<Value, Er
 
 fn concat(a: &str, b: &str) -> Result<Value, Error> {
     within(a.len().saturating_add(b.len()))?;
-    Ok([a, b].concat().into())
+    guard::joined_text(&[a, b])
 }
 
-/// The sum of two numbers; what else can be added, such as lists, is left to the engine.
+/// The sum of two numbers, texts or lists. The engine adds truth values and words the errors.
 fn plus(a: &Value, b: &Value) -> Result<Value, Error> {
     if !(a.is_number() && b.is_number()) {
-        return by_engine(&PLUS, a, b);
+        return match (a.kind(), b.kind()) {
+            (ValueKind::Seq, ValueKind::Seq) if a.is_tuple() == b.is_tuple() => guard::concatenated(a, b),
+            (ValueKind::String, ValueKind::String) => {
+                concat(a.as_str().unwrap_or_default(), b.as_str().unwrap_or_default())
+            }
+            _ => by_engine(&PLUS, a, b),
+        };
     }
     match (number(a), number(b)) {
         (Some(Number::Int(a)), Some(Number::Int(b))) => {
@@ -189,12 +216,44 @@ fn plus(a: &Value, b: &Value) -> Result<Value, Error> {
 fn times(a: &Value, b: &Value) -> Result<Value, Error> {
     defined(a, b)?;
     for (text, count) in [(a, b), (b, a)] {
-        if let (Some(part), None, Some(Number::Int(count))) = (text.as_str(), number(text), number(count)) {
-            within(part.len().saturating_mul(usize::try_from(count.max(0)).unwrap_or(usize::MAX)))?;
-            return by_engine(&TIMES, text, &to_value(Number::Int(count)));
+        if let (Some(_), None, Some(Number::Int(count))) = (text.as_str(), number(text), number(count)) {
+            return product(text, &to_value(Number::Int(count)));
         }
     }
-    by_engine(&TIMES, &number_of(a.clone())?, &number_of(b.clone())?)
+    product(&number_of(a.clone())?, &number_of(b.clone())?)
+}
+
+/// The product of two numbers, or a text or list repeated. The engine multiplies truth values and words the errors.
+fn product(a: &Value, b: &Value) -> Result<Value, Error> {
+    if a.is_number() && b.is_number() {
+        return match (number(a), number(b)) {
+            (Some(Number::Int(x)), Some(Number::Int(y))) => match x.checked_mul(y) {
+                Some(product) => Ok(to_value(Number::Int(product))),
+                None => by_engine(&TIMES, a, b),
+            },
+            (Some(x), Some(y)) => Ok(Value::from(as_float(x) * as_float(y))),
+            _ => by_engine(&TIMES, a, b),
+        };
+    }
+    for (whole, count) in [(a, b), (b, a)] {
+        match (whole.as_str(), count.as_usize()) {
+            (Some(text), Some(count)) => {
+                within(text.len().saturating_mul(count))?;
+                return guard::admit(text.repeat(count).into());
+            }
+            (None, Some(count)) if whole.kind() == ValueKind::Seq => return guard::repeated(whole, count),
+            _ => {}
+        }
+    }
+    by_engine(&TIMES, a, b)
+}
+
+#[expect(clippy::cast_precision_loss, reason = "a product with a double is a double")]
+fn as_float(number: Number) -> f64 {
+    match number {
+        Number::Int(n) => n as f64,
+        Number::Float(x) => x,
+    }
 }
 
 /// An operator of the engine, as an expression of `a` and `b`.
@@ -206,6 +265,7 @@ static TIMES: Operator = LazyLock::new(|| PLAIN.compile_expression("a * b").ok()
 
 fn by_engine(operator: &Operator, a: &Value, b: &Value) -> Result<Value, Error> {
     let operator = operator.as_ref().ok_or_else(|| refused("the operator is not known".to_owned()))?;
+    budget::spend(32)?;
     operator.eval(minijinja::context!(a, b))
 }
 
@@ -261,7 +321,12 @@ pub(super) fn part(item: &Value, path: &str) -> Value {
 
 /// The sum of the items, or of an attribute that items may lack.
 #[expect(clippy::needless_pass_by_value, reason = "the engine hands arguments over by value")]
-fn sum(list: &Value, attribute: Option<&str>, start: Option<Value>, options: Kwargs) -> Result<Value, Error> {
+pub(super) fn sum(
+    list: &Value,
+    attribute: Option<&str>,
+    start: Option<Value>,
+    options: Kwargs,
+) -> Result<Value, Error> {
     let attribute =
         attribute.map_or_else(|| options.get::<Option<&str>>("attribute"), |name| Ok(Some(name)))?;
     let start = start.map_or_else(|| options.get::<Option<Value>>("start"), |start| Ok(Some(start)))?;
@@ -279,7 +344,9 @@ fn sum(list: &Value, attribute: Option<&str>, start: Option<Value>, options: Kwa
             return Err(refused("null is not a number".to_owned()));
         }
         match (sum.kind(), item.kind()) {
-            (ValueKind::String, _) => Ok([sum.to_string(), item.to_string()].concat().into()),
+            (ValueKind::String, _) => {
+                guard::joined_text(&[sum.as_str().unwrap_or_default(), &guard::printed(&item)?])
+            }
             _ => plus(&sum, &number_of(item)?),
         }
     })

@@ -10,7 +10,9 @@ use serde::Serialize;
 use serde_json::ser::{CharEscape, Formatter, PrettyFormatter, Serializer};
 
 use super::{
-    limits::{MAX_RANGE, within},
+    budget,
+    guard::{self, within},
+    limits::MAX_RANGE,
     operators::{items, refused},
 };
 
@@ -28,6 +30,7 @@ pub(super) fn tojson(value: &Value, indent: Option<Value>, options: Kwargs) -> R
         _ => None,
     };
     within(width.unwrap_or(0))?;
+    budget::spend(width.unwrap_or(0) / budget::COPIED_PER_STEP)?;
     let mut text = Bounded(Vec::new());
     let written = match width {
         Some(width) => {
@@ -47,6 +50,7 @@ struct Bounded(Vec<u8>);
 impl Write for Bounded {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         within(self.0.len() + bytes.len())
+            .and_then(|()| budget::spend(1))
             .map_err(|error| io::Error::other(error.detail().unwrap_or_default().to_owned()))?;
         self.0.extend_from_slice(bytes);
         Ok(bytes.len())
@@ -170,7 +174,7 @@ pub(super) fn batch(list: &Value, count: usize, filler: Option<Value>) -> Result
         if let Some(filler) = &filler {
             part.resize(count, filler.clone());
         }
-        lists.push(Value::from(part));
+        lists.push(guard::list(part)?);
     }
     Ok(lists.into())
 }
@@ -182,7 +186,8 @@ pub(super) fn slice(
     count: usize,
     filler: Option<Value>,
 ) -> Result<Value, Error> {
-    filters::slice(state, list, parts(count)?, filler)
+    let lists = filters::slice(state, list, parts(count)?, filler)?;
+    lists.try_iter()?.map(guard::admit).collect::<Result<Vec<_>, _>>().map(Value::from)
 }
 
 fn parts(count: usize) -> Result<usize, Error> {

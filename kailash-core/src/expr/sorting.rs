@@ -4,22 +4,18 @@
 use std::{cmp::Ordering, fmt, sync::Arc};
 
 use minijinja::{
-    Environment, Error,
+    Error,
     value::{Enumerator, Kwargs, Object, ObjectRepr, Value, ValueKind},
 };
 
-use super::operators::{items, number, part, refused};
+use super::{
+    budget, guard,
+    operators::{items, number, part, refused},
+};
 use crate::value::number::Number;
 
-/// Puts them into `environment`.
-pub(super) fn install(environment: &mut Environment<'_>) {
-    environment.add_filter("sort", sort);
-    environment.add_filter("dictsort", dictsort);
-    environment.add_filter("unique", unique);
-    environment.add_filter("groupby", groupby);
-    environment.add_filter("min", |list: &Value, options: Kwargs| extreme(list, &options, Ordering::is_lt));
-    environment.add_filter("max", |list: &Value, options: Kwargs| extreme(list, &options, Ordering::is_ge));
-}
+/// The steps of one key, for the comparisons that it takes part in.
+const STEPS_PER_KEY: usize = 8;
 
 /// A value as sorting sees it: truth values, numbers (also in text), text, lists, other values, null, what is not defined.
 struct Key {
@@ -34,6 +30,15 @@ struct Key {
 impl Key {
     /// The key of `value`; of text without its case, unless that counts.
     fn new(value: Value, case_sensitive: bool) -> Self {
+        if Self::charge(&value).is_err() {
+            return Self {
+                rank: 6,
+                number: None,
+                text: String::new(),
+                parts: Vec::new(),
+                value: Value::UNDEFINED,
+            };
+        }
         let number = number(&value);
         let rank = match value.kind() {
             ValueKind::Bool => 0,
@@ -50,10 +55,27 @@ impl Key {
             _ => String::new(),
         };
         let parts = match rank {
-            3 => value.try_iter().into_iter().flatten().map(|part| Self::new(part, true)).collect(),
+            3 => value
+                .try_iter()
+                .into_iter()
+                .flatten()
+                .take_while(|_| !budget::is_exceeded())
+                .map(|part| Self::new(part, true))
+                .collect(),
             _ => Vec::new(),
         };
         Self { rank, number, text, parts, value }
+    }
+
+    fn charge(value: &Value) -> Result<(), Error> {
+        let length = value.as_str().map_or(0, str::len);
+        budget::spend(STEPS_PER_KEY + length / 16)?;
+        budget::scratch(size_of::<Self>() + length)?;
+        if value.kind() == ValueKind::Map {
+            // The engine compares maps, in each of the comparisons.
+            (0..STEPS_PER_KEY).try_for_each(|_| guard::walk(value))?;
+        }
+        Ok(())
     }
 
     fn order(&self, other: &Self) -> Ordering {
@@ -69,6 +91,9 @@ impl Key {
 
     /// Whether two keys that sort alike are also equal: `"01"` and `"1"` are not, though each equals the number 1.
     fn is_equal(&self, other: &Self) -> bool {
+        if budget::spend(1).and_then(|()| guard::compare(&self.value, &other.value)).is_err() {
+            return true;
+        }
         match (self.rank, self.value.as_str(), other.value.as_str()) {
             (1, Some(a), Some(b)) => a == b,
             (3, ..) => self.value == other.value,
@@ -81,7 +106,10 @@ impl Key {
 fn keys(item: &Value, attribute: Option<&str>, case_sensitive: bool) -> Vec<Key> {
     let Some(attribute) = attribute else { return vec![Key::new(item.clone(), case_sensitive)] };
     let names = attribute.split(',').map(str::trim).filter(|name| !name.is_empty());
-    names.map(|name| Key::new(part(item, name), case_sensitive)).collect()
+    names
+        .take_while(|_| !budget::is_exceeded())
+        .map(|name| Key::new(part(item, name), case_sensitive))
+        .collect()
 }
 
 fn order(a: &[Key], b: &[Key]) -> Ordering {
@@ -94,7 +122,7 @@ fn flag(options: &Kwargs, name: &str) -> Result<bool, Error> {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "the engine hands options over by value")]
-fn sort(list: &Value, options: Kwargs) -> Result<Value, Error> {
+pub(super) fn sort(list: &Value, options: Kwargs) -> Result<Value, Error> {
     let (case_sensitive, reverse) = (flag(&options, "case_sensitive")?, flag(&options, "reverse")?);
     let attribute = options.get::<Option<&str>>("attribute")?;
     let keyed = items(list)?.into_iter().map(|item| (keys(&item, attribute, case_sensitive), item));
@@ -104,12 +132,15 @@ fn sort(list: &Value, options: Kwargs) -> Result<Value, Error> {
 }
 
 fn sorted(mut keyed: Vec<(Vec<Key>, Value)>, reverse: bool) -> Vec<Value> {
+    if budget::is_exceeded() {
+        return Vec::new();
+    }
     keyed.sort_by(|(a, _), (b, _)| if reverse { order(b, a) } else { order(a, b) });
     keyed.into_iter().map(|(_, item)| item).collect()
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "the engine hands options over by value")]
-fn dictsort(map: &Value, options: Kwargs) -> Result<Value, Error> {
+pub(super) fn dictsort(map: &Value, options: Kwargs) -> Result<Value, Error> {
     if map.kind() != ValueKind::Map {
         return Err(refused(format!("dictsort wants a map, not {}", map.kind())));
     }
@@ -123,6 +154,16 @@ fn dictsort(map: &Value, options: Kwargs) -> Result<Value, Error> {
         keyed.push((vec![Key::new(by, case_sensitive)], Value::from(vec![key, value])));
     }
     Ok(sorted(keyed, reverse).into())
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "the engine hands options over by value")]
+pub(super) fn min(list: &Value, options: Kwargs) -> Result<Value, Error> {
+    extreme(list, &options, Ordering::is_lt)
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "the engine hands options over by value")]
+pub(super) fn max(list: &Value, options: Kwargs) -> Result<Value, Error> {
+    extreme(list, &options, Ordering::is_ge)
 }
 
 /// The first least or the last greatest item; not defined without items. Items without a value count only if no item has one.
@@ -144,6 +185,9 @@ fn extreme(list: &Value, options: &Kwargs, better: fn(Ordering) -> bool) -> Resu
 
 /// The positions of equal keys: groups in the order of their keys, positions in ascending order.
 fn groups(keys: &[Key]) -> Vec<Vec<usize>> {
+    if budget::is_exceeded() {
+        return Vec::new();
+    }
     let mut positions: Vec<usize> = (0..keys.len()).collect();
     positions.sort_by(|a, b| keys[*a].order(&keys[*b]));
     let mut groups = Vec::new();
@@ -170,14 +214,14 @@ fn groups(keys: &[Key]) -> Vec<Vec<usize>> {
 /// The key by which `value` is grouped; of text in lower case, unless case counts.
 fn group_key(value: Value, case_sensitive: bool) -> Key {
     match value.as_str() {
-        Some(text) if !case_sensitive => Key::new(text.to_lowercase().into(), true),
+        Some(text) if !case_sensitive && !budget::is_exceeded() => Key::new(text.to_lowercase().into(), true),
         _ => Key::new(value, true),
     }
 }
 
 /// The first of each set of equal items, in the order of the list.
 #[expect(clippy::needless_pass_by_value, reason = "the engine hands options over by value")]
-fn unique(list: &Value, options: Kwargs) -> Result<Value, Error> {
+pub(super) fn unique(list: &Value, options: Kwargs) -> Result<Value, Error> {
     let (attribute, case_sensitive) =
         (options.get::<Option<&str>>("attribute")?, flag(&options, "case_sensitive")?);
     options.assert_all_used()?;
@@ -191,7 +235,7 @@ fn unique(list: &Value, options: Kwargs) -> Result<Value, Error> {
 
 /// The items grouped by an attribute, in the order of its values.
 #[expect(clippy::needless_pass_by_value, reason = "the engine hands options over by value")]
-fn groupby(list: &Value, attribute: Option<&str>, options: Kwargs) -> Result<Value, Error> {
+pub(super) fn groupby(list: &Value, attribute: Option<&str>, options: Kwargs) -> Result<Value, Error> {
     let attribute = attribute.map_or_else(|| options.get::<&str>("attribute"), Ok)?;
     let default = options.get::<Option<Value>>("default")?.unwrap_or_default();
     let case_sensitive = flag(&options, "case_sensitive")?;
@@ -204,14 +248,14 @@ fn groupby(list: &Value, attribute: Option<&str>, options: Kwargs) -> Result<Val
     let keys: Vec<Key> = items.iter().map(|item| group_key(grouper(item), case_sensitive)).collect();
     let group = |members: Vec<usize>| {
         let list: Vec<Value> = members.iter().map(|at| items[*at].clone()).collect();
-        Value::from_object(Group { grouper: grouper(&items[members[0]]), list: list.into() })
+        guard::list(list).map(|list| Value::from_object(Group { grouper: grouper(&items[members[0]]), list }))
     };
-    Ok(groups(&keys).into_iter().map(group).collect::<Vec<_>>().into())
+    groups(&keys).into_iter().map(group).collect::<Result<Vec<_>, _>>().map(Value::from)
 }
 
 /// One group of `groupby`: a pair whose parts also have the names `grouper` and `list`, as in Jinja2.
 #[derive(Debug)]
-struct Group {
+pub(super) struct Group {
     grouper: Value,
     list: Value,
 }

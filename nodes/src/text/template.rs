@@ -1,28 +1,15 @@
 //! Fills a Jinja2 template with the node's inputs.
 
-use std::{
-    io::{self, Write},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use kailash_core::{
-    Error, ErrorKind, Kind, Result, Retry, Text, Value, expr,
+    Kind, Result, Text, expr,
     node::{Body, BuildContext, Input, Inputs, Lift, NodeType, Output, Outputs, Setup, Spec},
 };
-use minijinja::{Environment, UndefinedBehavior};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::logic::variables;
-
-/// The longest template, in bytes.
-const MAX_SOURCE: usize = 1 << 20;
-/// How many operators the tags of a template may have together.
-const MAX_OPERATORS: usize = 3000;
-/// Instructions that filling a template once may take.
-const FUEL: u64 = 1_000_000;
-/// The name of the one template in its environment.
-const NAME: &str = "template";
 
 /// Fills a Jinja2 template with the node's inputs.
 #[derive(Deserialize, JsonSchema)]
@@ -32,32 +19,12 @@ pub struct Template {
     /// that is absent is an error. Nothing is escaped.
     template: String,
     #[serde(skip)]
-    compiled: Option<Arc<Environment<'static>>>,
+    compiled: Option<Arc<expr::Template>>,
 }
 
 impl Template {
-    fn compile(&self) -> Result<Environment<'static>> {
-        if self.template.len() > MAX_SOURCE {
-            let message = format!("the template has {} bytes, {MAX_SOURCE} are allowed", self.template.len());
-            let error = Error::new(ErrorKind::Limit, "template.length", message).with_retry(Retry::Never);
-            return Err(error.at("template"));
-        }
-        expr::check_operators(&tags(&self.template), MAX_OPERATORS).map_err(|error| error.at("template"))?;
-        let mut environment = Environment::new();
-        environment.set_fuel(Some(FUEL));
-        environment.set_undefined_behavior(UndefinedBehavior::Strict);
-        expr::confine(&mut environment);
-        environment.set_auto_escape_callback(|_| minijinja::AutoEscape::None);
-        let rewritten = expr::rewrite_template(&self.template);
-        rewritten.and_then(|source| environment.add_template_owned(NAME, source)).map_err(|error| {
-            let detail = error.detail().unwrap_or("not a template");
-            let message = match error.line() {
-                Some(line) => format!("line {line}: {detail}"),
-                None => detail.to_owned(),
-            };
-            Error::invalid("template.syntax", message).at("template")
-        })?;
-        Ok(environment)
+    fn compile(&self) -> Result<expr::Template> {
+        expr::Template::compile(&self.template).map_err(|error| error.at("template"))
     }
 }
 
@@ -77,101 +44,21 @@ impl NodeType for Template {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let environment = match &self.compiled {
+        let template = match &self.compiled {
             Some(compiled) => Arc::clone(compiled),
             None => Arc::new(self.compile()?),
         };
         let names: Arc<[Text]> = cx.inputs.into();
         let body = Body::compute(move |inputs: Inputs, _| {
-            let variables = Value::from(variables::of(&names, &inputs));
-            let template = environment.get_template(NAME).map_err(|error| failure(&error))?;
-            let mut text = Bounded(Vec::new());
-            template.render_captured_to(expr::to_jinja(&variables), &mut text).map_err(|error| {
-                let (used, failure) = (template.undeclared_variables(false), failure(&error));
-                let names = variables.as_map().filter(|_| is_undefined(&error));
-                match names.and_then(|names| expr::absent_name(used, template.source(), names)) {
-                    Some(absent) => named(&failure, &absent),
-                    None => failure,
-                }
-            })?;
-            let text = String::from_utf8(text.0).map_err(|_| Error::internal("a template gave no text"))?;
-            Ok(Outputs::one(text).into())
+            Ok(Outputs::one(template.render(variables::of(&names, &inputs))?).into())
         });
         Ok(body.with_lift(Lift::PerItem))
     }
 }
 
-/// What stands in the tags of a template, `{{ this }}` and `{% this %}`: from each opening to the last closing before
-/// the next.
-fn tags(template: &str) -> String {
-    let opened = |pair: &[u8]| pair == b"{{" || pair == b"{%";
-    let pairs = template.as_bytes().windows(2).enumerate();
-    let mut openings: Vec<usize> = pairs.filter(|(_, pair)| opened(pair)).map(|(at, _)| at).collect();
-    openings.push(template.len());
-    let tag = |ends: &[usize]| {
-        let text = &template[ends[0]..ends[1]];
-        let closing = ["}}", "%}"].into_iter().filter_map(|closing| text.rfind(closing)).max();
-        text[..closing.unwrap_or(text.len())].to_owned()
-    };
-    openings.windows(2).map(tag).collect::<Vec<_>>().join(" ")
-}
-
-/// Text that may not grow beyond [`expr::MAX_TEXT`].
-struct Bounded(Vec<u8>);
-
-impl Write for Bounded {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.0.len() + bytes.len() > expr::MAX_TEXT {
-            return Err(io::Error::other(format!("the text would have more than {} bytes", expr::MAX_TEXT)));
-        }
-        self.0.extend_from_slice(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-/// Whether something that has no value was used.
-fn is_undefined(error: &minijinja::Error) -> bool {
-    error.kind() == minijinja::ErrorKind::UndefinedError
-        || error.detail().is_some_and(|detail| detail.contains("undefined"))
-}
-
-/// `failure` with the name that has no value.
-fn named(failure: &Error, absent: &expr::Absent) -> Error {
-    let message = format!("there is no `{}`", absent.name);
-    let named = Error::invalid("template.eval", message).with_hint(absent.hint());
-    match failure.place() {
-        Some(place) => named.at(place),
-        None => named,
-    }
-}
-
-fn failure(error: &minijinja::Error) -> Error {
-    let described = if error.kind() == minijinja::ErrorKind::OutOfFuel {
-        Error::new(ErrorKind::Limit, "template.fuel", format!("the template takes more than {FUEL} steps"))
-            .with_retry(Retry::Never)
-    } else {
-        let detail = error.detail().map_or_else(|| error.kind().to_string(), str::to_owned);
-        let described = Error::invalid("template.eval", detail);
-        match error.kind() {
-            minijinja::ErrorKind::UndefinedError => {
-                described.with_hint("connect or give every name of the template, or use the filter `default`")
-            }
-            _ => described,
-        }
-    };
-    match error.line() {
-        Some(line) => described.at(format!("template line {line}")),
-        None => described,
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use kailash_core::{Registry, Services, testing::NodeTest, value};
+    use kailash_core::{ErrorKind, Registry, Services, Value, testing::NodeTest, value};
 
     use super::*;
 

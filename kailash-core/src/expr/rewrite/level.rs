@@ -5,14 +5,16 @@ use minijinja::{
     value::ValueKind,
 };
 
-use super::origin::{Origin, Origins};
+use super::{
+    bounded,
+    origin::{Origin, Origins},
+};
 
 pub(super) const IF: u8 = 0;
 pub(super) const OR: u8 = 1;
 pub(super) const AND: u8 = 2;
 pub(super) const NOT: u8 = 3;
 pub(super) const SUM: u8 = 4;
-pub(super) const CONCAT: u8 = 5;
 pub(super) const PRODUCT: u8 = 6;
 pub(super) const POWER: u8 = 7;
 /// A filter, a test or a sign.
@@ -38,16 +40,21 @@ pub(super) fn of(expr: &Expr<'_>, origins: &mut Origins) -> u8 {
         Expr::BinOp(op) => match op.op {
             BinOpKind::ScOr => OR,
             BinOpKind::ScAnd => AND,
-            BinOpKind::Concat => CONCAT,
             BinOpKind::Sub => SUM,
             BinOpKind::Div | BinOpKind::FloorDiv | BinOpKind::Rem => PRODUCT,
             BinOpKind::Pow => POWER,
             // A filter is called for text, and where only the values tell what is meant.
-            BinOpKind::Add if origins.of(expr) == Origin::Settled => SUM,
-            BinOpKind::Mul if origins.of(expr) != Origin::Data => PRODUCT,
+            BinOpKind::Add if origins.of(expr) == Origin::Settled && origins.is_number(expr) => SUM,
+            BinOpKind::Mul if origins.of(expr) == Origin::Settled && origins.is_number(expr) => PRODUCT,
             _ => FILTERED,
         },
-        Expr::Filter(_) | Expr::Test(_) => FILTERED,
+        Expr::Filter(_) | Expr::Test(_) | Expr::Slice(_) => FILTERED,
+        Expr::GetItem(item) if !bounded::is_cheap_key(&item.subscript_expr) => FILTERED,
+        Expr::List(_) | Expr::Tuple(_) | Expr::Map(_)
+            if origins.is_template() && !bounded::is_constant(expr) =>
+        {
+            FILTERED
+        }
         Expr::Const(constant) if constant.value.kind() != ValueKind::String => FILTERED,
         _ => PRIMARY,
     }

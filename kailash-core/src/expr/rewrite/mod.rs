@@ -1,10 +1,12 @@
 //! Expressions in the syntax of Jinja2 again, with calls where the engine would compare or compute by its own rules.
 //!
 //! ```text
-//! price * 1.19 > limit     ->     (price|_num * 1.19) is _gt(limit)
+//! price * 1.19 > limit     ->     price|_product(1.19) is _gt(limit)
 //! ```
 //! The engine takes texts for texts, also where they hold numbers. Its operators cannot be replaced, its tests and filters can.
+//! Operators whose cost depends on their operands become calls, too: see `bounded`.
 
+mod bounded;
 mod level;
 mod origin;
 mod template;
@@ -14,7 +16,7 @@ use std::fmt::Write;
 use minijinja::{
     Value as Jinja,
     machinery::{
-        ast::{BinOpKind, CallArg, Compare, CompareOpKind, Expr, UnaryOpKind},
+        ast::{BinOpKind, Compare, CompareOpKind, Expr, UnaryOpKind},
         parse_expr,
     },
     value::ValueKind,
@@ -39,11 +41,13 @@ struct Printer {
     out: String,
     line: usize,
     origins: Origins,
+    /// How many blocks around the current statement may collect their text in memory.
+    captures: usize,
 }
 
 impl Default for Printer {
     fn default() -> Self {
-        Self { out: String::new(), line: 1, origins: Origins::default() }
+        Self { out: String::new(), line: 1, origins: Origins::default(), captures: 0 }
     }
 }
 
@@ -79,18 +83,7 @@ impl Printer {
                 self.push(var.id);
             }
             Expr::Const(constant) => self.constant(&constant.value),
-            Expr::Slice(slice) => {
-                self.expr(&slice.expr, level::PRIMARY);
-                self.push("[");
-                self.optional(slice.start.as_ref());
-                self.push(":");
-                self.optional(slice.stop.as_ref());
-                if slice.step.is_some() {
-                    self.push(":");
-                    self.optional(slice.step.as_ref());
-                }
-                self.push("]");
-            }
+            Expr::Slice(slice) => self.slice(slice),
             Expr::UnaryOp(op) => match op.op {
                 UnaryOpKind::Not => {
                     self.push("not ");
@@ -114,6 +107,13 @@ impl Printer {
                 (BinOpKind::Add, Origin::Written) => self.joined(expr),
                 (BinOpKind::Add, Origin::Data) => self.called(&op.left, "_add(", &op.right),
                 (BinOpKind::Mul, Origin::Data) => self.called(&op.left, "_times(", &op.right),
+                (BinOpKind::Add, _) if !self.origins.is_number(expr) => {
+                    self.called(&op.left, "_plus(", &op.right)
+                }
+                (BinOpKind::Mul, Origin::Written) => self.repeat(&op.left, &op.right),
+                (BinOpKind::Mul, _) if !self.origins.is_number(expr) => {
+                    self.called(&op.left, "_product(", &op.right)
+                }
                 _ => self.binary(op.op, &op.left, &op.right),
             },
             Expr::Compare(compare) => self.chain(compare),
@@ -146,36 +146,15 @@ impl Printer {
                 self.push(".");
                 self.push(attribute.name);
             }
-            Expr::GetItem(item) => {
+            Expr::GetItem(item) if bounded::is_cheap_key(&item.subscript_expr) => {
                 self.expr(&item.expr, level::PRIMARY);
                 self.push("[");
                 self.expr(&item.subscript_expr, level::IF);
                 self.push("]");
             }
-            Expr::Call(call) => {
-                self.expr(&call.expr, level::PRIMARY);
-                self.arguments(&call.args);
-            }
-            Expr::List(list) => self.listed("[", &list.items, "]"),
-            Expr::Tuple(tuple) => {
-                self.listed("(", &tuple.items, if tuple.items.len() == 1 { ",)" } else { ")" });
-            }
-            Expr::Map(map) => {
-                self.push("{");
-                for (key, value) in map.keys.iter().zip(&map.values) {
-                    self.expr(key, level::IF);
-                    self.push(": ");
-                    self.expr(value, level::IF);
-                    self.push(", ");
-                }
-                self.push("}");
-            }
-        }
-    }
-
-    fn optional(&mut self, expr: Option<&Expr<'_>>) {
-        if let Some(expr) = expr {
-            self.expr(expr, level::IF);
+            Expr::GetItem(item) => self.called(&item.expr, "_item(", &item.subscript_expr),
+            Expr::Call(call) => self.invocation(call),
+            Expr::List(_) | Expr::Tuple(_) | Expr::Map(_) => self.literal(expr),
         }
     }
 
@@ -186,25 +165,6 @@ impl Printer {
             self.expr(item, level::IF);
         }
         self.push(close);
-    }
-
-    fn arguments(&mut self, arguments: &[CallArg<'_>]) {
-        self.push("(");
-        for (at, argument) in arguments.iter().enumerate() {
-            self.push(if at == 0 { "" } else { ", " });
-            let (sign, expr) = match argument {
-                CallArg::Pos(expr) => ("", expr),
-                CallArg::Kwarg(name, expr) => {
-                    self.push(name);
-                    ("=", expr)
-                }
-                CallArg::PosSplat(expr) => ("*", expr),
-                CallArg::KwargSplat(expr) => ("**", expr),
-            };
-            self.push(sign);
-            self.expr(expr, level::IF);
-        }
-        self.push(")");
     }
 
     fn constant(&mut self, value: &Jinja) {
@@ -246,7 +206,7 @@ impl Printer {
             BinOpKind::In => return self.test(left, "_in", right),
             BinOpKind::ScAnd => (" and ", level::AND),
             BinOpKind::ScOr => (" or ", level::OR),
-            BinOpKind::Concat => (" ~ ", level::CONCAT),
+            BinOpKind::Concat => return self.concat(left, right),
             BinOpKind::Add => return self.computed(left, " + ", right, level::SUM),
             BinOpKind::Sub => return self.computed(left, " - ", right, level::SUM),
             BinOpKind::Mul => return self.computed(left, " * ", right, level::PRODUCT),
@@ -362,11 +322,11 @@ mod tests {
     #[test]
     fn operators_become_calls_where_data_may_be_text() {
         for (source, expected) in [
-            ("price * 1.19 > limit", "(price|_num() * 1.19) is _gt(limit)"),
+            ("price * 1.19 > limit", "price|_product(1.19) is _gt(limit)"),
             ("a + b + 1", "a|_add(b)|_num() + 1"),
             ("a + '!'", "a|_joined(\"!\", )"),
             ("a|string + b", "a|string()|_joined(b, )"),
-            ("'-' * n", "\"-\" * n|_num()"),
+            ("'-' * n", "\"-\"|_repeat(n|_num())"),
             ("a + b + '-01'", "a|_joined(b, \"-01\", )"),
             ("'a' + (b + c)", "\"a\"|_joined(b|_add(c), )"),
             ("('0' if a else '') + b", "(\"0\" if a else \"\")|_joined(b, )"),
@@ -376,7 +336,10 @@ mod tests {
             ("not a in b or c", "not a is _in(b) or c"),
             ("0 < x <= 10", "0 is _lt(x) and x is _le(10)"),
             ("0 < x|length < 9", "0|_chain(\"_lt\", x|length(), \"_lt\", 9, )"),
-            ("(a if b else c).d[1:][0]", "(a if b else c).d[1:][0]"),
+            ("(a if b else c).d[1:][0]", "((a if b else c).d|_slice(1, none, none))[0]"),
+            ("a ~ b ~ xs[i]", "a|_concat(b, xs|_item(i), )"),
+            ("[1] + xs", "[1]|_plus(xs)"),
+            ("xs|length * 2 + 1", "xs|length() * 2 + 1"),
             ("x is defined and x is not none", "x is defined() and not x is none()"),
             ("(a and b) is _lt(3)", "(a and b) is _lt(3)"),
             ("{'a': 1.0, \"b\\n\": [(1,), ()]}", "{\"a\": 1.0, \"b\\n\": [(1,), ()], }"),

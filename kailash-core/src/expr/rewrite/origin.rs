@@ -28,6 +28,7 @@ pub(super) type Names = HashMap<String, Origin>;
 #[derive(Default)]
 pub(super) struct Origins {
     found: HashMap<*const (), Origin>,
+    numbers: HashMap<*const (), bool>,
     /// The names that the template has set so far.
     names: Names,
     /// Templates make text, so that `*` repeats text of the data there. Elsewhere `n/a * 2` is a fault in the data.
@@ -38,6 +39,39 @@ impl Origins {
     /// Those of a template.
     pub(super) fn of_template() -> Self {
         Self { repeats_data: true, ..Self::default() }
+    }
+
+    /// Whether the source is a template, which has variables and loops.
+    pub(super) fn is_template(&self) -> bool {
+        self.repeats_data
+    }
+
+    /// Whether `expr` is a number or an error, whatever the variables hold. Limits rely on this, so names never count.
+    pub(super) fn is_number(&mut self, expr: &Expr<'_>) -> bool {
+        let place = std::ptr::from_ref(expr).cast::<()>();
+        if let Some(known) = self.numbers.get(&place) {
+            return *known;
+        }
+        let is_number = match expr {
+            Expr::Const(constant) => constant.value.is_number(),
+            Expr::UnaryOp(_) => true,
+            // With an argument, `int` and `float` may return their default.
+            Expr::Filter(filter) => match filter.name {
+                "float" | "int" => filter.args.is_empty(),
+                name => ["abs", "count", "length", "round"].contains(&name),
+            },
+            Expr::BinOp(op) => match op.op {
+                BinOpKind::Add => self.is_number(&op.left) || self.is_number(&op.right),
+                BinOpKind::Mul => self.is_number(&op.left) && self.is_number(&op.right),
+                BinOpKind::Sub | BinOpKind::Div | BinOpKind::FloorDiv | BinOpKind::Rem | BinOpKind::Pow => {
+                    true
+                }
+                _ => false,
+            },
+            _ => false,
+        };
+        self.numbers.insert(place, is_number);
+        is_number
     }
 
     /// Notes that `name` has a new value.

@@ -6,7 +6,7 @@ use minijinja::machinery::{
 };
 
 use super::{
-    Printer, level,
+    Printer, bounded, level,
     origin::{Origin, Origins, merged},
 };
 
@@ -34,6 +34,13 @@ impl Printer {
         }
     }
 
+    /// Writes the body of a block whose text is collected in memory.
+    fn captured(&mut self, statements: &[Stmt<'_>]) {
+        self.captures += 1;
+        self.statements(statements);
+        self.captures -= 1;
+    }
+
     fn statement(&mut self, statement: &Stmt<'_>) {
         match statement {
             Stmt::Template(template) => self.statements(&template.children),
@@ -55,11 +62,14 @@ impl Printer {
                     self.expr(filter, level::IF);
                 }
                 self.push(if for_loop.recursive { " recursive %}" } else { " %}" });
+                // `loop(..)` in an expression collects the text of the inner loop.
+                self.captures += usize::from(for_loop.recursive);
                 self.statements(&for_loop.body);
                 if !for_loop.else_body.is_empty() {
                     self.push("{% else %}");
                     self.statements(&for_loop.else_body);
                 }
+                self.captures -= usize::from(for_loop.recursive);
                 self.push("{% endfor %}");
                 self.origins.replace_names(outside);
             }
@@ -112,7 +122,11 @@ impl Printer {
                     other => self.target(other),
                 }
                 self.push(" = ");
-                self.expr(&set.expr, level::IF);
+                if bounded::is_attribute(&set.target) {
+                    self.call("", &set.expr, "_stored()");
+                } else {
+                    self.expr(&set.expr, level::IF);
+                }
                 if let Expr::Var(name) = &set.target {
                     let origin = self.origins.of(&set.expr);
                     self.origins.assign(name.id, origin);
@@ -125,9 +139,10 @@ impl Printer {
                 if let Some(filter) = &set.filter {
                     self.push(" | ");
                     self.expr(filter, level::IF);
+                    self.push(if bounded::is_attribute(&set.target) { "|_stored()" } else { "" });
                 }
                 self.push(" %}");
-                self.statements(&set.body);
+                self.captured(&set.body);
                 self.push("{% endset %}");
             }
             Stmt::AutoEscape(escape) => {
@@ -141,13 +156,12 @@ impl Printer {
                 self.open("filter ", block.span().start_line);
                 self.expr(&block.filter, level::IF);
                 self.push(" %}");
-                self.statements(&block.body);
+                self.captured(&block.body);
                 self.push("{% endfilter %}");
             }
             Stmt::Do(call) => {
                 self.open("do ", call.span().start_line);
-                self.expr(&call.call.expr, level::PRIMARY);
-                self.arguments(&call.call.args);
+                self.invocation(&call.call);
                 self.push(" %}");
             }
         }
@@ -184,6 +198,7 @@ impl Printer {
 
     /// Text between tags, which stays text also if it looks like a tag.
     fn raw(&mut self, text: &str) {
+        self.charge_text(text);
         self.line += text.matches('\n').count();
         let is_plain =
             !text.contains("{{") && !text.contains("{%") && !text.contains("{#") && !text.ends_with('{');
@@ -205,7 +220,7 @@ mod tests {
         for source in [
             "a\n{{ x }}\n\n{% if a %}1{% elif b %}2{% else %}3{% endif %}",
             "{% for k, v in xs if v recursive %}{{ loop(v) }}{% else %}-{% endfor %}",
-            "{% set a = 1 %}{% set ns.b = a %}{% set c %}x{% endset %}{% with d = 2, e = 3 %}{{ d }}{% endwith %}",
+            "{% set a = 1 %}{% set b = a %}{% set c %}x{% endset %}{% with d = 2, e = 3 %}{{ d }}{% endwith %}",
             "{% filter upper() %}x{% endfilter %}{% raw %}{{ x }}{% endraw %}",
         ] {
             assert_eq!(template(source).unwrap(), source);
