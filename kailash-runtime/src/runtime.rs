@@ -176,7 +176,7 @@ macro_rules! runtime {
 
             fn recall(&self, workflow: &Workflow, past: Past) -> Result<Results, RunError> {
                 let policy = workflow.document().on_failure.unwrap_or(self.0.settings.on_failure);
-                Ok(recall(self.0.plan(workflow)?, past, policy)?)
+                Ok(recall(self.0.plan(workflow)?, past, policy, self.0.settings.max_value_bytes)?)
             }
 
             fn check(&self, workflow: &Workflow, params: &Params) -> Result<(), RunError> {

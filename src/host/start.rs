@@ -2,9 +2,10 @@
 
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
-use kailash_core::{Error, Registry, Result, Services};
+use kailash_core::{DEFAULT_MAX_VALUE_BYTES, Error, Registry, Result, Services};
 use kailash_edge::{
-    allocate::Allocation, coordinate::Coordination, lifecycle::Signal, monitor::Monitoring, warm::Warming,
+    allocate::Allocation, coordinate::Coordination, lifecycle::Signal, monitor::Monitoring,
+    monitor::collect::usable_memory, warm::Warming,
 };
 use kailash_nodes::{Surroundings, ops::NodeMetrics};
 use kailash_runtime::Settings;
@@ -131,6 +132,10 @@ impl Host {
         let (bus, metrics) = (Bus::default(), Metrics::default());
         let settings = Settings {
             max_concurrency: config.runs.max_concurrency,
+            max_value_bytes: config.runs.max_value_bytes.unwrap_or_else(|| {
+                usable_memory()
+                    .map_or(DEFAULT_MAX_VALUE_BYTES, |usable| DEFAULT_MAX_VALUE_BYTES.min(usable / 2))
+            }),
             timeout: (config.runs.timeout_s > 0).then(|| Duration::from_secs(config.runs.timeout_s)),
             hooks: [metrics.hook(), spans.hook(), bus.hook()].into_iter().chain(log_hook()).collect(),
             tracer: Some(Arc::new(spans.clone())),

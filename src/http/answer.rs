@@ -76,6 +76,10 @@ impl<'a> Told<'a> {
     /// A run that has ended or was put aside.
     pub(super) fn ended(ended: &'a Ended) -> Self {
         let over = ended.status.is_end();
+        let results = ended.results.as_ref().filter(|_| over);
+        let too_large = results.and_then(|results| results.check_written_size().err());
+        let mut failures = errors(&ended.errors, ended.error.as_ref());
+        failures.extend(errors(&[], too_large.as_ref()));
         Self {
             run_id: ended.run,
             execution_id: ended.run,
@@ -85,8 +89,8 @@ impl<'a> Told<'a> {
             began: ended.began,
             ended: over.then_some(ended.at),
             execution_time: over.then(|| ended.at.saturating_since(ended.began).as_secs_f64()),
-            outputs: ended.results.as_ref().filter(|_| over).map(Outputs),
-            errors: errors(&ended.errors, ended.error.as_ref()),
+            outputs: results.filter(|_| too_large.is_none()).map(Outputs),
+            errors: failures,
             skipped: match &ended.results {
                 Some(results) if over => results.skipped().map(|node| node.as_str()).collect(),
                 _ => Vec::new(),

@@ -9,6 +9,8 @@ mod certificates;
 mod cluster;
 mod convert;
 mod flow;
+#[cfg(target_os = "linux")]
+mod fuzz_documents;
 mod graph;
 mod inputs;
 mod journal;
@@ -35,6 +37,8 @@ mod support;
 #[cfg(all(feature = "otlp", feature = "redis"))]
 mod traces;
 mod validate;
+#[cfg(target_os = "linux")]
+mod value_limits;
 mod warm;
 mod watch;
 #[cfg(feature = "redis")]

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     io::{BufRead, BufReader},
-    process::{Child, Stdio},
+    process::{Child, Command, Stdio},
     sync::{
         Arc, Mutex,
         atomic::{AtomicU32, Ordering},
@@ -42,7 +42,12 @@ impl Serving {
     pub(crate) fn with(folder: &Folder, client: &Client, arguments: &[&str]) -> Self {
         let usual = ["serve", "--data", "data", "--listen", "127.0.0.1:0", "--workflows", "flows"];
         let arguments = [&usual, arguments].concat();
-        let mut child = folder.command(&arguments).stderr(Stdio::piped()).spawn().unwrap();
+        Self::of(folder.command(&arguments), client)
+    }
+
+    /// Starts the host that `command` describes.
+    pub(crate) fn of(mut command: Command, client: &Client) -> Self {
+        let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
         let url = lines.find_map(|line| Some(line.unwrap().strip_prefix("kailash serves ")?.to_owned()));
         // Whoever writes to a pipe that nobody reads stops.

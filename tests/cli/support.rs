@@ -50,6 +50,18 @@ impl Folder {
         command
     }
 
+    /// The binary with at most `mebibytes` of address space and two minutes of CPU time.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn limited(&self, mebibytes: u64, arguments: &[&str]) -> Command {
+        let limits = format!("ulimit -v {} && ulimit -t 120 && exec \"$@\"", mebibytes << 10);
+        let mut command = Command::new("sh");
+        command.args(["-c", &limits, "sh", env!("CARGO_BIN_EXE_kailash")]).args(arguments);
+        // Each thread and each arena of the allocator reserves address space, so their number must not follow the cores.
+        command.env("MALLOC_ARENA_MAX", "1").env("TOKIO_WORKER_THREADS", "2");
+        command.current_dir(self.0.path()).env_remove("RUST_LOG").stdin(Stdio::null());
+        command
+    }
+
     pub(crate) fn kailash(&self, arguments: &[&str]) -> Said {
         Said::of(self.command(arguments).output().unwrap())
     }

@@ -15,7 +15,12 @@ use crate::{
 ///
 /// # Errors
 /// Parameters that the plan does not take.
-pub(crate) fn recall(plan: Arc<Plan>, past: Past, policy: FailurePolicy) -> Result<Results, Issues> {
+pub(crate) fn recall(
+    plan: Arc<Plan>,
+    past: Past,
+    policy: FailurePolicy,
+    max_value_bytes: u64,
+) -> Result<Results, Issues> {
     let run = past.run();
     let completed = past.end().is_some_and(|end| end.status == RunStatus::Completed);
     let (params, mut units, _) = past.into_parts();
@@ -23,6 +28,8 @@ pub(crate) fn recall(plan: Arc<Plan>, past: Past, policy: FailurePolicy) -> Resu
     let lineage: Arc<Lineage> = Arc::default();
     let mut schedule =
         Schedule::new(Arc::clone(&plan), bound, Arc::clone(&lineage), policy, Vec::new(), false);
+    // Values from a journal share nothing, so those of a completed run may exceed the limit that it met.
+    schedule.limit_values(if completed { u64::MAX } else { max_value_bytes });
     let (mut failed, mut unknown) = (Vec::new(), Vec::new());
     loop {
         while let Some(ready) = schedule.next() {
@@ -56,5 +63,5 @@ pub(crate) fn recall(plan: Arc<Plan>, past: Past, policy: FailurePolicy) -> Resu
     let mut failures: Vec<NodeError> = schedule.failures().iter().map(named).collect();
     failures.sort_by(|a, b| a.node.cmp(&b.node));
     let (slots, status) = schedule.take_root();
-    Ok(Results::new(plan, slots, status, failures))
+    Ok(Results::new(plan, slots, status, failures, max_value_bytes))
 }

@@ -109,7 +109,10 @@ async fn one(
         match work {
             Work::Inline(body) | Work::Compute(body) => match seat {
                 Some(seat) => run.engine.lane.run(seat, Arc::clone(body), inputs, cx).await,
-                None => body::guarded(|| body.run(inputs, &cx)),
+                None => {
+                    let _ceiling = kailash_core::expr::MemoryCeiling::set(cx.max_value_bytes());
+                    body::guarded(|| body.run(inputs, &cx))
+                }
             },
             Work::Future(future) | Work::Away(future) => {
                 let future = body::guarded(|| Ok(future.run(inputs, cx)))?;

@@ -158,7 +158,8 @@ fn prepare(
         Keep::All => Vec::new(),
         Keep::Leaves => plan.reads_until_dropped(),
     };
-    let schedule = Schedule::new(Arc::clone(&plan), bound, Arc::clone(&lineage), policy, reads, heard);
+    let mut schedule = Schedule::new(Arc::clone(&plan), bound, Arc::clone(&lineage), policy, reads, heard);
+    schedule.limit_values(settings.max_value_bytes);
     let limits = [document.timeout_ms.map(std::time::Duration::from_millis), settings.timeout];
     let limit = limits.into_iter().flatten().min();
     let clock = Arc::clone(&settings.clock);
@@ -171,6 +172,7 @@ fn prepare(
         began,
         ended: OnceLock::new(),
         priority: start.priority,
+        max_value_bytes: settings.max_value_bytes,
         plan,
         lineage,
         cancelled,
@@ -233,7 +235,8 @@ pub(super) async fn conclude(run: &Arc<Run>, admission: Option<BoxFuture<'static
     };
     let (slots, status) = run.with_schedule(Schedule::take_root);
     run.abandon();
-    let results = Results::new(Arc::clone(&shared.plan), slots, status, errors.clone());
+    let results =
+        Results::new(Arc::clone(&shared.plan), slots, status, errors.clone(), shared.max_value_bytes);
     let (status, error) = match end {
         End::Cancelled => {
             let error = Error::new(ErrorKind::Cancelled, "run.cancelled", "the run was cancelled");

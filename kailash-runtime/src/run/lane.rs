@@ -7,6 +7,7 @@ use std::sync::{
 
 use kailash_core::{
     Error, ErrorKind, Result, Retry,
+    expr::MemoryCeiling,
     node::{Context, Inputs, Outcome, Run},
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -56,7 +57,11 @@ impl Lane {
         inputs: Inputs,
         cx: Context,
     ) -> Result<Outcome> {
-        self.job(seat, move || run.run(inputs, &cx)).await
+        let job = move || {
+            let _ceiling = MemoryCeiling::set(cx.max_value_bytes());
+            run.run(inputs, &cx)
+        };
+        self.job(seat, job).await
     }
 
     /// Runs `job` on a thread; dropping the future leaves the thread behind.

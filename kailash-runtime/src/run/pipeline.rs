@@ -10,8 +10,9 @@ use std::{panic::AssertUnwindSafe, sync::Arc};
 use async_trait::async_trait;
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use kailash_core::{
-    Error, ErrorKind, Result, Retry, Value,
+    Error, ErrorKind, Result, Retry, Size, Value,
     exec::Monotonic,
+    expr::MemoryCeiling,
     node::{
         Context, Emit, Inputs, Item, Lift, Outcome, Outputs, Progress, Run as NodeRun, Streaming, UnitKey,
         Whole,
@@ -185,10 +186,18 @@ fn not_a_list() -> Error {
 /// Calls a whole-value body with each of `calls`.
 async fn call_all(run: &Run, body: &Whole, calls: Vec<Inputs>, cx: &Context) -> Result<Vec<Outputs>> {
     let one_by_one = |body: &dyn NodeRun, calls: Vec<Inputs>, cx: &Context| {
-        let mut given = Vec::with_capacity(calls.len());
+        let limit = cx.max_value_bytes();
+        let _ceiling = MemoryCeiling::set(limit);
+        let (mut given, mut bytes, is_batch) = (Vec::with_capacity(calls.len()), 0_u64, calls.len() > 1);
         for inputs in calls {
             cx.check()?;
-            given.push(outputs(body.run(inputs, cx)?)?);
+            let outputs = outputs(body.run(inputs, cx)?)?;
+            // The outputs for all items of a batch are in memory at the same time.
+            for value in (0..outputs.len()).filter(|_| is_batch).filter_map(|at| outputs.get(at)) {
+                bytes = bytes.saturating_add(Size::of(value, limit).bytes);
+                cx.check_value_bytes("the outputs for one batch of items", bytes)?;
+            }
+            given.push(outputs);
         }
         Ok(given)
     };
@@ -285,7 +294,7 @@ impl Emit for Links {
         }
         if let Some(Some(collected)) = self.collected.get_mut(port) {
             collected.extend(items.iter().map(|item| item.value.clone()));
-            self.size.add(&items);
+            self.size.add(&items)?;
         }
         let last = self.links.iter().rposition(|(output, ..)| *output == port);
         let mut items = Some(items);

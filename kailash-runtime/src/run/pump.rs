@@ -9,6 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use kailash_core::{
     Error, Result,
     event::What,
+    expr::MemoryCeiling,
     node::{Context, Inputs, Outcome, Run as NodeRun, UnitKey},
 };
 
@@ -38,6 +39,7 @@ impl Run {
         cx: &mut Context,
         mut flying: Option<&mut FuturesUnordered<Flying>>,
     ) -> bool {
+        let _ceiling = MemoryCeiling::set(self.shared.max_value_bytes);
         let plan = &*self.shared.plan;
         let here = matches!(self.engine.compute, Compute::Here);
         for _ in 0..BUDGET {
@@ -116,7 +118,12 @@ impl Run {
     }
 
     #[inline]
-    pub(super) fn settle(&self, state: &mut State, unit: UnitKey, outcome: Result<Outcome>) {
+    pub(super) fn settle(&self, state: &mut State, unit: UnitKey, mut outcome: Result<Outcome>) {
+        if let Ok(Outcome::Done(outputs)) = &outcome
+            && let Err(error) = state.schedule.count_outputs(outputs)
+        {
+            outcome = Err(error);
+        }
         if state.scribe.is_some() {
             self.note(state, unit, &outcome);
         }
@@ -153,6 +160,7 @@ impl Run {
     /// A pool thread at work: runs compute units and what follows from them, until there is nothing for it or other runs
     /// must have their turn.
     fn help(self: Arc<Self>) {
+        let _ceiling = MemoryCeiling::set(self.shared.max_value_bytes);
         let mut cx = self.context();
         let mut done: Option<(UnitKey, Result<Outcome>)> = None;
         let until = self.shared.clock.monotonic().after(SHARE);

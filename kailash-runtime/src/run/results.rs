@@ -2,10 +2,13 @@
 
 use std::{fmt, sync::Arc};
 
-use kailash_core::{Map, Text, Value, workflow::Node};
+use kailash_core::{Error, ErrorKind, Map, Retry, Size, SizeCache, Text, Value, memory_of, workflow::Node};
 
 use super::NodeError;
-use crate::{plan::Plan, schedule::Status};
+use crate::{
+    plan::Plan,
+    schedule::{MAX_REPETITION, REPETITION_ABOVE, Status},
+};
 
 /// How a node stood at the end of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +30,7 @@ struct Inner {
     slots: Vec<Option<Value>>,
     status: Vec<Status>,
     failures: Vec<NodeError>,
+    max_value_bytes: u64,
 }
 
 impl Results {
@@ -35,8 +39,30 @@ impl Results {
         slots: Vec<Option<Value>>,
         status: Vec<Status>,
         failures: Vec<NodeError>,
+        max_value_bytes: u64,
     ) -> Self {
-        Self(Arc::new(Inner { plan, slots, status, failures }))
+        Self(Arc::new(Inner { plan, slots, status, failures, max_value_bytes }))
+    }
+
+    /// Checks that the outputs of all nodes can be written into one buffer. Data that several outputs share is in memory
+    /// once, but is written for each of them.
+    ///
+    /// # Errors
+    /// Kind `Limit`, code `run.outputs`, if the written outputs would exceed
+    /// [`Settings::max_value_bytes`](crate::Settings::max_value_bytes), or both 64 MiB and 64 times their memory.
+    pub fn check_written_size(&self) -> Result<(), Error> {
+        let (values, limit) = (|| self.0.slots.iter().flatten(), self.0.max_value_bytes);
+        let mut cache = SizeCache::default();
+        let sizes = values().map(|value| cache.measure(value, limit).0);
+        let bytes = sizes.fold(0_u64, |sum, size: Size| sum.saturating_add(size.bytes));
+        let needed = bytes / MAX_REPETITION;
+        if bytes <= limit && (bytes <= REPETITION_ABOVE || memory_of(values(), needed) >= needed) {
+            return Ok(());
+        }
+        let message = format!("the outputs are left out: they would take about {} MiB to write", bytes >> 20);
+        Err(Error::new(ErrorKind::Limit, "run.outputs", message).with_retry(Retry::Never).with_hint(
+            "pass large data as a stream or write it to a file, or move its nodes into a nested workflow",
+        ))
     }
 
     /// Output `output` of node `node`; none if the node did not run, did not take that branch, or its value was

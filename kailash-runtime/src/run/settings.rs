@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use kailash_core::{
-    Error, Result,
+    DEFAULT_MAX_VALUE_BYTES, Error, Result,
     exec::{Clock, FailurePolicy, SystemClock},
 };
 
@@ -32,6 +32,9 @@ pub struct Settings {
     pub on_failure: FailurePolicy,
     /// Which outputs outlive their last reader.
     pub keep: Keep,
+    /// The memory that the values of one run may take, in bytes; 16 GiB by default. Data that several values share counts
+    /// once. The node whose output exceeds the limit fails with kind `Limit`, code `value.memory`.
+    pub max_value_bytes: u64,
     /// Batches that a stream connection holds before its producer waits.
     pub link_capacity: usize,
     /// Threads that may be stuck in compute nodes past their time limit before such nodes are refused.
@@ -57,6 +60,7 @@ impl Default for Settings {
             timeout: None,
             on_failure: FailurePolicy::default(),
             keep: Keep::default(),
+            max_value_bytes: DEFAULT_MAX_VALUE_BYTES,
             link_capacity: 4,
             max_stuck: 8,
             hooks: Vec::new(),
@@ -79,6 +83,9 @@ impl Settings {
                 "settings.zero",
                 "max_concurrency and link_capacity must be at least 1",
             ));
+        }
+        if self.max_value_bytes == 0 {
+            return Err(Error::invalid("settings.zero", "max_value_bytes must be at least 1"));
         }
         if self.park && self.journal.is_none() {
             return Err(Error::invalid("settings.park", "a run without a journal cannot be put aside"));

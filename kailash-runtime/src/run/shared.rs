@@ -40,6 +40,7 @@ pub(crate) struct Shared {
     pub(crate) began: Option<Timestamp>,
     pub(crate) ended: OnceLock<Timestamp>,
     pub(crate) priority: Priority,
+    pub(crate) max_value_bytes: u64,
     pub(crate) plan: Arc<Plan>,
     pub(crate) lineage: Arc<Lineage>,
     pub(crate) cancelled: AtomicBool,
@@ -140,6 +141,10 @@ impl RunScope for Shared {
 
     fn priority(&self) -> Priority {
         self.priority
+    }
+
+    fn max_value_bytes(&self) -> u64 {
+        self.max_value_bytes
     }
 
     fn emit(&self, unit: UnitKey, attempt: u32, what: What) {

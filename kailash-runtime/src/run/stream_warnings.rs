@@ -1,16 +1,12 @@
 //! Warnings about streams: what a node left for the end of its stream, and lists of items that grow large.
 
 use kailash_core::{
-    Text, Value,
+    Result, Size,
     node::{Context, Item, StreamProgress},
 };
 
 /// The estimated size in bytes at which collected items are first reported.
-const LARGE: usize = 64 << 20;
-
-/// How many levels of an item, and how many entries of a map, count for its size. Both bound the cost of an estimate.
-const LEVELS: u8 = 4;
-const ENTRIES: usize = 64;
+const LARGE: u64 = 64 << 20;
 
 /// Logs the warning that a node left for the end of its stream.
 pub(crate) fn report_end(cx: &Context) {
@@ -24,8 +20,8 @@ pub(crate) fn report_end(cx: &Context) {
 pub(super) struct CollectedSize {
     cx: Context,
     items: usize,
-    bytes: usize,
-    next_warning: usize,
+    bytes: u64,
+    next_warning: u64,
 }
 
 impl CollectedSize {
@@ -35,12 +31,20 @@ impl CollectedSize {
     }
 
     /// Counts `items`, which are collected.
-    pub(super) fn add(&mut self, items: &[Item]) {
+    ///
+    /// # Errors
+    /// Kind `Limit`, code `value.memory`, if the items so far exceed the limit for the values of the run.
+    pub(super) fn add(&mut self, items: &[Item]) -> Result<()> {
         self.items += items.len();
-        self.bytes =
-            items.iter().map(|item| size(&item.value, LEVELS)).fold(self.bytes, usize::saturating_add);
+        let limit = self.cx.max_value_bytes();
+        for item in items {
+            self.bytes = self.bytes.saturating_add(Size::of(&item.value, limit).bytes);
+            if self.bytes > limit {
+                return Err(Size::exceeded("the items that are collected at the end of the stream", limit));
+            }
+        }
         if self.bytes <= self.next_warning {
-            return;
+            return Ok(());
         }
         self.next_warning = self.bytes.saturating_mul(2);
         let unit = self.cx.unit();
@@ -49,23 +53,6 @@ impl CollectedSize {
             target: "kailash::data", %unit, hint,
             "{} items (about {} MiB) are held in memory until the stream ends", self.items, self.bytes >> 20
         );
+        Ok(())
     }
-}
-
-/// An estimate of the bytes that `value` takes. The first item of a list stands for all.
-fn size(value: &Value, levels: u8) -> usize {
-    let held = match value {
-        Value::Str(text) => text.len(),
-        Value::Bytes(bytes) => bytes.len(),
-        Value::Array(array) => array.len().saturating_mul(size_of::<f32>()),
-        Value::List(items) if levels > 0 => {
-            items.first().map_or(0, |first| size(first, levels - 1).saturating_mul(items.len()))
-        }
-        Value::Map(map) if levels > 0 => {
-            let keys = map.len().saturating_mul(size_of::<Text>());
-            map.values().take(ENTRIES).map(|value| size(value, levels - 1)).fold(keys, usize::saturating_add)
-        }
-        _ => 0,
-    };
-    held.saturating_add(size_of::<Value>())
 }

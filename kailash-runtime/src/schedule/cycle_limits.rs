@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{Value, node::UnitKey};
+use kailash_core::{memory_of, node::UnitKey};
 
 use super::{frame::Frame, state::Schedule};
 use crate::plan::CyclePlan;
@@ -36,7 +36,7 @@ pub(crate) struct TimeCheck {
 pub(super) struct TimedCycles {
     pub(super) events: VecDeque<TimedCycle>,
     /// The last iteration of each paused cycle.
-    paused: HashMap<UnitKey, Frame>,
+    pub(super) paused: HashMap<UnitKey, Frame>,
 }
 
 impl Schedule {
@@ -70,34 +70,6 @@ impl Schedule {
 /// Whether the values for the next iteration exceed those that entered the cycle by more than its memory limit.
 pub(super) fn exceeds_memory(cycle: &CyclePlan, frame: &Frame) -> bool {
     let Some(limit) = cycle.limits.memory else { return false };
-    let limit = limit.saturating_add(size(frame.outer.iter().flatten().collect(), u64::MAX));
-    let mut slots = cycle.back_slots.clone();
-    slots.sort_unstable();
-    slots.dedup();
-    size(slots.iter().filter_map(|slot| frame.slots[*slot as usize].as_ref()).collect(), limit) > limit
-}
-
-/// About how many bytes `values` hold. Counting stops above `most`.
-fn size(mut values: Vec<&Value>, most: u64) -> u64 {
-    let mut total = 0_u64;
-    while total <= most
-        && let Some(value) = values.pop()
-    {
-        let content = match value {
-            Value::Str(text) => text.len(),
-            Value::Bytes(bytes) => bytes.len(),
-            Value::Array(array) => size_of::<f64>() * array.len(),
-            Value::List(items) => {
-                values.extend(items.iter());
-                0
-            }
-            Value::Map(map) => {
-                values.extend(map.values());
-                map.keys().map(|key| key.len()).sum()
-            }
-            _ => 0,
-        };
-        total = total.saturating_add((size_of::<Value>() + content) as u64);
-    }
-    total
+    let limit = limit.saturating_add(memory_of(frame.outer.iter().flatten(), u64::MAX));
+    memory_of(cycle.back_slots.iter().filter_map(|slot| frame.slots[*slot as usize].as_ref()), limit) > limit
 }

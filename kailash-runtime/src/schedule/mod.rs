@@ -19,7 +19,9 @@ mod scopes;
 mod state;
 #[cfg(all(test, feature = "testing"))]
 mod tests;
+mod value_limit;
 
 pub(crate) use cycle_limits::{TimeCheck, TimedCycle};
 pub(crate) use frame::{Lineage, Status};
 pub(crate) use state::{Failure, Note, Ready, Schedule, SuspendedAttempt, too_many};
+pub(crate) use value_limit::{MAX_REPETITION, REPETITION_ABOVE};

@@ -23,6 +23,13 @@ pub(super) struct EachState {
     outer: Vec<Option<Value>>,
 }
 
+impl EachState {
+    /// The values that it holds.
+    pub(super) fn values(&self) -> impl Iterator<Item = &Value> {
+        self.items.as_slice().iter().chain(&self.results).chain(self.outer.iter().flatten())
+    }
+}
+
 /// What keeps a failure from being one of the run.
 pub(super) enum Catcher {
     /// The foreach `each`, which makes null of its item in `frame`.
@@ -65,6 +72,7 @@ impl Schedule {
             }
             Work::Each(each) => match inputs.list(each.items as usize) {
                 Ok(items) => {
+                    self.meter.grow(2 * size_of_val(items.as_slice()) as u64);
                     let results = vec![Value::Null; items.len()];
                     let (items, outer) = (items.into_iter(), outer(&mut inputs));
                     self.each.insert(unit, EachState { items, started: 0, under_way: 0, results, outer });
@@ -105,9 +113,17 @@ impl Schedule {
         if self.each.get(&unit).is_some_and(|state| state.under_way == 0)
             && let Some(state) = self.each.remove(&unit)
         {
-            self.note(|| Note::Closed(unit));
-            self.complete(unit, Outputs::one(Value::list(state.results)));
+            self.complete_scope(unit, Outputs::one(Value::list(state.results)));
         }
+    }
+
+    /// Completes a nested workflow or a foreach, unless its outputs exceed the limit for values.
+    fn complete_scope(&mut self, unit: UnitKey, outputs: Outputs) {
+        if let Err(error) = self.count_outputs(&outputs) {
+            return self.fail(unit, error);
+        }
+        self.note(|| Note::Closed(unit));
+        self.complete(unit, outputs);
     }
 
     /// What follows when every unit of frame `number` is done.
@@ -130,10 +146,7 @@ impl Schedule {
                         .map_err(|error| Caught { unit: self.name(unit), error }),
                 };
                 match (outcome, nested.error_at) {
-                    (Ok(outputs), _) => {
-                        self.note(|| Note::Closed(unit));
-                        self.complete(unit, outputs.into_iter().collect());
-                    }
+                    (Ok(outputs), _) => self.complete_scope(unit, outputs.into_iter().collect()),
                     (Err(caught), Some(at)) => {
                         self.note(|| Note::Closed(unit));
                         self.complete(unit, told(nested, at, caught));

@@ -17,6 +17,7 @@ use super::{
     frame::{Frame, Lineage, Status},
     gather::gather,
     scopes::{Catcher, EachState},
+    value_limit::{FRAME_BYTES, ValueMeter},
 };
 use crate::plan::{Bound, Plan, Unit, Work};
 
@@ -84,6 +85,7 @@ pub(crate) struct Schedule {
     ready: VecDeque<UnitKey>,
     pub(super) each: HashMap<UnitKey, EachState>,
     pub(super) timed: TimedCycles,
+    pub(super) meter: ValueMeter,
     policy: FailurePolicy,
     failures: Vec<Failure>,
     stopped: bool,
@@ -112,6 +114,7 @@ impl Schedule {
             ready: VecDeque::new(),
             each: HashMap::new(),
             timed: TimedCycles::default(),
+            meter: ValueMeter::default(),
             policy,
             failures: Vec::new(),
             stopped: false,
@@ -311,6 +314,7 @@ impl Schedule {
     pub(super) fn enter(&mut self, frame: Frame) {
         let number = u32::try_from(self.frames.len()).unwrap_or(u32::MAX);
         self.lineage.add(&frame);
+        self.meter.grow(FRAME_BYTES);
         if let Some(around) = frame.parent.and_then(|unit| self.frames[unit.frame as usize].as_mut()) {
             around.opened.push(number);
         }

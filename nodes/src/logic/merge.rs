@@ -104,6 +104,14 @@ fn merge(mut inputs: Inputs, cx: &Context) -> Result<Outcome> {
     if skip_none {
         given.retain(|value| !value.is_null());
     }
+    if given.len() > 1 {
+        // One list may be given five times, and each number of an array becomes a value.
+        let length = |value: &Value| {
+            value.as_array().map_or_else(|| value.as_list().map_or(0, <[_]>::len), |array| array.len())
+        };
+        let count: usize = given.iter().map(length).sum();
+        cx.check_value_bytes("the merged items", (count as u64).saturating_mul(size_of::<Value>() as u64))?;
+    }
     let merged = match given.len() {
         0 => Value::Null,
         1 => given.swap_remove(0),

@@ -80,10 +80,12 @@ impl<'t> Characters<'t> {
 }
 
 /// The chunks of `text`, in characters. Laid side by side without what they repeat, they are the whole text.
-pub(super) fn chunks(text: &Characters<'_>, cut: Cut<'_>) -> Vec<Range<usize>> {
-    let mut chunks: Vec<Range<usize>> = Vec::new();
+pub(super) fn chunks(text: &Characters<'_>, cut: Cut<'_>) -> impl Iterator<Item = Range<usize>> {
     let (mut start, mut covered) = (0, 0);
-    while covered < text.len() {
+    std::iter::from_fn(move || {
+        if covered >= text.len() {
+            return None;
+        }
         let furthest = start + cut.size;
         let (end, whole) = if furthest >= text.len() {
             (text.len(), true)
@@ -93,7 +95,7 @@ pub(super) fn chunks(text: &Characters<'_>, cut: Cut<'_>) -> Vec<Range<usize>> {
             });
             ends.next().unwrap_or((furthest, false))
         };
-        chunks.push(start..end);
+        let chunk = start..end;
         covered = end;
         // What is repeated may not reach back to the beginning of the chunk: the next one must begin later.
         let earliest = end.saturating_sub(cut.overlap).max(start + 1);
@@ -101,8 +103,8 @@ pub(super) fn chunks(text: &Characters<'_>, cut: Cut<'_>) -> Vec<Range<usize>> {
         let separators = cut.separators.iter().filter(|separator| !(whole && separator.is_empty()));
         let mut starts = separators.filter_map(|separator| text.first_end(separator, earliest, end));
         start = starts.next().unwrap_or(end);
-    }
-    chunks
+        Some(chunk)
+    })
 }
 
 #[cfg(test)]
@@ -115,7 +117,7 @@ mod tests {
 
     fn cut(text: &str, size: usize, overlap: usize) -> Vec<&str> {
         let text = Characters::new(text);
-        let chunks = chunks(&text, Cut { size, overlap, separators: &SEPARATORS });
+        let chunks: Vec<_> = chunks(&text, Cut { size, overlap, separators: &SEPARATORS }).collect();
         chunks.iter().map(|chunk| text.slice(chunk)).collect()
     }
 
@@ -154,7 +156,7 @@ mod tests {
         ) {
             let overlap = overlap.min(size - 1);
             let text = Characters::new(&text);
-            let chunks = chunks(&text, Cut { size, overlap, separators: &SEPARATORS });
+            let chunks: Vec<_> = chunks(&text, Cut { size, overlap, separators: &SEPARATORS }).collect();
             let (mut covered, mut last_start) = (0, None);
             let mut restored = String::new();
             for chunk in &chunks {

@@ -11,6 +11,9 @@ use super::split::{Characters, Cut, chunks};
 
 const SEPARATORS: [&str; 5] = ["\n\n", "\n", ". ", " ", ""];
 
+/// The memory of a chunk without its text: a map of four entries.
+const CHUNK_BYTES: u64 = 336;
+
 /// Splits a text into chunks of at most a number of characters, at paragraphs, lines, sentences or words.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -48,7 +51,7 @@ impl NodeType for TextSplitter {
     }
 }
 
-fn split(mut inputs: Inputs, _: &Context) -> Result<Outcome> {
+fn split(mut inputs: Inputs, cx: &Context) -> Result<Outcome> {
     let text = inputs.text(0)?;
     let size = count(&inputs, 1, "chunk_size", 1000)?;
     let overlap = count(&inputs, 2, "chunk_overlap", 200)?;
@@ -65,7 +68,14 @@ fn split(mut inputs: Inputs, _: &Context) -> Result<Outcome> {
     });
     let separators = separators.collect::<Result<Vec<_>>>()?;
     let text = Characters::new(&text);
-    let cut = chunks(&text, Cut { size, overlap, separators: &separators });
+    let (mut cut, mut bytes) = (Vec::new(), 0_u64);
+    for span in chunks(&text, Cut { size, overlap, separators: &separators }) {
+        // With a large overlap, each character stands in many chunks.
+        bytes += CHUNK_BYTES + text.slice(&span).len() as u64;
+        cx.check_value_bytes("the chunks", bytes)?;
+        cx.check()?;
+        cut.push(span);
+    }
     let chunks: Value = cut
         .iter()
         .enumerate()

@@ -38,6 +38,15 @@ pub(in crate::cli) enum Work {
     Resume { past: Box<Past>, journal: Journal },
 }
 
+/// The limit for the values of a run that has the machine to itself. Only a build with the monitor can read its memory.
+fn machine_limit() -> Option<u64> {
+    #[cfg(feature = "edge")]
+    let usable = kailash_edge::monitor::collect::usable_memory();
+    #[cfg(not(feature = "edge"))]
+    let usable: Option<u64> = None;
+    usable.map(|bytes| bytes / 4 * 3)
+}
+
 /// Runs `workflow`, and prints what it gave or why it did not.
 pub(in crate::cli) fn out(
     how: &How,
@@ -49,6 +58,9 @@ pub(in crate::cli) fn out(
     let mut settings = Settings { timeout: how.timeout, hooks: listener.hooks(), ..Chosen::settings(how) };
     if let Some(most) = how.max_concurrency {
         settings.max_concurrency = most as usize;
+    }
+    if let Some(most) = how.max_value_bytes.or_else(machine_limit) {
+        settings.max_value_bytes = most;
     }
     let executor = executor(&how.runtime).context("cannot make an executor")?;
     let signals = signals::install().context("cannot listen for signals")?;

@@ -31,6 +31,9 @@ pub(in crate::cli) struct How {
     /// How many async nodes may be under way at a time
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(in crate::cli) max_concurrency: Option<u32>,
+    /// The memory that the values of the run may take [default: three quarters of the machine's]
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+    pub(in crate::cli) max_value_bytes: Option<u64>,
     /// No progress and no warnings on stderr
     #[arg(short, long)]
     pub(in crate::cli) quiet: bool,

@@ -154,6 +154,10 @@ pub struct RunsSection {
     pub max_crashes: u32,
     /// The most async nodes of one run under way at a time.
     pub max_concurrency: usize,
+    /// The memory that the values of one run may take, in bytes. Without it: half of the memory that the host may use, and
+    /// 16 GiB at most.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_value_bytes: Option<u64>,
     /// The longest time for one run, in seconds; 0 sets no limit.
     pub timeout_s: u64,
     /// How long it takes, in seconds, until runs that stood still when the host began have all the places that they may have,
@@ -264,6 +268,7 @@ impl Default for RunsSection {
             max_suspended: 250_000,
             max_crashes: 2,
             max_concurrency: 64,
+            max_value_bytes: None,
             timeout_s: 0,
             slow_start_s: 10,
         }

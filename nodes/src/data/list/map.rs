@@ -1,7 +1,7 @@
 //! `Map`: each item of a list changed by an operation or an expression.
 
 use kailash_core::{
-    Error, Kind, Result, Text, Value,
+    Error, Kind, Result, Size, Text, Value,
     comparison::{as_number, not_a_number},
     expr::Expr,
     node::{
@@ -75,12 +75,16 @@ impl NodeType for MapItems {
             let needed = change.field.as_ref().filter(|_| !optional && change.expression.is_none());
             needed.map_or(Ok(()), |field| field.check_in(&items, cx))?;
             let first = cx.first_index(items.len());
+            let (limit, mut bytes) = (cx.max_value_bytes(), 0_u64);
             for (index, item) in items.iter_mut().enumerate() {
                 let index = first + index;
                 if index.is_multiple_of(CHECK_EVERY) {
                     cx.check()?;
                 }
-                change.apply(item, index)?;
+                bytes = bytes.saturating_add(change.apply(item, index, limit)?);
+                if bytes > limit {
+                    return Err(Size::exceeded("the changed items", limit));
+                }
             }
             Ok(Outcome::Done(Outputs::one(items)))
         };
@@ -110,10 +114,11 @@ impl<'a> Change<'a> {
         Ok(Self { field, target, operation, value, expression })
     }
 
-    fn apply(&self, item: &mut Value, index: usize) -> Result<()> {
+    /// Changes `item`, and returns the bytes of the new value; measuring stops above `limit`.
+    fn apply(&self, item: &mut Value, index: usize, limit: u64) -> Result<u64> {
         let result = match (self.expression, &self.field) {
             (Some(expression), _) => eval(expression, item, index)?,
-            (None, None) if item.as_map().is_some() => return Ok(()),
+            (None, None) if item.as_map().is_some() => return Ok(0),
             (None, field) => {
                 let before = match field {
                     Some(field) if item.as_map().is_some() => field.of(item).unwrap_or_default(),
@@ -122,13 +127,14 @@ impl<'a> Change<'a> {
                 self.operation.apply(before, &self.value).map_err(|error| at_item(error, index))?
             }
         };
+        let bytes = Size::of(&result, limit).bytes;
         match (item, &self.target) {
             (Value::Map(map), Some(target)) => {
                 std::sync::Arc::make_mut(map).insert(target, result);
             }
             (item, _) => *item = result,
         }
-        Ok(())
+        Ok(bytes)
     }
 }
 

@@ -72,6 +72,7 @@ impl NodeType for Window {
                     cx.check()?;
                 }
                 windows.extend(cutter.push(item));
+                cutter.check_size(windows.len(), cx)?;
             }
             windows.extend(cutter.rest());
             Ok(Outcome::Done(Outputs::one(windows)))
@@ -118,6 +119,14 @@ impl Cutter {
         Some(window)
     }
 
+    /// Refuses `count` windows that would not fit in memory: with overlap, each item stands in many of them.
+    fn check_size(&self, count: usize, cx: &Context) -> Result<()> {
+        cx.check_value_bytes(
+            "the windows",
+            (count as u64).saturating_mul((self.size * size_of::<Value>()) as u64),
+        )
+    }
+
     fn rest(&mut self) -> Option<Value> {
         (self.partial && self.held.len() > self.seen).then(|| self.window())
     }
@@ -131,9 +140,12 @@ impl Cutter {
 
 #[async_trait]
 impl Stage for Cutter {
-    async fn process(&mut self, _: usize, items: Vec<Item>, _: &Context, out: &mut dyn Emit) -> Result<()> {
-        let windows: Vec<Item> =
-            items.into_iter().filter_map(|item| self.push(item.value)).map(Item::from).collect();
+    async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
+        let mut windows = Vec::new();
+        for item in items {
+            windows.extend(self.push(item.value).map(Item::from));
+            self.check_size(windows.len(), cx)?;
+        }
         if windows.is_empty() { Ok(()) } else { out.emit(0, windows).await }
     }
 

@@ -23,6 +23,9 @@ pub(super) struct Plan {
     pub(super) max_rows: usize,
 }
 
+/// The memory of one entry of a row, without the text in it.
+const CELL_BYTES: u64 = 56;
+
 impl Plan {
     /// The right side, ready to be looked up.
     ///
@@ -101,6 +104,7 @@ pub(super) fn join(plan: &Plan, left: Vec<Value>, right: Vec<Value>, cx: &Contex
         check.add(&plan.left, row);
     }
     check.finish(&plan.left, "left", columns.names())?;
+    let row_bytes = CELL_BYTES * (columns.names().len() + table.columns.names().len()) as u64;
     let mut joiner = Joiner::new(plan, table, columns)?;
 
     // Counted before any row is made: keys that stand often on both sides give more rows than any memory holds.
@@ -114,6 +118,8 @@ pub(super) fn join(plan: &Plan, left: Vec<Value>, right: Vec<Value>, cx: &Contex
         if count > plan.max_rows && plan.how != How::Anti {
             return Err(too_many(plan.max_rows, index + 1, left.len()));
         }
+        let each = if plan.how == How::Anti { size_of::<u32>() as u64 } else { row_bytes };
+        cx.check_value_bytes("the joined rows", (count as u64).saturating_mul(each))?;
         matches.push(found);
     }
     let mut rows = Vec::new();

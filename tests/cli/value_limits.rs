@@ -1,0 +1,166 @@
+//! Documents that would exhaust the memory fail with a clear error, in a real host and in `kailash run`.
+
+use reqwest::Client;
+use serde_json::{Map, Value, json};
+
+use crate::{
+    serve::Serving,
+    support::{ADD, Folder, Said},
+};
+
+/// The address space of the processes, in MiB: a missing limit ends them instead of the machine.
+const ADDRESS_SPACE: u64 = 2048;
+const LIMIT: &str = "8388608";
+
+fn expression(source: &str) -> Value {
+    json!({"type": "Expression", "config": {"expression": source}})
+}
+
+/// A document in which `first` feeds the input `input` of a node `last`.
+fn feeding(first: &str, last: &Value, input: &str) -> Value {
+    json!({"format": "1.0", "nodes": {"first": expression(first), "last": last},
+        "connections": [{"from": "first.result", "to": format!("last.{input}")}]})
+}
+
+/// A chain of `first` and `count` nodes that evaluate `step` for the `x` before them.
+fn chain(first: &str, step: &str, count: usize) -> Value {
+    let node = |at| (format!("n{at}"), expression(if at == 0 { first } else { step }));
+    let nodes: Map<String, Value> = (0..=count).map(node).collect();
+    let link = |at| json!({"from": format!("n{at}.result"), "to": format!("n{}.x", at + 1)});
+    json!({"format": "1.0", "nodes": nodes, "connections": (0..count).map(link).collect::<Vec<_>>()})
+}
+
+fn for_each(inner: &str) -> Value {
+    json!({"type": "ForEach", "config": {"item": "one.x", "output": "one.result", "max_concurrency": 2,
+        "workflow": {"format": "1.0", "nodes": {"one": expression(inner)}}}})
+}
+
+fn run(document: &Value) -> Said {
+    let folder = Folder::with("w.json", document.to_string());
+    folder.write("rows.jsonl", "1\n".repeat(9999));
+    let arguments = ["run", "w.json", "--json", "--max-value-bytes", LIMIT];
+    Said::of(folder.limited(ADDRESS_SPACE, &arguments).output().unwrap())
+}
+
+/// A host that is killed when the test ends.
+struct Host(Serving);
+
+impl Host {
+    fn start(folder: &Folder, settings: &[&str]) -> Self {
+        let arguments = [&["serve", "--data", "data", "--listen", "127.0.0.1:0"], settings].concat();
+        Self(Serving::of(folder.limited(ADDRESS_SPACE, &arguments), &Client::new()))
+    }
+
+    /// Registers `document` and returns the answer to a run of it.
+    async fn execute(&self, name: &str, document: &Value) -> Value {
+        let url = format!("{}/workflows/{name}", self.0.url);
+        let registered = Client::new().put(&url).json(document).send().await.unwrap();
+        assert!(registered.status().is_success(), "{name}: {}", registered.text().await.unwrap());
+        let answer = Client::new().post(format!("{url}/execute")).json(&json!({})).send().await.unwrap();
+        answer.json().await.unwrap()
+    }
+
+    async fn assert_answers(&self) {
+        let answer = self.execute("add", &serde_json::from_str(ADD).unwrap()).await;
+        assert_eq!(answer["outputs"]["sum"]["result"], 3, "{answer}");
+    }
+}
+
+impl Drop for Host {
+    fn drop(&mut self) {
+        drop(self.0.child.kill());
+        drop(self.0.child.wait());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_host_fails_runs_that_would_exhaust_its_memory_and_keeps_answering() {
+    let looped = |body: &str| {
+        let template =
+            format!("{{% set ns = namespace(v='x') %}}{{% for i in range(9999) %}}{body}{{% endfor %}}");
+        json!({"format": "1.0", "nodes": {"fill": {"type": "Template", "config": {"template": template}}}})
+    };
+    let folder = Folder::new();
+    let host = Host::start(&folder, &[]);
+    for (name, document, code) in [
+        ("joined", looped("{% set ns.v = ns.v ~ ns.v %}"), "template.memory"),
+        ("block", looped("{% set ns.v %}{{ ns.v }}{{ ns.v }}{% endset %}"), "template.text"),
+        ("twice", looped("{% set ns.v = [ns.v, ns.v] %}"), "template.memory"),
+        ("deep", looped("{% set ns.v = [ns.v] %}"), "value.depth"),
+        ("repeated", chain("[1] * 99999999", "", 0), "expression.memory"),
+        ("doubled", chain("'x' * 1000", "[x, x]", 60), "value.repeated"),
+    ] {
+        let answer = host.execute(name, &document).await;
+        let error = &answer["errors"][0];
+        assert_eq!((&error["kind"], &error["code"]), (&json!("limit"), &json!(code)), "{name}: {error}");
+        assert!(error["node"].is_string() && error["hint"].is_string(), "{name}: {error}");
+        assert!(answer.to_string().len() < 10_000, "{name}");
+        host.assert_answers().await;
+    }
+    drop(host);
+    Host::start(&folder, &[]).assert_answers().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_host_applies_its_limit_to_runs_and_to_their_answers() {
+    let folder = Folder::new();
+    let host = Host::start(&folder, &["--set", &format!("runs.max_value_bytes={LIMIT}")]);
+    let answer = host.execute("copies", &chain("'x' * 3000000", "x ~ '!'", 5)).await;
+    let error = &answer["errors"][0];
+    assert_eq!((&error["node"], &error["code"]), (&json!("n2"), &json!("value.memory")), "{error}");
+    assert!(error["message"].as_str().unwrap().contains("8 MiB"), "{error}");
+    assert!(error["hint"].as_str().unwrap().contains("runs.max_value_bytes"), "{error}");
+
+    let answer = host.execute("passed", &chain("'x' * 3000000", "x", 5)).await;
+    assert_eq!(
+        (&answer["status"], &answer["errors"][0]["code"]),
+        (&json!("completed"), &json!("run.outputs"))
+    );
+    assert!(answer.get("outputs").is_none());
+}
+
+#[test]
+fn shared_and_dropped_values_do_not_add_up() {
+    let cycle = json!({"format": "1.0", "nodes": {"turn": expression("('x' * 1000000) ~ (x|default('')|length)")},
+        "connections": [{"from": "turn.result", "to": "turn.x", "cycle": {"max_iterations": 40}}]});
+    let items = json!({"type": "ForEach", "config": {"item": "n0.x", "output": "n1.result", "max_concurrency": 2,
+        "workflow": chain("('x' * 1000000) ~ x", "x|length", 1)}});
+    for document in [chain("['x' * 1000] * 1000", "x", 20), cycle, feeding("range(40)", &items, "items")] {
+        let said = run(&document);
+        assert_eq!(said.code, 0, "{document}: {}", said.err);
+    }
+}
+
+#[test]
+fn nodes_that_multiply_their_input_stop_at_the_limit() {
+    let map = json!({"type": "Map", "config": {"expression": "'x' * 1000000"}});
+    let window = json!({"type": "Window", "config": {"size": 40_000, "step": 1}});
+    let splitter =
+        json!({"type": "TextSplitter", "config": {"chunk_size": 100_000, "chunk_overlap": 99_999}});
+    let join = json!({"type": "Join", "config": {"on": "k", "max_rows": 1_000_000_000, "right": vec![json!({"k": 1}); 9000]}});
+    let streamed = |last: &Value, input: &str| {
+        json!({"format": "1.0",
+            "nodes": {"read": {"type": "JSONLinesReader", "config": {"file_path": "rows.jsonl"}}, "last": last},
+            "connections": [{"from": "read.data", "to": format!("last.{input}"), "stream": true}]})
+    };
+    for (document, subject) in [
+        (feeding("range(9999)", &map, "data"), "the changed items"),
+        (feeding("range(9999) * 8", &window, "data"), "the windows"),
+        (feeding("'x' * 1000000", &splitter, "text"), "the chunks"),
+        (feeding("[{'k': 1}] * 9000", &join, "left"), "the joined rows"),
+        (feeding("range(9999)", &for_each("('x' * 1000000) ~ x"), "items"), "with this output"),
+        (streamed(&expression("'x' * 1000000"), "item"), "one batch of items"),
+        (streamed(&expression("'x' * 2000"), "item"), "at the end of the stream"),
+    ] {
+        let said = run(&document);
+        assert_eq!(
+            (said.code, said.codes()),
+            (1, vec!["value.memory".to_owned()]),
+            "{subject}: {}",
+            said.err
+        );
+        let error = &said.json()["errors"][0];
+        assert!(error["message"].as_str().unwrap().contains(subject), "{error}");
+        assert!(error["node"].as_str().unwrap().starts_with("last"), "{error}");
+    }
+}
