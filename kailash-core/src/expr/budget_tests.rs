@@ -169,9 +169,12 @@ fn the_longest_allowed_chains_fit_the_stack() {
 
 #[test]
 fn operands_that_made_the_engine_panic_are_errors_or_results() {
-    for source in
-        ["{{ 1 is divisibleby(0) }}", "{% for a in [1] %}{{ loop.cycle() }}{% endfor %}", "{{ debug() }}"]
-    {
+    for source in [
+        "{{ 1 is divisibleby(0) }}",
+        "{% for a in [1] %}{{ loop.cycle() }}{% endfor %}",
+        "{{ debug() }}",
+        "{{ '%.99999f'|format(3) }}",
+    ] {
         let error = fill(source).expect_err(source);
         assert!(error.code() == "template.eval" && !error.message().contains("panic"), "{source}: {error}");
     }

@@ -159,9 +159,23 @@ pub(super) fn format(
     // A width may be any number, and each makes that much text.
     let widths = numbers.map(|digits| digits.parse::<usize>().unwrap_or(usize::MAX));
     within(widths.fold(0, usize::saturating_add))?;
+    if pattern.split('%').skip(1).filter_map(precision).any(|digits| digits > MAX_PRECISION) {
+        return Err(refused(format!("a format has a precision of {MAX_PRECISION} at most")));
+    }
     let made = filters::format(state, text, values)?;
     within(made.as_str().map_or(0, str::len))?;
     Ok(made)
+}
+
+/// The highest precision of a format. Above it the engine panics for integers.
+const MAX_PRECISION: usize = 65_535;
+
+/// The precision in what follows a `%`, such as the 2 of `(price)08.2f`.
+fn precision(format: &str) -> Option<usize> {
+    let unnamed = if format.starts_with('(') { format.split_once(')')?.1 } else { format };
+    let is_flag = |sign: char| sign.is_ascii_digit() || "#-+ ".contains(sign);
+    let digits = unnamed.trim_start_matches(is_flag).strip_prefix('.')?;
+    digits.split(|sign: char| !sign.is_ascii_digit()).next()?.parse().ok()
 }
 
 /// The items in lists of `count`, the last one filled up with `filler` if that is given.
