@@ -234,5 +234,5 @@ fn a_template_that_would_break_the_stack_or_fill_the_memory_is_refused() {
     let template = "{% for i in range(9000) %}{{ 'x' * 100000 }}{% endfor %}";
     let document = serde_json::json!({"format": "1.0", "nodes": {"t": {"type": "Template", "config": {"template": template}}}});
     let folder = Folder::with("t.json", document.to_string());
-    assert_eq!(folder.kailash(&["run", "t.json", "--json"]).codes(), ["template.eval"]);
+    assert_eq!(folder.kailash(&["run", "t.json", "--json"]).codes(), ["template.text"]);
 }
