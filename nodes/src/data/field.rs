@@ -10,7 +10,7 @@ use kailash_core::{
 };
 
 /// How many items are worked on between two looks at whether to go on.
-pub(crate) const CHECK_EVERY: usize = 4096;
+pub(crate) const CHECK_EVERY: usize = 16;
 
 /// How many items are looked at for similar names.
 const SAMPLE: usize = 100;

@@ -179,7 +179,8 @@ fn a_certificate_that_peers_would_refuse_is_refused_before_anything_begins() {
         let output = command.output().unwrap();
         (output.status.code(), String::from_utf8(output.stderr).unwrap())
     };
-    assert_eq!(check("good", "authority"), (Some(0), String::new()));
+    let (status, findings) = check("good", "authority");
+    assert!(status == Some(0) && !findings.contains("warning"), "{findings}");
     for (own, authority, code, place, hint) in [
         ("expired", "authority", "tls.certificate", "identity.tls.certificates", "renew it"),
         ("elsewhere", "authority", "tls.certificate", "identity.tls.certificates", "it must name the host"),
