@@ -136,7 +136,7 @@ impl Error {
         Self(Box::new(Inner {
             kind,
             code: code.into(),
-            message: message.into(),
+            message: crate::secrets::mask_urls(message.into()),
             retry: kind.default_retry(),
             place: None,
             hint: None,
@@ -203,7 +203,7 @@ impl Error {
     /// The same error with the place it concerns, for people: `config.file_path`, `line 3`.
     #[must_use]
     pub fn at(mut self, place: impl Into<String>) -> Self {
-        self.0.place = Some(place.into());
+        self.0.place = Some(crate::secrets::mask_urls(place.into()));
         self
     }
 

@@ -18,6 +18,7 @@ pub mod import;
 pub mod log;
 pub mod node;
 mod registry;
+pub mod secrets;
 mod services;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -30,7 +31,7 @@ pub mod workflow;
 pub use error::{Error, ErrorKind, Result, Retry};
 pub use event::{Event, RunStatus};
 pub use id::{RunId, Step, UnitId};
-pub use registry::{NodeConfig, RegisteredType, Registry, nearest};
+pub use registry::{NodeConfig, NodeGuard, RegisteredType, Registry, nearest};
 pub use services::{Services, ServicesBuilder};
 pub use trace::{AnswerSpan, TraceParent};
 pub use value::{

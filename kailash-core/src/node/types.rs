@@ -50,6 +50,12 @@ pub trait NodeType: DeserializeOwned + JsonSchema + Send + Sync + 'static {
     fn overrides() -> &'static [(&'static str, &'static [&'static str])] {
         &[]
     }
+
+    /// Inputs whose value the node runs as code. On a host only callers who may change documents can set them.
+    #[must_use]
+    fn code_inputs() -> &'static [&'static str] {
+        &[]
+    }
 }
 
 /// What [`NodeType::configure`] sees and may change.

@@ -1,10 +1,12 @@
 //! The registry: node types by name, registered explicitly.
 
+mod guard;
 mod registered;
 mod suggest;
 
 use std::{collections::HashMap, sync::Arc};
 
+pub use guard::NodeGuard;
 pub use registered::{NodeConfig, RegisteredType};
 pub use suggest::nearest;
 
@@ -19,6 +21,7 @@ pub struct Registry {
     types: Vec<Arc<RegisteredType>>,
     names: HashMap<String, usize>,
     announced: HashMap<&'static str, String>,
+    guards: Vec<Arc<dyn NodeGuard>>,
 }
 
 impl Registry {
@@ -45,7 +48,33 @@ impl Registry {
         spec: Spec,
         build: impl Fn(&BuildContext<'_>) -> Result<Body> + Send + Sync + 'static,
     ) -> Result<()> {
-        self.add(&Arc::new(RegisteredType::of_body(spec, build)))
+        self.register_code_body(spec, &[], build)
+    }
+
+    /// [`Registry::register_body`] for a type that runs inputs as code; see [`NodeType::code_inputs`].
+    ///
+    /// # Errors
+    /// As [`Registry::register`].
+    pub fn register_code_body(
+        &mut self,
+        spec: Spec,
+        code_inputs: &'static [&'static str],
+        build: impl Fn(&BuildContext<'_>) -> Result<Body> + Send + Sync + 'static,
+    ) -> Result<()> {
+        self.add(&Arc::new(RegisteredType::of_body(spec, code_inputs, build)))
+    }
+
+    /// Has `guard` check every node that is configured from now on. Clones of the registry keep it.
+    pub fn guard(&mut self, guard: impl NodeGuard + 'static) {
+        self.guards.push(Arc::new(guard));
+    }
+
+    /// Asks the guards whether a node type may read the file at `path` while it is configured.
+    ///
+    /// # Errors
+    /// The refusal of a guard.
+    pub fn check_file(&self, path: &std::path::Path) -> Result<()> {
+        self.guards.iter().try_for_each(|guard| guard.check_file(path))
     }
 
     fn add(&mut self, registered: &Arc<RegisteredType>) -> Result<()> {

@@ -46,6 +46,7 @@ pub struct RegisteredType {
     only: Option<SharedNode>,
     /// Inputs that take the place of others, each with these.
     overrides: &'static [(&'static str, &'static [&'static str])],
+    code_inputs: &'static [&'static str],
 }
 
 /// A type that is nothing but a body.
@@ -72,11 +73,13 @@ impl RegisteredType {
             sdk: T::sdk,
             only: None,
             overrides: T::overrides(),
+            code_inputs: T::code_inputs(),
         }
     }
 
     pub(crate) fn of_body(
         spec: Spec,
+        code_inputs: &'static [&'static str],
         build: impl Fn(&BuildContext<'_>) -> Result<Body, Error> + Send + Sync + 'static,
     ) -> Self {
         Self {
@@ -87,6 +90,7 @@ impl RegisteredType {
             sdk: |_| SdkNode::new(),
             only: Some(Arc::new(Bodied(build))),
             overrides: &[],
+            code_inputs,
         }
     }
 
@@ -118,6 +122,12 @@ impl RegisteredType {
         self.overrides.iter().find(|(input, _)| *input == name).map_or(&[], |(_, others)| *others)
     }
 
+    /// The inputs whose value the type runs as code.
+    #[must_use]
+    pub fn code_inputs(&self) -> &'static [&'static str] {
+        self.code_inputs
+    }
+
     /// Reads a document's config.
     ///
     /// # Errors
@@ -128,6 +138,11 @@ impl RegisteredType {
         registry: &Registry,
         nesting: &Nesting,
     ) -> Result<NodeConfig, Vec<Issue>> {
+        let refusals: Vec<Issue> =
+            registry.guards.iter().flat_map(|guard| guard.check(&self.spec, config)).collect();
+        if !refusals.is_empty() {
+            return Err(refusals);
+        }
         (self.configure)(self, config, registry, nesting)
     }
 }

@@ -66,6 +66,8 @@ pub(crate) fn validate(
         check.issues.push(cycles::unmarked_issue(&path, &document).at("connections"));
     }
     check.doubly_fed(&nodes, &edges);
+    check.connected_code(&nodes, &edges);
+    check.secrets(&nodes);
     let inputs = check.inputs(&mut nodes, &edges);
     let Check { mut issues, cycles, .. } = check;
     issues.sort_by_key(|issue| !issue.is_error());

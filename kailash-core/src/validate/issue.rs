@@ -44,7 +44,7 @@ impl Issue {
             severity: Severity::Error,
             code: code.into(),
             node: None,
-            message: message.into(),
+            message: crate::secrets::mask_urls(message.into()),
             hint: None,
             place: None,
             kind: ErrorKind::Invalid,

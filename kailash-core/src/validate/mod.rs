@@ -8,6 +8,7 @@ mod input_tests;
 mod inputs;
 mod issue;
 mod nesting;
+mod secrets;
 #[cfg(test)]
 mod tests;
 

@@ -3,10 +3,11 @@
 use serde_json::{Map, Value as Json, json};
 
 use super::{OpenInputs, Workflow};
+use crate::secrets::mask_json;
 
 impl Workflow {
     /// The JSON Schema (draft 2020-12) of the parameters of a run: the declared inputs by name. A document that declares none
-    /// has for each node an object of its inputs, those with a connection included.
+    /// has for each node an object of its inputs, those with a connection included. Defaults that hold a secret are left out.
     #[must_use]
     pub fn input_schema(&self) -> Json {
         self.schema_of(|_, _| true)
@@ -24,7 +25,7 @@ impl Workflow {
                     if let Some(default) = self.document().parameters.get(&input.draft.name) {
                         property["default"] = serde_json::to_value(default).unwrap_or_default();
                     }
-                    (input.draft.name.to_string(), property)
+                    (input.draft.name.to_string(), without_secret(&input.draft.name, property))
                 });
                 let required = declared.iter().filter(|input| input.required);
                 (properties.collect(), required.map(|input| input.draft.name.as_str().into()).collect())
@@ -52,7 +53,7 @@ impl Workflow {
                 if let Some(given) = given.and_then(|given| serde_json::to_value(&given).ok()) {
                     property["default"] = given;
                 }
-                inputs.insert(port.name.to_string(), property);
+                inputs.insert(port.name.to_string(), without_secret(&port.name, property));
             }
             if !required.is_empty() {
                 nodes_in_need.push(node.id.as_str().into());
@@ -65,6 +66,19 @@ impl Workflow {
         }
         (properties, nodes_in_need)
     }
+}
+
+/// The schema of input `name` without a default that holds a secret. A masked default would be sent back by forms.
+fn without_secret(name: &str, mut property: Json) -> Json {
+    let Some(default) = property.get("default") else { return property };
+    let mut masked = json!({ name: { "default": default } });
+    mask_json(&mut masked);
+    if masked[name]["default"] != *default
+        && let Some(fields) = property.as_object_mut()
+    {
+        fields.remove("default");
+    }
+    property
 }
 
 impl OpenInputs<'_> {

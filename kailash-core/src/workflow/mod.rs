@@ -1,6 +1,7 @@
 //! Workflows: as written (`Document`), as assembled (`WorkflowBuilder`), and validated (`Workflow`).
 
 mod builder;
+mod code;
 mod cycle_limits;
 mod document;
 mod graph;

@@ -3,10 +3,12 @@
 use std::collections::HashSet;
 
 use super::{Node, Workflow};
-use crate::{Value, node::Scope};
+use crate::{Value, node::Scope, secrets};
 
 /// The parameter of node types for code that holds values by the names that the code uses.
 const VARIABLES: &str = "variables";
+/// The inputs that say where a request goes.
+const DESTINATIONS: [&str; 2] = ["url", "base_url"];
 
 /// Why an input is closed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,12 +28,17 @@ pub enum Closed {
         /// The other input.
         input: &'static str,
     },
+    /// Its value is run as code.
+    Code,
+    /// It says where a request goes, and the config of its node holds a secret that goes with the request.
+    SecretDestination,
 }
 
 /// Which inputs of a workflow are closed.
 ///
 /// Values under the document's own `parameters` are defaults: they close nothing. An input that only a cycle feeds is open,
-/// because nothing else gives its first value. So is one that the document declares under `inputs`.
+/// because nothing else gives its first value. So is one that the document declares under `inputs`, unless it
+/// takes code.
 #[derive(Debug)]
 pub struct OpenInputs<'w> {
     pub(super) workflow: &'w Workflow,
@@ -55,6 +62,9 @@ impl<'w> OpenInputs<'w> {
         if input.is_some_and(|input| self.connected.contains(&(node, input))) {
             return Some(Closed::Connected);
         }
+        if described.runs_as_code(name) {
+            return Some(Closed::Code);
+        }
         let declared = self.workflow.inputs().unwrap_or_default();
         if input.is_some_and(|input| declared.iter().any(|known| known.ends.contains(&(node, input)))) {
             return None;
@@ -70,11 +80,19 @@ impl<'w> OpenInputs<'w> {
         if let Some(scope) = described.config.scope() {
             return closed_inside(scope, input?);
         }
+        if DESTINATIONS.contains(&name) && self.holds_secret(node) {
+            return Some(Closed::SecretDestination);
+        }
         let others = described.registered.overridden_by(name).iter();
         others
             .copied()
             .find(|other| self.configured(node, other).is_some() || self.closed(node, other).is_some())
             .map(|input| Closed::Overrides { input })
+    }
+
+    fn holds_secret(&self, node: usize) -> bool {
+        let draft = self.workflow.document().nodes.get(node);
+        draft.is_some_and(|draft| !secrets::find("config", &draft.config).is_empty())
     }
 
     /// What the config of a node says under `name`.

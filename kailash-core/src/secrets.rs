@@ -1,0 +1,283 @@
+//! Literal secrets in documents and messages: how they are recognised and masked.
+//!
+//! A secret is the password of a URL, a query parameter such as `api_key`, or the value of a header such as
+//! `Authorization`. References (`env:NAME`, `file:PATH`) and placeholders of templates are no secrets.
+
+use std::ops::Range;
+
+use serde_json::Value as Json;
+
+use crate::{Map, Value};
+
+/// What stands in the place of a secret.
+pub const MASK: &str = "***";
+
+/// Keys that hold a secret wherever they stand.
+const KEYS: [&str; 7] = [
+    "authorization",
+    "proxy-authorization",
+    "cookie",
+    "x-api-key",
+    "auth_token",
+    "auth_password",
+    "password",
+];
+/// How the names of secret headers and parameters end.
+const ENDINGS: [&str; 10] = [
+    "authorization",
+    "cookie",
+    "api-key",
+    "api_key",
+    "apikey",
+    "subscription-key",
+    "token",
+    "secret",
+    "password",
+    "passwd",
+];
+/// How the names of tokens begin that only mark a page of results.
+const PAGING: [&str; 3] = ["page", "next", "continuation"];
+/// How the names of maps end whose keys are headers or parameters.
+const COLLECTIONS: [&str; 4] = ["headers", "params", "parameters", "default"];
+/// How the names of maps end whose values name inputs, outputs or types.
+const NAMINGS: [&str; 3] = ["mapping", "inputs", "types"];
+
+/// Whether a header or parameter called `name` carries a secret.
+#[must_use]
+pub fn is_secret_name(name: &str) -> bool {
+    ENDINGS.iter().any(|ending| ends_with(name, ending))
+        && !PAGING.iter().any(|start| name.get(..start.len()).is_some_and(|s| s.eq_ignore_ascii_case(start)))
+}
+
+fn ends_with(name: &str, ending: &str) -> bool {
+    let start = name.len().checked_sub(ending.len());
+    start.and_then(|start| name.get(start..)).is_some_and(|end| end.eq_ignore_ascii_case(ending))
+}
+
+/// Whether the text under `key`, in a map that stands under `parent`, is a secret as a whole.
+fn is_secret_entry(parent: &str, key: &str, text: &str) -> bool {
+    let is_named_so = KEYS.iter().any(|known| key.eq_ignore_ascii_case(known))
+        || (key == "default" && is_secret_name(parent))
+        || (is_secret_name(key) && COLLECTIONS.iter().any(|ending| ends_with(parent, ending)));
+    is_named_so && is_literal(text) && !NAMINGS.iter().any(|ending| ends_with(parent, ending))
+}
+
+fn is_literal(text: &str) -> bool {
+    !(text.is_empty()
+        || text.starts_with("env:")
+        || text.starts_with("file:")
+        || text.contains("{{")
+        || text.contains("${")
+        || (text.starts_with('{') && text.ends_with('}')))
+}
+
+/// Where the URLs in `text` have passwords and secret query parameters, in order.
+fn in_urls(text: &str) -> Vec<Range<usize>> {
+    let (mut found, mut from) = (Vec::new(), 0);
+    while let Some(scheme) = text[from..].find("://") {
+        let start = from + scheme + 3;
+        // Another URL may follow without a space: in a list, or as a parameter.
+        let rest = &text[start..];
+        let rest = &rest[..rest.find("://").unwrap_or(rest.len())];
+        let url =
+            &rest[..rest.find(|c: char| c.is_whitespace() || "\"`<>".contains(c)).unwrap_or(rest.len())];
+        let authority = &url[..url.find(['/', '?', '#']).unwrap_or(url.len())];
+        if let Some((user, _)) = authority.rsplit_once('@')
+            && let Some(colon) = user.find(':')
+        {
+            found.push(start + colon + 1..start + user.len());
+        }
+        if let Some((before, query)) = url.split_once('?') {
+            let mut at = start + before.len() + 1;
+            for pair in query.split('&') {
+                if let Some((name, value)) = pair.split_once('=').filter(|(name, _)| is_secret_name(name)) {
+                    let value_start = at + name.len() + 1;
+                    found.push(value_start..value_start + value.trim_end_matches(['\'', ',', ')']).len());
+                }
+                at += pair.len() + 1;
+            }
+        }
+        from = start + url.len();
+    }
+    found.retain(|range| is_literal(&text[range.clone()]));
+    found
+}
+
+fn masked(text: &str, secrets: &[Range<usize>]) -> String {
+    let (mut result, mut from) = (String::with_capacity(text.len()), 0);
+    for secret in secrets {
+        result.extend([&text[from..secret.start], MASK]);
+        from = secret.end;
+    }
+    result + &text[from..]
+}
+
+/// `text` without the secrets of the URLs in it.
+#[must_use]
+pub fn mask_urls(text: String) -> String {
+    let secrets = in_urls(&text);
+    if secrets.is_empty() { text } else { masked(&text, &secrets) }
+}
+
+/// A line of JSON or YAML without the secrets of its URLs and the values of its secret keys.
+#[must_use]
+pub fn mask_line(line: &str) -> String {
+    let line = mask_urls(line.to_owned());
+    let (mut secrets, mut from) = (Vec::new(), 0);
+    while let Some(colon) = line[from..].find(':').map(|colon| from + colon) {
+        let key = line[from..colon].trim_end().trim_end_matches(['"', '\'']);
+        let name = key.rsplit(|c: char| !c.is_alphanumeric() && !"-_".contains(c)).next().unwrap_or(key);
+        from = colon + 1;
+        if is_secret_name(name) {
+            let value = scalar_at(&line, from);
+            if is_literal(&line[value.clone()]) {
+                from = value.end;
+                secrets.push(value);
+            }
+        }
+    }
+    masked(&line, &secrets)
+}
+
+/// The content of the scalar that follows position `from`; empty where a map follows.
+fn scalar_at(line: &str, from: usize) -> Range<usize> {
+    let rest = line[from..].trim_start_matches([' ', '\t', '[']);
+    let start = line.len() - rest.len();
+    match rest.chars().next() {
+        None | Some('{') => start..start,
+        Some(quote @ ('"' | '\'')) => {
+            let mut escaped = false;
+            let end = rest[1..].find(|c| {
+                let ends = c == quote && !escaped;
+                escaped = c == '\\' && !escaped;
+                ends
+            });
+            start + 1..end.map_or(line.len(), |end| start + 1 + end)
+        }
+        Some(_) if line[..start].contains('{') => {
+            start..start + rest[..rest.find([',', '}']).unwrap_or(rest.len())].trim_end().len()
+        }
+        Some(_) => start..line.len(),
+    }
+}
+
+/// Masks the secrets in a document, a part of one, or a schema with defaults.
+pub fn mask_json(json: &mut Json) {
+    mask_under("", "", json);
+}
+
+fn mask_under(parent: &str, key: &str, json: &mut Json) {
+    match json {
+        Json::String(text) if is_secret_entry(parent, key, text) => MASK.clone_into(text),
+        Json::String(text) => *text = mask_urls(std::mem::take(text)),
+        Json::Array(items) => items.iter_mut().for_each(|item| mask_under(parent, key, item)),
+        Json::Object(map) => map.iter_mut().for_each(|(name, value)| mask_under(key, name, value)),
+        _ => {}
+    }
+}
+
+/// A secret that stands in a document.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LiteralSecret {
+    /// The way to it: `headers.Authorization`, `targets[0].url`.
+    pub path: String,
+    /// Whether it is [`MASK`]: the document is a copy of a masked one.
+    pub is_mask: bool,
+}
+
+/// The secrets in `map`, which stands under the key `name`: those that [`mask_json`] would mask.
+#[must_use]
+pub fn find(name: &str, map: &Map) -> Vec<LiteralSecret> {
+    let mut found = Vec::new();
+    for (key, value) in map {
+        found.extend(find_under(name, key, value).into_iter().map(|secret| secret.below(key)));
+    }
+    found
+}
+
+/// The secrets in `value`, which stands under `key` in a map under `parent`.
+pub(crate) fn find_under(parent: &str, key: &str, value: &Value) -> Vec<LiteralSecret> {
+    let here = |secret: &str| LiteralSecret { path: String::new(), is_mask: secret == MASK };
+    match value {
+        Value::Str(text) if is_secret_entry(parent, key, text) => vec![here(text)],
+        Value::Str(text) => {
+            let secrets = in_urls(text).into_iter().map(|range| here(&text[range]));
+            secrets.max_by_key(|secret| secret.is_mask).into_iter().collect()
+        }
+        Value::List(items) => {
+            let within = |(index, item)| {
+                let secrets = find_under(parent, key, item).into_iter();
+                secrets.map(move |secret| secret.below(&format!("[{index}]")))
+            };
+            items.iter().enumerate().flat_map(within).collect()
+        }
+        Value::Map(map) => find(key, map),
+        _ => Vec::new(),
+    }
+}
+
+impl LiteralSecret {
+    pub(crate) fn below(self, step: &str) -> Self {
+        let dot = if self.path.is_empty() || self.path.starts_with('[') { "" } else { "." };
+        Self { path: format!("{step}{dot}{}", self.path), ..self }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn urls_lose_passwords_and_secret_parameters() {
+        for (text, expected) in [
+            ("see `https://u:p@ss@h/a`", "see `https://u:***@h/a`"),
+            ("redis://:pw@h:1,redis://:pw@g", "redis://:***@h:1,redis://:***@g"),
+            ("http://h/?a=1&api_key=k&page_token=2", "http://h/?a=1&api_key=***&page_token=2"),
+            ("http://h:80/a:b@c http://u@h", "http://h:80/a:b@c http://u@h"),
+            ("http://{{u}}:{{p}}@h?token={t}", "http://{{u}}:{{p}}@h?token={t}"),
+        ] {
+            assert_eq!(mask_urls(text.to_owned()), expected);
+        }
+    }
+
+    #[test]
+    fn lines_lose_the_values_of_secret_keys() {
+        for (line, expected) in [
+            ("  Authorization: Bearer a,b", "  Authorization: ***"),
+            (r#"{"X-Api-Key": "a\"b", "Accept": "c"}"#, r#"{"X-Api-Key": "***", "Accept": "c"}"#),
+            ("headers: { Cookie: a=b, Accept: c }", "headers: { Cookie: ***, Accept: c }"),
+            ("auth: { api_key: { value: 'env:K' }, password: env:P }", ""),
+        ] {
+            assert_eq!(mask_line(line), if expected.is_empty() { line } else { expected });
+        }
+    }
+
+    #[test]
+    fn what_is_masked_is_found_as_a_mask() {
+        let mut config = json!({
+            "headers": {"Accept": "a", "X-Auth-Token": ["t"]}, "password": "env:P",
+            "targets": [{"url": "http://u:p@h"}], "token": "a variable",
+        });
+        let paths = |config: &Json, is_mask| {
+            let config = Value::from_json_slice(config.to_string().as_bytes()).unwrap();
+            let found = find("config", config.as_map().unwrap()).into_iter();
+            found.filter(|secret| secret.is_mask == is_mask).map(|secret| secret.path).collect::<Vec<_>>()
+        };
+        assert_eq!(paths(&config, false), ["headers.X-Auth-Token[0]", "targets[0].url"]);
+        mask_json(&mut config);
+        assert_eq!(paths(&config, true), ["headers.X-Auth-Token[0]", "targets[0].url"]);
+        assert_eq!(config["token"], "a variable");
+    }
+
+    proptest! {
+        #[test]
+        fn masking_takes_any_text(text in r#"(://|token|[:@?&=/ "'\\{\[,}aé])*"#) {
+            let masked = mask_line(&text);
+            prop_assert!(masked == text || masked.contains(MASK));
+        }
+    }
+}
