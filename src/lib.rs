@@ -27,7 +27,7 @@ pub use kailash_runtime::{
     RedisListener, RedisSockets, Route, Worker, WorkerSettings,
 };
 
-pub use kailash_nodes::register_all;
+pub use kailash_nodes::{policy, register_all};
 
 pub mod graph;
 #[cfg(feature = "serve")]
@@ -66,6 +66,8 @@ mod guides {
     mod embedding {}
     #[doc = include_str!("../guides/serving.md")]
     mod serving {}
+    #[doc = include_str!("../guides/confinement.md")]
+    mod confinement {}
     #[doc = include_str!("../guides/operating.md")]
     mod operating {}
     #[doc = include_str!("../guides/edge-coordination-guide.md")]

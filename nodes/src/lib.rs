@@ -20,6 +20,7 @@ pub mod messaging;
 pub mod mqtt;
 mod operation;
 pub mod ops;
+pub mod policy;
 mod promised;
 pub mod sdk;
 mod seconds;
@@ -89,6 +90,8 @@ pub fn register_all(registry: &mut Registry) -> Result<()> {
 pub struct Surroundings {
     /// Where relative paths of files start from; the folder of the process if it is not given.
     pub folder: Option<PathBuf>,
+    /// What nodes may reach; everything by default. The registry needs it too: [`policy::NodePolicy::guard`].
+    pub policy: policy::NodePolicy,
     /// The cluster; one of its own, for as long as the services live, if it is not given.
     #[cfg(feature = "edge")]
     pub coordination: Option<Coordination>,
@@ -125,8 +128,10 @@ pub fn default_services_in(folder: PathBuf) -> Result<Services> {
 /// # Errors
 /// None at present.
 pub fn services(surroundings: Surroundings) -> Result<Services> {
+    let python = surroundings.policy.settings().map(|settings| settings.python.pool_settings());
     let services = Services::builder()
-        .with(code::python::PythonPool::new(code::python::PythonSettings::default()))?
+        .with(surroundings.policy)?
+        .with(code::python::PythonPool::new(python.unwrap_or_default()))?
         .with(ops::AuditLogs::default())?
         .with(ops::Cache::default())?
         .with(ops::NodeMetrics::default())?;

@@ -11,7 +11,7 @@
 
 use std::io::{self, Write};
 
-use kailash_core::{format::Position, validate::Issue};
+use kailash_core::{format::Position, secrets::mask_line, validate::Issue};
 
 use super::{
     refusal::Refusal,
@@ -109,7 +109,8 @@ fn excerpt(
 ) -> io::Result<()> {
     let Some(line) = source.line(at.line) else { return Ok(()) };
     let bar = paint.cyan("|");
-    let (shown, before, marked) = window(line, at.column);
+    let start: String = line.chars().take(at.column.saturating_sub(1)).collect();
+    let (shown, before, marked) = window(&mask_line(line), mask_line(&start).chars().count() + 1);
     writeln!(out, "{:margin$} {bar}", "")?;
     let number = format!("{:>width$}", at.line, width = margin - 1);
     writeln!(out, "{}  {bar} {shown}", paint.cyan(number))?;

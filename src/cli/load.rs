@@ -3,11 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use kailash_core::{
-    Registry, Result, Workflow, WorkflowBuilder,
+    Registry, Result, Services, Workflow, WorkflowBuilder,
     format::read,
     validate::Issue,
     workflow::{Document, Params},
 };
+use kailash_nodes::{Surroundings, policy::NodePolicy};
 
 use super::{params::ParamArgs, refusal::Refusal, source::Source};
 
@@ -55,6 +56,13 @@ pub(super) fn registry() -> Result<Registry> {
     let mut registry = Registry::new();
     kailash_nodes::register_all(&mut registry)?;
     Ok(registry)
+}
+
+/// Every node type of this build and their services, both under `policy`.
+pub(super) fn confined(policy: NodePolicy) -> Result<(Registry, Services)> {
+    let mut registry = registry()?;
+    policy.guard(&mut registry, None)?;
+    Ok((registry, kailash_nodes::services(Surroundings { policy, ..Surroundings::default() })?))
 }
 
 /// Reads the document in the file at `path`, or on stdin for `-`.

@@ -102,6 +102,8 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
         use std::io::Write;
         let tls = Tls::open(&config).map_err(Refusal::from)?;
         check_cluster_token(&config).map_err(Refusal::from)?;
+        let mut registry = super::load::registry()?;
+        config.node_policy().and_then(|policy| policy.guard(&mut registry, None)).map_err(Refusal::from)?;
         kailash::host::prices::open(config.resources.prices.as_deref()).map_err(Refusal::from)?;
         let text = toml::to_string(&config).context("the config has no text")?;
         super::term::out().write_all(text.as_bytes())?;

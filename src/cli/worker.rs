@@ -3,18 +3,22 @@
 use std::{io::Write, net::SocketAddr, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
-use kailash::{host::trace::Spans, http::Listener};
+use kailash::{
+    host::{config::Layers, trace::Spans},
+    http::Listener,
+};
 use kailash_core::{
-    Registry,
+    Error,
     exec::{capability_queue, check_queue},
 };
+use kailash_nodes::policy::NodePolicy;
 use kailash_runtime::{Queue, Worker, WorkerSettings};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::{
     broker,
-    load::go_to,
+    load::{confined, go_to},
     logs::{self, Telemetry},
     refusal::Refusal,
     telemetry,
@@ -56,6 +60,9 @@ pub(super) struct Args {
     /// The folder that relative paths of nodes start from
     #[arg(long, value_name = "FOLDER")]
     dir: Option<PathBuf>,
+    /// The config file of a host, whose section `[nodes]` confines the nodes of this worker
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     /// Serve `/health` and `/metrics`, on 127.0.0.1:8471 or at this address, to anybody who reaches it
     #[arg(long, value_name = "ADDRESS", num_args = 0..=1, default_missing_value = "127.0.0.1:8471")]
     listen: Option<SocketAddr>,
@@ -87,6 +94,16 @@ fn name(text: &str) -> Result<String, String> {
 }
 
 impl Args {
+    fn policy(&self) -> kailash_core::Result<NodePolicy> {
+        let Some(file) = &self.config else { return Ok(NodePolicy::default()) };
+        let config = Layers::new().file(file)?.config()?;
+        if config.nodes.is_none() {
+            let error = Error::invalid("config.invalid", "the config has no section `[nodes]`");
+            return Err(error.at(file.display().to_string()).with_hint("a worker uses no other section"));
+        }
+        config.node_policy()
+    }
+
     fn settings(&self) -> WorkerSettings {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let usual = self.concurrency.map_or(cores, usize::from);
@@ -112,23 +129,22 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
     let section = args.telemetry.section().map_err(Refusal::from)?;
     logs::filter(&section).map_err(Refusal::from)?;
     let telemetry = Telemetry::begin(&section, verbose).map_err(Refusal::from)?;
+    let policy = args.policy().map_err(Refusal::from)?;
     if let Some(folder) = &args.dir {
         go_to(folder)?;
     }
     let executor = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let executor = executor.context("cannot make an executor")?;
-    let worked = executor.block_on(work(args));
+    let worked = executor.block_on(work(args, policy));
     // What was given up does not keep the process.
     executor.shutdown_timeout(Duration::from_secs(1));
     telemetry.end();
     worked
 }
 
-async fn work(args: &Args) -> Result<ExitCode> {
+async fn work(args: &Args, policy: NodePolicy) -> Result<ExitCode> {
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-    let mut registry = Registry::new();
-    kailash_nodes::register_all(&mut registry)?;
-    let services = kailash_nodes::default_services()?;
+    let (registry, services) = confined(policy).map_err(Refusal::from)?;
     let settings = args.settings();
     let queues = settings.queues.iter().map(|queue| format!("{} ({})", queue.name, queue.concurrency));
     let queues = queues.collect::<Vec<_>>().join(", ");

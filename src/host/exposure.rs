@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use kailash_core::Result;
 use serde::Serialize;
 
-use super::{Host, Tls, cluster_token, config::Config, keys::Keys};
+use super::{Host, Tls, cluster_token, config::Config, confinement, keys::Keys};
 
 /// Something that is open or at risk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -44,6 +44,7 @@ pub fn findings(config: &Config, keys: &Keys, tls: Option<&Tls>) -> Result<Vec<F
     findings.extend(transport(config));
     findings.extend(tls.into_iter().flat_map(Tls::warnings));
     findings.extend(cluster_token::warning(config));
+    findings.extend(confinement::findings(config));
     if !config.audit.enabled {
         findings.push(Finding::open(
             "audit.off",
@@ -56,7 +57,7 @@ pub fn findings(config: &Config, keys: &Keys, tls: Option<&Tls>) -> Result<Vec<F
 }
 
 impl Host {
-    /// What this host leaves open now, after its quarantined runs. Blocks.
+    /// What this host leaves open now, after its quarantined runs and the risks of its workflows. Blocks.
     ///
     /// # Errors
     /// As [`findings`].
@@ -67,7 +68,10 @@ impl Host {
             let hint = format!("`kailash runs resume {run}` or `kailash runs cancel {run}`");
             Finding::warning("run.quarantined", message, hint)
         });
-        Ok(quarantined.chain(findings(&self.config, &self.keys, self.identity.tls.as_ref())?).collect())
+        Ok(quarantined
+            .chain(confinement::of_workflows(&self.workflows))
+            .chain(findings(&self.config, &self.keys, self.identity.tls.as_ref())?)
+            .collect())
     }
 }
 

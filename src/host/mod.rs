@@ -12,6 +12,7 @@ mod client;
 mod cluster;
 mod cluster_token;
 pub mod config;
+mod confinement;
 mod events;
 pub mod exposure;
 mod files;

@@ -7,7 +7,7 @@ use kailash_edge::{
     allocate::Allocation, coordinate::Coordination, lifecycle::Signal, monitor::Monitoring,
     monitor::collect::usable_memory, warm::Warming,
 };
-use kailash_nodes::{Surroundings, ops::NodeMetrics};
+use kailash_nodes::{Surroundings, ops::NodeMetrics, policy::NodePolicy};
 use kailash_runtime::Settings;
 
 use super::{
@@ -15,7 +15,7 @@ use super::{
     audit::AuditLog,
     availability,
     config::Config,
-    exposure,
+    confinement, exposure,
     flows::Flows,
     keys::Keys,
     latencies::Latencies,
@@ -74,6 +74,7 @@ impl Host {
         let mut registry = Registry::new();
         kailash_nodes::register_all(&mut registry)?;
         config.validate()?;
+        let policy = config.node_policy()?;
         let (identity, spans) = (Identity::open(&config)?, Spans::default());
         let cluster = Cluster::prepare(&config, &identity, spans.clone());
         let (folder, data) = (config.host.folder.clone(), config.host.data.clone());
@@ -82,7 +83,7 @@ impl Host {
         let prices = super::prices::open(config.resources.prices.as_deref())?;
         let allocation = Some(Allocation::with_prices(&data.join("resources"), prices)?);
         let warming = Some(Warming::open(&data.join("warming"))?);
-        let services = Surroundings { folder, coordination, monitoring, allocation, warming };
+        let services = Surroundings { folder, policy, coordination, monitoring, allocation, warming };
         Self::of(config, identity, registry, kailash_nodes::services(services)?, cluster, spans).await
     }
 
@@ -90,9 +91,11 @@ impl Host {
     /// off or whose time has come. A monitor among the services is the host's too, and is kept as whoever made it says.
     ///
     /// # Errors
-    /// A folder that cannot be used, a damaged journal, a document that cannot be registered.
+    /// A folder that cannot be used, a damaged journal, a document that cannot be registered; a section `[nodes]` whose
+    /// [policy](Config::node_policy) is not among the services.
     pub async fn with(config: Config, registry: Registry, services: Services) -> Result<Self> {
         config.validate()?;
+        confinement::check_services(&config, &services)?;
         let (identity, spans) = (Identity::open(&config)?, Spans::default());
         let cluster = match services.get::<Coordination>() {
             Some(own) => Cluster::around(own.clone(), &config)?,
@@ -104,11 +107,12 @@ impl Host {
     async fn of(
         config: Config,
         identity: Identity,
-        registry: Registry,
+        mut registry: Registry,
         services: Services,
         cluster: Cluster,
         spans: Spans,
     ) -> Result<Self> {
+        NodePolicy::of(&services).guard(&mut registry, config.host.folder.as_deref())?;
         let keys = Keys::open(&config.host.data)?;
         let findings = exposure::findings(&config, &keys, identity.tls.as_ref())?;
         findings.iter().filter(|finding| finding.warning).for_each(exposure::Finding::log);
@@ -129,6 +133,7 @@ impl Host {
         if let Some(folder) = &config.workflows.folder {
             workflows.register_folder(folder)?;
         }
+        confinement::of_workflows(&workflows).iter().for_each(exposure::Finding::log);
         let (bus, metrics) = (Bus::default(), Metrics::default());
         let settings = Settings {
             max_concurrency: config.runs.max_concurrency,

@@ -61,8 +61,10 @@ impl Caller {
 
     /// Which inputs of a registered workflow the caller may set.
     pub(super) fn input_rights(&self, config: &HttpSection) -> InputRights {
-        if config.execute_overrides_config || self.allows(Scope::Manage) {
+        if self.allows(Scope::Manage) {
             InputRights::All
+        } else if config.execute_overrides_config {
+            InputRights::AllButCode
         } else {
             InputRights::Open
         }

@@ -18,7 +18,7 @@ use super::{
     problem::Problem,
     workflows::query,
 };
-use crate::host::runs::Filter;
+use crate::host::{caller_params::check_connected_code, keys::Scope, runs::Filter};
 
 /// How many runs a page has, if the client does not say, and at most.
 const PAGE: (usize, usize) = (50, 1000);
@@ -173,7 +173,7 @@ struct Signal {
 
 /// `POST /runs/{run}/signal`
 pub(super) async fn signal(
-    _: Executor,
+    Executor { 0: caller }: Executor,
     State(app): State<App>,
     Path(run): Path<String>,
     content: Content,
@@ -182,6 +182,11 @@ pub(super) async fn signal(
     let Signal { name, value } = content.json()?;
     if name.is_empty() || name.len() > 255 {
         return Err(Error::invalid("signal.name", "a signal has a name of 1 to 255 bytes").at("name").into());
+    }
+    if !caller.allows(Scope::Manage)
+        && let Some(workflow) = app.0.host.runs.unfinished_workflow(run).await?
+    {
+        check_connected_code(&workflow)?;
     }
     app.0.host.runs.signal(run, name, value).await?;
     Ok(StatusCode::NO_CONTENT.into_response())

@@ -8,6 +8,7 @@ use axum::{
 use kailash_core::{
     Error, Text,
     format::{read, write},
+    secrets::mask_json,
     workflow::{Dialect, Document, OpenInputs},
 };
 use serde::Deserialize;
@@ -186,6 +187,7 @@ fn shown(version: &Version) -> Result<Json, Problem> {
     let mut told = glance(version);
     let document = write(version.workflow.document(), Dialect::Own)?;
     told["document"] = serde_json::to_value(&document).map_err(|error| Error::internal(error.to_string()))?;
+    mask_json(&mut told["document"]);
     told["warnings"] = version.workflow.warnings().iter().map(|warning| warning.message.clone()).collect();
     Ok(told)
 }

@@ -7,6 +7,8 @@ mod catalog;
 #[cfg(all(feature = "http", feature = "otlp"))]
 mod certificates;
 mod cluster;
+#[cfg(all(feature = "gateway", feature = "http", feature = "mqtt", feature = "redis", feature = "sql"))]
+mod confinement;
 mod convert;
 mod flow;
 #[cfg(target_os = "linux")]

@@ -122,6 +122,7 @@ guides! {
     serving_works_as_written: "serving.md";
     operating_works_as_written: "operating.md";
     keys_work_as_written: "keys.md";
+    confinement_works_as_written: "confinement.md";
     security_works_as_written: "security.md";
     edge_coordination_works_as_written: "edge-coordination-guide.md";
     edge_monitoring_works_as_written: "edge-monitoring-guide.md";

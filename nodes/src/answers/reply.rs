@@ -12,13 +12,13 @@ use kailash_core::{
     },
     validate::Issue,
 };
-use reqwest::{Client, StatusCode, header::CONTENT_TYPE};
+use reqwest::{StatusCode, header::CONTENT_TYPE};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::REPLY_TO;
 use crate::http::{
-    HttpClient, error,
+    Client, HttpClient, error,
     parts::{encode, url},
 };
 
@@ -72,7 +72,7 @@ impl NodeType for HttpReply {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let client = cx.services.get::<HttpClient>().cloned().unwrap_or_default();
+        let client = HttpClient::of(cx.services);
         let status = self.status;
         Ok(Body::stage(move |_: Inputs, _: &Context| {
             Ok(Box::new(Replying::new(client.clone(), status)) as Box<dyn Stage>)
@@ -137,7 +137,7 @@ async fn send(client: &Client, status: u16, item: &Item) -> Result<bool> {
     let mut url = url(address)?;
     url.query_pairs_mut().append_pair("status", &status.to_string());
     let (media, content) = encode(item.value.clone())?;
-    let request = client.post(url.clone()).header(CONTENT_TYPE, media).body(content).timeout(LIMIT);
+    let request = client.post_to_listener(&url)?.header(CONTENT_TYPE, media).body(content).timeout(LIMIT);
     match request.send().await {
         Ok(response) if response.status().is_success() => Ok(true),
         Ok(response) if response.status() == StatusCode::NOT_FOUND => Ok(false),

@@ -15,7 +15,11 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::listener::Listener;
-use crate::{gateway::web::guard::check_address, seconds::check_seconds, secret::SecretRef};
+use crate::{
+    gateway::web::guard::{check_address, check_policy},
+    seconds::check_seconds,
+    secret::SecretRef,
+};
 
 /// Takes requests over HTTP. `HTTPReply`, further on in the flow, answers them.
 ///
@@ -77,7 +81,8 @@ impl NodeType for HttpRequests {
         Ok(())
     }
 
-    fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        check_policy(cx, self.listen, self.token.as_ref())?;
         let config = Arc::new(self.clone());
         Ok(Body::source(move |_: Inputs, _: &Context| {
             Ok(Box::new(Answering { config: Arc::clone(&config), listener: None }) as Box<dyn Source>)

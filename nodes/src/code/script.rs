@@ -15,7 +15,7 @@ use super::{
     non_finite,
     python::{Call, Mode, PythonError, PythonPool, Sandbox},
 };
-use crate::logic::variables;
+use crate::{logic::variables, policy::NodePolicy};
 
 /// The name of the pool's service in messages.
 pub(super) const SERVICE: &str = "python";
@@ -85,7 +85,15 @@ pub(crate) struct Script {
 
 impl Script {
     /// The body that runs the script with all inputs that are present.
-    pub(super) fn body(self, cx: &BuildContext<'_>) -> Result<Body> {
+    pub(super) fn body(mut self, cx: &BuildContext<'_>) -> Result<Body> {
+        let policy = NodePolicy::of(cx.services);
+        if self.sandbox == SandboxMode::Trusted {
+            policy.check_trusted_python()?;
+        }
+        let limit = policy.settings().map(|settings| settings.python.timeout());
+        if let (Some(timeout), Some(limit)) = (&mut self.timeout, limit) {
+            *timeout = limit.min(*timeout);
+        }
         let pool = pool(cx.services)?.clone();
         let names: Arc<[Text]> = cx.inputs.into();
         let (idle, sandbox) = (pool.clone(), self.sandbox);
@@ -95,7 +103,12 @@ impl Script {
             async move {
                 let given = script.environment.around(variables::of(&names, &inputs));
                 drop(inputs);
-                let value = script.run(&pool, &given, &cx).await?;
+                let value = script.run(&pool, &given, &cx).await.map_err(|error| match error.code() {
+                    "python.timeout" if limit.is_some() => error.with_hint(
+                        "the node's `timeout` applies, up to `nodes.python.timeout_s` of the host",
+                    ),
+                    _ => error,
+                })?;
                 Ok(script.environment.outputs_of(value).into())
             }
         });

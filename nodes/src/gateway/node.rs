@@ -83,6 +83,7 @@ impl NodeType for Gateway {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        super::web::guard::check_policy(cx, self.listen, self.token.as_ref())?;
         let known = cx.services.get::<GatewayInterfaces>().cloned().unwrap_or_default();
         let named = self.interfaces.iter().map(|name| Ok((name.clone(), known.get(name)?)));
         let named = named.collect::<Result<Vec<_>>>()?;

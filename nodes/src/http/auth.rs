@@ -49,6 +49,16 @@ impl Auth {
         }
     }
 
+    /// Where its secret is found.
+    pub(super) fn reference(&self) -> &SecretRef {
+        match self {
+            Self::Bearer(secret)
+            | Self::Basic { password: secret, .. }
+            | Self::ApiKey { value: secret, .. } => secret,
+            Self::OAuth2(grant) => &grant.client_secret,
+        }
+    }
+
     /// The header to send, marked as sensitive; none for tokens, which are the host's.
     pub(super) async fn header(&self, cx: &Context) -> Result<Option<Secret>> {
         let (name, text) = match self {

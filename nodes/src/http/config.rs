@@ -2,13 +2,17 @@
 
 use std::{path::Path, time::Duration};
 
-use kailash_core::{Result, Services, Value, node::Setup, validate::Issue};
+use kailash_core::{Result, Services, Value, node::Setup, secrets, validate::Issue};
+use reqwest::Url;
 
 use super::{
     Auth, HttpClient, OAuthTokens, charset, exchange::Exchange, input_auth::InputAuth, parts::url,
     send::Sending,
 };
-use crate::data::WorkDir;
+use crate::{
+    data::WorkDir,
+    policy::{NodePolicy, is_loopback},
+};
 
 /// Writes a config struct: the fields that say how requests are sent, then the node's own. A macro, because the name of
 /// a wrong field is lost in structs that serde flattens.
@@ -32,8 +36,8 @@ macro_rules! request_config {
             follow_redirects: bool,
             /// How the request proves who sends it: `{"bearer": SECRET}`, `{"basic": {"username": NAME, "password":
             /// SECRET}}`, `{"api_key": {"header": NAME, "value": SECRET}}` or `{"oauth2": {"token_url": URL,
-            /// "client_id": ID, "client_secret": SECRET}}`, where a secret is `env:NAME` or `file:PATH`. If the node has
-            /// an input `url`, give that in the config as well: the secret goes to whatever address a run gives.
+            /// "client_id": ID, "client_secret": SECRET}}`, where a secret is `env:NAME` or `file:PATH`. The secret
+            /// goes only to the origin of the address in the config; a request to another one fails.
             #[serde(default)]
             auth: Option<crate::http::Auth>,
             /// How often a request is tried again when there is no connection, and if repeating is harmless also after
@@ -74,6 +78,9 @@ macro_rules! request_config {
             #[serde(default)]
             #[schemars(skip)]
             auth_password: Option<serde::de::IgnoredAny>,
+            /// The address in the config, which the secret of `auth` is bound to.
+            #[serde(skip)]
+            home: Option<reqwest::Url>,
             $($own)*
         }
 
@@ -86,6 +93,7 @@ macro_rules! request_config {
                     response_encoding: self.response_encoding.as_deref(),
                     follow_redirects: self.follow_redirects,
                     auth: self.auth.as_ref(),
+                    home: self.home.as_ref(),
                     retry_count: self.retry_count,
                     retry_backoff_s: self.retry_backoff_s,
                     ca_file: self.ca_file.as_deref(),
@@ -126,6 +134,7 @@ pub(super) struct How<'c> {
     pub(super) response_encoding: Option<&'c str>,
     pub(super) follow_redirects: bool,
     pub(super) auth: Option<&'c Auth>,
+    pub(super) home: Option<&'c Url>,
     pub(super) retry_count: u32,
     pub(super) retry_backoff_s: f64,
     pub(super) ca_file: Option<&'c Path>,
@@ -176,13 +185,17 @@ impl How<'_> {
 
     /// Sends as the config says, with what the host keeps.
     pub(super) fn exchange(&self, services: &Services) -> Result<Exchange> {
-        let client = services.get::<HttpClient>().cloned().unwrap_or_default();
+        if let Some(auth) = self.auth {
+            NodePolicy::of(services).check_secret(auth.reference())?;
+        }
+        let client = HttpClient::of(services);
         let folder = services.get::<WorkDir>().cloned().unwrap_or_default();
         let ca_file = self.ca_file.map(|file| folder.0.join(file));
         Ok(Exchange {
             client: client.with_ca_file(ca_file),
             tokens: services.get::<OAuthTokens>().cloned().unwrap_or_default(),
             auth: self.auth.cloned(),
+            home: self.home.cloned(),
             log: self.log_requests,
             sending: Sending {
                 timeout: duration(self.timeout_s)?,
@@ -228,15 +241,41 @@ pub(super) fn check_url(setup: &mut Setup<'_>) {
     }
 }
 
-/// Warns of an `auth` whose secret goes wherever a run says, because the config has no `url`.
-pub(super) fn check_bound(setup: &mut Setup<'_>, auth: Option<&Auth>) {
-    let is_bound = setup.config.get("url").is_some_and(|url| !url.is_null());
-    if auth.is_some() && !is_bound {
-        let issue =
-            Issue::warning("http.auth.unbound", "what `auth` proves goes to any `url` that a run gives");
-        let hint = "give `url` in the config, or use RESTClient, which sends secrets only to its `base_url`";
-        setup.issues.push(issue.at("config.auth").hint(hint));
+/// The address under `field` of the config, which the secret of `auth` is bound to. Warns if there is none, or if a secret
+/// would leave this machine without TLS.
+pub(super) fn bind(
+    setup: &mut Setup<'_>,
+    auth: Option<&Auth>,
+    field: &str,
+    parse: fn(&str) -> Result<Url>,
+) -> Option<Url> {
+    let given = setup.config.get(field).and_then(Value::as_str);
+    if auth.is_some() && given.is_none() {
+        let message = format!(
+            "every request will fail: the config has no `{field}` that the secret of `auth` is bound to"
+        );
+        let issue = Issue::warning("http.auth.unbound", message).at("config.auth");
+        setup.issues.push(issue.hint(format!("give `{field}` in the config")));
     }
+    let home = given.and_then(|text| parse(text).ok());
+    let token_url = match auth {
+        Some(Auth::OAuth2(grant)) => url(&grant.token_url).ok(),
+        _ => None,
+    };
+    let sends_secret = auth.is_some()
+        || setup
+            .config
+            .get("auth_type")
+            .and_then(Value::as_str)
+            .is_some_and(|kind| !["", "none"].contains(&kind))
+        || !secrets::find("config", setup.config).is_empty();
+    let is_plain = |url: &&Url| url.scheme() == "http" && !is_loopback(url.host_str().unwrap_or_default());
+    if let Some(plain) = home.iter().chain(&token_url).find(is_plain).filter(|_| sends_secret) {
+        let message = format!("a secret travels to {} without TLS", plain.host_str().unwrap_or_default());
+        let issue = Issue::warning("http.auth.cleartext", message).at(format!("config.{field}"));
+        setup.issues.push(issue.hint("use an address with TLS; `ca_file` names the certificate of a device"));
+    }
+    home
 }
 
 #[cfg(test)]

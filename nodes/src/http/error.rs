@@ -13,6 +13,9 @@ pub(crate) fn shown(url: &Url) -> String {
 
 /// What `error`, met on the way to `url`, means. `repeatable` says whether repeating the request is harmless.
 pub(crate) fn sending(error: reqwest::Error, url: &Url, repeatable: bool) -> Error {
+    if let Some(refusal) = super::confined::refusal(&error) {
+        return refusal.at(shown(url));
+    }
     let cause = cause(&error);
     let place = shown(url);
     let described = if error.is_timeout() {

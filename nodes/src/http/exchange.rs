@@ -1,13 +1,14 @@
 //! A request of a node with what proves who sends it: the header is found, and a token that has ended is replaced.
 
-use kailash_core::{Result, node::Context};
+use kailash_core::{Error, ErrorKind, Result, node::Context};
 use reqwest::{
-    Client, StatusCode,
+    StatusCode, Url,
     header::{HeaderName, HeaderValue},
 };
 
 use super::{
     Auth, HttpClient, OAuthTokens,
+    confined::Client,
     error::shown,
     message::Message,
     response::Answer,
@@ -23,6 +24,8 @@ pub(super) struct Exchange {
     pub(super) client: HttpClient,
     pub(super) tokens: OAuthTokens,
     pub(super) auth: Option<Auth>,
+    /// The address in the config. The secret of `auth` goes only to its origin.
+    pub(super) home: Option<Url>,
     /// Whether requests are logged.
     pub(super) log: bool,
     pub(super) sending: Sending,
@@ -59,7 +62,7 @@ impl Exchange {
         }
         let secret = match message.secret.take() {
             Some(secret) => Some(secret),
-            None => self.secret(&client, cx).await?,
+            None => self.secret(&client, &message.url, cx).await?,
         };
         let answer = self.sending.send(&client, message.clone(), secret.clone(), cx).await?;
         let is_home = answer.url.origin() == message.url.origin();
@@ -69,7 +72,7 @@ impl Exchange {
         if answer.status != StatusCode::UNAUTHORIZED || !may_repeat || !self.renew(secret.as_ref()).await {
             return Ok(answer);
         }
-        let secret = self.secret(&client, cx).await?;
+        let secret = self.secret(&client, &message.url, cx).await?;
         self.sending.send(&client, message, secret, cx).await
     }
 
@@ -80,12 +83,32 @@ impl Exchange {
         true
     }
 
-    /// The header that proves who sends a request.
-    pub(super) async fn secret(&self, client: &Client, cx: &Context) -> Result<Option<Secret>> {
+    /// The header that proves who sends a request to `url`.
+    ///
+    /// # Errors
+    /// Kind `Denied`, code `http.auth.origin`, if the config does not name the origin of `url`.
+    pub(super) async fn secret(&self, client: &Client, url: &Url, cx: &Context) -> Result<Option<Secret>> {
+        if self.auth.is_some() && self.home.as_ref().is_none_or(|home| home.origin() != url.origin()) {
+            return Err(foreign(self.home.as_ref(), url));
+        }
         match &self.auth {
             None => Ok(None),
             Some(Auth::OAuth2(grant)) => self.tokens.header(grant, client, &self.sending, cx).await.map(Some),
             Some(auth) => auth.header(cx).await,
         }
     }
+}
+
+fn foreign(home: Option<&Url>, url: &Url) -> Error {
+    let origin = |url: &Url| url.origin().ascii_serialization();
+    let reason = home.map_or_else(
+        || "the config names no address".to_owned(),
+        |home| format!("it is bound to {}", origin(home)),
+    );
+    Error::new(
+        ErrorKind::Denied,
+        "http.auth.origin",
+        format!("the secret of `auth` is not sent to {}: {reason}", origin(url)),
+    )
+    .with_hint("give the address in the node's config; a run can then change its path and query")
 }

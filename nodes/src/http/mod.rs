@@ -4,6 +4,7 @@ mod auth;
 mod charset;
 mod client;
 mod config;
+mod confined;
 pub(crate) mod error;
 mod exchange;
 mod form;
@@ -28,6 +29,8 @@ mod websocket;
 
 pub use auth::Auth;
 pub use client::HttpClient;
+#[cfg(feature = "gateway")]
+pub(crate) use confined::Client;
 pub use graphql::{ConnectionPages, GraphQl};
 use kailash_core::{Registry, Result};
 pub use oauth::{ClientCredentials, CredentialsIn, OAuthTokens};

@@ -16,7 +16,7 @@ use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
 use kailash_core::{Error, ErrorKind, Result, Retry, Value, node::Context};
 use reqwest::{
-    Client, Method,
+    Method,
     header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue},
 };
 use schemars::JsonSchema;
@@ -26,6 +26,7 @@ use tokio::{sync::Mutex as AsyncMutex, time::Instant};
 use super::{
     SecretRef,
     auth::sensitive,
+    confined::Client,
     error::{shown, timeout},
     exchange::Secret,
     message::Message,

@@ -1,7 +1,7 @@
 //! A look at an address: what status it answers with.
 
 use kailash_core::{Error, Map, Result, node::Context};
-use reqwest::Url;
+use reqwest::{Method, Url};
 
 use super::{
     HttpClient,
@@ -19,7 +19,7 @@ pub(crate) async fn probe(client: &HttpClient, url: &str, cx: &Context) -> Resul
         Error::invalid("http.url", "not an address of http or https")
             .with_hint("write it as https://host/path")
     })?;
-    let answer = client.get(cx).await?.get(url.clone()).send().await;
+    let answer = client.get(cx).await?.request(Method::GET, &url)?.send().await;
     answer.map(|answer| answer.status().as_u16()).map_err(|error| sending(error, &url, true))
 }
 
@@ -35,7 +35,7 @@ pub(crate) async fn ask_status(
     cx: &Context,
 ) -> Result<(u16, Option<String>)> {
     let place = url(place)?;
-    let request = client.get(cx).await?.request(method(name)?, place.clone()).headers(header_map(headers)?);
+    let request = client.get(cx).await?.request(method(name)?, &place)?.headers(header_map(headers)?);
     let answer = request.send().await.map_err(|error| sending(error, &place, true))?;
     let time = answer.headers().get("x-response-time").and_then(|time| time.to_str().ok());
     Ok((answer.status().as_u16(), time.map(str::to_owned)))

@@ -10,7 +10,7 @@ use kailash_core::{
 
 use super::{
     ResponseFormat,
-    config::{check_bound, check_seconds, check_url, duration, request_config},
+    config::{bind, check_seconds, check_url, duration, request_config},
     exchange::Exchange,
     input_auth::InputAuth,
     message::Message,
@@ -106,7 +106,7 @@ impl NodeType for HttpRequest {
         setup.honours_key = self.idempotent;
         self.how().check(setup);
         check_url(setup);
-        check_bound(setup, self.auth.as_ref());
+        self.home = bind(setup, self.auth.as_ref(), "url", crate::http::parts::url);
         check_seconds(setup, "delay_s", self.delay_s, 0.0);
         match setup.config.get("method").and_then(Value::as_str) {
             Some(name) => method(name).map(drop).map_err(|error| error.at("method")),

@@ -8,16 +8,14 @@
 
 use std::time::Duration;
 
-use kailash_core::{Error, ErrorKind, Result, Retry, node::Context};
+use kailash_core::{Error, ErrorKind, Result, Retry, node::Context, secrets::is_secret_name};
 use reqwest::{
-    Client, Method, Response, StatusCode, Url,
-    header::{
-        AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HeaderMap, LOCATION, PROXY_AUTHORIZATION,
-        RETRY_AFTER,
-    },
+    Method, Response, StatusCode, Url,
+    header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, LOCATION, RETRY_AFTER},
 };
 
 use super::{
+    confined::Client,
     error::{sending, shown, timeout, uncertain},
     exchange::Secret,
     message::Message,
@@ -179,7 +177,7 @@ pub(super) async fn exchange(
     if let Some((name, value)) = secret {
         headers.insert(name, value.clone());
     }
-    let mut request = client.request(message.method.clone(), message.url.clone()).headers(headers);
+    let mut request = client.request(message.method.clone(), &message.url)?.headers(headers);
     if let Some(body) = &message.body {
         request = request.body(body.clone());
     }
@@ -222,7 +220,8 @@ fn redirect(message: &mut Message, secret: &mut Option<Secret>, status: StatusCo
 
 /// Takes out what proves who sends a request, before it goes to another origin.
 pub(super) fn leave_origin(headers: &mut HeaderMap) {
-    for name in [AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION] {
+    let secret: Vec<_> = headers.keys().filter(|name| is_secret_name(name.as_str())).cloned().collect();
+    for name in secret {
         headers.remove(name);
     }
 }

@@ -10,7 +10,7 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::data::WorkDir;
+use crate::policy::FileAccess;
 
 /// The largest document that is read, in bytes.
 const MAX_BYTES: u64 = 256 << 20;
@@ -60,7 +60,7 @@ impl NodeType for DocumentProcessor {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let dir = cx.services.get::<WorkDir>().cloned().unwrap_or_default();
+        let dir = FileAccess::of(cx);
         let (counts, structure) = (self.extract_metadata, self.preserve_structure);
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
@@ -72,7 +72,7 @@ impl NodeType for DocumentProcessor {
                         Error::invalid("document.encoding", message).with_hint("read them with TextReader")
                     );
                 }
-                let path = dir.checked(&file_path)?;
+                let path = dir.readable(&file_path)?;
                 let format = format_of(&path)?;
                 let text = cx.blocking(move || read(&path)).await?;
                 let mut metadata = match format {
@@ -171,6 +171,7 @@ mod tests {
     use kailash_core::{Services, testing::NodeTest};
 
     use super::*;
+    use crate::data::WorkDir;
 
     async fn process(name: &str, text: &str) -> Result<Map> {
         let dir = tempfile::tempdir().unwrap();

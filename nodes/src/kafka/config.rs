@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use kailash_core::{Result, node::Setup, validate::Issue};
+use kailash_core::{Result, Services, node::Setup, validate::Issue};
 
 use super::settings::{Brokers, Settings};
-use crate::{seconds::check_seconds, secret::SecretRef};
+use crate::{policy::NodePolicy, seconds::check_seconds, secret::SecretRef};
 
 /// The least and the most bytes of a message that librdkafka can be set to.
 const MESSAGE_BYTES: std::ops::RangeInclusive<u32> = 1000..=1_000_000_000;
@@ -47,11 +47,12 @@ impl Common<'_> {
     }
 
     /// The settings to connect with.
-    pub(super) fn settings(&self) -> Settings {
+    pub(super) fn settings(&self, services: &Services) -> Settings {
         Settings {
             brokers: self.brokers.clone(),
             username: self.username.clone(),
             password: self.password.clone(),
+            policy: NodePolicy::of(services),
         }
     }
 }

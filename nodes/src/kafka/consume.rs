@@ -149,9 +149,9 @@ impl NodeType for KafkaConsumer {
         }
     }
 
-    fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let request = Request {
-            settings: self.common().settings(),
+            settings: self.common().settings(cx.services),
             group_id: self.group_id.clone(),
             from_the_first: self.start_from == StartFrom::Earliest,
             format: self.format,

@@ -260,7 +260,12 @@ mod tests {
     fn what_went_to_others_is_not_committed() {
         let brokers = Brokers::One("localhost:1".into());
         let request = Request {
-            settings: Settings { brokers, username: None, password: None },
+            settings: Settings {
+                brokers,
+                username: None,
+                password: None,
+                policy: crate::policy::NodePolicy::default(),
+            },
             group_id: "g".into(),
             from_the_first: true,
             format: MessageFormat::default(),

@@ -146,7 +146,7 @@ impl NodeType for StreamPublisher {
         let work = Arc::new(Work {
             producers: cx.services.get::<KafkaProducers>().cloned().unwrap_or_default(),
             wanted: Wanted {
-                settings: self.common().settings(),
+                settings: self.common().settings(cx.services),
                 timeout,
                 max_message_bytes: self.max_message_bytes,
                 compression: self.compression,

@@ -1,11 +1,11 @@
 //! How a client reaches its brokers.
 
-use kailash_core::{Error, Result, node::Context};
+use kailash_core::{Error, ErrorKind, Result, node::Context};
 use rdkafka::ClientConfig;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::secret::SecretRef;
+use crate::{policy::NodePolicy, secret::SecretRef};
 
 /// The brokers to begin with: `host:port`, several with commas between them or as a list.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize, JsonSchema)]
@@ -54,6 +54,7 @@ pub(super) struct Settings {
     pub(super) brokers: Brokers,
     pub(super) username: Option<String>,
     pub(super) password: Option<SecretRef>,
+    pub(super) policy: NodePolicy,
 }
 
 impl Settings {
@@ -63,13 +64,31 @@ impl Settings {
     /// What reading the secret can fail with.
     pub(super) async fn open(&self, cx: &Context) -> Result<ClientConfig> {
         let mut config = ClientConfig::new();
-        config.set("client.id", "kailash").set("bootstrap.servers", self.brokers.list()?.join(","));
+        config.set("client.id", "kailash").set("bootstrap.servers", self.bootstrap().await?.join(","));
         if let (Some(username), Some(password)) = (&self.username, &self.password) {
+            self.policy.check_secret(password)?;
             config.set("security.protocol", "sasl_plaintext").set("sasl.mechanism", "PLAIN");
             config.set("sasl.username", username);
             config.set("sasl.password", password.read("kafka.secret", cx).await?);
         }
         Ok(config)
+    }
+
+    /// The brokers to begin with; under a policy, those of their addresses that it allows.
+    async fn bootstrap(&self) -> Result<Vec<String>> {
+        let brokers = self.brokers.list()?;
+        if self.policy.settings().is_none() {
+            return Ok(brokers.into_iter().map(str::to_owned).collect());
+        }
+        let (mut addresses, mut unresolved) = (Vec::new(), None);
+        for broker in brokers {
+            match self.policy.resolve_endpoint(broker, 9092).await {
+                Ok(found) => addresses.extend(found.iter().map(ToString::to_string)),
+                Err(error) if error.kind() == ErrorKind::Denied => return Err(error),
+                Err(error) => unresolved = Some(error),
+            }
+        }
+        unresolved.filter(|_| addresses.is_empty()).map_or(Ok(addresses), Err)
     }
 }
 

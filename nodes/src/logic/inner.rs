@@ -35,7 +35,9 @@ pub(super) fn document(
             inner.dialect = Dialect::Own;
             inner
         }),
-        (None, Some(file)) => read_file(file),
+        (None, Some(file)) => {
+            setup.registry.check_file(file.as_ref()).map_err(Issues::from).and_then(|()| read_file(file))
+        }
         _ => {
             let message = "exactly one of `workflow` and `workflow_file` is needed";
             setup.issues.push(Issue::error("workflow.source", message).in_config());

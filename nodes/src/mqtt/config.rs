@@ -2,10 +2,13 @@
 
 use std::path::PathBuf;
 
-use kailash_core::{Result, node::Setup, validate::Issue};
+use kailash_core::{Result, Services, node::Setup, validate::Issue};
 
 use super::{address::Address, message, settings::Settings};
-use crate::secret::SecretRef;
+use crate::{
+    policy::{NodePolicy, is_loopback},
+    secret::SecretRef,
+};
 
 /// What the configs of both types say of their broker.
 pub(super) struct Common<'c> {
@@ -21,8 +24,14 @@ pub(super) struct Common<'c> {
 impl Common<'_> {
     /// Notes every problem.
     pub(super) fn check(&self, setup: &mut Setup<'_>) {
-        if let Err(error) = Address::parse(self.broker) {
-            setup.issues.push(Issue::from_error(&error).at("config.broker"));
+        match Address::parse(self.broker) {
+            Err(error) => setup.issues.push(Issue::from_error(&error).at("config.broker")),
+            Ok(address) if self.password.is_some() && !address.tls && !is_loopback(&address.host) => {
+                let message = format!("the password travels to {} without TLS", address.host);
+                let issue = Issue::warning("mqtt.cleartext", message).at("config.broker");
+                setup.issues.push(issue.hint("use mqtts://"));
+            }
+            Ok(_) => {}
         }
         if let Err(error) = message::qos(Some(self.qos.into())) {
             setup.issues.push(Issue::from_error(&error).at("config.qos"));
@@ -39,7 +48,7 @@ impl Common<'_> {
     }
 
     /// The settings to connect with.
-    pub(super) fn settings(&self) -> Result<Settings> {
+    pub(super) fn settings(&self, services: &Services) -> Result<Settings> {
         Ok(Settings {
             address: Address::parse(self.broker)?,
             client_id: self.client_id.clone(),
@@ -47,6 +56,7 @@ impl Common<'_> {
             password: self.password.clone(),
             keep_alive: self.keep_alive_s,
             ca_file: self.ca_file.clone(),
+            policy: NodePolicy::of(services),
         })
     }
 }

@@ -157,7 +157,7 @@ impl NodeType for MqttPublish {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let work = Arc::new(Work {
             clients: cx.services.get::<MqttClients>().cloned().unwrap_or_default(),
-            settings: self.common().settings()?,
+            settings: self.common().settings(cx.services)?,
             defaults: Defaults {
                 topic: None,
                 qos: qos(Some(self.qos.into()))?,

@@ -2,11 +2,12 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use kailash_core::{Error, Result, RunId, node::Context};
+use kailash_core::{Error, ErrorKind, Result, RunId, node::Context};
 use rumqttc::{AckMode, Broker, MqttOptions, TlsConfiguration, Transport};
 
 use super::address::Address;
 use crate::{
+    policy::NodePolicy,
     secret::SecretRef,
     tls::{Trust, client_config},
 };
@@ -26,6 +27,7 @@ pub(super) struct Settings {
     pub(super) keep_alive: u16,
     /// The certificates of the authority that vouches for the broker; None for those that the machine trusts.
     pub(super) ca_file: Option<PathBuf>,
+    pub(super) policy: NodePolicy,
 }
 
 /// What a connection is opened with: `Settings` with their secrets read.
@@ -49,6 +51,9 @@ impl Settings {
         let mut network = options.network_options();
         network.set_tcp_nodelay(true);
         options.set_network_options(network);
+        if self.policy.settings().is_some() {
+            self.confine(&mut options).await?;
+        }
         match (&self.username, &self.password) {
             (Some(name), Some(password)) => {
                 options.set_credentials(name.clone(), password.read("mqtt.secret", cx).await?);
@@ -63,6 +68,29 @@ impl Settings {
             options.set_transport(Transport::tls_with_config(tls));
         }
         Ok(Opening { options, place })
+    }
+
+    /// Refuses what the policy forbids, and has every later attempt connect only to addresses that it allows.
+    async fn confine(&self, options: &mut MqttOptions) -> Result<()> {
+        let (policy, Address { host, port, .. }) = (self.policy.clone(), &self.address);
+        self.password.iter().try_for_each(|password| policy.check_secret(password))?;
+        self.ca_file.iter().try_for_each(|file| policy.check_read(file))?;
+        // A name that cannot be resolved now is tried again by the connection.
+        if let Err(error) = policy.resolve(host, *port).await
+            && error.kind() == ErrorKind::Denied
+        {
+            return Err(error);
+        }
+        let endpoint = format!("{host}:{port}");
+        options.set_socket_connector(move |_, _| {
+            let (policy, endpoint) = (policy.clone(), endpoint.clone());
+            async move {
+                let stream = policy.connect(&endpoint, 0).await.map_err(std::io::Error::other)??;
+                stream.set_nodelay(true)?;
+                Ok(stream)
+            }
+        });
+        Ok(())
     }
 }
 

@@ -188,9 +188,9 @@ impl NodeType for MqttSubscribe {
         Ok(())
     }
 
-    fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
+    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let request = Request {
-            settings: self.common().settings()?,
+            settings: self.common().settings(cx.services)?,
             qos: qos(Some(self.qos.into()))?,
             session: Session {
                 expiry: if self.persistent {

@@ -8,12 +8,10 @@ use kailash_core::{
     node::{Body, BuildContext, Context, Effect, Input, Inputs, Output, Outputs, Spec},
     value,
 };
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::parameter::{number, truth};
+use crate::policy::NodePolicy;
 
 /// The SDK's parameters.
 pub(super) const KEYS: &[&str] = &["services", "timeout", "parallel", "fail_fast", "retries", "retry_delay"];
@@ -41,11 +39,12 @@ pub(super) fn spec() -> Spec {
 
 pub(super) fn build(cx: &BuildContext<'_>) -> Result<Body> {
     #[cfg(feature = "http")]
-    let client = cx.services.get::<crate::http::HttpClient>().cloned().unwrap_or_default();
+    let client = crate::http::HttpClient::of(cx.services);
     #[cfg(not(feature = "http"))]
     let client = cx.node.clone();
+    let policy = NodePolicy::of(cx.services);
     Ok(Body::future(move |inputs, cx| {
-        let prober = Prober { client: client.clone() };
+        let prober = Prober { client: client.clone(), policy: policy.clone() };
         async move { run(&prober, inputs, &cx).await.map(Into::into) }
     }))
 }
@@ -96,6 +95,7 @@ fn is_healthy(told: &Value) -> bool {
 
 /// What is needed to ask.
 struct Prober {
+    policy: NodePolicy,
     #[cfg(feature = "http")]
     client: crate::http::HttpClient,
     #[cfg(not(feature = "http"))]
@@ -123,7 +123,7 @@ impl Prober {
                 let url = url.ok_or_else(|| Error::missing("health.service", "a service needs a `url`"))?;
                 self.ask_http(service, url, cx).await
             }
-            "redis" => ping(url.unwrap_or("redis://localhost:6379")).await,
+            "redis" => ping(url.unwrap_or("redis://localhost:6379"), &self.policy).await,
             other => {
                 let message = format!("services of type `{other}` cannot be asked");
                 Err(Error::invalid("health.service", message))
@@ -157,13 +157,12 @@ impl Prober {
 }
 
 /// Asks a server of Redis whether it is there. One that wants a password says so, which is an answer.
-async fn ping(url: &str) -> Result<Value> {
+async fn ping(url: &str, policy: &NodePolicy) -> Result<Value> {
     let wrong = || Error::invalid("health.service", "not an address of the form redis://HOST:PORT");
     let place = url.strip_prefix("redis://").ok_or_else(wrong)?;
     let place = place.rsplit('@').next().and_then(|place| place.split('/').next()).ok_or_else(wrong)?;
-    let place = if place.contains(':') { place.to_owned() } else { format!("{place}:6379") };
     let failed = |error: std::io::Error| Error::invalid("health.connect", format!("cannot connect: {error}"));
-    let mut stream = TcpStream::connect(&place).await.map_err(failed)?;
+    let mut stream = policy.connect(place, 6379).await?.map_err(failed)?;
     stream.write_all(b"PING\r\n").await.map_err(failed)?;
     let mut answer = [0; 64];
     let count = stream.read(&mut answer).await.map_err(failed)?;

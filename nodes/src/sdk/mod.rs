@@ -26,7 +26,7 @@ pub use output_form::OutputForm;
 /// A name that is taken.
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<audit_log::SdkAuditLog>()?;
-    registry.register_body(batch_processor::spec(), batch_processor::build)?;
+    registry.register_code_body(batch_processor::spec(), &["processing_code"], batch_processor::build)?;
     registry.register_body(cache::spec(), cache::build)?;
     registry.register_body(health_check::spec(), health_check::build)?;
     registry.register_body(metrics_collector::spec(), |_| Ok(metrics_collector::body()))?;

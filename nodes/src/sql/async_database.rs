@@ -21,7 +21,8 @@ use super::{
     tokens::{Dialect, scan},
     verbs::words,
 };
-use crate::{data::WorkDir, sdk::OutputForm, seconds::seconds};
+use crate::policy::FileAccess;
+use crate::{sdk::OutputForm, seconds::seconds};
 
 /// Runs one statement of SQL at SQLite or PostgreSQL and gives its rows and what is known of them as one map.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
@@ -197,7 +198,7 @@ impl NodeType for AsyncSqlDatabase {
         let format = if self.result_format == Format::List { ResultFormat::List } else { ResultFormat::Dict };
         let work = Work {
             pools: cx.services.get::<SqlPools>().cloned().unwrap_or_default(),
-            wanted: Wanted { address, dir: WorkDir::of(cx), size: self.max_pool_size, read_only: false },
+            wanted: Wanted { address, dir: FileAccess::of(cx), size: self.max_pool_size, read_only: false },
             limit: seconds(self.timeout)?,
             max_rows: self.max_rows,
             max_bytes: self.max_bytes,

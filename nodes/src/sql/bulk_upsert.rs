@@ -24,7 +24,8 @@ use super::{
     pools::Wanted,
     upsert::Table,
 };
-use crate::{data::WorkDir, seconds::seconds};
+use crate::policy::FileAccess;
+use crate::seconds::seconds;
 
 /// What happens to a row whose key is in the table already.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -126,7 +127,7 @@ impl NodeType for SqlBulkUpsert {
             pools: cx.services.get::<SqlPools>().cloned().unwrap_or_default(),
             wanted: Wanted {
                 address: self.connection_string.clone(),
-                dir: WorkDir::of(cx),
+                dir: FileAccess::of(cx),
                 size: self.pool_size,
                 read_only: false,
             },

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{Error, Result};
+use kailash_core::{Error, ErrorKind, Result};
 use sqlx::{
     ConnectOptions,
     postgres::{PgConnectOptions, PgSslMode},
@@ -15,6 +15,7 @@ use sqlx::{
 
 use super::{
     address::{Place, has_password},
+    confinement,
     error::{self, Attempt},
     flow::Flow,
     postgres, sqlite,
@@ -22,6 +23,7 @@ use super::{
     tokens::Dialect,
     upsert::{Group, Table},
 };
+use crate::policy::NodePolicy;
 
 /// How long SQLite waits for a lock that somebody else holds.
 const BUSY: Duration = Duration::from_secs(5);
@@ -29,20 +31,25 @@ const BUSY: Duration = Duration::from_secs(5);
 /// A database to connect to.
 pub(super) enum Target {
     /// A file of SQLite, or a database in memory.
-    Sqlite { options: SqliteConnectOptions, memory: bool },
+    Sqlite { options: SqliteConnectOptions, memory: bool, confined: bool },
     /// A server of PostgreSQL. Unless its address says otherwise (`sslmode`) TLS is used where the server offers it, and no
     /// certificate is checked.
-    Postgres(PgConnectOptions),
+    Postgres(PgConnectOptions, NodePolicy),
 }
 
 impl Target {
     /// The database at `place`; `path` is that of a file. May read files of the driver, so it blocks.
-    pub(super) fn new(place: &Place, path: PathBuf, read_only: bool) -> Result<Self> {
+    pub(super) fn new(place: &Place, path: PathBuf, read_only: bool, policy: NodePolicy) -> Result<Self> {
+        let confined = policy.settings().is_some();
         Ok(match place {
             Place::Memory => {
                 let options: SqliteConnectOptions =
                     "sqlite::memory:".parse().map_err(|_| error::address())?;
-                Self::Sqlite { options: options.busy_timeout(BUSY).disable_statement_logging(), memory: true }
+                Self::Sqlite {
+                    options: options.busy_timeout(BUSY).disable_statement_logging(),
+                    memory: true,
+                    confined,
+                }
             }
             Place::File(_) => {
                 let options = SqliteConnectOptions::new()
@@ -50,15 +57,15 @@ impl Target {
                     .create_if_missing(!read_only)
                     .read_only(read_only)
                     .busy_timeout(BUSY);
-                Self::Sqlite { options: options.disable_statement_logging(), memory: false }
+                Self::Sqlite { options: options.disable_statement_logging(), memory: false, confined }
             }
             Place::Server(text) => {
-                let options: PgConnectOptions = text.parse().map_err(|_| error::address())?;
+                let options = confinement::server_options(text, &policy)?;
                 if has_password(text) && may_be_overheard(&options) {
                     let host = options.get_host();
                     tracing::warn!(host, "a password may travel without TLS: set sslmode=verify-full");
                 }
-                Self::Postgres(options.application_name("kailash").disable_statement_logging())
+                Self::Postgres(options.application_name("kailash").disable_statement_logging(), policy)
             }
         })
     }
@@ -67,13 +74,13 @@ impl Target {
     pub(super) fn dialect(&self) -> Dialect {
         match self {
             Self::Sqlite { .. } => Dialect::Sqlite,
-            Self::Postgres(_) => Dialect::Postgres,
+            Self::Postgres(..) => Dialect::Postgres,
         }
     }
 
     /// The file that it is, if it is one.
     pub(super) fn file(&self) -> Option<&Path> {
-        let Self::Sqlite { options, memory: false } = self else { return None };
+        let Self::Sqlite { options, memory: false, .. } = self else { return None };
         Some(options.get_filename())
     }
 
@@ -82,7 +89,7 @@ impl Target {
         match self {
             Self::Sqlite { memory: true, .. } => "sqlite::memory:".into(),
             Self::Sqlite { options, .. } => format!("sqlite:{}", options.get_filename().display()),
-            Self::Postgres(options) => {
+            Self::Postgres(options, _) => {
                 let host = match options.get_socket() {
                     Some(socket) => socket.display().to_string(),
                     None => options.get_host().to_owned(),
@@ -99,8 +106,12 @@ impl Target {
     /// Code `sql.connect` and others, at the name of the database.
     pub(super) async fn connect(&self) -> Result<Connection> {
         let made = match self {
-            Self::Sqlite { options, .. } => sqlite::Link::open(options).await.map(Connection::Sqlite),
-            Self::Postgres(options) => postgres::Link::open(options).await.map(Connection::Postgres),
+            Self::Sqlite { options, confined, .. } => {
+                sqlite::Link::open(options, *confined).await.map(Connection::Sqlite)
+            }
+            Self::Postgres(options, policy) => {
+                connect_server(options, policy).await.map(Connection::Postgres)
+            }
         };
         made.map_err(|error| self.at(error))
     }
@@ -109,6 +120,18 @@ impl Target {
     pub(super) fn at(&self, error: Error) -> Error {
         if error.place().is_some() { error } else { error.at(self.shown()) }
     }
+}
+
+/// Connects to the first address of a server that the policy allows and that answers.
+async fn connect_server(options: &PgConnectOptions, policy: &NodePolicy) -> Result<postgres::Link> {
+    let mut made = Err(error::address());
+    for options in confinement::pinned(options, policy).await? {
+        made = postgres::Link::open(&options).await;
+        if !made.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unavailable) {
+            break;
+        }
+    }
+    made
 }
 
 /// Whether what is said to a server may go to another machine without TLS.

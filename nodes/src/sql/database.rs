@@ -27,8 +27,8 @@ use super::{
     sdk_config, sdk_rows,
     statement::Statement,
 };
+use crate::policy::FileAccess;
 use crate::{
-    data::WorkDir,
     sdk::OutputForm,
     seconds::{check_seconds, seconds},
 };
@@ -156,7 +156,7 @@ impl NodeType for SqlDatabase {
             pools: cx.services.get::<SqlPools>().cloned().unwrap_or_default(),
             wanted: Wanted {
                 address: self.connection_string.clone(),
-                dir: WorkDir::of(cx),
+                dir: FileAccess::of(cx),
                 size: self.pool_size,
                 read_only: self.read_only,
             },

@@ -3,6 +3,7 @@
 mod address;
 mod async_database;
 mod bulk_upsert;
+mod confinement;
 mod connection;
 mod database;
 mod error;
@@ -24,6 +25,7 @@ mod verbs;
 pub use address::Address;
 pub use async_database::AsyncSqlDatabase;
 pub use bulk_upsert::{OnConflict, SqlBulkUpsert, TransactionScope};
+pub(crate) use confinement::check_configured;
 pub use database::{ResultFormat, SqlDatabase};
 use kailash_core::{Registry, Result};
 pub use pools::SqlPools;

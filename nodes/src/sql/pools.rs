@@ -14,10 +14,11 @@ use tokio::time::Instant;
 
 use super::{
     address::{Address, Place},
+    confinement::database_file,
     connection::Target,
     pool::Pool,
 };
-use crate::data::WorkDir;
+use crate::policy::FileAccess;
 
 /// How many databases a host is connected to at most.
 const MAX_POOLS: usize = 64;
@@ -43,6 +44,10 @@ impl SqlPools {
     /// # Errors
     /// An address that leads nowhere; kind `Limit`, code `sql.pools`.
     pub(super) async fn get(&self, wanted: &Wanted, cx: &Context) -> Result<Arc<Pool>> {
+        let policy = wanted.dir.policy.clone();
+        if let Address::Secret(secret) = &wanted.address {
+            policy.check_secret(secret)?;
+        }
         let place = Place::parse(&wanted.address.resolve(cx).await?)?;
         let (key, path) = wanted.key(&place)?;
         if let Some(entry) = self.entries().get_mut(&key) {
@@ -50,7 +55,7 @@ impl SqlPools {
             return Ok(Arc::clone(&entry.pool));
         }
         let read_only = wanted.read_only;
-        let target = cx.blocking(move || Target::new(&place, path, read_only)).await?;
+        let target = cx.blocking(move || Target::new(&place, path, read_only, policy)).await?;
         let mut entries = self.entries();
         if !entries.contains_key(&key) && entries.len() >= MAX_POOLS {
             make_room(&mut entries)?;
@@ -93,8 +98,8 @@ fn make_room(entries: &mut HashMap<blake3::Hash, Entry>) -> Result<()> {
 pub(super) struct Wanted {
     /// The database.
     pub(super) address: Address,
-    /// Where relative paths start.
-    pub(super) dir: WorkDir,
+    /// Where relative paths start, and what nodes may reach.
+    pub(super) dir: FileAccess,
     /// How many connections there may be.
     pub(super) size: usize,
     /// Whether a file is opened for reading only.
@@ -118,7 +123,7 @@ impl Wanted {
                 std::path::PathBuf::new()
             }
             Place::File(path) => {
-                let path = self.dir.checked(path)?;
+                let path = database_file(path, self.read_only, &self.dir)?;
                 hasher.update(if self.read_only { b"read" } else { b"file" });
                 hasher.update(path.as_os_str().as_encoded_bytes());
                 path

@@ -24,7 +24,7 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::data::WorkDir;
+use crate::policy::FileAccess;
 
 /// Appends items to files.
 #[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
@@ -63,10 +63,10 @@ impl NodeType for JsonLinesLog {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, settings) = (WorkDir::of(cx), *self);
+        let (dir, settings) = (FileAccess::of(cx), *self);
         Ok(Body::stage(move |mut inputs: Inputs, _: &Context| {
             let name = inputs.text(1)?;
-            let files = Files { folder: dir.checked(&name)?, settings, number: 0, length: 0, file: None };
+            let files = Files { folder: dir.writable(&name)?, settings, number: 0, length: 0, file: None };
             Ok(Box::new(Log { files: Some(files), name, state: StageState::default() }) as Box<dyn Stage>)
         }))
     }
@@ -150,7 +150,9 @@ impl Files {
         fs::create_dir_all(&self.folder).map_err(|error| Error::io(&self.folder, error))?;
         let newest = self.numbers()?.into_iter().max().unwrap_or(0);
         let path = self.path(known.map_or(0, |(number, _)| number));
-        let opened = known.filter(|(_, length)| fs::metadata(&path).is_ok_and(|file| file.len() >= *length));
+        let opened = known.filter(|(_, length)| {
+            fs::symlink_metadata(&path).is_ok_and(|file| file.is_file() && file.len() >= *length)
+        });
         let Some((number, length)) = opened else {
             // Not into a file of somebody else, nor into one that is not what it was.
             return self.begin(newest + 1);
@@ -211,6 +213,7 @@ mod tests {
     use kailash_core::{Services, testing::NodeTest, value};
 
     use super::*;
+    use crate::data::WorkDir;
 
     #[tokio::test]
     async fn lines_are_appended_to_files_of_which_the_newest_are_kept() {

@@ -67,7 +67,7 @@ impl NodeType for MjpegCamera {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let client = cx.services.get::<HttpClient>().cloned().unwrap_or_default();
+        let client = HttpClient::of(cx.services);
         let patience = seconds(self.timeout_s)?;
         Ok(Body::source(move |mut inputs: Inputs, _: &Context| {
             let camera = Camera { client: client.clone(), url: url(&inputs.text(0)?)?, patience };
@@ -102,7 +102,7 @@ struct Watching {
 
 impl Camera {
     async fn connect(&self, cx: &Context) -> Result<Connection> {
-        let request = self.client.get(cx).await?.get(self.url.clone());
+        let request = self.client.get(cx).await?.request(reqwest::Method::GET, &self.url)?;
         let answered = timeout(self.patience, request.send()).await;
         let answered = answered.map_err(|_| error::timeout(&self.url, Some(self.patience), true))?;
         let response = answered.map_err(|error| error::sending(error, &self.url, true))?;

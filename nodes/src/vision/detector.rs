@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{face::distinct, picture, ultraface::UltraFace};
-use crate::data::WorkDir;
+use crate::policy::FileAccess;
 
 /// Finds the faces in a picture.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
@@ -67,7 +67,7 @@ impl NodeType for FaceDetector {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let file = WorkDir::of(cx).checked(&self.model_path);
+        let file = FileAccess::of(cx).readable(&self.model_path);
         let model = file.and_then(|file| UltraFace::load(&file)).map_err(|error| error.at("model_path"))?;
         let Self { min_score, overlap, draw, .. } = *self;
         let body = Body::compute(move |mut inputs: Inputs, _: &Context| {

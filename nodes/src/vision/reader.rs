@@ -22,7 +22,8 @@ use serde::Deserialize;
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
 use super::avi::Avi;
-use crate::{data::WorkDir, seconds::seconds};
+use crate::policy::FileAccess;
+use crate::seconds::seconds;
 
 /// Reads the frames of a video file.
 #[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
@@ -65,7 +66,7 @@ impl NodeType for VideoReader {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, repeat) = (WorkDir::of(cx), self.repeat);
+        let (dir, repeat) = (FileAccess::of(cx), self.repeat);
         let frame_time = match self.fps {
             Some(0.0) => Some(Duration::ZERO),
             Some(fps) => Some(seconds(1.0 / fps)?),
@@ -73,7 +74,7 @@ impl NodeType for VideoReader {
         };
         Ok(Body::source(move |mut inputs: Inputs, _: &Context| {
             let file = inputs.text(0)?;
-            Ok(Box::new(Film::new(dir.checked(&file)?, file, frame_time, repeat)) as Box<dyn Source>)
+            Ok(Box::new(Film::new(dir.readable(&file)?, file, frame_time, repeat)) as Box<dyn Source>)
         }))
     }
 }

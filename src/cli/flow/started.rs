@@ -6,9 +6,10 @@ use std::{
 };
 
 use kailash_core::{Error, Map, Result, Workflow, node::BoxFuture, validate::Issues, workflow::Params};
+use kailash_nodes::policy::NodePolicy;
 use kailash_runtime::{FlowPart, FlowRuntime, IsolatedRuntime, NodeFigures};
 
-use crate::cli::load::registry;
+use crate::cli::load::confined;
 
 /// A flow under way.
 pub(super) struct Started {
@@ -65,8 +66,8 @@ pub(super) fn part() -> anyhow::Result<std::process::ExitCode> {
     };
     // What a process gets wakes its node: with one thread that is no matter of the kernel.
     let executor = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let services = kailash_nodes::default_services()?;
-    let worked = executor.block_on(part.work(&registry()?, services));
+    let (registry, services) = confined(NodePolicy::inherited()?)?;
+    let worked = executor.block_on(part.work(&registry, services));
     // What was given up does not keep the process.
     executor.shutdown_background();
     worked?;

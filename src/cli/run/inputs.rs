@@ -94,7 +94,9 @@ fn text(value: &Value) -> String {
 
 fn need(default: Option<&Value>, required: bool) -> String {
     match default {
-        Some(default) => format!("default {}", one_line(&text(default), DEFAULT_WIDTH)),
+        Some(default) => {
+            format!("default {}", one_line(&kailash_core::secrets::mask_line(&text(default)), DEFAULT_WIDTH))
+        }
         None if required => "required".to_owned(),
         None => "optional".to_owned(),
     }

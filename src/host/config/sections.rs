@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
-use kailash_nodes::SecretRef;
+use kailash_nodes::{SecretRef, policy::PolicySettings};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -23,6 +23,9 @@ pub struct Config {
     pub audit: AuditSection,
     /// How runs are run.
     pub runs: RunsSection,
+    /// What nodes may reach; everything that the process may if it is left out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub nodes: Option<PolicySettings>,
     /// Where nodes are sent, if workers run them.
     pub distributed: DistributedSection,
     /// How flows are run.

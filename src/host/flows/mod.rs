@@ -89,7 +89,8 @@ impl Flows {
         let (flows, changing) = (Mutex::default(), tokio::sync::Mutex::default());
         let store = Arc::new(Store::open(config.host.data.join("flows"))?);
         let (command, folder) = (config.flows.part.clone().into(), config.host.folder.clone());
-        let (redis, parts) = (config.distributed.clone(), Parts { command, folder });
+        let policy = kailash_nodes::policy::NodePolicy::of(&services);
+        let (redis, parts) = (config.distributed.clone(), Parts { command, folder, policy });
         let this = Self(Arc::new(Inner { workflows, services, store, redis, parts, flows, changing }));
         for (name, order) in this.0.store.all()? {
             let version = this.version(&name, Some(order.version));
@@ -319,7 +320,8 @@ impl Flows {
         let runtime = if order.wanted == Wanted::Ended { runtime.over() } else { runtime };
         let nodes = version.workflow.nodes().iter().map(|node| node.id.clone());
         let here = nodes.filter(|node| !order.elsewhere.hosts.contains_key(node));
-        let peers = Arc::new(HostPeers::new(name, &order.elsewhere, &self.0.redis)?);
+        let peers =
+            Arc::new(HostPeers::new(name, &order.elsewhere, self.0.parts.policy.clone(), &self.0.redis)?);
         Ok((Starter::here(runtime.only(here, Arc::clone(&peers) as _).alone()), Some(peers)))
     }
 

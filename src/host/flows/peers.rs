@@ -12,6 +12,7 @@ use std::{collections::BTreeMap, fmt, io, time::Duration};
 
 use async_trait::async_trait;
 use kailash_core::{Error, ErrorKind, Result, Retry, Text};
+use kailash_nodes::policy::NodePolicy;
 use kailash_runtime::{FlowControl, Peers, Wire};
 use reqwest::{
     Client, Url,
@@ -107,12 +108,18 @@ fn host(url: &str) -> Option<Url> {
     (is_host && url.host_str().is_some() && url.query().is_none()).then_some(url)
 }
 
+fn endpoint(url: &Url) -> (&str, u16) {
+    (url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or_default())
+}
+
 /// Reaches the other hosts of a flow.
 pub(super) struct HostPeers {
     client: Client,
     /// For each node elsewhere, where its links are.
     links: BTreeMap<Text, Url>,
     secret: HeaderValue,
+    /// The hosts of a flow are named by its author, so the rules for nodes apply to them.
+    policy: NodePolicy,
     /// The way to the others.
     #[cfg(feature = "redis")]
     redis: Option<Arc<OverRedis>>,
@@ -122,15 +129,18 @@ impl HostPeers {
     /// The other hosts of the flow `name`.
     ///
     /// # Errors
-    /// What [`Elsewhere::check`] finds.
+    /// What [`Elsewhere::check`] finds; a host that `policy` does not allow.
     pub(super) fn new(
         name: &str,
         elsewhere: &Elsewhere,
+        policy: NodePolicy,
         #[cfg_attr(not(feature = "redis"), expect(unused_variables))] server: &DistributedSection,
     ) -> Result<Self> {
         let wrong = || Error::internal("a flow with wrong hosts was kept");
         let links = elsewhere.hosts.iter().filter(|(_, url)| *url != REDIS).map(|(node, url)| {
             let mut url = host(url).ok_or_else(wrong)?;
+            let (host, port) = endpoint(&url);
+            policy.check_host(host, port)?;
             url.path_segments_mut().map_err(|()| wrong())?.pop_if_empty().extend(["flows", name, "links"]);
             Ok((node.clone(), url))
         });
@@ -147,6 +157,7 @@ impl HostPeers {
             client,
             links,
             secret,
+            policy,
             #[cfg(feature = "redis")]
             redis: elsewhere.goes_over_redis().then(|| Arc::new(OverRedis::new(server, &elsewhere.secret))),
         })
@@ -175,6 +186,10 @@ impl Peers for HostPeers {
             return redis.reach(node).await;
         }
         let url = self.links.get(node).ok_or(io::ErrorKind::NotFound)?;
+        if self.policy.settings().is_some() {
+            let (host, port) = endpoint(url);
+            self.policy.resolve(host, port).await.map_err(io::Error::other)?;
+        }
         let request = self.client.get(url.clone()).header(CONNECTION, "upgrade").header(UPGRADE, PROTOCOL);
         let response = request.header(SECRET, &self.secret).send().await.map_err(io::Error::other)?;
         if response.status() != reqwest::StatusCode::SWITCHING_PROTOCOLS {

@@ -9,6 +9,7 @@ use std::{
 use kailash_core::{
     Error, ErrorKind, Map, Result, Retry, Workflow, node::BoxFuture, validate::Issues, workflow::Params,
 };
+use kailash_nodes::policy::NodePolicy;
 use kailash_runtime::{FlowControl, FlowRuntime, IsolatedControl, IsolatedRuntime, NodeFigures};
 
 /// How the flows of a host begin processes for their nodes.
@@ -18,6 +19,8 @@ pub(super) struct Parts {
     pub(super) command: Arc<[String]>,
     /// The folder that relative paths of nodes start from; the host's own if it is not given.
     pub(super) folder: Option<PathBuf>,
+    /// What their nodes may reach.
+    pub(super) policy: NodePolicy,
 }
 
 /// Starts a flow, again and again if need be.
@@ -100,6 +103,7 @@ impl Parts {
         let mut command = Command::new(&self.command[0]);
         // What nodes print is for the log.
         command.args(&self.command[1..]).stdout(Stdio::from(std::io::stderr()));
+        self.policy.pass_to(&mut command);
         if let Some(folder) = &self.folder {
             command.current_dir(folder);
         }

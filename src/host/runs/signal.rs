@@ -9,7 +9,7 @@
 
 use std::pin::pin;
 
-use kailash_core::{Result, RunId, Text, Value, node::BoxFuture};
+use kailash_core::{Result, RunId, Text, Value, Workflow, node::BoxFuture};
 use kailash_edge::coordinate::{RunAsk, state::Encoded};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
@@ -33,6 +33,19 @@ impl Runs {
             Box::pin(async move { runs.signal_here(run, name, value).await })
         };
         self.where_driven(run, ask, here).await.map(drop)
+    }
+
+    /// The workflow of a run that has not ended. Without a journal only registered workflows are known.
+    pub(crate) async fn unfinished_workflow(&self, run: RunId) -> Result<Option<Workflow>> {
+        let head = self.head(run)?;
+        if head.ended.is_some() {
+            return Ok(None);
+        }
+        match (self.0.workflows.version(&head.workflow, head.version), &self.0.kept) {
+            (Ok(registered), _) => Ok(Some(registered.workflow)),
+            (Err(_), Some(kept)) => self.workflow_of(&kept.journal.past(run).await?, head.version).map(Some),
+            (Err(_), None) => Ok(None),
+        }
     }
 
     pub(super) async fn signal_here(&self, run: RunId, name: Text, value: Value) -> Result<()> {

@@ -123,9 +123,13 @@ impl Workflows {
     /// Registers a workflow under its name: as a new version, unless it is the same as the newest. Says whether it is new.
     ///
     /// # Errors
-    /// Kind `Invalid`, code `workflow.name`, for a name that cannot be one; kind `Limit` for too many; kind `Unavailable`,
+    /// Kind `Invalid`, code `workflow.name`, for a name that cannot be one, and `config.masked`, for a mask in the place of
+    /// a secret; kind `Limit` for too many; kind `Unavailable`,
     /// code `workflow.storage`, for storage that fails: why is logged, because it names files of the host.
     pub async fn register(&self, workflow: Workflow) -> Result<(Version, bool)> {
+        if let Some(masked) = workflow.warnings().iter().find(|issue| issue.code == "config.masked") {
+            return Err(masked.clone().into());
+        }
         let one = Arc::clone(&self.0.registering).lock_owned().await;
         let this = self.clone();
         let put = tokio::task::spawn_blocking(move || {

@@ -17,10 +17,11 @@ use super::{dialect::delimiter, rows::TableRows};
 use crate::data::{
     early,
     encoding::Encoding,
-    files::{self, DEFAULT_MAX_BYTES, WorkDir},
+    files::{self, DEFAULT_MAX_BYTES},
     stream::{FileSource, Held, Rows},
     table::{ColumnType, DateFormat, Inference, TableSettings},
 };
+use crate::policy::FileAccess;
 
 /// Reads a table: CSV and other delimited text, also packed as `.gz` or `.zst`, or a sheet of an `.xlsx`, `.ods` or `.xls`.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
@@ -125,7 +126,7 @@ impl NodeType for CsvReader {
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let (dir, settings, max_bytes) =
-            (WorkDir::of(cx), self.settings(), self.max_bytes.unwrap_or(DEFAULT_MAX_BYTES));
+            (FileAccess::of(cx), self.settings(), self.max_bytes.unwrap_or(DEFAULT_MAX_BYTES));
         let (stream_dir, stream_settings) = (dir.clone(), settings.clone());
         let whole = move |inputs: Inputs, cx: Context| {
             let request = Request::new(inputs, &dir, settings.clone());
@@ -178,8 +179,8 @@ struct Request {
 }
 
 impl Request {
-    fn new(mut inputs: Inputs, dir: &WorkDir, mut settings: TableSettings) -> Result<Self> {
-        let path = dir.checked(&inputs.text(FILE_PATH)?)?;
+    fn new(mut inputs: Inputs, dir: &FileAccess, mut settings: TableSettings) -> Result<Self> {
+        let path = dir.readable(&inputs.text(FILE_PATH)?)?;
         let mut text = |input: usize| match inputs.get(input) {
             None | Some(Value::Null) => Ok(None),
             Some(_) => inputs.text(input).map(|text| Some(text.as_str().to_owned())),
@@ -258,6 +259,7 @@ mod tests {
     use kailash_core::{Services, testing::NodeTest, value};
 
     use super::*;
+    use crate::data::WorkDir;
 
     fn file(content: impl AsRef<[u8]>) -> tempfile::NamedTempFile {
         let mut file = tempfile::NamedTempFile::new().unwrap();

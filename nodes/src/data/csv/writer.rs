@@ -18,9 +18,9 @@ use super::{
 use crate::data::{
     early,
     encoding::Encoding,
-    files::WorkDir,
     stream::{FileStage, Held, write_whole},
 };
+use crate::policy::FileAccess;
 
 /// Writes a CSV file.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
@@ -84,7 +84,7 @@ impl NodeType for CsvWriter {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, this, encoding) = (WorkDir::of(cx), self.clone(), self.encoding()?);
+        let (dir, this, encoding) = (FileAccess::of(cx), self.clone(), self.encoding()?);
         let (stage_dir, stage) = (dir.clone(), this.clone());
         let whole = move |mut inputs: Inputs, cx: Context| {
             let rows = inputs.list(DATA);
@@ -111,7 +111,7 @@ impl CsvWriter {
     fn request(
         &self,
         mut inputs: Inputs,
-        dir: &WorkDir,
+        dir: &FileAccess,
         encoding: Encoding,
     ) -> Result<(Text, PathBuf, Options)> {
         let file_path = inputs.text(FILE_PATH)?;
@@ -124,7 +124,7 @@ impl CsvWriter {
         let headers = inputs.bool(HEADERS)?.unwrap_or(true);
         let Self { append, extra, create_directories, .. } = *self;
         let options = Options { headers, append, extra, encoding, rows, create_directories };
-        let path = dir.checked(&file_path)?;
+        let path = dir.writable(&file_path)?;
         Ok((file_path, path, options))
     }
 }
@@ -134,6 +134,7 @@ mod tests {
     use kailash_core::{Map, Services, Value, testing::NodeTest, value};
 
     use super::*;
+    use crate::data::WorkDir;
 
     struct Bench(tempfile::TempDir);
 

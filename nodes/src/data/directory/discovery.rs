@@ -20,10 +20,8 @@ use super::{
     scan::Query,
     search::{Discovering, Search, Wanted},
 };
-use crate::data::{
-    files::WorkDir,
-    stream::{FileSource, Held, Rows},
-};
+use crate::data::stream::{FileSource, Held, Rows};
+use crate::policy::FileAccess;
 
 /// Finds files below a directory. Links to files count as files; links to directories are not followed.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
@@ -137,7 +135,7 @@ impl NodeType for FileDiscovery {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, this) = (WorkDir::of(cx), self.clone());
+        let (dir, this) = (FileAccess::of(cx), self.clone());
         let (stream_dir, streamed) = (dir.clone(), self.clone());
         let whole = move |inputs: Inputs, cx: Context| {
             let search = this.search(inputs, &dir);
@@ -172,7 +170,7 @@ impl NodeType for FileDiscovery {
 }
 
 impl FileDiscovery {
-    fn search(&self, mut inputs: Inputs, dir: &WorkDir) -> Result<(Query, Wanted)> {
+    fn search(&self, mut inputs: Inputs, dir: &FileAccess) -> Result<(Query, Wanted)> {
         let given = |index: usize| inputs.get(index).filter(|value| !value.is_null());
         let wanted = Wanted {
             after: given(MODIFIED_AFTER).map(time).transpose()?,
@@ -183,12 +181,13 @@ impl FileDiscovery {
             by_content: self.detect_content,
         };
         let query = Query {
-            directory: dir.checked(&inputs.text(DIRECTORY_PATH)?)?,
+            directory: dir.readable(&inputs.text(DIRECTORY_PATH)?)?,
             depth: self.max_depth.unwrap_or(usize::MAX),
             include_hidden: self.include_hidden,
             patterns: patterns(&mut inputs, PATTERNS)?,
             exclude: patterns(&mut inputs, EXCLUDE_PATTERNS)?,
             max_files: self.max_files,
+            policy: dir.policy.clone(),
         };
         Ok((query, wanted))
     }
@@ -210,6 +209,7 @@ mod tests {
     use kailash_core::{Map, Services, testing::NodeTest, value};
 
     use super::*;
+    use crate::data::WorkDir;
 
     fn tree() -> tempfile::TempDir {
         let dir = tempfile::tempdir().unwrap();

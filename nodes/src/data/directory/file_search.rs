@@ -21,7 +21,7 @@ use super::{
     reader::patterns,
     summary::{Counts, summary},
 };
-use crate::data::files::WorkDir;
+use crate::policy::{FileAccess, NodePolicy};
 
 /// Finds files below several directories.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
@@ -102,7 +102,7 @@ impl NodeType for FileSearch {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, this) = (WorkDir::of(cx), self.clone());
+        let (dir, this) = (FileAccess::of(cx), self.clone());
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
             let (dir, this) = (dir.clone(), this.clone());
             async move {
@@ -112,11 +112,11 @@ impl NodeType for FileSearch {
                         let message = format!("a search path must be text, not {}", root.kind());
                         return Err(Error::invalid("directory.path", message).at("search_paths"));
                     };
-                    roots.push((PathBuf::from(name), dir.checked(name)?));
+                    roots.push((PathBuf::from(name), dir.readable(name)?));
                 }
                 let (wanted, unwanted) = (patterns(&mut inputs, 1)?, patterns(&mut inputs, 2)?);
                 let check = cx.clone();
-                cx.blocking(move || this.search(&roots, &wanted, &unwanted, &check)).await
+                cx.blocking(move || this.search(&roots, &wanted, &unwanted, &dir.policy, &check)).await
             }
         }))
     }
@@ -129,6 +129,7 @@ impl FileSearch {
         roots: &[(PathBuf, PathBuf)],
         wanted: &[String],
         unwanted: &[String],
+        policy: &NodePolicy,
         cx: &Context,
     ) -> Result<Outcome> {
         let fits = |name: &str, patterns: &[String]| patterns.iter().any(|pattern| glob_match(pattern, name));
@@ -136,7 +137,8 @@ impl FileSearch {
         for (named, root) in roots {
             std::fs::metadata(root).map_err(|error| Error::io(root, error))?;
             let walk = WalkDir::new(root).max_depth(self.max_depth.saturating_add(1)).sort_by_file_name();
-            for entry in walk.follow_links(self.follow_symlinks) {
+            let walk = walk.follow_links(self.follow_symlinks).into_iter();
+            for entry in walk.filter_entry(|entry| policy.check_read(entry.path()).is_ok()) {
                 cx.check()?;
                 let entry = match entry {
                     Ok(entry) => entry,
@@ -192,6 +194,7 @@ mod tests {
     use kailash_core::{Map, Services, testing::NodeTest, value};
 
     use super::*;
+    use crate::data::WorkDir;
 
     async fn search(config: Value) -> Map {
         let dir = tempfile::tempdir().unwrap();

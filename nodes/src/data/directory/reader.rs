@@ -15,7 +15,7 @@ use super::{
     pattern::{check_configured, pattern},
     scan::{Found, Query},
 };
-use crate::data::files::WorkDir;
+use crate::policy::FileAccess;
 
 /// Lists the files of a directory.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -92,7 +92,7 @@ impl NodeType for DirectoryReader {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, max_files) = (WorkDir::of(cx), self.max_files);
+        let (dir, max_files) = (FileAccess::of(cx), self.max_files);
         let (absolute, mime_types) = (self.absolute_paths, self.mime_types);
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
@@ -104,12 +104,13 @@ impl NodeType for DirectoryReader {
                     patterns.push(pattern(one)?.to_owned());
                 }
                 let mut query = Query {
-                    directory: dir.checked(given.as_str().unwrap_or_default())?,
+                    directory: dir.readable(given.as_str().unwrap_or_default())?,
                     depth: if recursive { usize::MAX } else { 1 },
                     include_hidden: inputs.bool(INCLUDE_HIDDEN)?.unwrap_or(false),
                     patterns,
                     exclude: self::patterns(&mut inputs, EXCLUDE_PATTERNS)?,
                     max_files,
+                    policy: dir.policy,
                 };
                 let check = cx.clone();
                 let found = cx.blocking(move || {
@@ -169,6 +170,7 @@ mod tests {
     use kailash_core::{Services, testing::NodeTest};
 
     use super::*;
+    use crate::data::WorkDir;
 
     fn tree() -> tempfile::TempDir {
         let dir = tempfile::tempdir().unwrap();

@@ -11,6 +11,7 @@ use kailash_core::{Error, ErrorKind, Result, Retry, Value, exec::Timestamp, node
 use walkdir::{DirEntry, FilterEntry, IntoIter, WalkDir};
 
 use super::mime;
+use crate::policy::NodePolicy;
 
 /// What is looked for.
 pub(super) struct Query {
@@ -21,6 +22,8 @@ pub(super) struct Query {
     pub(super) patterns: Vec<String>,
     pub(super) exclude: Vec<String>,
     pub(super) max_files: usize,
+    /// Entries that it does not let nodes read are left out.
+    pub(super) policy: NodePolicy,
 }
 
 /// One file found.
@@ -60,9 +63,11 @@ impl Query {
                 .with_hint("name a directory"));
         }
         let walk = WalkDir::new(&self.directory).min_depth(1).max_depth(self.depth).follow_root_links(true);
-        let include_hidden = self.include_hidden;
-        let shown: Shown =
-            Box::new(move |entry: &DirEntry| entry.depth() == 0 || include_hidden || !is_hidden(entry));
+        let (include_hidden, policy) = (self.include_hidden, self.policy.clone());
+        let shown: Shown = Box::new(move |entry: &DirEntry| {
+            (entry.depth() == 0 || include_hidden || !is_hidden(entry))
+                && policy.check_read(entry.path()).is_ok()
+        });
         let entries = walk.sort_by_file_name().into_iter().filter_entry(shown);
         Ok(Walk { query: self, entries, count: 0 })
     }

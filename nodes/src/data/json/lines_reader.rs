@@ -18,11 +18,12 @@ use serde::Deserialize;
 
 use crate::data::{
     encoding::Encoding,
-    files::{self, DEFAULT_MAX_BYTES, WorkDir},
+    files::{self, DEFAULT_MAX_BYTES},
     lines::Lines,
     stream::{FileSource, Held, Rows},
     table::Transcoder,
 };
+use crate::policy::FileAccess;
 
 /// Reads a JSON Lines file.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -51,10 +52,10 @@ impl NodeType for JsonLinesReader {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, max_bytes) = (WorkDir::of(cx), self.max_bytes);
+        let (dir, max_bytes) = (FileAccess::of(cx), self.max_bytes);
         let source_dir = dir.clone();
         let whole = move |mut inputs: Inputs, cx: Context| {
-            let path = inputs.text(0).and_then(|path| dir.checked(&path));
+            let path = inputs.text(0).and_then(|path| dir.readable(&path));
             async move {
                 let (path, check) = (path?, cx.clone());
                 let rows = cx.blocking(move || {
@@ -65,7 +66,7 @@ impl NodeType for JsonLinesReader {
         };
         let source = move |mut inputs: Inputs, _: &Context| {
             let name = inputs.text(0)?;
-            let path = source_dir.checked(&name)?;
+            let path = source_dir.readable(&name)?;
             let rows = Held::closed(move || JsonRows::new(files::open(&path)?, &path));
             Ok(Box::new(FileSource::new(rows, 0, name)) as Box<dyn Source>)
         };

@@ -15,9 +15,9 @@ use serde::Deserialize;
 use super::writer::failure;
 use crate::data::{
     atomic::AtomicFile,
-    files::WorkDir,
     stream::{FileStage, Held, Sink, write_whole},
 };
+use crate::policy::FileAccess;
 
 /// Writes a JSON Lines file.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
@@ -39,19 +39,19 @@ impl NodeType for JsonLinesWriter {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let dir = WorkDir::of(cx);
+        let dir = FileAccess::of(cx);
         let stage_dir = dir.clone();
         let whole = move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
                 let (rows, file_path) = (inputs.list(0)?, inputs.text(1)?);
-                let path = dir.checked(&file_path)?;
+                let path = dir.writable(&file_path)?;
                 write_whole(move || JsonRows::create(&path), rows, file_path, &cx).await
             }
         };
         let stage = move |mut inputs: Inputs, _: &Context| {
             let file_path = inputs.text(1)?;
-            let path = stage_dir.checked(&file_path)?;
+            let path = stage_dir.writable(&file_path)?;
             let sink = Held::closed(move || JsonRows::create(&path));
             Ok(Box::new(FileStage { sink, file_path }) as Box<dyn Stage>)
         };
@@ -89,6 +89,7 @@ mod tests {
     use kailash_core::{Services, testing::NodeTest, value};
 
     use super::*;
+    use crate::data::WorkDir;
 
     fn node(dir: &Path) -> NodeTest {
         let services = Services::builder().with(WorkDir(dir.into())).unwrap().build();

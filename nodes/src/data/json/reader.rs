@@ -9,7 +9,8 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::data::files::{self, DEFAULT_MAX_BYTES, WorkDir};
+use crate::data::files::{self, DEFAULT_MAX_BYTES};
+use crate::policy::FileAccess;
 
 /// Reads a JSON file.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -34,9 +35,9 @@ impl NodeType for JsonReader {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, max_bytes) = (WorkDir::of(cx), self.max_bytes);
+        let (dir, max_bytes) = (FileAccess::of(cx), self.max_bytes);
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
-            let path = inputs.text(0).and_then(|path| dir.checked(&path));
+            let path = inputs.text(0).and_then(|path| dir.readable(&path));
             async move {
                 let path = path?;
                 let data = cx.blocking(move || read(&path, max_bytes)).await?;

@@ -11,10 +11,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::ser::{PrettyFormatter, Serializer};
 
-use crate::data::{
-    atomic::AtomicFile,
-    files::{WorkDir, make_directory},
-};
+use crate::data::{atomic::AtomicFile, files::make_directory};
+use crate::policy::FileAccess;
 
 /// Writes a JSON file.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
@@ -48,12 +46,12 @@ impl NodeType for JsonWriter {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, directories) = (WorkDir::of(cx), self.create_directories);
+        let (dir, directories) = (FileAccess::of(cx), self.create_directories);
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
                 let file_path = inputs.text(0)?;
-                let path = dir.checked(&file_path)?;
+                let path = dir.writable(&file_path)?;
                 let data = inputs.value(1)?;
                 let indent = indent(inputs.int(2)?)?;
                 let written = cx.blocking(move || {
@@ -102,6 +100,7 @@ mod tests {
     use kailash_core::{Map, Services, testing::NodeTest, value};
 
     use super::*;
+    use crate::data::WorkDir;
 
     async fn write(dir: &Path, mut given: Value) -> Result<Map> {
         if let Value::Map(map) = &mut given {

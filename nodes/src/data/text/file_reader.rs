@@ -7,7 +7,8 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::data::files::{self, DEFAULT_MAX_BYTES, WorkDir};
+use crate::data::files::{self, DEFAULT_MAX_BYTES};
+use crate::policy::FileAccess;
 
 /// Reads a file as it is.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -32,9 +33,9 @@ impl NodeType for FileReader {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, max_bytes) = (WorkDir::of(cx), self.max_bytes);
+        let (dir, max_bytes) = (FileAccess::of(cx), self.max_bytes);
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
-            let path = inputs.text(0).and_then(|path| dir.checked(&path));
+            let path = inputs.text(0).and_then(|path| dir.readable(&path));
             async move {
                 let path = path?;
                 let content = cx.blocking(move || files::read(&path, max_bytes)).await?;

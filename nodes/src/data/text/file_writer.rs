@@ -9,7 +9,8 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::data::{atomic::AtomicFile, files::WorkDir};
+use crate::data::atomic::AtomicFile;
+use crate::policy::FileAccess;
 
 /// Writes a file as it is.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
@@ -31,12 +32,12 @@ impl NodeType for FileWriter {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let dir = WorkDir::of(cx);
+        let dir = FileAccess::of(cx);
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
                 let file_path = inputs.text(0)?;
-                let path = dir.checked(&file_path)?;
+                let path = dir.writable(&file_path)?;
                 let data = inputs.value(1)?;
                 let bytes = Value::from(cx.blocking(move || write(&path, &data)).await?);
                 Ok(Outcome::Done([Some(file_path.into()), Some(bytes)].into_iter().collect::<Outputs>()))
@@ -60,6 +61,7 @@ mod tests {
     use kailash_core::{Services, testing::NodeTest, value};
 
     use super::*;
+    use crate::data::WorkDir;
 
     #[tokio::test]
     async fn bytes_replace_the_file() {

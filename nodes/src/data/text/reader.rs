@@ -15,11 +15,12 @@ use serde::Deserialize;
 use crate::data::{
     early,
     encoding::Encoding,
-    files::{self, DEFAULT_MAX_BYTES, WorkDir},
+    files::{self, DEFAULT_MAX_BYTES},
     lines::Lines,
     stream::{FileSource, Held, Rows},
     table::Transcoder,
 };
+use crate::policy::FileAccess;
 
 /// Reads a text file.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -66,12 +67,12 @@ impl NodeType for TextReader {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, max_bytes) = (WorkDir::of(cx), self.max_bytes);
+        let (dir, max_bytes) = (FileAccess::of(cx), self.max_bytes);
         let source_dir = dir.clone();
         let whole = move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
-                let path = dir.checked(&inputs.text(0)?)?;
+                let path = dir.readable(&inputs.text(0)?)?;
                 let encoding = inputs.text(1)?.parse()?;
                 let text = cx.blocking(move || read(&path, encoding, max_bytes)).await?;
                 let mut outputs = Outputs::none(2);
@@ -80,7 +81,7 @@ impl NodeType for TextReader {
             }
         };
         let source = move |mut inputs: Inputs, _: &Context| {
-            let path = source_dir.checked(&inputs.text(0)?)?;
+            let path = source_dir.readable(&inputs.text(0)?)?;
             let (file, encoding) = (path.display().to_string(), inputs.text(1)?.parse()?);
             let rows = Held::closed(move || {
                 let text = Transcoder::new(Box::new(files::open(&path)?), Some(encoding), Arc::default());

@@ -12,12 +12,8 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::data::{
-    atomic::AtomicFile,
-    early,
-    encoding::Encoding,
-    files::{WorkDir, make_directory},
-};
+use crate::data::{atomic::AtomicFile, early, encoding::Encoding, files::make_directory};
+use crate::policy::FileAccess;
 
 /// Writes a text file.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
@@ -62,12 +58,12 @@ impl NodeType for TextWriter {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, append, directories) = (WorkDir::of(cx), self.append, self.create_directories);
+        let (dir, append, directories) = (FileAccess::of(cx), self.append, self.create_directories);
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
                 let (file_path, text) = (inputs.text(0)?, inputs.text(1)?);
-                let path = dir.checked(&file_path)?;
+                let path = dir.writable(&file_path)?;
                 let encoding: Encoding = inputs.text(2)?.parse()?;
                 let bytes = cx.blocking(move || {
                     let content = encoding.encode(&text)?;
@@ -114,6 +110,7 @@ mod tests {
     use kailash_core::{Map, Registry, Services, testing::NodeTest, value};
 
     use super::*;
+    use crate::data::WorkDir;
 
     fn node(dir: &Path) -> NodeTest {
         node_with(dir, false)

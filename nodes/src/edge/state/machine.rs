@@ -100,6 +100,10 @@ impl NodeType for EdgeStateMachine {
         text("update_fn").map_or(Ok(()), |source| Update::read(source).map(drop))
     }
 
+    fn code_inputs() -> &'static [&'static str] {
+        &["update_fn"]
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let coordination = cx.services.require::<Coordination>("coordination")?.clone();
         let pool = cx.services.get::<PythonPool>().cloned();

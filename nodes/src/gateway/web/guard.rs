@@ -13,12 +13,16 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use blake3::Hash;
-use kailash_core::{Error, ErrorKind, Result, node::Setup, validate::Issue};
+use kailash_core::{
+    Error, ErrorKind, Result,
+    node::{BuildContext, Setup},
+    validate::Issue,
+};
 use serde::Deserialize;
 use tokio::task::spawn_blocking;
 
 use super::problem::Problem;
-use crate::secret::SecretRef;
+use crate::{policy::NodePolicy, secret::SecretRef};
 
 /// Notes an address that others can reach if there is no token.
 pub(crate) fn check_address(setup: &mut Setup<'_>, listen: SocketAddr, token: Option<&SecretRef>) {
@@ -27,6 +31,17 @@ pub(crate) fn check_address(setup: &mut Setup<'_>, listen: SocketAddr, token: Op
         let issue = Issue::error("gateway.open", message).at("config.listen");
         setup.issues.push(issue.hint("say where one is, `token: env:NAME`, or listen on 127.0.0.1"));
     }
+}
+
+/// Checks that the node policy allows the address and the token.
+pub(crate) fn check_policy(
+    cx: &BuildContext<'_>,
+    listen: SocketAddr,
+    token: Option<&SecretRef>,
+) -> Result<()> {
+    let policy = NodePolicy::of(cx.services);
+    policy.check_listen(listen)?;
+    token.map_or(Ok(()), |token| policy.check_secret(token))
 }
 
 /// What every request passes first.

@@ -109,6 +109,7 @@ impl NodeType for GraphQl {
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         setup.honours_key = self.idempotent;
         self.how().check(setup);
+        self.home = crate::http::config::bind(setup, self.auth.as_ref(), "endpoint", url);
         if let Err(error) = url(&self.endpoint) {
             setup.issues.push(Issue::from_error(&error.at("endpoint")).in_config());
         }
@@ -278,7 +279,7 @@ impl Service {
             reply.data = only.clone();
         }
         let mut metadata = Map::with_capacity(4);
-        metadata.insert("endpoint", self.endpoint.as_str());
+        metadata.insert("endpoint", kailash_core::secrets::mask_urls(self.endpoint.to_string()));
         metadata.insert("operation_name", request.operation_name.clone());
         metadata.insert("status_code", reply.status);
         metadata.insert("response_time_ms", reply.took.as_secs_f64() * 1e3);

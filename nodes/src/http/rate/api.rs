@@ -14,7 +14,7 @@ use super::{
 };
 use crate::http::{
     ResponseFormat,
-    config::{check_bound, check_seconds, check_url, duration, request_config},
+    config::{bind, check_seconds, check_url, duration, request_config},
     parts::method,
     request::{Requester, inputs, outputs},
 };
@@ -91,7 +91,7 @@ impl NodeType for RateLimitedApi {
         setup.honours_key = self.idempotent;
         self.how().check(setup);
         check_url(setup);
-        check_bound(setup, self.auth.as_ref());
+        self.home = bind(setup, self.auth.as_ref(), "url", crate::http::parts::url);
         check_seconds(setup, "time_window_s", self.time_window_s, 0.001);
         check_seconds(setup, "max_wait_s", self.max_wait_s, 0.0);
         let mut wrong = |name: &str, message: String| {

@@ -147,12 +147,8 @@ impl NodeType for RestClient {
         if self.base_url.is_none() && self.outputs.is_sdk() {
             let input = Input::required(BASE_URL, Kind::Text, "The address that all resources are below.");
             setup.ports.inputs = setup.ports.inputs.iter().cloned().chain([input]).collect();
-            if self.auth.is_some() {
-                let message = "what `auth` proves goes to any `base_url` that a run gives";
-                let issue = Issue::warning("http.auth.unbound", message).at("config.auth");
-                setup.issues.push(issue.hint("give `base_url` in the config"));
-            }
         }
+        self.home = crate::http::config::bind(setup, self.auth.as_ref(), BASE_URL, path::base);
         let mut wrong = |error: Error, place: &str| {
             setup.issues.push(Issue::from_error(&error.at(place)).in_config());
         };

@@ -17,7 +17,7 @@ pub(super) fn sdk_metadata(answer: &Answer, message: &Message, content: &Value) 
     let mut url: Url = message.url.clone();
     url.set_query(None);
     let mut map = Map::with_capacity(7);
-    map.insert("url", url.as_str());
+    map.insert("url", kailash_core::secrets::mask_urls(url.to_string()));
     map.insert("method", message.method.as_str());
     map.insert("response_time_ms", answer.took.as_secs_f64() * 1e3);
     map.insert("headers", answer.headers_as(OutputForm::Sdk));

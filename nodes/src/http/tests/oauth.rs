@@ -88,7 +88,7 @@ async fn a_token_is_fetched_once_for_all_nodes_and_runs() {
     for outputs in join_all((0..5).map(|_| lab.run("GET"))).await {
         assert_eq!(outputs.unwrap().get("data"), Some(&value!("in")));
     }
-    let config = value!({"auth": (lab.auth())});
+    let config = value!({"auth": (lab.auth()), "url": (lab.server.uri())});
     let other = NodeTest::new::<HttpRequest>(config, &lab.services).unwrap();
     let outputs = other.run(value!({"url": (format!("{}/api", lab.server.uri()))})).await.unwrap();
     assert_eq!((outputs.get("success"), lab.fetched()), (Some(&value!(true)), 1));

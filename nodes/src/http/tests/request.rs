@@ -150,9 +150,9 @@ async fn secrets_stay_within_one_origin() {
     std::fs::write(file.path(), "s3cret\n").unwrap();
     let auth = value!({"api_key": {"value": (format!("file:{}", file.path().display()))}});
     let given = value!({"url": (format!("{}/away", home.uri())), "headers": {"Cookie": "a=b"}});
-    assert_eq!(content(value!({"auth": (auth.clone())}), given).await, value!("far"));
+    assert_eq!(content(value!({"auth": (auth.clone()), "url": (home.uri())}), given).await, value!("far"));
     let given = value!({"url": (format!("{}/near", home.uri())), "method": "POST", "body": "b"});
-    assert_eq!(content(value!({"auth": auth}), given).await, value!("near"));
+    assert_eq!(content(value!({"auth": auth, "url": (home.uri())}), given).await, value!("near"));
 }
 
 #[tokio::test]
@@ -269,8 +269,9 @@ async fn requests_that_cannot_be_sent_are_invalid() {
 
 #[tokio::test]
 async fn a_missing_secret_is_named() {
-    let config = value!({"auth": {"bearer": "env:KAILASH_TEST_NO_SUCH_VARIABLE"}});
-    let error = run(config, value!({"url": "http://127.0.0.1:9/"})).await.unwrap_err();
+    let server = MockServer::start().await;
+    let config = value!({"auth": {"bearer": "env:KAILASH_TEST_NO_SUCH_VARIABLE"}, "url": (server.uri())});
+    let error = run(config, value!({})).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Missing, "http.secret"));
 }
 
@@ -312,7 +313,10 @@ fn a_secret_that_may_go_to_any_address_is_warned_of() {
             node.unwrap().warnings.iter().map(|issue| issue.code.to_string()).collect()
         };
         assert_eq!(warnings(value!({"auth": (auth.clone())})), ["http.auth.unbound"], "{name}");
-        assert!(warnings(value!({"auth": (auth.clone()), "url": url})).is_empty(), "{name}");
+        assert_eq!(warnings(value!({"auth": (auth.clone()), "url": url})), ["http.auth.cleartext"], "{name}");
+        for safe in [url.replace(':', "s:"), url.replace("//a", "//localhost")] {
+            assert!(warnings(value!({"auth": (auth.clone()), "url": safe})).is_empty(), "{name}");
+        }
         assert!(warnings(value!({})).is_empty(), "{name}");
     }
 }

@@ -163,8 +163,8 @@ async fn the_handshake_carries_headers_secrets_and_subprotocols() {
     let (url, seen) = talking(echo).await;
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "s3cret\n").unwrap();
-    let config = value!({"auth": {"bearer": (format!("file:{}", file.path().display()))}, "subprotocols": ["v2", "v1"]});
-    let given = value!({"url": (url), "message": "a", "headers": {"Origin": "https://a.test"}});
+    let config = value!({"auth": {"bearer": (format!("file:{}", file.path().display()))}, "subprotocols": ["v2", "v1"], "url": (url)});
+    let given = value!({"message": "a", "headers": {"Origin": "https://a.test"}});
     run(config, given).await.unwrap();
     let seen = seen.lock().unwrap();
     let text = |name: &str| seen[0].get(name).unwrap().to_str().unwrap().to_owned();

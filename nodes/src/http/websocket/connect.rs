@@ -128,7 +128,7 @@ impl Connecting {
         loop {
             let key = generate_key();
             let message = self.request(given, &key)?;
-            let secret = self.exchange.secret(&client, cx).await?;
+            let secret = self.exchange.secret(&client, &given.url, cx).await?;
             let response = send::exchange(&client, &message, secret.as_ref()).await?;
             let status = response.status();
             if status == StatusCode::UNAUTHORIZED && !renewed && self.exchange.renew(secret.as_ref()).await {

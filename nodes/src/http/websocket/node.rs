@@ -19,7 +19,7 @@ use super::{
 };
 use crate::http::{
     Auth,
-    config::{How, check_auth, check_bound, check_seconds, duration},
+    config::{How, bind, check_auth, check_seconds, duration},
 };
 
 pub(super) const URL: usize = 0;
@@ -38,10 +38,13 @@ pub struct WebSocket {
     timeout_s: f64,
     /// How the handshake proves who connects: `{"bearer": SECRET}`, `{"basic": {"username": NAME, "password":
     /// SECRET}}`, `{"api_key": {"header": NAME, "value": SECRET}}` or `{"oauth2": {"token_url": URL, "client_id": ID,
-    /// "client_secret": SECRET}}`, where a secret is `env:NAME` or `file:PATH`. Give `url` in the config as well: the
-    /// secret goes to whatever address a run gives.
+    /// "client_secret": SECRET}}`, where a secret is `env:NAME` or `file:PATH`. The secret goes only to the origin
+    /// of the `url` in the config; a connection to another one fails.
     #[serde(default)]
     auth: Option<Auth>,
+    /// The address in the config, which the secret of `auth` is bound to.
+    #[serde(skip)]
+    home: Option<reqwest::Url>,
     /// A PEM file with the certificate of the server, or of the authority that has signed it. No other server is trusted then.
     #[serde(default)]
     ca_file: Option<std::path::PathBuf>,
@@ -146,7 +149,7 @@ impl NodeType for WebSocket {
             check_seconds(setup, "duration_s", seconds, f64::MIN_POSITIVE);
         }
         check_auth(setup, self.auth.as_ref());
-        check_bound(setup, self.auth.as_ref());
+        self.home = bind(setup, self.auth.as_ref(), "url", address);
         let mut wrong = |error: Error, place: &str| {
             setup.issues.push(Issue::from_error(&error.at(place)).in_config());
         };
@@ -213,6 +216,7 @@ impl WebSocket {
             response_encoding: None,
             ca_file: self.ca_file.as_deref(),
             auth: self.auth.as_ref(),
+            home: self.home.as_ref(),
             retry_count: 0,
             retry_backoff_s: 0.0,
             verify_ssl: true,

@@ -87,7 +87,12 @@ async fn a_producer_that_was_refused_is_not_used_again() {
     mock.fill(numbers(0..1)).await;
     let brokers = Brokers::One(mock.cluster.bootstrap_servers());
     let wanted = Wanted {
-        settings: Settings { brokers, username: None, password: None },
+        settings: Settings {
+            brokers,
+            username: None,
+            password: None,
+            policy: crate::policy::NodePolicy::default(),
+        },
         timeout: Duration::from_secs(30),
         max_message_bytes: 1 << 20,
         compression: Compression::None,

@@ -13,8 +13,8 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{AuditLogs, file::Verified, redact::redact};
-use crate::data::WorkDir;
 use crate::operation;
+use crate::policy::FileAccess;
 
 /// Appends a record of who did what to a file, one line of JSON each, and answers when it is on the disk.
 ///
@@ -120,7 +120,7 @@ impl NodeType for AuditLog {
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let logs = cx.services.get::<AuditLogs>().cloned().unwrap_or_default();
-        let (dir, names) = (WorkDir::of(cx), self.redact.clone());
+        let (dir, names) = (FileAccess::of(cx), self.redact.clone());
         Ok(Body::future(move |inputs: Inputs, cx: Context| {
             let job = Job::new(inputs, &dir, &names, &cx);
             let logs = logs.clone();
@@ -139,14 +139,15 @@ enum Job {
 }
 
 impl Job {
-    fn new(mut inputs: Inputs, dir: &WorkDir, names: &[String], cx: &Context) -> Result<Self> {
-        let path = dir.checked(&inputs.text(FILE_PATH)?)?;
+    fn new(mut inputs: Inputs, dir: &FileAccess, names: &[String], cx: &Context) -> Result<Self> {
+        let path = dir.readable(&inputs.text(FILE_PATH)?)?;
         let operation = Operation::parse(&inputs.text(OPERATION)?)?;
         let given = |value: &Value| !value.is_null();
         if operation == Operation::Verify {
             let expected = inputs.take(EXPECTED).filter(given);
             return Ok(Self::Verify(path, expected.and_then(|hash| hash.as_str().map(Text::from))));
         }
+        dir.policy.check_write(&path)?;
         let (unit, key) = (cx.unit(), Text::from(cx.idempotency_key()));
         let action = inputs.take(ACTION).filter(given);
         let action = action.ok_or_else(|| Error::missing("audit.action", "a record needs `action`"))?;

@@ -15,10 +15,8 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{probe::Prober, target::Target};
-use crate::{
-    data::WorkDir,
-    seconds::{check_seconds, seconds},
-};
+use crate::policy::{FileAccess, NodePolicy};
+use crate::seconds::{check_seconds, seconds};
 
 /// Checks a list of targets at once: servers, ports, file systems, processes.
 ///
@@ -81,7 +79,7 @@ impl NodeType for HealthCheck {
         }
         let targets = setup.config.get("targets").and_then(Value::as_list).unwrap_or_default();
         for (index, target) in targets.iter().enumerate() {
-            if let Err(error) = Target::read(target, Duration::from_secs(1), &WorkDir::default()) {
+            if let Err(error) = Target::read(target, Duration::from_secs(1), &FileAccess::default()) {
                 setup.issues.push(Issue::from_error(&error).at(format!("config.targets[{index}]")));
             }
         }
@@ -91,13 +89,14 @@ impl NodeType for HealthCheck {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let timeout = seconds(self.timeout_s)?;
         let prober = Prober {
+            policy: NodePolicy::of(cx.services),
             #[cfg(feature = "http")]
-            http: cx.services.get::<crate::http::HttpClient>().cloned().unwrap_or_default(),
+            http: crate::http::HttpClient::of(cx.services),
         };
         let work = Arc::new(Work {
             prober,
             timeout,
-            dir: WorkDir::of(cx),
+            dir: FileAccess::of(cx),
             at_once: self.max_concurrency,
             most: self.max_targets,
         });
@@ -111,7 +110,7 @@ impl NodeType for HealthCheck {
 struct Work {
     prober: Prober,
     timeout: Duration,
-    dir: WorkDir,
+    dir: FileAccess,
     at_once: usize,
     most: usize,
 }

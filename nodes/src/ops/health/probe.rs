@@ -4,13 +4,14 @@ use std::path::Path;
 
 use kailash_core::{Error, ErrorKind, Map, Result, node::Context};
 use rustix::{fs::statvfs, process::test_kill_process};
-use tokio::net::TcpStream;
 
 use super::target::{Check, Pid};
+use crate::policy::NodePolicy;
 
 /// What is needed to look.
 #[derive(Clone)]
 pub(super) struct Prober {
+    pub(super) policy: NodePolicy,
     #[cfg(feature = "http")]
     pub(super) http: crate::http::HttpClient,
 }
@@ -23,7 +24,7 @@ impl Prober {
     pub(super) async fn look(&self, check: Check, cx: &Context) -> Result<Map> {
         match check {
             Check::Http { url, expected } => self.http(&url, &expected, cx).await,
-            Check::Tcp { address } => tcp(&address).await,
+            Check::Tcp { address } => tcp(&address, &self.policy).await,
             Check::Disk { path, min_free_bytes, min_free_percent } => {
                 cx.blocking(move || disk(&path, min_free_bytes, min_free_percent)).await
             }
@@ -48,8 +49,8 @@ impl Prober {
     }
 }
 
-async fn tcp(address: &str) -> Result<Map> {
-    match TcpStream::connect(address).await {
+async fn tcp(address: &str, policy: &NodePolicy) -> Result<Map> {
+    match policy.connect(address, 0).await? {
         Ok(_) => Ok(Map::new()),
         Err(error) => Err(unwell("health.connect", format!("cannot connect: {error}"))),
     }

@@ -5,7 +5,8 @@ use std::{path::PathBuf, time::Duration};
 use kailash_core::{Error, Result, Value, from_value};
 use serde::Deserialize;
 
-use crate::{data::WorkDir, seconds::seconds};
+use crate::policy::FileAccess;
+use crate::seconds::seconds;
 
 /// One thing to check.
 #[derive(Clone, Debug)]
@@ -72,7 +73,7 @@ impl Target {
     ///
     /// # Errors
     /// Kind `Invalid`, code `health.target`.
-    pub(super) fn read(item: &Value, timeout: Duration, dir: &WorkDir) -> Result<Self> {
+    pub(super) fn read(item: &Value, timeout: Duration, dir: &FileAccess) -> Result<Self> {
         let item: Item = from_value(item).map_err(|error| wrong(error.message()))?;
         let kind = match item.kind.as_deref() {
             Some("http" | "https") => "http",
@@ -102,11 +103,11 @@ impl Target {
                 }
                 let path = item.path.as_deref().ok_or_else(|| wrong("a target of type disk needs `path`"))?;
                 let min_free_bytes = item.min_free_bytes.unwrap_or(0);
-                Check::Disk { path: dir.checked(path)?, min_free_bytes, min_free_percent: percent }
+                Check::Disk { path: dir.readable(path)?, min_free_bytes, min_free_percent: percent }
             }
             _ => Check::Process(match (item.pid, &item.pid_file) {
                 (Some(pid), None) if pid > 0 => Pid::Number(pid),
-                (None, Some(file)) => Pid::File(dir.checked(file)?),
+                (None, Some(file)) => Pid::File(dir.readable(file)?),
                 _ => return Err(wrong("a target of type process needs either `pid` above 0 or `pid_file`")),
             }),
         };
@@ -173,9 +174,14 @@ mod tests {
     use kailash_core::value;
 
     use super::*;
+    use crate::data::WorkDir;
 
     fn read(item: &Value) -> Result<Target> {
-        Target::read(item, Duration::from_secs(5), &WorkDir("/srv".into()))
+        Target::read(
+            item,
+            Duration::from_secs(5),
+            &FileAccess { dir: WorkDir("/srv".into()), ..FileAccess::default() },
+        )
     }
 
     #[test]

@@ -27,6 +27,8 @@ const STEPS: i32 = 1000;
 /// A connection to SQLite.
 pub(super) struct Link {
     connection: SqliteConnection,
+    /// Whether a node policy keeps statements from opening other files.
+    confined: bool,
     _stop: Stop,
 }
 
@@ -41,7 +43,7 @@ impl Drop for Stop {
 
 impl Link {
     /// Opens a database.
-    pub(super) async fn open(options: &SqliteConnectOptions) -> kailash_core::Result<Self> {
+    pub(super) async fn open(options: &SqliteConnectOptions, confined: bool) -> kailash_core::Result<Self> {
         let failed = |error| error::connecting(error, |error| opening(error.as_database_error()?));
         let mut connection = SqliteConnection::connect_with(options).await.map_err(failed)?;
         let stop = Arc::new(AtomicBool::new(false));
@@ -49,12 +51,19 @@ impl Link {
         let mut handle = connection.lock_handle().await.map_err(failed)?;
         handle.set_progress_handler(STEPS, move || !stopped.load(Ordering::Relaxed));
         drop(handle);
-        Ok(Self { connection, _stop: Stop(stop) })
+        Ok(Self { connection, confined, _stop: Stop(stop) })
     }
 
     /// Runs `statement`, gives its rows to `flow`, and says how many rows it changed.
     pub(super) async fn run(&mut self, statement: &Statement, flow: &mut Flow<'_>) -> Attempt<u64> {
         let sql = statement.render(question).sql;
+        if self.confined {
+            super::confinement::check_statement(&sql).map_err(|error| Failure {
+                error,
+                usable: true,
+                stale: false,
+            })?;
+        }
         let arguments = value::arguments(&statement.values)?;
         let query = sqlx::query_with(AssertSqlSafe(sql.clone()), arguments).persistent(!statement.is_bulk);
         let mut changed = 0;

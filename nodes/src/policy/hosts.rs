@@ -1,0 +1,112 @@
+//! The entries of `nodes.hosts`, and how hosts are compared with them.
+
+use std::net::Ipv6Addr;
+
+use kailash_core::Result;
+use url::{Host, Url};
+
+use super::invalid;
+
+/// One entry of `nodes.hosts`.
+#[derive(Debug)]
+pub(super) struct HostPattern {
+    names: Names,
+    port: Option<u16>,
+}
+
+#[derive(Debug)]
+enum Names {
+    All,
+    /// The names that end with this text, which begins with a dot.
+    Below(String),
+    One(Host),
+}
+
+/// `text` in the one form that all its spellings share.
+pub(super) fn normal(text: &str) -> Option<Host> {
+    match text.parse::<Ipv6Addr>() {
+        Ok(address) => Some(Host::Ipv6(address)),
+        Err(_) => Host::parse(text.strip_suffix('.').unwrap_or(text)).ok(),
+    }
+}
+
+/// The host and the port of `host`, `host:port` or `[address]:port`; `None` if the port is no number.
+pub(super) fn split_port(text: &str) -> Option<(&str, Option<u16>)> {
+    match text.rsplit_once(':') {
+        Some((host, port)) if host.ends_with(']') || !host.contains([':', '[']) => {
+            Some((host, Some(port.parse().ok()?)))
+        }
+        _ => Some((text, None)),
+    }
+}
+
+impl HostPattern {
+    pub(super) fn parse(text: &str) -> Result<Self> {
+        Self::read(text).ok_or_else(|| {
+            invalid("nodes.hosts", format!("`{text}` is not a host")).with_hint(
+                "write a name, `*.domain`, an address or `*`, with an optional `:port` and no scheme",
+            )
+        })
+    }
+
+    fn read(text: &str) -> Option<Self> {
+        let (host, port) = split_port(text)?;
+        let names = match host.strip_prefix("*.") {
+            _ if host == "*" => Names::All,
+            Some(domain) if !domain.contains('*') => match normal(domain)? {
+                Host::Domain(domain) => Names::Below(format!(".{domain}")),
+                _ => return None,
+            },
+            None if !host.contains('*') => Names::One(normal(host)?),
+            _ => return None,
+        };
+        Some(Self { names, port })
+    }
+
+    pub(super) fn fits(&self, host: &Host, port: u16) -> bool {
+        self.port.is_none_or(|own| own == port)
+            && match &self.names {
+                Names::All => true,
+                Names::Below(domain) => matches!(host, Host::Domain(name) if name.ends_with(domain)),
+                Names::One(own) => own == host,
+            }
+    }
+}
+
+pub(super) fn check_proxy(text: &str) -> Result<()> {
+    match Url::parse(text) {
+        Ok(url) if matches!(url.scheme(), "http" | "https") && url.password().is_none() => Ok(()),
+        _ => Err(invalid("nodes.proxy", "a proxy is an http:// or https:// URL without a password")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_fit_their_hosts_and_no_others() {
+        for (pattern, host, port, fits) in [
+            ("api.example", "API.example.", 1, true),
+            ("api.example", "api.example.evil.example", 1, false),
+            ("api.example:443", "api.example", 80, false),
+            ("*.shop.example", "a.b.shop.example", 1, true),
+            ("*.shop.example", "shop.example", 1, false),
+            ("*.shop.example", "myshop.example", 1, false),
+            ("*:443", "203.0.113.7", 443, true),
+            ("127.0.0.1", "0x7f.1", 1, true),
+            ("[::1]:80", "::1", 80, true),
+            ("::1", "[0::1]", 80, true),
+        ] {
+            let parsed = HostPattern::parse(pattern).unwrap();
+            assert_eq!(parsed.fits(&normal(host).unwrap(), port), fits, "{pattern} {host}");
+        }
+    }
+
+    #[test]
+    fn what_is_no_host_is_refused() {
+        for text in ["", "https://a.example", "a.example/path", "a*.example", "a.example:x", "10.0.0.0/8"] {
+            assert_eq!(HostPattern::parse(text).unwrap_err().place(), Some("nodes.hosts"), "{text}");
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! Which hosts nodes may connect to, and where they may listen.
+//!
+//! A host must be listed, and its address must be in an allowed range. Nodes connect to the addresses that were checked,
+//! so that a second answer of the name server cannot lead elsewhere.
+
+use std::net::{IpAddr, SocketAddr};
+
+use kailash_core::{Error, ErrorKind, Result};
+use url::{Host, Url};
+
+use super::{NodePolicy, addresses::AddressRange, denied, hosts};
+
+impl NodePolicy {
+    /// Checks what is known without a name server: `host` is listed, and is in an allowed range if it is an address.
+    ///
+    /// # Errors
+    /// Codes `policy.host` and `policy.address`.
+    pub fn check_host(&self, host: &str, port: u16) -> Result<()> {
+        let Some(rules) = &self.0 else { return Ok(()) };
+        match hosts::normal(host).filter(|host| rules.hosts.iter().any(|pattern| pattern.fits(host, port))) {
+            None => Err(denied("policy.host", format!("`{host}:{port}` is not listed in `nodes.hosts`"))),
+            Some(Host::Domain(_)) => Ok(()),
+            Some(Host::Ipv4(address)) => self.check_address(host, address.into()),
+            Some(Host::Ipv6(address)) => self.check_address(host, address.into()),
+        }
+    }
+
+    /// [`NodePolicy::check_host`] for the host of `url`.
+    pub(crate) fn check_url(&self, url: &Url) -> Result<()> {
+        self.check_host(url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or_default())
+    }
+
+    /// [`NodePolicy::check_host`] for `host:port`, or for `host` with the port `usual`.
+    pub(crate) fn check_endpoint(&self, endpoint: &str, usual: u16) -> Result<()> {
+        let (host, port) = split(endpoint, usual);
+        self.check_host(host, port)
+    }
+
+    fn check_address(&self, host: &str, address: IpAddr) -> Result<()> {
+        let Some(settings) = self.settings() else { return Ok(()) };
+        let (range, setting) = match AddressRange::of(address) {
+            AddressRange::Private if !settings.private_addresses => ("private", "private_addresses"),
+            AddressRange::LinkLocal if !settings.link_local_addresses => {
+                ("link-local", "link_local_addresses")
+            }
+            _ => return Ok(()),
+        };
+        Err(denied(
+            "policy.address",
+            format!("`{host}` has a {range} address, which needs `nodes.{setting} = true`"),
+        ))
+    }
+
+    /// Those of the addresses of `host` that are in an allowed range; an error if that removes all.
+    pub(crate) fn allowed(
+        &self,
+        host: &str,
+        found: impl Iterator<Item = SocketAddr>,
+    ) -> Result<Vec<SocketAddr>> {
+        let mut refusal = None;
+        let is_allowed = |address: &SocketAddr| {
+            self.check_address(host, address.ip()).map_err(|error| refusal = Some(error)).is_ok()
+        };
+        let allowed: Vec<SocketAddr> = found.filter(is_allowed).collect();
+        refusal.filter(|_| allowed.is_empty()).map_or(Ok(allowed), Err)
+    }
+
+    /// The addresses of `host` that a node may connect to.
+    ///
+    /// # Errors
+    /// As [`NodePolicy::check_host`]; kind `Unavailable`, code `host.unresolved`, for a name without an address.
+    pub async fn resolve(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>> {
+        self.check_host(host, port)?;
+        let found =
+            tokio::net::lookup_host((host.trim_matches(['[', ']']), port)).await.map_err(|error| {
+                Error::new(
+                    ErrorKind::Unavailable,
+                    "host.unresolved",
+                    format!("cannot resolve `{host}`: {error}"),
+                )
+            })?;
+        self.allowed(host, found)
+    }
+
+    /// [`NodePolicy::resolve`] for `host:port`, or for `host` with the port `usual`.
+    pub(crate) async fn resolve_endpoint(&self, endpoint: &str, usual: u16) -> Result<Vec<SocketAddr>> {
+        let (host, port) = split(endpoint, usual);
+        self.resolve(host, port).await
+    }
+
+    /// Connects to `host:port`, or to `host` with the port `usual`. A refusal is the outer error.
+    pub(crate) async fn connect(
+        &self,
+        endpoint: &str,
+        usual: u16,
+    ) -> Result<std::io::Result<tokio::net::TcpStream>> {
+        match self.resolve_endpoint(endpoint, usual).await {
+            Ok(addresses) => Ok(tokio::net::TcpStream::connect(addresses.as_slice()).await),
+            Err(error) if error.kind() == ErrorKind::Denied => Err(error),
+            Err(error) => Ok(Err(std::io::Error::other(error))),
+        }
+    }
+
+    /// Checks that a node may listen on `address`.
+    ///
+    /// # Errors
+    /// Code `policy.listen`.
+    pub fn check_listen(&self, address: SocketAddr) -> Result<()> {
+        if self.settings().is_none_or(|settings| settings.listen.contains(&address)) {
+            return Ok(());
+        }
+        Err(denied("policy.listen", format!("`{address}` is not listed in `nodes.listen`")))
+    }
+
+    /// Whether `url` leads to an address of this machine that nodes may listen on.
+    #[cfg(all(feature = "gateway", feature = "http"))]
+    pub(crate) fn is_listener(&self, url: &Url) -> bool {
+        let address = url.host_str().and_then(|host| host.trim_matches(['[', ']']).parse::<IpAddr>().ok());
+        let (Some(address), Some(settings)) = (address, self.settings()) else { return false };
+        settings.listen.iter().any(|own| {
+            (own.port() == 0 || Some(own.port()) == url.port_or_known_default())
+                && (own.ip() == address || (own.ip().is_unspecified() && address.is_loopback()))
+        })
+    }
+}
+
+fn split(endpoint: &str, usual: u16) -> (&str, u16) {
+    hosts::split_port(endpoint).map_or((endpoint, usual), |(host, port)| (host, port.unwrap_or(usual)))
+}
+
+/// Whether `host`, a name or an address, is this machine.
+#[cfg(any(feature = "http", feature = "mqtt"))]
+pub(crate) fn is_loopback(host: &str) -> bool {
+    host == "localhost"
+        || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::policy::PolicySettings;
+
+    fn policy(private_addresses: bool, link_local_addresses: bool) -> NodePolicy {
+        let hosts = vec!["*".to_owned()];
+        let settings =
+            PolicySettings { hosts, private_addresses, link_local_addresses, ..PolicySettings::default() };
+        NodePolicy::new(&settings, None).unwrap()
+    }
+
+    #[test]
+    fn private_and_link_local_addresses_are_separate_choices() {
+        for (private, link_local) in [(false, false), (true, false), (false, true), (true, true)] {
+            let allows = |host| policy(private, link_local).check_host(host, 80).is_ok();
+            assert_eq!(
+                ["203.0.113.7", "10.0.0.1", "2130706433", "[fe80::1]"].map(allows),
+                [true, private, private, link_local]
+            );
+        }
+    }
+
+    #[test]
+    fn a_name_keeps_only_its_allowed_addresses() {
+        let [public, private] =
+            ["203.0.113.7:80", "10.0.0.1:80"].map(|text| text.parse::<SocketAddr>().unwrap());
+        let policy = policy(false, false);
+        assert_eq!(policy.allowed("a.example", [private, public].into_iter()).unwrap(), [public]);
+        assert_eq!(policy.allowed("a.example", [private].into_iter()).unwrap_err().code(), "policy.address");
+    }
+}

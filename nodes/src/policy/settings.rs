@@ -1,0 +1,75 @@
+//! What an operator allows nodes to do: the section `[nodes]` of a host's config.
+
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
+
+use serde::{Deserialize, Serialize};
+
+use crate::code::python::PythonSettings;
+
+/// What nodes may reach. Everything that is not listed is closed; only `types` allows all if it is left out.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct PolicySettings {
+    /// Folders and files that nodes may read.
+    pub read: Vec<PathBuf>,
+    /// Folders that nodes may read and write.
+    pub write: Vec<PathBuf>,
+    /// Folders and files that `file:` references may name. Nodes cannot read them as data.
+    pub secret_files: Vec<PathBuf>,
+    /// Variables that `env:` references may name: `NAME`, or `PREFIX*`.
+    pub env: Vec<String>,
+    /// Hosts that nodes may connect to: a name, `*.domain`, an address or `*`, each with an optional `:port`.
+    pub hosts: Vec<String>,
+    /// Whether those hosts may have private or loopback addresses.
+    pub private_addresses: bool,
+    /// Whether those hosts may have link-local addresses, where clouds serve credentials.
+    pub link_local_addresses: bool,
+    /// The proxy for all HTTP requests. Variables such as `HTTPS_PROXY` are ignored.
+    pub proxy: Option<String>,
+    /// Addresses that nodes may listen on.
+    pub listen: Vec<SocketAddr>,
+    /// The node types that documents may use; all if it is left out.
+    pub types: Option<Vec<String>>,
+    /// Whether Python may run outside the sandbox, where no other setting applies to it.
+    pub trusted_python: bool,
+    /// Limits of Python processes.
+    pub python: PythonLimits,
+}
+
+/// Limits of Python processes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct PythonLimits {
+    /// The most processes at a time; further calls wait.
+    pub max_processes: usize,
+    /// The address space of one process, in MiB.
+    pub memory_mb: u32,
+    /// The longest time of one call, in seconds. It also caps the `timeout` of nodes.
+    pub timeout_s: u32,
+}
+
+impl Default for PythonLimits {
+    fn default() -> Self {
+        Self { max_processes: PythonSettings::default().max_workers, memory_mb: 512, timeout_s: 30 }
+    }
+}
+
+impl PythonLimits {
+    pub(crate) fn timeout(self) -> Duration {
+        Duration::from_secs(self.timeout_s.into())
+    }
+
+    /// The settings of a pool that keeps these limits.
+    #[must_use]
+    pub fn pool_settings(self) -> PythonSettings {
+        let usual = PythonSettings::default();
+        PythonSettings {
+            max_workers: self.max_processes,
+            memory: u64::from(self.memory_mb) << 20,
+            default_timeout: usual.default_timeout.min(self.timeout()),
+            ..usual
+        }
+    }
+}

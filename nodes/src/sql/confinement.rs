@@ -1,0 +1,131 @@
+//! What the node policy means for databases: their files, their servers, and statements that name other files.
+
+use std::path::{Path, PathBuf};
+
+use kailash_core::{Error, Result};
+use sqlx::postgres::{PgConnectOptions, PgSslMode};
+use url::Url;
+
+use super::{
+    address::{Place, has_password},
+    error,
+};
+use crate::{
+    SecretRef,
+    policy::{FileAccess, NodePolicy, denied},
+};
+
+/// The options of a PostgreSQL address that name a file.
+const FILE_OPTIONS: [&str; 7] =
+    ["sslrootcert", "ssl-root-cert", "ssl-ca", "sslcert", "ssl-cert", "sslkey", "ssl-key"];
+
+/// Checks a connection string that stands in a config. Blocks.
+pub(crate) fn check_configured(text: &str, read_only: bool, files: &FileAccess) -> Result<()> {
+    if let Some(secret) = SecretRef::parse(text) {
+        return files.policy.check_secret(&secret);
+    }
+    match Place::parse(text)? {
+        Place::Memory => Ok(()),
+        Place::File(path) => database_file(&path, read_only, files).map(drop),
+        Place::Server(text) => server_options(&text, &files.policy).map(drop),
+    }
+}
+
+/// The path of a SQLite file that a node may open.
+pub(super) fn database_file(path: &str, read_only: bool, files: &FileAccess) -> Result<PathBuf> {
+    let path = if read_only { files.readable(path) } else { files.writable(path) }?;
+    match files.policy.settings() {
+        // SQLite reads a name that begins with `file:` as a URI, which leads elsewhere than the path that was checked.
+        Some(_) => std::path::absolute(&path).map_err(|error| Error::io(&path, error)),
+        None => Ok(path),
+    }
+}
+
+/// The options of a server that a node may connect to. Blocks.
+pub(super) fn server_options(text: &str, policy: &NodePolicy) -> Result<PgConnectOptions> {
+    let options: PgConnectOptions = text.parse().map_err(|_| error::address())?;
+    if policy.settings().is_none() {
+        return Ok(options);
+    }
+    match socket(&options) {
+        Some(socket) => policy.check_write(&socket)?,
+        None => policy.check_host(options.get_host(), options.get_port())?,
+    }
+    let url = Url::parse(text).map_err(|_| error::address())?;
+    for (_, file) in url.query_pairs().filter(|(name, _)| FILE_OPTIONS.contains(&name.as_ref())) {
+        let file = Path::new(file.as_ref());
+        policy.check_secret(&SecretRef::File(file.to_owned())).or_else(|_| policy.check_read(file))?;
+    }
+    // The driver falls back on PGPASSWORD and ~/.pgpass, which are secrets of the host's user.
+    let may_fall_back = policy.check_secret(&SecretRef::Env("PGPASSWORD".to_owned())).is_ok();
+    Ok(if has_password(text) || may_fall_back { options } else { options.password("") })
+}
+
+/// The Unix socket that `options` lead to, if they do.
+fn socket(options: &PgConnectOptions) -> Option<PathBuf> {
+    let host = options.get_host();
+    let folder = options.get_socket().cloned().or_else(|| host.starts_with('/').then(|| host.into()))?;
+    Some(folder.join(format!(".s.PGSQL.{}", options.get_port())))
+}
+
+/// `options` for each address of the server that a node may connect to.
+pub(super) async fn pinned(options: &PgConnectOptions, policy: &NodePolicy) -> Result<Vec<PgConnectOptions>> {
+    if policy.settings().is_none() || socket(options).is_some() {
+        return Ok(vec![options.clone()]);
+    }
+    let addresses = policy.resolve(options.get_host(), options.get_port()).await?;
+    // The driver needs the name to check the certificate, and resolves it again.
+    if matches!(options.get_ssl_mode(), PgSslMode::VerifyFull) {
+        return Ok(vec![options.clone()]);
+    }
+    Ok(addresses.iter().map(|address| options.clone().host(&address.ip().to_string())).collect())
+}
+
+/// Refuses the statements with which SQLite opens files other than its database.
+///
+/// It does not rely on reading quotes and comments as SQLite does: a keyword counts wherever a statement could begin.
+pub(super) fn check_statement(sql: &str) -> Result<()> {
+    let sql = sql.to_ascii_lowercase();
+    let begins_with = |keyword: &str| {
+        sql.match_indices(keyword).any(|(at, _)| {
+            let before = sql[..at].trim_end_matches(|c: char| c != '\n' && !c.is_ascii_graphic());
+            (before.is_empty() || before.ends_with([';', '/', '\n']))
+                && !sql[at + keyword.len()..].starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_')
+        })
+    };
+    let statement = if begins_with("attach") {
+        "ATTACH"
+    } else if begins_with("vacuum") && sql.contains("into") {
+        "VACUUM INTO"
+    } else if sql.contains("pragma") && sql.contains("_store_directory") {
+        "PRAGMA temp_store_directory"
+    } else {
+        return Ok(());
+    };
+    let message = format!("`{statement}` could open files outside `nodes.read` and `nodes.write`");
+    Err(denied("policy.sql", message).with_hint("give each database a node of its own").at("query"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn statements_that_open_files_are_refused() {
+        for sql in [
+            "ATTACH 'a' AS a",
+            "\u{feff} /* x */attach'a'as a",
+            "-- x\n\tAttach ? AS a",
+            "CREATE TABLE t (begin); ATTACH 'a' AS a",
+            "VACUUM main INTO 'a'",
+            "EXPLAIN PRAGMA 'temp_store_directory' = 'a'",
+        ] {
+            assert_eq!(check_statement(sql).unwrap_err().code(), "policy.sql", "{sql}");
+        }
+        for sql in
+            ["VACUUM", "SELECT\nattachment FROM t WHERE kind = 'attach'", "INSERT INTO t VALUES ('vacuum')"]
+        {
+            assert!(check_statement(sql).is_ok(), "{sql}");
+        }
+    }
+}

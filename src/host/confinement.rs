@@ -1,0 +1,124 @@
+//! The section `[nodes]` of a host: the policy that it stands for, and what it leaves open.
+
+use std::{fmt::Display, path::PathBuf};
+
+use kailash_core::{Error, Result, Services};
+use kailash_nodes::policy::{NodePolicy, PolicySettings};
+
+use super::{
+    config::{Config, RuntimeName},
+    exposure::Finding,
+    workflows::Workflows,
+};
+
+impl Config {
+    /// The policy of the section `[nodes]`, for `Surroundings::policy`; one that allows everything without it. Blocks.
+    ///
+    /// # Errors
+    /// As [`NodePolicy::new`].
+    pub fn node_policy(&self) -> Result<NodePolicy> {
+        let confined = |settings| NodePolicy::new(settings, Some(&self.host.data));
+        self.nodes.as_ref().map_or_else(|| Ok(NodePolicy::default()), confined)
+    }
+}
+
+/// Refuses services that would ignore the section `[nodes]`.
+pub(super) fn check_services(config: &Config, services: &Services) -> Result<()> {
+    if config.nodes.is_none() || config.node_policy()?.settings() == NodePolicy::of(services).settings() {
+        return Ok(());
+    }
+    Err(Error::invalid("config.invalid", "the services of this host do not have the policy of `[nodes]`")
+        .with_hint("build them with `Surroundings { policy: config.node_policy()?, .. }`")
+        .at("nodes"))
+}
+
+/// What nodes may reach.
+pub(super) fn findings(config: &Config) -> Vec<Finding> {
+    let Some(nodes) = &config.nodes else {
+        let message = "nodes are not confined: the scope `manage` equals a shell as the host's user, with the data \
+                       folder, the environment and the network";
+        return vec![Finding::open("nodes.unconfined", message, "add a section `[nodes]` to the config")];
+    };
+    let mut findings = listed(nodes);
+    let mut note = |is_open: bool, finding: Finding| findings.extend(is_open.then_some(finding));
+    let message = "trusted Python is not confined: the scope `manage` equals a shell as the host's user";
+    note(
+        nodes.trusted_python,
+        Finding::warning("nodes.trusted_python", message, "remove `nodes.trusted_python`"),
+    );
+    let connects = !nodes.hosts.is_empty();
+    let message = "the listed hosts may have private addresses, those of this machine included";
+    note(
+        connects && nodes.private_addresses,
+        Finding::open("nodes.private_addresses", message, "remove `nodes.private_addresses`"),
+    );
+    let message = "the listed hosts may have link-local addresses, where clouds serve credentials";
+    note(
+        connects && nodes.link_local_addresses,
+        Finding::warning("nodes.link_local_addresses", message, "remove `nodes.link_local_addresses`"),
+    );
+    let message = "the proxy resolves the names of HTTP requests: this host cannot check their addresses";
+    note(
+        nodes.proxy.is_some(),
+        Finding::open("nodes.proxy", message, "refuse private and link-local addresses at the proxy"),
+    );
+    let message = "documents may use every node type";
+    note(
+        nodes.types.is_none(),
+        Finding::open("nodes.types", message, "list the allowed ones in `nodes.types`"),
+    );
+    let message = "workers run the nodes of this host, and `[nodes]` does not reach them";
+    let is_distributed = config.runs.runtime == RuntimeName::Distributed;
+    note(
+        is_distributed,
+        Finding::warning("nodes.workers", message, "start each with `kailash worker --config FILE`"),
+    );
+    let part = config.flows.part.as_slice();
+    let is_own_program =
+        !part.is_empty() && !matches!(part, [.., flow, part] if flow == "flow" && part == "part");
+    let message = "the program in `flows.part` is confined only if it applies the policy that it is passed";
+    note(is_own_program, Finding::warning("nodes.flow_part", message, "use `NodePolicy::inherited` there"));
+    findings
+}
+
+/// One finding for each list that opens something.
+fn listed(nodes: &PolicySettings) -> Vec<Finding> {
+    fn texts<T: Display>(entries: impl IntoIterator<Item = T>) -> Vec<String> {
+        entries.into_iter().map(|entry| format!("`{entry}`")).collect()
+    }
+    let paths = |paths: &[PathBuf]| texts(paths.iter().map(|path| path.display()));
+    let lists = [
+        ("nodes.read", "read", paths(&nodes.read)),
+        ("nodes.write", "read and write", paths(&nodes.write)),
+        ("nodes.secret_files", "send the secrets in", paths(&nodes.secret_files)),
+        ("nodes.env", "send the variables", texts(&nodes.env)),
+        ("nodes.hosts", "connect to", texts(&nodes.hosts)),
+        ("nodes.listen", "listen on", texts(&nodes.listen)),
+    ];
+    let open = lists.into_iter().filter(|(_, _, entries)| !entries.is_empty());
+    open.map(|(setting, verb, entries)| {
+        let message = format!("nodes may {verb} {}", entries.join(", "));
+        Finding::open(setting, message, format!("list in `{setting}` only what workflows need"))
+    })
+    .collect()
+}
+
+/// The registered workflows that hold a secret or take code over a connection, by their newest versions.
+pub(super) fn of_workflows(workflows: &Workflows) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for version in workflows.names().iter().filter_map(|name| workflows.newest(name).ok()) {
+        for issue in version.workflow.warnings() {
+            let code = match issue.code.as_str() {
+                "config.secret" | "config.masked" | "http.auth.literal" => "workflow.secret",
+                "http.auth.cleartext" | "mqtt.cleartext" | "kafka.cleartext" => "workflow.cleartext",
+                "http.auth.unbound" => "workflow.unbound",
+                "code.connected" => "workflow.code",
+                _ => continue,
+            };
+            let node = issue.node.as_ref().map(|node| format!(", node `{node}`")).unwrap_or_default();
+            let message = format!("workflow `{}`{node}: {}", version.workflow.name(), issue.message);
+            findings.push(Finding::warning(code, message, issue.hint.clone().unwrap_or_default()));
+        }
+    }
+    findings
+}

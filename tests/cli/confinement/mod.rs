@@ -1,0 +1,171 @@
+//! What nodes and callers may reach on a host that runs as a process. Every server here is one that the test started.
+
+mod callers;
+mod files;
+mod network;
+mod processes;
+mod secrets;
+
+use std::{
+    io::{BufRead, BufReader, Write},
+    net::TcpListener,
+    process::{Child, Stdio},
+    sync::{Arc, Mutex},
+};
+
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::support::Folder;
+
+/// The value of the variables `SHOP_TOKEN` and `OTHER_TOKEN` of every host.
+const TOKEN: &str = "t0ken-of-the-host";
+
+/// A host in a folder with `in/a.txt`, `out`, `secrets/token` and `outside/a.txt`. It ends with its test.
+struct Host {
+    child: Child,
+    folder: Arc<Folder>,
+    url: String,
+    /// The key that requests carry.
+    key: Option<String>,
+    log: Arc<Mutex<String>>,
+}
+
+fn folder(config: &str) -> Arc<Folder> {
+    let folder = Folder::with("host.toml", format!("[host]\ndata = 'data'\n{config}"));
+    for name in ["in", "out", "secrets", "outside"] {
+        std::fs::create_dir(folder.path(name)).unwrap();
+    }
+    folder.write("in/a.txt", "inside");
+    folder.write("outside/a.txt", "outside");
+    folder.write("secrets/token", TOKEN);
+    Arc::new(folder)
+}
+
+impl Host {
+    fn with(config: &str) -> Self {
+        Self::in_folder(folder(config))
+    }
+
+    fn in_folder(folder: Arc<Folder>) -> Self {
+        let mut command = folder.command(&["serve", "--config", "host.toml", "--listen", "127.0.0.1:0"]);
+        command.env("SHOP_TOKEN", TOKEN).env("OTHER_TOKEN", TOKEN).env("NO_PROXY", "127.0.0.1,localhost");
+        let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
+        let log = Arc::new(Mutex::new(String::new()));
+        let written = Arc::clone(&log);
+        let lines = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
+        let mut lines = lines.inspect(move |line| written.lock().unwrap().extend([line, "\n"]));
+        let url = lines.find_map(|line| Some(line.strip_prefix("kailash serves ")?.to_owned()));
+        std::thread::spawn(move || lines.for_each(drop));
+        let url = url.unwrap_or_else(|| panic!("the host does not start: {}", log.lock().unwrap()));
+        Self { child, folder, url, key: None, log }
+    }
+
+    /// Sends further requests with a new key of these scopes.
+    fn use_key(&mut self, name: &str, scopes: &str) {
+        let said = self.folder.kailash(&["keys", "--data", "data", "add", name, "--scopes", scopes]);
+        self.key = Some(said.out.trim().to_owned());
+    }
+
+    async fn ask(&self, method: Method, path: &str, body: Option<&Value>) -> (u16, Value) {
+        let client = reqwest::Client::builder().no_proxy().build().unwrap();
+        let mut request = client.request(method, format!("{}{path}", self.url));
+        if let Some(key) = &self.key {
+            request = request.bearer_auth(key);
+        }
+        if let Some(body) = body {
+            request = request.json(body);
+        }
+        let response = request.send().await.unwrap();
+        let status = response.status().as_u16();
+        let text = response.text().await.unwrap();
+        (status, serde_json::from_str(&text).unwrap_or(Value::String(text)))
+    }
+
+    async fn get(&self, path: &str) -> Value {
+        self.ask(Method::GET, path, None).await.1
+    }
+
+    async fn post(&self, path: &str, body: &Value) -> (u16, Value) {
+        self.ask(Method::POST, path, Some(body)).await
+    }
+
+    async fn register(&self, name: &str, document: &Value) -> (u16, Value) {
+        self.ask(Method::PUT, &format!("/workflows/{name}"), Some(document)).await
+    }
+
+    async fn execute(&self, name: &str, inputs: Value) -> (u16, Value) {
+        self.post(&format!("/workflows/{name}/execute"), &json!({ "inputs": inputs })).await
+    }
+
+    /// Runs one node with these inputs.
+    async fn run(&self, kind: &str, config: Value, inputs: Value) -> (u16, Value) {
+        self.post("/execute", &json!({"workflow": one(kind, &config), "inputs": {"n": inputs}})).await
+    }
+}
+
+impl Drop for Host {
+    fn drop(&mut self) {
+        self.child.kill().unwrap();
+        self.child.wait().unwrap();
+    }
+}
+
+/// A document with the one node `n`.
+fn one(kind: &str, config: &Value) -> Value {
+    json!({"format": "1.0", "nodes": {"n": {"type": kind, "config": config}}})
+}
+
+/// The outputs of the node `n` of a run that succeeded.
+#[track_caller]
+fn outputs((status, mut answer): (u16, Value)) -> Value {
+    assert_eq!(status, 200, "{answer}");
+    answer["outputs"]["n"].take()
+}
+
+/// Asserts a refusal that is not retried, with its code and a part of its message.
+#[track_caller]
+fn denied((status, answer): (u16, Value), code: &str, part: &str) {
+    let text = answer.to_string();
+    assert!(status == 403 && text.contains(&format!("\"{code}\"")) && text.contains(part), "{status} {text}");
+    assert_eq!(answer["retry"], "never", "{text}");
+}
+
+/// An HTTP server that keeps the heads of its requests. `/to?URL` redirects, `/page?URL` links to a next page.
+struct Server {
+    port: u16,
+    heads: Arc<Mutex<Vec<String>>>,
+}
+
+impl Server {
+    fn start() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (port, heads) = (listener.local_addr().unwrap().port(), Arc::new(Mutex::new(Vec::new())));
+        let seen = Arc::clone(&heads);
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().map_while(Result::ok) {
+                let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+                let head = lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\n");
+                let start = match head.split(' ').nth(1).and_then(|target| target.split_once('?')) {
+                    Some(("/to", url)) => format!("302 Found\r\nlocation: {url}"),
+                    Some(("/page", url)) => format!("200 OK\r\nlink: <{url}>; rel=\"next\""),
+                    _ => "200 OK".to_owned(),
+                };
+                seen.lock().unwrap().push(head);
+                let rest =
+                    "content-type: application/json\r\ncontent-length: 3\r\nconnection: close\r\n\r\n[1]";
+                // A client may hang up after the head.
+                drop(write!(stream, "HTTP/1.1 {start}\r\n{rest}"));
+            }
+        });
+        Self { port, heads }
+    }
+
+    fn url(&self, path: &str) -> String {
+        format!("http://127.0.0.1:{}{path}", self.port)
+    }
+
+    fn heads(&self) -> Vec<String> {
+        self.heads.lock().unwrap().clone()
+    }
+}
