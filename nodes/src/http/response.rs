@@ -132,7 +132,9 @@ impl Answer {
         map.insert("content_type", self.media());
         map.insert("content", content);
         map.insert("response_time_ms", self.took.as_secs_f64() * 1e3);
-        map.insert("url", self.url.as_str());
+        // The address of the request may hold a secret of the document; that of a redirect is the server's answer.
+        let url = self.url.to_string();
+        map.insert("url", if self.redirected { url } else { kailash_core::secrets::mask_urls(url) });
         Ok(map.into())
     }
 }

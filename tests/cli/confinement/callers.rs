@@ -30,7 +30,7 @@ async fn code_never_comes_from_an_execute_key() {
         ("batch", one("SDKBatchProcessor", &json!({"data_items": [1]}))),
         (
             "declared",
-            json!({"format": "1.1", "inputs": {"f": {"type": "text", "to": "n.update_fn"}}, "nodes": {"n": update()}}),
+            json!({"format": "1.1", "inputs": {"f": {"type": "string", "to": "n.update_fn"}}, "nodes": {"n": update()}}),
         ),
         ("nested", one("Workflow", &json!({"workflow": direct}))),
         ("saga", one("SagaCoordinator", &json!({"steps": [{"id": "a", "action": saga_step}]}))),

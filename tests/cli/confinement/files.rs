@@ -56,7 +56,7 @@ async fn every_type_with_a_path_is_refused_at_registration_and_at_a_run() {
             .map(|kind| (kind, json!({"file_path": "in/b", "data": [{"a": 1}]}))),
     );
     cases.extend([
-        ("FileWriter", json!({"file_path": "in/b", "data": "x"})),
+        ("FileWriter", json!({"file_path": "in/b", "data": {"$bytes": "eA=="}})),
         ("AuditLog", json!({"file_path": "outside/b", "action": "x"})),
         ("DirectoryReader", json!({"directory_path": "outside"})),
         ("FileDiscovery", json!({"directory_path": "outside"})),
@@ -69,7 +69,8 @@ async fn every_type_with_a_path_is_refused_at_registration_and_at_a_run() {
     }
     let mut only_configured = vec![
         ("Workflow", json!({"workflow_file": "outside/a.txt"})),
-        ("ForEach", json!({"workflow_file": "outside/a.txt"})),
+        ("ForEach", json!({"workflow_file": "outside/a.txt", "item": "n.x", "output": "n.result"})),
+        ("Workflow", json!({"workflow_path": "outside/a.txt"})),
         ("JSONLinesLog", json!({"folder": "in"})),
         ("HTTPRequest", json!({"ca_file": "outside/a.txt"})),
         ("SQLDatabase", json!({"connection_string": "sqlite:in/a.db"})),

@@ -131,7 +131,7 @@ fn denied((status, answer): (u16, Value), code: &str, part: &str) {
     assert_eq!(answer["retry"], "never", "{text}");
 }
 
-/// An HTTP server that keeps the heads of its requests. `/to?URL` redirects, `/page?URL` links to a next page.
+/// An HTTP server that keeps the heads of its requests. `/to?URL` redirects, `/page/PORT` links to a next page there.
 struct Server {
     port: u16,
     heads: Arc<Mutex<Vec<String>>>,
@@ -146,9 +146,10 @@ impl Server {
             for mut stream in listener.incoming().map_while(Result::ok) {
                 let lines = BufReader::new(&stream).lines().map_while(Result::ok);
                 let head = lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\n");
-                let start = match head.split(' ').nth(1).and_then(|target| target.split_once('?')) {
-                    Some(("/to", url)) => format!("302 Found\r\nlocation: {url}"),
-                    Some(("/page", url)) => format!("200 OK\r\nlink: <{url}>; rel=\"next\""),
+                let target = head.split(' ').nth(1).unwrap_or_default();
+                let start = match (target.strip_prefix("/to?"), target.strip_prefix("/page/")) {
+                    (Some(url), _) => format!("302 Found\r\nlocation: {url}"),
+                    (_, Some(port)) => format!("200 OK\r\nlink: <http://127.0.0.1:{port}/>; rel=\"next\""),
                     _ => "200 OK".to_owned(),
                 };
                 seen.lock().unwrap().push(head);

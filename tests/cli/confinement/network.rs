@@ -49,7 +49,7 @@ async fn a_host_that_is_not_listed_gets_no_connection() {
     denied(get(other.url("/")).await, "policy.host", &endpoint);
     denied(get(listed.url(&format!("/to?{}", other.url("/")))).await, "policy.host", &endpoint);
     let pages = json!({"base_url": listed.url(""), "pagination": {"type": "link", "allowed_origins": [other.url("")]}});
-    let first = json!({"resource": format!("page?{}", other.url("/"))});
+    let first = json!({"resource": format!("page/{}", other.port)});
     denied(host.run("RESTClient", pages, first).await, "policy.host", &endpoint);
     let targets = json!({"targets": [{"address": endpoint}, {"url": other.url("/")}]});
     let checked = outputs(host.run("HealthCheck", json!({}), targets).await).to_string();

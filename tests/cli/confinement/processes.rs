@@ -19,7 +19,7 @@ async fn a_type_that_is_not_listed_is_refused_wherever_it_stands() {
     let python = one("PythonCode", &config);
     for document in [
         one("Workflow", &json!({"workflow": python})),
-        one("ForEach", &json!({"workflow": python})),
+        one("ForEach", &json!({"workflow": python, "item": "n.x", "output": "n.result"})),
         saga(json!({"type": "PythonCode", "config": config})),
         json!({"nodes": {"n": {"node_type": "PythonCodeNode", "config": config}}, "connections": []}),
         python,

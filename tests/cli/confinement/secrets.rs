@@ -25,7 +25,7 @@ async fn a_secret_goes_only_to_the_origin_in_the_config() {
         "t": {"type": "Template", "config": {"template": other.url("/")}}, "n": {"type": "HTTPRequest", "config": bound},
     }, "connections": [{"from": "t.text", "to": "n.url"}]});
     denied(host.post("/execute", &json!({"workflow": connected})).await, "http.auth.origin", "bound to");
-    let first = format!("page?{}", other.url("/"));
+    let first = format!("page/{}", other.port);
     let pages =
         json!({"base_url": home.url(""), "auth": auth, "resource": first, "pagination": {"type": "link"}});
     denied(host.run("RESTClient", pages, json!({})).await, "http.origin", &other.url(""));
@@ -45,14 +45,14 @@ async fn literal_secrets_are_reported_and_masked_and_still_work() {
         json!({"url": url, "headers": {"Cookie": "hunter3", "X-Auth-Token": "hunter4", "Accept": "*/*"}});
     let mut declared = one("HTTPRequest", &json!({}));
     declared["format"] = json!("1.1");
-    declared["inputs"] = json!({"address": {"type": "text", "to": "n.url", "default": url}});
+    declared["inputs"] = json!({"address": {"type": "string", "to": "n.url", "default": url}});
     assert_eq!(host.register("declared", &declared).await.0, 201);
     let (status, registered) = host.register("w", &one("HTTPRequest", &config)).await;
     assert_eq!((status, registered["warnings"].as_array().unwrap().len()), (201, 3), "{registered}");
     let folder = Arc::clone(&host.folder);
     drop(host);
     let host = Host::in_folder(folder);
-    assert_eq!(outputs(host.execute("w", json!({})).await)["status_code"], 200);
+    assert_eq!(outputs(host.execute("w", json!({})).await)["response"]["url"], server.url("/?api_key=***"));
     assert!(["hunter1", "hunter3", "hunter4"].iter().all(|secret| server.heads()[0].contains(secret)));
     let mut answers = vec![registered.to_string(), host.log.lock().unwrap().clone()];
     for name in ["w", "declared"] {

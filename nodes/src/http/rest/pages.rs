@@ -5,6 +5,7 @@ use std::sync::Arc;
 use kailash_core::{
     Map, Result, Value,
     node::{Context, Outputs},
+    secrets::mask_urls,
 };
 use reqwest::{Url, header::HeaderMap};
 
@@ -90,7 +91,9 @@ impl Pages for RestPages {
 /// What is known of an answer beside its content.
 pub(super) fn metadata(answer: &Answer, message: &Message) -> Map {
     let mut map = Map::with_capacity(8);
-    map.insert("url", answer.url.as_str());
+    let (asked, url) = (message.url.as_str(), answer.url.to_string());
+    let has_secret = mask_urls(asked.to_owned()) != asked;
+    map.insert("url", if has_secret { mask_urls(url) } else { url });
     map.insert("method", message.method.as_str());
     map.insert("response_time_ms", answer.took.as_secs_f64() * 1e3);
     map.insert("headers", answer.headers());
