@@ -46,7 +46,7 @@ fn a_secret_in_a_document_is_accepted_with_a_warning_that_does_not_show_it() {
     let node = registry.get("HTTPRequest").unwrap();
     let node = node.configure(config.as_map().unwrap(), &registry, &Nesting::default()).unwrap();
     let codes: Vec<&str> = node.warnings.iter().map(|issue| issue.code.as_str()).collect();
-    assert_eq!(codes, ["http.auth.literal"]);
+    assert_eq!(codes, ["http.auth.literal", "http.auth.cleartext"]);
     assert!(!format!("{:?}", node.warnings).contains("hunter2"));
 }
 
