@@ -54,7 +54,7 @@ pub(super) fn check(source: &str, is_expression: bool) -> Result<()> {
             Token::Ident(name) if name.len() > MAX_NAME => return refuse("bytes in a name", MAX_NAME),
             Token::Ident("if") if is_keyword => branches.push(0),
             Token::Ident("elif") if is_keyword => {
-                branches.last_mut().into_iter().for_each(|count| *count += 1)
+                branches.last_mut().into_iter().for_each(|count| *count += 1);
             }
             Token::Ident("endif") if is_keyword => branches.truncate(branches.len().saturating_sub(1)),
             Token::BracketOpen | Token::ParenOpen | Token::BraceOpen => {

@@ -79,7 +79,7 @@ impl Printer {
         match literal {
             Expr::List(list) => self.listed("[", &list.items, "]"),
             Expr::Tuple(tuple) => {
-                self.listed("(", &tuple.items, if tuple.items.len() == 1 { ",)" } else { ")" })
+                self.listed("(", &tuple.items, if tuple.items.len() == 1 { ",)" } else { ")" });
             }
             Expr::Map(map) => {
                 self.push("{");
@@ -114,7 +114,7 @@ impl Printer {
             "changed" => self.filtered_arguments(&call.args, "_stored()|_key()"),
             // The engine divides by the number of arguments.
             "cycle" if !call.args.iter().any(is_positional) => {
-                self.filtered_arguments(&call.args, "_cycled()")
+                self.filtered_arguments(&call.args, "_cycled()");
             }
             _ => self.arguments(&call.args),
         }

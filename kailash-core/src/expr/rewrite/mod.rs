@@ -108,11 +108,11 @@ impl Printer {
                 (BinOpKind::Add, Origin::Data) => self.called(&op.left, "_add(", &op.right),
                 (BinOpKind::Mul, Origin::Data) => self.called(&op.left, "_times(", &op.right),
                 (BinOpKind::Add, _) if !self.origins.is_number(expr) => {
-                    self.called(&op.left, "_plus(", &op.right)
+                    self.called(&op.left, "_plus(", &op.right);
                 }
                 (BinOpKind::Mul, Origin::Written) => self.repeat(&op.left, &op.right),
                 (BinOpKind::Mul, _) if !self.origins.is_number(expr) => {
-                    self.called(&op.left, "_product(", &op.right)
+                    self.called(&op.left, "_product(", &op.right);
                 }
                 _ => self.binary(op.op, &op.left, &op.right),
             },

@@ -45,6 +45,7 @@ fn variable(name: &str) -> Option<u64> {
 }
 
 /// Runs `cases` cases, or as many as fit into `KAILASH_FUZZ_SECONDS`, and fails with the first seed of each finding.
+#[expect(clippy::needless_pass_by_value, reason = "callers write the closure in place")]
 fn fuzz(cases: u64, case: impl AsyncFn(&mut Mutator)) {
     let (first, seconds) = (variable("KAILASH_FUZZ_SEED").unwrap_or(1), variable("KAILASH_FUZZ_SECONDS"));
     let (began, mut done, mut findings) = (Instant::now(), 0, BTreeMap::new());
