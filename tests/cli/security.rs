@@ -200,3 +200,26 @@ fn the_most_verbose_log_is_about_kailash() {
     let (own, others): (Vec<&str>, Vec<&str>) = details.partition(|line| line.contains(" kailash"));
     assert!(!own.is_empty() && others.is_empty(), "{run:?}");
 }
+
+#[test]
+fn the_hardened_config_of_the_guide_passes_the_check_with_nothing_open() {
+    let guide = include_str!("../../guides/security.md");
+    let config = guide.split("```").find_map(|block| block.strip_prefix("toml file=hardened.toml")).unwrap();
+    let folder = Folder::with("host.toml", config.replace("\"/", "\""));
+    for path in ["srv/kailash/in", "srv/kailash/out", "etc/kailash"] {
+        std::fs::create_dir_all(folder.path(path)).unwrap();
+    }
+    let request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 90 -subj /CN=host -keyout host.key -out host.pem";
+    let mut openssl = std::process::Command::new("openssl");
+    assert!(
+        openssl
+            .args(request.split(' '))
+            .current_dir(folder.path("etc/kailash"))
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
+    let check = folder.kailash(&["serve", "--check", "--config", "host.toml"]);
+    assert_eq!((check.code, check.err.as_str()), (0, ""));
+}

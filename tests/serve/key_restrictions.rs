@@ -210,8 +210,12 @@ async fn a_key_has_limits_of_its_own_and_its_runs_count_after_a_restart() {
     let (_, waiting) = post(&served, &key, "/workflows/wait/execute", &json!({})).await;
     let served = served.restarted(&[]).await;
     assert_eq!(code(&post(&served, &key, "/workflows/count/execute", &inputs(1)).await), (429, "key.runs"));
-    post(&served, &key, &format!("/runs/{}/cancel", waiting["run_id"].as_str().unwrap()), &json!({})).await;
-    assert_eq!(post(&served, &key, "/workflows/count/execute", &inputs(1)).await.0, StatusCode::OK);
+    let cancel =
+        served.request(Method::POST, &format!("/runs/{}/cancel", waiting["run_id"].as_str().unwrap()));
+    let (_, cancelled) = read(cancel.bearer_auth(&key).send().await.unwrap()).await;
+    assert_eq!(cancelled["status"], "cancelled", "{cancelled}");
+    let (status, body) = post(&served, &key, "/workflows/count/execute", &inputs(1)).await;
+    assert_eq!(status, StatusCode::OK, "{body}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
