@@ -87,7 +87,7 @@ fn in_urls(text: &str) -> Vec<Range<usize>> {
         {
             found.push(start + colon + 1..start + user.len());
         }
-        if let Some((before, query)) = url.split_once('?') {
+        if let Some((before, query)) = url.split_once(['?', '&']) {
             let mut at = start + before.len() + 1;
             for pair in query.split('&') {
                 if let Some((name, value)) = pair.split_once('=').filter(|(name, _)| is_secret_name(name)) {
@@ -237,6 +237,7 @@ mod tests {
             ("see `https://u:p@ss@h/a`", "see `https://u:***@h/a`"),
             ("redis://:pw@h:1,redis://:pw@g", "redis://:***@h:1,redis://:***@g"),
             ("http://h/?a=1&api_key=k&page_token=2", "http://h/?a=1&api_key=***&page_token=2"),
+            ("https://h/a?back=https://x/b&api_key=k", "https://h/a?back=https://x/b&api_key=***"),
             ("http://h:80/a:b@c http://u@h", "http://h:80/a:b@c http://u@h"),
             ("http://{{u}}:{{p}}@h?token={t}", "http://{{u}}:{{p}}@h?token={t}"),
         ] {

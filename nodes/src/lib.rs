@@ -128,10 +128,10 @@ pub fn default_services_in(folder: PathBuf) -> Result<Services> {
 /// # Errors
 /// None at present.
 pub fn services(surroundings: Surroundings) -> Result<Services> {
-    let python = surroundings.policy.settings().map(|settings| settings.python.pool_settings());
+    let python = surroundings.policy.python_settings();
     let services = Services::builder()
         .with(surroundings.policy)?
-        .with(code::python::PythonPool::new(python.unwrap_or_default()))?
+        .with(code::python::PythonPool::new(python))?
         .with(ops::AuditLogs::default())?
         .with(ops::Cache::default())?
         .with(ops::NodeMetrics::default())?;

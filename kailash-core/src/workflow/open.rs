@@ -91,8 +91,9 @@ impl<'w> OpenInputs<'w> {
     }
 
     fn holds_secret(&self, node: usize) -> bool {
-        let draft = self.workflow.document().nodes.get(node);
-        draft.is_some_and(|draft| !secrets::find("config", &draft.config).is_empty())
+        let document = self.workflow.document();
+        document.nodes.get(node).is_some_and(|draft| !secrets::find("config", &draft.config).is_empty())
+            || !secrets::find("parameters", &document.parameters).is_empty()
     }
 
     /// What the config of a node says under `name`.

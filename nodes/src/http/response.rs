@@ -47,6 +47,8 @@ pub(super) struct Answer {
     pub(super) waited: Duration,
     /// Whether it is that of a redirect's target: the request itself was answered before.
     pub(super) redirected: bool,
+    /// Whether the URL of the first request holds a secret, which a redirect may repeat.
+    pub(super) has_secret_url: bool,
     /// Its character set, if the config says so.
     pub(super) encoding: Option<&'static Encoding>,
 }
@@ -132,9 +134,9 @@ impl Answer {
         map.insert("content_type", self.media());
         map.insert("content", content);
         map.insert("response_time_ms", self.took.as_secs_f64() * 1e3);
-        // The address of the request may hold a secret of the document; that of a redirect is the server's answer.
+        // A token that only a redirect has is the server's answer, which the workflow may need.
         let url = self.url.to_string();
-        map.insert("url", if self.redirected { url } else { kailash_core::secrets::mask_urls(url) });
+        map.insert("url", if self.has_secret_url { kailash_core::secrets::mask_urls(url) } else { url });
         Ok(map.into())
     }
 }

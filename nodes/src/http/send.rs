@@ -96,9 +96,11 @@ impl Sending {
         cx: &Context,
     ) -> Result<Answer> {
         let harmless = message.harmless;
+        let has_secret_url =
+            kailash_core::secrets::mask_urls(message.url.to_string()) != message.url.as_str();
         let mut redirected = false;
         match self.hops(client, message, secret, waited, &mut redirected, cx).await {
-            Ok(answer) => Ok(Answer { redirected, ..answer }),
+            Ok(answer) => Ok(Answer { redirected, has_secret_url, ..answer }),
             Err(error) if redirected && !harmless => Err(uncertain(error)),
             Err(error) => Err(error),
         }
@@ -157,7 +159,17 @@ impl Sending {
         let body = read_body(response, self.most, message.harmless).await?;
         let (took, waited) = (Duration::ZERO, Duration::ZERO);
         let encoding = self.encoding;
-        Ok(Hop::Arrived(Answer { status, headers, url, body, took, waited, redirected: false, encoding }))
+        Ok(Hop::Arrived(Answer {
+            status,
+            headers,
+            url,
+            body,
+            took,
+            waited,
+            redirected: false,
+            has_secret_url: false,
+            encoding,
+        }))
     }
 }
 

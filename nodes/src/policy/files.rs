@@ -1,7 +1,7 @@
 //! Which files nodes may open. Paths are compared after their links are resolved.
 
 use std::{
-    fs,
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -25,10 +25,15 @@ pub(super) fn resolve(path: &Path) -> Option<PathBuf> {
     let (mut existing, mut missing) = (absolute.as_path(), Vec::new());
     loop {
         // A link counts as existing, also if it leads nowhere.
-        if fs::symlink_metadata(existing).is_ok() {
-            let mut resolved = fs::canonicalize(existing).ok()?;
-            resolved.extend(missing.into_iter().rev());
-            return Some(resolved);
+        match fs::symlink_metadata(existing).map_err(|error| error.kind()) {
+            Ok(_) => {
+                let mut resolved = fs::canonicalize(existing).ok()?;
+                resolved.extend(missing.into_iter().rev());
+                return Some(resolved);
+            }
+            Err(io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {}
+            // The path may be too long in its absolute form only, and a node could still open it.
+            Err(_) => return None,
         }
         missing.push(existing.file_name()?);
         existing = existing.parent()?;

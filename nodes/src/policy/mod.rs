@@ -28,7 +28,7 @@ pub(crate) use network::is_loopback;
 pub use settings::{PolicySettings, PythonLimits};
 
 use self::hosts::HostPattern;
-use crate::SecretRef;
+use crate::{SecretRef, code::python::PythonSettings};
 
 /// The variable that carries a policy to a child process.
 const VARIABLE: &str = "KAILASH_NODE_POLICY";
@@ -87,6 +87,14 @@ impl NodePolicy {
     #[must_use]
     pub fn settings(&self) -> Option<&PolicySettings> {
         self.0.as_ref().map(|rules| &rules.settings)
+    }
+
+    /// The settings of a pool of Python processes that keeps this policy.
+    #[must_use]
+    pub fn python_settings(&self) -> PythonSettings {
+        let Some(rules) = &self.0 else { return PythonSettings::default() };
+        let closed = rules.data.iter().chain(&rules.settings.secret_files).cloned().collect();
+        PythonSettings { closed, ..rules.settings.python.pool_settings() }
     }
 
     /// Gives the policy to the process that `command` starts, where [`NodePolicy::inherited`] returns it.

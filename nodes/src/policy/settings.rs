@@ -62,8 +62,7 @@ impl PythonLimits {
     }
 
     /// The settings of a pool that keeps these limits.
-    #[must_use]
-    pub fn pool_settings(self) -> PythonSettings {
+    pub(super) fn pool_settings(self) -> PythonSettings {
         let usual = PythonSettings::default();
         PythonSettings {
             max_workers: self.max_processes,

@@ -6,10 +6,7 @@ use kailash_core::{Error, Result};
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use url::Url;
 
-use super::{
-    address::{Place, has_password},
-    error,
-};
+use super::{address::Place, error};
 use crate::{
     SecretRef,
     policy::{FileAccess, NodePolicy, denied},
@@ -58,7 +55,8 @@ pub(super) fn server_options(text: &str, policy: &NodePolicy) -> Result<PgConnec
     }
     // The driver falls back on PGPASSWORD and ~/.pgpass, which are secrets of the host's user.
     let may_fall_back = policy.check_secret(&SecretRef::Env("PGPASSWORD".to_owned())).is_ok();
-    Ok(if has_password(text) || may_fall_back { options } else { options.password("") })
+    let has_password = url.password().is_some() || url.query_pairs().any(|(name, _)| name == "password");
+    Ok(if has_password || may_fall_back { options } else { options.password("") })
 }
 
 /// The Unix socket that `options` lead to, if they do.

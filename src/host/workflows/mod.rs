@@ -124,10 +124,15 @@ impl Workflows {
     ///
     /// # Errors
     /// Kind `Invalid`, code `workflow.name`, for a name that cannot be one, and `config.masked`, for a mask in the place of
-    /// a secret; kind `Limit` for too many; kind `Unavailable`,
+    /// a stored secret; kind `Limit` for too many; kind `Unavailable`,
     /// code `workflow.storage`, for storage that fails: why is logged, because it names files of the host.
     pub async fn register(&self, workflow: Workflow) -> Result<(Version, bool)> {
-        if let Some(masked) = workflow.warnings().iter().find(|issue| issue.code == "config.masked") {
+        // Elsewhere it stays a warning: a document that redacts data holds the same text.
+        let has_secret =
+            |stored: Version| stored.workflow.warnings().iter().any(|issue| issue.code == "config.secret");
+        if let Some(masked) = workflow.warnings().iter().find(|issue| issue.code == "config.masked")
+            && self.newest(workflow.name()).is_ok_and(has_secret)
+        {
             return Err(masked.clone().into());
         }
         let one = Arc::clone(&self.0.registering).lock_owned().await;

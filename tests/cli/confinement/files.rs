@@ -31,6 +31,10 @@ async fn paths_are_checked_after_links_are_resolved() {
     {
         denied(read(path).await, "policy.file", "nodes.read");
     }
+    // Just short enough to be opened, but not with the working directory in front.
+    let long = format!("{}out/{}", "out/../".repeat(570), "l".repeat(100));
+    symlink("../outside/a.txt", host.folder.path(&long[7 * 570..])).unwrap();
+    denied(read(&long).await, "policy.file", "nodes.read");
     for path in [
         "in/b.txt",
         "out/a",

@@ -86,6 +86,8 @@ async fn a_masked_document_is_not_registered_again() {
         assert!(status == 422 && answer.to_string().contains("`***`"), "{status} {answer}");
         assert_eq!(host.get("/workflows/w").await["version"], registered["version"]);
     }
+    let redacting = one("Template", &json!({"template": "https://user:***@shop"}));
+    assert_eq!(host.register("redacting", &redacting).await.0, 201);
 }
 
 #[test]

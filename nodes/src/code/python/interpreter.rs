@@ -58,7 +58,7 @@ pub(super) async fn find(settings: &PythonSettings) -> Result<Interpreter, Pytho
         return Err(refuse(format!("failed with {}: {last}", output.status)));
     }
     let answer = output.stdout.trim_ascii_end().rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
-    let found: Interpreter = serde_json::from_slice(answer)
+    let mut found: Interpreter = serde_json::from_slice(answer)
         .map_err(|error| refuse(format!("did not describe itself as a Python does: {error}")))?;
     if found.version < OLDEST {
         let (major, minor) = found.version;
@@ -67,6 +67,29 @@ pub(super) async fn find(settings: &PythonSettings) -> Result<Interpreter, Pytho
     if !found.executable.is_absolute() {
         return Err(refuse("does not know its own program; set the interpreter to its full path".into()));
     }
+    // An editable install puts a whole project on the module path, and the data folder may be in it.
+    found.readable.retain(|path| {
+        let resolved = path.canonicalize().unwrap_or_else(|_| path.clone());
+        let holds_closed = settings.closed.iter().any(|closed| closed.starts_with(&resolved));
+        if holds_closed {
+            tracing::warn!(path = %path.display(), "restricted Python cannot import from a folder that holds closed files");
+        }
+        !holds_closed
+    });
     tracing::debug!(executable = %found.executable.display(), "found the python interpreter");
     Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_folder_of_the_module_path_that_holds_a_closed_path_is_not_readable() {
+        let all = find(&PythonSettings::default()).await.unwrap().readable;
+        let folder = all.iter().find(|path| path.is_dir()).unwrap();
+        let closed = vec![folder.canonicalize().unwrap().join("data")];
+        let left = find(&PythonSettings { closed, ..PythonSettings::default() }).await.unwrap().readable;
+        assert!(!left.contains(folder) && !left.is_empty(), "{left:?}");
+    }
 }

@@ -24,6 +24,8 @@ pub struct PythonSettings {
     pub calls_per_worker: u32,
     /// The time one call may take when the call itself names none. Default: 30 s.
     pub default_timeout: Duration,
+    /// Resolved paths that restricted code may not read, even if they lie on the module path of the interpreter.
+    pub closed: Vec<PathBuf>,
 }
 
 impl Default for PythonSettings {
@@ -37,6 +39,7 @@ impl Default for PythonSettings {
             idle_timeout: Duration::from_secs(60),
             calls_per_worker: 10_000,
             default_timeout: Duration::from_secs(30),
+            closed: Vec::new(),
         }
     }
 }
