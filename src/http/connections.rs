@@ -10,16 +10,15 @@ use std::{
     net::IpAddr,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
+    task::Poll,
     time::{Duration, Instant},
 };
 
+use futures_util::task::AtomicWaker;
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio_util::{
-    sync::CancellationToken,
-    task::{TaskTracker, task_tracker::TaskTrackerToken},
-};
+use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
 use crate::host::{config::HttpSection, keys::Key};
 
@@ -50,8 +49,10 @@ struct OpenConnections {
 struct Entry {
     id: u64,
     address: IpAddr,
-    close: CancellationToken,
-    abort: CancellationToken,
+    is_evicted: AtomicBool,
+    is_aborted: AtomicBool,
+    /// The task of the connection. It polls this with every request, which tokens with their locks would slow down.
+    waker: AtomicWaker,
     usage: Mutex<Usage>,
 }
 
@@ -106,8 +107,9 @@ impl Connections {
         let entry = Arc::new(Entry {
             id: open.next_id,
             address: address.to_canonical(),
-            close: CancellationToken::new(),
-            abort: CancellationToken::new(),
+            is_evicted: AtomicBool::new(false),
+            is_aborted: AtomicBool::new(false),
+            waker: AtomicWaker::new(),
             usage,
         });
         open.by_id.insert(entry.id, Arc::clone(&entry));
@@ -166,7 +168,8 @@ impl Connections {
 
     fn close(&self, entry: &Entry) {
         lock(&self.open).by_id.remove(&entry.id);
-        entry.close.cancel();
+        entry.is_evicted.store(true, Ordering::Release);
+        entry.waker.wake();
     }
 }
 
@@ -200,21 +203,24 @@ impl Connection {
     /// A place for an evicted connection that may be sending a response; none if it cannot be, or too many are.
     pub(super) fn linger(&self) -> Option<SemaphorePermit<'_>> {
         let usage = lock(&self.0.entry.usage);
-        self.0.connections.lingering.try_acquire().ok().filter(|_| !usage.is_new || usage.users > 0)
+        let may_send = (!usage.is_new || usage.users > 0) && !self.0.entry.is_aborted.load(Ordering::Acquire);
+        self.0.connections.lingering.try_acquire().ok().filter(|_| may_send)
     }
 
     /// Closes the connection without sending what is buffered.
     pub(super) fn abort(&self) {
-        self.0.entry.abort.cancel();
+        self.0.entry.is_aborted.store(true, Ordering::Release);
+        self.0.connections.close(&self.0.entry);
     }
 
-    pub(super) async fn aborted(&self) {
-        self.0.entry.abort.cancelled().await;
-    }
-
-    /// Waits until the connection is to be closed.
+    /// Waits until the connection is to be closed. Only its own task may call this.
     pub(super) async fn evicted(&self) {
-        self.0.entry.close.cancelled().await;
+        let entry = &self.0.entry;
+        std::future::poll_fn(|task| {
+            entry.waker.register(task.waker());
+            if entry.is_evicted.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
     }
 }
 

@@ -223,7 +223,6 @@ async fn converse<S>(
         // The connection comes first, so that a request which has just arrived is answered.
         biased;
         ended = &mut serving => ended,
-        () = connection.aborted() => return,
         () = stopping.cancelled() => {
             serving.as_mut().graceful_shutdown();
             serving.await

@@ -1,6 +1,10 @@
 //! One line of the audit log. It has no field for a body, a query or a header, so it cannot hold a secret.
 
-use std::{borrow::Cow, net::IpAddr};
+use std::{
+    borrow::Cow,
+    io::{self, Write},
+    net::IpAddr,
+};
 
 use kailash_core::{
     RunId,
@@ -49,9 +53,40 @@ impl<'a> AuditEntry<'a> {
         Self { at, key: None, address: None, route, target, run: None, status: None }
     }
 
+    /// Appends the entry as serde would. Every run has one, so only the texts go through the escaping.
     pub(super) fn write_line(&self, buffer: &mut Vec<u8>) {
-        // Text and numbers always serialise, and a vector takes every write.
-        serde_json::to_writer(&mut *buffer, self).unwrap_or_default();
-        buffer.push(b'\n');
+        let mut write = || -> io::Result<()> {
+            write!(buffer, r#"{{"at":"{}","key":"#, self.at)?;
+            serde_json::to_writer(&mut *buffer, &self.key)?;
+            buffer.extend_from_slice(br#","address":"#);
+            serde_json::to_writer(&mut *buffer, &self.address)?;
+            buffer.extend_from_slice(br#","route":"#);
+            serde_json::to_writer(&mut *buffer, &self.route)?;
+            buffer.extend_from_slice(br#","target":"#);
+            serde_json::to_writer(&mut *buffer, &self.target)?;
+            self.run.map_or(Ok(()), |run| write!(buffer, r#","run":"{run}""#))?;
+            self.status.map_or(Ok(()), |status| write!(buffer, r#","status":{status}"#))?;
+            buffer.write_all(b"}\n")
+        };
+        // A vector takes every write.
+        write().unwrap_or_default();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_is_what_serde_writes() {
+        let bare = AuditEntry::new("keys add", "a \"name\"\n");
+        let (key, address) = (Some("0123".into()), "::1".parse().ok());
+        let full =
+            AuditEntry { key, address, run: Some(RunId::generate()), status: Some(403), ..bare.clone() };
+        for entry in [bare, full] {
+            let mut line = Vec::new();
+            entry.write_line(&mut line);
+            assert_eq!(String::from_utf8(line).unwrap(), serde_json::to_string(&entry).unwrap() + "\n");
+        }
     }
 }

@@ -9,7 +9,7 @@ use std::{
     io::ErrorKind,
     path::{Path, PathBuf},
     sync::Arc,
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 use argon2::{
@@ -21,6 +21,9 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::{Key, Restrictions};
 use crate::host::whole_file;
+
+/// How long a reader trusts the revision that it saw. A writer waits as long, so that every later request sees its change.
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 const RESTRICTED: &str = "restricted:";
 
@@ -74,7 +77,10 @@ pub(super) fn write(path: &Path, keys: &[Arc<Key>]) -> Result<()> {
     if !restrictions.is_empty() || beside.exists() {
         write_json(&beside, &restrictions)?;
     }
-    write_json(path, &keys)
+    write_json(path, &keys)?;
+    #[expect(clippy::disallowed_methods, reason = "readers in other processes have no event to wait for")]
+    std::thread::sleep(CHECK_INTERVAL);
+    Ok(())
 }
 
 fn restrictions_path(keys: &Path) -> PathBuf {

@@ -9,6 +9,7 @@ use std::{
     collections::HashMap,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Instant,
 };
 
 use kailash_core::{
@@ -77,6 +78,8 @@ struct State {
     keys: Vec<Arc<Key>>,
     /// The revision of the file that `keys` come from.
     revision: Option<file::Revision>,
+    /// When the revision was last compared with that of the file.
+    checked: Option<Instant>,
     /// BLAKE3 of tokens that were found good, with their keys.
     good: HashMap<[u8; 32], usize>,
 }
@@ -146,7 +149,7 @@ impl Keys {
         let mut keys = state.keys.clone();
         keys.push(Arc::new(key.clone()));
         file::write(&self.0.path, &keys)?;
-        *state = State { keys, revision: file::revision(&self.0.path)?, good: HashMap::new() };
+        *state = State { keys, revision: file::revision(&self.0.path)?, ..State::default() };
         Ok((key, token))
     }
 
@@ -175,7 +178,7 @@ impl Keys {
         let mut keys = state.keys.clone();
         let gone = keys.remove(at);
         file::write(&self.0.path, &keys)?;
-        *state = State { keys, revision: file::revision(&self.0.path)?, good: HashMap::new() };
+        *state = State { keys, revision: file::revision(&self.0.path)?, ..State::default() };
         Ok(Arc::unwrap_or_clone(gone))
     }
 
@@ -249,10 +252,15 @@ impl Keys {
     /// The keys as the file has them now.
     fn fresh(&self) -> Result<MutexGuard<'_, State>> {
         let mut state = self.0.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
+        if state.checked.is_some_and(|checked| now - checked < file::CHECK_INTERVAL) {
+            return Ok(state);
+        }
         let revision = file::revision(&self.0.path)?;
         if revision != state.revision {
-            *state = State { keys: file::read(&self.0.path)?, revision, good: HashMap::new() };
+            *state = State { keys: file::read(&self.0.path)?, revision, ..State::default() };
         }
+        state.checked = Some(now);
         Ok(state)
     }
 }
