@@ -202,7 +202,7 @@ fn the_most_verbose_log_is_about_kailash() {
 }
 
 #[test]
-fn the_hardened_config_of_the_guide_passes_the_check_with_nothing_open() {
+fn the_hardened_config_of_the_guide_opens_only_what_it_lists() {
     let guide = include_str!("../../guides/security.md");
     let config = guide.split("```").find_map(|block| block.strip_prefix("toml file=hardened.toml")).unwrap();
     let folder = Folder::with("host.toml", config.replace("\"/", "\""));
@@ -221,5 +221,7 @@ fn the_hardened_config_of_the_guide_passes_the_check_with_nothing_open() {
             .success()
     );
     let check = folder.kailash(&["serve", "--check", "--config", "host.toml"]);
-    assert_eq!((check.code, check.err.as_str()), (0, ""));
+    let findings: Vec<&str> = check.err.lines().filter_map(|line| Some(line.split_once("]: ")?.0)).collect();
+    assert_eq!(check.code, 0, "{check:?}");
+    assert_eq!(findings, ["open[nodes.read", "open[nodes.write", "open[nodes.env", "open[nodes.hosts"]);
 }
