@@ -2,22 +2,54 @@
 
 #![expect(clippy::expect_used, reason = "a test stops where something it needs is missing")]
 
-use std::{collections::BTreeMap, process::Command};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    process::Command,
+};
 
 use serde_json::Value;
 
 /// For each crate of the workspace, the crates of the workspace that it may depend on.
-const MAY_USE: [(&str, &[&str]); 6] = [
+const MAY_USE: [(&str, &[&str]); 8] = [
     ("base2histogram", &[]),
     ("kailash-core", &[]),
     ("kailash-runtime", &["kailash-core"]),
-    ("kailash-edge", &["kailash-core"]),
+    ("kailash-cluster", &["kailash-core"]),
+    ("kailash-insights", &["kailash-core"]),
+    ("kailash-edge", &["kailash-cluster", "kailash-insights"]),
     ("kailash-nodes", &["kailash-core", "kailash-edge"]),
     ("kailash", &["kailash-core", "kailash-runtime", "kailash-edge", "kailash-nodes"]),
 ];
 
 /// Crates that the core may never pull in: it knows no executor and no network.
 const NOT_IN_CORE: [&str; 8] = ["tokio", "reqwest", "hyper", "axum", "rayon", "socket2", "mio", "async-std"];
+
+const EDGE_SOURCES: [&str; 2] = ["kailash-edge/cluster/src", "kailash-edge/insights/src"];
+
+/// Path and text of each Rust file below `tree`.
+fn sources(tree: &str) -> Vec<(String, String)> {
+    walkdir::WalkDir::new(format!("{}/{tree}", env!("CARGO_MANIFEST_DIR")))
+        .into_iter()
+        .map(|entry| entry.expect("the source tree can be walked").into_path())
+        .filter(|path| path.extension().is_some_and(|extension| extension == "rs"))
+        .map(|path| (path.display().to_string(), std::fs::read_to_string(&path).expect("a source file")))
+        .collect()
+}
+
+/// The names of all crates that `package` links without optional features, itself included.
+fn crates_of(package: &str) -> BTreeSet<String> {
+    let output = Command::new(env!("CARGO"))
+        .args(["tree", "--package", package, "--no-default-features"])
+        .args(["--edges", "normal", "--prefix", "none", "--locked"])
+        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .output()
+        .expect("cargo tree runs");
+    let tree = String::from_utf8_lossy(&output.stdout);
+    let names: BTreeSet<_> =
+        tree.lines().filter_map(|line| line.split(' ').next()).map(str::to_owned).collect();
+    assert!(names.contains(package), "cargo tree failed: {}", String::from_utf8_lossy(&output.stderr));
+    names
+}
 
 /// For each crate of the workspace, its dependencies outside tests.
 fn dependencies() -> BTreeMap<String, Vec<String>> {
@@ -55,54 +87,54 @@ fn arrows_point_only_where_the_law_allows() {
 
 #[test]
 fn the_core_knows_no_executor_and_no_network() {
-    let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
-    let output = Command::new(cargo)
-        .args(["tree", "-p", "kailash-core", "-e", "normal", "--prefix", "none", "--offline"])
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .output()
-        .expect("cargo tree runs");
-    let tree = String::from_utf8(output.stdout).expect("cargo tree prints text");
-    assert!(tree.contains("kailash-core"), "cargo tree failed: {}", String::from_utf8_lossy(&output.stderr));
+    let crates = crates_of("kailash-core");
     for forbidden in NOT_IN_CORE {
-        assert!(
-            !tree.lines().any(|line| line.split(' ').next() == Some(forbidden)),
-            "kailash-core pulls in {forbidden}"
-        );
+        assert!(!crates.contains(forbidden), "kailash-core pulls in {forbidden}");
     }
 }
 
 #[test]
 fn no_source_file_is_longer_than_two_ideas() {
-    let root = env!("CARGO_MANIFEST_DIR");
     let mut long = Vec::new();
-    for tree in ["src", "kailash-core/src", "kailash-runtime/src", "kailash-edge/src", "nodes/src"] {
-        for entry in walkdir::WalkDir::new(format!("{root}/{tree}")) {
-            let entry = entry.expect("the source tree can be walked");
-            if entry.path().extension().is_some_and(|extension| extension == "rs") {
-                let text = std::fs::read_to_string(entry.path()).expect("a source file can be read");
-                assert!(text.starts_with("//!"), "{} does not open with its duty", entry.path().display());
-                if text.lines().count() > 600 {
-                    long.push(entry.path().display().to_string());
-                }
-            }
+    let trees = ["src", "kailash-core/src", "kailash-runtime/src", "kailash-edge/src", "nodes/src"];
+    for (path, text) in trees.into_iter().chain(EDGE_SOURCES).flat_map(sources) {
+        assert!(text.starts_with("//!"), "{path} does not open with its duty");
+        if text.lines().count() > 600 {
+            long.push(path);
         }
     }
     assert!(long.is_empty(), "files past 600 lines want a redesign: {long:?}");
 }
 
+/// Filters such as `kailash_edge=debug` match by target, which would otherwise begin with the name of the crate.
+#[test]
+fn both_halves_of_kailash_edge_log_under_its_name() {
+    let mut calls = 0;
+    for (path, text) in EDGE_SOURCES.into_iter().flat_map(sources) {
+        assert!(!text.contains("use tracing"), "{path}: call the macros by their full path");
+        for call in text.split("tracing::").skip(1) {
+            let arguments = call.split_once('(').map_or("", |(_, arguments)| arguments.trim_start());
+            assert!(
+                arguments.starts_with("target: \"kailash_edge::"),
+                "{path}: a log call without that target"
+            );
+            calls += 1;
+        }
+    }
+    assert!(calls > 0);
+}
+
+#[test]
+fn raft_builds_without_linfa_and_statistics_without_raft() {
+    let (cluster, insights) = (crates_of("kailash-cluster"), crates_of("kailash-insights"));
+    assert!(cluster.contains("openraft") && !cluster.contains("linfa"), "{cluster:?}");
+    assert!(insights.contains("linfa") && !insights.contains("openraft"), "{insights:?}");
+    assert!(!insights.contains("linfa-logistic"));
+}
+
 /// A library user of core and the local runtime compiles few crates.
 #[test]
 fn core_and_the_local_runtime_lean_on_fewer_than_sixty_crates() {
-    let output = Command::new(env!("CARGO"))
-        .args(["tree", "--package", "kailash-runtime", "--no-default-features"])
-        .args(["--edges", "normal", "--prefix", "none", "--format", "{p}", "--locked"])
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .output()
-        .expect("cargo tells the tree");
-    let tree = String::from_utf8(output.stdout).expect("text");
-    let crates: std::collections::BTreeSet<&str> =
-        tree.lines().filter_map(|line| line.split(" (").next()).filter(|line| !line.is_empty()).collect();
-    println!("{} crates", crates.len());
-    assert!(crates.contains(format!("kailash-core v{}", env!("CARGO_PKG_VERSION")).as_str()), "{tree}");
+    let crates = crates_of("kailash-runtime");
     assert!(crates.len() < 60, "{} crates: {crates:?}", crates.len());
 }

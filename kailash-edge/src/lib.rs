@@ -1,12 +1,14 @@
-//! The edge platform of Kailash: coordination of hosts by Raft, their lifecycle, and monitoring.
+//! The edge platform of Kailash: [`kailash_cluster`] and [`kailash_insights`] under one name.
+//!
+//! Both log under targets that begin with `kailash_edge`, so one log filter covers them.
 
-pub mod allocate;
-pub mod coordinate;
-pub mod detect;
-mod kept;
-pub mod lifecycle;
-pub mod monitor;
-pub mod table;
-#[cfg(any(test, feature = "testing"))]
-pub mod testing;
-pub mod warm;
+#[cfg(feature = "testing")]
+pub use kailash_cluster::testing;
+pub use kailash_cluster::{coordinate, lifecycle, table};
+pub use kailash_insights::{allocate, detect, warm};
+
+/// Monitoring of edges: metrics, health, alerts, analytics, and failure detection.
+pub mod monitor {
+    pub use kailash_cluster::suspicion;
+    pub use kailash_insights::monitor::*;
+}

@@ -16,7 +16,7 @@ pub(super) fn past(text: &str) -> Result<Timestamp, String> {
 
 fn parse(text: &str, direction: fn(Span) -> Span) -> Result<Timestamp, String> {
     let from_now = || {
-        let now = jiff::Timestamp::now().to_zoned(TimeZone::UTC);
+        let now = jiff::Timestamp::now().to_zoned_datetime(TimeZone::UTC);
         Some(now.checked_add(direction(text.parse().ok()?)).ok()?.timestamp().as_microsecond())
     };
     let micros = from_now().or_else(|| DateFormat::YearFirst.read(text));

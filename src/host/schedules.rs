@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use croner::Cron;
-use jiff::{Timestamp, Zoned, tz::TimeZone};
+use jiff::{Timestamp, ZonedDateTime, tz::TimeZone};
 use kailash_core::{Error, Result, Value, exec::Priority};
 use kailash_edge::coordinate::{
     Consistency, Coordinator,
@@ -49,7 +49,7 @@ struct Schedule {
 impl Schedule {
     /// The first time behind `after`, if there is one.
     fn next(&self, after: Timestamp) -> Option<Timestamp> {
-        let after: Zoned = after.to_zoned(self.zone.clone());
+        let after: ZonedDateTime = after.to_zoned_datetime(self.zone.clone());
         self.cron.find_next_occurrence(&after, false).ok().map(|next| next.timestamp())
     }
 }

@@ -212,7 +212,7 @@ fn clock(text: &str) -> Option<(i8, i8, i8, i32, i64)> {
 }
 
 fn in_utc(time: DateTime) -> Option<i64> {
-    time.to_zoned(TimeZone::UTC).ok().map(|time| time.timestamp().as_microsecond())
+    time.to_zoned_datetime(TimeZone::UTC).ok().map(|time| time.timestamp().as_microsecond())
 }
 
 fn since_1970(seconds: f64) -> Option<i64> {

@@ -1,0 +1,138 @@
+//! The valid messages that mutations start from.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use kailash_cluster::{
+    coordinate::{
+        RunAsk, StateAsk,
+        net::Ask,
+        raft::{Lead, LogId, Member, Membership, Proposed, StoredMembership, Vote},
+        state::{
+            Command, Effects, Encoded, Expect, Fence, Journaling, Machine, Meta, NewEvent, Proposal, Request,
+        },
+    },
+    table::TableWriter,
+};
+use kailash_core::{RunId, Text, Value, exec::Token, log::Disk, testing::SimulatedDisk, value};
+use openraft::EntryPayload;
+
+use super::{mutate::pack, peer::PEER};
+
+/// The term in which the fuzzer leads.
+const TERM: u64 = 2;
+const RUN: RunId = RunId::from_u128(5);
+
+pub(super) fn vote() -> Vote {
+    Vote::new_committed(TERM, PEER)
+}
+
+pub(super) fn log_id(index: u64) -> LogId {
+    LogId::new(Lead { term: TERM, node_id: PEER }, index)
+}
+
+pub(super) fn node() -> Member {
+    Member { host: "fuzzer".into(), address: "fuzzer".into() }
+}
+
+pub(super) fn membership(member: u64) -> Membership {
+    let nodes = BTreeMap::from([(PEER, node()), (member, Member::default())]);
+    Membership::new(vec![BTreeSet::from([PEER, member])], nodes).expect("every voter has an address")
+}
+
+pub(super) fn value() -> Encoded {
+    Encoded::of(&value!({"list": [1, 2.5, "text", null], "flag": true})).expect("the value is flat")
+}
+
+pub(super) fn proposal(command: Command) -> Proposal {
+    Proposal { request: Request::ANY, at: 1_760_000_000_000, command }
+}
+
+/// The request that forwards the MessagePack of a proposal to the leader.
+pub(super) fn forwarded(proposal: Vec<u8>) -> Vec<u8> {
+    pack(&Ask::Propose(Proposed(proposal.into())))
+}
+
+pub(super) fn acquire() -> Command {
+    Command::Acquire { lease: "lease".into(), holder: "fuzzer".into(), ttl: 60_000 }
+}
+
+/// One command of each kind. `token` is that of [`acquire`].
+pub(super) fn commands(value: &Encoded, token: Token) -> Vec<Command> {
+    let (key, lease, name) = (|| Text::from("key"), || Text::from("lease"), || Text::from("name"));
+    let (fence, value, most) = (|| Fence { lease: lease(), token }, || value.clone(), 1 << 30);
+    let event = |id: &str, after| NewEvent { id: Some(id.into()), after, data: value() };
+    let bytes = Bytes::from_static(b"data");
+    let journaling = [
+        Journaling::Append { run: RUN, expected: 0, records: vec![bytes.clone()], most, fence: fence() },
+        Journaling::Drive { run: RUN, expected: 1, aside: true, fence: fence() },
+        Journaling::Leave { run: RUN, fence: fence() },
+        Journaling::Reserve { run: RUN, key: key(), payload: name(), fence: fence() },
+        Journaling::Forget { runs: vec![(RUN, 1)] },
+        Journaling::Hold { holder: name(), hash: key(), len: 4, most, fence: fence() },
+        Journaling::Fill { hash: key(), piece: 0, bytes },
+        Journaling::Release { holder: name() },
+    ];
+    let others = [
+        Command::Put { key: key(), value: value(), expect: Expect::Any, ttl: Some(500), fence: None },
+        Command::Delete { key: key(), expect: Expect::Version(1), fence: Some(fence()) },
+        Command::Increment { key: key(), by: value(), fence: None },
+        Command::Append { key: key(), value: value(), fence: None },
+        Command::Expire { key: key(), version: 1 },
+        Command::Acquire { lease: name(), holder: name(), ttl: 10 },
+        Command::Campaign { lease: "group/name".into(), candidate: name(), ttl: 10 },
+        Command::Renew { grants: vec![(lease(), token)], ttl: 10 },
+        Command::Release { lease: lease(), token },
+        Command::HandOver { lease: lease(), token, to: name() },
+        Command::Lapse { lease: lease(), token, renewals: 0 },
+        Command::Propose { group: name(), id: Some(key()), proposer: name(), proposal: value() },
+        Command::Order { group: name(), events: vec![event("b", vec!["a".into()]), event("a", Vec::new())] },
+    ];
+    journaling.into_iter().map(Command::Journal).chain(others).collect()
+}
+
+/// One request of each kind but proposals.
+pub(super) fn asks() -> Vec<Ask> {
+    let state = |ask| Ask::State { state_id: "state".into(), ask };
+    vec![
+        Ask::ReadIndex,
+        Ask::Status,
+        Ask::HandOver,
+        Ask::Join { id: PEER, member: node(), voter: false },
+        Ask::Leave { id: PEER },
+        state(StateAsk::All),
+        state(StateAsk::Get("key".into())),
+        state(StateAsk::Append { key: "key".into(), value: value() }),
+        Ask::Run { run: RUN, ask: RunAsk::Signal { name: "go".into(), value: value() } },
+        Ask::Run { run: RUN, ask: RunAsk::Cancel },
+    ]
+}
+
+/// The first three entries of a log in which the fuzzer and `member` vote, all committed.
+pub(super) fn append(member: u64) -> Vec<u8> {
+    let proposed = Proposed::of(&proposal(acquire())).expect("the proposal is valid");
+    let payloads: [EntryPayload<Proposed, u64, Member>; 3] =
+        [EntryPayload::Membership(membership(member)), EntryPayload::Blank, EntryPayload::Normal(proposed)];
+    let entries: Vec<_> = (0..).map(log_id).zip(payloads).collect();
+    pack(&(vote(), None::<LogId>, entries, Some(log_id(2))))
+}
+
+/// The file of a snapshot up to entry `last`. `change` alters its description before the checksum covers it.
+pub(super) fn snapshot(member: u64, last: u64, change: impl FnOnce(Vec<u8>) -> Vec<u8>) -> Vec<u8> {
+    let mut machine = Machine { keys: BTreeMap::<Bytes, Bytes>::new(), meta: Meta::default() };
+    let one = Encoded::of(&Value::Int(1)).expect("a number is flat");
+    for command in [acquire(), Command::Increment { key: "key".into(), by: one, fence: None }] {
+        let answered = machine.apply(1, proposal(command), &mut Effects::default());
+        answered.expect("memory does not fail").expect("the command is valid");
+    }
+    let disk = SimulatedDisk::default();
+    let mut writer = TableWriter::create(&disk, "table").expect("the disk has room");
+    for (key, value) in &machine.keys {
+        writer.add(key, value).expect("the disk has room");
+    }
+    let members = StoredMembership::new(Some(log_id(0)), membership(member));
+    writer.finish(&change(pack(&(Some(log_id(last)), members, machine.meta)))).expect("the disk has room");
+    let file = disk.open("table").expect("the table exists");
+    let size = usize::try_from(file.size().expect("the table exists")).expect("the table is small");
+    file.read(0, size).expect("the table exists")
+}

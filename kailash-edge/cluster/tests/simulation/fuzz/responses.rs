@@ -1,0 +1,173 @@
+//! What a peer can answer: the member joins, follows, stands for election and leads beside a peer that mutates its responses.
+
+use std::{
+    convert::Infallible,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use http_body_util::{BodyExt, BodyStream, StreamBody, combinators::UnsyncBoxBody};
+use hyper::{
+    Request, Response, StatusCode,
+    body::{Frame, Incoming},
+    server::conn::http2,
+    service::service_fn,
+};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use kailash_cluster::coordinate::{
+    Consistency, Role,
+    net::{Ask, Dial, Told, Wire},
+    raft::{Applied, LogId, Types, Vote},
+    state::Answer,
+};
+use kailash_core::{ErrorKind, testing::SimulatedDisk};
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use tokio::time::timeout;
+
+use super::{
+    fuzz,
+    member::TestMember,
+    messages,
+    mutate::{Mutator, framed, pack},
+    peer::{CLUSTER, Client, FORMAT, Hello, PEER, TOKEN, mac},
+};
+
+/// A peer that mutates one response in `rate`; none if that is 0.
+#[derive(Clone)]
+struct MockPeer {
+    mutator: Arc<Mutex<Mutator>>,
+    rate: usize,
+}
+
+impl MockPeer {
+    /// Connects every address to this peer, in memory.
+    fn dial(self) -> Dial {
+        Arc::new(move |_| {
+            let ((near, far), peer) = (tokio::io::duplex(1 << 16), self.clone());
+            let service = service_fn(move |request| peer.clone().respond(request));
+            let server = http2::Builder::new(TokioExecutor::new());
+            tokio::spawn(server.serve_connection(TokioIo::new(far), service));
+            Box::pin(async { Ok(Box::new(near) as Box<dyn Wire>) })
+        })
+    }
+
+    /// `valid`, or what `mutate` makes of it.
+    fn sometimes<T>(&self, valid: T, mutate: impl FnOnce(&mut Mutator, T) -> T) -> T {
+        let mut mutator = self.mutator.lock().expect("no mutation panics");
+        if self.rate > 0 && mutator.one_in(self.rate) { mutate(&mut mutator, valid) } else { valid }
+    }
+
+    async fn respond(
+        self,
+        request: Request<Incoming>,
+    ) -> Result<Response<UnsyncBoxBody<Bytes, Infallible>>, hyper::Error> {
+        // Without latency, simulated time would stand still in a loop of retries.
+        tokio::time::sleep(Duration::from_millis(5)).await;
+        let (head, body) = request.into_parts();
+        if head.uri.path() == "/append" {
+            return Ok(Response::new(self.acknowledge(body)));
+        }
+        let valid = (StatusCode::OK, response(head.uri.path(), &body.collect().await?.to_bytes()));
+        let (status, body) = self.sometimes(valid, |mutator, (status, body)| {
+            let failed = pack(&(ErrorKind::Unavailable, "peer.code", "message", Some("hint"), false));
+            let refused = (StatusCode::UNPROCESSABLE_ENTITY, failed);
+            let (status, body) = if mutator.one_in(4) { refused } else { (status, body) };
+            (status, mutator.message(body))
+        });
+        let mut response = Response::new(StreamBody::new(stream::iter([data(body)])).boxed_unsync());
+        *response.status_mut() = status;
+        Ok(response)
+    }
+
+    /// Answers each request on a stream of entries. Requests are short, so each arrives in one piece.
+    fn acknowledge(self, body: Incoming) -> UnsyncBoxBody<Bytes, Infallible> {
+        let answers = BodyStream::new(body).filter_map(move |piece| {
+            let peer = self.clone();
+            async move {
+                let piece = piece.ok()?.into_data().ok()?;
+                let request: AppendEntriesRequest<Types> = rmp_serde::from_slice(piece.get(4..)?).ok()?;
+                let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+                let valid: StreamAppendResult<Types> = Ok(last);
+                Some(data(peer.sometimes(framed(&pack(&valid)), |mutator, _| {
+                    let conflict =
+                        StreamAppendError::Conflict(request.prev_log_id.unwrap_or(messages::log_id(0)));
+                    let outvoted =
+                        StreamAppendError::HigherVote(Vote::new(request.vote.leader_id.term + 1, PEER));
+                    let answer = pack(&mutator.pick(&[valid.clone(), valid, Err(conflict), Err(outvoted)]));
+                    let answer = mutator.message(answer);
+                    mutator.frame(&answer)
+                })))
+            }
+        });
+        StreamBody::new(answers).boxed_unsync()
+    }
+}
+
+fn data(bytes: Vec<u8>) -> Result<Frame<Bytes>, Infallible> {
+    Ok(Frame::data(bytes.into()))
+}
+
+/// The valid response to a request.
+fn response(path: &str, request: &[u8]) -> Vec<u8> {
+    match path {
+        "/hello" => {
+            let hello: Hello = rmp_serde::from_slice(request).expect("the member sends a hello");
+            let mut welcome = (FORMAT, CLUSTER, PEER, 5, [0; 32]);
+            welcome.4 = mac(TOKEN, "server", &hello, &welcome);
+            pack(&welcome)
+        }
+        "/vote" | "/pre-vote" => {
+            let asked: (Vote, Option<LogId>, bool) =
+                rmp_serde::from_slice(request).expect("the member asks for a vote");
+            pack(&(asked.0, true, asked.1))
+        }
+        "/ask" => pack(&match rmp_serde::from_slice(request).expect("the member sends a request") {
+            Ask::Propose(_) => {
+                let applied = Applied(Some(Ok(Answer::Deleted { existed: true })));
+                Told::Proposed { index: 2, term: 2, applied }
+            }
+            Ask::ReadIndex => Told::ReadIndex(Some(2)),
+            Ask::Join { .. } => Told::Done(CLUSTER),
+            _ => Told::Leader(Some((PEER, messages::node()))),
+        }),
+        _ => pack(&()),
+    }
+}
+
+/// Takes a member through its roles beside the peer, and returns it with the number of operations that succeeded.
+async fn live_beside(peer: MockPeer) -> (TestMember, usize) {
+    let member = TestMember::open(SimulatedDisk::default(), peer.dial()).await;
+    let (coordinator, patience) = (&member.coordinator, Duration::from_millis(300));
+    let joined = timeout(patience, coordinator.join(&["fuzzer".into()], true)).await;
+    let mut succeeded = usize::from(matches!(joined, Ok(Ok(_))));
+    let append = framed(&messages::append(coordinator.member()));
+    Client::authenticated(&member).await.post("/append", append).await;
+    // The peer sends no heartbeats, so the member soon stands for election.
+    for _ in 0..6 {
+        let put = timeout(patience, member.put()).await;
+        let get = timeout(patience, coordinator.get("probe", Consistency::Linearizable)).await;
+        succeeded += usize::from(matches!(put, Ok(Ok(())))) + usize::from(matches!(get, Ok(Ok(_))));
+        coordinator.whole_status().await;
+        tokio::time::sleep(patience).await;
+    }
+    (member, succeeded)
+}
+
+#[test]
+fn mutated_responses_leave_the_member_running() {
+    fuzz(40, async |mutator| {
+        let peer = MockPeer { rate: mutator.pick(&[2, 5, 20]), mutator: Arc::new(mutator.fork().into()) };
+        assert_eq!(live_beside(peer).await.0.failure(), None);
+    });
+}
+
+#[test]
+fn the_unmutated_responses_let_the_member_lead() {
+    super::once(async || {
+        let (member, succeeded) =
+            live_beside(MockPeer { rate: 0, mutator: Arc::new(Mutator::new(1).into()) }).await;
+        assert_eq!((member.coordinator.status().role, succeeded), (Role::Leader, 13));
+    });
+}
