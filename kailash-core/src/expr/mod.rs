@@ -1,4 +1,4 @@
-//! Conditions and computed values: Python-like expressions, compiled once, with a bound on their work.
+//! Conditions and computed values: Python-like expressions, with a bound on their work.
 //!
 //! The language is that of Jinja2 expressions: `error < 0.01 and iteration > 2`. minijinja evaluates it, after
 //! `rewrite` has replaced its operators with those of the [rule](crate::comparison) for text and numbers. A name that is absent
@@ -19,6 +19,7 @@ mod nesting;
 mod operators;
 mod output;
 mod path;
+mod program;
 mod rewrite;
 mod sorting;
 mod template;
@@ -30,7 +31,6 @@ use std::{
 
 use minijinja::{Environment, Expression, UndefinedBehavior, value::Value as Jinja};
 
-use self::convert::{EntryView, MapView};
 pub use self::{
     absent::{Absent, Names, absent_name},
     budget::MemoryCeiling,
@@ -38,6 +38,10 @@ pub use self::{
     limits::confine,
     rewrite::template as rewrite_template,
     template::Template,
+};
+use self::{
+    convert::{EntryView, MapView},
+    program::Program,
 };
 use crate::{Error, ErrorKind, MAX_DEPTH, Map, Result, Text, Value};
 
@@ -87,7 +91,7 @@ pub struct Expr {
     source: Text,
     /// The names of one that only looks something up, such as `item.price`.
     path: Option<Box<[Text]>>,
-    compiled: Expression<'static, 'static>,
+    program: Program<Expression<'static, 'static>>,
 }
 
 impl Expr {
@@ -105,12 +109,12 @@ impl Expr {
         }
         check_operators(source, MAX_OPERATORS)?;
         nesting::check(source, true)?;
-        let compile = |source| ENVIRONMENT.compile_expression_owned(source);
-        let compiled = rewrite::expression(source).and_then(compile).map_err(|error| {
+        let compile = |source| Program::new(source, |source| ENVIRONMENT.compile_expression_owned(source));
+        let program = rewrite::expression(source).and_then(compile).map_err(|error| {
             let detail = error.detail().unwrap_or("not an expression").to_owned();
             Error::invalid("expression.syntax", format!("`{source}`: {detail}"))
         })?;
-        Ok(Self { source: source.into(), path: path::of(source), compiled })
+        Ok(Self { source: source.into(), path: path::of(source), program })
     }
 
     /// The source text.
@@ -154,7 +158,8 @@ impl Expr {
             || format!("`{}`", self.source),
             inputs,
             || {
-                let result = self.compiled.eval(variables).map_err(|error| self.error(&error, names))?;
+                let result = self.program.compiled().and_then(|compiled| compiled.eval(variables));
+                let result = result.map_err(|error| self.error(&error, names))?;
                 let value = from_jinja(&result).ok_or_else(|| self.without_value(names))?;
                 guard::walk_data(&value, MAX_DEPTH).map_err(|error| self.error(&error, names))?;
                 Ok(value)
@@ -195,7 +200,8 @@ impl Expr {
     /// The error where something is not defined: it names the absent name.
     fn without_value(&self, names: &dyn Names) -> Error {
         let error = |detail: String| Error::invalid("expression.eval", format!("`{}`{detail}", self.source));
-        match absent_name(self.compiled.undeclared_variables(false), &self.source, names) {
+        let used = self.program.compiled().map(|compiled| compiled.undeclared_variables(false));
+        match absent_name(used.unwrap_or_default(), &self.source, names) {
             Some(absent) => error(format!(": there is no `{}`", absent.name)).with_hint(absent.hint()),
             None => error(" has no value".to_owned())
                 .with_hint("a part of it is missing: `x.y is defined` tells, `x.y|default(0)` replaces it"),

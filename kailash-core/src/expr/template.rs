@@ -1,4 +1,4 @@
-//! Jinja2 templates, compiled once, with a bound on their work.
+//! Jinja2 templates, with a bound on their work.
 
 use std::{
     fmt,
@@ -8,7 +8,10 @@ use std::{
 
 use minijinja::{Environment, UndefinedBehavior};
 
-use super::{Absent, absent_name, budget, check_operators, confine, guard, nesting, rewrite, to_jinja};
+use super::{
+    Absent, absent_name, budget, check_operators, confine, guard, nesting, program::Program, rewrite,
+    to_jinja,
+};
 use crate::{Error, ErrorKind, Map, Result, Retry, Value};
 
 /// The longest template, in bytes.
@@ -30,7 +33,7 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
 });
 
 /// A compiled template. It escapes nothing, and a name that is absent is an error.
-pub struct Template(Environment<'static>);
+pub struct Template(Program<Environment<'static>>);
 
 impl Template {
     /// Compiles `source`.
@@ -45,9 +48,8 @@ impl Template {
         }
         check_operators(&tags(source), MAX_OPERATORS)?;
         nesting::check(source, false)?;
-        let mut environment = ENVIRONMENT.clone();
-        let rewritten = rewrite::template(source);
-        rewritten.and_then(|source| environment.add_template_owned(NAME, source)).map_err(|error| {
+        let program = rewrite::template(source).and_then(|source| Program::new(source, environment_with));
+        let program = program.map_err(|error| {
             let detail = error.detail().unwrap_or("not a template");
             let message = match error.line() {
                 Some(line) => format!("line {line}: {detail}"),
@@ -55,7 +57,7 @@ impl Template {
             };
             Error::invalid("template.syntax", message)
         })?;
-        Ok(Self(environment))
+        Ok(Self(program))
     }
 
     /// The text of the template where the names of `variables` are known.
@@ -66,7 +68,8 @@ impl Template {
     pub fn render(&self, variables: impl Into<Arc<Map>>) -> Result<String> {
         let names = variables.into();
         let variables = Value::Map(Arc::clone(&names));
-        let template = self.0.get_template(NAME).map_err(|error| failure(&error))?;
+        let environment = self.0.compiled().map_err(|error| failure(&error))?;
+        let template = environment.get_template(NAME).map_err(|error| failure(&error))?;
         budget::evaluate(
             "template",
             || "the template".to_owned(),
@@ -91,6 +94,12 @@ impl fmt::Debug for Template {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Template").finish_non_exhaustive()
     }
+}
+
+fn environment_with(template: String) -> Result<Environment<'static>, minijinja::Error> {
+    let mut environment = ENVIRONMENT.clone();
+    environment.add_template_owned(NAME, template)?;
+    Ok(environment)
 }
 
 /// What stands in the tags of a template, `{{ this }}` and `{% this %}`: from each opening to the last closing before
