@@ -15,10 +15,16 @@ use crate::{
 /// Connections at a time.
 const CONNECTIONS: &str = "64";
 
-struct Measured {
-    rate: Vec<f64>,
-    p50_us: Vec<f64>,
-    p99_us: Vec<f64>,
+/// The most CPU time of a durable run, in requests to the echo server: that keeps it near a tenth of Restate's.
+const MAX_DURABLE_COST: f64 = 10.0;
+
+/// One round of one candidate.
+struct Round {
+    rate: f64,
+    p50_us: f64,
+    p99_us: f64,
+    /// Of the server, for one request.
+    cpu_us: f64,
 }
 
 /// Runs the rounds and prints the table.
@@ -30,33 +36,43 @@ pub(crate) fn compare(options: &[&str]) -> Done {
         }
     };
     let (seconds, rounds) = (option("--seconds", 3)?, option("--rounds", 5)?);
-    let mut all: Vec<Measured> =
-        NAMES.iter().map(|_| Measured { rate: Vec::new(), p50_us: Vec::new(), p99_us: Vec::new() }).collect();
+    let mut all = NAMES.map(|_| Vec::new());
     for _ in 0..rounds {
         for (name, measured) in NAMES.iter().zip(&mut all) {
-            let (rate, p50, p99) = one(name, seconds)?;
-            measured.rate.push(rate);
-            measured.p50_us.push(p50);
-            measured.p99_us.push(p99);
+            measured.push(one(name, seconds)?);
         }
     }
+    let middle = |rounds: &[Round], figure: fn(&Round) -> f64| {
+        median(&mut rounds.iter().map(figure).collect::<Vec<_>>())
+    };
     println!("{CONNECTIONS} connections, {rounds} rounds of {seconds} s\n");
-    println!("| server | requests/s | of echo | p50 | p99 |\n|---|---|---|---|---|");
-    let base = median(&mut all[0].rate.clone());
-    for (name, measured) in NAMES.iter().zip(&mut all) {
-        let rate = median(&mut measured.rate);
-        let (p50, p99) = (median(&mut measured.p50_us), median(&mut measured.p99_us));
+    println!("| server | requests/s | of echo | p50 | p99 | CPU a request |\n|---|---|---|---|---|---|");
+    let [echo, _, journalled] = &all;
+    for (name, measured) in NAMES.iter().zip(&all) {
+        let rate = middle(measured, |round| round.rate);
         println!(
-            "| {name} | {rate:.0} | {:.0} % | {:.2} ms | {:.2} ms |",
-            100.0 * rate / base,
-            p50 / 1e3,
-            p99 / 1e3
+            "| {name} | {rate:.0} | {:.0} % | {:.2} ms | {:.2} ms | {:.0} µs |",
+            100.0 * rate / middle(echo, |round| round.rate),
+            middle(measured, |round| round.p50_us) / 1e3,
+            middle(measured, |round| round.p99_us) / 1e3,
+            middle(measured, |round| round.cpu_us),
         );
     }
+    let cost = middle(journalled, |round| round.cpu_us) / middle(echo, |round| round.cpu_us);
+    let verdict = if cost <= MAX_DURABLE_COST { "within" } else { "REGRESSION: over" };
+    println!("\na durable run costs {cost:.1} echoes of CPU: {verdict} the limit of {MAX_DURABLE_COST}");
     Ok(())
 }
 
-fn one(name: &str, seconds: u32) -> Done<(f64, f64, f64)> {
+/// The CPU time that process `pid` has used, in µs.
+fn cpu_us(pid: u32) -> Done<f64> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+    // Fields 14 and 15 of proc(5), in ticks of 10 ms; the name, which may hold blanks, is field 2.
+    let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
+    Ok(fields.skip(11).take(2).map(str::parse::<f64>).sum::<Result<f64, _>>()? * 1e4)
+}
+
+fn one(name: &str, seconds: u32) -> Done<Round> {
     let folder = tempfile::tempdir()?;
     let (mut server, address) = start(&["candidate", name, &folder.path().display().to_string()])?;
     let (path, body) = target(name);
@@ -65,11 +81,13 @@ fn one(name: &str, seconds: u32) -> Done<(f64, f64, f64)> {
         "wrk.method = 'POST'\nwrk.headers['Content-Type'] = 'application/json'\nwrk.body = '{body}'\n"
     );
     fs::write(&script, lua)?;
+    let cpu_before = cpu_us(server.id())?;
     let wrk = Command::new("wrk")
         .args(["-t1", "-c", CONNECTIONS, "-d", &format!("{seconds}s"), "--latency", "-s"])
         .arg(&script)
         .arg(format!("http://{address}{path}"))
         .output();
+    let cpu = cpu_us(server.id())? - cpu_before;
     drop(server.stdin.take());
     server.wait()?;
     let output = wrk.map_err(|error| format!("wrk: {error}; install the package `wrk`"))?;
@@ -80,7 +98,13 @@ fn one(name: &str, seconds: u32) -> Done<(f64, f64, f64)> {
     let after = |label: &str| {
         text.lines().find_map(|line| line.trim().strip_prefix(label)).map(str::trim).ok_or("wrk said less")
     };
-    Ok((after("Requests/sec:")?.parse()?, micros(after("50%")?)?, micros(after("99%")?)?))
+    let requests = text.lines().find_map(|line| Some(line.split_once(" requests in ")?.0.trim()));
+    Ok(Round {
+        rate: after("Requests/sec:")?.parse()?,
+        p50_us: micros(after("50%")?)?,
+        p99_us: micros(after("99%")?)?,
+        cpu_us: cpu / requests.ok_or("wrk did not count its requests")?.parse::<f64>()?,
+    })
 }
 
 /// Starts this program as another process and reads the address that it prints.

@@ -5,6 +5,8 @@
 //!                        └─> uses, in their order ──> Warming, on another thread
 //! ```
 
+use std::time::Duration;
+
 use kailash_core::{Text, exec::Timestamp};
 use kailash_edge::{
     monitor::{LOCAL, Measurement, Monitoring},
@@ -16,6 +18,9 @@ use super::runs::Ended;
 
 /// How many uses may wait to be learnt from; more are forgotten.
 const USES: usize = 4096;
+
+/// Uses gather for this long after each batch: waking a thread for every run would cost more than learning from it.
+const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A run of a registered workflow that began, or that has ended after so many seconds.
 struct Use {
@@ -85,6 +90,7 @@ async fn learn(warming: Warming, mut told: mpsc::Receiver<Use>) {
         if let Err(error) = spawn_blocking(move || uses.iter().for_each(|told| note(&warming, told))).await {
             tracing::error!(%error, "learning from uses had panicked");
         }
+        tokio::time::sleep(BATCH_INTERVAL).await;
     }
 }
 

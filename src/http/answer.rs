@@ -10,7 +10,7 @@ use std::cell::{Cell, RefCell};
 use crate::json::Lenient;
 use axum::{
     http::{HeaderName, HeaderValue, StatusCode, header},
-    response::{IntoResponse, Response},
+    response::Response,
 };
 use kailash_core::{Error, RunId, RunStatus, Text, Value, exec::Timestamp};
 use kailash_runtime::{NodeError, Results, Wait};
@@ -195,9 +195,13 @@ pub(super) fn repeated(mut response: Response) -> Response {
 
 /// An answer in JSON.
 pub(super) fn json_answer(status: StatusCode, content: &impl Serialize) -> Result<Response, Problem> {
-    let content = serde_json::to_vec(content).map_err(|error| unwritable(&error))?;
-    let media = HeaderValue::from_static("application/json");
-    Ok((status, [(header::CONTENT_TYPE, media)], content).into_response())
+    // Enough for the answer about a small run, which would otherwise grow twice.
+    let mut json = Vec::with_capacity(512);
+    serde_json::to_writer(&mut json, content).map_err(|error| unwritable(&error))?;
+    let mut response = Response::new(json.into());
+    *response.status_mut() = status;
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    Ok(response)
 }
 
 fn unwritable(error: &serde_json::Error) -> Problem {
