@@ -3,8 +3,8 @@
 use clap::{ArgAction, Parser, Subcommand};
 
 use super::{
-    audit, cluster, completions, convert, detect, flow, forecast, graph, keys, monitor, new, nodes, resume,
-    run, runs, schema, serve, validate, warm,
+    audit, cluster, completions, convert, detect, flow, forecast, graph, keys, man, monitor, new, nodes,
+    resume, run, runs, schema, serve, validate, warm,
 };
 #[cfg(feature = "redis")]
 use super::{fleet, worker};
@@ -63,6 +63,7 @@ pub(super) enum Command {
     Forecast(forecast::Args),
     WarmPolicy(warm::Args),
     Completions(completions::Args),
+    Man(man::Args),
 }
 
 impl Command {

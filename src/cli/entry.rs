@@ -12,7 +12,8 @@ use kailash_core::validate::Issue;
 use super::{
     answer,
     args::{Cli, Command},
-    audit, cluster, completions, convert, detect, flow, forecast, graph, keys, logs, monitor, new, nodes,
+    audit, cluster, completions, convert, detect, flow, forecast, graph, keys, logs, man, monitor, new,
+    nodes,
     refusal::Refusal,
     resume, run, runs, schema, serve,
     term::{Paint, err},
@@ -62,6 +63,7 @@ pub(crate) fn main() -> ExitCode {
         Command::Forecast(args) => forecast::main(args),
         Command::WarmPolicy(args) => warm::main(args),
         Command::Completions(args) => completions::main(args),
+        Command::Man(args) => man::main(args),
     };
     done.unwrap_or_else(|error| failed(&error))
 }

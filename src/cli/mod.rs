@@ -27,6 +27,7 @@ mod journal;
 mod keys;
 mod load;
 mod logs;
+mod man;
 mod monitor;
 mod new;
 mod nodes;

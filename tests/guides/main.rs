@@ -113,6 +113,7 @@ macro_rules! guides {
 
 guides! {
     getting_started_works_as_written: "getting-started.md";
+    installing_works_as_written: "installing.md";
     writing_a_node_works_as_written: "writing-a-node.md";
     documents_work_as_written: "documents.md";
     text_and_numbers_work_as_written: "text-and-numbers.md";
