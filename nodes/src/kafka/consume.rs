@@ -16,7 +16,7 @@ use super::{
     Brokers, MessageFormat,
     config::{Common, seconds},
     consuming::Consuming,
-    request::Request,
+    request::{MAX_POLL_INTERVAL, Request},
     topic,
 };
 use crate::{seconds::check_seconds, secret::SecretRef};
@@ -42,7 +42,7 @@ pub(super) enum StartFrom {
 ///
 /// How far the group has read is committed only after the messages have left the node, so that none is lost; after a crash,
 /// or when a partition goes to another member, some come again. Over stream connections that is after each batch, else right
-/// before the node answers.
+/// before the node answers. The member stays in its group however long the next node takes for a batch.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct KafkaConsumer {
@@ -51,7 +51,10 @@ pub struct KafkaConsumer {
     brokers: Brokers,
     /// The consumer group: its members share the partitions of the topics.
     group_id: String,
-    /// Where a group begins to read that has read nothing before.
+    /// Where the group begins in a partition for which it has no committed offset. With `latest` that position is committed
+    /// at once, so later runs receive everything from there on. A partition that is added to a topic later, or whose offset
+    /// the brokers have expired, begins at its end again. If retention has deleted the next message, reading continues with
+    /// the oldest one that is left.
     #[serde(default, alias = "auto_offset_reset")]
     start_from: StartFrom,
     /// What the values of messages become. Keys and headers are text where they are UTF-8, else bytes.
@@ -150,6 +153,7 @@ impl NodeType for KafkaConsumer {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
+        let session = seconds(self.session_timeout_s)?.clamp(SESSION.0, SESSION.1);
         let request = Request {
             settings: self.common().settings(cx.services),
             group_id: self.group_id.clone(),
@@ -159,7 +163,8 @@ impl NodeType for KafkaConsumer {
             max_messages: self.max_messages,
             duration: self.duration_s.map(seconds).transpose()?,
             timeout: seconds(self.timeout_s)?,
-            session: seconds(self.session_timeout_s)?.clamp(SESSION.0, SESSION.1),
+            session,
+            max_poll_interval: session.max(MAX_POLL_INTERVAL),
             max_message_bytes: self.max_message_bytes,
         };
         let whole = Request { max_messages: Some(self.max_messages.unwrap_or(COLLECTED)), ..request.clone() };

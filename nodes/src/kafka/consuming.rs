@@ -10,12 +10,16 @@ use kailash_core::{
 };
 use rdkafka::{
     Message, Offset, TopicPartitionList,
-    config::FromClientConfigAndContext,
-    consumer::{CommitMode, Consumer, StreamConsumer},
+    consumer::{CommitMode, Consumer},
 };
 use tokio::time::{Instant, sleep_until};
 
-use super::{ear::Ear, error, request::Request};
+use super::{
+    ear::Ear,
+    error,
+    member::{Member, Polled, tolerate},
+    request::Request,
+};
 
 /// How many messages leave at once.
 const BATCH: usize = 256;
@@ -34,7 +38,7 @@ pub(super) struct Consuming {
 }
 
 struct Open {
-    consumer: Option<Arc<StreamConsumer<Ear>>>,
+    member: Option<Arc<Member>>,
     ear: Ear,
     /// When it must have joined its group.
     by: Instant,
@@ -44,8 +48,8 @@ struct Open {
 
 impl Drop for Open {
     fn drop(&mut self) {
-        let Some(consumer) = self.consumer.take() else { return };
-        let leaving = std::thread::Builder::new().name("kafka-leave".into()).spawn(move || drop(consumer));
+        let Some(member) = self.member.take() else { return };
+        let leaving = std::thread::Builder::new().name("kafka-leave".into()).spawn(move || drop(member));
         if let Err(error) = leaving {
             tracing::warn!(%error, "a consumer leaves its group on the thread that used it");
         }
@@ -68,7 +72,10 @@ impl Consuming {
         let mut messages = Vec::new();
         while !self.is_over() && Instant::now() < end {
             cx.check()?;
-            messages.extend(self.batch(end).await?);
+            messages.extend(self.batch(end, cx).await?);
+        }
+        if let Some(open) = self.open.as_ref().filter(|open| !open.ear.joined()) {
+            return Err(unjoined(&open.ear));
         }
         let mut outputs = self.close(cx).await?;
         outputs.set(0, messages);
@@ -76,17 +83,9 @@ impl Consuming {
     }
 
     async fn open(&mut self, cx: &Context) -> Result<()> {
-        let request = &self.request;
-        let by = Instant::now() + request.timeout;
-        let config = request.client_config(cx).await?;
-        let ear = Ear::default();
-        let consumer = StreamConsumer::<Ear>::from_config_and_context(&config, ear.clone())
-            .map_err(|error| error::of(&error))?;
-        let topics: Vec<&str> = self.topics.iter().map(String::as_str).collect();
-        let consumer = Some(Arc::new(consumer));
-        let open = Open { consumer, ear, by, end: None };
-        open.consumer()?.subscribe(&topics).map_err(|error| error::of(&error))?;
-        self.open = Some(open);
+        let (by, ear) = (Instant::now() + self.request.timeout, Ear::default());
+        let member = Member::subscribe(Arc::clone(&self.request), &self.topics, ear.clone(), cx).await?;
+        self.open = Some(Open { member: Some(Arc::new(member)), ear, by, end: None });
         Ok(())
     }
 
@@ -98,11 +97,11 @@ impl Consuming {
     }
 
     /// The next messages, none if there were none until `deadline`.
-    async fn batch(&mut self, deadline: Instant) -> Result<Vec<Value>> {
+    async fn batch(&mut self, deadline: Instant, cx: &Context) -> Result<Vec<Value>> {
         let Some(open) = &mut self.open else {
             return Err(Error::internal("a consumer was used before it was opened"));
         };
-        let consumer = open.consumer()?;
+        let member = open.member()?;
         if open.end.is_none() && open.ear.joined() {
             open.end = self.request.duration.map(|duration| Instant::now() + duration);
         }
@@ -111,11 +110,18 @@ impl Consuming {
         let left = self.request.max_messages.map_or(u64::MAX, |most| most - self.count);
         let most = usize::try_from(left).unwrap_or(usize::MAX).min(BATCH);
         let (mut batch, mut taken) = (Vec::new(), 0);
-        let first = tokio::select! {
+        let polled = tokio::select! {
             biased;
-            error = open.ear.refused() => return Err(error),
-            message = consumer.recv() => Some(message),
+            polled = member.poll() => Some(polled?),
             () = sleep_until(deadline) => None,
+        };
+        let first = match polled {
+            Some(Polled::Message(message)) => Some(message),
+            Some(Polled::Assignment) => {
+                member.accept(cx).await.map_err(|error| error.at(self.topics.join(", ")))?;
+                None
+            }
+            None => None,
         };
         if first.is_none() && !open.ear.joined() && Instant::now() >= open.by {
             return Err(unjoined(&open.ear));
@@ -133,16 +139,14 @@ impl Consuming {
                     }
                     self.read.insert((message.topic().to_owned(), message.partition()), message.offset() + 1);
                 }
-                Err(error) => {
-                    let error = error::of(&error);
-                    if !error::passes(&error) {
-                        return Err(error.at(self.topics.join(", ")));
-                    }
-                    tracing::debug!(%error, "a Kafka consumer goes on");
-                }
+                Err(error) => tolerate(&error).map_err(|error| error.at(self.topics.join(", ")))?,
             }
             // Those that are left out count too: otherwise a topic full of them would keep the thread.
-            next = if batch.len() < most && taken < BATCH { consumer.recv().now_or_never() } else { None };
+            next = if batch.len() < most && taken < BATCH {
+                member.consumer.recv().now_or_never()
+            } else {
+                None
+            };
         }
         self.count += batch.len() as u64;
         Ok(batch)
@@ -166,7 +170,7 @@ impl Consuming {
     fn commit(&mut self) -> Result<()> {
         let positions = self.positions()?;
         let Some(open) = self.open.as_ref().filter(|_| positions.count() > 0) else { return Ok(()) };
-        let committed = open.consumer()?.commit(&positions, CommitMode::Async);
+        let committed = open.member()?.consumer.commit(&positions, CommitMode::Async);
         // Committed again later they would take those back who have the partition then.
         self.read.clear();
         match committed {
@@ -178,13 +182,13 @@ impl Consuming {
     /// Commits how far was read, leaves the group, and gives the outputs that are whole values.
     async fn close(&mut self, cx: &Context) -> Result<Outputs> {
         let positions = self.positions()?;
-        if let Some(consumer) = self.open.as_mut().and_then(|open| open.consumer.take()) {
+        if let Some(member) = self.open.as_mut().and_then(|open| open.member.take()) {
             let committed = cx.blocking(move || {
                 let committed = match positions.count() {
                     0 => Ok(()),
-                    _ => consumer.commit(&positions, CommitMode::Sync),
+                    _ => member.consumer.commit(&positions, CommitMode::Sync),
                 };
-                drop(consumer);
+                drop(member);
                 match committed {
                     Err(error) if error::moved(&error) => {
                         tracing::warn!(%error, "offsets were not committed: messages may come again");
@@ -203,8 +207,8 @@ impl Consuming {
 }
 
 impl Open {
-    fn consumer(&self) -> Result<Arc<StreamConsumer<Ear>>> {
-        self.consumer.clone().ok_or_else(|| Error::internal("a consumer was used after it was closed"))
+    fn member(&self) -> Result<Arc<Member>> {
+        self.member.clone().ok_or_else(|| Error::internal("a consumer was used after it was closed"))
     }
 }
 
@@ -232,10 +236,13 @@ impl Source for Consuming {
         if self.is_over() {
             return Ok(Progress::End);
         }
-        let batch = self.batch(Instant::now() + PAUSE).await?;
-        if !batch.is_empty() {
-            out.emit(0, Item::all(batch)).await?;
-            out.flush().await?;
+        let batch = self.batch(Instant::now() + PAUSE, cx).await?;
+        if let Some(open) = self.open.as_ref().filter(|_| !batch.is_empty()) {
+            let delivery = async {
+                out.emit(0, Item::all(batch)).await?;
+                out.flush().await
+            };
+            open.member()?.stay_during(cx, delivery).await?;
         }
         self.commit()?;
         Ok(if self.is_over() { Progress::End } else { Progress::More })
@@ -250,41 +257,26 @@ impl Source for Consuming {
 mod tests {
     use rdkafka::{
         ClientConfig,
-        consumer::{BaseConsumer, ConsumerContext, Rebalance},
+        config::FromClientConfigAndContext,
+        consumer::{BaseConsumer, ConsumerContext},
+        types::RDKafkaRespErr,
     };
 
     use super::*;
-    use crate::kafka::{Brokers, MessageFormat, settings::Settings};
+    use crate::kafka::tests::request;
 
     #[test]
     fn what_went_to_others_is_not_committed() {
-        let brokers = Brokers::One("localhost:1".into());
-        let request = Request {
-            settings: Settings {
-                brokers,
-                username: None,
-                password: None,
-                policy: crate::policy::NodePolicy::default(),
-            },
-            group_id: "g".into(),
-            from_the_first: true,
-            format: MessageFormat::default(),
-            skip_invalid: false,
-            max_messages: None,
-            duration: None,
-            timeout: PAUSE,
-            session: PAUSE,
-            max_message_bytes: 1,
-        };
+        let request = request("localhost:1".into());
         let mut consuming = Consuming::new(Arc::new(request), vec!["t".into()]);
         let ear = Ear::default();
-        consuming.open = Some(Open { consumer: None, ear: ear.clone(), by: Instant::now(), end: None });
+        consuming.open = Some(Open { member: None, ear: ear.clone(), by: Instant::now(), end: None });
         consuming.read.extend([(("t".to_owned(), 0), 5), (("t".to_owned(), 1), 7)]);
         assert_eq!(consuming.positions().unwrap().count(), 2);
         let consumer = BaseConsumer::from_config_and_context(&ClientConfig::new(), ear.clone()).unwrap();
         let mut gone = TopicPartitionList::new();
         gone.add_partition("t", 1);
-        ear.post_rebalance(&consumer, &Rebalance::Revoke(&gone));
+        ear.rebalance(&consumer, RDKafkaRespErr::RD_KAFKA_RESP_ERR__REVOKE_PARTITIONS, &mut gone);
         let positions = consuming.positions().unwrap();
         let left = positions.elements();
         assert_eq!(left.len(), 1);

@@ -4,8 +4,9 @@ use kailash_core::{Error, ErrorKind};
 use rdkafka::{
     ClientContext, TopicPartitionList,
     config::RDKafkaLogLevel,
-    consumer::{BaseConsumer, ConsumerContext, Rebalance},
+    consumer::{BaseConsumer, Consumer, ConsumerContext},
     error::{KafkaError, KafkaResult},
+    types::RDKafkaRespErr,
 };
 use tokio::sync::watch;
 
@@ -18,6 +19,10 @@ pub(super) struct Ear(watch::Sender<Heard>);
 #[derive(Clone, Default)]
 struct Heard {
     joined: bool,
+    /// Partitions that the group has assigned, and that the consumer has not accepted yet.
+    offer: Option<TopicPartitionList>,
+    /// Whether the consumer is leaving its group, and declines all offers.
+    closing: bool,
     /// Partitions that went to others since somebody asked.
     revoked: Vec<(String, i32)>,
     /// The last thing that went wrong.
@@ -34,6 +39,33 @@ impl Ear {
     /// Whether the consumer has joined its group.
     pub(super) fn joined(&self) -> bool {
         self.0.borrow().joined
+    }
+
+    /// Waits until partitions are on offer.
+    pub(super) async fn offered(&self) {
+        // It cannot fail: the sender is here.
+        drop(self.0.subscribe().wait_for(|heard| heard.offer.is_some()).await);
+    }
+
+    /// The partitions that are on offer.
+    pub(super) fn offer(&self) -> Option<TopicPartitionList> {
+        self.0.borrow().offer.clone()
+    }
+
+    /// Notes that the consumer has accepted the offer, and so has joined its group.
+    pub(super) fn accepted(&self) {
+        self.0.send_modify(|heard| (heard.offer, heard.joined) = (None, true));
+    }
+
+    /// Declines all later offers. Returns whether one is still unanswered.
+    pub(super) fn close(&self) -> bool {
+        self.0.send_modify(|heard| heard.closing = true);
+        self.0.borrow().offer.is_some()
+    }
+
+    /// Notes what went wrong last.
+    pub(super) fn record(&self, error: Error) {
+        self.0.send_modify(|heard| heard.error = Some(error));
     }
 
     /// The partitions that went to others since the last call.
@@ -76,19 +108,38 @@ impl ClientContext for Ear {
         let told = error::of(&error);
         let message = format!("{}: {reason}", told.message());
         let told = Error::new(told.kind(), told.code().to_owned(), message).with_retry(told.retry());
-        self.0.send_modify(|heard| heard.error = Some(told));
+        self.record(told);
     }
 }
 
 impl ConsumerContext for Ear {
-    fn post_rebalance(&self, _: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
-        match rebalance {
-            Rebalance::Assign(_) => self.0.send_modify(|heard| heard.joined = true),
-            Rebalance::Revoke(partitions) => self.0.send_modify(|heard| {
-                let gone = partitions.elements().into_iter();
-                heard.revoked.extend(gone.map(|gone| (gone.topic().to_owned(), gone.partition())));
-            }),
-            Rebalance::Error(error) => tracing::warn!(%error, "a consumer group could not be joined again"),
+    /// Only notes an assignment: its start offsets need blocking lookups, and this runs on the executor.
+    fn rebalance(
+        &self,
+        consumer: &BaseConsumer<Self>,
+        event: RDKafkaRespErr,
+        partitions: &mut TopicPartitionList,
+    ) {
+        let closing = self.0.borrow().closing;
+        let answered = match event {
+            RDKafkaRespErr::RD_KAFKA_RESP_ERR__ASSIGN_PARTITIONS if closing => {
+                consumer.assign(&TopicPartitionList::new())
+            }
+            RDKafkaRespErr::RD_KAFKA_RESP_ERR__ASSIGN_PARTITIONS => {
+                self.0.send_modify(|heard| heard.offer = Some(partitions.clone()));
+                Ok(())
+            }
+            _ => {
+                self.0.send_modify(|heard| {
+                    let gone = partitions.elements().into_iter();
+                    heard.revoked.extend(gone.map(|gone| (gone.topic().to_owned(), gone.partition())));
+                    heard.offer = None;
+                });
+                consumer.unassign()
+            }
+        };
+        if let Err(error) = answered {
+            tracing::warn!(%error, "cannot follow a rebalance of a consumer group");
         }
     }
 
@@ -112,9 +163,11 @@ mod tests {
         let consumer = BaseConsumer::from_config_and_context(&config, ear.clone()).unwrap();
         let mut partitions = TopicPartitionList::new();
         partitions.add_partition("t", 3);
-        ear.post_rebalance(&consumer, &Rebalance::Assign(&partitions));
+        ear.rebalance(&consumer, RDKafkaRespErr::RD_KAFKA_RESP_ERR__ASSIGN_PARTITIONS, &mut partitions);
+        assert_eq!((ear.joined(), ear.offer().map(|offer| offer.count())), (false, Some(1)));
+        ear.accepted();
         assert!(ear.joined() && ear.take_revoked().is_empty());
-        ear.post_rebalance(&consumer, &Rebalance::Revoke(&partitions));
+        ear.rebalance(&consumer, RDKafkaRespErr::RD_KAFKA_RESP_ERR__REVOKE_PARTITIONS, &mut partitions);
         assert_eq!(ear.take_revoked(), [("t".to_owned(), 3)]);
         assert!(ear.take_revoked().is_empty());
     }

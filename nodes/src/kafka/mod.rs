@@ -6,6 +6,7 @@ mod consuming;
 mod ear;
 mod error;
 mod format;
+mod member;
 mod producers;
 mod publish;
 mod publishing;

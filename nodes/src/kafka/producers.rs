@@ -20,6 +20,7 @@ pub(super) struct Wanted {
     pub(super) timeout: Duration,
     pub(super) max_message_bytes: u32,
     pub(super) compression: Compression,
+    pub(super) idempotence: bool,
 }
 
 /// A handle to the producers that a host's nodes publish with. Making it starts none.
@@ -73,7 +74,7 @@ impl KafkaProducers {
         let mut config = wanted.settings.open(cx).await?;
         config
             .set("acks", "all")
-            .set("enable.idempotence", "true")
+            .set("enable.idempotence", wanted.idempotence.to_string())
             .set("message.timeout.ms", wanted.timeout.as_millis().max(1).to_string())
             .set(
                 "message.max.bytes",
@@ -83,6 +84,10 @@ impl KafkaProducers {
             .set("compression.type", wanted.compression.as_str())
             // As clients in Java do it, so that a key goes to the same partition whoever sends it.
             .set("partitioner", "murmur2_random");
+        if !wanted.idempotence {
+            // Otherwise a request that is sent again could be overtaken by the next one.
+            config.set("max.in.flight.requests.per.connection", "1");
+        }
         let ear = Ear::default();
         let inner = FutureProducer::<Ear>::from_config_and_context(&config, ear.clone())
             .map_err(|error| error::of(&error))?;

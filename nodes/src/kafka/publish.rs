@@ -60,8 +60,8 @@ impl Compression {
 
 /// Publishes messages to Kafka, and answers when every replica that counts has them.
 ///
-/// The producer is idempotent: what it sends again after a broken connection counts once, and the messages of a partition
-/// keep their order. It is kept for 10 seconds after its last use and shared by nodes with equal settings. A node that is
+/// By default the producer is idempotent: what it sends again after a broken connection counts once. The messages of a partition
+/// keep their order. The producer is kept for 10 seconds after its last use and shared by nodes with equal settings. A node that is
 /// tried again sends its messages again.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -79,12 +79,20 @@ pub struct StreamPublisher {
     /// How messages are compressed.
     #[serde(default)]
     compression: Compression,
+    /// Whether the producer is idempotent. Brokers before Kafka 2.8 allow that only with the cluster permission
+    /// IdempotentWrite. Without it messages keep their order, but one that is sent again may arrive twice.
+    #[serde(default = "enabled")]
+    enable_idempotence: bool,
     /// The name to log in with, by SASL PLAIN.
     #[serde(default)]
     username: Option<String>,
     /// Where the password is found: `env:NAME` or `file:PATH`. It goes over the wire as it is: this build has no TLS.
     #[serde(default)]
     password: Option<SecretRef>,
+}
+
+fn enabled() -> bool {
+    true
 }
 
 const TOPIC: usize = 0;
@@ -150,6 +158,7 @@ impl NodeType for StreamPublisher {
                 timeout,
                 max_message_bytes: self.max_message_bytes,
                 compression: self.compression,
+                idempotence: self.enable_idempotence,
             },
             timeout,
         });

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kailash_core::{Error, ErrorKind, Result, Retry};
 use rdkafka::{
     error::{KafkaError, RDKafkaErrorCode},
-    producer::{FutureRecord, future_producer::DeliveryFuture},
+    producer::{FutureRecord, Producer as _, future_producer::DeliveryFuture},
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -35,7 +35,7 @@ pub(super) async fn publish(producer: &Producer, records: &[Record], deadline: I
             }
         };
         let outcome = outcome.unwrap_or_else(|_| Err(late(producer)));
-        outcome.map_err(|error| so_far(error, done, records.len()))?;
+        outcome.map_err(|error| so_far(fatal(producer).unwrap_or(error), done, records.len()))?;
     }
     Ok(())
 }
@@ -101,6 +101,20 @@ fn failed(producer: &Producer, error: &KafkaError) -> Error {
     }
     let told = error::of(error);
     if told.kind() == ErrorKind::Timeout { late(producer) } else { told }
+}
+
+/// The error that has ended the producer, if one has. Its messages only report that they were purged.
+fn fatal(producer: &Producer) -> Option<Error> {
+    let (code, _) = producer.inner()?.client().fatal_error()?;
+    producer.give_up();
+    let error = error::coded(code);
+    Some(match code {
+        RDKafkaErrorCode::ClusterAuthorizationFailed => error.with_hint(
+            "grant the cluster permission IdempotentWrite, which brokers before Kafka 2.8 require, or set \
+             `enable_idempotence: false`",
+        ),
+        _ => error,
+    })
 }
 
 /// Nobody reported in time; the reason may have been heard before.

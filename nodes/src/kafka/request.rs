@@ -17,8 +17,8 @@ use super::{
 
 /// How often the brokers hear that a member is there, at least.
 const HEARTBEAT: Duration = Duration::from_secs(3);
-/// How long what follows may take for a batch before the member is taken for stuck.
-const BETWEEN_PULLS: Duration = Duration::from_secs(300);
+/// How long a member may go without polling before it leaves its group.
+pub(super) const MAX_POLL_INTERVAL: Duration = Duration::from_secs(300);
 /// Kilobytes that the client fetches ahead.
 const AHEAD_KB: u32 = 4096;
 /// The least that librdkafka takes for the bytes of one answer beyond those of its messages.
@@ -36,6 +36,8 @@ pub(super) struct Request {
     pub(super) duration: Option<Duration>,
     pub(super) timeout: Duration,
     pub(super) session: Duration,
+    /// At least `session`.
+    pub(super) max_poll_interval: Duration,
     pub(super) max_message_bytes: u32,
 }
 
@@ -49,10 +51,12 @@ impl Request {
         let most = self.max_message_bytes;
         config
             .set("group.id", &self.group_id)
-            .set("auto.offset.reset", if self.from_the_first { "earliest" } else { "latest" })
+            // Also for `latest`, whose start offsets the member sets. The reset then applies only to a committed offset
+            // that retention has overtaken, and skips none of the remaining messages.
+            .set("auto.offset.reset", "earliest")
             .set("session.timeout.ms", self.session.as_millis().to_string())
             .set("heartbeat.interval.ms", (self.session / 3).min(HEARTBEAT).as_millis().max(1).to_string())
-            .set("max.poll.interval.ms", self.session.max(BETWEEN_PULLS).as_millis().to_string())
+            .set("max.poll.interval.ms", self.max_poll_interval.as_millis().to_string())
             .set("enable.auto.commit", "false")
             .set("enable.auto.offset.store", "false")
             .set("allow.auto.create.topics", "false")

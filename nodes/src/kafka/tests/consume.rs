@@ -15,16 +15,18 @@ use crate::testing::context;
 async fn a_group_goes_on_where_it_was_and_another_has_a_place_of_its_own() {
     let mock = Mock::new(1);
     mock.fill(numbers(0..10)).await;
-    let first = mock.collect("g", value!({"max_messages": 4})).await.unwrap();
-    assert_eq!(collected(&first), numbers(0..4), "no more than wanted");
+    let (first, other) = tokio::join!(
+        mock.collect("g", value!({"max_messages": 4})),
+        mock.collect("h", value!({"max_messages": 10}))
+    );
+    assert_eq!(collected(&first.unwrap()), numbers(0..4), "no more than wanted");
+    assert_eq!(collected(&other.unwrap()), numbers(0..10));
     let second = mock.collect("g", value!({"max_messages": 6})).await.unwrap();
     assert_eq!(
         collected(&second),
         numbers(4..10),
         "what was taken does not come again, and nothing is left out"
     );
-    let other = mock.collect("h", value!({"max_messages": 10})).await.unwrap();
-    assert_eq!(collected(&other), numbers(0..10));
 }
 
 #[tokio::test]
@@ -35,8 +37,7 @@ async fn a_stream_gives_what_the_whole_form_gives() {
     let streamed = node.stream(value!({"topics": ["t"]}), vec![]).await.unwrap();
     assert_eq!(values(&streamed.items[0]), numbers(0..600));
     assert_eq!(Value::from(streamed.outputs), value!({"count": 600, "skipped": 0}));
-    let rest = mock.collect("g", value!({"max_messages": 100})).await.unwrap();
-    assert_eq!(collected(&rest), numbers(600..700));
+    assert_eq!(mock.committed("g", 0), Offset::Offset(600), "the next member gets the rest");
 }
 
 #[tokio::test]
@@ -52,7 +53,7 @@ async fn a_stream_ends_when_its_time_is_over() {
 async fn the_whole_form_ends_at_its_time_limit_with_what_it_has() {
     let mock = Mock::new(1);
     mock.fill(numbers(0..3)).await;
-    let outputs = mock.collect("g", value!({"timeout_s": 8})).await.unwrap();
+    let outputs = mock.collect("g", value!({"timeout_s": 6})).await.unwrap();
     assert_eq!(collected(&outputs), numbers(0..3));
     assert_eq!(outputs.get("count"), Some(&value!(3)));
 }
@@ -71,6 +72,7 @@ impl Emit for Refuses {
 async fn what_did_not_leave_the_node_comes_again() {
     let mock = Mock::new(1);
     mock.fill(numbers(0..5)).await;
+    let before = threads();
     {
         let config = value!({"brokers": (mock.cluster.bootstrap_servers()), "group_id": "g", "start_from": "earliest", "session_timeout_s": 6});
         let node: KafkaConsumer = kailash_core::from_value(&config).unwrap();
@@ -89,8 +91,9 @@ async fn what_did_not_leave_the_node_comes_again() {
         };
         assert_eq!(error.code(), "test.full");
     }
-    let again = mock.collect("g", value!({"max_messages": 5})).await.unwrap();
-    assert_eq!(collected(&again), numbers(0..5));
+    // The client commits nothing while it closes either.
+    until_threads_end(before).await;
+    assert_eq!(mock.committed("g", 0), Offset::Invalid);
 }
 
 /// The threads of librdkafka in this process.
@@ -117,9 +120,14 @@ async fn a_consumer_that_is_given_up_leaves_no_thread_behind() {
             }
         }
     }
+    until_threads_end(before).await;
+}
+
+/// Waits until librdkafka has no more than `count` threads.
+async fn until_threads_end(count: usize) {
     let gone = async {
-        while threads() > before {
-            tokio::task::yield_now().await;
+        while threads() > count {
+            tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(20), gone).await.expect("its threads end");
@@ -145,9 +153,13 @@ async fn a_new_group_may_begin_with_what_comes_from_then_on() {
 async fn a_message_that_is_not_of_the_format_fails_the_node_or_is_left_out() {
     let mock = Mock::new(1);
     mock.fill([value!("1"), value!("no {json"), value!("2")]).await;
-    let error = mock.collect("g", value!({"max_messages": 2})).await.unwrap_err();
+    let (strict, lenient) = tokio::join!(
+        mock.collect("g", value!({"max_messages": 2})),
+        mock.collect("h", value!({"max_messages": 2, "skip_invalid": true}))
+    );
+    let (error, outputs) = (strict.unwrap_err(), lenient.unwrap());
     assert_eq!((error.code(), error.place()), ("kafka.value", Some("t[0] at 1")));
-    let outputs = mock.collect("g", value!({"max_messages": 2, "skip_invalid": true})).await.unwrap();
+    assert_eq!(mock.committed("g", 0), Offset::Invalid, "the failed batch comes again");
     assert_eq!(collected(&outputs), numbers(1..3));
     assert_eq!(outputs.get("skipped"), Some(&value!(1)));
 }
@@ -156,12 +168,12 @@ async fn a_message_that_is_not_of_the_format_fails_the_node_or_is_left_out() {
 async fn a_message_that_is_too_long_fails_the_node_or_is_left_out() {
     let mock = Mock::new(1);
     mock.fill([value!("x".repeat(5000)), value!("ok")]).await;
-    let config = value!({"max_messages": 1, "format": "text", "max_message_bytes": 1000});
-    let error = mock.collect("g", config.clone()).await.unwrap_err();
+    let config = |skip: bool| value!({"max_messages": 1, "format": "text", "max_message_bytes": 1000, "skip_invalid": skip});
+    let (strict, lenient) = tokio::join!(mock.collect("g", config(false)), mock.collect("h", config(true)));
+    let error = strict.unwrap_err();
     assert_eq!((error.code(), error.place()), ("kafka.too_large", Some("t[0] at 0")));
-    let mut config = config.into_map().unwrap();
-    config.insert("skip_invalid", true);
-    assert_eq!(collected(&mock.collect("g", config.into()).await.unwrap()), [value!("ok")]);
+    assert_eq!(mock.committed("g", 0), Offset::Invalid, "the message comes again");
+    assert_eq!(collected(&lenient.unwrap()), [value!("ok")]);
 }
 
 #[tokio::test]

@@ -26,8 +26,8 @@ async fn what_fails_for_a_while_is_sent_again_and_counts_once() {
     ];
     mock.cluster.request_errors(RDKafkaApiKey::Produce, &passing);
     mock.fill(numbers(0..50)).await;
-    let outputs = mock.collect("g", value!({"timeout_s": 10})).await.unwrap();
-    assert_eq!(collected(&outputs), numbers(0..50));
+    let outputs = mock.collect("g", value!({"max_messages": 50})).await.unwrap();
+    assert_eq!((collected(&outputs), mock.watermarks(0)), (numbers(0..50), (0, 50)));
 }
 
 #[tokio::test]
@@ -42,6 +42,19 @@ async fn what_a_broker_refuses_is_told() {
         assert_eq!((error.kind(), error.code(), error.place()), (kind, code, Some("t")), "{error}");
         assert_eq!(error.retry(), kailash_core::Retry::Never);
     }
+}
+
+#[tokio::test]
+async fn a_broker_that_denies_idempotence_is_usable_without_it() {
+    let mock = Mock::new(1);
+    let denied = [RDKafkaRespErr::RD_KAFKA_RESP_ERR_CLUSTER_AUTHORIZATION_FAILED; 20];
+    mock.cluster.request_errors(RDKafkaApiKey::InitProducerId, &denied);
+    let given = value!({"topic": "t", "value": 1});
+    let error = mock.publish(value!({}), given.clone()).await.unwrap_err();
+    assert_eq!((error.kind(), error.code()), (ErrorKind::Denied, "kafka.denied"), "{error:?}");
+    assert!(error.hint().is_some_and(|hint| hint.contains("enable_idempotence")), "{error:?}");
+    mock.publish(value!({"enable_idempotence": false}), given).await.unwrap();
+    assert_eq!(mock.watermarks(0), (0, 1));
 }
 
 #[tokio::test]
@@ -77,8 +90,12 @@ async fn a_cluster_that_comes_back_is_used_again() {
     assert_eq!(error.code(), "kafka.timeout");
     mock.cluster.broker_up(1).unwrap();
     mock.fill(numbers(1..2)).await;
-    let outputs = mock.collect("g", value!({"timeout_s": 10})).await.unwrap();
-    assert_eq!(collected(&outputs), numbers(0..2), "what was given up is not sent later");
+    let outputs = mock.collect("g", value!({"max_messages": 2})).await.unwrap();
+    assert_eq!(
+        (collected(&outputs), mock.watermarks(0)),
+        (numbers(0..2), (0, 2)),
+        "what was given up is not sent later"
+    );
 }
 
 #[tokio::test]
@@ -96,6 +113,7 @@ async fn a_producer_that_was_refused_is_not_used_again() {
         timeout: Duration::from_secs(30),
         max_message_bytes: 1 << 20,
         compression: Compression::None,
+        idempotence: true,
     };
     let shared = mock.producers.borrow(&wanted, &crate::testing::context(1)).await.unwrap();
     assert_eq!(mock.producers.count(), 1, "it is that of the node");
