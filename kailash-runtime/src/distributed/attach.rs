@@ -7,7 +7,7 @@ use redis::{Pipeline, Value as Reply};
 
 use super::{
     DistributedRuntime,
-    broker::{Blobs, Connection, refusal, streams},
+    broker::{Blobs, Connection, streams},
     submit::{End, Word},
     wire::decode,
 };
@@ -117,10 +117,7 @@ impl Attached {
         let mut read = Pipeline::new();
         read.cmd("XREAD").arg("COUNT").arg(WAIT.1).arg("BLOCK").arg(WAIT.0);
         read.arg("STREAMS").arg(&self.key).arg(&self.last);
-        let told = self.connection.ask(&read).await?.pop().unwrap_or(Reply::Nil);
-        if let Some(refused) = refusal(&told) {
-            return Err(refused);
-        }
+        let told = self.connection.read(&read).await?;
         for entry in streams(told).into_iter().flat_map(|(_, entries)| entries) {
             match decode(&entry.body) {
                 Ok(word) => self.words.push_back(word),

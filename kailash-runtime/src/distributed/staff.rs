@@ -6,7 +6,6 @@ use kailash_core::{
     Error, ErrorKind, Retry,
     validate::{Issue, Issues},
 };
-use redis::Value as Reply;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -60,7 +59,7 @@ impl Staff {
                 .arg("STREAMS")
                 .arg(broker.key("known", CHANGES))
                 .arg(&last);
-            let heard = connection.ask(&read).await.map(|mut told| streams(told.pop().unwrap_or(Reply::Nil)));
+            let heard = connection.read(&read).await.map(streams);
             let looked = match heard {
                 Ok(changes) => {
                     let newest = changes.into_iter().flat_map(|(_, changes)| changes).next_back();

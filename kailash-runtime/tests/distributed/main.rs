@@ -13,3 +13,4 @@ mod leaving;
 mod presence;
 mod priorities;
 mod server;
+mod server_settings;

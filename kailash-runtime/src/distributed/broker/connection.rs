@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use kailash_core::{Error, ErrorKind, Result};
+use kailash_core::Result;
 use redis::{AsyncConnectionConfig, Client, Pipeline, Value as Reply, aio::MultiplexedConnection};
 
-use super::redis_error;
+use super::{error::unavailable, info, redis_error, refusal};
 
 /// How long a command may take that is answered at once.
 pub(in super::super) const LIMIT: Duration = Duration::from_secs(10);
@@ -41,6 +41,28 @@ impl Connection {
         answered
     }
 
+    /// Sends one blocking read, and returns its reply.
+    ///
+    /// A former primary still answers reads, but may get no new data. So after a read that waited in vain, a connection to a
+    /// replica is closed, and the next read resolves the address again.
+    ///
+    /// # Errors
+    /// As [`super::Broker::ask`]; a refusal of the read.
+    pub(in super::super) async fn read(&mut self, read: &Pipeline) -> Result<Reply> {
+        let reply = self.ask(read).await?.pop().unwrap_or(Reply::Nil);
+        if let Some(refused) = refusal(&reply) {
+            return Err(refused);
+        }
+        if reply == Reply::Nil {
+            let mut role = redis::pipe();
+            role.cmd("INFO").arg("replication");
+            if self.ask(&role).await?.iter().any(info::is_replica) {
+                self.made = None;
+            }
+        }
+        Ok(reply)
+    }
+
     /// Whether the next commands need a new connection.
     pub(in super::super) fn is_lost(&self) -> bool {
         self.made.is_none()
@@ -56,13 +78,19 @@ pub(super) async fn connect(client: &Client, limit: Duration) -> Result<Multiple
 }
 
 /// What each of `commands` is answered. A refusal stands in its place.
+///
+/// # Errors
+/// The connection is lost, or its server is loading or not the primary. Either way it is not to be used again.
 pub(crate) async fn send(connection: &mut MultiplexedConnection, commands: &Pipeline) -> Result<Vec<Reply>> {
-    let answered = connection.send_packed_commands(commands, 0, commands.len()).await;
-    let answered = answered.map_err(|error| redis_error(&error))?;
-    let is_loading = |reply: &Reply| matches!(reply, Reply::ServerError(error) if error.code() == "LOADING");
-    if answered.iter().any(is_loading) {
-        let message = "Redis reads its data from the disk still";
-        return Err(Error::new(ErrorKind::Unavailable, "broker.unreachable", message));
-    }
-    Ok(answered)
+    let replies = exchange(connection, commands).await?;
+    replies.iter().find_map(unavailable).map_or(Ok(replies), Err)
+}
+
+/// The replies to `commands`, with refusals of any kind.
+pub(super) async fn exchange(
+    connection: &mut MultiplexedConnection,
+    commands: &Pipeline,
+) -> Result<Vec<Reply>> {
+    let replies = connection.send_packed_commands(commands, 0, commands.len()).await;
+    replies.map_err(|error| redis_error(&error))
 }

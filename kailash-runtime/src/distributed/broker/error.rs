@@ -24,6 +24,22 @@ fn refused(code: &'static str, error: &RedisError) -> Error {
         .with_hint("the address may carry a user and a password: redis://USER:PASSWORD@HOST:PORT")
 }
 
+/// The error of a reply by which a server says that it cannot act as the primary now. Only a new connection finds the server
+/// that the address leads to after a failover.
+pub(in super::super) fn unavailable(reply: &Reply) -> Option<Error> {
+    let Reply::ServerError(error) = reply else { return None };
+    let unreachable = |message: String| Error::new(ErrorKind::Unavailable, "broker.unreachable", message);
+    match error.code() {
+        "LOADING" => Some(unreachable("Redis is still loading its data".into())),
+        "READONLY" | "MASTERDOWN" | "UNBLOCKED" => {
+            Some(unreachable(format!("Redis is not the primary: {error}")).with_hint(
+                "the address must lead to the primary; after a failover, work resumes once it does",
+            ))
+        }
+        _ => None,
+    }
+}
+
 /// The refusal of one command, if it was refused.
 pub(in super::super) fn refusal(reply: &Reply) -> Option<Error> {
     let Reply::ServerError(error) = reply else { return None };
@@ -35,7 +51,8 @@ pub(in super::super) fn refusal(reply: &Reply) -> Option<Error> {
         "NOAUTH" | "WRONGPASS" | "NOPERM" => {
             Error::new(ErrorKind::Denied, "broker.denied", message).with_retry(Retry::Never)
         }
-        _ => Error::new(ErrorKind::Unavailable, "broker.refused", message),
+        _ => unavailable(reply)
+            .unwrap_or_else(|| Error::new(ErrorKind::Unavailable, "broker.refused", message)),
     })
 }
 

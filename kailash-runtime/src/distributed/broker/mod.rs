@@ -4,19 +4,24 @@ mod blobs;
 mod connection;
 mod entries;
 mod error;
+mod info;
 mod scripts;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use kailash_core::{Error, ErrorKind, Result, Retry, exec::Priority};
-use redis::{Pipeline, Value as Reply, aio::MultiplexedConnection};
+use redis::{IntoConnectionInfo, Pipeline, ProtocolVersion, Value as Reply, aio::MultiplexedConnection};
 use tokio::sync::Mutex;
 
 pub(super) use self::{
     blobs::Blobs,
     connection::{Connection, LIMIT},
     entries::entries,
-    error::refusal,
+    error::{refusal, unavailable},
+    info::is_replica,
     scripts::{ADD_ONCE, ANSWER, BEGIN, CLAIM, FORGET, GIVE_BACK, RENEW, TAKE},
 };
 pub(crate) use self::{
@@ -30,6 +35,9 @@ const OLDEST: u32 = 7;
 
 /// How long until a broker that is away or full is asked again.
 const AGAIN: Duration = Duration::from_millis(100);
+
+/// The shortest time between two warnings that the server cannot act as the primary.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The consumer group of every queue.
 pub(super) const GROUP: &str = "workers";
@@ -45,28 +53,36 @@ struct Inner {
     prefix: String,
     /// For everything that is answered at once.
     shared: Mutex<Option<MultiplexedConnection>>,
+    /// When it last warned that the server cannot act as the primary.
+    warned: Mutex<Option<Instant>>,
 }
 
 impl Broker {
+    fn new(client: redis::Client, prefix: &str) -> Self {
+        let (shared, warned) = (Mutex::default(), Mutex::default());
+        Self(Arc::new(Inner { client, prefix: prefix.into(), shared, warned }))
+    }
+
     /// Finds the server at `url` and checks that it will do.
     ///
     /// # Errors
     /// Kind `Invalid`, code `broker.url`; kind `Denied`, code `broker.denied`; kind `Unavailable`, codes
     /// `broker.unreachable` and `broker.too_old`.
     pub(crate) async fn connect(url: &str, prefix: &str) -> Result<Self> {
-        let client = redis::Client::open(url)
-            .map_err(|error| Error::invalid("broker.url", format!("the address of Redis: {error}")))?;
-        let broker = Self(Arc::new(Inner { client, prefix: prefix.into(), shared: Mutex::default() }));
-        let mut info = redis::pipe();
-        info.cmd("INFO").arg("server");
-        let told = broker.ask(&info).await?;
+        let broker = Self::new(client(url)?, prefix);
+        let mut sections = redis::pipe();
+        sections.cmd("INFO").arg("server").cmd("INFO").arg("memory");
+        let told = broker.ask(&sections).await?;
         if let Some(refused) = told.first().and_then(refusal) {
             return Err(refused);
         }
-        let version = told.first().and_then(text).and_then(|info| {
-            let line = info.lines().find_map(|line| line.strip_prefix("redis_version:"))?;
-            Some(line.trim().to_owned())
-        });
+        if let Some(policy) = told.last().and_then(info::eviction_policy) {
+            tracing::warn!(
+                policy,
+                "Redis evicts keys when it is full, which loses tasks and results: set `maxmemory-policy noeviction`"
+            );
+        }
+        let version = told.first().and_then(|server| info::field(server, "redis_version"));
         let version = version.ok_or_else(|| Error::internal("Redis does not tell its version"))?;
         let major = version.split('.').next().and_then(|major| major.parse::<u32>().ok());
         if major.is_some_and(|major| major >= OLDEST) {
@@ -78,9 +94,7 @@ impl Broker {
 
     /// The same server and prefix, with a connection for others.
     pub(crate) fn beside(&self) -> Self {
-        let Inner { client, prefix, .. } = &*self.0;
-        let (client, prefix) = (client.clone(), prefix.clone());
-        Self(Arc::new(Inner { client, prefix, shared: Mutex::default() }))
+        Self::new(self.0.client.clone(), &self.0.prefix)
     }
 
     /// The same server and prefix, with a connection on which nothing waits to be sent with more: `TCP_NODELAY`.
@@ -92,7 +106,7 @@ impl Broker {
         let settings = place.tcp_settings().clone().set_nodelay(true);
         let client = redis::Client::open(place.clone().set_tcp_settings(settings));
         let client = client.map_err(|error| redis_error(&error))?;
-        Ok(Self(Arc::new(Inner { client, prefix: self.0.prefix.clone(), shared: Mutex::default() })))
+        Ok(Self::new(client, &self.0.prefix))
     }
 
     /// What `name` is called there.
@@ -143,12 +157,29 @@ impl Broker {
     /// # Errors
     /// Kind `Unavailable`, code `broker.unreachable`; kind `Denied`, code `broker.denied`.
     pub(crate) async fn ask(&self, commands: &Pipeline) -> Result<Vec<Reply>> {
-        let mut connection = self.reach().await?;
-        let answered = send(&mut connection, commands).await;
-        if answered.is_err() {
+        let replies = self.exchange(commands).await?;
+        replies.iter().find_map(unavailable).map_or(Ok(replies), Err)
+    }
+
+    /// [`Broker::ask`] for a caller that must know which commands were carried out: the refusals of a server that is loading
+    /// or not the primary are replies, too.
+    ///
+    /// # Errors
+    /// As [`Broker::ask`]. The commands may have been carried out then.
+    pub(super) async fn exchange(&self, commands: &Pipeline) -> Result<Vec<Reply>> {
+        let replies = connection::exchange(&mut self.reach().await?, commands).await;
+        let refused = replies.iter().flatten().find_map(unavailable);
+        if replies.is_err() || refused.is_some() {
             self.part().await;
         }
-        answered
+        if let Some(error) = refused {
+            let mut warned = self.0.warned.lock().await;
+            if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+                *warned = Some(Instant::now());
+                tracing::warn!(%error, "connecting to Redis again until it accepts writes");
+            }
+        }
+        replies
     }
 
     /// Gives the shared connection up: the next command makes a new one.
@@ -176,4 +207,13 @@ impl Broker {
     pub(super) fn apart(&self) -> Connection {
         Connection::new(self.0.client.clone())
     }
+}
+
+/// A client for `url`. It speaks RESP2 whatever the address asks for: replies have other shapes in RESP3.
+fn client(url: &str) -> Result<redis::Client> {
+    let client = url.into_connection_info().and_then(|address| {
+        let settings = address.redis_settings().clone().set_protocol(ProtocolVersion::RESP2);
+        redis::Client::open(address.set_redis_settings(settings))
+    });
+    client.map_err(|error| Error::invalid("broker.url", format!("the address of Redis: {error}")))
 }

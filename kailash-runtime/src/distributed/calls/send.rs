@@ -8,7 +8,7 @@ use redis::Value as Reply;
 
 use super::{Inner, Place, State};
 use crate::distributed::{
-    broker::{ADD_ONCE, refusal, text},
+    broker::{ADD_ONCE, refusal, text, unavailable},
     fleet::QUEUES,
     hearing::KEEP,
     wire::marks_name,
@@ -65,19 +65,22 @@ impl Inner {
             let reached = self.broker.reach().await.map(drop);
             let may_have_arrived = reached.is_ok();
             let answered = match reached {
-                Ok(()) => self.broker.ask(&commands).await,
+                Ok(()) => self.broker.exchange(&commands).await,
                 Err(error) => Err(error),
             };
-            if answered.is_err() {
+            // A task that a replica has refused did not arrive, so it is sent again without being in doubt.
+            let interrupted =
+                answered.is_err() || answered.iter().flatten().any(|reply| unavailable(reply).is_some());
+            if interrupted {
                 let mut state = self.lock();
-                if may_have_arrived {
+                if may_have_arrived && answered.is_err() {
                     state.lose(&sent);
                 }
                 state.over.extend(over);
                 state.free.extend(free);
                 state.marked.extend(marked);
             }
-            let failed = answered.is_err() | self.sent(&sent, answered);
+            let failed = interrupted | self.sent(&sent, answered);
             if failed {
                 known.clear();
                 tokio::time::sleep(again).await;

@@ -56,8 +56,13 @@ impl Fleet {
 /// The names in a set.
 async fn members(broker: &Broker, set: &str) -> Result<Vec<String>> {
     let mut read = redis::pipe();
-    read.cmd("SMEMBERS").arg(broker.key("known", set));
-    let told = broker.ask(&read).await?.pop();
+    read.cmd("INFO").arg("replication").cmd("SMEMBERS").arg(broker.key("known", set));
+    let mut replies = broker.ask(&read).await?;
+    let told = replies.pop();
+    // A former primary refuses no read, so nothing else would end the connection to it.
+    if replies.iter().any(super::broker::is_replica) {
+        broker.part().await;
+    }
     if let Some(refused) = told.as_ref().and_then(super::broker::refusal) {
         return Err(refused);
     }

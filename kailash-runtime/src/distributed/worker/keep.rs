@@ -41,8 +41,7 @@ pub(super) async fn hear_given_up(shared: Arc<Shared>) {
     loop {
         let mut read = redis::pipe();
         read.cmd("XREAD").arg("BLOCK").arg(WAIT).arg("STREAMS").arg(shared.broker.given_up()).arg(&last);
-        let told = connection.ask(&read).await.map(|mut told| told.pop().unwrap_or(Value::Nil));
-        match told.and_then(|told| refusal(&told).map_or(Ok(told), Err)) {
+        match connection.read(&read).await {
             Ok(told) => {
                 for entry in streams(told).into_iter().flat_map(|(_, entries)| entries) {
                     let call = String::from_utf8_lossy(&entry.body);

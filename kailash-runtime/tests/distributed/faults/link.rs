@@ -5,7 +5,7 @@ use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -41,7 +41,8 @@ pub(crate) struct Link {
 }
 
 struct Inner {
-    socket: PathBuf,
+    /// Where new connections lead.
+    socket: Mutex<PathBuf>,
     state: watch::Sender<State>,
     /// How many bytes were held up.
     hit: AtomicU64,
@@ -55,7 +56,7 @@ impl Link {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("it has one");
         let (state, hit, ended) = (watch::Sender::default(), AtomicU64::new(0), AtomicU64::new(0));
-        let inner = Arc::new(Inner { socket: server.socket(), state, hit, ended });
+        let inner = Arc::new(Inner { socket: Mutex::new(server.socket()), state, hit, ended });
         let carrying = Arc::clone(&inner);
         tokio::spawn(async move {
             while let Ok((wire, _)) = listener.accept().await {
@@ -68,6 +69,11 @@ impl Link {
     /// Where the broker is found behind it.
     pub(crate) fn url(&self) -> String {
         format!("redis://{}", self.address)
+    }
+
+    /// Leads new connections to `server`, as a DNS name does after a failover. Open connections stay where they are.
+    pub(crate) fn move_to(&self, server: &Server) {
+        *self.inner.socket.lock().expect("no panic") = server.socket();
     }
 
     /// Lets nothing through any more.
@@ -113,7 +119,8 @@ impl Inner {
         let made = *state.borrow_and_update();
         let mut lost = state.clone();
         self.passes(0).await;
-        let mut server = connect(&self.socket).await;
+        let socket = self.socket.lock().expect("no panic").clone();
+        let mut server = connect(&socket).await;
         let Some(server) = &mut server else { return };
         let (hear, say) = wire.split();
         let (server_hear, server_say) = server.split();

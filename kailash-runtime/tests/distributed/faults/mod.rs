@@ -13,6 +13,7 @@ mod broker;
 mod copies;
 mod cut_off;
 mod driver;
+mod failover;
 mod full;
 mod killed;
 mod link;
