@@ -41,16 +41,23 @@ impl Value {
     }
 
     /// Reads JSON that others wrote: answers of services, files, messages, columns of databases. Of a key that stands twice
-    /// the last value counts, as in most readers (RFC 8259, 4). Text in UTF-16 and a byte order mark are read, too.
+    /// the last value counts, as in most readers (RFC 8259, 4). Text in UTF-16 and a byte order mark are read, too. An
+    /// integer that does not fit 64 bits becomes text, so that it keeps its digits.
     ///
     /// # Errors
     /// Kind `Invalid` with line and column as its place.
     pub fn from_external_json(bytes: &[u8]) -> Result<Self> {
         let text = utf_8(bytes)?;
-        let mut deserializer = serde_json::Deserializer::from_slice(&text);
-        let seed = ValueSeed { readable: true, duplicates: Duplicates::KeepLast };
-        let value = seed.deserialize(&mut deserializer).and_then(|value| deserializer.end().map(|()| value));
-        value.map_err(|error| json_error(&error))
+        let read = |text: &[u8]| {
+            let mut deserializer = serde_json::Deserializer::from_slice(text);
+            let seed = ValueSeed { readable: true, duplicates: Duplicates::KeepLast };
+            let value =
+                seed.deserialize(&mut deserializer).and_then(|value| deserializer.end().map(|()| value));
+            value.map_err(|error| json_error(&error))
+        };
+        // The original is read first, so that errors name places in it.
+        let value = read(&text)?;
+        super::long_integers::quote(&text).map_or(Ok(value), |quoted| read(&quoted))
     }
 
     /// Writes compact JSON.

@@ -15,6 +15,7 @@ pub mod comparison;
 mod de;
 mod json;
 mod kind;
+mod long_integers;
 mod map;
 pub(crate) mod number;
 mod path;

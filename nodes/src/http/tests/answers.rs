@@ -30,6 +30,23 @@ async fn json_with_a_mark_or_a_name_twice_is_a_map() {
 }
 
 #[tokio::test]
+async fn an_integer_beyond_64_bits_keeps_its_digits_as_text() {
+    for (json, expected) in [
+        (r#"{"id": 89014103211118510720}"#, value!({"id": "89014103211118510720"})),
+        (
+            "[-9223372036854775809,18446744073709551616]",
+            value!(["-9223372036854775809", "18446744073709551616"]),
+        ),
+        ("[-9223372036854775808,18446744073709551615]", value!([(i64::MIN), (u64::MAX)])),
+        ("89014103211118510720", value!("89014103211118510720")),
+        (r#"["\" 89014103211118510720 \\", 1]"#, value!(["\" 89014103211118510720 \\", 1])),
+        ("[0.5000000000000000000000001, 1e21, 100000000000000000000e-20]", value!([0.5, 1e21, 1.0])),
+    ] {
+        assert_eq!(content("application/json", json.as_bytes()).await, expected, "{json}");
+    }
+}
+
+#[tokio::test]
 async fn text_is_read_in_the_character_set_of_the_service() {
     let text = b"caf\xe9 \x96 5 \x80";
     assert_eq!(content("text/html; charset=windows-1252", text).await, value!("café – 5 €"));
