@@ -261,6 +261,7 @@ impl Writer {
     /// The connection after work at it that succeeded; after a failure the transaction is rolled back.
     async fn settle(&self, mut lease: Lease, outcome: Attempt<()>, place: &str) -> Result<Lease> {
         let Err(failure) = outcome else { return Ok(lease) };
+        lease.note(&failure);
         if failure.usable && self.in_time(lease.connection.end("ROLLBACK")).await.is_ok() {
             lease.release();
         }

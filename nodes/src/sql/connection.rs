@@ -65,7 +65,7 @@ impl Target {
                     let host = options.get_host();
                     tracing::warn!(host, "a password may travel without TLS: set sslmode=verify-full");
                 }
-                Self::Postgres(options.application_name("kailash").disable_statement_logging(), policy)
+                Self::Postgres(postgres::configure(options), policy)
             }
         })
     }
@@ -187,7 +187,7 @@ impl Connection {
         match self {
             // Waits for other writers now instead of failing at its first change.
             Self::Sqlite(link) => link.control("BEGIN IMMEDIATE").await,
-            Self::Postgres(link) => link.control("BEGIN").await,
+            Self::Postgres(link) => link.begin(false).await,
         }
     }
 
@@ -195,7 +195,7 @@ impl Connection {
     pub(super) async fn end(&mut self, sql: &'static str) -> Attempt<()> {
         match self {
             Self::Sqlite(link) => link.control(sql).await,
-            Self::Postgres(link) => link.control(sql).await,
+            Self::Postgres(link) => link.end(sql).await,
         }
     }
 }

@@ -48,6 +48,12 @@ pub enum ResultFormat {
 ///
 /// The statement is a transaction by itself. Parameters are always bound, never pasted into the text. What a statement
 /// changes of its session (`SET`, `PRAGMA`, `ATTACH`, temporary tables, locks of the session) ends with it.
+///
+/// PgBouncer works with its default settings, in session and in transaction pooling; only procedures that commit need session
+/// pooling. A write to a standby fails with `sql.read_only` and may be retried: the next attempt connects again.
+///
+/// Text for a `json` or `jsonb` parameter is taken as JSON if it holds an object, an array or a quoted string. Any other text
+/// becomes a JSON string, also `123` and `true`. `?::text::jsonb` always parses, and `to_jsonb(?::text)` never does.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SqlDatabase {
@@ -299,6 +305,7 @@ impl Work {
                 Ok(Summary { columns, rows, changed })
             }
             Err(failure) => {
+                lease.note(&failure);
                 if failure.usable && !statement.changes_session {
                     lease.release();
                 }

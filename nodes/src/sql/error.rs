@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use kailash_core::{Error, ErrorKind, Result, Retry};
+use kailash_core::{Error, ErrorKind, Result, Retry, Text};
 
 /// A failure at a connection.
 pub(super) struct Failure {
@@ -13,6 +13,15 @@ pub(super) struct Failure {
     pub(super) usable: bool,
     /// Whether what is remembered of a statement may be out of date. Then nothing was done.
     pub(super) stale: bool,
+    /// The SQLSTATE, if a server of PostgreSQL reported it.
+    pub(super) state: Option<Text>,
+}
+
+impl Failure {
+    /// Whether the server takes no writes for now, as a former primary after a failover.
+    pub(super) fn is_of_read_only_server(&self) -> bool {
+        (self.error.kind(), self.error.code()) == (ErrorKind::Unavailable, "sql.read_only")
+    }
 }
 
 /// What work at a connection comes to.
@@ -20,7 +29,7 @@ pub(super) type Attempt<T> = Result<T, Failure>;
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Self { error, usable: false, stale: false }
+        Self { error, usable: false, stale: false, state: None }
     }
 }
 

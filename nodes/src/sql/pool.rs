@@ -20,7 +20,7 @@ use tokio::{
 
 use super::{
     connection::{Connection, Target},
-    error::no_connection,
+    error::{Failure, no_connection},
 };
 
 /// How long a connection that nobody uses is kept.
@@ -183,5 +183,12 @@ impl Lease {
     /// Gives the connection back for others.
     pub(super) fn release(self) {
         self.pool.put(self.connection);
+    }
+
+    /// Closes the idle connections of the pool if `failure` says that they lead to a server that takes no writes.
+    pub(super) fn note(&self, failure: &Failure) {
+        if failure.is_of_read_only_server() {
+            self.pool.idle().clear();
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! Parameters of PostgreSQL: the common types in binary, everything else as text that the server itself reads.
 
 use kailash_core::{Error, Result, Value};
+use serde::de::IgnoredAny;
 use sqlx::{
     Arguments, Encode, Postgres, Type, TypeInfo,
     encode::IsNull,
@@ -96,15 +97,30 @@ pub(super) fn arguments(forms: Vec<Form>) -> Result<PgArguments> {
     Ok(arguments)
 }
 
-/// The name under which SQL knows a type.
+/// The name of the type to which text is cast. It has no length: an explicit cast would cut longer values silently.
 pub(super) fn type_name(type_info: &PgTypeInfo) -> String {
-    match type_info.name() {
+    match base_type(type_info).name() {
         "\"CHAR\"" => "\"char\"".into(),
-        // CHAR alone would be CHAR(1).
+        "\"CHAR\"[]" => "\"char\"[]".into(),
+        // CHAR and BIT alone would have the length 1.
         "CHAR" => "bpchar".into(),
         "CHAR[]" => "bpchar[]".into(),
+        "BIT" => "\"bit\"".into(),
+        "BIT[]" => "\"bit\"[]".into(),
         name => name.to_owned(),
     }
+}
+
+/// The type on which a domain is based; any other type itself.
+fn base_type(type_info: &PgTypeInfo) -> &PgTypeInfo {
+    match type_info.kind() {
+        PgTypeKind::Domain(inner) => base_type(inner),
+        _ => type_info,
+    }
+}
+
+fn is_json(type_info: &PgTypeInfo) -> bool {
+    matches!(base_type(type_info).name(), "JSON" | "JSONB")
 }
 
 /// The bytes of `value` as a value of the type `name`, if they are that simple; the inner `None` is null.
@@ -131,14 +147,24 @@ fn native(name: &str, value: &Value) -> Option<Option<Vec<u8>>> {
 /// # Errors
 /// As [`plain`].
 pub(super) fn text(type_info: &PgTypeInfo, value: &Value) -> Result<String> {
-    match (value, type_info.kind()) {
+    match (value, base_type(type_info).kind()) {
         (Value::List(items), PgTypeKind::Array(item)) => list(item, items),
         (Value::Array(array), PgTypeKind::Array(item)) => {
             let items: Vec<Value> = (0..array.len()).filter_map(|i| array.numbers().get(i)).collect();
             list(item, &items)
         }
+        (Value::Str(text), _) if is_json(type_info) && !is_json_document(text) => json(value),
         _ => plain(value),
     }
+}
+
+/// Whether `text` holds a JSON object, array or string. `123` and `true` do not count: they are ordinary text as well.
+fn is_json_document(text: &str) -> bool {
+    text.trim_start().starts_with(['{', '[', '"']) && serde_json::from_str::<IgnoredAny>(text).is_ok()
+}
+
+fn json(value: &Value) -> Result<String> {
+    value.to_json().map_err(|error| Error::invalid("sql.parameters", error.message().to_owned()))
 }
 
 /// The text of a value by itself; lists and maps are JSON.
@@ -163,9 +189,7 @@ pub(in crate::sql) fn plain(value: &Value) -> Result<String> {
             bytes.iter().for_each(|byte| write(&mut hex, format_args!("{byte:02x}")));
             hex
         }
-        Value::Array(_) | Value::List(_) | Value::Map(_) => {
-            value.to_json().map_err(|error| Error::invalid("sql.parameters", error.message().to_owned()))?
-        }
+        Value::Array(_) | Value::List(_) | Value::Map(_) => json(value)?,
     })
 }
 
@@ -178,12 +202,12 @@ fn list(item: &PgTypeInfo, items: &[Value]) -> Result<String> {
         }
         match value {
             Value::Null => text.push_str("NULL"),
-            Value::List(inner) if !matches!(item.name(), "JSON" | "JSONB") => {
+            Value::List(inner) if !is_json(item) => {
                 text.push_str(&list(item, inner)?);
             }
             value => {
                 text.push('"');
-                for sign in plain(value)?.chars() {
+                for sign in self::text(item, value)?.chars() {
                     if matches!(sign, '"' | '\\') {
                         text.push('\\');
                     }
@@ -205,7 +229,7 @@ mod tests {
 
     #[test]
     fn arrays_are_quoted_so_that_no_item_ends_early() {
-        let item = PgTypeInfo::with_name("text");
+        let item = Raw::type_info();
         let items = value!(["a,b", "\"}{\\", null, "", ["x", 1]]);
         let text = list(&item, items.as_list().unwrap()).unwrap();
         assert_eq!(text, r#"{"a,b","\"}{\\",NULL,"",{"x","1"}}"#);

@@ -5,6 +5,7 @@ mod bulk;
 mod error;
 mod interval;
 mod numeric;
+mod pooler;
 mod read;
 mod refused_row;
 mod time;
@@ -13,7 +14,8 @@ pub(super) use bind::plain;
 use futures_util::TryStreamExt;
 use kailash_core::{Result, Text};
 use sqlx::{
-    AssertSqlSafe, Column, Connection as _, Either, Executor, PgConnection, Row, SqlSafeStr, Statement as _,
+    AssertSqlSafe, Column, ConnectOptions, Connection as _, Either, Executor, PgConnection, Row, SqlSafeStr,
+    Statement as _,
     postgres::{PgArguments, PgConnectOptions, PgTypeInfo},
 };
 
@@ -27,11 +29,29 @@ use super::{
 /// The first version of the server that looks whether its client is still there while a statement runs.
 const LOOKS_FOR_CLIENTS: u32 = 140_000;
 
+/// How many prepared statements a connection keeps.
+const CACHED_STATEMENTS: usize = 100;
+
+/// `options` with what all connections need.
+pub(super) fn configure(options: PgConnectOptions) -> PgConnectOptions {
+    options
+        .application_name("kailash")
+        // PgBouncer refuses this startup parameter. Numbers are read in binary, so they lose no digits.
+        .extra_float_digits(None)
+        // Whatever the address says: without a cache the driver never closes a prepared statement.
+        .statement_cache_capacity(CACHED_STATEMENTS)
+        .disable_statement_logging()
+}
+
 /// A connection to PostgreSQL.
 pub(super) struct Link {
     connection: Box<PgConnection>,
     /// The types of the parameters of the last statement that was prepared.
     types: Vec<PgTypeInfo>,
+    /// Whether it leads through a pooler.
+    pooled: bool,
+    /// Whether the server can check during a statement that its client is still connected.
+    checks_client: bool,
 }
 
 impl Link {
@@ -39,13 +59,17 @@ impl Link {
     pub(super) async fn open(options: &PgConnectOptions) -> Result<Self> {
         let failed = |error| connecting(error, error::opening);
         let mut connection = Box::new(PgConnection::connect_with(options).await.map_err(failed)?);
+        let pooled = pooler::is_pooled(&mut connection).await.map_err(failed)?;
         // A statement ends within a second after its connection was closed. Without this it would run to its end.
-        if connection.server_version_num().is_some_and(|version| version >= LOOKS_FOR_CLIENTS)
-            && let Err(error) = connection.execute("SET client_connection_check_interval = '1s'").await
-        {
+        // Behind a pooler the session is not ours: the setting is only tried here, and each transaction sets it for itself.
+        let check = format!("SELECT set_config('client_connection_check_interval', '1s', {pooled})");
+        let mut checks_client =
+            connection.server_version_num().is_some_and(|version| version >= LOOKS_FOR_CLIENTS);
+        if checks_client && let Err(error) = connection.execute(AssertSqlSafe(check)).await {
             tracing::debug!(%error, "the server does not look whether its clients are there");
+            checks_client = false;
         }
-        Ok(Self { connection, types: Vec::new() })
+        Ok(Self { connection, types: Vec::new(), pooled, checks_client })
     }
 
     /// Whether the server still answers.
@@ -60,20 +84,22 @@ impl Link {
         read_only: bool,
         flow: &mut Flow<'_>,
     ) -> Attempt<u64> {
-        match self.once(statement, read_only, flow).await {
+        let outcome = match self.once(statement, read_only, flow).await {
             Err(failure)
                 if failure.usable && (failure.stale || self.has_other_types(&failure, statement).await) =>
             {
                 self.once(statement, read_only, flow).await
             }
             outcome => outcome,
-        }
+        };
+        if read_only { outcome.map_err(error::of_read_only_node) } else { outcome }
     }
 
     /// Whether `failure` may come from types that parameters had before their tables changed. A statement that failed has
     /// done nothing.
     async fn has_other_types(&mut self, failure: &Failure, statement: &Statement) -> bool {
-        if failure.error.code() != "sql.value" || statement.values.is_empty() {
+        // Behind a pooler no types are kept.
+        if self.pooled || failure.error.code() != "sql.value" || statement.values.is_empty() {
             return false;
         }
         let before = std::mem::take(&mut self.types);
@@ -81,15 +107,18 @@ impl Link {
     }
 
     async fn once(&mut self, statement: &Statement, read_only: bool, flow: &mut Flow<'_>) -> Attempt<u64> {
+        if self.pooled {
+            return self.run_pooled(statement, read_only, flow).await;
+        }
         if read_only {
-            self.control("BEGIN READ ONLY").await?;
+            self.begin(true).await?;
         }
         match self.fetch(statement, flow).await {
-            Ok(changed) if read_only => self.control("COMMIT").await.map(|()| changed),
+            Ok(changed) if read_only => self.end("COMMIT").await.map(|()| changed),
             Ok(changed) => Ok(changed),
             Err(mut failure) => {
                 if read_only {
-                    failure.usable = failure.usable && self.control("ROLLBACK").await.is_ok();
+                    failure.usable = failure.usable && self.end("ROLLBACK").await.is_ok();
                 }
                 self.forget(&mut failure).await;
                 Err(failure)
@@ -100,12 +129,24 @@ impl Link {
     /// After `failure` lets go of what the driver remembers of statements: tables and types may have changed since.
     async fn forget(&mut self, failure: &mut Failure) {
         if failure.usable && failure.error.code() != "sql.constraint" {
-            failure.usable = self.connection.clear_cached_statements().await.is_ok();
+            failure.usable = self.close_statements().await.is_ok();
         }
     }
 
-    /// Begins or ends a transaction.
-    pub(super) async fn control(&mut self, sql: &'static str) -> Attempt<()> {
+    /// Begins a transaction.
+    pub(super) async fn begin(&mut self, read_only: bool) -> Attempt<()> {
+        let mut sql = String::from(if read_only { "BEGIN READ ONLY" } else { "BEGIN" });
+        if self.pooled && self.checks_client {
+            sql.push_str("; SET LOCAL client_connection_check_interval = '1s'");
+        }
+        self.connection.execute(AssertSqlSafe(sql)).await.map(drop).map_err(|error| failure(&error, None))
+    }
+
+    /// Ends a transaction with `sql`.
+    pub(super) async fn end(&mut self, sql: &'static str) -> Attempt<()> {
+        if self.pooled {
+            self.close_statements().await?;
+        }
         self.connection.execute(sql).await.map(drop).map_err(|error| failure(&error, None))
     }
 

@@ -81,6 +81,7 @@ fn value(type_info: &PgTypeInfo, bytes: &[u8]) -> Result<Value, Wrong> {
         "TIMESTAMPTZ" => time::timestamp(fixed(bytes)?, true).ok_or(Wrong::Bytes)?.into(),
         "INTERVAL" => interval::read(bytes).ok_or(Wrong::Bytes)?.into(),
         "INET" | "CIDR" => address(bytes).ok_or(Wrong::Bytes)?.into(),
+        "BIT" | "VARBIT" => bits(bytes)?.into(),
         "VOID" => Value::Null,
         "TEXT" | "VARCHAR" | "CHAR" | "\"CHAR\"" | "NAME" | "UNKNOWN" | "XML" => text(bytes)?,
         name if ["citext", "xml"].iter().any(|known| name.eq_ignore_ascii_case(known)) => text(bytes)?,
@@ -108,6 +109,14 @@ fn json(bytes: &[u8]) -> Result<Value, Wrong> {
 fn uuid(bytes: [u8; 16]) -> String {
     let hex = format!("{:032x}", u128::from_be_bytes(bytes));
     [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
+}
+
+/// A bit string as text of 0 and 1: the number of bits, then the bytes with the highest bit first.
+fn bits(mut bytes: &[u8]) -> Result<String, Wrong> {
+    let count = usize::try_from(number(&mut bytes)?).map_err(|_| Wrong::Bytes)?;
+    let bit =
+        |at: usize| bytes.get(at / 8).map(|byte| if byte & (0x80 >> (at % 8)) == 0 { '0' } else { '1' });
+    (0..count).map(bit).collect::<Option<_>>().ok_or(Wrong::Bytes)
 }
 
 /// An address of a host or network: family, bits, whether it is a network, length, bytes.

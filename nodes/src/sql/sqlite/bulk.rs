@@ -8,7 +8,7 @@ use crate::sql::{
     ResultFormat,
     error::Attempt,
     flow::{Flow, Sink},
-    statement::{Statement, question},
+    statement::Statement,
     upsert::{Group, Table},
 };
 
@@ -20,8 +20,8 @@ impl Link {
         for row in 0..group.rows.len() {
             source.push_str(if row == 0 { "(" } else { ", (" });
             for column in 0..width {
-                source.push_str(if column == 0 { "" } else { ", " });
-                question(row * width + column, &mut source);
+                // Without numbers: SQLite searches a list for each numbered parameter, which takes quadratic time.
+                source.push_str(if column == 0 { "?" } else { ", ?" });
             }
             source.push(')');
         }

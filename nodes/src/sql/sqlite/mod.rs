@@ -62,6 +62,7 @@ impl Link {
                 error,
                 usable: true,
                 stale: false,
+                state: None,
             })?;
         }
         let arguments = value::arguments(&statement.values)?;
@@ -99,7 +100,9 @@ impl Link {
 
 fn failure(error: &sqlx::Error, statement: Option<&Statement>) -> Failure {
     match error.as_database_error() {
-        Some(database) => Failure { error: translate(database, statement), usable: true, stale: false },
+        Some(database) => {
+            Failure { error: translate(database, statement), usable: true, stale: false, state: None }
+        }
         None => error::broken(error).into(),
     }
 }

@@ -4,22 +4,27 @@ use kailash_core::{ErrorKind, Retry, Value, value};
 
 use super::{Bench, both};
 
-/// Never ends, on either database.
+/// Never ends.
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT 1 FROM n) SELECT count(*) FROM n";
 
 #[tokio::test]
 async fn a_statement_that_never_ends_runs_into_its_limit() {
-    for bench in both().await {
-        for read_only in [false, true] {
-            bench.sql("SELECT 1", Value::Null).await.unwrap();
-            let node = bench.node(value!({"timeout_s": 2, "read_only": read_only, "query": ENDLESS}));
-            let error = node.run(value!({})).await.unwrap_err();
-            assert_eq!((error.kind(), error.code()), (ErrorKind::Timeout, "sql.timeout"));
-            assert_eq!(error.retry() == Retry::Never, !read_only, "a write in doubt is not repeated");
-            let error = node.stream(value!({}), Vec::new()).await.unwrap_err();
-            assert_eq!(error.code(), "sql.timeout");
-        }
-    }
+    let check = async |bench: &Bench, read_only: bool| {
+        // Opens both connections, so that the short limit applies to the statement alone.
+        let warm = bench.node(value!({"read_only": read_only, "query": "SELECT 1"}));
+        tokio::try_join!(warm.run(value!({})), warm.run(value!({}))).unwrap();
+        let query = if bench.is_server { "SELECT pg_sleep(600)" } else { ENDLESS };
+        let node = bench.node(value!({"timeout_s": 2, "read_only": read_only, "query": query}));
+        let (whole, streamed) = tokio::join!(node.run(value!({})), node.stream(value!({}), Vec::new()));
+        let error = whole.unwrap_err();
+        assert_eq!((error.kind(), error.code()), (ErrorKind::Timeout, "sql.timeout"));
+        assert_eq!(error.retry() == Retry::Never, !read_only, "a write in doubt is not repeated");
+        assert_eq!(streamed.unwrap_err().code(), "sql.timeout");
+    };
+    let [file, server] = both().await;
+    // A node with `read_only` does not create the file.
+    file.all(["SELECT 1"]).await;
+    tokio::join!(check(&file, false), check(&file, true), check(&server, false), check(&server, true));
 }
 
 #[tokio::test]

@@ -3,8 +3,11 @@
 mod bench;
 mod bulk;
 mod cancel;
+mod failover;
 mod failures;
 mod limits;
+mod pgbouncer;
+mod pooler;
 mod pools;
 mod queries;
 mod server;

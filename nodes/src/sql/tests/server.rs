@@ -27,6 +27,8 @@ then echo done; else tail -n 5 "$DIR/log"; fi
 while read -r command; do
   case "$command" in
     start) start > /dev/null 2>&1 ;;
+    standby) touch "$DIR/data/standby.signal" ;;
+    promote) pg_ctl -w -D "$DIR/data" promote > /dev/null 2>&1 ;;
     stop) pg_ctl -w -D "$DIR/data" -m fast stop > /dev/null 2>&1 ;;
   esac
   echo done
@@ -52,21 +54,9 @@ impl Server {
 
     /// A server of one's own.
     pub(super) fn start() -> Self {
-        let dir = tempfile::Builder::new().prefix("kailash-pg-").tempdir().unwrap().keep();
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        // A server refuses to run for root.
-        let root = rustix::process::geteuid().is_root();
-        if root {
-            let changed = Command::new("chown").arg("postgres").arg(&dir).status().unwrap();
-            assert!(changed.success(), "there is no user `postgres`: install the package postgresql");
-        }
-        let mut command = if root { Command::new("setpriv") } else { Command::new("sh") };
-        if root {
-            command.args(["--reuid=postgres", "--regid=postgres", "--init-groups", "sh"]);
-        }
-        command.args(["-c", SCRIPT]).current_dir(&dir).env("PATH", path()).env("DIR", &dir);
+        let port = free_port();
+        let mut command = shell(SCRIPT);
         command.env("PORT", port.to_string()).env("PASSWORD", PASSWORD);
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut shell = command.spawn().unwrap();
         let talk = (shell.stdin.take().unwrap(), BufReader::new(shell.stdout.take().unwrap()));
         let server = Self { port, talk: Mutex::new(talk), _shell: shell };
@@ -75,7 +65,7 @@ impl Server {
         server
     }
 
-    /// Starts or stops it, and waits until that is done.
+    /// Carries out `start`, `stop`, `standby` (from the next start on) or `promote`, and waits until that is done.
     pub(super) fn tell(&self, command: &str) {
         writeln!(self.talk.lock().unwrap().0, "{command}").unwrap();
         assert_eq!(self.hear().trim(), "done");
@@ -93,11 +83,34 @@ impl Server {
     }
 }
 
+pub(super) fn free_port() -> u16 {
+    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+}
+
+/// A shell for `script` in a new folder `$DIR`, with pipes for its input and output.
+pub(super) fn shell(script: &str) -> Command {
+    let dir = tempfile::Builder::new().prefix("kailash-pg-").tempdir().unwrap().keep();
+    // A server refuses to run for root.
+    let root = rustix::process::geteuid().is_root();
+    if root {
+        let changed = Command::new("chown").arg("postgres").arg(&dir).status().unwrap();
+        assert!(changed.success(), "there is no user `postgres`: install the package postgresql");
+    }
+    let mut command = if root { Command::new("setpriv") } else { Command::new("sh") };
+    if root {
+        command.args(["--reuid=postgres", "--regid=postgres", "--init-groups", "sh"]);
+    }
+    command.args(["-c", script]).current_dir(&dir).env("PATH", path()).env("DIR", &dir);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
+    command
+}
+
 /// The search path with the places where packages keep the server.
 fn path() -> std::ffi::OsString {
     let mut folders: Vec<PathBuf> =
         std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).collect();
     let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     folders.extend(versions.map(|version| version.path().join("bin")));
+    folders.push("/usr/sbin".into());
     std::env::join_paths(folders).unwrap()
 }

@@ -42,6 +42,7 @@ async fn every_type_of_postgres_has_a_form() {
     bench
         .all([
             "CREATE TYPE mood AS ENUM ('sad', 'so \"so\"')",
+            "CREATE DOMAIN document AS jsonb",
             "CREATE DOMAIN small AS int CHECK (VALUE < 9)",
         ])
         .await;
@@ -77,6 +78,19 @@ async fn every_type_of_postgres_has_a_form() {
         ("json", value!({"a": [1, null]}), value!({"a": [1, null]})),
         ("jsonb", value!([1, {"b": "x"}]), value!([1, {"b": "x"}])),
         ("jsonb", value!("{\"a\": 1}"), value!({"a": 1})),
+        ("jsonb", value!("\"quoted\""), value!("quoted")),
+        ("jsonb", value!("hello"), value!("hello")),
+        ("jsonb", value!("123"), value!("123")),
+        ("jsonb", value!("[INFO] up"), value!("[INFO] up")),
+        ("json", value!("true"), value!("true")),
+        ("json", value!(""), value!("")),
+        ("json", value!(123), value!(123)),
+        ("document", value!("null"), value!("null")),
+        ("jsonb[]", value!(["a \"b\"", "1", 1]), value!(["a \"b\"", "1", 1])),
+        ("bit(10)", value!("1010000011"), value!("1010000011")),
+        ("bit(2)[]", value!(["10", "01"]), value!(["10", "01"])),
+        ("varbit", value!(""), value!("")),
+        ("\"char\"[]", value!(["a"]), value!(["a"])),
         ("int4[]", value!([1, null, 3]), value!([1, null, 3])),
         ("text[]", value!(["a,b", "\"}", null, ""]), value!(["a,b", "\"}", null, ""])),
         ("int4[]", value!([[1, 2], [3, 4]]), value!([[1, 2], [3, 4]])),
@@ -100,6 +114,37 @@ async fn every_type_of_postgres_has_a_form() {
         let rows = bench.rows("SELECT x FROM t", Value::Null).await;
         assert_eq!(rows, value!([[(expected.clone())], [expected], [null]]), "{type_name}");
     }
+}
+
+#[tokio::test]
+async fn a_parameter_is_never_cut_to_the_length_of_its_type() {
+    let bench = Bench::postgres().await;
+    bench
+        .all([
+            "CREATE DOMAIN code AS varchar(3)",
+            "CREATE TABLE t (flags bit(4), code code)",
+            "INSERT INTO t VALUES (B'1010', 'a'), (B'1000', 'b')",
+        ])
+        .await;
+    assert_eq!(bench.rows("SELECT code FROM t WHERE flags = ?", value!(["1010"])).await, value!([["a"]]));
+    for row in [value!(["10101", "c"]), value!(["1010", "too long"])] {
+        let error = bench.sql("INSERT INTO t VALUES (?, ?)", row).await.unwrap_err();
+        assert_eq!(error.code(), "sql.value", "{error:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_cast_decides_whether_text_is_parsed_as_json() {
+    let bench = Bench::postgres().await;
+    let rows = bench.rows("SELECT ?::text::jsonb, to_jsonb(?::text)", value!(["123", "[1]"])).await;
+    assert_eq!(rows, value!([[123, "[1]"]]));
+}
+
+#[tokio::test]
+async fn json_keeps_the_last_value_of_a_key_and_all_digits_of_an_id() {
+    let bench = Bench::postgres().await;
+    let query = r#"SELECT '{"a": 1, "a": 2}'::json, '[123456789012345678901234]'::jsonb"#;
+    assert_eq!(bench.rows(query, Value::Null).await, value!([[{"a": 2}, ["123456789012345678901234"]]]));
 }
 
 #[tokio::test]
