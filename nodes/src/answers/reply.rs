@@ -141,7 +141,7 @@ async fn send(client: &Client, status: u16, item: &Item) -> Result<bool> {
     match request.send().await {
         Ok(response) if response.status().is_success() => Ok(true),
         Ok(response) if response.status() == StatusCode::NOT_FOUND => Ok(false),
-        Ok(response) => Err(error::status(response.status(), &url, None, true, false)),
+        Ok(response) => Err(error::status(response.status(), response.headers(), &url, None, true, false)),
         Err(error) if is_refused(&error) => {
             let hint = "the flow has stopped, or `HTTPRequests` works on another machine";
             tracing::debug!(address, hint, "nobody listens where an answer goes");

@@ -3,7 +3,7 @@
 use std::{error::Error as StdError, time::Duration};
 
 use kailash_core::{Error, ErrorKind, Retry};
-use reqwest::{StatusCode, Url};
+use reqwest::{StatusCode, Url, header::HeaderMap};
 
 /// The address without what may be secret in it.
 pub(crate) fn shown(url: &Url) -> String {
@@ -78,12 +78,14 @@ pub(super) fn uncertain(error: Error) -> Error {
 /// by 503 with the time of the next attempt.
 pub(crate) fn status(
     status: StatusCode,
+    headers: &HeaderMap,
     url: &Url,
     after: Option<Duration>,
     repeatable: bool,
     redirected: bool,
 ) -> Error {
-    let (kind, passes) = match status.as_u16() {
+    let effective = super::throttling::effective_status(status, headers).as_u16();
+    let (kind, passes) = match effective {
         401 | 403 | 407 => (ErrorKind::Denied, false),
         404 | 410 => (ErrorKind::Missing, false),
         408 | 504 => (ErrorKind::Timeout, true),
@@ -92,7 +94,7 @@ pub(crate) fn status(
         500..=599 => (ErrorKind::Unavailable, true),
         _ => (ErrorKind::Invalid, false),
     };
-    let refused = !redirected && (status.as_u16() == 429 || status.as_u16() == 503 && after.is_some());
+    let refused = !redirected && (effective == 429 || effective == 503 && after.is_some());
     let certain = repeatable || refused || !passes;
     let retry = if passes && certain { Retry::After(after.unwrap_or_default()) } else { Retry::Never };
     let error = Error::new(kind, "http.status", format!("the server answered {status}"));

@@ -25,6 +25,7 @@ mod sdk_outputs;
 mod send;
 #[cfg(test)]
 mod tests;
+mod throttling;
 mod websocket;
 
 pub use auth::Auth;

@@ -198,7 +198,7 @@ fn token(answer: &Answer) -> Result<Token> {
         let reason = data.get("error").and_then(Value::as_str).filter(|code| is_error_code(code));
         let reason = reason.map_or_else(String::new, |reason| format!(" ({reason})"));
         let message = format!("the token server answered {status}{reason}");
-        return Err(match status.as_u16() {
+        return Err(match answer.effective_status().as_u16() {
             429 | 500..=599 => {
                 wrong(ErrorKind::Unavailable, message).with_retry(Retry::After(Duration::ZERO))
             }

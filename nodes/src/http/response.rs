@@ -16,7 +16,7 @@ use super::{
     charset,
     error::{self, sending, shown},
     parts::is_json,
-    send::retry_after,
+    throttling,
 };
 
 /// What the content of an answer becomes.
@@ -81,8 +81,13 @@ pub(super) async fn read_body(mut response: Response, most: usize, repeatable: b
 impl Answer {
     /// The error that its status is. `harmless` says whether repeating the request is.
     pub(super) fn failure(&self, harmless: bool, cx: &Context) -> Error {
-        let after = retry_after(&self.headers, cx);
-        error::status(self.status, &self.url, after, harmless, self.redirected)
+        let after = throttling::wait(self.status, &self.headers, cx);
+        error::status(self.status, &self.headers, &self.url, after, harmless, self.redirected)
+    }
+
+    /// Its status, with 429 in place of a 403 that reports a rate limit.
+    pub(super) fn effective_status(&self) -> StatusCode {
+        throttling::effective_status(self.status, &self.headers)
     }
 
     /// The content as `format` asks for it.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use kailash_core::{Error, ErrorKind, Result, Retry, node::Context, secrets::is_secret_name};
 use reqwest::{
     Method, Response, StatusCode, Url,
-    header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, LOCATION, RETRY_AFTER},
+    header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, LOCATION},
 };
 
 use super::{
@@ -22,6 +22,7 @@ use super::{
     origin::Origins,
     rate::{Gate, RATE_LIMITED},
     response::{Answer, read_body},
+    throttling,
 };
 
 /// How many redirects are followed.
@@ -64,7 +65,7 @@ impl Sending {
             let outcome = self.attempt(client, message.clone(), secret.clone(), &mut waited, cx).await;
             let again = attempt < self.retries && worth_another(&outcome, message.harmless);
             let wait = match &outcome {
-                Ok(answer) => retry_after(&answer.headers, cx),
+                Ok(answer) => throttling::wait(answer.status, &answer.headers, cx),
                 Err(_) => None,
             };
             let wait = wait.unwrap_or_else(|| self.pause(attempt));
@@ -138,7 +139,8 @@ impl Sending {
                 }
                 Hop::Arrived(answer) => {
                     if let Some(gate) = &self.gate {
-                        gate.heard(&message.url, answer.status, retry_after(&answer.headers, cx));
+                        let wait = throttling::wait(answer.status, &answer.headers, cx);
+                        gate.heard(&message.url, answer.effective_status(), wait);
                     }
                     return Ok(Answer { took, ..answer });
                 }
@@ -242,7 +244,7 @@ pub(super) fn leave_origin(headers: &mut HeaderMap) {
 fn worth_another(outcome: &Result<Answer>, repeatable: bool) -> bool {
     match outcome {
         Ok(answer) => {
-            let status = answer.status;
+            let status = answer.effective_status();
             repeatable && (status == StatusCode::TOO_MANY_REQUESTS || status.is_server_error())
         }
         // Without a connection nothing was sent, unless a redirect came before: then the code is another one.
@@ -250,17 +252,6 @@ fn worth_another(outcome: &Result<Answer>, repeatable: bool) -> bool {
         Err(error) if error.code() == RATE_LIMITED => false,
         Err(error) => repeatable && error.retry() != Retry::Never,
     }
-}
-
-/// The wait that the server asks for: seconds, or a date (RFC 9110, 10.2.3).
-pub(super) fn retry_after(headers: &HeaderMap, cx: &Context) -> Option<Duration> {
-    let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
-    if let Ok(seconds) = text.parse::<u64>() {
-        return Some(Duration::from_secs(seconds));
-    }
-    let at = jiff::fmt::rfc2822::parse(text).ok()?.timestamp().as_millisecond();
-    let millis = at.saturating_sub(cx.clock().now().unix_millis());
-    Some(Duration::from_millis(u64::try_from(millis).unwrap_or(0)))
 }
 
 #[cfg(test)]

@@ -107,7 +107,7 @@ impl Camera {
         let answered = answered.map_err(|_| error::timeout(&self.url, Some(self.patience), true))?;
         let response = answered.map_err(|error| error::sending(error, &self.url, true))?;
         if !response.status().is_success() {
-            return Err(error::status(response.status(), &self.url, None, true, false));
+            return Err(error::status(response.status(), response.headers(), &self.url, None, true, false));
         }
         let media = response.headers().get(CONTENT_TYPE).and_then(|media| media.to_str().ok());
         let parts = media.and_then(Parts::of).ok_or_else(|| {

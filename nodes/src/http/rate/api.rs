@@ -27,8 +27,8 @@ request_config! {
     /// Sends an HTTP request under a rate limit.
     ///
     /// Requests with the same `limit_key` and the same limit are counted together, whatever run or workflow of the host
-    /// they are part of; each attempt and each redirect counts. When a server answers 429, all requests with the key
-    /// wait.
+    /// they are part of; each attempt and each redirect counts. When a server answers 429, or 403 for a rate
+    /// limit, all requests with the key wait.
     pub struct RateLimitedApi {
         /// The most requests in a window; for `token_bucket` on average.
         #[serde(default = "max_requests")]

@@ -60,8 +60,8 @@ impl Pages for RestPages {
             self.last = Some(answer);
             return Ok(Some(items));
         };
-        let mut items = turner.items(&answer, &data)?;
-        let next = turner.next(&answer, &data, items.len())?;
+        let Some(mut items) = turner.items(&answer, &data)? else { return Ok(None) };
+        let next = turner.next(&answer, &data, &items)?;
         if self.measure.take(&mut items, next.is_some()) {
             self.next = next;
         }

@@ -55,8 +55,8 @@ pub struct Pagination {
     #[serde(default)]
     pub page_size: Option<u32>,
     /// Whether a numbered page with fewer items than `page_size` is the last one, so that none behind it is asked for:
-    /// right for services that give as many as they are asked for. Otherwise the pages end with an empty page, a
-    /// missing one, or one with fewer items than another.
+    /// right for services that give as many as they are asked for. Otherwise the pages end with an empty page or
+    /// a missing one.
     #[serde(default)]
     pub short_page_ends: bool,
     /// The statuses by which the service says that there is no such page, for services that answer a number behind the last

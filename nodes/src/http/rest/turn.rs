@@ -30,6 +30,11 @@ pub(super) struct Turner {
     seen: HashSet<String>,
     /// The content of the last page.
     last: Bytes,
+    /// Whether the last page had fewer items than another, so that it probably was the last one.
+    was_short: bool,
+    /// The items of the first and of the last page: some services answer a number behind the end with one of them.
+    first_items: Vec<Value>,
+    last_items: Vec<Value>,
 }
 
 impl Turner {
@@ -39,7 +44,17 @@ impl Turner {
             set_param(&mut base, name, &size.to_string());
         }
         let position = if how.kind == PageKind::Page { how.first_page.unwrap_or(1) } else { 0 };
-        Self { how, base, position, fullest: 0, seen: HashSet::new(), last: Bytes::new() }
+        Self {
+            how,
+            base,
+            position,
+            fullest: 0,
+            seen: HashSet::new(),
+            last: Bytes::new(),
+            was_short: false,
+            first_items: Vec::new(),
+            last_items: Vec::new(),
+        }
     }
 
     /// The address of the first page.
@@ -65,17 +80,26 @@ impl Turner {
         let is_end = match (self.how.kind, answer.status) {
             (PageKind::Page, StatusCode::NOT_FOUND) => true,
             (PageKind::Page, StatusCode::BAD_REQUEST) if is_invalid_page(answer) => true,
+            _ if self.was_short && is_out_of_range(answer) => true,
             (PageKind::Page | PageKind::Offset, status) => self.how.end_statuses.contains(&status.as_u16()),
             _ => false,
         };
         is_end && self.fullest > 0
     }
 
-    /// The items of `data`, which is the content of `answer`.
+    /// The items of `data`, which is the content of `answer`. None if it follows a short page and is no new page.
     ///
     /// # Errors
     /// Kind `Invalid`, code `http.items`, if there is no list.
-    pub(super) fn items(&self, answer: &Answer, data: &Value) -> Result<Vec<Value>> {
+    pub(super) fn items(&self, answer: &Answer, data: &Value) -> Result<Option<Vec<Value>>> {
+        let items = self.list(answer, data);
+        match self.was_short {
+            true => Ok(items.ok().filter(|items| *items != self.last_items && *items != self.first_items)),
+            false => items.map(Some),
+        }
+    }
+
+    fn list(&self, answer: &Answer, data: &Value) -> Result<Vec<Value>> {
         let wrong = |message: String| {
             Error::invalid("http.items", message)
                 .with_hint("`items_path` says where the items stand in an answer")
@@ -95,14 +119,14 @@ impl Turner {
         }
     }
 
-    /// The address of the page behind `answer`, which had `count` items; `None` if that was the last one.
+    /// The address of the page behind `answer`, which had `items`; `None` if that was the last one.
     ///
     /// # Errors
     /// Kind `Conflict`, code `http.pages_repeat`, for pages that come again; kind `Invalid`, codes `http.cursor` and
     /// `http.link`.
-    pub(super) fn next(&mut self, answer: &Answer, data: &Value, count: usize) -> Result<Option<Url>> {
+    pub(super) fn next(&mut self, answer: &Answer, data: &Value, items: &[Value]) -> Result<Option<Url>> {
         let next = match self.how.kind {
-            PageKind::Page | PageKind::Offset => self.next_number(answer, count)?,
+            PageKind::Page | PageKind::Offset => self.next_number(answer, items)?,
             PageKind::Cursor => self.next_cursor(answer, data)?,
             PageKind::Link => self.next_link(answer, data)?,
         };
@@ -112,7 +136,8 @@ impl Turner {
         }
     }
 
-    fn next_number(&mut self, answer: &Answer, count: usize) -> Result<Option<Url>> {
+    fn next_number(&mut self, answer: &Answer, items: &[Value]) -> Result<Option<Url>> {
+        let count = items.len();
         // A service that does not know the parameter gives the same page without end.
         if count > 0 && self.last == answer.body {
             return Err(repeated()
@@ -120,13 +145,17 @@ impl Turner {
                 .with_hint("does the service know the parameter that says which page is meant?"));
         }
         self.last = answer.body.clone();
-        // A service may give fewer items than it was asked for on every page: only a page with fewer than another is
-        // the last.
-        let full = self.how.page_size.filter(|_| self.how.short_page_ends).map_or(0, |size| size as usize);
-        let was_fuller = count < self.fullest.max(full);
+        if self.fullest == 0 {
+            self.first_items = items.to_vec();
+        }
+        self.last_items = items.to_vec();
+        // A short page need not be the last one: a service may filter the items after it has cut them into pages.
+        self.was_short = count < self.fullest;
+        let is_last = self.how.short_page_ends
+            && (self.was_short || self.how.page_size.is_some_and(|size| count < size as usize));
         self.fullest = self.fullest.max(count);
         self.position += if self.how.kind == PageKind::Page { 1 } else { count as u64 };
-        Ok((count > 0 && !was_fuller).then(|| self.numbered()))
+        Ok((count > 0 && !is_last).then(|| self.numbered()))
     }
 
     fn next_cursor(&self, answer: &Answer, data: &Value) -> Result<Option<Url>> {
@@ -153,6 +182,12 @@ impl Turner {
                 .at(shown(&answer.url))
         })
     }
+}
+
+/// Whether an answer is one that services give for a number behind the last page.
+fn is_out_of_range(answer: &Answer) -> bool {
+    matches!(answer.status.as_u16(), 400 | 404 | 410 | 416 | 422)
+        || answer.status.is_success() && answer.body.is_empty()
 }
 
 /// Whether WordPress says that the number of the page is too high: with codes such as `rest_post_invalid_page_number`.

@@ -88,7 +88,7 @@ impl Respond for Numbers {
 #[tokio::test]
 async fn numbered_pages_are_read_to_the_last() {
     // The service gives 4 items at most, whatever it is asked for.
-    for (count, pages) in [(0, 1), (3, 2), (8, 3), (10, 3)] {
+    for (count, pages) in [(0, 1), (3, 2), (8, 3), (10, 4)] {
         let server = serving(Numbers { count, most: 4 }).await;
         for how in [
             value!({"type": "page", "page_size": 100, "items_path": "result.rows"}),

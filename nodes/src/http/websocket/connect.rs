@@ -32,7 +32,7 @@ use crate::http::{
     exchange::Exchange,
     message::Message,
     parts::header_map,
-    send,
+    send, throttling,
 };
 
 /// A connection.
@@ -136,10 +136,10 @@ impl Connecting {
                 continue;
             }
             if status != StatusCode::SWITCHING_PROTOCOLS {
-                let after = send::retry_after(response.headers(), cx);
+                let after = throttling::wait(status, response.headers(), cx);
                 return Err(match status.is_success() {
                     true => refused("the server answers as a web server"),
-                    false => error::status(status, &given.url, after, true, false),
+                    false => error::status(status, response.headers(), &given.url, after, true, false),
                 });
             }
             self.check(&response, &key)?;
