@@ -13,6 +13,13 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     decode_nested(bytes, MAX_DEPTH)
 }
 
+/// Reads the record at the front of `bytes`, and moves behind it.
+pub(super) fn decode_next<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<T, Error> {
+    let mut reader = Deserializer::new(bytes);
+    reader.set_max_depth(MAX_DEPTH);
+    T::deserialize(&mut reader)
+}
+
 /// Reads data that has fewer than `depth` levels.
 pub(super) fn decode_nested<T: DeserializeOwned>(bytes: &[u8], depth: usize) -> Result<T, Error> {
     let mut reader = Deserializer::from_read_ref(bytes);

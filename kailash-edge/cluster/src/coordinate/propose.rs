@@ -14,7 +14,7 @@ use super::{
     coordinator::stopped,
     net::{Ask, Told},
     raft::{Applied, Lead, MemberId, Proposed},
-    state::{Answer, Command, Proposal, Request},
+    state::{Answer, Command, Proposal, Request, SETTLED},
 };
 
 /// How long until a leader is looked for again after it could not be asked.
@@ -23,12 +23,17 @@ const AGAIN: Duration = Duration::from_millis(20);
 /// How often in a row somebody who is told to lead is asked, before a pause.
 const HOPS: usize = 3;
 
+/// Ends the message of a change whose outcome is unknown. Nodes show messages without their hints.
+pub(super) const UNCONFIRMED: &str = "the change may still be carried out";
+
+const NO_QUORUM: &str = "coordinate.no_quorum";
+
 /// A command that was carried out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Carried {
-    /// Its log index.
+    /// The log index at which it was carried out, however often it was sent.
     pub index: u64,
-    /// The term in which it was proposed.
+    /// The term of the leader that answered.
     pub term: u64,
     /// What it answers.
     pub answer: Answer,
@@ -58,9 +63,17 @@ impl Coordinator {
             );
         }
         let began = Instant::now();
-        let told = self.until_led(|| Ask::Propose(proposed.clone())).await?;
+        let told =
+            self.until_led(|| Ask::Propose(proposed.clone())).await.map_err(|error| match error.code() {
+                NO_QUORUM => unconfirmed(&error),
+                _ => error,
+            })?;
         self.0.settings.observing.0.committed(began.elapsed());
         match told {
+            // The members no longer remember whether they have carried it out.
+            Told::Proposed { applied: Applied(Some(Err(refusal))), .. } if &*refusal.code == SETTLED => {
+                Err(unconfirmed(&refusal.into()))
+            }
             Told::Proposed { index, term, applied: Applied(Some(answered)) } => {
                 Ok(Carried { index, term, answer: answered? })
             }
@@ -88,6 +101,7 @@ impl Coordinator {
 
     /// Asks whoever leads until it answers, or until it is too late.
     pub(super) async fn until_led(&self, ask: impl Fn() -> Ask) -> Result<Told> {
+        self.check_not_second_cluster()?;
         let until = Instant::now() + self.0.settings.patience;
         let mut why = None;
         let (mut hint, mut hops, mut turn) = (None, 0, 0);
@@ -202,7 +216,11 @@ impl Coordinator {
             let last = heard.borrow_and_update().last_quorum_acked;
             let forward = match self.0.raft.client_write(proposed.clone()).await {
                 Ok(written) => {
-                    let (index, term) = (written.log_id.index, written.log_id.leader_id.term);
+                    // A repeated request has a new entry, but its effect belongs to the first one.
+                    let request = proposed.request()?;
+                    let first = self.0.machine.look(|machine, _| machine.meta.index_of(request));
+                    let (index, term) =
+                        (first.unwrap_or(written.log_id.index), written.log_id.leader_id.term);
                     return Ok(Told::Proposed { index, term, applied: written.data });
                 }
                 Err(RaftError::APIError(
@@ -226,9 +244,16 @@ fn may_pass(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Timeout) && error.retry() != Retry::Never
 }
 
+/// The outcome of a proposal is unknown because of `error`.
+fn unconfirmed(error: &Error) -> Error {
+    let message = format!("{}; {UNCONFIRMED}", error.message());
+    Error::new(ErrorKind::Unavailable, error.code().to_owned(), message)
+        .with_hint("read the state before repeating the change; `kailash cluster status` shows the members")
+}
+
 fn no_quorum(why: Option<&Error>) -> Error {
     let why = why.map(|error| format!(": {}", error.message())).unwrap_or_default();
     let message = format!("no majority of the members answered in time{why}");
-    Error::new(ErrorKind::Unavailable, "coordinate.no_quorum", message)
+    Error::new(ErrorKind::Unavailable, NO_QUORUM, message)
         .with_hint("what was asked for may still be carried out; `kailash cluster status` shows the members")
 }

@@ -21,6 +21,8 @@ use crate::lifecycle::Lifecycle;
 
 /// The share of the last snapshot that may change in memory until another is made.
 const SHARE: u64 = 8;
+/// How many bytes of the last snapshot do not count for that share: rewriting them costs little.
+const CHEAP_BYTES: u64 = 16 << 20;
 /// How many bytes of changes are kept in memory at most.
 const MOST_CHANGES: usize = 32 << 20;
 /// How long nothing is looked at, at most.
@@ -173,7 +175,9 @@ impl CoordinatorService {
         let shared = &self.coordinator.0;
         let (changes, table) = shared.machine.weight();
         let due = shared.settings.compaction;
-        let share = usize::try_from(table / SHARE).unwrap_or(usize::MAX).min(MOST_CHANGES);
+        let share = usize::try_from(table.saturating_sub(CHEAP_BYTES) / SHARE)
+            .unwrap_or(usize::MAX)
+            .min(MOST_CHANGES);
         let log = shared.log.bytes();
         self.log_rest = self.log_rest.min(log);
         if changes < due.changes.max(share) && log - self.log_rest < due.log.max(table) {

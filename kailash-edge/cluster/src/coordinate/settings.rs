@@ -37,8 +37,8 @@ pub struct Settings {
 /// When the log gives way to a snapshot, and how much of it stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compaction {
-    /// How many bytes of changes are kept in memory until a snapshot is made: this, or an eighth of the last snapshot if
-    /// that is more, but 32 MiB at most.
+    /// How many bytes of changes are kept in memory until a snapshot is made: this, or an eighth of what the last
+    /// snapshot has beyond 16 MiB if that is more, but 32 MiB at most.
     pub changes: usize,
     /// How many bytes the log may take until a snapshot is made: this, or as many as the last snapshot.
     pub log: u64,

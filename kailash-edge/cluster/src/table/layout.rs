@@ -7,12 +7,13 @@
 //! ```
 //! All numbers are little-endian. The checksum of the footer covers header, index, meta and the footer before it.
 
-use kailash_core::{Error, ErrorKind, FormatVersion, Result, Retry};
+use kailash_core::{Error, ErrorKind, FormatVersion, Result, Retry, log::DiskFile};
 
 /// The version of table files.
 const FORMAT: FormatVersion = FormatVersion::new(1, 0);
 const MAGIC: &[u8; 4] = b"KLTB";
-const END: &[u8; 4] = b"KLTE";
+/// The last bytes of a finished table. They are written when all others are durable: a disk may reorder unsynced writes.
+pub(super) const END: &[u8; 4] = b"KLTE";
 
 /// The bytes before the first block.
 pub(super) const HEADER: usize = 16;
@@ -42,34 +43,80 @@ pub(super) fn check_header(bytes: &[u8], name: &str) -> Result<()> {
 
 /// Where a block lies and the first key in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Place {
-    pub(super) first: Box<[u8]>,
+pub(super) struct Place<'k> {
+    pub(super) first: &'k [u8],
     pub(super) offset: u64,
     pub(super) length: u32,
 }
 
-impl Place {
+impl<'k> Place<'k> {
     /// Writes it behind `out`.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.offset.to_le_bytes());
         out.extend_from_slice(&self.length.to_le_bytes());
         // Keys are at most 64 KiB long.
         out.extend_from_slice(&u16::try_from(self.first.len()).unwrap_or(u16::MAX).to_le_bytes());
-        out.extend_from_slice(&self.first);
+        out.extend_from_slice(self.first);
     }
 
-    /// The places in `bytes`; none if they are not whole.
-    pub(super) fn decode_all(mut bytes: &[u8]) -> Option<Vec<Self>> {
-        let mut places = Vec::new();
-        while !bytes.is_empty() {
-            let offset = u64::from_le_bytes(*bytes.first_chunk()?);
-            let length = u32::from_le_bytes(*bytes.get(8..)?.first_chunk()?);
-            let key = usize::from(u16::from_le_bytes(*bytes.get(12..)?.first_chunk()?));
-            places.push(Self { first: bytes.get(14..14 + key)?.into(), offset, length });
-            bytes = &bytes[14 + key..];
-        }
-        Some(places)
+    /// The place at the start of `bytes`, and its length there; none if it is not whole.
+    fn decode(bytes: &'k [u8]) -> Option<(Self, usize)> {
+        let offset = u64::from_le_bytes(*bytes.first_chunk()?);
+        let length = u32::from_le_bytes(*bytes.get(8..)?.first_chunk()?);
+        let end = 14 + usize::from(u16::from_le_bytes(*bytes.get(12..)?.first_chunk()?));
+        Some((Self { first: bytes.get(14..end)?, offset, length }, end))
     }
+}
+
+/// The places of all blocks. They stay encoded: an allocation for each would take twice the memory.
+pub(super) struct Index {
+    bytes: Vec<u8>,
+    /// Where each place begins in `bytes`.
+    starts: Vec<u32>,
+}
+
+impl Index {
+    /// The index in `bytes`; none if a place is not whole, or its block reaches beyond `blocks_end`.
+    pub(super) fn decode(mut bytes: Vec<u8>, blocks_end: u64) -> Option<Self> {
+        let (mut starts, mut start) = (Vec::new(), 0);
+        while start < bytes.len() {
+            let (place, length) = Place::decode(&bytes[start..])?;
+            // A block is read in one piece: its length must not claim more than the file has.
+            if place.offset.saturating_add(place.length.into()) > blocks_end {
+                return None;
+            }
+            starts.push(u32::try_from(start).ok()?);
+            start += length;
+        }
+        bytes.shrink_to_fit();
+        Some(Self { bytes, starts })
+    }
+
+    /// How many blocks there are.
+    pub(super) fn len(&self) -> usize {
+        self.starts.len()
+    }
+
+    /// The place of block `at`.
+    pub(super) fn get(&self, at: usize) -> Option<Place<'_>> {
+        self.place(*self.starts.get(at)?)
+    }
+
+    /// The block that has `key` if any has.
+    pub(super) fn block_of(&self, key: &[u8]) -> Option<usize> {
+        let begins_before = |start: &u32| self.place(*start).is_some_and(|place| place.first <= key);
+        self.starts.partition_point(begins_before).checked_sub(1)
+    }
+
+    fn place(&self, start: u32) -> Option<Place<'_>> {
+        Place::decode(self.bytes.get(start as usize..)?).map(|(place, _)| place)
+    }
+}
+
+/// Writes the end mark of a table of `size` bytes, whose other bytes are durable, and syncs it.
+pub(super) fn seal(file: &dyn DiskFile, size: u64) -> std::io::Result<()> {
+    file.write(size - END.len() as u64, END)?;
+    file.sync()
 }
 
 /// The last bytes of a finished table.

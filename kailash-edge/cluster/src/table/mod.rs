@@ -9,6 +9,7 @@
 //! is that of the sorted string tables of Bigtable (F. Chang et al., OSDI 2006), without its levels.
 
 mod block;
+mod copy;
 mod cursor;
 mod layout;
 mod merge;
@@ -17,6 +18,7 @@ mod read;
 mod tests;
 mod write;
 
+pub(crate) use copy::TableCopy;
 pub use cursor::Cursor;
 pub use merge::{Changes, merge};
 pub use read::Table;

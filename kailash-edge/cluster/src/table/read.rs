@@ -11,15 +11,15 @@ use kailash_core::{
 use super::{
     block,
     cursor::Cursor,
-    layout::{FOOTER, Footer, HEADER, Place, check_header, checksum, damaged},
+    layout::{END, FOOTER, Footer, HEADER, Index, check_header, checksum, damaged, seal},
 };
 
 /// A finished table.
 pub struct Table {
     name: String,
-    file: Arc<dyn DiskFile>,
+    file: Box<dyn DiskFile>,
     size: u64,
-    places: Vec<Place>,
+    index: Index,
     meta: Bytes,
     entries: u64,
 }
@@ -31,15 +31,35 @@ impl Table {
     /// Code `table.damaged` if its header, index or meta are not what was written, `format.newer` for a table of a later
     /// version, else failing storage. Blocks are checked when they are read.
     pub fn open(disk: &dyn Disk, name: &str) -> Result<Option<Self>> {
+        let file = disk.open(name).map_err(|error| disk_error(&error, &format!("table {name}")))?;
+        Self::read(name, file, true)
+    }
+
+    /// Opens a table that lacks nothing but its end mark.
+    pub(super) fn open_unsealed(name: &str, file: Box<dyn DiskFile>) -> Result<Option<Self>> {
+        Self::read(name, file, false)
+    }
+
+    /// Writes the end mark of a [copy](super::TableCopy): from now on the file is a finished table.
+    ///
+    /// # Errors
+    /// Failing storage.
+    pub(crate) fn seal(&self) -> Result<()> {
+        seal(&*self.file, self.size)
+            .map_err(|error| disk_error(&error, &format!("writing table {}", self.name)))
+    }
+
+    fn read(name: &str, file: Box<dyn DiskFile>, is_sealed: bool) -> Result<Option<Self>> {
         let failed = |error| disk_error(&error, &format!("table {name}"));
-        let file: Arc<dyn DiskFile> = disk.open(name).map_err(failed)?.into();
         let size = file.size().map_err(failed)?;
         let Some(footer_at) = size.checked_sub(FOOTER as u64).filter(|at| *at >= HEADER as u64) else {
             return Ok(None);
         };
-        let Some(footer) = Footer::decode(&file.read(footer_at, FOOTER).map_err(failed)?) else {
-            return Ok(None);
-        };
+        let mut footer = file.read(footer_at, FOOTER).map_err(failed)?;
+        if !is_sealed {
+            footer[FOOTER - END.len()..].copy_from_slice(END);
+        }
+        let Some(footer) = Footer::decode(&footer) else { return Ok(None) };
         let header = file.read(0, HEADER).map_err(failed)?;
         check_header(&header, name)?;
         let (index_length, meta_length) = (footer.index_length as usize, footer.meta_length as usize);
@@ -47,18 +67,16 @@ impl Table {
         if behind != Some(footer_at) {
             return Err(damaged(name, "its footer is wrong"));
         }
-        let tail = file.read(footer.index_at, index_length + meta_length + FOOTER).map_err(failed)?;
+        let mut tail = file.read(footer.index_at, index_length + meta_length + FOOTER).map_err(failed)?;
         let (index, rest) = tail.split_at(index_length);
         let (meta, written) = rest.split_at(meta_length);
-        let crc = checksum(&[&header, index, meta, &written[..28]]);
-        let places = Place::decode_all(index).filter(|_| written[28..32] == crc.to_le_bytes());
-        // A block is read in one piece: its length must not claim more than the file has.
-        let inside = |place: &Place| place.offset.saturating_add(place.length.into()) <= footer.index_at;
-        let Some(places) = places.filter(|places| places.iter().all(inside)) else {
+        let is_sound = written[28..32] == checksum(&[&header, index, meta, &written[..28]]).to_le_bytes();
+        let meta = Bytes::copy_from_slice(meta);
+        tail.truncate(index_length);
+        let Some(index) = Index::decode(tail, footer.index_at).filter(|_| is_sound) else {
             return Err(damaged(name, "its index or footer is wrong"));
         };
-        let meta = Bytes::copy_from_slice(meta);
-        Ok(Some(Self { name: name.to_owned(), file, size, places, meta, entries: footer.entries }))
+        Ok(Some(Self { name: name.to_owned(), file, size, index, meta, entries: footer.entries }))
     }
 
     /// The file's name.
@@ -123,17 +141,17 @@ impl Table {
     /// # Errors
     /// Code `table.damaged` if one is not what was written; failing storage.
     pub fn verify(&self) -> Result<()> {
-        (0..self.places.len()).try_for_each(|at| self.block(at).map(drop))
+        (0..self.blocks()).try_for_each(|at| self.block(at).map(drop))
     }
 
     /// The block that has `key` if any has.
     pub(super) fn block_of(&self, key: &[u8]) -> Option<usize> {
-        self.places.partition_point(|place| &*place.first <= key).checked_sub(1)
+        self.index.block_of(key)
     }
 
     /// The entries of block `at`.
     pub(super) fn block(&self, at: usize) -> Result<Bytes> {
-        let Some(place) = self.places.get(at) else { return Ok(Bytes::new()) };
+        let Some(place) = self.index.get(at) else { return Ok(Bytes::new()) };
         let bytes = Bytes::from(self.bytes(place.offset, place.length as usize)?);
         let entries = block::open(&bytes, place.offset).map(|entries| bytes.slice_ref(entries));
         entries.ok_or_else(|| damaged(&self.name, format!("the block at byte {} is wrong", place.offset)))
@@ -141,6 +159,6 @@ impl Table {
 
     /// How many blocks there are.
     pub(super) fn blocks(&self) -> usize {
-        self.places.len()
+        self.index.len()
     }
 }

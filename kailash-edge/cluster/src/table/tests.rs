@@ -32,7 +32,7 @@ fn entries(table: &Arc<Table>, from: &[u8]) -> Vec<(Bytes, Bytes)> {
 #[test]
 fn an_index_that_claims_gigabytes_is_refused_before_a_block_is_read() {
     let mut index = Vec::new();
-    Place { first: Box::default(), offset: 16, length: u32::MAX }.encode(&mut index);
+    Place { first: &[], offset: 16, length: u32::MAX }.encode(&mut index);
     let index_length = u32::try_from(index.len()).unwrap();
     let footer = Footer { index_at: 16, index_length, meta_length: 0, entries: 1 }.encode(&index, &[]);
     let disk = SimulatedDisk::default();

@@ -7,11 +7,11 @@ use kailash_core::{
 
 use super::{
     block,
-    layout::{self, Footer, Place},
+    layout::{self, END, FOOTER, Footer, Place},
 };
 
 /// How many bytes are written at once, at least.
-const WRITE: usize = 256 << 10;
+const WRITE: usize = 64 << 10;
 
 /// A table that is being written. Nobody takes one for a table that was not finished.
 pub struct TableWriter {
@@ -92,18 +92,21 @@ impl TableWriter {
             entries: self.entries,
         };
         let footer = footer.encode(&self.places, meta);
-        for part in [&self.places[..], meta, &footer] {
+        self.flush()?;
+        self.buffer = std::mem::take(&mut self.places);
+        for part in [meta, &footer[..FOOTER - END.len()], &[0; END.len()]] {
             self.buffer.extend_from_slice(part);
         }
         self.flush()?;
-        self.file.sync().map_err(|error| self.failed(&error))
+        let sealed = self.file.sync().and_then(|()| layout::seal(&*self.file, self.written));
+        sealed.map_err(|error| self.failed(&error))
     }
 
     fn close_block(&mut self) -> Result<()> {
         let offset = self.written + self.buffer.len() as u64;
         block::seal(&mut self.block, offset);
         let length = u32::try_from(self.block.len()).map_err(|_| Error::internal("a block is too long"))?;
-        Place { first: std::mem::take(&mut self.first), offset, length }.encode(&mut self.places);
+        Place { first: &self.first, offset, length }.encode(&mut self.places);
         self.buffer.extend_from_slice(&self.block);
         self.block.clear();
         if self.buffer.len() >= WRITE { self.flush() } else { Ok(()) }

@@ -6,13 +6,13 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http_body_util::{BodyExt, BodyStream, Limited, StreamBody};
 use hyper::body::{Frame, Incoming};
-use kailash_core::{Error, ErrorKind, Result, log::disk_error};
+use kailash_core::{Error, ErrorKind, Result};
 use openraft::raft::SnapshotResponse;
 
 use super::{Body, MAX_MESSAGE, Peer, client::request, frame, unpack, validate};
 use crate::coordinate::{
     raft::{Raft, Snapshot, Types, Vote},
-    store::{MachineStore, SnapshotFile},
+    store::{MachineStore, SnapshotFile, blocking},
 };
 
 /// How many bytes are read and sent at once.
@@ -58,31 +58,13 @@ pub(super) async fn take(
         return Err(Error::invalid("peer.message", "a snapshot does not begin with a vote"));
     }
     let vote: Vote = unpack(&arriving.exactly(length).await?)?;
-    let disk = store.disk();
-    let name = store.incoming()?;
-    let taken = arriving.write(&**disk, &name).await.and_then(|()| {
-        let opened = crate::coordinate::store::blocking(|| SnapshotFile::open(&**disk, &name))?;
-        let meta = opened.meta()?;
-        validate::snapshot(&vote, &meta)?;
-        Ok((meta, opened))
-    });
-    let (meta, snapshot) = match taken {
-        Ok(taken) => taken,
-        Err(error) => {
-            disk.remove(&name).map_err(|failed| disk_error(&failed, "removing half a snapshot"))?;
-            return Err(error);
-        }
-    };
+    let snapshot = arriving.receive(store.clone()).await?;
+    let meta = snapshot.meta()?;
+    validate::snapshot(&vote, &meta)?;
     let install = raft.install_full_snapshot(vote, Snapshot { meta, snapshot });
     let late = |_| Error::new(ErrorKind::Timeout, "peer.timeout", "a snapshot was not taken in time");
     let installed = tokio::time::timeout(INSTALL, install).await.map_err(late)?;
-    let response = installed
-        .map_err(|error| Error::new(ErrorKind::Unavailable, "coordinate.stopped", error.to_string()))?;
-    // Raft ignores a snapshot that is outdated or comes from a former leader. The next start would load it as the newest.
-    if !store.has_installed(&name) {
-        disk.remove(&name).map_err(|failed| disk_error(&failed, "removing an outdated snapshot"))?;
-    }
-    Ok(response)
+    installed.map_err(|error| Error::new(ErrorKind::Unavailable, "coordinate.stopped", error.to_string()))
 }
 
 /// A body as it arrives.
@@ -120,16 +102,12 @@ impl Arriving {
         Ok(bytes.into())
     }
 
-    /// Writes all that is left to the file `name`.
-    async fn write(&mut self, disk: &dyn kailash_core::log::Disk, name: &str) -> Result<()> {
-        use crate::coordinate::store::blocking;
-        let failed = |error| disk_error(&error, &format!("the snapshot {name}"));
-        let file = disk.create(name).map_err(failed)?;
-        let mut end = 0;
+    /// Writes all that is left to a new snapshot file.
+    async fn receive(&mut self, store: MachineStore) -> Result<SnapshotFile> {
+        let mut incoming = blocking(move || store.receive_snapshot()).await?;
         while let Some(piece) = self.next().await? {
-            blocking(|| file.write(end, &piece)).map_err(failed)?;
-            end += piece.len() as u64;
+            incoming = blocking(move || incoming.write(&piece).map(|()| incoming)).await?;
         }
-        blocking(|| file.sync()).map_err(failed)
+        blocking(move || incoming.finish()).await
     }
 }

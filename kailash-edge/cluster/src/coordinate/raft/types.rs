@@ -5,12 +5,15 @@ use std::fmt;
 use bytes::Bytes;
 use kailash_core::{Error, Result, Text};
 use openraft::{StoredMembership as Stored, declare_raft_types, impls::leader_id_adv::LeaderId};
-use serde::{Deserialize, Serialize};
+use serde::{
+    Deserialize, Serialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
 
 use super::RaftRuntime;
 use crate::coordinate::{
     msgpack,
-    state::{Answered, Proposal},
+    state::{Answered, Proposal, Request},
     store::{MachineStore, SnapshotFile},
 };
 
@@ -79,6 +82,23 @@ impl Proposed {
     /// # Errors
     /// Kind `Internal` for bytes that are none.
     pub fn proposal(&self) -> Result<Proposal> {
+        self.decode()
+    }
+
+    /// The request of the proposal, without copying its command.
+    pub(in crate::coordinate) fn request(&self) -> Result<Request> {
+        #[derive(Deserialize)]
+        struct Head {
+            request: Request,
+            #[serde(rename = "at")]
+            _at: IgnoredAny,
+            #[serde(rename = "command")]
+            _command: IgnoredAny,
+        }
+        self.decode().map(|head: Head| head.request)
+    }
+
+    fn decode<T: DeserializeOwned>(&self) -> Result<T> {
         msgpack::decode(&self.0)
             .map_err(|error| Error::internal(format!("a proposal cannot be read: {error}")))
     }

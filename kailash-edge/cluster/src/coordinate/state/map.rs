@@ -95,10 +95,12 @@ fn change<K: Keys>(
         Err(refusal) => return Ok(Err(refusal)),
     };
     let (version, created) = before.map_or((1, turn.index), |before| (before.version + 1, before.created));
-    let entry = Entry { version, created, modified: turn.index, ttl, value };
-    turn.keys.put(Space::Map.key(&key), entry.encode());
+    let entry = Entry { version, created, modified: turn.index, ttl, value }.encode();
+    // The history of changes shares the value with the keys.
+    let value = Encoded(entry.slice(HEAD..));
+    turn.keys.put(Space::Map.key(&key), entry);
     turn.time(Timed::Entry(key.clone()), ttl.map(|ttl| Timer { token: Token(version), renewals: 0, ttl }));
-    turn.tell(What::Put { key, value: entry.value, version });
+    turn.tell(What::Put { key, value, version });
     let Tells { old, new, length } = tells;
     Ok(Ok(Answer::Written { version, old, new, length }))
 }

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use kailash_core::{Text, exec::Token};
 use serde::{Deserialize, Serialize};
 
-use super::{Hlc, requests::Requests};
+use super::{
+    Hlc, Request,
+    requests::{RequestIndex, Requests},
+};
 
 /// What is known besides the keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +31,21 @@ impl Meta {
     #[must_use]
     pub fn timers(&self) -> &BTreeMap<Timed, Timer> {
         &self.timers
+    }
+
+    /// The log index at which `request` was carried out, while its answer is kept.
+    pub(in crate::coordinate) fn index_of(&self, request: Request) -> Option<u64> {
+        self.requests.index_of(request)
+    }
+
+    /// The log indices of all remembered requests. They are not serialized with the rest, whose format 0.1.0 must read.
+    pub(in crate::coordinate) fn request_indices(&self) -> Vec<RequestIndex> {
+        self.requests.indices()
+    }
+
+    /// Takes back what [`Meta::request_indices`] returned.
+    pub(in crate::coordinate) fn restore_request_indices(&mut self, indices: Vec<RequestIndex>) {
+        self.requests.restore_indices(indices);
     }
 }
 

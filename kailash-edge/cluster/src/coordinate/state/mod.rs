@@ -43,3 +43,4 @@ pub(super) use machine::check_name;
 pub use machine::{Effects, Machine};
 pub use map::Entry;
 pub use meta::{Meta, Timed, Timer};
+pub(super) use requests::SETTLED;

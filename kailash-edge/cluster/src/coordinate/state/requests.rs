@@ -11,6 +11,9 @@ const CLIENTS: usize = 1024;
 /// How many answers are kept for one client; a request before them is refused.
 const ANSWERS: usize = 16_384;
 
+/// The code for a request whose answer is no longer kept.
+pub(in crate::coordinate) const SETTLED: &str = "request.settled";
+
 /// The requests of every client.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Requests {
@@ -23,19 +26,52 @@ struct Client {
     last: u64,
     /// The answers to all of its requests before this one are gone.
     settled: u64,
-    answers: BTreeMap<u64, Answered>,
+    answers: BTreeMap<u64, Outcome>,
 }
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+struct Outcome {
+    answered: Answered,
+    /// The log index at which the request was carried out. Snapshots store it apart, and those of 0.1.0 lack it.
+    #[serde(skip)]
+    index: Option<u64>,
+}
+
+/// A client, the number of its request, and the log index at which that was carried out.
+pub(in crate::coordinate) type RequestIndex = (u64, u64, u64);
 
 impl Requests {
     /// What was answered to `request` before; none for a new one.
     pub(super) fn answered(&self, request: Request) -> Option<Answered> {
         let client = self.clients.get(&request.client)?;
         if request.number >= client.settled {
-            return client.answers.get(&request.number).cloned();
+            return client.answers.get(&request.number).map(|outcome| outcome.answered.clone());
         }
         let message =
             "an answer that the client has already, or that was not fetched for long, is asked for again";
-        Some(Err(Refusal::conflict("request.settled", message)))
+        Some(Err(Refusal::conflict(SETTLED, message)))
+    }
+
+    pub(super) fn index_of(&self, request: Request) -> Option<u64> {
+        self.clients.get(&request.client)?.answers.get(&request.number)?.index
+    }
+
+    pub(super) fn indices(&self) -> Vec<RequestIndex> {
+        let all = self.clients.iter().flat_map(|(id, client)| {
+            client.answers.iter().filter_map(|(number, outcome)| Some((*id, *number, outcome.index?)))
+        });
+        all.collect()
+    }
+
+    pub(super) fn restore_indices(&mut self, indices: Vec<RequestIndex>) {
+        for (id, number, index) in indices {
+            if let Some(outcome) =
+                self.clients.get_mut(&id).and_then(|client| client.answers.get_mut(&number))
+            {
+                outcome.index = Some(index);
+            }
+        }
     }
 
     /// Keeps the answer to `request`, whose log index is `index`, and forgets what its client has.
@@ -45,7 +81,7 @@ impl Requests {
         }
         let client = self.clients.entry(request.client).or_default();
         client.last = index;
-        client.answers.insert(request.number, answered.clone());
+        client.answers.insert(request.number, Outcome { answered: answered.clone(), index: Some(index) });
         client.settle(request.settled);
         while client.answers.len() > ANSWERS
             && let Some((number, _)) = client.answers.pop_first()

@@ -374,7 +374,9 @@ proptest! {
         for (at, (client, command)) in commands.into_iter().enumerate() {
             if at == cut {
                 let meta = rmp_serde::to_vec(&parted.machine.meta).unwrap();
+                let indices = parted.machine.meta.request_indices();
                 parted.machine.meta = rmp_serde::from_slice(&meta).unwrap();
+                parted.machine.meta.restore_request_indices(indices);
             }
             let request = Request { client, number: at as u64, settled: at as u64 / 2 };
             let one = whole.request(request, command.clone());

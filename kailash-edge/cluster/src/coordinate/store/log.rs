@@ -1,6 +1,10 @@
 //! The Raft log on a [`SegmentLog`]: record `i` is entry `i`.
 //!
 //! The last entries are in memory as well, those that are not durable yet always: replication reads them there.
+//!
+//! openraft requires that writes become durable in the order of its calls. Appends and truncations share the queue of the log,
+//! and a vote waits until that queue is empty. Only a purge may overtake: a durable snapshot covers its entries, and the appends
+//! ahead of it may be waiting for the room that it frees.
 
 use std::{
     collections::VecDeque,
@@ -11,20 +15,25 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use kailash_core::{
     Error, ErrorKind, Result, Retry,
-    log::{Disk, LogSettings, SegmentLog},
+    log::{Disk, LogSettings, SegmentLog, disk_error},
 };
 use openraft::{
     LogState, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
 };
 
-use super::{Sealed, entry, io as io_error, room::Room};
+use super::{Sealed, backlog::Backlog, entry, io as io_error, room::Room};
 use crate::coordinate::raft::{Entry, LogId, Types, Vote};
 
 /// How many bytes of entries that are durable stay in memory.
 const RECENT: usize = 1 << 20;
+/// How many durable entries stay in memory. A small entry takes twice the size of its record there.
+const RECENT_ENTRIES: usize = 512;
+/// How many bytes may be in flight before the next write waits. The log refuses jobs from 64 MiB on, which would be fatal.
+const MAX_BACKLOG: usize = 32 << 20;
 /// How many bytes of entries are read at once for a follower that lags.
 const BATCH: usize = 1 << 20;
 
@@ -35,6 +44,7 @@ pub struct LogStore(Arc<Inner>);
 struct Inner {
     log: SegmentLog,
     room: Room,
+    backlog: Arc<Backlog>,
     state: Mutex<State>,
 }
 
@@ -83,7 +93,12 @@ impl LogStore {
         };
         let (recent, recent_bytes) = (VecDeque::new(), 0);
         let state = State { vote, vote_file, purged, purged_file, begins, last, recent, recent_bytes };
-        Ok(Self(Arc::new(Inner { log, room: Room::default(), state: Mutex::new(state) })))
+        Ok(Self(Arc::new(Inner {
+            log,
+            room: Room::default(),
+            backlog: Arc::default(),
+            state: Mutex::new(state),
+        })))
     }
 
     /// Whether anything was ever kept here.
@@ -99,7 +114,7 @@ impl LogStore {
         self.0.log.waits_for_room() || self.0.room.is_wanted()
     }
 
-    /// Lets no vote wait for room any more, so that the member can end.
+    /// Fails the writes that wait for room, so that the member can stop.
     pub fn close(&self) {
         self.0.room.close();
     }
@@ -114,6 +129,22 @@ impl LogStore {
 impl Inner {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits for the writer of the log. Fails if the member stops while the writer waits for room.
+    async fn wait_for_writer<T>(&self, written: impl Future<Output = Result<T>>) -> io::Result<T> {
+        tokio::select! {
+            biased;
+            written = written => written.map_err(io_error),
+            () = self.room.closed_while(|| self.log.waits_for_room()) => {
+                Err(io_error(disk_error(&io::ErrorKind::StorageFull.into(), "writing the log")))
+            }
+        }
+    }
+
+    /// Waits until the queue of the log accepts another job.
+    async fn wait_for_queue(&self) -> io::Result<()> {
+        self.wait_for_writer(self.backlog.at_most(MAX_BACKLOG)).await
     }
 
     /// The entries from `from` to `to`, as many as fit into `most` bytes but at least one.
@@ -161,7 +192,7 @@ impl State {
         self.last = entries.last().map_or(self.last, |(entry, _)| Some(entry.log_id));
         self.recent_bytes += entries.iter().map(|(_, size)| size).sum::<usize>();
         self.recent.extend(entries);
-        while self.recent_bytes > RECENT
+        while (self.recent_bytes > RECENT || self.recent.len() > RECENT_ENTRIES)
             && let Some((_, size)) = self.recent.pop_front_if(|(entry, _)| entry.log_id.index < durable)
         {
             self.recent_bytes -= size;
@@ -215,10 +246,13 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        let store = || {
-            let mut state = self.0.lock();
-            state.vote_file.store(vote)?;
-            state.vote = Some(*vote);
+        // openraft takes a saved vote as proof that all earlier entries are durable, and acknowledges them.
+        self.0.wait_for_writer(self.0.backlog.drained()).await?;
+        let (inner, vote) = (Arc::clone(&self.0), *vote);
+        let store = move || {
+            let mut state = inner.lock();
+            state.vote_file.store(&vote)?;
+            state.vote = Some(vote);
             Ok(())
         };
         self.0.room.for_work(store).await.map_err(io_error)
@@ -229,6 +263,7 @@ impl RaftLogStorage<Types> for LogStore {
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
+        self.0.wait_for_queue().await?;
         let mut taken = Vec::new();
         let mut records = Vec::new();
         for entry in entries {
@@ -243,6 +278,8 @@ impl RaftLogStorage<Types> for LogStore {
             drop(self.0.log.restart(first).map_err(io_error)?);
             self.0.lock().begins = first;
         }
+        let (backlog, bytes) = (Arc::clone(&self.0.backlog), records.iter().map(Bytes::len).sum());
+        backlog.add(bytes);
         let answer = Box::new(move |written: Result<u64>| {
             let written = written.and_then(|at| match first {
                 Some(first) if first != at => {
@@ -250,7 +287,8 @@ impl RaftLogStorage<Types> for LogStore {
                 }
                 _ => Ok(()),
             });
-            callback.io_completed(written.map_err(io_error));
+            callback.io_completed(written.clone().map_err(io_error));
+            backlog.complete(bytes, written.err());
         });
         self.0.log.append_with(records, answer).map_err(io_error)?;
         let durable = self.0.log.next();
@@ -259,6 +297,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        self.0.wait_for_queue().await?;
         let from = last.map_or(0, |last| last.index + 1);
         {
             let mut state = self.0.lock();
@@ -266,13 +305,14 @@ impl RaftLogStorage<Types> for LogStore {
             state.last = last.min(state.last).max(state.purged);
         }
         let truncated = self.0.log.truncate(from).map_err(io_error)?;
-        truncated.await.map(drop).map_err(io_error)
+        self.0.wait_for_writer(truncated).await.map(drop)
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        let begins = upto.index + 1;
-        let forget = || {
-            let mut state = self.0.lock();
+        self.0.wait_for_queue().await?;
+        let (inner, begins) = (Arc::clone(&self.0), upto.index + 1);
+        let forget = move || {
+            let mut state = inner.lock();
             state.purged_file.store(&upto)?;
             state.purged = Some(upto);
             state.begins = begins;
@@ -284,6 +324,6 @@ impl RaftLogStorage<Types> for LogStore {
         let ends = self.0.room.for_work(forget).await.map_err(io_error)?;
         let log = &self.0.log;
         let purged = if ends { log.restart(begins) } else { log.purge(begins) }.map_err(io_error)?;
-        purged.await.map(drop).map_err(io_error)
+        self.0.wait_for_writer(purged).await.map(drop)
     }
 }

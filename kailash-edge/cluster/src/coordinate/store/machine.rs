@@ -1,34 +1,32 @@
 //! The state of a member: carries out what is committed, answers reads, makes and takes snapshots.
 
+mod builder;
+
 use std::{
     io,
     sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
-    time::Duration,
 };
 
 use futures_util::{Stream, StreamExt};
 use kailash_core::{Error, Result, log::Disk};
 use openraft::{
-    EntryPayload, RaftSnapshotBuilder,
+    EntryPayload,
     storage::{EntryResponder, RaftStateMachine},
 };
 
+use self::builder::{Builder, retry_while_full};
 use super::{
-    History, SnapshotFile, Touched, blocking, io as io_error,
+    History, SnapshotFile, Touched,
+    incoming::IncomingSnapshot,
+    io as io_error,
     kept::Kept,
     snapshot::{self, About},
 };
-use crate::{
-    coordinate::{
-        SnapshotStatus,
-        raft::{Applied, LogId, Member, Proposed, Snapshot, SnapshotMeta, StoredMembership, Types, watch},
-        state::{Effects, Machine, Timed, Timer},
-    },
-    table::{Changes, Table, TableWriter, merge},
+use crate::coordinate::{
+    SnapshotStatus,
+    raft::{Applied, LogId, Member, Proposed, Snapshot, SnapshotMeta, StoredMembership, Types, watch},
+    state::{Effects, Machine, Timed, Timer},
 };
-
-/// How long until a snapshot for which there was no room is tried again.
-const ROOM: Duration = Duration::from_secs(1);
 
 /// How many keys are read at once to hash them.
 const DIGESTED: usize = 1024;
@@ -47,6 +45,8 @@ struct Inner {
     touched: Mutex<Touched>,
     /// The log index behind the last command that was carried out.
     progress: watch::Sender<u64>,
+    /// Held from choosing the name of a snapshot until its file exists.
+    naming: Mutex<()>,
 }
 
 struct State {
@@ -68,7 +68,8 @@ impl MachineStore {
         let next = state.next();
         let (history, progress) = (Mutex::new(History::beginning_at(next)), watch::Sender::new(next));
         let (times, touched) = (Mutex::default(), Mutex::new(Touched::all()));
-        Ok(Self(Arc::new(Inner { disk, state: RwLock::new(state), history, times, touched, progress })))
+        let (state, naming) = (RwLock::new(state), Mutex::default());
+        Ok(Self(Arc::new(Inner { disk, state, history, times, touched, progress, naming })))
     }
 
     /// Looks at the state as it is on this member.
@@ -155,27 +156,49 @@ impl MachineStore {
         self.0.read().snapshot.as_ref().map(|(_, status)| *status)
     }
 
-    /// Whether the state rests on the snapshot file `name`.
-    pub(in crate::coordinate) fn has_installed(&self, name: &str) -> bool {
-        self.0.read().snapshot.as_ref().is_some_and(|(snapshot, _)| snapshot.name() == name)
-    }
-
-    /// The disk, for snapshots that arrive.
-    pub(in crate::coordinate) fn disk(&self) -> &Arc<dyn Disk> {
-        &self.0.disk
-    }
-
-    /// A name for a snapshot that arrives.
+    /// Creates the file for a snapshot that a leader sends.
     ///
     /// # Errors
     /// Failing storage.
-    pub(in crate::coordinate) fn incoming(&self) -> Result<String> {
-        // What it reaches to is known when it is here: until then it stands behind all others.
-        snapshot::new_name(&*self.0.disk, self.look(|_, last| last.map_or(0, |last| last.index + 1)))
+    pub(in crate::coordinate) fn receive_snapshot(&self) -> Result<IncomingSnapshot> {
+        let next = self.0.read().next();
+        self.0.create_snapshot(next, |name| IncomingSnapshot::create(Arc::clone(&self.0.disk), name))
+    }
+
+    /// Replaces the state by that of `snapshot`.
+    fn install(&self, snapshot: &SnapshotFile) -> Result<()> {
+        let state = State::of(Some(snapshot.clone()))?;
+        snapshot.seal()?;
+        let next = state.next();
+        let replaced = std::mem::replace(&mut *self.0.write(), state).snapshot;
+        *self.history() = History::beginning_at(next);
+        *self.0.touched() = Touched::all();
+        self.0.progress.replace(next);
+        self.0.remove_replaced(replaced, snapshot)
     }
 }
 
 impl Inner {
+    /// Lets `create` make the file of a snapshot, under an unused name for log index `index`.
+    fn create_snapshot<T>(&self, index: u64, create: impl FnOnce(String) -> Result<T>) -> Result<T> {
+        let _naming = self.naming.lock().unwrap_or_else(PoisonError::into_inner);
+        create(snapshot::new_name(&*self.disk, index)?)
+    }
+
+    /// Removes the snapshot that `current` has replaced, and no other: those may be in progress.
+    fn remove_replaced(
+        &self,
+        replaced: Option<(SnapshotFile, SnapshotStatus)>,
+        current: &SnapshotFile,
+    ) -> Result<()> {
+        match replaced {
+            Some((replaced, _)) if replaced.name() != current.name() => {
+                snapshot::remove(&*self.disk, replaced.name())
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn read(&self) -> RwLockReadGuard<'_, State> {
         self.state.read().unwrap_or_else(PoisonError::into_inner)
     }
@@ -196,7 +219,7 @@ impl Inner {
 impl State {
     fn of(snapshot: Option<SnapshotFile>) -> Result<Self> {
         let about = snapshot.as_ref().map_or_else(|| Ok(About::default()), SnapshotFile::about)?;
-        let table = snapshot.as_ref().map(|snapshot| Arc::clone(&snapshot.0));
+        let table = snapshot.as_ref().map(|snapshot| Arc::clone(&snapshot.table));
         let snapshot = snapshot.map(|snapshot| {
             let status = about.status(&snapshot);
             (snapshot, status)
@@ -269,97 +292,17 @@ impl RaftStateMachine<Types> for MachineStore {
             meta: state.machine.meta.clone(),
         };
         let (base, changes) = state.machine.keys.freeze();
-        Builder { store: self.clone(), about, base, changes }
+        Builder { store: self.clone(), about: Arc::new(about), base, changes }
     }
 
     async fn install_snapshot(&mut self, _: &SnapshotMeta, snapshot: SnapshotFile) -> io::Result<()> {
-        let install = || {
-            let name = snapshot.name().to_owned();
-            let state = State::of(Some(snapshot))?;
-            let next = state.next();
-            *self.0.write() = state;
-            *self.history() = History::beginning_at(next);
-            *self.0.touched() = Touched::all();
-            self.0.progress.replace(next);
-            snapshot::keep_only(&*self.0.disk, Some(&name))
-        };
-        blocking(install).map_err(io_error)
+        let store = self.clone();
+        retry_while_full(move || store.install(&snapshot)).await
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let snapshot = self.0.read().snapshot.clone();
         let whole = snapshot.map(|(snapshot, _)| Ok(Snapshot { meta: snapshot.meta()?, snapshot }));
         whole.transpose().map_err(io_error)
-    }
-}
-
-/// A snapshot that is to be written.
-pub struct Builder {
-    store: MachineStore,
-    about: About,
-    base: Option<Arc<Table>>,
-    changes: Arc<Changes>,
-}
-
-impl Builder {
-    /// The snapshot that has arrived meanwhile, if one has. It has more, and the state rests on it.
-    fn overtaken(&self, state: &State) -> Option<SnapshotFile> {
-        let arrived = state.snapshot.as_ref().map(|(snapshot, _)| snapshot.clone());
-        arrived.filter(|_| !state.machine.keys.has_frozen(&self.changes))
-    }
-
-    /// Writes the snapshot and lets the state rest on it.
-    fn build(&self) -> Result<SnapshotFile> {
-        let disk = &*self.store.0.disk;
-        if let Some(arrived) = self.overtaken(&self.store.0.read()) {
-            return Ok(arrived);
-        }
-        let name = snapshot::new_name(disk, self.about.last.map_or(0, |last| last.index))?;
-        let written = TableWriter::create(disk, &name).and_then(|mut writer| {
-            merge(self.base.as_ref(), &self.changes, &mut writer)?;
-            writer.finish(&self.about.encode()?)?;
-            Table::open(disk, &name)
-        });
-        // What went wrong is not looked at before this: the one that arrived may have removed it.
-        let mut state = self.store.0.write();
-        let arrived = self.overtaken(&state);
-        let snapshot = match (arrived, written) {
-            (None, Ok(Some(table))) => SnapshotFile(Arc::new(table)),
-            (arrived, written) => {
-                drop(state);
-                let removed = disk.remove(&name);
-                removed
-                    .map_err(|failed| kailash_core::log::disk_error(&failed, "removing half a snapshot"))?;
-                let failed =
-                    || written.err().unwrap_or_else(|| Error::internal("a snapshot was not written"));
-                return arrived.ok_or_else(failed);
-            }
-        };
-        state.machine.keys.thaw(Arc::clone(&snapshot.0));
-        state.snapshot = Some((snapshot.clone(), self.about.status(&snapshot)));
-        drop(state);
-        snapshot::keep_only(disk, Some(&name))?;
-        Ok(snapshot)
-    }
-}
-
-impl RaftSnapshotBuilder<Types> for Builder {
-    type SnapshotData = SnapshotFile;
-
-    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        loop {
-            match blocking(|| self.build()) {
-                Ok(snapshot) => {
-                    let meta = snapshot.meta().map_err(io_error)?;
-                    return Ok(Snapshot { meta, snapshot });
-                }
-                // The log goes on meanwhile, or waits for room as well.
-                Err(error) if error.code() == "log.full" => {
-                    tracing::warn!(target: "kailash_edge::coordinate::store::machine", %error, "no room for a snapshot of the replicated state");
-                    tokio::time::sleep(ROOM).await;
-                }
-                Err(error) => return Err(io_error(error)),
-            }
-        }
     }
 }

@@ -9,8 +9,10 @@
 //! ```
 //! Nothing that was answered is ever only in memory. Damage is refused when it is found, with a way out.
 
+mod backlog;
 mod entry;
 mod history;
+mod incoming;
 mod kept;
 mod log;
 mod machine;
@@ -22,6 +24,11 @@ mod tests;
 mod timed;
 mod touched;
 
+use kailash_core::{
+    Error, Result,
+    log::{Disk, disk_error},
+};
+
 pub use history::{History, Lost};
 pub use log::LogStore;
 pub use machine::MachineStore;
@@ -31,15 +38,34 @@ pub(in crate::coordinate) use timed::TimedDisk;
 pub use touched::Touched;
 
 /// An error of ours as openraft wants it.
-fn io(error: kailash_core::Error) -> std::io::Error {
+fn io(error: Error) -> std::io::Error {
     std::io::Error::other(error)
 }
 
-/// Does blocking work without keeping the executor's other tasks from running.
-pub(in crate::coordinate) fn blocking<T>(work: impl FnOnce() -> T) -> T {
-    use tokio::runtime::{Handle, RuntimeFlavor};
-    match Handle::try_current().map(|handle| handle.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
-        _ => work(),
+/// Syncs every file. A killed process leaves writes in the page cache, and the next one takes what it reads for durable.
+///
+/// # Errors
+/// Failing storage.
+pub(in crate::coordinate) fn sync_files(disk: &dyn Disk) -> Result<()> {
+    for name in disk.list().map_err(|error| disk_error(&error, "the folder of the cluster"))? {
+        // A file of ours that cannot be opened is reported when it is read.
+        if let Ok(file) = disk.open(&name) {
+            file.sync().map_err(|error| disk_error(&error, &format!("the file {name}")))?;
+        }
     }
+    Ok(())
+}
+
+/// Runs blocking work on the blocking pool; inline on an executor with one thread, as simulations need it.
+///
+/// `block_in_place` would move the worker to another thread each time, and malloc keeps an arena for each of those threads.
+pub(in crate::coordinate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    use tokio::runtime::{Handle, RuntimeFlavor};
+    if !Handle::try_current().is_ok_and(|handle| handle.runtime_flavor() == RuntimeFlavor::MultiThread) {
+        return work();
+    }
+    let done = tokio::task::spawn_blocking(work).await;
+    done.unwrap_or_else(|error| Err(Error::internal(format!("a task of the storage: {error}"))))
 }

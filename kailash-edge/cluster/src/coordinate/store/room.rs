@@ -25,14 +25,25 @@ impl Room {
     ///
     /// # Errors
     /// Those of `work`.
-    pub(super) async fn for_work<T>(&self, mut work: impl FnMut() -> Result<T>) -> Result<T> {
+    pub(super) async fn for_work<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T> + Clone + Send + 'static,
+    ) -> Result<T> {
         loop {
-            let done = blocking(&mut work);
+            let done = blocking(work.clone()).await;
             let is_full = done.as_ref().is_err_and(|error| error.code() == "log.full");
             self.waits.store(is_full, Ordering::Relaxed);
             if !is_full || self.closed.run_until_cancelled(tokio::time::sleep(AGAIN)).await.is_none() {
                 return done;
             }
+        }
+    }
+
+    /// Returns when this is closed and `is_full` says that another write waits for room.
+    pub(super) async fn closed_while(&self, is_full: impl Fn() -> bool) {
+        self.closed.cancelled().await;
+        while !is_full() {
+            tokio::time::sleep(AGAIN).await;
         }
     }
 

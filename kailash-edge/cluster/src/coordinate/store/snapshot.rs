@@ -1,4 +1,7 @@
-//! Snapshots: tables named by the log index they reach to.
+//! Snapshots: tables named by a log index.
+//!
+//! The meta of the table holds two MessagePack records: [`About`], then the log indices of the remembered requests. Version 0.1.0
+//! neither writes nor reads the second.
 
 use std::sync::Arc;
 
@@ -8,6 +11,7 @@ use kailash_core::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::incoming::RemovalGuard;
 use crate::{
     coordinate::{
         SnapshotStatus, msgpack,
@@ -19,7 +23,11 @@ use crate::{
 
 /// A finished snapshot.
 #[derive(Clone)]
-pub struct SnapshotFile(pub(super) Arc<Table>);
+pub struct SnapshotFile {
+    pub(super) table: Arc<Table>,
+    /// Present if a leader sent it: its file is unsealed until it is installed.
+    pub(super) received: Option<Arc<RemovalGuard>>,
+}
 
 /// What a snapshot says beside the keys.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -31,6 +39,22 @@ pub(super) struct About {
 }
 
 impl SnapshotFile {
+    pub(super) fn of(table: Table) -> Self {
+        Self { table: Arc::new(table), received: None }
+    }
+
+    /// Makes a received snapshot one that the next start loads.
+    ///
+    /// # Errors
+    /// Failing storage.
+    pub(super) fn seal(&self) -> Result<()> {
+        if let Some(guard) = &self.received {
+            self.table.seal()?;
+            guard.disarm();
+        }
+        Ok(())
+    }
+
     /// Opens the file `name` and reads all of it.
     ///
     /// # Errors
@@ -38,13 +62,13 @@ impl SnapshotFile {
     pub fn open(disk: &dyn Disk, name: &str) -> Result<Self> {
         let table = Table::open(disk, name)?.ok_or_else(|| unusable(name, "it has no end"))?;
         table.verify()?;
-        Ok(Self(Arc::new(table)))
+        Ok(Self::of(table))
     }
 
     /// The length in bytes.
     #[must_use]
     pub fn size(&self) -> u64 {
-        self.0.size()
+        self.table.size()
     }
 
     /// `length` bytes at `offset`, for those who send it.
@@ -52,7 +76,7 @@ impl SnapshotFile {
     /// # Errors
     /// Failing storage.
     pub fn bytes(&self, offset: u64, length: usize) -> Result<Vec<u8>> {
-        self.0.bytes(offset, length)
+        self.table.bytes(offset, length)
     }
 
     /// What Raft needs to know of it.
@@ -65,11 +89,17 @@ impl SnapshotFile {
     }
 
     pub(super) fn about(&self) -> Result<About> {
-        msgpack::decode(self.0.meta()).map_err(|error| unusable(self.0.name(), &error.to_string()))
+        let unreadable = |error: rmp_serde::decode::Error| unusable(self.name(), &error.to_string());
+        let mut bytes = &self.table.meta()[..];
+        let mut about: About = msgpack::decode_next(&mut bytes).map_err(unreadable)?;
+        if !bytes.is_empty() {
+            about.meta.restore_request_indices(msgpack::decode(bytes).map_err(unreadable)?);
+        }
+        Ok(about)
     }
 
     pub(super) fn name(&self) -> &str {
-        self.0.name()
+        self.table.name()
     }
 }
 
@@ -84,12 +114,14 @@ impl About {
     }
 
     pub(super) fn encode(&self) -> Result<Vec<u8>> {
-        rmp_serde::to_vec(self)
-            .map_err(|error| Error::internal(format!("a snapshot cannot be described: {error}")))
+        let unwritable = |error| Error::internal(format!("a snapshot cannot be described: {error}"));
+        let mut bytes = rmp_serde::to_vec(self).map_err(unwritable)?;
+        rmp_serde::encode::write(&mut bytes, &self.meta.request_indices()).map_err(unwritable)?;
+        Ok(bytes)
     }
 }
 
-fn unusable(name: &str, why: &str) -> Error {
+pub(super) fn unusable(name: &str, why: &str) -> Error {
     let message = format!("the snapshot {name} cannot be used: {why}");
     Error::new(ErrorKind::Internal, "table.damaged", message).with_retry(Retry::Never)
 }
@@ -115,24 +147,32 @@ pub(super) fn new_name(disk: &dyn Disk, index: u64) -> Result<String> {
     Ok(format!("{index:020}-{:04}{SUFFIX}", taken.unwrap_or(0)))
 }
 
-/// Removes all snapshots but the one called `kept`.
+/// Removes the snapshot called `name`.
+pub(super) fn remove(disk: &dyn Disk, name: &str) -> Result<()> {
+    disk.remove(name).map_err(|error| disk_error(&error, &format!("the snapshot {name}")))
+}
+
+/// Removes all snapshots but the one called `kept`. Only at a start: later, others may be in progress.
 pub(super) fn keep_only(disk: &dyn Disk, kept: Option<&str>) -> Result<()> {
     for (_, _, name) in list(disk)?.into_iter().filter(|(_, _, name)| Some(&**name) != kept) {
-        disk.remove(&name).map_err(|error| disk_error(&error, &format!("the snapshot {name}")))?;
+        remove(disk, &name)?;
     }
     Ok(())
 }
 
-/// The newest snapshot that was finished. One that was finished and is damaged is refused.
+/// The finished snapshot that reaches furthest. One that was finished and is damaged is refused.
 ///
 /// # Errors
 /// Code `table.damaged`, `format.newer`, or failing storage.
 pub(super) fn newest(disk: &dyn Disk) -> Result<Option<SnapshotFile>> {
-    for (_, _, name) in list(disk)?.into_iter().rev() {
-        if let Some(table) = Table::open(disk, &name)? {
-            table.verify()?;
-            return Ok(Some(SnapshotFile(Arc::new(table))));
+    // Names do not tell: a received snapshot is named before its content is known.
+    let mut finished = Vec::new();
+    for (_, _, name) in list(disk)? {
+        if let Some(snapshot) = Table::open(disk, &name)?.map(SnapshotFile::of) {
+            finished.push((snapshot.about()?.last, snapshot));
         }
     }
-    Ok(None)
+    let newest = finished.into_iter().max_by_key(|(last, _)| *last).map(|(_, snapshot)| snapshot);
+    newest.iter().try_for_each(|snapshot| snapshot.table.verify())?;
+    Ok(newest)
 }

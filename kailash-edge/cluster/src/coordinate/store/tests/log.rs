@@ -15,15 +15,15 @@ use crate::coordinate::{
     store::LogStore,
 };
 
-async fn open(disk: &SimulatedDisk) -> Result<LogStore> {
+pub(super) async fn open(disk: &SimulatedDisk) -> Result<LogStore> {
     LogStore::open(Arc::new(disk.clone()), 2 << 20).await
 }
 
-fn log_id(index: u64) -> LogId {
+pub(super) fn log_id(index: u64) -> LogId {
     LogId::new(openraft::impls::leader_id_adv::LeaderId { term: 1, node_id: 1 }, index)
 }
 
-fn entry(index: u64, bytes: usize) -> Entry {
+pub(super) fn entry(index: u64, bytes: usize) -> Entry {
     Entry::new(log_id(index), EntryPayload::Normal(Proposed(vec![7; bytes].into())))
 }
 
@@ -31,7 +31,7 @@ async fn append(log: &mut LogStore, from: u64, to: u64, bytes: usize) {
     log.blocking_append((from..to).map(|index| entry(index, bytes))).await.unwrap();
 }
 
-async fn indices(log: &mut LogStore) -> Vec<u64> {
+pub(super) async fn indices(log: &mut LogStore) -> Vec<u64> {
     let entries = log.try_get_log_entries(..).await.unwrap();
     entries.iter().map(|entry| entry.log_id.index).collect()
 }

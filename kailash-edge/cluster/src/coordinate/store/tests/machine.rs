@@ -1,14 +1,14 @@
 //! The state and its snapshots.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::stream;
-use kailash_core::{Value, testing::SimulatedDisk, value};
+use kailash_core::{Value, log::Disk, testing::SimulatedDisk, value};
 use openraft::{EntryPayload, RaftSnapshotBuilder, entry::RaftEntry, storage::RaftStateMachine};
 
 use crate::coordinate::{
-    raft::{Entry, LogId, Proposed},
-    state::{self, Command, Encoded, Expect, Proposal, Request, What},
+    raft::{Entry, LogId, Proposed, StoredMembership},
+    state::{self, Answered, Command, Encoded, Expect, Hlc, Proposal, Request, Timed, Timer, What},
     store::{MachineStore, SnapshotFile},
 };
 
@@ -57,16 +57,76 @@ async fn a_snapshot_holds_the_state_of_its_moment_and_survives() {
     assert_eq!(found.get_current_snapshot().await.unwrap().unwrap().meta, snapshot.meta);
 }
 
+/// The file of a new snapshot of `source`.
+async fn snapshot_bytes(source: &mut MachineStore) -> Vec<u8> {
+    let file = source.get_snapshot_builder().await.build_snapshot().await.unwrap().snapshot;
+    file.bytes(0, usize::try_from(file.size()).unwrap()).unwrap()
+}
+
+/// Lets `store` receive a snapshot, in pieces that split its end mark.
+fn receive(store: &MachineStore, bytes: &[u8]) -> SnapshotFile {
+    let mut incoming = store.receive_snapshot().unwrap();
+    bytes.chunks(3).for_each(|piece| incoming.write(piece).unwrap());
+    incoming.finish().unwrap()
+}
+
 /// Has a snapshot of `source` arrive at `store`.
 async fn send(source: &mut MachineStore, store: &mut MachineStore) {
-    let snapshot = source.get_snapshot_builder().await.build_snapshot().await.unwrap();
-    let bytes = snapshot.snapshot.bytes(0, usize::try_from(snapshot.snapshot.size()).unwrap()).unwrap();
-    let name = store.incoming().unwrap();
-    let file = store.disk().create(&name).unwrap();
-    file.write(0, &bytes).unwrap();
-    file.sync().unwrap();
-    let arrived = SnapshotFile::open(&**store.disk(), &name).unwrap();
-    store.install_snapshot(&snapshot.meta, arrived).await.unwrap();
+    let arrived = receive(store, &snapshot_bytes(source).await);
+    store.install_snapshot(&arrived.meta().unwrap(), arrived).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_received_snapshot_counts_only_once_it_is_installed() {
+    let disk = SimulatedDisk::default();
+    let (mut source, store) = (open(&SimulatedDisk::default()), open(&disk));
+    put(&mut source, 0, "k", value!(1)).await;
+    let received = receive(&store, &snapshot_bytes(&mut source).await);
+    assert_eq!(get(&open(&disk.after_power_loss(1)), "k"), None);
+    drop(received);
+    assert!(disk.list().unwrap().is_empty(), "one that Raft ignores is removed");
+}
+
+#[tokio::test]
+async fn an_outdated_snapshot_under_a_later_name_does_not_replace_the_state() {
+    let disk = SimulatedDisk::default();
+    let mut store = open(&disk);
+    put(&mut store, 0, "k", value!("old")).await;
+    let outdated = snapshot_bytes(&mut store).await;
+    put(&mut store, 1, "k", value!("new")).await;
+    snapshot_bytes(&mut store).await;
+    // Version 0.1.0 leaves this if it crashes before it has removed a snapshot that Raft ignored.
+    disk.create(&format!("{:020}-0000.snap", 2)).unwrap().write(0, &outdated).unwrap();
+    assert_eq!(get(&open(&disk), "k"), Some(value!("new")));
+}
+
+#[tokio::test]
+async fn a_local_snapshot_keeps_the_file_of_one_that_is_about_to_be_installed() {
+    let disk = SimulatedDisk::default();
+    let (mut source, mut store) = (open(&SimulatedDisk::default()), open(&disk));
+    put(&mut store, 0, "k", value!("old")).await;
+    put(&mut source, 5, "k", value!("new")).await;
+    let received = receive(&store, &snapshot_bytes(&mut source).await);
+    snapshot_bytes(&mut store).await;
+    store.install_snapshot(&received.meta().unwrap(), received).await.unwrap();
+    assert_eq!(disk.list().unwrap().len(), 1);
+    assert_eq!(get(&open(&disk.after_power_loss(1)), "k"), Some(value!("new")));
+}
+
+#[tokio::test]
+async fn a_snapshot_keeps_the_indices_of_requests_where_the_first_release_skips_them() {
+    /// The description of a snapshot as 0.1.0 reads it.
+    type Released =
+        (Option<LogId>, StoredMembership, (Hlc, (BTreeMap<u64, Client>,), BTreeMap<Timed, Timer>));
+    type Client = (u64, u64, BTreeMap<u64, Answered>);
+    let disk = SimulatedDisk::default();
+    let mut store = open(&disk);
+    put(&mut store, 7, "k", value!(1)).await;
+    let snapshot = store.get_snapshot_builder().await.build_snapshot().await.unwrap().snapshot;
+    let request = Request { client: 1, number: 7, settled: 0 };
+    assert_eq!(open(&disk).look(|machine, _| machine.meta.index_of(request)), Some(7));
+    let (_, _, (_, (clients,), _)): Released = rmp_serde::from_slice(snapshot.table.meta()).unwrap();
+    assert!(clients[&1].2[&7].is_ok());
 }
 
 #[tokio::test]
@@ -104,10 +164,10 @@ async fn a_snapshot_that_was_not_finished_is_none_and_a_damaged_one_is_refused()
     let mut store = open(&disk);
     put(&mut store, 0, "k", value!(1)).await;
     store.get_snapshot_builder().await.build_snapshot().await.unwrap();
-    let half = store.incoming().unwrap();
-    store.disk().create(&half).unwrap().write(0, b"KLTB").unwrap();
+    let mut half = store.receive_snapshot().unwrap();
+    half.write(b"KLTB and more").unwrap();
     assert_eq!(get(&open(&disk), "k"), Some(value!(1)));
-    let files = kailash_core::log::Disk::list(&disk).unwrap();
+    let files = disk.list().unwrap();
     let [whole] = &files[..] else { panic!("half a snapshot is removed: {files:?}") };
     disk.damage(whole, |bytes| bytes[30] ^= 1).unwrap();
     let error = MachineStore::open(Arc::new(disk.clone())).err().unwrap();

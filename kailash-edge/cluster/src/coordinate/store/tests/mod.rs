@@ -3,6 +3,7 @@
 mod kept;
 mod log;
 mod machine;
+mod ordering;
 mod sealed;
 
 use std::sync::Arc;
@@ -25,7 +26,8 @@ impl StoreBuilder<Types, LogStore, MachineStore> for OnDisk {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+/// The whole storage suite of openraft. Time is paused because it sleeps for a second after each purge.
+#[tokio::test(start_paused = true)]
 async fn log_and_state_keep_the_rules_of_openraft() {
     Suite::test_all(OnDisk).await.unwrap();
 }

@@ -1,0 +1,96 @@
+//! Writing a snapshot of the state while it goes on changing.
+
+use std::{io, sync::Arc, time::Duration};
+
+use kailash_core::{Error, Result};
+use openraft::RaftSnapshotBuilder;
+
+use super::{MachineStore, State};
+use crate::{
+    coordinate::{
+        raft::{Snapshot, Types},
+        store::{
+            SnapshotFile, blocking, io as io_error,
+            snapshot::{self, About},
+        },
+    },
+    table::{Changes, Table, TableWriter, merge},
+};
+
+/// How long until a snapshot for which there was no room is tried again.
+const DISK_FULL_RETRY: Duration = Duration::from_secs(1);
+
+/// A snapshot that is to be written.
+#[derive(Clone)]
+pub struct Builder {
+    pub(super) store: MachineStore,
+    pub(super) about: Arc<About>,
+    pub(super) base: Option<Arc<Table>>,
+    pub(super) changes: Arc<Changes>,
+}
+
+impl Builder {
+    /// The snapshot that has arrived meanwhile, if one has. It has more, and the state rests on it.
+    fn overtaken(&self, state: &State) -> Option<SnapshotFile> {
+        let arrived = state.snapshot.as_ref().map(|(snapshot, _)| snapshot.clone());
+        arrived.filter(|_| !state.machine.keys.has_frozen(&self.changes))
+    }
+
+    /// Writes the snapshot and lets the state rest on it.
+    fn build(&self) -> Result<SnapshotFile> {
+        let (store, disk) = (&self.store.0, &*self.store.0.disk);
+        if let Some(arrived) = self.overtaken(&store.read()) {
+            return Ok(arrived);
+        }
+        let index = self.about.last.map_or(0, |last| last.index);
+        let (writer, name) =
+            store.create_snapshot(index, |name| Ok((TableWriter::create(disk, &name)?, name)))?;
+        let written = self.write(writer).and_then(|()| Table::open(disk, &name));
+        let mut state = store.write();
+        let snapshot = match (self.overtaken(&state), written) {
+            (None, Ok(Some(table))) => SnapshotFile::of(table),
+            (arrived, written) => {
+                drop(state);
+                snapshot::remove(disk, &name)?;
+                let failed =
+                    || written.err().unwrap_or_else(|| Error::internal("a snapshot was not written"));
+                return arrived.ok_or_else(failed);
+            }
+        };
+        state.machine.keys.thaw(Arc::clone(&snapshot.table));
+        let replaced = state.snapshot.replace((snapshot.clone(), self.about.status(&snapshot)));
+        drop(state);
+        store.remove_replaced(replaced, &snapshot)?;
+        Ok(snapshot)
+    }
+
+    fn write(&self, mut writer: TableWriter) -> Result<()> {
+        merge(self.base.as_ref(), &self.changes, &mut writer)?;
+        writer.finish(&self.about.encode()?)
+    }
+}
+
+impl RaftSnapshotBuilder<Types> for Builder {
+    type SnapshotData = SnapshotFile;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        let builder = self.clone();
+        let snapshot = retry_while_full(move || builder.build()).await?;
+        Ok(Snapshot { meta: snapshot.meta().map_err(io_error)?, snapshot })
+    }
+}
+
+/// Runs `write` until the disk has room for it. The log goes on meanwhile, or waits for room as well.
+pub(super) async fn retry_while_full<T: Send + 'static>(
+    write: impl FnOnce() -> Result<T> + Clone + Send + 'static,
+) -> io::Result<T> {
+    loop {
+        match blocking(write.clone()).await {
+            Err(error) if error.code() == "log.full" => {
+                tracing::warn!(target: "kailash_edge::coordinate::store::machine", %error, "no room for a snapshot of the replicated state");
+            }
+            written => return written.map_err(io_error),
+        }
+        tokio::time::sleep(DISK_FULL_RETRY).await;
+    }
+}
