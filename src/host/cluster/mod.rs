@@ -180,7 +180,9 @@ impl Begin {
             self.tasks.spawn(unheard.run_until_cancelled_owned(listening));
         }
         let seeds: Vec<Text> = cluster.join.iter().map(Text::from).collect();
-        if seeds.is_empty() {
+        if seeds.is_empty() && cluster.listen.is_some() {
+            coordinator.found_unless_invited(cluster.bootstrap_wait()).await?;
+        } else if seeds.is_empty() {
             coordinator.found().await?;
         }
         let joining = join(coordinator.clone(), seeds, cluster.voter);
@@ -189,9 +191,10 @@ impl Begin {
     }
 }
 
-/// Joins the cluster of a seed, and tells the others where this member is now.
+/// Joins the cluster of a seed, or without seeds that which has invited this host, and tells the others where this member is now.
 async fn join(coordinator: Coordinator, seeds: Vec<Text>, voter: bool) {
     loop {
+        let seeds = if seeds.is_empty() { coordinator.inviters() } else { seeds.clone() };
         let joined = match seeds.is_empty() {
             false => coordinator.join(&seeds, voter).await.map(drop),
             true => coordinator.announce().await,

@@ -1,6 +1,6 @@
 //! The section of the cluster: what other hosts a host acts with, and what it asks of them.
 
-use std::{net::SocketAddr, path::PathBuf};
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use kailash_core::{Error, ErrorKind, Result};
 use serde::{Deserialize, Serialize};
@@ -22,6 +22,9 @@ pub struct ClusterSection {
     /// How often a leader lets the others hear from it, in milliseconds, from 50 to 400: about as long as the slowest round
     /// trip between members. One that is silent three to five times as long is followed by another. The same for all.
     pub heartbeat_ms: u64,
+    /// How long a host with `listen`, without `join` and with an empty folder waits before it founds a cluster, in milliseconds.
+    /// If members of an existing cluster reach it in that time, it joins them. By default 20 heartbeats, and 2 s at least.
+    pub bootstrap_wait_ms: Option<u64>,
     /// TLS between the members: all have it, or none.
     pub tls: ClusterTlsSection,
 }
@@ -43,12 +46,18 @@ impl Default for ClusterSection {
             join: Vec::new(),
             voter: true,
             heartbeat_ms: 100,
+            bootstrap_wait_ms: None,
             tls: ClusterTlsSection::default(),
         }
     }
 }
 
 impl ClusterSection {
+    /// How long a host waits for an existing cluster before it founds one. The default covers an election and a lost SYN.
+    pub(in crate::host) fn bootstrap_wait(&self) -> Duration {
+        Duration::from_millis(self.bootstrap_wait_ms.unwrap_or(20 * self.heartbeat_ms.max(100)))
+    }
+
     /// Checks that strangers get nothing, and that peers find this host.
     pub(super) fn validate(&self, identity: &IdentitySection) -> Result<()> {
         let is_open = self.listen.is_some_and(|address| !address.ip().is_loopback());

@@ -67,11 +67,18 @@ impl Cluster {
         ];
         if at > 0 {
             all.push(format!("cluster.join={:?}", self.proxies));
+        } else {
+            all.push("cluster.bootstrap_wait_ms=0".to_owned());
         }
         self.proxies.push(proxy);
         all.extend(settings.iter().map(|setting| (*setting).to_owned()));
         self.hosts.push(Host::new(self.root.path(), &name, all, started));
         at
+    }
+
+    /// Gives the first host the default time to be found by an existing cluster, from its next start on.
+    pub(crate) fn restore_bootstrap_wait(&mut self) {
+        self.hosts[0].settings.retain(|setting| !setting.starts_with("cluster.bootstrap_wait_ms="));
     }
 
     /// Starts a host that does not run.

@@ -32,7 +32,9 @@ impl Member {
         let folder = format!("host.data={}", data.path().join(id).display());
         let id = format!("identity.id={id}");
         let basic = [folder.as_str(), id.as_str(), "http.listen=127.0.0.1:0"];
-        let settings = basic.into_iter().chain(settings.iter().map(String::as_str));
+        let listens = settings.iter().any(|setting| setting.starts_with("cluster.listen="));
+        let founds_at_once = listens.then_some("cluster.bootstrap_wait_ms=0");
+        let settings = basic.into_iter().chain(founds_at_once).chain(settings.iter().map(String::as_str));
         let host =
             Arc::new(Host::start(Layers::new().settings(settings).unwrap().config().unwrap()).await.unwrap());
         let listener = Listener::bind(Arc::clone(&host)).await.unwrap();

@@ -15,14 +15,15 @@ use tokio::sync::watch;
 
 use super::{
     RunDriver, Settings,
+    bootstrap::Invitations,
     identity::{Identity, IdentityFile},
     keeper::Keeping,
-    net::{Answering, Ask, ClusterKey, Dial, Known, Local, Network, Peers, Told},
+    net::{Answering, Ask, ClusterId, ClusterKey, Dial, Known, Local, Network, Peers, Told},
     raft::{Member, MemberId, Raft, Types, draw},
     service::CoordinatorService,
     state::Request,
     status::Heard,
-    store::{LogStore, MachineStore, TimedDisk},
+    store::{LogStore, MachineStore, TimedDisk, sync_files},
 };
 
 /// Speaks for a member of a cluster. Clones speak for the same one.
@@ -43,6 +44,7 @@ pub(super) struct Shared {
     identity: Mutex<IdentityFile>,
     pub(super) kept: Keeping,
     pub(super) heard: Heard,
+    pub(super) invitations: Invitations,
     /// Whether each other host is heard, while this member leads.
     pub(super) hearing: watch::Sender<BTreeMap<Text, bool>>,
     /// The runs that this host drives, once others may ask for them.
@@ -73,6 +75,7 @@ impl Coordinator {
     ) -> Result<(Self, CoordinatorService)> {
         settings.validate()?;
         let config = Arc::new(settings.raft()?);
+        sync_files(&*disk)?;
         let identity = IdentityFile::open(Arc::clone(&disk))?;
         let Identity { member, cluster, .. } = identity.get();
         let disk: Arc<dyn Disk> = Arc::new(TimedDisk { disk, observing: settings.observing.clone() });
@@ -80,6 +83,7 @@ impl Coordinator {
         let machine = MachineStore::open(disk)?;
         let key = ClusterKey::of(&settings.token);
         let peers = Peers::new(Local { cluster, member, host: settings.host.clone(), key }, dial);
+        peers.is_at(member, &settings.address);
         let raft = Raft::new(member, config, Network(peers.clone()), log.clone(), machine.clone()).await;
         let raft = raft.map_err(|error| stopped(&error))?;
         let [client, _] = draw()?;
@@ -95,6 +99,7 @@ impl Coordinator {
             identity,
             kept: Keeping::default(),
             heard: Heard::default(),
+            invitations: Invitations::default(),
             hearing: watch::Sender::default(),
             runs: Mutex::default(),
             requests,
@@ -206,6 +211,10 @@ impl Answering for Coordinator {
 
     fn heard(&self, from: &Known) {
         self.0.heard.from(from.member);
+    }
+
+    fn invited(&self, cluster: ClusterId, address: Text) {
+        self.note_invitation(cluster, address);
     }
 
     async fn ask(&self, from: &Known, ask: Ask, parent: Option<TraceParent>) -> Result<Told> {

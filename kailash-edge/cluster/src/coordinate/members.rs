@@ -98,6 +98,7 @@ impl Coordinator {
 
     /// Takes a member in, as the leader: first it learns, then it votes.
     pub(super) async fn admit(&self, id: MemberId, member: Member, voter: bool) -> Result<Told> {
+        self.check_not_second_cluster()?;
         // Whoever asks has proved that it belongs here: it is where it says.
         self.0.peers.is_at(id, &member.address);
         let membership = self.metrics().membership_config;

@@ -8,6 +8,7 @@
 //! `state` is the pure machine, `store` the disk, `net` the peers, `raft` what openraft is told. A cluster of one needs
 //! no configuration and listens nowhere; it grows by members that join.
 
+mod bootstrap;
 mod coordinator;
 mod embedded;
 mod expiry;

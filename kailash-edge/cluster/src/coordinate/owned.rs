@@ -14,6 +14,7 @@ use super::{
     Consistency, Coordinator,
     net::{Ask, Told},
     presence::LIFECYCLE,
+    propose::UNCONFIRMED,
     raft::MemberId,
     state::{Answer, Command, DRIVER, Encoded, Entry, Expect, Fence, GROUP},
 };
@@ -90,7 +91,7 @@ pub enum Owned {
     Elsewhere {
         /// The owner's host.
         owner: Text,
-        /// Why.
+        /// Why, and whether a change may have reached the owner all the same.
         why: Text,
     },
 }
@@ -107,14 +108,20 @@ impl Coordinator {
             let told = if owner == self.member() {
                 self.as_owner(state_id, token, ask.clone()).await
             } else {
-                let ask = Ask::State { state_id: state_id.into(), ask: ask.clone() };
-                match self.0.peers.member(owner).ask(&ask, self.span(), self.0.settings.patience).await {
+                let peer = self.0.peers.member(owner);
+                let elsewhere = |why: Text| Ok(Owned::Elsewhere { owner: self.host_of(owner), why });
+                // Without a connection nothing was sent.
+                if let Err(error) = peer.cluster().await {
+                    return elsewhere(error.message().into());
+                }
+                let request = Ask::State { state_id: state_id.into(), ask: ask.clone() };
+                match peer.ask(&request, self.span(), self.0.settings.patience).await {
                     Ok(Told::State(told)) => Ok(told),
                     Ok(_) => continue,
                     Err(error) if is_unreached(&error) => {
-                        return Ok(Owned::Elsewhere {
-                            owner: self.host_of(owner),
-                            why: error.message().into(),
+                        return elsewhere(match ask {
+                            StateAsk::Get(_) | StateAsk::All => error.message().into(),
+                            _ => format!("{}; {UNCONFIRMED}", error.message()).into(),
                         });
                     }
                     Err(error) => Err(error),
@@ -132,10 +139,23 @@ impl Coordinator {
 
     /// Carries out what another host asks this one for, if this one is the owner.
     pub(super) async fn if_owner(&self, state_id: &str, ask: StateAsk) -> Result<Told> {
-        match self.kept_token(&lease(state_id)) {
+        match self.own_token(&lease(state_id)).await? {
             Some(token) => self.as_owner(state_id, token, ask).await.map(Told::State),
             None => Ok(Told::Leader(None)),
         }
+    }
+
+    /// The token of `lease` if this member holds it. After a restart it does before this process knows.
+    async fn own_token(&self, lease: &Text) -> Result<Option<Token>> {
+        if let Some(token) = self.kept_token(lease) {
+            return Ok(Some(token));
+        }
+        let own = self.member().to_string();
+        let held = self.holder(lease, Consistency::Linearizable).await?.value;
+        if held.is_some_and(|held| *held.holder == *own) {
+            self.stand_for(lease, &own).await?;
+        }
+        Ok(self.kept_token(lease))
     }
 
     /// The owner of a state, which this host becomes if there is none, and the token of its lease.
@@ -192,8 +212,9 @@ impl Coordinator {
 /// How often the ownership may move while something is asked.
 const TRIES: usize = 5;
 
+/// Whether `error` is a failure between members, and not the answer of one.
 pub(super) fn is_unreached(error: &Error) -> bool {
-    matches!(error.code(), "peer.unreachable" | "peer.timeout" | "peer.broken" | "peer.other")
+    error.code().starts_with("peer.")
 }
 
 /// The lease of a state's owner.

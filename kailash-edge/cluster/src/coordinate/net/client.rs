@@ -20,6 +20,7 @@ use super::{
     Ask, Body, Local, MAX_MESSAGE, TRACEPARENT, Told,
     ask::Failed,
     handshake::{ClusterId, Welcome},
+    invitation::Invitation,
     pack, unpack, whole,
 };
 use crate::coordinate::raft::MemberId;
@@ -150,7 +151,8 @@ impl Peer {
     /// Asks for something on behalf of clients, and of the span `parent` if there is one.
     ///
     /// # Errors
-    /// What the peer answers; kind `Unavailable`, code `peer.unreachable`; kind `Timeout`, code `peer.timeout`.
+    /// What the peer answers; kind `Timeout`, code `peer.timeout`; kind `Unavailable` if a member is not reached, or if request
+    /// or response cannot be read.
     pub async fn ask(&self, ask: &Ask, parent: Option<TraceParent>, time: Duration) -> Result<Told> {
         let mut request = request("/ask", whole(pack(ask)?))?;
         if let Some(parent) = parent {
@@ -158,7 +160,8 @@ impl Peer {
             let parent = parent.map_err(|error| Error::internal(format!("a name of a span: {error}")))?;
             request.headers_mut().insert(TRACEPARENT, parent);
         }
-        self.answer(request, time).await
+        let answered = self.answer(request, time).await;
+        answered.map_err(|error| if error.code() == "peer.message" { as_unavailable(&error) } else { error })
     }
 
     /// Asks for an answer.
@@ -246,16 +249,53 @@ impl Peer {
         // It ends with the connection; whoever uses that is told.
         tokio::spawn(async move { drop(driver.await) });
         let local = peers.local();
-        let hello = local.hello()?;
-        let welcome: Welcome = exchange(&mut sender, "/hello", &hello, address).await?;
-        let proof = local.proof(&hello, &welcome)?;
-        if let Some(member) = member.filter(|member| *member != welcome.member) {
-            let message = format!("at {address} is member {}, not {member}", welcome.member);
-            return Err(Error::new(ErrorKind::Conflict, "peer.other", message));
+        let greeted = handshake(&mut sender, &local, member, address).await;
+        if let Err(error) = &greeted
+            && member.is_some()
+            && matches!(error.code(), "peer.no_cluster" | "peer.cluster" | "peer.other")
+            && let Some((cluster, own)) = local.cluster.zip(peers.address(local.member))
+        {
+            let invitation = Invitation::new(&local.key, cluster, own);
+            // The next attempt to connect sends it again. Hosts of version 0.1.0 refuse it.
+            if let Err(error) = exchange::<_, ()>(&mut sender, "/invite", &invitation, address).await {
+                tracing::debug!(target: "kailash_edge::coordinate::net::client", %error, %address, "cannot invite a host");
+            }
         }
-        let () = exchange(&mut sender, "/prove", &proof, address).await?;
-        Ok(Connection { sender, cluster: welcome.cluster })
+        match greeted {
+            Ok(cluster) => Ok(Connection { sender, cluster }),
+            // Whatever answers at its address, the member itself is not reached.
+            Err(error) if member.is_some() => Err(as_unavailable(&error)),
+            Err(error) => Err(error),
+        }
     }
+}
+
+/// Proves to each other that both sides know the token, and checks that the peer is `member`. Returns the peer's cluster.
+async fn handshake(
+    sender: &mut http2::SendRequest<Body>,
+    local: &Local,
+    member: Option<MemberId>,
+    address: &Text,
+) -> Result<ClusterId> {
+    let hello = local.hello()?;
+    let welcome: Welcome = exchange(sender, "/hello", &hello, address).await?;
+    let proof = local.proof(&hello, &welcome)?;
+    if let Some(member) = member.filter(|member| *member != welcome.member) {
+        let message = format!("at {address} is member {}, not {member}", welcome.member);
+        return Err(Error::new(ErrorKind::Unavailable, "peer.other", message));
+    }
+    let () = exchange(sender, "/prove", &proof, address).await?;
+    Ok(welcome.cluster)
+}
+
+/// A failure between members, as clients must see it. It is no refusal: this attempt or an earlier one may have been carried out.
+fn as_unavailable(error: &Error) -> Error {
+    let unavailable = Error::new(ErrorKind::Unavailable, error.code().to_owned(), error.message());
+    match error.hint() {
+        Some(hint) => unavailable.with_hint(hint),
+        None => unavailable,
+    }
+    .with_retry(Retry::Now)
 }
 
 /// One message of the handshake and its answer.

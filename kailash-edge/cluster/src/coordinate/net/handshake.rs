@@ -50,6 +50,12 @@ impl ClusterKey {
         }
         hasher.finalize().into()
     }
+
+    /// The MAC of an invitation to `cluster` from the member at `address`.
+    pub(super) fn invitation_mac(&self, cluster: ClusterId, address: &str) -> [u8; 32] {
+        let message = [b"invite", &cluster.0.to_le_bytes()[..], address.as_bytes()].concat();
+        blake3::keyed_hash(&self.0, &message).into()
+    }
 }
 
 impl std::fmt::Debug for ClusterKey {
@@ -216,14 +222,14 @@ fn check_cluster(own: ClusterId, other: Option<ClusterId>) -> Result<()> {
     }
 }
 
-fn stranger(message: &str) -> Error {
+pub(super) fn stranger(message: &str) -> Error {
     Error::new(ErrorKind::Denied, "peer.token", message)
         .with_retry(Retry::Never)
         .with_hint("all members of a cluster have the same `identity.cluster_token`")
 }
 
 /// Whether both are the same, in a time that does not tell where they differ.
-fn same(one: &[u8; 32], other: &[u8; 32]) -> bool {
+pub(super) fn same(one: &[u8; 32], other: &[u8; 32]) -> bool {
     blake3::Hash::from_bytes(*one) == blake3::Hash::from_bytes(*other)
 }
 

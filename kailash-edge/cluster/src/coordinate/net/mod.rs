@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! POST /hello, /prove     who is it, and does it belong here                   handshake
+//! POST /invite            a member is expected at the receiver's address       invitation
 //! POST /append            entries out, answers in, both as frames of a stream  network
 //! POST /vote, /pre-vote   elections                                            network
 //! POST /transfer          a leader asks its successor to stand                 network
@@ -16,6 +17,7 @@ mod ask;
 mod client;
 mod frame;
 mod handshake;
+mod invitation;
 mod network;
 mod server;
 mod snapshot;

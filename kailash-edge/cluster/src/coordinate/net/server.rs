@@ -12,16 +12,17 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use kailash_core::{Error, ErrorKind, Result, TraceParent};
+use kailash_core::{Error, ErrorKind, Result, Text, TraceParent};
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{
-    Ask, Body, Local, MAX_MESSAGE, TRACEPARENT, Told,
+    Ask, Body, ClusterId, Local, MAX_MESSAGE, TRACEPARENT, Told,
     ask::Failed,
     frame,
     handshake::{Known, Session},
+    invitation::Invitation,
     pack, snapshot, unpack, validate, whole,
 };
 use crate::coordinate::{
@@ -45,6 +46,9 @@ pub trait Answering: Send + Sync + 'static {
 
     /// A peer was heard.
     fn heard(&self, from: &Known);
+
+    /// The member of `cluster` at `address` expects another member here. It has proved that it knows the token.
+    fn invited(&self, _cluster: ClusterId, _address: Text) {}
 
     /// Answers what a peer asks for its clients, on behalf of the span `parent` there, if it names one.
     ///
@@ -120,6 +124,11 @@ async fn route<A: Answering>(
             return told(&welcome);
         }
         "/prove" => return told(&session.prove(&read(body, 4096).await?)?),
+        "/invite" => {
+            let (cluster, address) = read::<Invitation>(body, 4096).await?.verify(&answering.local().key)?;
+            answering.invited(cluster, address);
+            return told(&());
+        }
         _ => {}
     }
     // Nobody gets further who did not prove that it belongs here.

@@ -163,6 +163,8 @@ impl Host {
     pub(in crate::coordinate) async fn cut_short(&mut self) {
         let Some(running) = self.running.take() else { return };
         running.listening.abort();
+        // The address is free only once the task is gone.
+        drop(running.listening.await);
         running.coordinator.stop().await.unwrap();
         running.stop.cancel();
         running.tasks.close();
@@ -173,6 +175,7 @@ impl Host {
     pub(in crate::coordinate) async fn stop(&mut self) {
         let Some(running) = self.running.take() else { return };
         running.listening.abort();
+        drop(running.listening.await);
         running.stop.cancel();
         running.tasks.close();
         running.tasks.wait().await;

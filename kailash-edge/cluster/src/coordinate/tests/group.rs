@@ -157,8 +157,8 @@ async fn a_leader_that_is_cut_off_is_left_for_the_one_that_follows_it() {
     assert!(gap < Duration::from_millis(3 * 1200), "{gap:?}");
     assert_eq!(get(other, "k", Consistency::Linearizable).await, Some(value!(2)));
     let old = cluster.coordinator(leader);
-    assert_eq!(old.propose(put("k", 3)).await.unwrap_err().code(), "coordinate.no_quorum");
-    let read = old.get("k", Consistency::Linearizable).await;
+    let (written, read) = tokio::join!(old.propose(put("k", 3)), old.get("k", Consistency::Linearizable));
+    assert_eq!(written.unwrap_err().code(), "coordinate.no_quorum");
     assert_eq!(
         read.unwrap_err().code(),
         "coordinate.no_quorum",
@@ -174,10 +174,9 @@ async fn without_a_majority_nothing_is_answered_with_success() {
         cluster.hosts[at].stop().await;
     }
     let alone = cluster.coordinator(leader);
-    let error = alone.propose(put("k", value!(1))).await.unwrap_err();
-    assert_eq!(error.code(), "coordinate.no_quorum");
-    let error = alone.get("k", Consistency::Linearizable).await.unwrap_err();
-    assert_eq!(error.code(), "coordinate.no_quorum");
+    let (written, read) = tokio::join!(alone.propose(put("k", 1)), alone.get("k", Consistency::Linearizable));
+    assert_eq!(written.unwrap_err().code(), "coordinate.no_quorum");
+    assert_eq!(read.unwrap_err().code(), "coordinate.no_quorum");
     assert!(alone.get("k", Consistency::StaleOk).await.unwrap().stale);
 }
 
@@ -234,10 +233,9 @@ async fn a_member_that_was_away_while_the_log_was_forgotten_is_given_a_snapshot(
     let away = (leader + 1) % 3;
     cluster.hosts[away].stop().await;
     let large: Text = "x".repeat(4000).into();
-    for n in 0..2500 {
-        cluster
-            .coordinator(leader)
-            .propose(put(&format!("k{}", n % 700), value!([n, (large.clone())])))
+    for first in (0..2500).step_by(50) {
+        let puts = (first..first + 50).map(|n| put(&format!("k{}", n % 700), value!([n, (large.clone())])));
+        futures_util::future::try_join_all(puts.map(|put| cluster.coordinator(leader).propose(put)))
             .await
             .unwrap();
     }

@@ -5,6 +5,8 @@ mod cut;
 mod group;
 mod journals;
 mod leases;
+mod outcomes;
+mod restarts;
 mod standing;
 mod strangers;
 mod watching;

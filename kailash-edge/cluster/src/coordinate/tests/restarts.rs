@@ -1,0 +1,105 @@
+//! Hosts that come back at their address, with their disk or without it.
+
+use std::time::Duration;
+
+use kailash_core::{Value, testing::SimulatedDisk};
+use tokio::time::{sleep, timeout};
+
+use super::{Cluster, cluster::TOKEN};
+use crate::coordinate::{
+    Consistency, Owned, StateAsk, StateTold,
+    state::{Answer, Command, Encoded, Expect},
+};
+
+/// The limit for what must happen.
+const LIMIT: Duration = Duration::from_secs(30);
+
+fn one() -> Encoded {
+    Encoded::of(&Value::Int(1)).unwrap()
+}
+
+fn put() -> Command {
+    Command::Put { key: "k".into(), value: one(), expect: Expect::Any, ttl: None, fence: None }
+}
+
+async fn restart_without_disk(cluster: &mut Cluster, at: usize, token: &str) {
+    cluster.hosts[at].cut_short().await;
+    cluster.hosts[at].disk = SimulatedDisk::default();
+    cluster.hosts[at].start(token).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_host_joins_its_cluster_after_losing_its_disk() {
+    let mut cluster = Cluster::of(3).await;
+    cluster.coordinator(0).propose(put()).await.unwrap();
+    restart_without_disk(&mut cluster, 0, TOKEN).await;
+    let first = cluster.coordinator(0);
+    first.found_unless_invited(LIMIT).await.unwrap();
+    assert_eq!(first.cluster(), None, "it has founded nothing");
+    let joined = first.join(&first.inviters(), true).await.unwrap();
+    assert_eq!(Some(joined), cluster.coordinator(1).cluster());
+    assert!(first.get("k", Consistency::Linearizable).await.unwrap().value.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_invitation_with_another_token_is_ignored() {
+    let mut cluster = Cluster::of(2).await;
+    restart_without_disk(&mut cluster, 1, "another token").await;
+    let (dialed, stranger) = (cluster.hosts[0].dialed(), cluster.coordinator(1));
+    while cluster.hosts[0].dialed() < dialed + 3 {
+        sleep(Duration::from_millis(20)).await;
+    }
+    stranger.found_unless_invited(Duration::from_millis(100)).await.unwrap();
+    assert!(stranger.inviters().is_empty());
+    stranger.propose(put()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_cluster_refuses_requests_once_the_first_reaches_it() {
+    let mut cluster = Cluster::of(3).await;
+    restart_without_disk(&mut cluster, 0, TOKEN).await;
+    // As if the others had been down while it waited.
+    cluster.coordinator(0).found().await.unwrap();
+    let refusal = timeout(LIMIT, async {
+        loop {
+            match cluster.coordinator(0).catch_up().await {
+                Ok(()) => sleep(Duration::from_millis(20)).await,
+                Err(error) => return error,
+            }
+        }
+    });
+    assert_eq!(refusal.await.unwrap().code(), "coordinate.second_cluster");
+    assert_eq!(cluster.coordinator(0).propose(put()).await.unwrap_err().code(), "coordinate.second_cluster");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_reaches_the_next_leader_whoever_answers_at_the_address_of_the_last() {
+    for stranger in ["another member", "another cluster", "another token"] {
+        let mut cluster = Cluster::of(3).await;
+        let leader = cluster.leader().await;
+        let follower = cluster.coordinator((leader + 1) % 3).clone();
+        let token = if stranger == "another token" { stranger } else { TOKEN };
+        restart_without_disk(&mut cluster, leader, token).await;
+        match stranger {
+            "another member" => cluster.coordinator(leader).0.peers.belongs_to(follower.cluster().unwrap()),
+            _ => drop(cluster.coordinator(leader).found().await.unwrap()),
+        }
+        follower.propose(put()).await.unwrap_or_else(|error| panic!("{stranger}: {error}"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_owner_of_a_state_serves_other_hosts_right_after_its_restart() {
+    let mut cluster = Cluster::of(3).await;
+    let leader = cluster.leader().await;
+    let owner = (leader + 1) % 3;
+    let increment = || StateAsk::Increment { key: "n".into(), by: one() };
+    cluster.coordinator(owner).owned("door", increment()).await.unwrap();
+    cluster.hosts[owner].cut_short().await;
+    cluster.hosts[owner].start(TOKEN).await;
+    let served = cluster.coordinator(leader).owned("door", increment()).await.unwrap();
+    let Owned::Served { by, told: StateTold::Changed(Answer::Written { version, .. }) } = served else {
+        panic!("{served:?}");
+    };
+    assert_eq!((by, version), (cluster.coordinator(owner).host(), 2));
+}
