@@ -5,7 +5,9 @@ use std::sync::Arc;
 use kailash_core::{Error, Result, Retry, RunId, RunStatus, node::BoxFuture};
 use kailash_edge::coordinate::RunAsk;
 
-use super::{Ended, Runs, follow, table::Claim, unknown, wake::whatever_becomes_of_the_caller};
+use super::{
+    Ended, Runs, follow, table::Claim, taking::unreached, unknown, wake::whatever_becomes_of_the_caller,
+};
 
 impl Runs {
     /// Asks a run to stop, wherever it is driven, and waits until it has; one that is suspended goes on to be cancelled, or is
@@ -38,6 +40,10 @@ impl Runs {
             // It may have been put aside just before.
             if ended.status.is_end() {
                 return Ok(ended);
+            }
+            // Its end may have reached the journal: another attempt would be refused because of this one.
+            if self.is_lost(run)? {
+                return Err(unreached(format!("this host lost run {run}; it may still be cancelled")));
             }
         }
     }

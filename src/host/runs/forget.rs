@@ -31,6 +31,13 @@ impl Runs {
     /// # Errors
     /// Kind `Missing` for an unknown run; kind `Conflict`, code `run.open`, for one that has not ended.
     pub async fn forget(&self, run: RunId) -> Result<()> {
+        if let Some((_, journals)) = self.in_cluster()
+            && self.head(run)?.ended.is_none()
+        {
+            // Another host may have reported its end just now.
+            journals.catch_up().await?;
+            self.look_at(run, false).await?;
+        }
         if self.head(run)?.ended.is_none() {
             let message = format!("run {run} has not ended");
             return Err(Error::new(ErrorKind::Conflict, "run.open", message).with_hint("cancel it first"));

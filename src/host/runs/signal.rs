@@ -16,6 +16,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use super::{
     Live, Runs, follow,
     table::Claim,
+    taking::unreached,
     wake::{Found, whatever_becomes_of_the_caller},
 };
 
@@ -24,7 +25,7 @@ impl Runs {
     ///
     /// # Errors
     /// Kind `Missing` for an unknown run; kind `Conflict`, code `run.ended`, for one that has ended; kind `Limit` for too
-    /// many signals; kind `Unavailable`, code `run.unreached`, if the host that drives it does not answer.
+    /// many signals; kind `Unavailable`, code `run.unreached`, if the host that drives it does not confirm the signal.
     pub async fn signal(&self, run: RunId, name: Text, value: Value) -> Result<()> {
         let ask = RunAsk::Signal { name: name.clone(), value: Encoded::of(&value)? };
         let runs = self.clone();
@@ -76,7 +77,14 @@ impl Runs {
             };
             match sent {
                 // It is being put aside, or ends: what becomes of it is looked at again.
-                Err(error) if error.code() == "run.over" => drop(follow::end(live.ended).await),
+                Err(error) if error.code() == "run.over" => {
+                    drop(follow::end(live.ended).await);
+                    // An unanswered append may have reached the journal: sending the signal again could deliver it twice.
+                    if self.is_lost(run)? {
+                        let message = format!("this host lost run {run}; the signal may still be delivered");
+                        return Err(unreached(message));
+                    }
+                }
                 other => return other,
             }
         }

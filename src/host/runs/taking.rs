@@ -27,6 +27,10 @@ impl Runs {
     /// Kind `Conflict`, code [`TAKEN_OVER`], if another host does; kind `Unavailable` without a majority.
     pub(super) async fn take_over(&self, run: RunId) -> Result<()> {
         let Some((kept, journals)) = self.in_cluster() else { return Ok(()) };
+        if journals.standing(run)?.is_none() {
+            // The leader confirms a write before this member has applied it.
+            journals.here().await?;
+        }
         let mut standing = journals.standing(run)?.ok_or_else(|| unknown(run))?;
         if !journals.has_quorum() {
             return Err(no_quorum());
@@ -75,7 +79,10 @@ impl Runs {
                 Err(error) if error.code() == TAKEN_OVER => error,
                 done => return done.map(Some),
             };
-            let Some((_, journals)) = self.in_cluster().filter(|_| moves < MOVES) else { return Err(moved) };
+            let Some((_, journals)) = self.in_cluster() else { return Err(moved) };
+            if moves == MOVES {
+                return Err(unreached(format!("run {run} is moving between hosts, and none drives it yet")));
+            }
             match journals.ask(run, ask.clone()).await {
                 Err(error) if error.code() == TAKEN_OVER => {}
                 told => return told.map(|()| None),
@@ -86,6 +93,12 @@ impl Runs {
             self.look_at(run, false).await?;
             tokio::time::sleep(PACE * moves).await;
         }
+    }
+
+    /// Whether the cluster keeps the journal of a run that this host does not drive.
+    pub(super) fn is_lost(&self, run: RunId) -> Result<bool> {
+        let Some((_, journals)) = self.in_cluster() else { return Ok(false) };
+        Ok(journals.standing(run)?.is_some_and(|standing| standing.driver != Driver::Here))
     }
 
     /// Leaves a run to the others that cannot go on here: they may run another release, or have what it needs.
@@ -136,6 +149,8 @@ impl RunDriver for WeakRuns {
         let runs = self.upgrade();
         Box::pin(async move {
             let runs = runs.ok_or_else(stopping)?;
+            // After a restart this host is still the run's driver to the others, and may not have read its journal yet.
+            runs.learn(run).await?;
             // Never handed on: who asks looks again who drives it.
             if runs.is_elsewhere(run) {
                 return Err(taken_over("the run is driven elsewhere by now"));
@@ -146,6 +161,11 @@ impl RunDriver for WeakRuns {
             }
         })
     }
+}
+
+/// The host that drives a run cannot confirm a request now.
+pub(super) fn unreached(message: String) -> Error {
+    Error::new(ErrorKind::Unavailable, "run.unreached", message)
 }
 
 pub(super) fn taken_over(message: &str) -> Error {

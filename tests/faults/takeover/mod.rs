@@ -2,6 +2,7 @@
 //!
 //! Every run that was acknowledged ends once, and what it did to the world was done once, or the run says that nobody knows.
 
+mod restart;
 mod workers;
 mod world;
 

@@ -1,0 +1,60 @@
+//! Requests about a run whose host has restarted and has not read the journals yet.
+
+use std::time::Duration;
+
+use serde_json::{Value as Json, json};
+use tokio::{
+    net::TcpListener,
+    time::{Instant, sleep},
+};
+
+use super::BOUND;
+use crate::harness::{Cluster, Fault, Started};
+
+/// Posts until the response is no 503.
+async fn post(url: &str, body: &Json) -> (u16, String) {
+    let began = Instant::now();
+    loop {
+        let response = reqwest::Client::new().post(url).json(body).send().await.unwrap();
+        let (status, text) = (response.status().as_u16(), response.text().await.unwrap());
+        if status != 503 || began.elapsed() > BOUND {
+            return (status, text);
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn signal_and_cancel_reach_a_run_whose_host_has_just_restarted() {
+    let mut cluster = Cluster::with(3, |_| Started::default(), &["journal.place=cluster"]).await;
+    let leader = cluster.leader().await;
+    let (driver, url) = ((leader + 1) % 3, cluster.hosts[(leader + 2) % 3].url.clone());
+    // It never responds, so the runs stay with their host.
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let request = json!({"url": format!("http://{}", silent.local_addr().unwrap()), "method": "GET", "idempotent": true});
+    let execute = json!({"mode": "async", "workflow": {"name": "waits", "nodes": {
+        "wait": {"type": "SignalWait", "config": {"signal_name": "go"}},
+        "slow": {"type": "HTTPRequest", "config": request},
+    }}});
+    let mut runs = Vec::new();
+    for _ in 0..2 {
+        let (status, text) = post(&format!("{}/execute", cluster.hosts[driver].url), &execute).await;
+        assert_eq!(status, 202, "{text}");
+        let run: Json = serde_json::from_str(&text).unwrap();
+        runs.push(format!("{url}/runs/{}", run["run_id"].as_str().unwrap()));
+    }
+    cluster.hosts[driver].kill().await;
+    // Without the leader it does not learn which entries of its log are committed.
+    cluster.links.set(Fault::CUT, [(driver, leader), (leader, driver)]);
+    cluster.start(driver);
+    cluster.hosts[driver].until("its start", |_| true).await;
+    let (signal, cancel) = (format!("{}/signal", runs[0]), format!("{}/cancel", runs[1]));
+    let (go, nothing) = (json!({"name": "go"}), Json::Null);
+    let mend = async {
+        sleep(Duration::from_millis(500)).await;
+        cluster.links.mend()
+    };
+    let (signalled, cancelled, held_up) = tokio::join!(post(&signal, &go), post(&cancel, &nothing), mend);
+    assert!(held_up > 0, "it was cut off");
+    assert_eq!((signalled.0, cancelled.0), (204, 200), "{signalled:?} {cancelled:?}");
+}
