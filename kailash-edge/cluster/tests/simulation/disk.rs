@@ -1,4 +1,7 @@
 //! The disk of a host as its process sees it: slow, full, failing, or without power from some operation on.
+//!
+//! Writes to the log are late by the delay, while other files are written at once. A power loss keeps any of the unsynced sectors,
+//! so writes are also reordered and cut off.
 
 use std::{
     io,
@@ -48,6 +51,12 @@ struct State {
     delay: AtomicU64,
     /// How many operations are left until the power goes off, and what is drawn then.
     until: AtomicU64,
+    /// Whether only the process ends then: its unsynced writes stay in the page cache.
+    is_kill: AtomicBool,
+    /// How many writes of the log have not begun.
+    late_writes: AtomicU64,
+    /// Whether a vote was written ahead of such a write.
+    vote_overtook: AtomicBool,
     seed: u64,
     left: Mutex<Option<SimulatedDisk>>,
 }
@@ -56,7 +65,19 @@ impl Used {
     pub(crate) fn new(platter: SimulatedDisk, lies: Lies, seed: u64) -> Self {
         let (gone, left) = (AtomicBool::new(false), Mutex::default());
         let (delay, until) = (AtomicU64::new(0), AtomicU64::new(u64::MAX));
-        Self(Arc::new(State { platter, lies, gone, delay, until, seed, left }))
+        let (is_kill, late_writes, vote_overtook) = Default::default();
+        Self(Arc::new(State {
+            platter,
+            lies,
+            gone,
+            delay,
+            until,
+            is_kill,
+            late_writes,
+            vote_overtook,
+            seed,
+            left,
+        }))
     }
 
     /// Lets writing the log take as long.
@@ -66,7 +87,24 @@ impl Used {
 
     /// Lets the power go off at the operation after as many.
     pub(crate) fn power_off_after(&self, operations: u64) {
+        self.0.is_kill.store(false, Ordering::SeqCst);
         self.0.until.store(operations, Ordering::SeqCst);
+    }
+
+    /// Kills the process at the operation after as many.
+    pub(crate) fn kill_after(&self, operations: u64) {
+        self.power_off_after(operations);
+        self.0.is_kill.store(true, Ordering::SeqCst);
+    }
+
+    /// Whether the process ends by [`Used::kill_after`].
+    pub(crate) fn is_kill(&self) -> bool {
+        self.0.is_kill.load(Ordering::SeqCst)
+    }
+
+    /// Whether a vote was written while earlier entries were not.
+    pub(crate) fn vote_overtook(&self) -> bool {
+        self.0.vote_overtook.load(Ordering::SeqCst)
     }
 
     /// Lets the power stay on, whatever was to come.
@@ -95,7 +133,10 @@ impl Used {
         if !state.gone.load(Ordering::SeqCst) {
             match state.until.load(Ordering::SeqCst) {
                 0 => {
-                    let left = state.platter.after_power_loss(state.seed);
+                    let left = match self.is_kill() {
+                        true => state.platter.clone(),
+                        false => state.platter.after_power_loss(state.seed),
+                    };
                     *state.left.lock().unwrap_or_else(PoisonError::into_inner) = Some(left);
                     self.detach();
                 }
@@ -117,7 +158,14 @@ impl Disk for Used {
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         self.touch()?;
+        if name.starts_with("vote.") && self.0.late_writes.load(Ordering::SeqCst) > 0 {
+            self.0.vote_overtook.store(true, Ordering::SeqCst);
+        }
         let file = self.0.platter.create(name)?;
+        // Of a file that was never synced a power loss leaves a prefix or nothing; of any other, sectors in any order.
+        if self.0.seed % 2 == 1 {
+            file.sync()?;
+        }
         Ok(Box::new(UsedFile { disk: self.clone(), lies: self.0.lies.about(name), file }))
     }
 
@@ -135,10 +183,13 @@ impl Disk for Used {
         let state = Arc::clone(&self.0);
         Some(Arc::new(move |after, work| {
             let delay = after + Duration::from_millis(state.delay.load(Ordering::SeqCst));
+            let state = Arc::clone(&state);
+            state.late_writes.fetch_add(1, Ordering::SeqCst);
             tokio::spawn(async move {
                 if !delay.is_zero() {
                     tokio::time::sleep(delay).await;
                 }
+                state.late_writes.fetch_sub(1, Ordering::SeqCst);
                 work();
             });
         }))

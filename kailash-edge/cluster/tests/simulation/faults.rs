@@ -47,9 +47,13 @@ pub(crate) enum Fault {
     Leave,
     /// Another member is asked to lead, and soon another one again.
     HandOver,
+    /// A process is killed between a write and its sync.
+    KillInWrite,
+    /// Writing the log takes longer than an election.
+    StalledDisk,
 }
 
-pub(crate) const ALL: [Fault; 20] = [
+pub(crate) const ALL: [Fault; 22] = [
     Fault::Kill,
     Fault::PowerLoss,
     Fault::PowerLossInWrite,
@@ -70,6 +74,8 @@ pub(crate) const ALL: [Fault; 20] = [
     Fault::Join,
     Fault::Leave,
     Fault::HandOver,
+    Fault::KillInWrite,
+    Fault::StalledDisk,
 ];
 
 /// What is wrong now, and until when.
@@ -113,10 +119,9 @@ impl World {
         let until = self.now + self.dice.from(least, most);
         if let Some(host) = self.begin(fault) {
             self.trace.say(self.now, format_args!("{fault:?} of host {host} until {until}"));
-            if fault != Fault::PowerLossInWrite {
+            // These two are counted when they strike.
+            if !matches!(fault, Fault::PowerLossInWrite | Fault::KillInWrite) {
                 self.tally.add(name(fault), 1);
-            }
-            if fault != Fault::PowerLossInWrite {
                 self.faults.now.push((until, fault, host));
             }
         }
@@ -167,6 +172,14 @@ impl World {
                 let operations = self.dice.below(40);
                 self.hosts[any].process.as_ref()?.disk.power_off_after(operations);
             }
+            Fault::KillInWrite => {
+                let operations = self.dice.below(40);
+                self.hosts[any].process.as_ref()?.disk.kill_after(operations);
+            }
+            Fault::StalledDisk => {
+                let delay = self.dice.from(1_000, 3_000);
+                self.hosts[dear].process.as_ref()?.disk.set_delay(delay);
+            }
             Fault::Isolation => self.block(|a, b| (a == dear) != (b == dear)),
             Fault::Deaf => self.block(|_, b| b == dear),
             Fault::Mute => self.block(|a, _| a == dear),
@@ -200,7 +213,7 @@ impl World {
                 let room = usize::try_from(self.dice.below(3_000)).unwrap_or(0);
                 self.fill(dear, room);
             }
-            Fault::BrokenDisk => self.hosts[any].platter.set_sync_fails(true),
+            Fault::BrokenDisk => self.hosts[any].set_disk_broken(true),
             Fault::ClockJump => {
                 let off = i64::try_from(self.dice.below(7_200_000)).unwrap_or(0) - 3_600_000;
                 self.hosts[any].off.store(off, Ordering::SeqCst);
@@ -214,21 +227,23 @@ impl World {
 
     fn undo(&mut self, fault: Fault, host: usize) {
         match fault {
-            Fault::Kill | Fault::PowerLoss | Fault::PowerLossInWrite => self.restart(host),
+            Fault::Kill | Fault::PowerLoss | Fault::PowerLossInWrite | Fault::KillInWrite => {
+                self.restart(host);
+            }
             Fault::PowerLossOfAll => (0..self.hosts.len()).for_each(|host| self.restart(host)),
             Fault::Isolation | Fault::Split | Fault::Deaf | Fault::Mute | Fault::Bridge => {
                 self.net.block(Vec::new());
             }
             Fault::Loss | Fault::SlowNetwork => self.net.set_weather(self.plan.weather),
             Fault::Pause => self.hosts[host].paused = false,
-            Fault::SlowDisk => {
+            Fault::SlowDisk | Fault::StalledDisk => {
                 if let Some(process) = &self.hosts[host].process {
                     process.disk.set_delay(self.plan.disk);
                 }
             }
             Fault::FullDisk => self.hosts[host].platter.set_capacity(None),
             Fault::BrokenDisk => {
-                self.hosts[host].platter.set_sync_fails(false);
+                self.hosts[host].set_disk_broken(false);
                 // Nobody knows what it wrote: what was not synced is gone with its process.
                 let seed = self.dice.seed();
                 self.end(host, Some(seed));
@@ -258,7 +273,10 @@ fn cuts(fault: Fault) -> bool {
 
 /// Whether a fault strikes any host, the leader no more often than others.
 fn up_only(fault: Fault) -> bool {
-    matches!(fault, Fault::PowerLossInWrite | Fault::BrokenDisk | Fault::ClockJump | Fault::HandOver)
+    matches!(
+        fault,
+        Fault::PowerLossInWrite | Fault::KillInWrite | Fault::BrokenDisk | Fault::ClockJump | Fault::HandOver
+    )
 }
 
 /// What a fault is called where it is counted.
@@ -284,5 +302,7 @@ pub(crate) fn name(fault: Fault) -> &'static str {
         Fault::Join => "fault: host joins",
         Fault::Leave => "fault: member let go",
         Fault::HandOver => "fault: lead handed over",
+        Fault::KillInWrite => "fault: process killed while writing",
+        Fault::StalledDisk => "fault: stalled disk",
     }
 }

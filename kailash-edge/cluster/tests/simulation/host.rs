@@ -35,6 +35,8 @@ pub(crate) struct Host {
     pub(crate) rate: u64,
     /// Since when it does not run, if it is stopped for a while.
     pub(crate) paused: bool,
+    /// Whether syncs were made to fail.
+    pub(crate) is_disk_broken: bool,
     make: Make,
 }
 
@@ -55,7 +57,13 @@ pub(crate) fn address(number: usize) -> Text {
 impl Host {
     pub(crate) fn new(number: usize, rate: u64, make: Make) -> Self {
         let (platter, off) = (SimulatedDisk::default(), Arc::default());
-        Self { number, platter, process: None, off, rate, paused: false, make }
+        Self { number, platter, process: None, off, rate, paused: false, is_disk_broken: false, make }
+    }
+
+    /// Makes syncs fail, or work again.
+    pub(crate) fn set_disk_broken(&mut self, is_broken: bool) {
+        self.platter.set_sync_fails(is_broken);
+        self.is_disk_broken = is_broken;
     }
 
     pub(crate) fn coordinator(&self) -> Option<&Coordinator> {

@@ -61,12 +61,16 @@ impl Plan {
     /// A long life with some kinds of faults, not all: what one of them hides another world shows.
     pub(crate) fn long(seed: u64) -> Self {
         let mut dice = Dice::new(seed ^ 0x5EED);
-        let mut faults: Vec<Fault> = ALL.into_iter().filter(|fault| *fault != Fault::HandOver).collect();
+        let later = [Fault::HandOver, Fault::KillInWrite, Fault::StalledDisk];
+        let mut faults: Vec<Fault> = ALL.into_iter().filter(|fault| !later.contains(fault)).collect();
         dice.shuffle(&mut faults);
         faults.truncate(usize::try_from(dice.from(3, 9)).unwrap_or(3));
-        // Not drawn like the others, so that seeds from before there was this one are still the same worlds.
+        // Not drawn like the others, so that older seeds keep their faults.
         if seed.is_multiple_of(3) {
             faults.push(Fault::HandOver);
+        }
+        if seed % 5 == 4 {
+            faults.extend([Fault::KillInWrite, Fault::StalledDisk]);
         }
         Self::of(&mut dice, faults, None)
     }

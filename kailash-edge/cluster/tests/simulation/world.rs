@@ -7,7 +7,7 @@ use crate::{
     clients::Clients,
     dice::Dice,
     faults::{self, Fault, Faults},
-    host::{Asked, Host, address},
+    host::{Asked, Host, Process, address},
     net::Net,
     oracle::{Violation, leases::Leases, logs::Logs, resource::Resource, watching::Watching, writes::Writes},
     plan::{Mutant, Plan},
@@ -135,8 +135,10 @@ impl World {
             }
             Err(error) => {
                 self.trace.say(self.now, format_args!("host {host} does not begin: {error}"));
-                // For want of room it may: it is tried again when there is some.
-                if error.code() != "log.full" {
+                // On a full or broken disk it may: it is tried again when that is over.
+                if error.code() != "log.full"
+                    && !(error.code() == "log.io" && self.hosts[host].is_disk_broken)
+                {
                     self.wrong = Some(format!("host {host} does not begin: {error}"));
                 }
             }
@@ -186,10 +188,15 @@ impl World {
             host.run_until(self.now);
         }
         for host in 0..self.hosts.len() {
-            if self.hosts[host].process.as_ref().is_some_and(|process| process.disk.is_off()) {
-                self.trace.say(self.now, format_args!("host {host} loses its power while it writes"));
-                self.tally.add(faults::name(Fault::PowerLossInWrite), 1);
-                self.end(host, Some(0));
+            let Some(Process { disk, .. }) = &self.hosts[host].process else { continue };
+            if disk.vote_overtook() {
+                return Err(format!("host {host} wrote a vote ahead of earlier entries"));
+            }
+            if disk.is_off() {
+                let fault = if disk.is_kill() { Fault::KillInWrite } else { Fault::PowerLossInWrite };
+                self.trace.say(self.now, format_args!("{fault:?} strikes host {host}"));
+                self.tally.add(faults::name(fault), 1);
+                self.end(host, (fault == Fault::PowerLossInWrite).then_some(0));
                 self.tripped(host);
             }
         }

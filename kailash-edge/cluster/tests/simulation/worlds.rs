@@ -13,7 +13,7 @@ use crate::{
 /// everything that follows from one.
 const SHORT: u64 = 7;
 
-/// Seeds of long worlds in which something was wrong that is mended: they are always tried.
+/// Seeds of long worlds in which something was wrong that is mended.
 const MENDED: &[u64] = &[5, 7, 23, 952, 2086, 2096];
 
 /// How many of a hundred worlds may be too much disturbed to say anything.
@@ -84,7 +84,6 @@ fn whatever_goes_wrong_what_was_told_is_true() {
         tally.merge(&try_long(number("KAILASH_SEED").unwrap_or(1), seeds, seconds));
     } else {
         (0..SHORT).for_each(|seed| tally.merge(&try_world(seed, Plan::short(seed))));
-        MENDED.iter().for_each(|seed| tally.merge(&try_world(*seed, Plan::long(*seed))));
     }
     println!("{tally}");
     // One world, or few of them, are asked for to look at them.
@@ -93,6 +92,14 @@ fn whatever_goes_wrong_what_was_told_is_true() {
     }
     if tally.of("worlds") >= 100 {
         check_coverage(&tally);
+    }
+}
+
+#[test]
+#[ignore = "takes a minute; tests/soak runs it"]
+fn worlds_that_once_failed_pass() {
+    for seed in MENDED {
+        try_world(*seed, Plan::long(*seed));
     }
 }
 

@@ -37,6 +37,9 @@ impl Clients {
         );
         match (waiting.note, told) {
             (Note::Map { place, key, mark }, Some(told)) => {
+                if let (Some(mark), Ok(Answer::Carried(carried))) = (mark, &told) {
+                    world.writes.answered_with_index(mark, carried.index);
+                }
                 if let Some(told) = as_told(told)? {
                     match (mark, &told) {
                         (Some(mark), Told::Refused) => world.writes.refused(mark),

@@ -25,6 +25,8 @@ use crate::{
 pub(super) struct TestMember {
     pub(super) coordinator: Coordinator,
     pub(super) disk: SimulatedDisk,
+    /// The disk as this process uses it.
+    pub(super) process_disk: Used,
 }
 
 impl TestMember {
@@ -42,12 +44,18 @@ impl TestMember {
     }
 
     pub(super) async fn open(disk: SimulatedDisk, dial: Dial) -> Self {
+        Self::with_seed(disk, dial, 0).await
+    }
+
+    /// `seed` decides what a power loss leaves.
+    pub(super) async fn with_seed(disk: SimulatedDisk, dial: Dial, seed: u64) -> Self {
         let settings = Settings { address: "member".into(), token: TOKEN.to_owned(), ..Settings::default() };
-        let used = Arc::new(Used::new(disk.clone(), Lies::Never, 0));
+        let process_disk = Used::new(disk.clone(), Lies::Never, seed);
+        let used = Arc::new(process_disk.clone());
         let opened = Coordinator::open(used, settings, dial, Arc::new(HostClock::new(Arc::default()))).await;
         let (coordinator, service) = opened.expect("the member starts from its disk");
         tokio::spawn(service.run(CancellationToken::new()));
-        Self { coordinator, disk }
+        Self { coordinator, disk, process_disk }
     }
 
     /// Stops the member and starts it from its disk.
@@ -83,7 +91,7 @@ impl TestMember {
 }
 
 /// Refuses every address.
-fn no_dial() -> Dial {
+pub(super) fn no_dial() -> Dial {
     Arc::new(|_| Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) }))
 }
 

@@ -7,6 +7,7 @@
 //! No case may panic, stop a member or exceed the memory limit. Members dial only in memory, so an address in a mutated message
 //! reaches nothing.
 
+mod crashes;
 mod findings;
 mod handshake;
 mod member;

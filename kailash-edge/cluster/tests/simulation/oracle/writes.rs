@@ -16,6 +16,8 @@ pub(crate) struct Mark(pub(crate) u64);
 pub(crate) struct Writes {
     tried: BTreeMap<Mark, Text>,
     answered: BTreeSet<Mark>,
+    /// The log indices that answers named.
+    indices: BTreeMap<Mark, u64>,
     /// Those that were refused, which changed nothing.
     refused: BTreeSet<Mark>,
     /// The events that were answered, by group and id, with their places.
@@ -29,6 +31,10 @@ impl Writes {
 
     pub(crate) fn answered(&mut self, mark: Mark) {
         self.answered.insert(mark);
+    }
+
+    pub(crate) fn answered_with_index(&mut self, mark: Mark, index: u64) {
+        self.indices.insert(mark, index);
     }
 
     pub(crate) fn refused(&mut self, mark: Mark) {
@@ -63,6 +69,12 @@ impl Writes {
                         && self.tried.get(&mark) == Some(key)
                     {
                         *seen.entry(mark).or_default() += 1;
+                        if let Some(index) = self.indices.get(&mark).filter(|index| **index != change.index) {
+                            return Err(format!(
+                                "{mark:?} happened at {}, its answer says {index}",
+                                change.index
+                            ));
+                        }
                     }
                 }
                 What::Ordered { group, id, place, .. } => {
