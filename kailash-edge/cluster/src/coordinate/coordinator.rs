@@ -24,6 +24,7 @@ use super::{
     state::Request,
     status::Heard,
     store::{LogStore, MachineStore, TimedDisk, sync_files},
+    time::{ClusterClock, TimeReport, Times},
 };
 
 /// Speaks for a member of a cluster. Clones speak for the same one.
@@ -37,6 +38,7 @@ pub struct Coordinator(
 pub(super) struct Shared {
     pub(super) settings: Settings,
     pub(super) clock: Arc<dyn Clock>,
+    pub(super) time: ClusterClock,
     pub(super) peers: Peers,
     pub(super) raft: Raft,
     pub(super) log: LogStore,
@@ -89,9 +91,12 @@ impl Coordinator {
         let [client, _] = draw()?;
         let requests = Requests { client: client.max(1), next: AtomicU64::new(1), open: Mutex::default() };
         let identity = Mutex::new(identity);
+        let steady = clock.now().unix_micros().saturating_add(settings.steady_skew_micros);
+        let time = ClusterClock::new(clock.monotonic(), steady);
         let shared = Shared {
             settings,
             clock,
+            time,
             peers,
             raft,
             log,
@@ -215,6 +220,10 @@ impl Answering for Coordinator {
 
     fn invited(&self, cluster: ClusterId, address: Text) {
         self.note_invitation(cluster, address);
+    }
+
+    fn exchange_time(&self, from: &Known, report: TimeReport) -> Option<Times> {
+        self.answer_time(from.member, report)
     }
 
     async fn ask(&self, from: &Known, ask: Ask, parent: Option<TraceParent>) -> Result<Told> {

@@ -35,6 +35,7 @@ mod status;
 pub mod store;
 #[cfg(test)]
 mod tests;
+mod time;
 mod traced;
 mod watching;
 
@@ -50,4 +51,5 @@ pub use service::CoordinatorService;
 pub use settings::{Compaction, Settings};
 pub use status::{MemberStatus, Role, SnapshotStatus, Status};
 pub use store::Touched;
+pub use time::{ClusterTime, TimeReport, Times};
 pub use watching::Watch;

@@ -53,7 +53,7 @@ impl Coordinator {
     /// [`Coordinator::propose`] with a largest size of its own, in bytes.
     pub(super) async fn propose_within(&self, most: usize, command: Command) -> Result<Carried> {
         let numbered = self.request();
-        let at = u64::try_from(self.0.clock.now().unix_millis()).unwrap_or_default();
+        let at = self.proposal_millis();
         let proposed = Proposed::of(&Proposal { request: numbered.request, at, command })?;
         let bytes = proposed.0.len();
         if bytes > most {
@@ -84,7 +84,7 @@ impl Coordinator {
     /// Proposes the end of what was not renewed in time, if this member still has the same `lead`. Whoever leads next begins
     /// all times anew, and must not be told what was over here.
     pub(super) fn end_as_leader(&self, lead: Lead, command: Command) {
-        let at = u64::try_from(self.0.clock.now().unix_millis()).unwrap_or_default();
+        let at = self.proposal_millis();
         // Carried out twice it does nothing: no answer needs to be kept.
         let proposed = Proposed::of(&Proposal { request: Request::ANY, at, command });
         let raft = self.0.raft.clone();

@@ -7,7 +7,7 @@ use tokio::{
     sync::watch,
     time::{MissedTickBehavior, timeout},
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
     Coordinator, Role,
@@ -71,6 +71,8 @@ impl CoordinatorService {
                 }
             }
         }));
+        let synchronizing = tokio::spawn(self.coordinator.clone().synchronize_time());
+        let _synchronizing = AbortOnDropHandle::new(synchronizing);
         // Who is silent is to be noticed in time, however short that is.
         let look = LOOK.min(shared.settings.silence() / 2);
         loop {

@@ -32,6 +32,9 @@ pub struct Settings {
     pub lifecycle: Option<watch::Receiver<Lifecycle>>,
     /// When the log gives way to a snapshot.
     pub compaction: Compaction,
+    /// How far the cluster's [steady time](super::ClusterTime::steady) is probably ahead of the wall clock, in microseconds.
+    /// It counts only when all members start at once.
+    pub steady_skew_micros: i64,
 }
 
 /// When the log gives way to a snapshot, and how much of it stays.
@@ -67,6 +70,7 @@ impl Default for Settings {
             observing: Observing::default(),
             lifecycle: None,
             compaction: Compaction::default(),
+            steady_skew_micros: 0,
         }
     }
 }

@@ -168,7 +168,7 @@ impl Peer {
     ///
     /// # Errors
     /// What the peer answers; kind `Unavailable`, code `peer.unreachable`; kind `Timeout`, code `peer.timeout`.
-    pub(super) async fn call<A, T>(&self, path: &str, asked: &A, time: Duration) -> Result<T>
+    pub(in crate::coordinate) async fn call<A, T>(&self, path: &str, asked: &A, time: Duration) -> Result<T>
     where
         A: Serialize + Sync,
         T: DeserializeOwned,

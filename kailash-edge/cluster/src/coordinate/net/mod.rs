@@ -8,6 +8,7 @@
 //! POST /vote, /pre-vote   elections                                            network
 //! POST /transfer          a leader asks its successor to stand                 network
 //! POST /snapshot          the file of a snapshot                               snapshot
+//! POST /time              a follower's clock for the cluster time              time
 //! POST /ask               what clients want, passed on to the leader           ask
 //! ```
 //! Messages are MessagePack. Whatever comes from outside has a limit. `/ask` may name the span that it is asked on behalf

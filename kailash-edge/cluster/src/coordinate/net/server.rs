@@ -26,6 +26,7 @@ use super::{
     pack, snapshot, unpack, validate, whole,
 };
 use crate::coordinate::{
+    TimeReport, Times,
     raft::{Raft, Types},
     store::MachineStore,
 };
@@ -49,6 +50,11 @@ pub trait Answering: Send + Sync + 'static {
 
     /// The member of `cluster` at `address` expects another member here. It has proved that it knows the token.
     fn invited(&self, _cluster: ClusterId, _address: Text) {}
+
+    /// Takes the report of a peer's clock, and returns the cluster time if it is known here.
+    fn exchange_time(&self, _from: &Known, _report: TimeReport) -> Option<Times> {
+        None
+    }
 
     /// Answers what a peer asks for its clients, on behalf of the span `parent` there, if it names one.
     ///
@@ -173,6 +179,7 @@ async fn route<A: Answering>(
             validate::leader(request.from_leader(), request.last_log_id())?;
             within(raft.handle_transfer_leader(request)).await
         }
+        "/time" => told(&answering.exchange_time(peer, read(body, 4096).await?)),
         "/snapshot" => told(&snapshot::take(&raft, &store, body).await?),
         _ => Err(unknown()),
     }

@@ -10,7 +10,7 @@ use super::{Encoded, Journaling};
 pub struct Proposal {
     /// Which request it is, so that one that is sent twice is carried out once.
     pub request: Request,
-    /// The wall clock of who asks, in milliseconds since 1970-01-01T00:00:00Z.
+    /// The cluster time at the proposer, in milliseconds since 1970-01-01T00:00:00Z.
     pub at: u64,
     /// What is asked for.
     pub command: Command,

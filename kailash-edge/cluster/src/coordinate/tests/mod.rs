@@ -9,6 +9,7 @@ mod outcomes;
 mod restarts;
 mod standing;
 mod strangers;
+mod time;
 mod watching;
 
 pub(super) use cluster::{Cluster, Host};
