@@ -31,8 +31,8 @@ pub use flow::{RedisListener, RedisSockets};
 pub use journal::{End, Fate, Happened, Journal, Past, Salvaged, Summary, Tail, Wait};
 pub use plan::Plan;
 pub use run::{
-    Events, Hook, Keep, NodeError, NodeStatus, Outcome, Permit, Prepared, Readiness, Results, RunControl,
-    RunError, RunHandle, Settings, Start, Unfinished,
+    ClockReading, Events, Hook, Keep, NodeError, NodeStatus, Outcome, Permit, Prepared, Readiness, Results,
+    RunControl, RunError, RunHandle, Settings, Start, SteadyTime, TimerClock, Unfinished,
 };
 #[cfg(feature = "parallel")]
 pub use runtime::ParallelRuntime;

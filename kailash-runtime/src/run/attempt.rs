@@ -41,23 +41,28 @@ pub(crate) async fn attempts(run: Arc<Run>, ready: Ready) -> Result<Outcome> {
         let last = options.retry.as_ref().is_none_or(|retry| attempt >= retry.max_attempts);
         let before = suspended.take();
         let timeout = options.timeout();
-        let started = run.shared.clock.now();
+        let started = run.shared.clock.monotonic();
         let outcome = match timeout {
             Some(limit) if before.is_some() && inputs.woken().is_none() => Err(timed_out(limit)),
             _ => one(&run, planned, options, unit, attempt, inputs.clone()).await,
         };
         let error = match outcome {
-            Ok(outcome) => {
+            Ok(mut outcome) => {
                 breaker.record(true);
-                if let Outcome::Suspend(_) = outcome {
+                if let Outcome::Suspend(wake) = &mut outcome {
+                    let mut state = run.lock();
+                    let now = run.start_wait(&mut state, before.is_some());
+                    now.to_steady(wake);
                     // The limit counts from the beginning of the attempt, however often it is suspended.
+                    let elapsed = run.shared.clock.monotonic().saturating_since(started);
                     let deadline = match before {
                         Some(before) => before.deadline,
-                        None => timeout.map(|limit| started.after(limit)),
+                        None => timeout.map(|limit| now.steady.after(limit.saturating_sub(elapsed))),
                     };
                     inputs.take_woken();
                     let suspended = Some(Box::new(SuspendedAttempt { attempt, deadline }));
-                    run.keep(Ready { unit, scope, inputs, suspended });
+                    // Until its wish to be suspended lands.
+                    state.kept.insert(unit, Ready { unit, scope, inputs, suspended });
                 }
                 return Ok(outcome);
             }

@@ -67,6 +67,8 @@ pub(super) struct State {
     pub(super) failed_members: HashMap<UnitKey, UnitKey>,
     /// The units that wait for time or a signal.
     pub(super) asleep: Asleep,
+    /// The time of their waits, unless the settings have a timer clock.
+    pub(super) steady: super::SteadyTime,
     /// The inputs of units that asked to be suspended and have not landed.
     pub(super) kept: HashMap<UnitKey, Ready>,
     /// When nested workflows began; kept only while somebody listens.
@@ -126,6 +128,7 @@ impl Run {
             opened: HashMap::new(),
             cycle_starts: HashMap::new(),
             asleep: Asleep::new(signals),
+            steady: super::SteadyTime::default(),
             kept: HashMap::new(),
             scribe,
             carrier: None,

@@ -298,7 +298,8 @@ impl Over<'_> {
             Err(error) => return Err(RunError::Lost { run: id, error }),
             Ok(()) => {}
         }
-        self.tell(What::RunSuspended { until: wait.until, signals: wait.signals.clone() });
+        let until = wait.until.map(|until| self.run.timer_now(&mut self.run.lock()).to_wall(until));
+        self.tell(What::RunSuspended { until, signals: wait.signals.clone() });
         Err(RunError::Suspended { run: id, wait })
     }
 

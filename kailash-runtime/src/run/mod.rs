@@ -23,6 +23,7 @@ mod start;
 mod stream_warnings;
 mod suspending;
 mod telling;
+mod timer_clock;
 mod warming;
 
 pub(crate) use attempt::{chance, timed_out};
@@ -42,5 +43,6 @@ pub use results::{NodeStatus, Results};
 pub use settings::{Keep, Settings};
 pub use start::{Permit, Start};
 pub(crate) use stream_warnings::report_end;
+pub use timer_clock::{ClockReading, SteadyTime, TimerClock};
 pub use warming::Readiness;
 pub(crate) use warming::warm;

@@ -7,7 +7,7 @@ use kailash_core::{
     exec::{Clock, FailurePolicy, SystemClock},
 };
 
-use super::events::Hook;
+use super::{TimerClock, events::Hook};
 use crate::{journal::Journal, trace::Tracer};
 
 /// Which outputs outlive their last reader.
@@ -45,6 +45,10 @@ pub struct Settings {
     pub tracer: Option<Arc<dyn Tracer>>,
     /// The time.
     pub clock: Arc<dyn Clock>,
+    /// The time of waits, for runs that keep their deadlines from one process to the next. Journals and
+    /// [`RunError::Suspended`](crate::RunError::Suspended) have deadlines in its steady time. Without it a run ignores the
+    /// jumps of `clock` while it waits in this process.
+    pub timer_clock: Option<Arc<dyn TimerClock>>,
     /// Where runs keep what they have done, so that they can be resumed after a crash; none keeps nothing.
     pub journal: Option<Journal>,
     /// Whether a run in which nothing is left to do but wait for time or a signal ends with
@@ -66,6 +70,7 @@ impl Default for Settings {
             hooks: Vec::new(),
             tracer: None,
             clock: Arc::new(SystemClock::default()),
+            timer_clock: None,
             journal: None,
             park: false,
         }

@@ -8,19 +8,34 @@ use kailash_core::{
     node::{UnitKey, Wake, Woken},
 };
 
-use super::{Run, body, drive::State};
+use super::{ClockReading, Run, SteadyTime, body, drive::State};
 use crate::{
     journal::{Scribe, Wait},
     schedule::Ready,
 };
 
-/// The longest time between two looks at the clock, which somebody may set.
+/// The longest time between two readings of the timer clock, which its owner may correct.
 const NAP: Duration = Duration::from_secs(60);
 
 impl Run {
-    /// Keeps what a unit needs to be run again, until its wish to be suspended lands.
-    pub(super) fn keep(&self, ready: Ready) {
-        self.lock().kept.insert(ready.unit, ready);
+    /// The time that waits are measured with.
+    pub(super) fn timer_now(&self, state: &mut State) -> ClockReading {
+        match &self.engine.settings.timer_clock {
+            Some(clock) => clock.read(),
+            None => state.steady.read(&*self.shared.clock),
+        }
+    }
+
+    /// The same for a wait that starts now, of an attempt that `has_waited` before or not.
+    pub(super) fn start_wait(&self, state: &mut State, has_waited: bool) -> ClockReading {
+        if let Some(clock) = &self.engine.settings.timer_clock {
+            return clock.start_wait();
+        }
+        // The process that resumes this run knows no earlier jumps, so they are dropped once no deadline depends on them.
+        if !has_waited && state.asleep.is_empty() && state.kept.is_empty() {
+            state.steady = SteadyTime::default();
+        }
+        self.timer_now(state)
     }
 
     /// Lets a unit wait.
@@ -36,7 +51,8 @@ impl Run {
         if state.asleep.is_empty() {
             return;
         }
-        for (ready, woken) in state.asleep.rouse(self.shared.clock.now()) {
+        let now = self.timer_now(state).steady;
+        for (ready, woken) in state.asleep.rouse(now) {
             match woken {
                 _ if !state.schedule.is_live(ready.unit) => {}
                 Some(woken) => self.wake_up(state, ready, woken),
@@ -60,9 +76,9 @@ impl Run {
     }
 
     /// How long nobody need look at the clock for those who sleep.
-    pub(super) fn nap(&self, state: &State) -> Option<Duration> {
+    pub(super) fn nap(&self, state: &mut State) -> Option<Duration> {
         // A little longer, so that the time has come for certain.
-        let left = state.asleep.next()?.saturating_since(self.shared.clock.now());
+        let left = state.asleep.next()?.saturating_since(self.timer_now(state).steady);
         Some(NAP.min(left + Duration::from_millis(1)))
     }
 
@@ -80,7 +96,7 @@ impl Run {
         }
         let mut wait = state.asleep.wait();
         if winding_down {
-            wait.until = Some(self.shared.clock.now());
+            wait.until = Some(self.timer_now(state).steady);
         }
         // From here on a signal is refused, and whoever sends it finds the run put aside.
         state.schedule.stop();
