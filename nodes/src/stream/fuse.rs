@@ -97,6 +97,17 @@ struct Fuses {
 }
 
 impl Fuses {
+    /// Empties the queue of a stream whose next item is dated `at`, if the clock was set back. Its items would seem newer than
+    /// all that follow, and no group would form until they are pushed out.
+    fn drop_items_from_before_a_jump(&mut self, port: usize, at: Timestamp) {
+        const MIN_JUMP: Duration = Duration::from_secs(1);
+        let queue = &mut self.waiting[port];
+        if queue.back().is_some_and(|(last, _)| last.saturating_since(at) > self.slop + MIN_JUMP) {
+            self.alone += queue.len() as u64;
+            queue.clear();
+        }
+    }
+
     /// The next group, if every stream has something. Who has nobody is passed over.
     fn group(&mut self) -> Option<Item> {
         loop {
@@ -136,6 +147,7 @@ impl Stage for Fuses {
         let mut groups = Vec::new();
         for item in items {
             let at = item.origin.map_or_else(|| SystemClock::default().now(), |origin| origin.at);
+            self.drop_items_from_before_a_jump(port, at);
             self.waiting[port].push_back((at, item));
             if self.waiting[port].len() > self.most {
                 self.waiting[port].pop_front();
@@ -168,8 +180,17 @@ mod tests {
     fn put(fuses: &mut Fuses, port: usize, at: i64) -> Option<Value> {
         let time = Timestamp::from_unix_millis(at);
         let item = Item { value: at.into(), origin: Some(Origin { id: 0, at: time }), meta: None };
+        fuses.drop_items_from_before_a_jump(port, time);
         fuses.waiting[port].push_back((time, item));
         fuses.group().map(|group| group.value)
+    }
+
+    #[test]
+    fn groups_form_again_after_the_clock_was_set_back() {
+        let mut fuses = fuses(5, 50);
+        let groups = [(0, 3_600_000), (0, 10), (1, 12)].map(|(port, at)| put(&mut fuses, port, at));
+        assert_eq!(groups, [None, None, Some(value!({"a": 10, "b": 12}))]);
+        assert_eq!(fuses.alone, 1);
     }
 
     #[test]
