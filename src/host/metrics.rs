@@ -43,6 +43,7 @@ struct Inner {
     node_seconds: Histogram,
     requests: Family<RequestLabels, Counter>,
     request_seconds: Histogram,
+    schedule_skips: Family<ScheduleLabel, Counter>,
 }
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -54,6 +55,11 @@ struct RunLabels {
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct WorkflowLabel {
     workflow: Name,
+}
+
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+struct ScheduleLabel {
+    schedule: Name,
 }
 
 /// A name that is shared, not copied.
@@ -92,6 +98,7 @@ impl Default for Metrics {
             node_seconds: seconds(),
             requests: Family::default(),
             request_seconds: seconds(),
+            schedule_skips: Family::default(),
         };
         let mut registry = Registry::with_prefix("kailash");
         registry.register("runs", "Runs that ended or were put aside", inner.runs.clone());
@@ -108,6 +115,8 @@ impl Default for Metrics {
         registry.register("http_requests", "Requests that were answered", inner.requests.clone());
         let histogram = inner.request_seconds.clone();
         registry.register_with_unit("http_request_duration", "Time to answer", Unit::Seconds, histogram);
+        let help = "Times of a schedule that were skipped because its previous run had not ended";
+        registry.register("schedule_skipped", help, inner.schedule_skips.clone());
         *lock(&inner.registry) = registry;
         Self(Arc::new(inner))
     }
@@ -147,6 +156,11 @@ impl Metrics {
             let took = ended.at.saturating_since(ended.began).as_secs_f64();
             self.0.run_seconds.get_or_create(&WorkflowLabel { workflow }).observe(took);
         }
+    }
+
+    /// The counter of the times that the schedule `name` skipped.
+    pub(super) fn schedule_skips(&self, name: &str) -> Counter {
+        self.0.schedule_skips.get_or_create_owned(&ScheduleLabel { schedule: Name(name.into()) })
     }
 
     /// Counts a request that was answered.

@@ -9,6 +9,7 @@ pub mod audit;
 mod availability;
 pub(crate) mod caller_params;
 mod client;
+mod clock;
 mod cluster;
 mod cluster_token;
 pub mod config;

@@ -14,6 +14,7 @@ use super::{
     Bus, Cluster, Identity, Metrics,
     audit::AuditLog,
     availability,
+    clock::HostClock,
     config::Config,
     confinement, exposure,
     flows::Flows,
@@ -123,12 +124,14 @@ impl Host {
         let allocation = services.get::<Allocation>().cloned();
         let warming = services.get::<Warming>().cloned();
         let webhook = Webhook::of(&config.monitor, &monitoring, &identity.id)?;
+        let clock = HostClock::open(&config);
         cluster.signal(Signal::Warm);
         cluster.begin_if_told().await?;
         let kept = match config.journal.enabled {
             true => Some(Kept::open(&config, cluster.coordination()).await?),
             false => None,
         };
+        clock.follow(&config, cluster.coordination());
         let workflows = Workflows::open(registry, config.host.data.join("workflows"))?;
         if let Some(folder) = &config.workflows.folder {
             workflows.register_folder(folder)?;
@@ -146,6 +149,7 @@ impl Host {
             tracer: Some(Arc::new(spans.clone())),
             journal: kept.as_ref().map(|kept| kept.journal.clone()),
             park: kept.is_some(),
+            timer_clock: Some(Arc::new(clock.clone())),
             ..Settings::default()
         };
         if let Some(kept) = services.get::<NodeMetrics>() {
@@ -165,8 +169,9 @@ impl Host {
         }
         let latencies = Latencies::new(monitoring.clone(), warming.clone());
         let told = (metrics.clone(), spans, latencies, audit.clone());
-        let runs = Runs::new(runtime, kept, workflows.clone(), told, &config.runs);
+        let runs = Runs::new(runtime, kept, workflows.clone(), told, &config.runs, clock.clone());
         runs.recover().await?;
+        supervisor.start("clock", Policy::Restart, move |stop| clock.clone().save_until(stop));
         metrics.watch(runs.downgrade());
         cluster.tell(&metrics);
         if let Some(tls) = identity.tls.clone() {
@@ -185,7 +190,7 @@ impl Host {
         supervisor.start("retention", Policy::Restart, move |stop| bounded.clone().forget_in_time(stop));
         let watched = runs.clone();
         supervisor.start("journal", Policy::StopHost, move |stop| watched.clone().watch_journal(stop));
-        let schedules = Schedules::of(&config, &cluster, &runs, &workflows)?;
+        let schedules = Schedules::of(&config, &cluster, &runs, &workflows, &metrics)?;
         supervisor.start("schedules", Policy::Restart, move |stop| schedules.clone().run(stop));
         let flows = Flows::open(workflows.clone(), of_flows, &config)?;
         metrics.tell_of_flows(&flows);

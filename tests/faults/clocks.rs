@@ -12,7 +12,7 @@ const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1";
 /// How long a lease lasts.
 const TTL: Duration = Duration::from_secs(4);
 
-fn faked(file: &Path) -> Started {
+pub(super) fn faked(file: &Path) -> Started {
     assert!(Path::new(FAKETIME).exists(), "install the package libfaketime");
     let with = [
         ("LD_PRELOAD", FAKETIME),

@@ -18,6 +18,7 @@ mod killed;
 mod links;
 mod membership;
 mod paused;
+mod schedules;
 mod snapshots;
 mod strangers;
 mod takeover;

@@ -159,6 +159,7 @@ impl Begin {
             token: identity.cluster_token.clone().unwrap_or_default(),
             observing: self.observing.clone(),
             lifecycle: self.lifecycle.clone(),
+            steady_skew_micros: super::clock::HostClock::open(&self.config).skew_micros(),
             ..Settings::alone(identity.id.clone())
         }
         .with_heartbeat(Duration::from_millis(cluster.heartbeat_ms));

@@ -8,8 +8,10 @@
 
 mod audit;
 mod cluster;
+mod cron;
 mod distributed;
 mod endpoint;
+mod file;
 mod layers;
 mod monitor;
 mod schedules;

@@ -1,12 +1,11 @@
 //! Workflows that are run by the clock.
 
-use std::str::FromStr;
-
 use croner::Cron;
 use kailash_core::{Error, Map, Result};
 use serde::{Deserialize, Serialize};
 
-/// A workflow that is run by the clock.
+/// A workflow that is run by the clock. Its key `overlap` is in
+/// [`Config::overlapping_schedules`](super::Config::overlapping_schedules).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ScheduleSection {
@@ -22,7 +21,7 @@ pub struct ScheduleSection {
     pub parameters: Map,
 }
 
-fn utc() -> String {
+pub(super) fn utc() -> String {
     "UTC".to_owned()
 }
 
@@ -32,7 +31,7 @@ impl ScheduleSection {
     /// # Errors
     /// Kind `Invalid`, codes `schedule.cron` and `schedule.timezone`.
     pub fn times(&self) -> Result<(Cron, jiff::tz::TimeZone)> {
-        let cron = Cron::from_str(&self.cron).map_err(|error| {
+        let cron = super::cron::parse(&self.cron).map_err(|error| {
             Error::invalid("schedule.cron", format!("`{}`: {error}", self.cron))
                 .with_hint("`0 6 * * *` is every day at 6:00")
         })?;

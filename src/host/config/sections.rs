@@ -1,17 +1,22 @@
 //! The sections of the config with their defaults. Units stand in the names.
 
-use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    path::PathBuf,
+};
 
 use kailash_nodes::{SecretRef, policy::PolicySettings};
 use serde::{Deserialize, Serialize};
 
 use super::{
     AuditSection, ClusterSection, DistributedSection, MonitorSection, ScheduleSection, TelemetrySection,
+    file::ConfigFile,
 };
 
 /// Everything that a host is told.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[serde(from = "ConfigFile", into = "ConfigFile")]
 pub struct Config {
     /// The process and its data.
     pub host: HostSection,
@@ -24,7 +29,6 @@ pub struct Config {
     /// How runs are run.
     pub runs: RunsSection,
     /// What nodes may reach; everything that the process may if it is left out.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub nodes: Option<PolicySettings>,
     /// Where nodes are sent, if workers run them.
     pub distributed: DistributedSection,
@@ -44,6 +48,8 @@ pub struct Config {
     pub telemetry: TelemetrySection,
     /// Workflows that are run by the clock, by a name of their own. Hosts of a cluster that have the same ones begin each run once.
     pub schedules: BTreeMap<String, ScheduleSection>,
+    /// The names of the schedules with `overlap = true`: they start a run while an earlier one has not ended. Others skip that time.
+    pub overlapping_schedules: BTreeSet<String>,
 }
 
 /// How flows are run.

@@ -137,6 +137,7 @@ impl Runs {
             Some(head) => (head.workflow.clone(), head.began),
             None => (kailash_core::Text::default(), at),
         };
+        let wait = self.0.clock.shown(wait);
         let ended = Ended { run, workflow, version, status, began, at, results, error, errors, wait };
         let ended = Arc::new(ended);
         if self.0.kept.is_none() {

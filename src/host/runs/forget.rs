@@ -7,6 +7,7 @@ use kailash_edge::coordinate::Journals;
 use tokio_util::sync::CancellationToken;
 
 use super::{Kept, Runs};
+use crate::host::clock::Retention;
 
 /// How often is looked for runs to forget.
 const EVERY: Duration = Duration::from_secs(60);
@@ -23,7 +24,7 @@ const AT_ONCE: usize = 256;
 /// How often is looked whether the journal still works.
 const LOOK: Duration = Duration::from_secs(1);
 
-const DAY_MS: i64 = 24 * 60 * 60 * 1000;
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl Runs {
     /// Forgets a run that has ended.
@@ -89,10 +90,10 @@ impl Runs {
             }
             return;
         }
-        let (ended, mut count, oldest) = self.ended_runs(kept);
+        let (ended, mut count, retention) = self.ended_runs(kept);
         for (run, at) in ended {
             let too_many = count > kept.section.keep_runs || kept.is_too_large();
-            if too_many || at.unix_millis() < oldest {
+            if too_many || retention.is_expired(at) {
                 match self.forget(run).await {
                     Ok(()) => count -= 1,
                     Err(error) => tracing::warn!(%run, %error, "a run cannot be forgotten"),
@@ -101,24 +102,24 @@ impl Runs {
         }
     }
 
-    /// The runs that have ended, the oldest first, how many runs there are, and from when on they are kept.
-    fn ended_runs(&self, kept: &Kept) -> (Vec<(RunId, Timestamp)>, usize, i64) {
-        let oldest = self.now().unix_millis() - i64::from(kept.section.keep_days) * DAY_MS;
+    /// The runs that have ended, the oldest first, how many runs there are, and which are too old.
+    fn ended_runs(&self, kept: &Kept) -> (Vec<(RunId, Timestamp)>, usize, Retention) {
+        let retention = self.0.clock.retention(DAY * kept.section.keep_days);
         let state = self.lock();
-        (state.table.ended().collect(), state.table.len(), oldest)
+        (state.table.ended().collect(), state.table.len(), retention)
     }
 
     /// Forgets runs of the cluster, many at a time: each time costs a majority's answer. The hosts learn of it as of all else.
     async fn keep_cluster_within(&self, kept: &Kept, journals: &Journals) -> Result<()> {
         journals.tidy().await?;
-        let (ended, count, oldest) = self.ended_runs(kept);
+        let (ended, count, retention) = self.ended_runs(kept);
         let mut runs = count.saturating_sub(kept.section.keep_runs);
         let (share, of) = FULL;
         let mut bytes = journals.bytes()?.saturating_sub(kept.section.cluster_bytes / of * share);
         let mut gone = Vec::new();
         for (run, at) in ended {
-            if runs == 0 && bytes == 0 && at.unix_millis() >= oldest {
-                break;
+            if runs == 0 && bytes == 0 && !retention.is_expired(at) {
+                continue;
             }
             (runs, bytes) = (runs.saturating_sub(1), bytes.saturating_sub(journals.bytes_of(run)?));
             gone.push(run);

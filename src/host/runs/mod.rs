@@ -22,6 +22,7 @@ mod quarantine;
 mod recall;
 mod recover;
 mod reserve;
+mod scheduled;
 mod signal;
 mod submit;
 mod table;
@@ -38,7 +39,7 @@ use std::{
 
 use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId, RunStatus, Text,
-    exec::{Clock, Priority, SystemClock},
+    exec::{Priority, Timestamp},
 };
 use kailash_runtime::{Happened, RunControl, Runtime, Wait};
 use tokio::sync::{Notify, watch};
@@ -54,8 +55,8 @@ pub use self::{
 };
 use self::{places::Places, table::Table};
 use super::{
-    audit::AuditLog, config::RunsSection, latencies::Latencies, metrics::Metrics, trace::Spans,
-    workflows::Workflows,
+    audit::AuditLog, clock::HostClock, config::RunsSection, latencies::Latencies, metrics::Metrics,
+    trace::Spans, workflows::Workflows,
 };
 
 /// A handle to the runs of a host.
@@ -79,7 +80,7 @@ struct Inner {
     spans: Spans,
     latencies: Latencies,
     audit: AuditLog,
-    clock: SystemClock,
+    clock: HostClock,
     state: Mutex<State>,
     /// Told when a run begins, ends or is put aside.
     changed: Notify,
@@ -108,6 +109,8 @@ struct State {
     reserving: HashSet<RunId>,
     /// The runs that count against the limit of each key. Some may have ended since.
     runs_by_key: HashMap<Text, HashSet<RunId>>,
+    /// The open runs of each schedule. Some may have ended since.
+    runs_by_schedule: HashMap<Text, HashSet<RunId>>,
     /// The last runs that ended, where no journal keeps them.
     remembered: std::collections::VecDeque<Arc<Ended>>,
 }
@@ -127,6 +130,7 @@ impl Runs {
         workflows: Workflows,
         (metrics, spans, latencies, audit): (Metrics, Spans, Latencies, AuditLog),
         limits: &RunsSection,
+        clock: HostClock,
     ) -> Self {
         Self(Arc::new(Inner {
             runtime,
@@ -136,7 +140,7 @@ impl Runs {
             spans,
             latencies,
             audit,
-            clock: SystemClock::default(),
+            clock,
             state: Mutex::default(),
             changed: Notify::new(),
             timer: Notify::new(),
@@ -197,7 +201,7 @@ impl Runs {
     /// Kind `Missing` for an unknown run; damage in storage.
     pub async fn waits_for(&self, run: RunId) -> Result<Option<Wait>> {
         match &self.0.kept {
-            Some(kept) => Ok(kept.journal.summary(run).await?.wait),
+            Some(kept) => Ok(self.0.clock.shown(kept.journal.summary(run).await?.wait)),
             None => Ok(None),
         }
     }
@@ -237,8 +241,14 @@ impl Runs {
         self.lock().table.get(run).map(|head| head.priority).unwrap_or_default()
     }
 
-    fn now(&self) -> kailash_core::exec::Timestamp {
-        self.0.clock.now()
+    /// The wall-clock time, for records.
+    fn now(&self) -> Timestamp {
+        self.0.clock.wall()
+    }
+
+    /// The time of timers: [`Head::until`] is compared with it.
+    fn timer_now(&self) -> Timestamp {
+        self.0.clock.timer_now()
     }
 }
 

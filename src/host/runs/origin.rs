@@ -65,6 +65,7 @@ impl RunOrigin {
 impl State {
     /// Counts a run that is known from its journal against the limit of its key.
     pub(super) fn count_journalled(&mut self, summary: &Summary) {
+        self.note_scheduled(summary);
         let key = summary.labels.get(KEY).and_then(|key| key.as_str()).filter(|_| summary.end.is_none());
         let Some(runs) = key.map(|key| self.runs_by_key.entry(key.into()).or_default()) else { return };
         // Before the set grows: keys without a limit are cleaned nowhere else.

@@ -236,7 +236,7 @@ impl Runs {
             known => known.is_none(),
         };
         let summary = if first { Some(kept.journal.summary(run).await?) } else { None };
-        let head = summary.as_ref().map(|summary| head_of(summary, self.now()));
+        let head = summary.as_ref().map(|summary| head_of(summary, self.timer_now()));
         let tail = kept.journal.tail(run).await?;
         if tail.wait.is_some() && self.has_run_elsewhere(run, tail.records) {
             kept.crashes.clear(run);
@@ -246,7 +246,7 @@ impl Runs {
             return Ok(());
         }
         let until = tail.wait.as_ref().and_then(|wait| wait.until);
-        let seen = seen(tail.status(), until, driver, self.now(), journals.spread(run));
+        let seen = seen(tail.status(), until, driver, self.timer_now(), journals.spread(run));
         self.note(run, head, (tail.records, tail.end.map(|end| end.at)), seen);
         if let Some(summary) = &summary {
             self.lock().count_journalled(summary);

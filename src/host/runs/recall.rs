@@ -19,7 +19,7 @@ impl Runs {
             let remembered = state.remembered.iter().find(|ended| ended.run == run);
             return remembered.cloned().ok_or_else(|| unknown(run));
         };
-        let wait = kept.journal.summary(run).await?.wait;
+        let wait = self.0.clock.shown(kept.journal.summary(run).await?.wait);
         let past = kept.journal.past(run).await?;
         let workflow = self.workflow_of(&past, head.version);
         let recorded = past.failures();

@@ -19,7 +19,7 @@ impl Runs {
             return Ok(());
         };
         let (mut last, mut known, mut cut_off): (Option<RunId>, u64, u64) = (None, 0, 0);
-        let now = self.now();
+        let now = self.timer_now();
         loop {
             let page = kept.journal.runs(last, PAGE).await?;
             let Some(newest) = page.last() else { break };
@@ -32,6 +32,9 @@ impl Runs {
                 state.count_journalled(&summary);
                 state.table.recover(run, head, now);
             }
+        }
+        if self.count(RunStatus::Suspended) == 0 {
+            self.0.clock.reset();
         }
         if known > 0 {
             let suspended = self.count(RunStatus::Suspended) as u64 - cut_off;

@@ -194,6 +194,7 @@ impl Runs {
         let run = RunId::generate();
         if let Some(kept) = &self.0.kept {
             kept.check_new().await?;
+            self.0.clock.synchronized().await;
         }
         let Some(key) = request.key.filter(|_| self.is_in_cluster()) else {
             return self.begin_as(run, request, &submitter);

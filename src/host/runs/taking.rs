@@ -132,7 +132,7 @@ impl Runs {
         );
         if known {
             // If nobody else takes it, it goes on here.
-            let until = Timestamp::from_unix_millis(self.now().unix_millis() + LATER_MS);
+            let until = Timestamp::from_unix_millis(self.timer_now().unix_millis() + LATER_MS);
             let wait = Some(Wait { until: Some(until), signals: Vec::new() });
             return Told { status: RunStatus::Suspended, error: None, wait, ..nothing };
         }

@@ -14,8 +14,8 @@ use tokio_util::{sync::CancellationToken, task::task_tracker::TaskTrackerToken};
 
 use super::{Kept, Live, Runs, stopping, table::Claim, taking::elsewhere, unknown};
 
-/// The longest time between two looks at the clock, which somebody may set.
-const NAP: Duration = Duration::from_secs(60);
+/// The longest time between two readings of the clock, which moves on when the downtime or the cluster time becomes known.
+const NAP: Duration = Duration::from_millis(500);
 
 /// After how many milliseconds a run is tried again that could not go on at its time.
 const AGAIN_MS: i64 = 5000;
@@ -79,8 +79,8 @@ impl Runs {
             }
             let next = self.lock().table.next_timer();
             let wait = match next {
-                Some((at, _)) => NAP.min(at.saturating_since(self.now())),
-                None => NAP,
+                Some((at, _)) => NAP.min(at.saturating_since(self.timer_now())),
+                None => Duration::from_secs(60),
             };
             if let (Some((_, run)), true) = (next, wait.is_zero()) {
                 tokio::select! {
@@ -141,7 +141,7 @@ impl Runs {
             self.lay_back(run, None);
             self.left(run);
         } else if let Err(error) = &resumed {
-            let soon = Timestamp::from_unix_millis(self.now().unix_millis() + AGAIN_MS);
+            let soon = Timestamp::from_unix_millis(self.timer_now().unix_millis() + AGAIN_MS);
             let until = claim.until.filter(|_| error.retry() != Retry::Never).map(|until| until.max(soon));
             self.lay_back(run, until);
             if error.retry() == Retry::Never {
@@ -170,6 +170,7 @@ impl Runs {
         token: TaskTrackerToken,
     ) -> Result<Live> {
         self.take_over(run).await?;
+        self.0.clock.synchronized().await;
         // Before the journal is loaded: that alone may be what exhausts the memory.
         kept.crashes.begin(run, kept.journal.tail(run).await?.wait.is_none())?;
         let past = kept.journal.past(run).await?;

@@ -1,34 +1,43 @@
-//! Runs that begin by the clock: each time once, whichever hosts of the cluster are there.
+//! Runs that start by the clock: each time once, whichever hosts of the cluster are there.
 //!
-//! ```text
-//! every host: when is it time? ──> entry `schedule/NAME` of the replicated map: this time, if it was an earlier one
-//!                                        └─ whoever has changed it begins the run
-//! ```
-//! A host that was told of no cluster asks nobody. Times at which no host was there are left out.
+//! `timetable` decides when a time is due. In a cluster the clock is the cluster time, and `claims` picks the host that
+//! starts the run. Times at which no host was there are left out.
 
-use std::time::Duration;
+mod claims;
+mod timetable;
 
-use croner::Cron;
-use jiff::{Timestamp, ZonedDateTime, tz::TimeZone};
-use kailash_core::{Error, Result, Value, exec::Priority};
-use kailash_edge::coordinate::{
-    Consistency, Coordinator,
-    state::{Command, Encoded, Expect},
-};
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use jiff::Timestamp;
+use kailash_core::{Error, Result, RunId, exec::Priority};
+use kailash_edge::coordinate::Coordinator;
+use prometheus_client::metrics::counter::Counter;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use self::{
+    claims::ClusterClaims,
+    timetable::{Cursor, Due, Timetable},
+};
 use super::{
-    Cluster,
+    Cluster, Metrics,
     caller_params::{self, InputRights},
     config::{Config, ScheduleSection},
-    runs::{Request, Runs, SubmitKey, Submitter},
+    runs::{Request, Runs, SubmitKey, Submitted, Submitter},
     workflows::Workflows,
 };
 
-/// How long the clock is not looked at, at most: somebody may set it.
-const NAP: Duration = Duration::from_secs(20);
+/// The longest time between two readings of the clock, which may jump.
+const MAX_SLEEP: Duration = Duration::from_secs(1);
+/// The shortest one.
+const MIN_SLEEP: Duration = Duration::from_millis(1);
+/// How often a host that has just started looks whether it knows the cluster time.
+const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a host that stops tries to release the locks of its schedules.
+const UNLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The runs that a host begins by the clock.
+/// The runs that a host starts by the clock.
 #[derive(Clone)]
 pub(super) struct Schedules {
     schedules: Vec<Schedule>,
@@ -42,16 +51,27 @@ pub(super) struct Schedules {
 struct Schedule {
     name: String,
     section: ScheduleSection,
-    cron: Cron,
-    zone: TimeZone,
+    timetable: Timetable,
+    overlap: bool,
+    skipped: Counter,
 }
 
-impl Schedule {
-    /// The first time behind `after`, if there is one.
-    fn next(&self, after: Timestamp) -> Option<Timestamp> {
-        let after: ZonedDateTime = after.to_zoned_datetime(self.zone.clone());
-        self.cron.find_next_occurrence(&after, false).ok().map(|next| next.timestamp())
-    }
+/// The result of asking for a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Claim {
+    /// This host handles it.
+    Won,
+    /// This host handles it, and another host has an open run of the schedule.
+    Overlaps,
+    /// It was handled before, or by another host.
+    Taken,
+}
+
+/// Where the last time of a schedule is recorded.
+enum Claims {
+    /// In memory; before the first time of this process, in the idempotency keys of the journal.
+    Host(Option<Timestamp>),
+    Cluster(ClusterClaims),
 }
 
 impl Schedules {
@@ -59,135 +79,171 @@ impl Schedules {
     ///
     /// # Errors
     /// As [`ScheduleSection::times`].
-    pub(super) fn of(config: &Config, cluster: &Cluster, runs: &Runs, workflows: &Workflows) -> Result<Self> {
+    pub(super) fn of(
+        config: &Config,
+        cluster: &Cluster,
+        runs: &Runs,
+        workflows: &Workflows,
+        metrics: &Metrics,
+    ) -> Result<Self> {
         let schedule = |(name, section): (&String, &ScheduleSection)| {
             let (cron, zone) = section.times()?;
-            Ok(Schedule { name: name.clone(), section: section.clone(), cron, zone })
+            Ok(Schedule {
+                name: name.clone(),
+                section: section.clone(),
+                timetable: Timetable::new(cron, zone),
+                overlap: config.overlapping_schedules.contains(name),
+                skipped: metrics.schedule_skips(name),
+            })
         };
         let schedules = config.schedules.iter().map(schedule).collect::<Result<_>>()?;
         let coordinator = cluster.coordination().begun().cloned();
         Ok(Self { schedules, runs: runs.clone(), workflows: workflows.clone(), coordinator })
     }
 
-    /// Begins runs until `stop`.
+    /// Starts runs until `stop`.
     pub(super) async fn run(self, stop: CancellationToken) -> Result<()> {
-        let mut last = Timestamp::now();
-        while !self.schedules.is_empty() {
-            let next = self.schedules.iter().filter_map(|schedule| schedule.next(last)).min();
-            let wait = next.and_then(|next| Duration::try_from(next.duration_since(Timestamp::now())).ok());
-            let wait = next.map_or(NAP, |_| wait.unwrap_or_default().min(NAP));
-            if stop.run_until_cancelled(tokio::time::sleep(wait)).await.is_none() {
-                return Ok(());
-            }
-            let now = Timestamp::now();
-            for schedule in &self.schedules {
-                // Of several times that have passed, because the clock was set or the host stood still, the last counts.
-                let due = std::iter::successors(schedule.next(last), |at| schedule.next(*at));
-                if let Some(at) = due.take_while(|at| *at <= now).last() {
-                    self.begin_logged(schedule, at).await;
-                }
-            }
-            last = now.max(last);
+        let started = Instant::now();
+        // Without the runs of the cluster, an open one would be overlooked.
+        while self.schedules.iter().any(|schedule| !schedule.overlap)
+            && let Some(Err(error)) = stop.run_until_cancelled(self.runs.learn_all()).await
+        {
+            tracing::debug!(%error, "schedules wait for the journals of the cluster");
+            stop.run_until_cancelled(sleep(MAX_SLEEP)).await;
         }
+        join_all(self.schedules.iter().map(|schedule| self.follow(schedule, started, &stop))).await;
         stop.cancelled().await;
         Ok(())
     }
 
-    async fn begin_logged(&self, schedule: &Schedule, at: Timestamp) {
-        match self.begin(schedule, at).await {
-            Ok(true) => tracing::info!(schedule = schedule.name, %at, "a run began by the clock"),
-            Ok(false) => tracing::debug!(schedule = schedule.name, %at, "another host has begun the run"),
-            Err(error) => tracing::error!(schedule = schedule.name, %at, %error, "no run began"),
+    fn now(&self) -> Option<Timestamp> {
+        self.coordinator.as_ref().map_or_else(|| Some(Timestamp::now()), cluster_time)
+    }
+
+    /// Starts the runs of one schedule until `stop`.
+    async fn follow(&self, schedule: &Schedule, started: Instant, stop: &CancellationToken) {
+        let mut cursor = None;
+        let mut claims = match self.coordinator.clone() {
+            Some(coordinator) => Claims::Cluster(ClusterClaims::new(coordinator, &schedule.name)),
+            None => Claims::Host(None),
+        };
+        while !stop.is_cancelled() {
+            let Some(now) = self.now() else {
+                stop.run_until_cancelled(sleep(SYNC_POLL_INTERVAL)).await;
+                continue;
+            };
+            let (timetable, uptime) = (&schedule.timetable, started.elapsed());
+            let cursor =
+                cursor.get_or_insert_with(|| Cursor::new(timetable, now.checked_sub(uptime).unwrap_or(now)));
+            // A host that is stopping would take the time from the others and reject its run.
+            if let Some(due) = cursor.advance(timetable, now, uptime).filter(|_| !self.runs.is_draining())
+                && let Err(error) = self.handle(schedule, &mut claims, due).await
+            {
+                tracing::error!(schedule = schedule.name, at = %due.at, %error, "no run began");
+            }
+            let Some(locked_for) = stop.run_until_cancelled(self.maintain_lock(schedule, &mut claims)).await
+            else {
+                break;
+            };
+            let remaining = self.now().and_then(|now| cursor.remaining(now));
+            let pause = remaining.unwrap_or(MAX_SLEEP).clamp(MIN_SLEEP, MAX_SLEEP);
+            // The end of the run releases the lock at once.
+            let run_ends = async {
+                sleep(MIN_SLEEP).await;
+                match locked_for {
+                    Some(run) => self.runs.over(run).await,
+                    None => std::future::pending().await,
+                }
+            };
+            stop.run_until_cancelled(timeout(pause, run_ends)).await;
+        }
+        if timeout(UNLOCK_TIMEOUT, self.maintain_lock(schedule, &mut claims)).await.is_err() {
+            tracing::debug!(
+                schedule = schedule.name,
+                "the lock of the schedule was not released; it expires"
+            );
         }
     }
 
-    /// Begins the run of a time, unless another host does.
-    async fn begin(&self, schedule: &Schedule, at: Timestamp) -> Result<bool> {
-        if let Some(coordinator) = &self.coordinator
-            && !claim(coordinator, &schedule.name, at).await?
-        {
-            return Ok(false);
+    /// Keeps the cluster's lock in step with the runs of the schedule. Returns the open run that it is held for.
+    async fn maintain_lock(&self, schedule: &Schedule, claims: &mut Claims) -> Option<RunId> {
+        let (Claims::Cluster(claims), false) = (claims, schedule.overlap) else { return None };
+        let open = self.runs.open_scheduled(&schedule.name);
+        if let Err(error) = claims.maintain_lock(open.is_some()).await {
+            tracing::debug!(schedule = schedule.name, %error, "cannot update the lock of the schedule");
         }
+        open
+    }
+
+    async fn handle(&self, schedule: &Schedule, claims: &mut Claims, due: Due) -> Result<()> {
+        let (name, at) = (schedule.name.as_str(), due.at);
+        let claim = match claims {
+            Claims::Host(last) => self.claim_on_host(schedule, last, at),
+            Claims::Cluster(claims) => claims.claim(&schedule.timetable, at, !schedule.overlap).await?,
+        };
+        if claim == Claim::Taken {
+            tracing::debug!(schedule = name, %at, "the time was handled already");
+            return Ok(());
+        }
+        if let Some(from) = due.missed_from {
+            tracing::warn!(schedule = name, %from, before = %at, "this host missed times: the clock jumped, or it was held up");
+        }
+        let open = self.runs.open_scheduled(name).filter(|_| !schedule.overlap);
+        if open.is_some() || claim == Claim::Overlaps {
+            schedule.skipped.inc();
+            let run = open.map(tracing::field::display);
+            tracing::warn!(schedule = name, %at, run, "a time was skipped: the previous run has not ended");
+            return Ok(());
+        }
+        // After the clock was set back, the key belongs to the run of the first pass.
+        if self.submit(schedule, Some(key(schedule, at))).await?.repeated {
+            self.submit(schedule, None).await?;
+        }
+        tracing::info!(schedule = name, %at, "a run began by the clock");
+        Ok(())
+    }
+
+    fn claim_on_host(&self, schedule: &Schedule, last: &mut Option<Timestamp>, at: Timestamp) -> Claim {
+        let (timetable, now) = (&schedule.timetable, Timestamp::now().max(at));
+        let has_run = |at: &Timestamp| self.runs.knows_key(key(schedule, *at));
+        let known = last.or_else(|| {
+            let same = Some(at).filter(has_run)?;
+            timetable.first_beyond_repeat_limit(now).filter(has_run).or(Some(same))
+        });
+        if !timetable.admits(at, known, now) {
+            return Claim::Taken;
+        }
+        *last = Some(at);
+        Claim::Won
+    }
+
+    async fn submit(&self, schedule: &Schedule, key: Option<SubmitKey>) -> Result<Submitted> {
         let ScheduleSection { workflow, parameters, .. } = &schedule.section;
         let version = self.workflows.newest(workflow)?;
         let placed = |error: Error| error.at(format!("schedules.{}", schedule.name));
         let params = caller_params::params(&version.workflow, parameters.clone(), InputRights::All)
             .map_err(|issues| placed(issues.into()))?;
-        let key = format!("schedule/{}/{at}", schedule.name);
         let request = Request {
             workflow: version.workflow,
             version: version.number,
             params,
             priority: Priority::default(),
-            key: Some(SubmitKey::new(workflow, &key, &[])),
+            key,
             listened: false,
             parent: None,
         };
-        self.runs
-            .submit_as(request, Submitter::internal(format!("schedule {}", schedule.name)))
-            .await
-            .map_err(|refused| placed(Error::invalid("schedule.refused", refused.to_string())))?;
-        Ok(true)
+        let submitted = self.runs.submit_as(request, Submitter::schedule(&schedule.name)).await;
+        let submitted =
+            submitted.map_err(|refused| placed(Error::invalid("schedule.refused", refused.to_string())))?;
+        self.runs.add_scheduled(&schedule.name, submitted.run);
+        Ok(submitted)
     }
 }
 
-/// Whether this host is to begin the run of schedule `name` at `at`: one host is.
-async fn claim(coordinator: &Coordinator, name: &str, at: Timestamp) -> Result<bool> {
-    let key = format!("schedule/{name}");
-    let before = coordinator.get(&key, Consistency::Linearizable).await?.value;
-    let expect = match &before {
-        Some(entry) if entry.value.value()?.as_i64() >= Some(at.as_millisecond()) => return Ok(false),
-        Some(entry) => Expect::Version(entry.version),
-        None => Expect::Absent,
-    };
-    let value = Encoded::of(&Value::from(at.as_millisecond()))?;
-    let put = Command::Put { key: key.into(), value, expect, ttl: None, fence: None };
-    match coordinator.propose(put).await {
-        Ok(_) => Ok(true),
-        Err(error) if error.kind() == kailash_core::ErrorKind::Conflict => Ok(false),
-        Err(error) => Err(error),
-    }
+fn key(schedule: &Schedule, at: Timestamp) -> SubmitKey {
+    SubmitKey::new(&schedule.section.workflow, &format!("schedule/{}/{at}", schedule.name), &[])
 }
 
-#[cfg(test)]
-mod tests {
-    use kailash_core::Map;
-
-    use super::*;
-
-    fn schedule(cron: &str, timezone: &str) -> Schedule {
-        let section = ScheduleSection {
-            workflow: "w".into(),
-            cron: cron.into(),
-            timezone: timezone.into(),
-            parameters: Map::new(),
-        };
-        let (cron, zone) = section.times().unwrap();
-        Schedule { name: "s".into(), section, cron, zone }
-    }
-
-    fn next(schedule: &Schedule, after: &str) -> String {
-        schedule.next(after.parse().unwrap()).unwrap().to_string()
-    }
-
-    #[test]
-    fn a_time_is_meant_in_its_zone_also_when_clocks_are_changed() {
-        let daily = schedule("30 6 * * *", "Europe/Vienna");
-        assert_eq!(next(&daily, "2026-01-10T00:00:00Z"), "2026-01-10T05:30:00Z");
-        assert_eq!(next(&daily, "2026-07-10T00:00:00Z"), "2026-07-10T04:30:00Z");
-        assert_eq!(next(&daily, "2026-07-10T04:30:00Z"), "2026-07-11T04:30:00Z", "never the same twice");
-        assert_eq!(next(&schedule("*/10 * * * * *", "UTC"), "2026-01-01T00:00:01Z"), "2026-01-01T00:00:10Z");
-    }
-
-    #[test]
-    fn what_is_no_time_is_refused_with_a_hint() {
-        let section = |cron: &str, timezone: &str| ScheduleSection {
-            workflow: "w".into(),
-            cron: cron.into(),
-            timezone: timezone.into(),
-            parameters: Map::new(),
-        };
-        assert_eq!(section("often", "UTC").times().unwrap_err().code(), "schedule.cron");
-        assert_eq!(section("0 6 * * *", "Mars").times().unwrap_err().code(), "schedule.timezone");
-    }
+fn cluster_time(coordinator: &Coordinator) -> Option<Timestamp> {
+    Timestamp::from_microsecond(coordinator.time()?.wall.unix_micros()).ok()
 }

@@ -54,6 +54,11 @@ impl Host {
         Self { name: name.into(), data, url, settings, started, child: None }
     }
 
+    /// A host without a cluster, not yet started.
+    pub(crate) fn alone(root: &Path, settings: &[&str], started: Started) -> Self {
+        Self::new(root, "alone", settings.iter().map(|setting| (*setting).to_owned()).collect(), started)
+    }
+
     /// Begins the process. Returns its id.
     pub(crate) fn start(&mut self) -> u32 {
         assert!(self.child.is_none(), "{} runs", self.name);

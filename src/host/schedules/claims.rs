@@ -1,0 +1,133 @@
+//! The entries of the replicated map through which the hosts of a cluster share a schedule.
+//!
+//! | entry | value | purpose |
+//! |---|---|---|
+//! | `schedule/NAME` | the last time that was taken, in milliseconds | each time is taken by one host |
+//! | `schedule/NAME#running` | `MEMBER TIME`, with a time to live | a lock, held while a run is open |
+
+use std::time::{Duration, Instant};
+
+use jiff::Timestamp;
+use kailash_core::{ErrorKind, Result, Value};
+use kailash_edge::coordinate::{
+    Consistency, Coordinator,
+    state::{Command, Encoded, Entry, Expect},
+};
+
+use super::{Claim, cluster_time, timetable::Timetable};
+
+/// How long the lock outlives its host. A restart that is quicker keeps it.
+const LOCK_TTL_MS: u64 = 10_000;
+const LOCK_RENEWAL: Duration = Duration::from_secs(3);
+
+/// One host's access to the entries of one schedule.
+pub(super) struct ClusterClaims {
+    coordinator: Coordinator,
+    last_key: String,
+    lock_key: String,
+    renewed: Option<Instant>,
+}
+
+impl ClusterClaims {
+    pub(super) fn new(coordinator: Coordinator, name: &str) -> Self {
+        let (last_key, lock_key) = (format!("schedule/{name}"), format!("schedule/{name}#running"));
+        Self { coordinator, last_key, lock_key, renewed: None }
+    }
+
+    /// Takes the time `at`, unless another host has. With `exclusive` it takes the lock first.
+    pub(super) async fn claim(
+        &mut self,
+        timetable: &Timetable,
+        at: Timestamp,
+        exclusive: bool,
+    ) -> Result<Claim> {
+        let entry = self.coordinator.get(&self.last_key, Consistency::Linearizable).await?.value;
+        let last = entry.as_ref().map(|entry| entry.value.value()).transpose()?;
+        let last = last.and_then(|last| Timestamp::from_millisecond(last.as_i64()?).ok());
+        // Read after the entry: a host that stood still must not take newer times for a clock that was set back.
+        let now = cluster_time(&self.coordinator).unwrap_or(at).max(at);
+        if !timetable.admits(at, last, now) {
+            return Ok(Claim::Taken);
+        }
+        let claim = if exclusive { self.lock(at).await? } else { Claim::Won };
+        let is_won = claim != Claim::Taken
+            && self.put(&self.last_key, &at.as_millisecond().into(), entry.as_ref(), None).await?;
+        Ok(if is_won { claim } else { Claim::Taken })
+    }
+
+    async fn lock(&mut self, at: Timestamp) -> Result<Claim> {
+        let (own, time) = (self.holder(), at.as_millisecond().to_string());
+        loop {
+            let entry = self.coordinator.get(&self.lock_key, Consistency::Linearizable).await?.value;
+            match entry.as_ref().map(parse_lock).transpose()? {
+                Some((holder, held_for)) if holder != own => {
+                    return Ok(if held_for == time { Claim::Taken } else { Claim::Overlaps });
+                }
+                // The caller knows whether a run of this host is open.
+                _ if self.put_lock(&time, entry.as_ref()).await? => return Ok(Claim::Won),
+                _ => {}
+            }
+        }
+    }
+
+    /// Holds the lock while a run `is_open` that this host knows, and releases it afterwards. Where the cluster keeps the
+    /// journals, every host knows the run, and another one takes the lock when its holder is gone.
+    pub(super) async fn maintain_lock(&mut self, is_open: bool) -> Result<()> {
+        let entry = self.coordinator.get(&self.lock_key, Consistency::StaleOk).await?.value;
+        let (holder, time) = entry.as_ref().map(parse_lock).transpose()?.unzip();
+        let is_own = holder == Some(self.holder());
+        // The local copy may not have this host's last write yet.
+        let is_recent = self.renewed.is_some_and(|renewed| renewed.elapsed() < LOCK_RENEWAL);
+        if is_open && !is_recent && (is_own || entry.is_none()) {
+            self.put_lock(&time.unwrap_or_default(), entry.as_ref()).await?;
+        } else if !is_open && (is_own || self.renewed.is_some()) {
+            self.unlock().await?;
+        }
+        Ok(())
+    }
+
+    async fn unlock(&mut self) -> Result<()> {
+        let entry = self.coordinator.get(&self.lock_key, Consistency::Linearizable).await?.value;
+        if let Some(entry) = entry
+            && parse_lock(&entry)?.0 == self.holder()
+        {
+            let (key, expect) = (self.lock_key.as_str().into(), Expect::Version(entry.version));
+            self.propose(Command::Delete { key, expect, fence: None }).await?;
+        }
+        self.renewed = None;
+        Ok(())
+    }
+
+    fn holder(&self) -> String {
+        format!("{:016x}", self.coordinator.member())
+    }
+
+    async fn put_lock(&mut self, time: &str, before: Option<&Entry>) -> Result<bool> {
+        let value = Value::from(format!("{} {time}", self.holder()));
+        let is_held = self.put(&self.lock_key, &value, before, Some(LOCK_TTL_MS)).await?;
+        self.renewed = is_held.then(Instant::now);
+        Ok(is_held)
+    }
+
+    /// Replaces the entry `before`. Returns false if another host has changed it.
+    async fn put(&self, key: &str, value: &Value, before: Option<&Entry>, ttl: Option<u64>) -> Result<bool> {
+        let expect = before.map_or(Expect::Absent, |entry| Expect::Version(entry.version));
+        self.propose(Command::Put { key: key.into(), value: Encoded::of(value)?, expect, ttl, fence: None })
+            .await
+    }
+
+    async fn propose(&self, command: Command) -> Result<bool> {
+        match self.coordinator.propose(command).await {
+            Ok(_) => Ok(true),
+            Err(error) if error.kind() == ErrorKind::Conflict => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// The holder of a lock, and the time that it was taken for.
+fn parse_lock(entry: &Entry) -> Result<(String, String)> {
+    let value = entry.value.value()?;
+    let (holder, time) = value.as_str().and_then(|text| text.split_once(' ')).unwrap_or_default();
+    Ok((holder.to_owned(), time.to_owned()))
+}
