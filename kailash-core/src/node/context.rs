@@ -42,6 +42,14 @@ pub trait RunScope: Send + Sync {
     fn max_value_bytes(&self) -> u64 {
         crate::DEFAULT_MAX_VALUE_BYTES
     }
+    /// See [`Context::is_behind_durable_link`].
+    fn is_behind_durable_link(&self, _unit: UnitKey) -> bool {
+        false
+    }
+    /// See [`Context::discards`].
+    fn discards(&self, _unit: UnitKey, _output: &str) -> bool {
+        false
+    }
     /// Tells listeners, if there are any.
     fn emit(&self, unit: UnitKey, attempt: u32, what: What);
     /// Runs a job on a thread that may block.
@@ -188,6 +196,22 @@ impl Context {
     pub fn check_value_bytes(&self, subject: &str, bytes: u64) -> Result<()> {
         let limit = self.max_value_bytes();
         if bytes <= limit { Ok(()) } else { Err(crate::Size::exceeded(subject, limit)) }
+    }
+
+    /// Whether the node takes items from a durable link of a flow, and is not on a cycle. A stage must then keep all that it
+    /// holds in its [`state`](super::Stage::state).
+    #[must_use]
+    pub fn is_behind_durable_link(&self) -> bool {
+        self.run.is_behind_durable_link(self.unit)
+    }
+
+    /// Whether values at `output` are dropped: in a flow, if no link carries them. A run keeps all outputs as its results.
+    /// `output` is the name of an output, or of a field in it, such as `response.status_code`.
+    ///
+    /// A node that reports a failure in an output should return an error instead if that output is dropped.
+    #[must_use]
+    pub fn discards(&self, output: &str) -> bool {
+        self.run.discards(self.unit, output)
     }
 
     /// The clock of the run.

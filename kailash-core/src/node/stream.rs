@@ -20,6 +20,12 @@ pub trait Emit: Send {
     /// Kind `Cancelled` when the run stops.
     async fn emit(&mut self, port: usize, items: Vec<Item>) -> Result<()>;
 
+    /// How many items a source should emit at most in this pull, at least 1. A durable link stores the items of a pull together
+    /// with the position of the source, so it exceeds its capacity if they are more.
+    fn room(&self) -> usize {
+        usize::MAX
+    }
+
     /// Leaves out an item that a stage cannot process, so that it goes on with the others.
     ///
     /// # Errors
@@ -125,6 +131,15 @@ pub trait Stage: Send {
     /// batch and puts it back before the first one.
     fn state(&mut self) -> Option<&mut StageState> {
         None
+    }
+
+    /// Called at durable links of a flow after the [`state`](Self::state) was put back, before the first batch. What it changes
+    /// in the state is on disk before that batch arrives.
+    ///
+    /// # Errors
+    /// A state that the stage cannot continue from; the flow fails with it.
+    async fn resume(&mut self, _cx: &Context) -> Result<()> {
+        Ok(())
     }
 
     /// Called once every input ended: emits what is left and gives the outputs that are whole values.
