@@ -9,10 +9,10 @@ pub use kailash_core::{
     workflow::{self, CycleDraft, Params},
 };
 pub use kailash_runtime::{
-    ClockReading, End, Events, Fate, Flow, FlowControl, FlowFolder, FlowRuntime, Given, Happened, Hook,
-    Journal, Keep, Linker, LocalRuntime, NodeError, NodeFigures, NodeRef, NodeStatus, Past, Peers, Permit,
-    Plan, Prepared, Readiness, Results, RunControl, RunError, RunHandle, Runtime, Salvaged, Settings, Start,
-    SteadyTime, Summary, System, Taken, TimerClock, Unfinished, Wait, Wire, by_name,
+    ClockReading, End, Events, Fate, Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, Given,
+    Happened, Hook, Journal, Keep, Linker, LocalRuntime, NodeError, NodeFigures, NodeRef, NodeStatus, Past,
+    Peers, Permit, Plan, Prepared, Readiness, Results, RunControl, RunError, RunHandle, Runtime, Salvaged,
+    Settings, Start, SteadyTime, Summary, System, Taken, TimerClock, Unfinished, Wait, Wire, by_name,
 };
 
 #[cfg(feature = "isolated")]

@@ -23,7 +23,7 @@ pub use distributed::{
     Attached, DeadLetter, DistributedRuntime, Ended, Fleet, Presence, PriorityState, Queue, QueueState,
     QueueWork, RateLimit, Route, Worker, WorkerFigures, WorkerSettings,
 };
-pub use flow::{Flow, FlowControl, FlowFolder, FlowRuntime, NodeFigures, Peers, Wire};
+pub use flow::{Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, NodeFigures, Peers, Wire};
 #[cfg(feature = "isolated")]
 pub use flow::{FlowPart, IsolatedControl, IsolatedFlow, IsolatedRuntime, SocketFolder};
 #[cfg(feature = "redis")]

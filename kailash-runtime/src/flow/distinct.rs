@@ -1,8 +1,11 @@
 //! Items that come again, and are left out.
+//!
+//! A node at a durable link writes the fingerprints of the items that it admits into its ledger, in the same record as their
+//! results. After a crash an item is therefore either known and processed, or neither.
 
 use std::{
     collections::{HashSet, VecDeque},
-    hash::{DefaultHasher, Hash, Hasher},
+    hash::Hasher,
     sync::{Mutex, PoisonError},
 };
 
@@ -11,68 +14,96 @@ use kailash_core::{Path, exec::Distinct, node::Item};
 use super::packed;
 
 /// How many items are remembered.
-const REMEMBERED: usize = 1 << 16;
+pub(super) const REMEMBERED: usize = 1 << 16;
+
+/// An item that was admitted: its sequence number among those of all replicas, and its fingerprint.
+pub(super) type Admitted = (u64, u64);
 
 /// Knows the items that a node took lately.
 pub(super) struct Known {
-    /// What tells them apart, if it is not their numbers.
-    key: Option<Path>,
+    /// What tells them apart, as written and as a path, if it is not their numbers.
+    key: Option<(String, Path)>,
     seen: Mutex<Seen>,
 }
 
 #[derive(Default)]
 struct Seen {
-    known: HashSet<(usize, u64)>,
+    known: HashSet<u64>,
     /// The same, the oldest first.
-    by_age: VecDeque<(usize, u64)>,
+    by_age: VecDeque<u64>,
+    /// The sequence number of the next one.
+    next: u64,
 }
 
 impl Known {
-    /// None for a node that takes what comes.
-    pub(super) fn new(distinct: Option<&Distinct>) -> Option<Self> {
+    /// None for a node that takes what comes. `saved` is what the ledgers of its replicas hold, in any order.
+    pub(super) fn new(distinct: Option<&Distinct>, saved: impl Iterator<Item = Admitted>) -> Option<Self> {
         let key = match distinct? {
             Distinct::Number(false) => return None,
             Distinct::Number(true) => None,
-            Distinct::Key(key) => Some(Path::parse(key)),
+            Distinct::Key(key) => Some((key.clone(), Path::parse(key))),
         };
-        Some(Self { key, seen: Mutex::default() })
+        let (mut saved, mut seen) = (saved.collect::<Vec<_>>(), Seen::default());
+        saved.sort_unstable();
+        for (sequence, fingerprint) in &saved[saved.len().saturating_sub(REMEMBERED)..] {
+            seen.add(*fingerprint);
+            seen.next = sequence + 1;
+        }
+        Some(Self { key, seen: Mutex::new(seen) })
     }
 
-    /// Leaves out those of `items` that came before to the same `input`. Returns how many there were.
-    pub(super) fn sift(&self, input: usize, items: &mut Vec<Item>) -> u64 {
+    /// Leaves out those of `items` that came before to the same `input`, and calls `admit` for the new ones. Returns how many
+    /// were left out.
+    pub(super) fn sift(&self, input: usize, items: &mut Vec<Item>, mut admit: impl FnMut(Admitted)) -> u64 {
         let (before, mut seen) = (items.len(), self.seen.lock().unwrap_or_else(PoisonError::into_inner));
-        items.retain(|item| self.told(item).is_none_or(|told| seen.add((input, told))));
+        let mut bytes = Vec::new();
+        items.retain(|item| match self.fingerprint(input, item, &mut bytes) {
+            Some(fingerprint) => seen.add(fingerprint).map(&mut admit).is_some(),
+            None => true,
+        });
         (before - items.len()) as u64
     }
 
-    /// What tells an item from others; none for one that has nothing of the kind.
-    fn told(&self, item: &Item) -> Option<u64> {
-        let Some(key) = &self.key else { return item.origin.map(|origin| origin.id) };
-        let (mut bytes, mut hasher) = (Vec::new(), DefaultHasher::new());
-        packed::put(&mut bytes, &key.resolve(&item.value).ok()?).ok()?;
-        bytes.hash(&mut hasher);
+    /// What tells an item from others; none for one that has nothing of the kind. `bytes` is a buffer.
+    fn fingerprint(&self, input: usize, item: &Item, bytes: &mut Vec<u8>) -> Option<u64> {
+        bytes.clear();
+        let written = match &self.key {
+            Some((name, path)) => packed::put(bytes, &(input, name, path.resolve(&item.value).ok()?)),
+            // Numbers alone can repeat after a restart with the clock set back.
+            None => packed::put(bytes, &(input, packed::known(item).0?)),
+        };
+        written.ok()?;
+        #[expect(
+            deprecated,
+            reason = "fingerprints are stored, and `DefaultHasher` may change with the compiler"
+        )]
+        let mut hasher = std::hash::SipHasher::new();
+        hasher.write(bytes);
         Some(hasher.finish())
     }
 }
 
 impl Seen {
-    /// Returns whether it is new.
-    fn add(&mut self, told: (usize, u64)) -> bool {
-        let is_new = self.known.insert(told);
-        if is_new {
-            self.by_age.push_back(told);
+    /// Admits an item, unless it is known.
+    fn add(&mut self, fingerprint: u64) -> Option<Admitted> {
+        if !self.known.insert(fingerprint) {
+            return None;
         }
+        self.by_age.push_back(fingerprint);
         if self.by_age.len() > REMEMBERED
             && let Some(oldest) = self.by_age.pop_front()
         {
             self.known.remove(&oldest);
         }
-        is_new
+        self.next += 1;
+        Some((self.next - 1, fingerprint))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::iter::empty;
+
     use kailash_core::{exec::Timestamp, node::Origin, value};
 
     use super::*;
@@ -84,21 +115,38 @@ mod tests {
             ..Item::from(value!({"order": {"id": order}}))
         };
         let sifted = |distinct, items: &[Item]| {
-            let (known, mut items) = (Known::new(Some(&distinct)).unwrap(), items.to_vec());
-            (known.sift(0, &mut items), items.iter().map(|item| item.origin.unwrap().id).collect::<Vec<_>>())
+            let (known, mut items) = (Known::new(Some(&distinct), empty()).unwrap(), items.to_vec());
+            let missed = known.sift(0, &mut items, drop);
+            (missed, items.iter().map(|item| item.origin.unwrap().id).collect::<Vec<_>>())
         };
         let items = [item(1, 7), item(2, 7), item(1, 8)];
         assert_eq!(sifted(Distinct::Number(true), &items), (1, vec![1, 2]));
         assert_eq!(sifted(Distinct::Key("order.id".into()), &items), (1, vec![1, 1]));
         assert_eq!(sifted(Distinct::Key("nothing".into()), &items), (0, vec![1, 2, 1]));
-        assert!(Known::new(Some(&Distinct::Number(false))).is_none());
+        assert!(Known::new(Some(&Distinct::Number(false)), empty()).is_none());
     }
 
     #[test]
     fn no_more_is_remembered_than_there_is_room_for() {
         let mut seen = Seen::default();
-        assert!((0..=REMEMBERED as u64).all(|told| seen.add((0, told))));
-        assert!(!seen.add((0, 1)) && seen.add((0, 0)) && seen.add((1, 1)));
+        assert!((0..=REMEMBERED as u64).all(|fingerprint| seen.add(fingerprint).is_some()));
+        assert!(seen.add(1).is_none() && seen.add(0).is_some());
         assert_eq!((seen.known.len(), seen.by_age.len()), (REMEMBERED, REMEMBERED));
+    }
+
+    #[test]
+    fn the_newest_fingerprints_of_all_replicas_are_restored() {
+        let count = REMEMBERED as u64 + 10;
+        let [even, odd] = [0, 1].map(|first| (first..count).step_by(2).map(|number| (number, number)));
+        let known = Known::new(Some(&Distinct::Number(true)), odd.chain(even)).unwrap();
+        let mut seen = known.seen.into_inner().unwrap();
+        assert_eq!([seen.add(10), seen.add(11), seen.add(9)], [None, None, Some((count, 9))]);
+    }
+
+    #[test]
+    fn stored_fingerprints_stay_valid() {
+        let known = Known::new(Some(&Distinct::Key("id".into())), empty()).unwrap();
+        let fingerprint = known.fingerprint(0, &value!({"id": "a"}).into(), &mut Vec::new());
+        assert_eq!(fingerprint, Some(0x1ec8_5f45_2363_e86c));
     }
 }

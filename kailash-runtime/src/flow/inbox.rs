@@ -96,6 +96,8 @@ pub(super) struct Inbox {
     paused: bool,
     /// The node's place on a cycle, if it is on one.
     pub(super) seat: Option<Seat>,
+    /// Whether the node holds items that it will still send, so that its cycle is not over.
+    pub(super) holds_items: bool,
     /// Its place among replicas that keep an order.
     pub(super) turn: Option<Arc<Turn>>,
     /// What it is to be next.
@@ -106,7 +108,7 @@ impl Inbox {
     /// The inbox at `links`, whose bell is `bell`.
     pub(super) fn new(links: Vec<(usize, Arriving)>, bell: &Arc<Notify>) -> Self {
         let (bell, renewal) = (Arc::clone(bell), Arc::default());
-        Self { links, bell, next: 0, paused: false, seat: None, turn: None, renewal }
+        Self { links, bell, next: 0, paused: false, seat: None, holds_items: false, turn: None, renewal }
     }
 
     /// The durable links.
@@ -200,7 +202,7 @@ impl Inbox {
                 }
             }
             if ended == self.links.len()
-                || self.seat.as_ref().is_some_and(|seat| seat.found_nothing(open == 0))
+                || self.seat.as_ref().is_some_and(|seat| seat.found_nothing(open == 0 && !self.holds_items))
             {
                 return Ok(None);
             }
@@ -262,6 +264,18 @@ mod tests {
         assert_eq!(numbers(&inbox.next(9).await.unwrap().unwrap()), [2, 3]);
         drop(inbox);
         assert_eq!(producer.send(vec![4.into()]).await.unwrap_err().code(), "link.closed");
+    }
+
+    #[tokio::test]
+    async fn a_batch_that_is_larger_than_the_link_goes_in_piece_by_piece() {
+        let (producer, mut inbox) = link(Qos::Reliable, Some(2));
+        let mut sending = Box::pin(producer.send((1..=5).map(Item::from).collect()));
+        for expected in [[1, 2], [3, 4]] {
+            assert!((&mut sending).now_or_never().is_none());
+            assert_eq!(numbers(&inbox.next(9).await.unwrap().unwrap()), expected);
+        }
+        sending.await.unwrap();
+        assert_eq!(numbers(&inbox.next(9).await.unwrap().unwrap()), [5]);
     }
 
     proptest! {

@@ -85,7 +85,7 @@ impl Joined {
 }
 
 /// About how many bytes a value holds: what pictures and series are made of is counted.
-fn weight(value: &Value) -> usize {
+pub(super) fn weight(value: &Value) -> usize {
     match value {
         Value::Str(text) => text.len(),
         Value::Bytes(bytes) => bytes.len(),

@@ -2,7 +2,7 @@
 
 use kailash_core::{
     Error, Result, Value,
-    node::{Context, Item, Lift, Outcome, Whole},
+    node::{Context, Item, Lift, Outcome, Wake, Whole, Woken},
 };
 
 use crate::{
@@ -21,14 +21,19 @@ pub(super) struct Lifted<'p> {
 
 impl Lifted<'_> {
     /// Calls it with `item` and adds what it gives to `given`, by output. `joined` holds the values of all inputs if there are several.
+    /// Returns what the node waits for if it suspends; `is_due` says that the time has come which it waited for.
     pub(super) async fn call(
         &self,
         item: &Item,
         joined: Option<&[(usize, Value)]>,
+        is_due: bool,
         cx: &Context,
         given: &mut [Vec<Item>],
-    ) -> Result<()> {
+    ) -> Result<Option<Wake>> {
         let mut inputs = self.plan.inputs.clone();
+        if is_due {
+            inputs.set_woken(Woken::Time);
+        }
         match (joined, self.lift) {
             (Some(values), _) => values.iter().for_each(|(port, value)| inputs.set(*port, value.clone())),
             (None, Lift::PerItem) => inputs.set(self.port, item.value.clone()),
@@ -47,7 +52,11 @@ impl Lifted<'_> {
             }
             Whole::Scope(_) => return Err(Error::internal("a workflow cannot be a stage")),
         };
-        let Outcome::Done(outputs) = outcome else { return Err(no_suspension()) };
+        let outputs = match outcome {
+            Outcome::Done(outputs) => outputs,
+            Outcome::Suspend(wake) if self.plan.suspends => return Ok(Some(wake)),
+            Outcome::Suspend(_) => return Err(no_suspension()),
+        };
         if outputs.len() > given.len() {
             return Err(too_many(outputs.len(), given.len()));
         }
@@ -60,6 +69,6 @@ impl Lifted<'_> {
                 (_, Some(value)) => given[at].push(item.with_value(value)),
             }
         }
-        Ok(())
+        Ok(None)
     }
 }

@@ -59,8 +59,9 @@ impl Link {
         if state.consumers == 0 { 0 } else { state.items.len() }
     }
 
-    /// Puts `items` behind the others. They go in together, as soon as there is room for one.
+    /// Puts `items` behind the others. If the link waits, they go in as there is room for them.
     async fn send(&self, items: Vec<Item>) -> Result<()> {
+        let mut items = VecDeque::from(items);
         loop {
             // Made before the look, so that no ring is missed.
             let room = self.room.notified();
@@ -77,9 +78,10 @@ impl Link {
                 if !self.waits || state.items.len() < self.capacity {
                     let was_empty = state.items.is_empty();
                     if was_empty && items.len() <= self.capacity {
-                        state.items = items.into();
+                        state.items = std::mem::take(&mut items);
                     } else {
-                        state.items.extend(items);
+                        let free = if self.waits { self.capacity - state.items.len() } else { usize::MAX };
+                        state.items.extend(items.drain(..free.min(items.len())));
                     }
                     if !self.waits {
                         let surplus = state.items.len().saturating_sub(self.capacity);
@@ -90,7 +92,9 @@ impl Link {
                     if was_empty {
                         self.bell.notify_waiters();
                     }
-                    return Ok(());
+                    if items.is_empty() {
+                        return Ok(());
+                    }
                 }
             }
             room.await;

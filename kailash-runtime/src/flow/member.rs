@@ -4,6 +4,7 @@
 //! source   pull ──> pull ──> ... until the flow stops            fails: opened anew, if it does not begin from the start
 //! stage    process(items) ──> process(items) ──> ... ──> finish  fails: opened anew, if it holds nothing of its items
 //! lifted   call(item) ──> call(item) ──> ...                     fails: its item is tried again, or left out
+//! Delay    the same, and items that it holds are called again when their time has come (`suspending.rs`)
 //! ```
 //! Each arrow is a turn; a node at durable links writes it down. Where a node cannot go on, the flow ends.
 
@@ -17,7 +18,7 @@ use std::{
 use futures_util::FutureExt;
 use kailash_core::{
     Error, ErrorKind, Result,
-    node::{Context, Item, Outputs, Streaming, UnitKey},
+    node::{Context, Emit, Item, Outputs, Streaming, UnitKey},
 };
 use tokio::task::coop::consume_budget;
 
@@ -91,7 +92,9 @@ impl Member {
         if self.flow.is_over {
             return Ok(Outputs::default());
         }
-        if let Some(outputs) = self.keeper.as_mut().and_then(Keeper::ended) {
+        if let Some(outputs) = self.keeper.as_mut().map(Keeper::ended).transpose()?.flatten() {
+            // Nothing may be written behind the last turn.
+            self.known = None;
             // Whoever still sends something here sends it to others as well.
             self.inbox.pause();
             while self.next(BATCH).await?.is_some() {}
@@ -104,6 +107,8 @@ impl Member {
             }
             end => end?,
         };
+        let (End::Last(outputs) | End::Pause(outputs)) = &end;
+        self.send_final(outputs).await?;
         self.write(if let End::Last(outputs) = &end { Some(outputs) } else { None })?;
         self.written().await?;
         match end {
@@ -115,6 +120,20 @@ impl Member {
         }
     }
 
+    /// Sends the outputs that are whole values over their links, each as one item.
+    async fn send_final(&mut self, outputs: &Outputs) -> Result<()> {
+        // The other nodes of a cycle end at the same time.
+        if self.inbox.is_on_cycle() {
+            return Ok(());
+        }
+        for port in 0..outputs.len() {
+            if let Some(value) = outputs.get(port).filter(|_| self.out.is_linked(port)) {
+                self.out.emit(port, vec![value.clone().into()]).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Works to the end, each time that it is given something else to do as that says.
     async fn work(&mut self) -> Result<End> {
         loop {
@@ -124,7 +143,8 @@ impl Member {
                 Some(Form::Own(Streaming::Source(factory))) => self.make(plan, &**factory).await,
                 Some(Form::Own(Streaming::Stage(factory))) => self.process(plan, &**factory).await,
                 Some(Form::Lifted { body, lift, port }) => {
-                    self.call(&Lifted { plan, body, lift: *lift, port: *port }).await
+                    let lifted = Lifted { plan, body, lift: *lift, port: *port };
+                    if plan.suspends { self.call_suspending(&lifted).await } else { self.call(&lifted).await }
                 }
             }?;
             let Some(plan) = self.inbox.renewal.take() else { return Ok(end) };
@@ -145,12 +165,19 @@ impl Member {
         *self.flow.phase.borrow() == Phase::Running && !self.inbox.renewal.is_due()
     }
 
+    /// Limits the `most` items of a turn to what fits into the durable links behind the node.
+    pub(super) fn fitting(&self, most: usize) -> usize {
+        // While the flow stops those links are not read, and what is in memory must still get there.
+        self.keeper.as_ref().filter(|_| self.goes_on()).map_or(most, |keeper| most.min(keeper.free()))
+    }
+
     /// The next items, `most` at most, once there are some; none at the end.
     pub(super) async fn next(&mut self, most: usize) -> Result<Option<(usize, Vec<Item>)>> {
         loop {
             consume_budget().await;
+            let fitting = self.fitting(most);
             let taken = if self.inbox.takes_all() {
-                self.inbox.next(most).await?
+                self.inbox.next(fitting).await?
             } else {
                 let flow = Arc::clone(&self.flow);
                 tokio::select! {
@@ -159,14 +186,15 @@ impl Member {
                         self.inbox.pause();
                         continue;
                     }
-                    taken = self.inbox.next(most) => taken?,
+                    taken = self.inbox.next(fitting) => taken?,
                 }
             };
             let Some(mut taken) = taken else { return Ok(None) };
             let now = self.flow.clock.now();
             self.losses.figures.took(&taken.items, taken.missed, now);
             if let Some(known) = &self.known {
-                self.losses.figures.missed(known.sift(taken.input, &mut taken.items));
+                let admit = |item| self.keeper.iter_mut().for_each(|keeper| keeper.admit(item));
+                self.losses.figures.missed(known.sift(taken.input, &mut taken.items, admit));
             }
             if taken.items.is_empty() {
                 self.write(None)?;
@@ -205,7 +233,7 @@ impl Member {
     }
 
     /// Writes a turn that went well; nothing if the node is at no durable link.
-    fn write(&mut self, ended: Option<&Outputs>) -> Result<()> {
+    pub(super) fn write(&mut self, ended: Option<&Outputs>) -> Result<()> {
         let Some(keeper) = &mut self.keeper else { return Ok(()) };
         let losses = &self.losses;
         keeper.commit(self.inbox.durable(), self.out.take_kept(), ended, |error| losses.leave_out(1, error))

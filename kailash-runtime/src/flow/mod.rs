@@ -7,6 +7,8 @@
 //! [`FlowRuntime::start`] ──> `plan/flow.rs` (once) ──> `wiring.rs` ──> [`Member::run`](member::Member::run) (a loop for each node)
 
 mod circle;
+mod completion;
+mod delay_queue;
 mod distinct;
 mod durable;
 mod failure;
@@ -29,9 +31,11 @@ mod runtime;
 mod scope;
 mod source;
 mod stage;
+mod suspending;
 mod under_way;
 mod wiring;
 
+pub use completion::FlowCompletion;
 pub use figures::NodeFigures;
 #[cfg(feature = "isolated")]
 pub use isolated::{FlowPart, IsolatedControl, IsolatedFlow, IsolatedRuntime};

@@ -52,6 +52,11 @@ impl Outlets {
         Self { outlets, durable, kept: Vec::new(), losses, clock, next, errors: None, turn: None }
     }
 
+    /// Whether a link leaves output `port`.
+    pub(super) fn is_linked(&self, port: usize) -> bool {
+        self.durable.get(port) == Some(&true) || self.outlets.iter().any(|outlet| outlet.output == port)
+    }
+
     /// How many items were held in this turn so far.
     pub(super) fn kept(&self) -> usize {
         self.kept.len()

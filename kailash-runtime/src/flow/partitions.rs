@@ -66,10 +66,12 @@ impl Partitions {
         let mut partitions = self.partitions.lock().unwrap_or_else(PoisonError::into_inner);
         // Of items that replace each other the newest is taken.
         while partitions[at].items.is_empty() || !self.waits {
-            if self.waits && partitions.iter().any(|partition| partition.items.len() >= self.capacity) {
+            let fullest = partitions.iter().map(|partition| partition.items.len()).max().unwrap_or(0);
+            let free = if self.waits { self.capacity.saturating_sub(fullest) } else { BATCH };
+            if free == 0 {
                 return None;
             }
-            let Some((items, missed)) = self.link.take(BATCH) else { break };
+            let Some((items, missed)) = self.link.take(free.min(BATCH)) else { break };
             self.sort(&mut partitions, items);
             partitions[at].missed += missed;
             self.bell.notify_waiters();

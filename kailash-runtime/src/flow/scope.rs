@@ -10,10 +10,11 @@ use kailash_core::{
     event::What,
     exec::Clock,
     node::{RunScope, UnitKey},
+    workflow::Qos,
 };
 use tokio::{runtime::Handle, sync::watch};
 
-use crate::plan::FlowPlan;
+use crate::plan::{FlowLink, FlowPlan};
 
 /// How far a flow is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,6 +69,16 @@ impl FlowScope {
         &self.names[unit.node as usize % self.names.len()]
     }
 
+    /// The position in the plan of the node that `unit` belongs to.
+    fn member_of(&self, unit: UnitKey) -> usize {
+        let (slot, mut slots) = (unit.node as usize % self.names.len(), 0);
+        let before = self.plan.members.iter().take_while(|member| {
+            slots += member.replicas;
+            slots <= slot
+        });
+        before.count()
+    }
+
     /// Goes to `phase`, unless the flow is further already.
     pub(super) fn turn_to(&self, phase: Phase) {
         self.phase.send_if_modified(|now| {
@@ -109,6 +120,22 @@ impl RunScope for FlowScope {
 
     fn clock(&self) -> &dyn Clock {
         &*self.clock
+    }
+
+    fn is_behind_durable_link(&self, unit: UnitKey) -> bool {
+        let at = self.member_of(unit);
+        self.plan.members[at].circle.is_none()
+            && self.plan.links.iter().any(|link| link.to == at && link.link.qos == Qos::Durable)
+    }
+
+    fn discards(&self, unit: UnitKey, output: &str) -> bool {
+        let at = self.member_of(unit);
+        let carries = |link: &FlowLink| {
+            let path = link.path.iter().flat_map(|path| path.segments());
+            let carried = std::iter::once(&self.plan.members[at].outputs[link.output]).chain(path);
+            carried.zip(output.split('.')).all(|(carried, wanted)| **carried == *wanted)
+        };
+        !self.plan.links.iter().any(|link| link.from == at && carries(link))
     }
 
     fn emit(&self, unit: UnitKey, _: u32, what: What) {

@@ -103,6 +103,10 @@ impl Emit for Pulled<'_> {
         self.out.emit(port, items).await
     }
 
+    fn room(&self) -> usize {
+        self.keeper.as_ref().map_or(usize::MAX, |keeper| keeper.free())
+    }
+
     async fn flush(&mut self) -> Result<()> {
         let Some(keeper) = &mut self.keeper else { return Ok(()) };
         let refuse = |error: &Error| self.losses.leave_out(1, error);

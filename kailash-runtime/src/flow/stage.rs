@@ -3,8 +3,8 @@
 use std::{collections::VecDeque, time::Instant};
 
 use kailash_core::{
-    Error, ErrorKind, Result,
-    node::{Emit, Item, Outputs, Stage, StageFactory},
+    Error, ErrorKind, Result, Value,
+    node::{Emit, Item, Outputs, Stage, StageFactory, Wake},
 };
 
 use super::{
@@ -21,6 +21,9 @@ impl Member {
     pub(super) async fn process(&mut self, plan: &FlowMember, factory: &dyn StageFactory) -> Result<End> {
         let mut stage = self.open_stage(plan, factory).await?;
         self.inbox.renewal.allow(self.can_go_back(&mut *stage));
+        // What the stage prepared when it resumed, such as a new file, must be known after a crash in its first turn.
+        self.write(None)?;
+        self.written().await?;
         let competes = plan.competes() && !self.inbox.is_durable();
         let mut portion = if competes { Portion::SOME } else { Portion::ALL };
         while let Some((port, items)) = self.next(portion.most).await? {
@@ -30,6 +33,7 @@ impl Member {
                     self.rescue(&mut stage, (plan, factory), (port, items), error).await?;
                 }
             } else {
+                self.cx.check()?;
                 guarded(stage.process(port, items, &self.cx, &mut self.out)).await?;
             }
             portion.end();
@@ -50,15 +54,17 @@ impl Member {
     async fn open_stage(&mut self, plan: &FlowMember, factory: &dyn StageFactory) -> Result<Box<dyn Stage>> {
         let mut stage = self.open(|cx| factory.open(plan.inputs.clone(), cx)).await?;
         if self.inbox.is_on_cycle() && stage.keeps_state() && stage.state().is_none() {
-            let message = "what it gives when nothing more comes would come round to nobody";
+            let message =
+                "this node emits its result when its input ends, and on a cycle no node would receive it";
             return Err(Error::invalid("flow.state", message).with_hint("take it out of the cycle"));
         }
-        let Some(keeper) = &self.keeper else { return Ok(stage) };
+        let Some(keeper) = &mut self.keeper else { return Ok(stage) };
         if let Some(state) = stage.state() {
             *state = keeper.state();
+            guarded(stage.resume(&self.cx)).await?;
+            keeper.note(stage.state());
         } else if stage.keeps_state() && self.inbox.is_durable() {
-            let message =
-                "what it holds of its items would be lost with the process, and they would not come again";
+            let message = "this node keeps unsaved state, which a crash would lose; a durable link does not deliver its items again";
             return Err(Error::invalid("flow.state", message).with_hint("make its link `reliable`"));
         }
         Ok(stage)
@@ -71,6 +77,7 @@ impl Member {
 
     /// Processes items, all or none as far as what is kept goes.
     async fn attempt(&mut self, stage: &mut dyn Stage, port: usize, items: Vec<Item>) -> Result<()> {
+        self.cx.check()?;
         let kept = self.out.kept();
         let done = guarded(stage.process(port, items, &self.cx, &mut self.out)).await;
         match (&done, &mut self.keeper) {
@@ -131,8 +138,10 @@ impl Member {
         self.cx = self.cx.clone().for_stream();
         let mut given: Vec<Vec<Item>> = vec![Vec::new(); lifted.plan.outputs.len()];
         // What acts on the world does so again after a crash, for the items of one turn: it has one item.
-        let (is_durable, acts) = (self.inbox.is_durable(), lifted.plan.acts);
-        let mut portion = match is_durable {
+        let acts = lifted.plan.acts;
+        // Positions and fingerprints cover all items that were taken, so no part of such a turn may be written alone.
+        let is_atomic = self.inbox.is_durable() || self.keeper.is_some() && self.known.is_some();
+        let mut portion = match is_atomic {
             true if acts => Portion::ONE,
             false if !lifted.plan.competes() => Portion::ALL,
             _ => Portion::SOME,
@@ -152,24 +161,8 @@ impl Member {
                     }
                     None => None,
                 };
-                let (joined, mut attempt) = (joined.as_deref(), 0);
-                while let Err(error) = guarded(lifted.call(&item, joined, &self.cx, &mut given)).await {
-                    if error.kind() == ErrorKind::Cancelled {
-                        return Err(error);
-                    }
-                    attempt += 1;
-                    let retry = lifted.plan.options.retry.as_ref();
-                    let Some(wait) = again(&error, attempt, retry, self.chance(attempt)) else {
-                        self.out.leave_out(item.clone(), error).await?;
-                        break;
-                    };
-                    self.wait(wait).await?;
-                }
-                // At once: the next item may take its time.
-                for (port, items) in given.iter_mut().enumerate().filter(|(_, items)| !items.is_empty()) {
-                    self.out.emit(port, std::mem::take(items)).await?;
-                }
-                if self.keeper.is_some() && !is_durable && (acts || began.elapsed() > TURN) {
+                self.call_item(lifted, (&item, joined.as_deref()), false, &mut given).await?;
+                if self.keeper.is_some() && !is_atomic && (acts || began.elapsed() > TURN) {
                     self.keep().await?;
                     began = Instant::now();
                 }
@@ -185,5 +178,38 @@ impl Member {
         report_end(&self.cx);
         let nothing = Outputs::default();
         Ok(if self.pauses() { End::Pause(nothing) } else { End::Last(nothing) })
+    }
+
+    /// Calls a whole form with one item, retries as its failures allow, and sends on what it gives. Returns what the node waits
+    /// for if it suspends. The arguments are those of [`Lifted::call`].
+    pub(super) async fn call_item(
+        &mut self,
+        lifted: &Lifted<'_>,
+        (item, joined): (&Item, Option<&[(usize, Value)]>),
+        is_due: bool,
+        given: &mut [Vec<Item>],
+    ) -> Result<Option<Wake>> {
+        let mut attempt = 0;
+        let wake = loop {
+            // A body that computes or blocks never yields, so the task would not notice by itself that the flow was cancelled.
+            self.cx.check()?;
+            let error = match guarded(lifted.call(item, joined, is_due, &self.cx, given)).await {
+                Ok(wake) => break wake,
+                Err(error) if error.kind() == ErrorKind::Cancelled => return Err(error),
+                Err(error) => error,
+            };
+            attempt += 1;
+            let retry = lifted.plan.options.retry.as_ref();
+            let Some(wait) = again(&error, attempt, retry, self.chance(attempt)) else {
+                self.out.leave_out(item.clone(), error).await?;
+                break None;
+            };
+            self.wait(wait).await?;
+        };
+        // At once: the next item may take its time.
+        for (port, items) in given.iter_mut().enumerate().filter(|(_, items)| !items.is_empty()) {
+            self.out.emit(port, std::mem::take(items)).await?;
+        }
+        Ok(wake)
     }
 }

@@ -121,7 +121,8 @@ impl Wiring {
     ) {
         let plan = &flow.plan.members[at];
         losses.figures.begin(slots.len());
-        let known = Known::new(plan.flow.distinct.as_ref()).map(Arc::new);
+        let admitted = replicas.iter().flat_map(|replica| &replica.keeper).flat_map(Keeper::admitted);
+        let known = Known::new(plan.flow.distinct.as_ref(), admitted).map(Arc::new);
         let order = plan.flow.in_order.then(Arc::default);
         let errors = (plan.flow.on_error == OnError::Output).then(|| plan.outputs.len() - 1);
         let mut renewals = Vec::new();

@@ -2,6 +2,7 @@
 
 use kailash_core::{
     Error, Result,
+    exec::OnError,
     node::{Lift, Streaming, Whole},
     workflow::{Edge, Node, Qos},
 };
@@ -31,7 +32,7 @@ pub(super) fn plan(
             Some(link) if link.qos == Qos::Reliable => {}
             Some(_) => {
                 return refuse(
-                    "its link is durable or leaves items out, which only flows do (`FlowRuntime`)",
+                    "its link is durable or leaves items out, which only flows do (`kailash flow run`, `FlowRuntime`)",
                 );
             }
             None => return refuse("it waits for the end of a node that it is joined to by streams"),
@@ -79,7 +80,14 @@ fn form(source: &mut Source<'_>, node: usize, at: usize, links: &[Link]) -> Resu
             if links.iter().any(|link| link.to == at && link.input != port) {
                 return refuse("it can take a stream at one input only");
             }
-            if lift == Lift::PerBatch && links.iter().any(|link| link.from == at && link.output != 0) {
+            let described = &source.workflow.nodes()[node];
+            // `flow: { on_error: output }` adds a last output, which stays empty in a run.
+            let has_errors =
+                described.options.flow.as_ref().is_some_and(|flow| flow.on_error == OnError::Output);
+            let others = 1..described.config.ports.outputs.len() - usize::from(has_errors);
+            if lift == Lift::PerBatch
+                && links.iter().any(|link| link.from == at && others.contains(&link.output))
+            {
                 return refuse("it streams from its first output only");
             }
             Ok(Form::Lifted { body, lift, port })

@@ -7,6 +7,7 @@ use std::{
 
 use kailash_core::{
     Error, Result, Text, Workflow,
+    exec::NodeOptions,
     node::{Body, Effect, Whole},
     workflow::{CycleLimits, Edge, Node},
 };
@@ -336,7 +337,8 @@ pub(super) fn place(node: &Node) -> String {
 }
 
 fn refuse_options(node: &Node, what: &str) -> Result<()> {
-    if node.options.is_default() {
+    // Runs ignore `flow`.
+    if (NodeOptions { flow: None, ..node.options.clone() }).is_default() {
         return Ok(());
     }
     let message = format!("{what} has no retries, breaker or time limit of its own");

@@ -65,7 +65,7 @@ struct Iterates(Receiver<Result<Value>>);
 impl Source for Iterates {
     async fn pull(&mut self, _: &Context, out: &mut dyn Emit) -> Result<Progress> {
         let mut batch = Vec::new();
-        match timeout(PAUSE, self.0.recv_many(&mut batch, BATCH)).await {
+        match timeout(PAUSE, self.0.recv_many(&mut batch, BATCH.min(out.room()))).await {
             // Whoever stops the flow does not wait for the next item.
             Err(_) => return Ok(Progress::More),
             Ok(0) => return Ok(Progress::End),
@@ -158,8 +158,8 @@ where
     G: Given<Item: Serialize>,
     F: Fn(T) -> G + Send + Sync,
 {
-    async fn process(&mut self, _: usize, items: Vec<Item>, _: &Context, out: &mut dyn Emit) -> Result<()> {
-        each(items, out, |item, given| called(item, given, |value| (self.work)(value))).await
+    async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
+        each(items, cx, out, |item, given| called(item, given, |value| (self.work)(value))).await
     }
 
     fn keeps_state(&self) -> bool {
@@ -174,11 +174,14 @@ where
 /// Emits what `call` makes of each item. One that it fails with is left out.
 async fn each(
     items: Vec<Item>,
+    cx: &Context,
     out: &mut dyn Emit,
     mut call: impl FnMut(&Item, &mut Vec<Item>) -> Result<()> + Send,
 ) -> Result<()> {
     let mut given = Vec::with_capacity(items.len());
     for item in items {
+        // A function may block, so this is the only place to notice that the flow was cancelled.
+        cx.check()?;
         let before = given.len();
         if let Err(error) = call(&item, &mut given) {
             given.truncate(before);
@@ -252,8 +255,8 @@ where
     K: Fn(&T) -> Text + Send + Sync,
     F: Fn(&mut S, T) -> G + Send + Sync,
 {
-    async fn process(&mut self, _: usize, items: Vec<Item>, _: &Context, out: &mut dyn Emit) -> Result<()> {
-        each(items, out, |item, given| self.call(item, given)).await
+    async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
+        each(items, cx, out, |item, given| self.call(item, given)).await
     }
 
     async fn finish(&mut self, _: &Context, _: &mut dyn Emit) -> Result<Outputs> {

@@ -3,6 +3,7 @@
 #![expect(clippy::expect_used, reason = "a test stops where something it needs is missing")]
 
 mod bodies;
+mod delayed;
 mod durable;
 mod ends;
 mod failures;

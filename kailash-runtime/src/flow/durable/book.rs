@@ -186,6 +186,13 @@ impl Book {
         usize::try_from(page.under_way(reader)).unwrap_or(usize::MAX)
     }
 
+    /// How many more items fit into the fullest link.
+    pub(super) fn free(&self) -> usize {
+        let page = self.lock();
+        let free = page.readers.iter().map(|reader| reader.capacity.saturating_sub(page.under_way(reader)));
+        free.min().and_then(|free| usize::try_from(free).ok()).unwrap_or(usize::MAX)
+    }
+
     /// Waits until the node may go on: while a link is full, or much is on its way to the disk.
     ///
     /// # Errors

@@ -1,6 +1,9 @@
 //! What a node at durable links keeps: how far it is, its state, and what it gave.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::Arc,
+};
 
 use kailash_core::{
     Error, ErrorKind, Result, Text, Value,
@@ -9,13 +12,25 @@ use kailash_core::{
 
 use super::{
     ledger::{Ledger, Past},
-    record::{Entry, Place, Way, Writer},
+    record::{Entry, Place, Way, Writer, outputs_of, slots_of},
     store::hash_of,
     subscription::Subscription,
+};
+use crate::flow::{
+    distinct::{Admitted, REMEMBERED},
+    packed,
 };
 
 /// After how many bytes of records the state is written as a whole again, if it is small; the records before that can be forgotten.
 const RETOLD: usize = 1 << 20;
+
+/// The most bytes of final outputs that go into the head of a record. Larger ones are stored as entries of this size.
+const OUTPUTS_CHUNK: usize = 8 << 20;
+
+/// The key of such an entry. A node that has ended is never opened again, so no stage sees it.
+fn chunk_key(number: usize) -> Text {
+    format!("\0outputs/{number}").into()
+}
 
 /// Keeps the turns of a node.
 pub(in crate::flow) struct Keeper {
@@ -23,6 +38,9 @@ pub(in crate::flow) struct Keeper {
     /// What the last turn that went well left of the state, and what of it is not written yet.
     state: HashMap<Text, Value>,
     changes: Vec<Entry>,
+    /// What `distinct` admitted last, the oldest first, and how many of the newest are not written yet.
+    admitted: VecDeque<Admitted>,
+    unwritten: usize,
     /// From which record on the state is told, how many bytes were written since, and how many of them are the whole state.
     since: u64,
     behind: usize,
@@ -40,11 +58,13 @@ pub(in crate::flow) struct Keeper {
 impl Keeper {
     /// Goes on where `past` ends.
     pub(super) fn new(ledger: Arc<Ledger>, past: Past, inputs: Text) -> Self {
-        let Past { taken, state, since, behind, ended, inputs: _, given, next } = past;
+        let Past { taken, state, admitted, since, behind, ended, inputs: _, given, next } = past;
         Self {
             ledger,
             state,
             changes: Vec::new(),
+            admitted,
+            unwritten: 0,
             since,
             behind,
             whole: 0,
@@ -66,8 +86,43 @@ impl Keeper {
     }
 
     /// The whole outputs of a node that had ended already.
-    pub(in crate::flow) fn ended(&mut self) -> Option<Outputs> {
-        self.ended.take()
+    ///
+    /// # Errors
+    /// Damage.
+    pub(in crate::flow) fn ended(&mut self) -> Result<Option<Outputs>> {
+        let Some(outputs) = self.ended.take() else { return Ok(None) };
+        let chunks = (0..).map_while(|number| self.state.get(&chunk_key(number))?.as_bytes());
+        let bytes = chunks.map(|chunk| &chunk[..]).collect::<Vec<_>>().concat();
+        Ok(Some(if bytes.is_empty() { outputs } else { outputs_of(packed::next(&mut &bytes[..])?) }))
+    }
+
+    /// Moves final outputs into the state if they are too large for the head of a record. Returns what goes into the head.
+    fn spill(&mut self, outputs: &Outputs) -> Result<Outputs> {
+        let mut bytes = Vec::new();
+        packed::put(&mut bytes, &slots_of(outputs))?;
+        if bytes.len() <= OUTPUTS_CHUNK {
+            return Ok(outputs.clone());
+        }
+        let mut chunks = StageState::default();
+        for (number, chunk) in bytes.chunks(OUTPUTS_CHUNK).enumerate() {
+            chunks.set(chunk_key(number), Value::bytes(chunk.to_vec()));
+        }
+        self.note(Some(&mut chunks));
+        Ok(Outputs::default())
+    }
+
+    /// What `distinct` admitted last.
+    pub(in crate::flow) fn admitted(&self) -> impl Iterator<Item = Admitted> {
+        self.admitted.iter().copied()
+    }
+
+    /// Adds an item that `distinct` admitted to the current turn.
+    pub(in crate::flow) fn admit(&mut self, item: Admitted) {
+        if self.admitted.len() == REMEMBERED {
+            self.admitted.pop_front();
+        }
+        self.admitted.push_back(item);
+        self.unwritten = self.admitted.len().min(self.unwritten + 1);
     }
 
     /// Takes in that a source is given something else, so that it begins anew if it had ended.
@@ -111,18 +166,23 @@ impl Keeper {
             taken.push((way, place));
             acks.push(ack);
         }
-        if !moved && given.is_empty() && self.changes.is_empty() && ended.is_none() {
+        if !moved && given.is_empty() && self.changes.is_empty() && self.unwritten == 0 && ended.is_none() {
             return Ok(());
         }
+        let ended = ended.map(|outputs| self.spill(outputs)).transpose()?;
         let mut turn = Writer::new(self.given.clone());
         let mut entries = std::mem::take(&mut self.changes);
-        let is_whole = self.state.is_empty() || self.behind > RETOLD + 4 * self.whole;
+        let mut written = self.admitted.len() - std::mem::take(&mut self.unwritten);
+        let is_whole =
+            self.state.is_empty() && self.admitted.is_empty() || self.behind > RETOLD + 4 * self.whole;
         if is_whole {
+            written = 0;
             entries = self.state.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
         }
         entries.iter().try_for_each(|entry| turn.entry(entry))?;
+        let admitted: Vec<_> = self.admitted.range(written..).copied().collect();
         if is_whole {
-            (self.since, self.behind, self.whole) = (self.next, 0, turn.len());
+            (self.since, self.behind, self.whole) = (self.next, 0, turn.len() + size_of_val(&admitted[..]));
         }
         for (output, item) in given {
             match turn.item(output, item) {
@@ -133,10 +193,16 @@ impl Keeper {
                 }
             }
         }
-        let records = turn.finish(self.since, taken, ended.map(|outputs| (outputs, &self.inputs)))?;
+        let records =
+            turn.finish(self.since, taken, admitted, ended.as_ref().map(|outputs| (outputs, &self.inputs)))?;
         self.behind += records.iter().map(|record| record.bytes.len()).sum::<usize>();
         self.next += records.len() as u64;
         self.ledger.append(records, self.since, ended.is_some(), acks)
+    }
+
+    /// How many items the node should give at most in its next turn, at least 1.
+    pub(in crate::flow) fn free(&self) -> usize {
+        self.ledger.book().free().max(1)
     }
 
     /// Waits until the node may go on.
@@ -170,6 +236,35 @@ mod tests {
         let flow = RunId::from_u128(1);
         let (ledger, past) = Ledger::open(Folder::open(folder).unwrap(), flow, 2).unwrap();
         Keeper::new(ledger, past, Text::default())
+    }
+
+    #[tokio::test]
+    async fn final_outputs_may_be_larger_than_a_record() {
+        let folder = tempfile::tempdir().unwrap();
+        let outputs: Outputs = [None, Some(Value::bytes(vec![7_u8; 17 << 20]))].into_iter().collect();
+        let mut keeper = open(folder.path());
+        keeper.commit(std::iter::empty(), Vec::new(), Some(&outputs), |error| Err(error.clone())).unwrap();
+        keeper.written().await.unwrap();
+        drop(keeper);
+        assert!(open(folder.path()).ended().unwrap() == Some(outputs));
+    }
+
+    #[tokio::test]
+    async fn fingerprints_are_written_at_a_linear_cost_and_the_newest_are_read_again() {
+        let (folder, count) = (tempfile::tempdir().unwrap(), 8 * REMEMBERED as u64);
+        let (mut keeper, mut bytes, mut rewrites) = (open(folder.path()), 0, 0);
+        for first in (0..count).step_by(256) {
+            (first..first + 256).for_each(|number| keeper.admit((number, !number)));
+            let (since, behind) = (keeper.since, keeper.behind);
+            keeper.commit(std::iter::empty(), Vec::new(), None, |error| Err(error.clone())).unwrap();
+            rewrites += usize::from(keeper.since != since);
+            bytes += keeper.behind - if keeper.since == since { behind } else { 0 };
+        }
+        keeper.written().await.unwrap();
+        drop(keeper);
+        assert!(rewrites > 0 && (bytes as u64) < 25 * count, "{bytes} bytes, {rewrites} rewrites");
+        let newest = (count - REMEMBERED as u64..count).map(|number| (number, !number));
+        assert!(open(folder.path()).admitted().eq(newest));
     }
 
     /// Two nodes: what the first gives the second takes; of both, each turn is written.

@@ -6,7 +6,7 @@
 //! ```
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, VecDeque},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -27,6 +27,7 @@ use super::{
     record::{self, Place, Record, Way},
     subscription::Ack,
 };
+use crate::flow::distinct::{Admitted, REMEMBERED};
 
 /// The log of a node's turns.
 pub(in crate::flow) struct Ledger {
@@ -43,6 +44,8 @@ pub(in crate::flow) struct Ledger {
 pub(super) struct Past {
     pub(super) taken: Vec<(Way, Place)>,
     pub(super) state: HashMap<Text, Value>,
+    /// What `distinct` admitted last, the oldest first.
+    pub(super) admitted: VecDeque<Admitted>,
     /// From which record on the state is told.
     pub(super) since: u64,
     /// The bytes of all records from there on.
@@ -89,7 +92,10 @@ impl Ledger {
         }
         log.scan(past.since.max(first), next, |_, bytes| {
             past.behind += bytes.len();
-            for (key, value) in record::read_entries(bytes)? {
+            let (entries, admitted) = record::read_state(bytes)?;
+            past.admitted.extend(admitted);
+            past.admitted.drain(..past.admitted.len().saturating_sub(REMEMBERED));
+            for (key, value) in entries {
                 match value {
                     Some(value) => past.state.insert(key, value),
                     None => past.state.remove(&key),

@@ -11,7 +11,7 @@ use kailash_core::{
 };
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 
-use crate::flow::packed;
+use crate::flow::{distinct::Admitted, packed};
 
 /// The version of records.
 const FORMAT: FormatVersion = FormatVersion::new(1, 0);
@@ -29,7 +29,17 @@ const TAIL: usize = 8;
 pub(super) type Entry = (Text, Option<Value>);
 
 /// One value or none, as it is written: an option would not tell null from nothing.
-type Slot = Vec<Value>;
+pub(super) type Slot = Vec<Value>;
+
+/// Outputs as they are written.
+pub(super) fn slots_of(outputs: &Outputs) -> Vec<Slot> {
+    outputs.clone().into_iter().map(Vec::from_iter).collect()
+}
+
+/// The outputs that were written as `slots`.
+pub(super) fn outputs_of(slots: Vec<Slot>) -> Outputs {
+    slots.into_iter().map(|mut slot| slot.pop()).collect()
+}
 
 /// A link as the node behind it knows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,12 +88,15 @@ pub(super) struct Head {
     /// What it was given then.
     #[serde(rename = "i", default)]
     pub(super) inputs: Text,
+    /// What `distinct` admitted in this turn; all that it remembers where the state is written as a whole.
+    #[serde(rename = "d", default, skip_serializing_if = "Vec::is_empty")]
+    admitted: Vec<Admitted>,
 }
 
 impl Head {
     /// The outputs that are whole values of a node that has ended.
     pub(super) fn ended(&mut self) -> Option<Outputs> {
-        Some(self.ended.take()?.into_iter().map(|mut slot| slot.pop()).collect())
+        self.ended.take().map(outputs_of)
     }
 }
 
@@ -185,10 +198,16 @@ impl Writer {
         mut self,
         since: u64,
         taken: Vec<(Way, Place)>,
+        admitted: Vec<Admitted>,
         ended: Option<(&Outputs, &Text)>,
     ) -> Result<Vec<Record>> {
+        // Fingerprints and outputs can make a head of several megabytes.
+        if self.bytes.len() >= LONG && (ended.is_some() || !admitted.is_empty()) {
+            self.close(true)?;
+        }
+        self.head.admitted = admitted;
         self.head.inputs = ended.map(|(_, inputs)| inputs.clone()).unwrap_or_default();
-        let slots = ended.map(|(outputs, _)| outputs.clone().into_iter().map(Vec::from_iter).collect());
+        let slots = ended.map(|(outputs, _)| slots_of(outputs));
         (self.head.since, self.head.taken, self.head.ended) = (since, taken, slots);
         self.close(false)?;
         Ok(self.done)
@@ -208,12 +227,12 @@ fn head_of(bytes: &[u8]) -> Result<(Head, usize)> {
     Ok((packed::next(&mut &rest[start..])?, start))
 }
 
-/// The entries of the state in a record.
-pub(super) fn read_entries(bytes: &[u8]) -> Result<Vec<Entry>> {
+/// The entries of the state in a record, and what `distinct` admitted.
+pub(super) fn read_state(bytes: &[u8]) -> Result<(Vec<Entry>, Vec<Admitted>)> {
     let (head, end) = head_of(bytes)?;
     let mut rest = &bytes[..end];
     let entry = |_| packed::next::<(Text, Slot)>(&mut rest).map(|(key, mut slot)| (key, slot.pop()));
-    (0..head.entries).map(entry).collect()
+    Ok(((0..head.entries).map(entry).collect::<Result<_>>()?, head.admitted))
 }
 
 /// A record without the entries of the state.
@@ -257,18 +276,19 @@ mod tests {
         let way = Way { from: "a".into(), output: "out".into(), input: "x".into() };
         let taken = vec![(way, Place { of: Some(RunId::generate()), record: 5, item: 1, taken: 9 })];
         let outputs: Outputs = [None, Some(Value::Null), Some(1.into())].into_iter().collect();
-        let records = turn.finish(3, taken.clone(), Some((&outputs, &"x".into()))).unwrap();
-        assert_eq!(records.len(), 2);
+        let records = turn.finish(3, taken.clone(), vec![(1, 2)], Some((&outputs, &"x".into()))).unwrap();
+        assert_eq!(records.len(), 3);
+        assert_eq!(read_state(&records[2].bytes).unwrap().1, [(1, 2)]);
         let mut read: Vec<Read> = records.iter().map(|record| read(&record.bytes).unwrap()).collect();
-        let entries = read_entries(&records[0].bytes).unwrap();
+        let (entries, _) = read_state(&records[0].bytes).unwrap();
         let expected = [("sum", Some(3.into())), ("gone", None), ("null", Some(Value::Null))];
         assert_eq!(entries, expected.map(|(key, value)| (key.into(), value)));
-        let ended = read[1].head.ended().unwrap();
+        let ended = read[2].head.ended().unwrap();
         assert_eq!(ended.into_iter().collect::<Vec<_>>(), outputs.into_iter().collect::<Vec<_>>());
         assert_eq!(read.iter().flat_map(|read| read.items.clone()).collect::<Vec<_>>(), items);
-        assert_eq!((read[0].head.more, read[1].head.more), (true, false));
+        assert_eq!((read[1].head.more, read[2].head.more), (true, false));
         assert_eq!((&read[0].head.before, &read[1].head.before), (&vec![7, 0], &vec![8, 1]));
-        assert_eq!((read[1].head.since, &read[1].head.taken), (3, &taken));
+        assert_eq!((read[2].head.since, &read[2].head.taken), (3, &taken));
     }
 
     #[test]
@@ -278,14 +298,15 @@ mod tests {
         let error = turn.item(0, Value::bytes(vec![0_u8; 17 << 20]).into()).unwrap_err();
         assert_eq!((error.kind(), error.code()), (ErrorKind::Limit, "link.item"));
         turn.item(0, 2.into()).unwrap();
-        let records = turn.finish(0, Vec::new(), None).unwrap();
+        let records = turn.finish(0, Vec::new(), Vec::new(), None).unwrap();
         let items = records.iter().flat_map(|record| read(&record.bytes).unwrap().items);
         assert_eq!(items.map(|(_, item)| item.value).collect::<Vec<_>>(), [1.into(), 2.into()]);
     }
 
     #[test]
     fn a_record_of_a_later_release_is_refused() {
-        let mut bytes = Writer::new(Vec::new()).finish(0, Vec::new(), None).unwrap().remove(0).bytes.to_vec();
+        let mut bytes =
+            Writer::new(Vec::new()).finish(0, Vec::new(), Vec::new(), None).unwrap().remove(0).bytes.to_vec();
         let major = bytes.len() - 4;
         bytes[major] = 2;
         assert_eq!(read(&bytes).err().unwrap().code(), "format.newer");

@@ -4,6 +4,7 @@
 //! lock                                             one process at a time
 //! <id of the flow>.<hash of its durable links>/    what lies there means nothing to other links
 //!     <hash of a node's id>/                       its ledger
+//! ended.gone/                                      see `completion.rs`
 //! ```
 
 use std::{
@@ -21,7 +22,7 @@ use kailash_core::{
 use super::{Keeper, ledger::Ledger};
 
 /// What the name of a folder ends with that is being removed.
-const GONE: &str = ".gone";
+pub(in crate::flow) const GONE: &str = ".gone";
 
 /// Where the ledgers of a flow lie.
 pub(in crate::flow) struct Store {
@@ -96,16 +97,49 @@ impl Store {
         if self.lock.is_none() {
             return Ok(());
         }
-        // All at once: half of a flow would begin anew where the other half has ended.
-        let mut gone = self.folder.clone().into_os_string();
-        gone.push(GONE);
-        let removed = fs::rename(&self.folder, &gone).and_then(|()| fs::remove_dir_all(&gone));
-        removed.map_err(|error| disk_error(&error, &format!("removing {}", self.folder.display())))
+        remove(&self.folder)
+    }
+
+    /// The folders of ledgers in `root`, also those that are being removed.
+    ///
+    /// # Errors
+    /// Failing storage.
+    pub(in crate::flow) fn all(root: &Path) -> Result<Vec<PathBuf>> {
+        if !root.exists() {
+            return Ok(Vec::new());
+        }
+        let entries = fs::read_dir(root).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+        let entries =
+            entries.map_err(|error| disk_error(&error, &format!("the folder {}", root.display())))?;
+        let has_ledgers = |entry: &&fs::DirEntry| {
+            entry
+                .file_name()
+                .to_string_lossy()
+                .split_once('.')
+                .is_some_and(|(id, _)| RunId::from_str(id).is_ok())
+        };
+        Ok(entries.iter().filter(has_ledgers).map(fs::DirEntry::path).collect())
+    }
+
+    /// Removes the ledgers in `root`, whose lock the caller holds.
+    ///
+    /// # Errors
+    /// Failing storage.
+    pub(in crate::flow) fn forget_all(root: &Path) -> Result<()> {
+        Self::all(root)?.iter().try_for_each(|folder| remove(folder))
     }
 }
 
+/// Removes the ledgers in `folder` all at once: half of a flow would begin anew where the other half has ended.
+fn remove(folder: &Path) -> Result<()> {
+    let mut gone = folder.as_os_str().to_owned();
+    gone.push(GONE);
+    let removed = fs::rename(folder, &gone).and_then(|()| fs::remove_dir_all(&gone));
+    removed.map_err(|error| disk_error(&error, &format!("removing {}", folder.display())))
+}
+
 /// A short text that is another one for another text.
-pub(super) fn hash_of(text: &str) -> String {
+pub(in crate::flow) fn hash_of(text: &str) -> String {
     BlobRef::of(text.as_bytes(), "").hash[..16].to_owned()
 }
 

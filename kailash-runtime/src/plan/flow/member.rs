@@ -26,6 +26,8 @@ pub(crate) struct FlowMember {
     pub(crate) flow: FlowOptions,
     /// Whether running it shows outside.
     pub(crate) acts: bool,
+    /// Whether its whole form may suspend, as `Delay` does.
+    pub(crate) suspends: bool,
     /// Whether it has a thread of its own, because it computes or blocks.
     pub(crate) has_thread: bool,
     /// The cycle that it is on, if it is on one: the same number for all of its nodes.
@@ -89,6 +91,7 @@ pub(super) fn member(
         inputs.set_extra(Arc::clone(extra));
     }
     let blocks = body.as_ref().is_some_and(|body| body.blocks);
+    let suspends = body.as_ref().is_some_and(|body| body.suspends);
     let form = body.map(|body| form(workflow, (at, circles), body)).transpose()?;
     let (ports, flow) = (ports(workflow, at), node.options.flow.clone().unwrap_or_default());
     Ok(FlowMember {
@@ -105,6 +108,7 @@ pub(super) fn member(
         options: node.options.clone(),
         flow,
         acts: node.config.effect != Effect::Pure,
+        suspends,
         input_names: node.inputs.clone(),
         outputs: node.config.ports.outputs.iter().map(|output| output.name.clone()).collect(),
     })
