@@ -24,11 +24,11 @@ pub(super) trait Rows: Send + Sized + 'static {
     /// How many bytes the rows so far took.
     fn bytes_read(&self) -> u64;
 
-    /// The next rows, none at the end.
-    fn batch(&mut self) -> Result<Vec<Value>> {
+    /// The next rows, `most` at most; none at the end.
+    fn batch(&mut self, most: usize) -> Result<Vec<Value>> {
         let mut rows = Vec::new();
         let start = self.bytes_read();
-        while rows.len() < BATCH_ROWS && self.bytes_read() - start < BATCH_BYTES {
+        while rows.len() < BATCH_ROWS.min(most) && self.bytes_read() - start < BATCH_BYTES {
             let Some(row) = self.next_row()? else { break };
             rows.push(row);
         }
@@ -166,7 +166,8 @@ impl<R: Rows> Source for FileSource<R> {
             self.rows.with(cx, move |rows| rows.pass_over(given, &check)).await?;
         }
         self.has_begun = true;
-        let batch = self.rows.with(cx, R::batch).await?;
+        let most = out.room();
+        let batch = self.rows.with(cx, move |rows| rows.batch(most)).await?;
         if batch.is_empty() {
             return Ok(Progress::End);
         }

@@ -5,6 +5,7 @@
 //! ```
 //! Behind a durable link each item stands there once: how long the last file was after a turn is kept with the turn, and what is
 //! behind that after a crash is cut off before the turn comes again. A turn writes to one file, and none but that is ever cut.
+//! The first file is created and noted before the first turn, so that this holds for that turn, too.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -97,18 +98,22 @@ impl Log {
     fn kept(&self, key: &str) -> Option<u64> {
         self.state.get(key).and_then(Value::as_u64)
     }
+
+    /// Takes out the files, with the number and length that the last one had after the last turn.
+    fn take_files(&mut self) -> Result<(Files, Option<(u64, u64)>)> {
+        let files = self.files.take().ok_or_else(|| Error::internal("files were used after a failure"))?;
+        if self.state.get(FOLDER).and_then(Value::as_str) != Some(&*self.name) {
+            KEYS.into_iter().for_each(|key| drop(self.state.remove(key)));
+            self.state.set(FOLDER, self.name.clone());
+        }
+        Ok((files, self.kept(KEYS[0]).zip(self.kept(KEYS[1]))))
+    }
 }
 
 #[async_trait]
 impl Stage for Log {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
-        let gone = || Error::internal("files were used after a failure");
-        let mut files = self.files.take().ok_or_else(gone)?;
-        if self.state.get(FOLDER).and_then(Value::as_str) != Some(&*self.name) {
-            KEYS.into_iter().for_each(|key| drop(self.state.remove(key)));
-            self.state.set(FOLDER, self.name.clone());
-        }
-        let known = self.kept(KEYS[0]).zip(self.kept(KEYS[1]));
+        let (mut files, known) = self.take_files()?;
         let (mut lines, mut rows) = (Vec::new(), self.kept(KEYS[2]).unwrap_or(0));
         for item in items {
             match item.value.to_json() {
@@ -128,6 +133,18 @@ impl Stage for Log {
         let files = files.await?;
         let now = [files.number, files.length, rows];
         KEYS.into_iter().zip(now).for_each(|(key, value)| self.state.set(key, value));
+        self.files = Some(files);
+        Ok(())
+    }
+
+    async fn resume(&mut self, cx: &Context) -> Result<()> {
+        let (mut files, known) = self.take_files()?;
+        let (is_open, files) = cx.blocking(move || Ok((files.open(known).is_ok(), files))).await?;
+        // Otherwise the first batch meets the same failure, and the flow retries it.
+        if is_open {
+            self.state.set(KEYS[0], files.number);
+            self.state.set(KEYS[1], files.length);
+        }
         self.files = Some(files);
         Ok(())
     }

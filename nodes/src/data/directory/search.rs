@@ -132,4 +132,8 @@ impl Emit for Counted<'_> {
         self.size += items.iter().filter_map(|item| item.value.get("size")?.as_u64()).sum::<u64>();
         self.out.emit(port, items).await
     }
+
+    fn room(&self) -> usize {
+        self.out.room()
+    }
 }

@@ -14,7 +14,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{
-    group::{Groups, Plan},
+    group::{DurableAggregate, Groups, Plan},
     metric::{Metrics, Op},
 };
 use crate::data::field::{CHECK_EVERY, UnseenFields};
@@ -80,9 +80,12 @@ impl NodeType for Aggregate {
             add(&mut groups, &plan, &data, cx)?;
             Ok(Outcome::Done(Outputs::one(groups.finish(&plan))))
         };
-        let stage = move |_: Inputs, _: &Context| {
+        let stage = move |_: Inputs, cx: &Context| {
             let needed = stage_plan.fields().filter(|_| !optional).cloned();
             let unseen = UnseenFields::new(needed);
+            if cx.is_behind_durable_link() {
+                return Ok(Box::new(DurableAggregate::new(stage_plan.clone(), unseen)) as Box<dyn Stage>);
+            }
             let stage = AggregateStage { plan: stage_plan.clone(), groups: Groups::default(), unseen };
             Ok(Box::new(stage) as Box<dyn Stage>)
         };

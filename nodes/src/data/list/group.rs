@@ -1,9 +1,12 @@
 //! Groups of items with their metrics, in the order in which they were first seen.
 
+mod durable;
+
 use std::collections::HashMap;
 
 use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value};
 
+pub(super) use self::durable::DurableAggregate;
 use super::metric::{Metrics, Tally};
 use crate::data::field::{Field, at_item};
 

@@ -6,6 +6,8 @@ mod group;
 mod join;
 mod map;
 mod metric;
+#[cfg(test)]
+mod restarts;
 mod sort;
 mod window;
 

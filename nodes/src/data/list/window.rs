@@ -4,6 +4,8 @@
 //! size 3, step 3:  [a b c] [d e f] [g]        size 3, step 2:  [a b c] [c d e] [e f g]
 //! ```
 
+mod durable;
+
 use std::collections::VecDeque;
 
 use async_trait::async_trait;
@@ -18,6 +20,7 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use self::durable::DurableWindow;
 use crate::data::field::CHECK_EVERY;
 
 /// Cuts items into windows.
@@ -77,7 +80,14 @@ impl NodeType for Window {
             windows.extend(cutter.rest());
             Ok(Outcome::Done(Outputs::one(windows)))
         };
-        let stage = move |_: Inputs, _: &Context| Ok(Box::new(Cutter::new(this)) as Box<dyn Stage>);
+        let stage = move |_: Inputs, cx: &Context| -> Result<Box<dyn Stage>> {
+            let cutter = Cutter::new(this);
+            Ok(if cx.is_behind_durable_link() {
+                Box::new(DurableWindow::new(cutter))
+            } else {
+                Box::new(cutter)
+            })
+        };
         Ok(Body::compute(whole).with_stage(stage))
     }
 }
