@@ -6,9 +6,7 @@ use kailash_core::{
     Error, ErrorKind, Kind, Result, Text, Value,
     exec::Timestamp,
     import::SdkNode,
-    node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
-    },
+    node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
 };
 use kailash_edge::coordinate::{
     Carried, Consistency, Coordination, Coordinator,
@@ -21,7 +19,7 @@ use super::{
     events::{Given, clock},
     sdk_outputs,
 };
-use crate::{operation, sdk::OutputForm};
+use crate::{edge::unread_failure, operation, sdk::OutputForm};
 
 /// Coordinates the hosts of a cluster: who leads a group, what a group has accepted, and in which order things happened.
 ///
@@ -138,10 +136,10 @@ impl NodeType for EdgeCoordination {
         let coordination = cx.services.get::<Coordination>().cloned();
         let coordination =
             coordination.ok_or_else(|| Error::missing("coordination.absent", "there is no coordination"))?;
-        let form = self.outputs;
+        let (ports, form) = (Self::spec().ports, self.outputs);
         Ok(Body::future(move |inputs, cx| {
-            let coordination = coordination.clone();
-            async move { run(&coordination, form, inputs, &cx).await.map(Outcome::from) }
+            let (coordination, ports) = (coordination.clone(), ports.clone());
+            async move { unread_failure::outcome(&ports, run(&coordination, form, inputs, &cx).await?, &cx) }
         }))
     }
 }

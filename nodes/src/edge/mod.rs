@@ -8,6 +8,7 @@ mod sdk_config;
 mod sdk_outputs;
 mod state;
 mod told;
+mod unread_failure;
 mod update;
 mod warming;
 

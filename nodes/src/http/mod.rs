@@ -23,6 +23,7 @@ mod rest;
 mod sdk_config;
 mod sdk_outputs;
 mod send;
+mod status_check;
 #[cfg(test)]
 mod tests;
 mod throttling;

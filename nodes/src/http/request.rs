@@ -16,6 +16,7 @@ use super::{
     message::Message,
     parts::method,
     sdk_config::{as_python, sdk_request},
+    status_check::StatusCheck,
 };
 use crate::sdk::OutputForm;
 
@@ -40,6 +41,8 @@ request_config! {
         /// Whether a status other than 2xx fails the node.
         #[serde(default)]
         raise_for_status: bool,
+        #[serde(skip)]
+        status_check: StatusCheck,
         /// Seconds to wait before the request.
         #[serde(default, alias = "rate_limit_delay")]
         delay_s: f64,
@@ -104,6 +107,7 @@ impl NodeType for HttpRequest {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         setup.honours_key = self.idempotent;
+        self.status_check = StatusCheck::of(self.raise_for_status, setup);
         self.how().check(setup);
         check_url(setup);
         self.home = bind(setup, self.auth.as_ref(), "url", crate::http::parts::url);
@@ -118,7 +122,7 @@ impl NodeType for HttpRequest {
         let requester = Arc::new(Requester {
             exchange: self.how().exchange(cx.services)?,
             format: self.response_format,
-            raise: self.raise_for_status,
+            raise: self.status_check,
             idempotent: self.idempotent,
             auth: self.how().input_auth(inputs().len())?,
             form: self.outputs,
@@ -144,7 +148,7 @@ impl NodeType for HttpRequest {
 pub(super) struct Requester {
     pub(super) exchange: Exchange,
     pub(super) format: ResponseFormat,
-    pub(super) raise: bool,
+    pub(super) raise: StatusCheck,
     pub(super) idempotent: bool,
     /// Who sends requests, if inputs say it.
     pub(super) auth: Option<InputAuth>,
@@ -163,7 +167,7 @@ impl Requester {
         let harmless = message.harmless;
         let answer = self.exchange.send(message, cx).await?;
         let status = answer.status;
-        if self.raise && !status.is_success() {
+        if !status.is_success() && self.raise.fails(&["status_code", "success", "response.status_code"], cx) {
             return Err(answer.failure(harmless, cx));
         }
         let response = answer.describe_as(self.format, self.form)?;

@@ -3,14 +3,14 @@
 use kailash_core::{
     Kind, Map, Result,
     import::SdkNode,
-    node::{Body, BuildContext, Effect, Input, NodeType, Outcome, Output, Setup, Spec},
+    node::{Body, BuildContext, Effect, Input, NodeType, Output, Setup, Spec},
 };
 use kailash_edge::monitor::Monitoring;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{given::check_operation, work};
-use crate::{operation, sdk::OutputForm};
+use crate::{edge::unread_failure, operation, sdk::OutputForm};
 
 /// Records what edges measure, and tells how they are, what is wrong and where it leads.
 ///
@@ -156,7 +156,9 @@ impl NodeType for EdgeMonitoring {
         let (ports, form) = (Self::spec().ports, self.outputs);
         Ok(Body::future(move |inputs, cx| {
             let (monitoring, ports) = (monitoring.clone(), ports.clone());
-            async move { work::run(&monitoring, &ports, form, inputs, &cx).await.map(Outcome::from) }
+            async move {
+                unread_failure::outcome(&ports, work::run(&monitoring, &ports, form, inputs, &cx).await?, &cx)
+            }
         }))
     }
 }

@@ -2,13 +2,16 @@
 
 use kailash_core::{
     ErrorKind, Map, Result, Text,
-    node::{Body, BuildContext, Outcome, Ports, Setup},
+    node::{Body, BuildContext, Ports, Setup},
 };
 use kailash_edge::allocate::{Allocation, Routine};
 
 use super::given::Given;
 use crate::{
-    edge::told::{Told, done, failed, outputs, time},
+    edge::{
+        told::{Told, done, failed, outputs, time},
+        unread_failure,
+    },
     operation,
     sdk::OutputForm,
 };
@@ -45,7 +48,7 @@ pub(super) fn body(
                 // Thousands of resources take a while.
                 cx.blocking(move || work(&allocation, &given)).await
             };
-            Ok(Outcome::from(outputs(&ports, settled(told)?)))
+            unread_failure::outcome(&ports, outputs(&ports, settled(told)?), &cx)
         }
     }))
 }

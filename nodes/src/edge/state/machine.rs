@@ -2,14 +2,14 @@
 
 use kailash_core::{
     Kind, Result, Value,
-    node::{Body, BuildContext, Effect, Input, NodeType, Outcome, Output, Setup, Spec},
+    node::{Body, BuildContext, Effect, Input, NodeType, Output, Setup, Spec},
 };
 use kailash_edge::coordinate::Coordination;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{super::update::Update, work::Work};
-use crate::{code::python::PythonPool, operation};
+use crate::{code::python::PythonPool, edge::unread_failure, operation};
 
 /// Keeps state in the cluster of the host: values by key under an id, with versions, locks and a lifecycle.
 ///
@@ -113,7 +113,7 @@ impl NodeType for EdgeStateMachine {
             async move {
                 let coordinator = &coordination.coordinator().await?.on_behalf_of(&cx);
                 let work = Work { coordinator, pool: pool.as_ref(), cx: &cx };
-                work.run(&ports, inputs).await.map(Outcome::from)
+                unread_failure::outcome(&ports, work.run(&ports, inputs).await?, &cx)
             }
         }))
     }

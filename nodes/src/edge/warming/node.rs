@@ -3,7 +3,7 @@
 use kailash_core::{
     Kind, Map, Result,
     import::SdkNode,
-    node::{Body, BuildContext, Effect, Input, NodeType, Outcome, Output, Setup, Spec},
+    node::{Body, BuildContext, Effect, Input, NodeType, Output, Setup, Spec},
 };
 use kailash_edge::warm::Warming;
 use schemars::JsonSchema;
@@ -13,7 +13,7 @@ use super::{
     given::{Given, check_operation},
     work,
 };
-use crate::{operation, sdk::OutputForm};
+use crate::{edge::unread_failure, operation, sdk::OutputForm};
 
 /// Records uses of edges, predicts the next ones, and has the host make ready what will be used.
 ///
@@ -133,11 +133,11 @@ impl NodeType for EdgeWarming {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let warming = cx.services.require::<Warming>("warming")?.clone();
         let (ports, form) = (Self::spec().ports, self.outputs);
-        Ok(Body::future(move |inputs, _| {
+        Ok(Body::future(move |inputs, cx| {
             let (warming, ports) = (warming.clone(), ports.clone());
             async move {
                 let given = Given::read(&ports, inputs)?;
-                work::run(&warming, &given, &ports, form).await.map(Outcome::from)
+                unread_failure::outcome(&ports, work::run(&warming, &given, &ports, form).await?, &cx)
             }
         }))
     }

@@ -17,6 +17,7 @@ use crate::http::{
     config::{bind, check_seconds, check_url, duration, request_config},
     parts::method,
     request::{Requester, inputs, outputs},
+    status_check::StatusCheck,
 };
 use crate::sdk::OutputForm;
 
@@ -55,6 +56,8 @@ request_config! {
         /// Whether a status other than 2xx fails the node.
         #[serde(default)]
         raise_for_status: bool,
+        #[serde(skip)]
+        status_check: StatusCheck,
     }
 }
 
@@ -89,6 +92,7 @@ impl NodeType for RateLimitedApi {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         setup.honours_key = self.idempotent;
+        self.status_check = StatusCheck::of(self.raise_for_status, setup);
         self.how().check(setup);
         check_url(setup);
         self.home = bind(setup, self.auth.as_ref(), "url", crate::http::parts::url);
@@ -128,7 +132,7 @@ impl NodeType for RateLimitedApi {
             key: self.limit_key.as_deref().map(Text::from),
             max_wait: duration(self.max_wait_s)?,
         });
-        let (format, raise, idempotent) = (self.response_format, self.raise_for_status, self.idempotent);
+        let (format, raise, idempotent) = (self.response_format, self.status_check, self.idempotent);
         let auth = self.how().input_auth(inputs().len())?;
         let form = OutputForm::Own;
         let requester = Arc::new(Requester { exchange, format, raise, idempotent, auth, form });

@@ -33,6 +33,7 @@ use crate::{
         pages::{Measure, PageSource, collect},
         parts::{add_params, encode, header_map, method},
         sdk_config::{as_python, pages, sdk_request},
+        status_check::StatusCheck,
     },
     sdk::OutputForm,
 };
@@ -68,6 +69,8 @@ request_config! {
         /// Whether a status other than 2xx fails the node. Of several pages, and of a stream, it always does.
         #[serde(default)]
         raise_for_status: bool,
+        #[serde(skip)]
+        status_check: StatusCheck,
         /// How answers that come page by page are read; without it there is one answer.
         #[serde(default)]
         pagination: Option<Pagination>,
@@ -143,6 +146,7 @@ impl NodeType for RestClient {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         setup.honours_key = self.idempotent;
+        self.status_check = StatusCheck::of(self.raise_for_status, setup);
         self.how().check(setup);
         if self.base_url.is_none() && self.outputs.is_sdk() {
             let input = Input::required(BASE_URL, Kind::Text, "The address that all resources are below.");
@@ -187,7 +191,7 @@ impl NodeType for RestClient {
             late: cx.inputs.iter().position(|input| input == BASE_URL).map(|at| (at, self.clone())),
             headers: self.headers()?,
             format: self.response_format,
-            raise: self.raise_for_status,
+            raise: self.status_check,
             idempotent: self.idempotent,
             pagination: self.pagination.clone(),
             auth: self.how().input_auth(Self::spec().ports.inputs.len())?,
@@ -252,7 +256,7 @@ struct Service {
     late: Option<(usize, RestClient)>,
     headers: HeaderMap,
     format: ResponseFormat,
-    raise: bool,
+    raise: StatusCheck,
     idempotent: bool,
     pagination: Option<Pagination>,
     /// Who sends requests, if inputs say it.
@@ -337,7 +341,7 @@ impl Service {
         }
         let answer = self.exchange.send(message.clone(), cx).await?;
         let status = answer.status;
-        if self.raise && !status.is_success() {
+        if !status.is_success() && self.raise.fails(&["status_code", "success"], cx) {
             return Err(answer.failure(message.harmless, cx));
         }
         let data = answer.content_as(self.format, self.form)?;
