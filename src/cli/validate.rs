@@ -1,4 +1,4 @@
-//! `kailash validate`: what `run` with the same arguments would refuse, without running anything.
+//! `kailash validate`: what `run` or `flow run` with the same arguments would refuse, without running anything.
 
 use std::{
     io::{self, Write},
@@ -7,8 +7,11 @@ use std::{
 };
 
 use anyhow::Result;
-use kailash_core::validate::{Issue, Issues, Severity};
-use kailash_runtime::{LocalRuntime, RunError, Runtime};
+use kailash_core::{
+    validate::{Issue, Issues, Severity},
+    workflow::{Edge, Qos},
+};
+use kailash_runtime::{FlowRuntime, LocalRuntime, RunError, Runtime};
 use serde::Serialize;
 
 use super::{
@@ -24,8 +27,10 @@ const EXAMPLES: &str = "\
 Examples:
   kailash validate flow.yaml
   kailash validate flow.yaml --param read.file_path=today.csv
+  kailash validate camera.yaml --flow
   kailash validate flow.json --json | jq '.issues[] | select(.severity == \"error\")'
 
+A document is valid if `kailash run` or `kailash flow run` accepts it.
 Every problem is shown at once, with line, column and hint. Warnings do not make a document invalid.
 Names that Python code uses freely can only be known when it runs.
 Exit status: 0 valid, 2 invalid.";
@@ -41,6 +46,9 @@ pub(super) struct Args {
     file: PathBuf,
     #[command(flatten)]
     params: params::ParamArgs,
+    /// Check it as a flow, even if `kailash run` accepts it
+    #[arg(long)]
+    flow: bool,
     /// Print one JSON object: `{"valid", "issues": [{"severity", "code", "node", "message", "hint", "place", "line",
     /// "column"}]}`
     #[arg(long)]
@@ -52,6 +60,8 @@ struct Valid {
     source: Source,
     nodes: usize,
     connections: usize,
+    /// Whether it was accepted as a flow, not as a run.
+    is_flow: bool,
     warnings: Vec<Issue>,
 }
 
@@ -59,8 +69,9 @@ struct Valid {
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let (refusal, valid) = match check(args) {
         Ok(valid) => {
-            let Valid { source, nodes, connections, warnings } = valid;
-            let counted = format!("{}, {}", plural(nodes, "node"), plural(connections, "connection"));
+            let Valid { source, nodes, connections, is_flow, warnings } = valid;
+            let how = if is_flow { "; for `kailash flow run`" } else { "" };
+            let counted = format!("{}, {}{how}", plural(nodes, "node"), plural(connections, "connection"));
             (Refusal::in_source(source, Issues(warnings)), Some(counted))
         }
         Err(refusal) => (refusal, None),
@@ -87,10 +98,20 @@ fn check(args: &Args) -> Result<Valid, Refusal> {
     let (source, workflow) = load::workflow(source, document)?;
     let params = args.params.read(&workflow)?;
     let services = kailash_nodes::default_services()?;
-    match LocalRuntime::new(services).check(&workflow, &params) {
-        Ok(()) => {
+    // No folder has an empty path, so the answer does not depend on what an earlier start has stored.
+    let flows = FlowRuntime::new(services.clone()).in_folder("");
+    let as_flow = || flows.check(&workflow, &params).map(|()| true).map_err(RunError::Refused);
+    let needs_flow = |edge: &Edge| edge.stream.is_some_and(|link| link.qos != Qos::Reliable);
+    let checked = if args.flow || workflow.edges().iter().any(needs_flow) {
+        as_flow()
+    } else {
+        let as_run = LocalRuntime::new(services).check(&workflow, &params);
+        as_run.map(|()| false).or_else(|refused| as_flow().or(Err(refused)))
+    };
+    match checked {
+        Ok(is_flow) => {
             let (nodes, connections) = (workflow.nodes().len(), workflow.edges().len());
-            Ok(Valid { source, nodes, connections, warnings: workflow.warnings().to_vec() })
+            Ok(Valid { source, nodes, connections, is_flow, warnings: workflow.warnings().to_vec() })
         }
         Err(RunError::Refused(Issues(mut issues))) => {
             issues.extend_from_slice(workflow.warnings());

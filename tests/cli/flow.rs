@@ -4,19 +4,18 @@ use std::{
     fs,
     io::{BufRead, BufReader},
     process::{Child, Command, Stdio},
-    time::{Duration, Instant},
 };
 
 use serde_json::Value;
 
-use crate::support::{Folder, Said, signal};
+use crate::support::{Folder, KillOnDrop, signal, wait_until};
 
-/// A clock, what passes its ticks on, and what keeps them.
+/// A clock, what passes its ticks on, and what keeps them. It has no end, so a slow machine cannot miss the time to kill it.
 const TICKS: &str = r#"
 format: "1.0"
 name: ticks
 nodes:
-  clock: { type: Timer, config: { every: 0.005, count: 1500 } }
+  clock: { type: Timer, config: { every: 0.005 } }
   pass: { type: Filter, config: { field: tick, operator: ">=", value: 0 } }
   log: { type: JSONLinesLog, config: { folder: ticks } }
 connections:
@@ -24,9 +23,10 @@ connections:
   - { from: pass.filtered_data, to: log.data, stream: durable }
 "#;
 
-fn start(folder: &Folder, arguments: &[&str]) -> Child {
-    let arguments = [&["flow", "run", "ticks.yaml", "--isolate", "process", "--json"], arguments].concat();
-    folder.command(&arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+const RUN: [&str; 6] = ["flow", "run", "ticks.yaml", "--isolate", "process", "--json"];
+
+fn start(folder: &Folder) -> KillOnDrop {
+    KillOnDrop(folder.command(&RUN).stdout(Stdio::null()).spawn().unwrap())
 }
 
 /// The process in which `node` of a flow works now.
@@ -45,50 +45,77 @@ fn process_of(flow: &Child, node: &str) -> Option<String> {
 
 /// The ticks that were kept.
 fn kept(folder: &Folder) -> Vec<u64> {
-    let mut files: Vec<_> =
-        fs::read_dir(folder.path("ticks")).into_iter().flatten().map(|file| file.unwrap().path()).collect();
-    files.sort();
-    let text: String = files.iter().map(|file| fs::read_to_string(file).unwrap()).collect();
-    // The last line may be on its way.
-    let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
-    lines.map(|line| serde_json::from_str::<Value>(line).unwrap()["tick"].as_u64().unwrap()).collect()
+    folder.logged("ticks").iter().map(|line| line["tick"].as_u64().unwrap()).collect()
+}
+
+/// Waits until more ticks were kept.
+fn more(folder: &Folder) {
+    let before = kept(folder).len();
+    wait_until("more ticks are kept", || kept(folder).len() > before + 50);
+}
+
+/// Kills the process of `node` once ticks arrive.
+fn kill_node(folder: &Folder, parent: &Child, node: &str) {
+    more(folder);
+    let mut process = None;
+    wait_until("the node has a process", || {
+        process = process_of(parent, node);
+        process.is_some()
+    });
+    assert!(Command::new("kill").args(["-9", &process.unwrap()]).status().unwrap().success());
+}
+
+/// Gives the clock of the document a last tick, a little after those that were kept, and returns it.
+fn limit_ticks(folder: &Folder) -> usize {
+    let count = kept(folder).len() + 50;
+    let document =
+        folder.read("ticks.yaml").replace("every: 0.005", &format!("every: 0.005, count: {count}"));
+    folder.write("ticks.yaml", document);
+    count
+}
+
+/// Checks that each tick was kept once. The clock may have been past `count` before it got that limit.
+fn all_are_kept(folder: &Folder, count: usize) {
+    let kept = kept(folder);
+    assert!(kept.len() >= count && kept.iter().copied().eq(1..=kept.len() as u64), "{count}: {kept:?}");
+}
+
+fn stop(mut flow: KillOnDrop) {
+    signal(&flow.0, "-TERM");
+    assert!(flow.0.wait().unwrap().success());
+}
+
+/// Runs a flow that was stopped to its end.
+fn run_to_end(folder: &Folder) {
+    let count = limit_ticks(folder);
+    let said = folder.kailash(&RUN);
+    assert_eq!(said.code, 0, "{said:?}");
+    all_are_kept(folder, count);
 }
 
 #[test]
 fn killed_nodes_are_started_again_and_every_item_arrives_once() {
     let folder = Folder::with("ticks.yaml", TICKS);
-    let flow = start(&folder, &["-v"]);
-    let mut killed = 0;
+    let flow = start(&folder);
     for node in ["log", "clock", "pass", "log", "clock", "pass"] {
-        let (before, began) = (kept(&folder).len(), Instant::now());
-        while kept(&folder).len() <= before + 50 {
-            assert!(began.elapsed() < Duration::from_secs(60), "{killed} were killed, and nothing arrives");
-        }
-        let process = process_of(&flow, node).expect("it works");
-        killed += usize::from(Command::new("kill").args(["-9", &process]).status().unwrap().success());
+        kill_node(&folder, &flow.0, node);
     }
-    let said = Said::of(flow.wait_with_output().unwrap());
-    assert_eq!((said.code, killed), (0, 6), "{said:?}");
-    assert!(kept(&folder).into_iter().eq(1..=1500), "{:?}", kept(&folder));
+    more(&folder);
+    stop(flow);
+    run_to_end(&folder);
 }
 
 #[test]
 fn a_flow_that_is_stopped_leaves_no_process_and_goes_on_where_it_was() {
     let folder = Folder::with("ticks.yaml", TICKS);
-    let flow = start(&folder, &[]);
-    let began = Instant::now();
-    while kept(&folder).len() < 100 {
-        assert!(began.elapsed() < Duration::from_secs(60), "nothing arrives");
-    }
-    let processes = ["clock", "pass", "log"].map(|node| process_of(&flow, node).expect("it works"));
-    signal(&flow, "-TERM");
-    assert_eq!(Said::of(flow.wait_with_output().unwrap()).code, 0);
+    let flow = start(&folder);
+    more(&folder);
+    let processes = ["clock", "pass", "log"].map(|node| process_of(&flow.0, node).expect("it works"));
+    stop(flow);
     for process in processes {
         assert!(!fs::exists(format!("/proc/{process}")).unwrap());
     }
-    assert!(kept(&folder).len() < 1500);
-    assert_eq!(Said::of(start(&folder, &[]).wait_with_output().unwrap()).code, 0);
-    assert!(kept(&folder).into_iter().eq(1..=1500));
+    run_to_end(&folder);
 }
 
 /// An engine as a process, which is killed with this.
@@ -129,38 +156,23 @@ impl Drop for Engine {
     }
 }
 
-/// Waits until more ticks were kept.
-fn more(folder: &Folder) {
-    let (before, began) = (kept(folder).len(), Instant::now());
-    while kept(folder).len() <= before + 50 {
-        assert!(began.elapsed() < Duration::from_secs(60), "nothing arrives");
-    }
-}
-
-/// Waits until all ticks were kept.
-fn all_are_kept(folder: &Folder) {
-    let began = Instant::now();
-    while kept(folder).len() < 1500 {
-        assert!(began.elapsed() < Duration::from_secs(60), "{} were kept", kept(folder).len());
-    }
-    assert!(kept(folder).into_iter().eq(1..=1500));
-}
-
 #[test]
 fn an_engine_starts_the_processes_of_nodes_again_that_die() {
     let folder = Folder::with("ticks.yaml", TICKS);
     let engine = Engine::start(&folder, "data", "127.0.0.1:0", "");
     let url = format!("http://{}", engine.address);
-    let deployed = folder.kailash(&["flow", "deploy", "ticks.yaml", "--url", &url, "--isolate", "process"]);
-    assert_eq!(deployed.code, 0, "{deployed:?}");
+    let deploy = || folder.kailash(&["flow", "deploy", "ticks.yaml", "--url", &url, "--isolate", "process"]);
+    let logs = || folder.kailash(&["flow", "logs", "ticks", "--url", &url]).out;
+    assert_eq!(deploy().code, 0);
     for node in ["pass", "clock", "log"] {
-        more(&folder);
-        let process = process_of(&engine.child, node).expect("it works");
-        assert!(Command::new("kill").args(["-9", &process]).status().unwrap().success());
+        kill_node(&folder, &engine.child, node);
     }
-    all_are_kept(&folder);
-    let logs = folder.kailash(&["flow", "logs", "ticks", "--url", &url]);
-    assert!(!logs.out.contains("failed"), "no other node was begun anew: {logs:?}");
+    more(&folder);
+    assert!(!logs().contains("failed"), "no other node was begun anew: {}", logs());
+    let count = limit_ticks(&folder);
+    assert_eq!(deploy().code, 0);
+    wait_until("the flow has ended", || logs().contains("ended"));
+    all_are_kept(&folder, count);
 }
 
 /// Halves numbers until they are odd, and remembers how often the last one went round.
@@ -202,20 +214,18 @@ fn a_changed_document_changes_its_nodes_and_not_the_others() {
     let engine = Engine::start(&folder, "data", "127.0.0.1:0", "");
     let url = format!("http://{}", engine.address);
     let watch = ["flow", "deploy", "ticks.yaml", "--url", &url, "--watch"];
-    let mut watching = folder.command(&watch).stderr(Stdio::null()).spawn().unwrap();
+    let _watching = KillOnDrop(folder.command(&watch).stderr(Stdio::null()).spawn().unwrap());
+    let logs = || folder.kailash(&["flow", "logs", "ticks", "--url", &url]).out;
     more(&folder);
     for (at, value) in ["-1", "nonsense: [", "-2"].into_iter().enumerate() {
-        fs::write(folder.path("ticks.yaml"), TICKS.replace("value: 0", &format!("value: {value}"))).unwrap();
+        folder.write("ticks.yaml", TICKS.replace("value: 0", &format!("value: {value}")));
         more(&folder);
-        let began = Instant::now();
         let version = format!("goes on as version {}", 2 + at / 2);
-        while !folder.kailash(&["flow", "logs", "ticks", "--url", &url]).out.contains(&version) {
-            assert!(began.elapsed() < Duration::from_secs(60), "{version} never comes");
-        }
+        wait_until(&version, || logs().contains(&version));
     }
-    all_are_kept(&folder);
-    watching.kill().unwrap();
-    watching.wait().unwrap();
+    let count = limit_ticks(&folder);
+    wait_until("the flow has ended", || logs().contains("ended"));
+    all_are_kept(&folder, count);
 }
 
 #[test]
@@ -242,25 +252,19 @@ fn share(redis: &str, how: &[&str]) {
     let deployed = folder.kailash(&deploy);
     assert_eq!(deployed.code, 0, "{deployed:?}");
 
-    let began = Instant::now();
-    let arrive = |more: usize| {
-        let before = kept(&folder).len();
-        while kept(&folder).len() < before + more {
-            assert!(began.elapsed() < Duration::from_secs(60), "nothing arrives: {:?}", flow("logs"));
-        }
-    };
-    arrive(100);
+    more(&folder);
     first = first.again(&folder, "first", redis);
-    arrive(100);
+    more(&folder);
     second = second.again(&folder, "second", redis);
-    arrive(100);
+    more(&folder);
     let stood = flow("top");
     assert!(["clock", "pass", "log"].iter().all(|node| stood.out.contains(node)), "{stood:?}");
+    let count = limit_ticks(&folder);
+    let deployed = folder.kailash(&deploy);
+    assert_eq!(deployed.code, 0, "{deployed:?}");
     // Both have to say so: the first engine only has `pass`.
-    while flow("top").out.matches("ended since").count() < 2 {
-        assert!(began.elapsed() < Duration::from_secs(60), "it does not end: {:?}", flow("top"));
-    }
-    assert!(kept(&folder).into_iter().eq(1..=1500), "{} ticks", kept(&folder).len());
+    wait_until("both parts have ended", || flow("top").out.matches("ended since").count() == 2);
+    all_are_kept(&folder, count);
     assert_eq!(flow("remove").code, 0);
     drop((first, second));
 }

@@ -11,6 +11,10 @@ mod cluster;
 mod confinement;
 mod convert;
 mod flow;
+mod flow_documents;
+#[cfg(feature = "http")]
+mod flow_failures;
+mod flow_state;
 #[cfg(target_os = "linux")]
 mod fuzz_documents;
 mod graph;

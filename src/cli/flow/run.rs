@@ -3,7 +3,7 @@
 use std::{
     cell::Cell,
     io::Write,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::ExitCode,
     time::{Duration, Instant},
 };
@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context, Result};
 use kailash::json::Lenient;
 use kailash_core::{Error, Map, Value, Workflow, node::BoxFuture, validate::Issues, workflow::Params};
-use kailash_runtime::{FlowRuntime, NodeFigures};
+use kailash_runtime::{FlowCompletion, FlowRuntime, NodeFigures};
 use serde_json::json;
 
 use super::{
@@ -71,7 +71,7 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
     });
     let refused = match prepared {
         Ok((source, workflow, params, keep)) => {
-            match carry(args, verbose, source, (&workflow, &params), keep)? {
+            match carry(args, verbose, source, (&workflow, &params), &keep)? {
                 Ok(code) => return Ok(code),
                 Err(refused) => refused,
             }
@@ -86,8 +86,22 @@ fn carry(
     verbose: u8,
     source: Source,
     (workflow, params): (&Workflow, &Params),
-    keep: PathBuf,
+    keep: &Path,
 ) -> Result<Result<ExitCode, Refusal>> {
+    match FlowCompletion::find(keep, workflow, params) {
+        Ok(None) => {}
+        Ok(Some(completion)) => {
+            if !args.quiet {
+                writeln!(
+                    err(),
+                    "the flow had ended when its last process was killed; these are its results"
+                )?;
+            }
+            let printed = report(args, &Ok(completion.results().clone()), &[], Duration::ZERO);
+            return exit_after(&completion, printed).map(Ok);
+        }
+        Err(error) => return Ok(Err(Refusal::in_source(source, error.into()))),
+    }
     let executor = tokio::runtime::Runtime::new().context("cannot make an executor")?;
     let signals = signals::install().context("cannot listen for signals")?;
     let began = Instant::now();
@@ -95,26 +109,50 @@ fn carry(
         let _inside = executor.enter();
         let services = kailash_nodes::default_services().map_err(Issues::from);
         services.and_then(|services| {
-            let runtime = FlowRuntime::new(services).in_folder(keep);
+            let runtime = FlowRuntime::new(services).in_folder(keep).keeping();
             match args.isolate {
                 None => Started::here(&runtime, workflow, params),
                 Some(Isolate::Process) => Started::isolated(runtime, workflow, params, verbose),
             }
         })
     };
-    let Started { ended, figures, stop } = match flow {
+    let Started { ended, figures, stop, has_ended } = match flow {
         Ok(flow) => flow,
         Err(issues) => return Ok(Err(Refusal::in_source(source, issues))),
     };
     signals.cancel_with(move || stop());
     let ended = executor.block_on(watched(ended, &*figures, !args.quiet && !args.json));
     let took = began.elapsed();
-    let printed = match args.json {
-        true => print_json(&ended, &figures(), took),
-        false => print(&ended, &figures(), took),
-    };
+    let mut completion = None;
+    let ended = ended.and_then(|results| {
+        if has_ended() {
+            completion = FlowCompletion::record(keep, workflow, params, &results)?;
+        }
+        Ok(results)
+    });
+    let printed = report(args, &ended, &figures(), took);
     executor.shutdown_timeout(TICK);
-    decided(printed, if ended.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }).map(Ok)
+    match completion {
+        Some(completion) => exit_after(&completion, printed).map(Ok),
+        None => decided(printed, if ended.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }).map(Ok),
+    }
+}
+
+/// Acknowledges the end of a flow whose results were `printed`, and exits. Returns only errors.
+fn exit_after(completion: &FlowCompletion, printed: Result<()>) -> Result<ExitCode> {
+    decided(printed, ExitCode::SUCCESS)?;
+    completion.acknowledge()?;
+    // No destructors: a process that is killed from here on looks as if it had failed, yet its next start begins anew.
+    std::process::exit(0)
+}
+
+fn report(
+    args: &Args,
+    ended: &kailash_core::Result<Map>,
+    figures: &[NodeFigures],
+    took: Duration,
+) -> Result<()> {
+    if args.json { print_json(ended, figures, took) } else { print(ended, figures, took) }
 }
 
 /// Where the durable links of a workflow lie unless somebody says otherwise.

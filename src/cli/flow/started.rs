@@ -18,6 +18,8 @@ pub(super) struct Started {
     pub(super) figures: Arc<dyn Fn() -> Vec<NodeFigures> + Send + Sync>,
     /// Asks its sources to end.
     pub(super) stop: Arc<dyn Fn() + Send + Sync>,
+    /// Whether every node came to its end by itself, so that nothing is left for another start.
+    pub(super) has_ended: Box<dyn Fn() -> bool>,
 }
 
 impl Started {
@@ -26,7 +28,9 @@ impl Started {
         let flow = runtime.start(workflow, params)?;
         let (looks, stops) = (flow.control(), flow.control());
         let (figures, stop) = (Arc::new(move || looks.figures()), Arc::new(move || stops.stop()));
-        Ok(Self { ended: Box::pin(flow.wait()), figures, stop })
+        let control = flow.control();
+        let has_ended = Box::new(move || control.has_ended());
+        Ok(Self { ended: Box::pin(flow.wait()), figures, stop, has_ended })
     }
 
     /// Starts a flow whose nodes each get a process, which logs as much as this one.
@@ -50,12 +54,14 @@ impl Started {
         let flow = IsolatedRuntime::new(runtime, command).start(workflow, params, sockets.path())?;
         let (looks, stops) = (flow.control(), flow.control());
         let (figures, stop) = (Arc::new(move || looks.figures()), Arc::new(move || stops.stop()));
+        let control = flow.control();
+        let has_ended = Box::new(move || control.has_ended());
         let ended = Box::pin(async move {
             let ended = flow.wait().await;
             drop(sockets);
             ended
         });
-        Ok(Self { ended, figures, stop })
+        Ok(Self { ended, figures, stop, has_ended })
     }
 }
 

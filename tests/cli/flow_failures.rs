@@ -1,0 +1,118 @@
+//! Flows whose sinks fail or stand still: no item is lost and counted as a success, and no link overflows.
+
+use std::{
+    io::{BufRead, BufReader, Write},
+    net::TcpListener,
+    process::Stdio,
+};
+
+use serde_json::{Value, json};
+
+use crate::support::{Folder, KillOnDrop, signal, wait_until};
+
+/// The address of a server that answers every request, which must have no body, with status 500.
+fn failing_server() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().map(Result::unwrap) {
+            BufReader::new(&stream).lines().map(Result::unwrap).find(String::is_empty);
+            stream.write_all(b"HTTP/1.1 500 Oops\r\ncontent-length: 0\r\nconnection: close\r\n\r\n").unwrap();
+        }
+    });
+    address
+}
+
+/// Sends an item three times to `input` of a node, and its output `linked` to a log. Returns the figures of the node.
+fn figures_of(node: &Value, (input, item): (&str, Value), linked: Option<&str>) -> Value {
+    let mut document = json!({
+        "format": "1.0",
+        "nodes": {"read": {"type": "JSONLinesReader", "config": {"file_path": "in.jsonl"}}, "sink": node},
+        "connections": [{"from": "read.data", "to": format!("sink.{input}"), "stream": "durable"}],
+    });
+    if let Some(output) = linked {
+        document["nodes"]["next"] = json!({"type": "Expression", "config": {"expression": "it"}});
+        document["connections"]
+            .as_array_mut()
+            .unwrap()
+            .push(json!({"from": format!("sink.{output}"), "to": "next.it"}));
+    }
+    let folder = Folder::with("flow.json", document.to_string());
+    folder.write("in.jsonl", format!("{item}\n").repeat(3));
+    let said = folder.kailash(&["flow", "run", "flow.json", "--json"]);
+    assert_eq!(said.code, 0, "{said:?}");
+    said.json()["nodes"].as_array().unwrap().iter().find(|node| node["node"] == "sink").unwrap().clone()
+}
+
+#[test]
+fn an_error_status_that_no_link_carries_fails_the_item() {
+    let url = failing_server();
+    let request = json!({"type": "HTTPRequest", "config": {"url": url, "method": "POST"}});
+    let limited = json!({"type": "RateLimitedAPI", "config": {"url": url, "method": "POST"}});
+    let rest = json!({"type": "RESTClient", "config": {"base_url": url, "resource": "r", "method": "POST"}});
+    let cases =
+        [(&request, None), (&request, Some("response.content")), (&limited, None), (&rest, Some("data"))];
+    for (node, linked) in cases {
+        let figures = figures_of(node, ("headers", json!({})), linked);
+        assert_eq!(
+            (&figures["failed"], &figures["error"]["code"]),
+            (&json!(3), &json!("http.status")),
+            "{node}"
+        );
+    }
+}
+
+#[test]
+fn an_error_status_is_a_result_if_a_link_carries_it_or_the_config_says_so() {
+    let mut node = json!({"type": "HTTPRequest", "config": {"url": failing_server(), "method": "POST"}});
+    for linked in ["success", "response", "response.status_code"] {
+        assert_eq!(figures_of(&node, ("headers", json!({})), Some(linked))["failed"], 0, "{linked}");
+    }
+    let run = json!({"format": "1.0", "nodes": {"post": node}});
+    let said = Folder::with("run.json", run.to_string()).kailash(&["run", "run.json", "--json"]);
+    assert_eq!((said.code, &said.json()["results"]["post"]["status_code"]), (0, &json!(500)));
+    node["config"]["raise_for_status"] = json!(false);
+    assert_eq!(figures_of(&node, ("headers", json!({})), None)["failed"], 0);
+}
+
+#[test]
+fn a_failure_in_an_output_of_an_edge_node_that_no_link_carries_fails_the_item() {
+    // No usage was recorded, so there is no forecast.
+    let config = json!({"operation": "get_forecast", "resource_type": "cpu"});
+    let node = json!({"type": "ResourceScaler", "config": config});
+    let figures = |linked| figures_of(&node, ("edge_node", json!("a")), linked);
+    assert_eq!(figures(None)["error"]["code"], "edge.failed");
+    assert_eq!(figures(Some("status"))["failed"], 0);
+}
+
+#[test]
+fn durable_links_before_a_sink_that_stands_still_hold_no_more_than_their_capacity() {
+    // A port whose connections are closed at once: the request is idempotent, and is retried for ever.
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || listener.incoming().for_each(drop));
+    let document = format!(
+        r#"
+format: "1.0"
+nodes:
+  read: {{ type: JSONLinesReader, config: {{ file_path: in.jsonl }} }}
+  pass: {{ type: Window, config: {{ size: 1 }} }}
+  put: {{ type: HTTPRequest, config: {{ url: "{url}", method: PUT }} }}
+  log: {{ type: JSONLinesLog, config: {{ folder: read }} }}
+connections:
+  - {{ from: read.data, to: pass.data, stream: {{ qos: durable, capacity: 40 }} }}
+  - {{ from: read.data, to: log.data, stream: durable }}
+  - {{ from: pass.windows, to: put.json_data, stream: {{ qos: durable, capacity: 10 }} }}
+"#
+    );
+    let folder = Folder::with("flow.yaml", document);
+    folder.write("in.jsonl", "1\n".repeat(195));
+    let output = std::fs::File::create(folder.path("out.json")).unwrap();
+    let run = ["flow", "run", "flow.yaml", "--json"];
+    let mut flow = KillOnDrop(folder.command(&run).stdout(output).stderr(Stdio::null()).spawn().unwrap());
+    wait_until("both links are full", || folder.logged("read").len() >= 50);
+    signal(&flow.0, "-TERM");
+    assert!(flow.0.wait().unwrap().success());
+    let nodes = &serde_json::from_str::<Value>(&folder.read("out.json")).unwrap()["nodes"];
+    assert_eq!((&nodes[1]["waiting"], &nodes[2]["waiting"]), (&json!(40), &json!(10)), "{nodes}");
+}

@@ -1,0 +1,138 @@
+//! What the nodes of a flow hold survives when `kailash flow run` is killed, at any time.
+
+use std::{fs, io::Read, process::Stdio};
+
+use serde_json::{Value, json};
+
+use crate::support::{Folder, KillOnDrop, signal, wait_until};
+
+const RUN: [&str; 6] = ["flow", "run", "flow.yaml", "--keep", "keep", "--json"];
+
+/// A folder with `count` items in a file, and a flow from that through `node` to a log, over durable links of 40 items.
+fn folder_with(count: u64, node: &str, (input, output): (&str, &str)) -> Folder {
+    let document = format!(
+        r#"
+format: "1.0"
+nodes:
+  read: {{ type: JSONLinesReader, config: {{ file_path: in.jsonl }} }}
+  node: {node}
+  log: {{ type: JSONLinesLog, config: {{ folder: out }} }}
+  progress: {{ type: JSONLinesLog, config: {{ folder: progress }} }}
+connections:
+  - {{ from: read.data, to: node.{input}, stream: {{ qos: durable, capacity: 40 }} }}
+  - {{ from: read.data, to: progress.data, stream: durable }}
+  - {{ from: node.{output}, to: log.data, stream: {{ qos: durable, capacity: 40 }} }}
+"#
+    );
+    let folder = Folder::with("flow.yaml", document);
+    folder.write("in.jsonl", (0..count).map(|n| format!("{}\n", item(n))).collect::<String>());
+    folder
+}
+
+fn item(n: u64) -> Value {
+    json!({"n": n, "key": n % 700})
+}
+
+fn start(folder: &Folder) -> KillOnDrop {
+    KillOnDrop(folder.command(&RUN).stdout(Stdio::null()).spawn().unwrap())
+}
+
+/// Kills the flow each time it has read further, then lets it end. Returns what it logged.
+fn killed_and_finished(folder: &Folder) -> Vec<Value> {
+    // The source reads from a file and would end at some time. A second one, which ends when its config changes, prevents that.
+    let document = folder.read("flow.yaml");
+    let with_clock = |config: &str| {
+        let clock = format!(
+            "nodes:\n  clock: {{ type: Timer, config: {{ every: 1{config} }} }}\n  tick: {{ type: Expression, config: {{ expression: t }} }}"
+        );
+        document.replace("nodes:", &clock) + "  - { from: clock.ticks, to: tick.t, stream: true }\n"
+    };
+    folder.write("flow.yaml", with_clock(""));
+    for lines in [1, 150, 400, 750, 1000, 1300] {
+        let _flow = start(folder);
+        wait_until("more is read", || folder.logged("progress").len() >= lines);
+    }
+    folder.write("flow.yaml", with_clock(", count: 1"));
+    let said = folder.kailash(&RUN);
+    assert_eq!(said.code, 0, "{said:?}");
+    assert_eq!(folder.logged("progress"), (0..1500).map(item).collect::<Vec<_>>());
+    folder.logged("out")
+}
+
+#[test]
+fn distinct_remembers_what_it_admitted() {
+    let node = "{ type: Expression, config: { expression: it }, flow: { distinct: key } }";
+    let logged = killed_and_finished(&folder_with(1500, node, ("it", "result")));
+    assert_eq!(logged, (0..700).map(item).collect::<Vec<_>>());
+}
+
+#[test]
+fn distinct_remembers_what_all_replicas_admitted() {
+    let node = "{ type: Expression, config: { expression: it }, flow: { distinct: key, replicas: 3 } }";
+    let logged = killed_and_finished(&folder_with(1500, node, ("it", "result")));
+    let mut keys: Vec<_> = logged.iter().map(|line| line["key"].as_u64().unwrap()).collect();
+    keys.sort_unstable();
+    assert_eq!(keys, (0..700).collect::<Vec<_>>());
+}
+
+#[test]
+fn delay_releases_each_item_once_and_in_order() {
+    let logged = killed_and_finished(&folder_with(
+        1500,
+        "{ type: Delay, config: { seconds: 0.3 } }",
+        ("data", "data"),
+    ));
+    assert_eq!(logged, (0..1500).map(item).collect::<Vec<_>>());
+}
+
+#[test]
+fn aggregate_counts_each_item_once() {
+    let node = "{ type: Aggregate, config: { group_by: [key], metrics: { sum: { op: sum, field: n } } } }";
+    let group = |key: u64| json!({"key": key, "sum": (key..1500).step_by(700).sum::<u64>()});
+    let logged = killed_and_finished(&folder_with(1500, node, ("data", "result")));
+    assert_eq!(logged, [(0..700).map(group).collect::<Value>()]);
+}
+
+#[test]
+fn window_cuts_the_same_windows() {
+    let node = "{ type: Window, config: { size: 170, step: 100 } }";
+    let window = |index: u64| json!({"index": index, "items": (100 * index..1500).take(170).map(item).collect::<Value>()});
+    let logged = killed_and_finished(&folder_with(1500, node, ("data", "windows")));
+    assert_eq!(logged, (0..15).map(window).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_flow_that_is_killed_after_its_end_is_not_run_again() {
+    // The result is larger than a pipe, so the process blocks while it prints, after it has removed its ledgers.
+    let node = "{ type: Aggregate, config: { metrics: { text: { op: last, field: text } } } }";
+    let folder = folder_with(0, node, ("data", "result"));
+    let text = "x".repeat(2 << 20);
+    folder.write("in.jsonl", json!({"text": text}).to_string());
+    let mut flow = KillOnDrop(folder.command(&RUN).stdout(Stdio::piped()).spawn().unwrap());
+    flow.0.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    drop(flow);
+
+    let said = folder.kailash(&RUN);
+    assert!(said.code == 0 && said.err.contains("had ended"), "{}", said.err);
+    assert!(said.json()["results"]["node"]["result"][0]["text"] == text);
+    assert_eq!(folder.logged("progress").len(), 1);
+    let left: Vec<_> =
+        fs::read_dir(folder.path("keep")).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    assert_eq!(left, ["lock"]);
+
+    assert_eq!(folder.kailash(&RUN).code, 0);
+    assert_eq!(folder.logged("progress").len(), 2, "after an exit with status 0 the flow begins anew");
+}
+
+#[test]
+fn a_log_cuts_off_what_it_wrote_in_a_first_turn_that_was_not_recorded() {
+    let folder = folder_with(1, "{ type: Delay, config: { seconds: 3600 } }", ("data", "data"));
+    let mut flow = start(&folder);
+    wait_until("the log has a file", || folder.path("out/00000001.jsonl").exists());
+    signal(&flow.0, "-TERM");
+    assert!(flow.0.wait().unwrap().success());
+    // As if the process had been killed between this write and the record of its turn.
+    folder.write("out/00000001.jsonl", "1\n");
+    let _flow = start(&folder);
+    wait_until("the line is cut off", || folder.logged("out").is_empty());
+}
