@@ -47,7 +47,7 @@ pub(super) fn measure(options: &Options) -> Done {
     println!("\n| there and back between two processes | p50, µs | p99, µs | raw p50 | raw p99 |");
     println!("|---|---|---|---|---|");
     println!("| Unix, {BYTES} B | {half:.1} | {most:.1} | {raw_half:.1} | {raw_most:.1} |");
-    println!("\nwanted: 15 µs");
+    println!("\nwanted: 20 µs");
     Ok(())
 }
 
@@ -124,9 +124,9 @@ fn work(folder: &Path, here: &[&'static str], trips: &Trips) -> Done<JoinHandle<
     for node in here {
         let (listener, control) = (sockets.listen(node)?, flow.control());
         tokio::spawn(async move {
-            while let Ok((wire, _)) = listener.accept().await {
+            while let Ok(wire) = SocketFolder::accept(&listener).await {
                 let control = control.clone();
-                tokio::spawn(async move { control.serve(Box::new(wire)).await });
+                tokio::spawn(async move { control.serve(wire).await });
             }
         });
     }

@@ -42,8 +42,18 @@ pub(super) fn put<T: Serialize>(bytes: &mut Vec<u8>, content: &T) -> Result<()> 
 pub(super) fn next<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<T> {
     let mut reader = rmp_serde::Deserializer::new(*bytes);
     reader.set_max_depth(MAX_DEPTH);
-    let read = T::deserialize(&mut reader)
-        .map_err(|error| Error::internal(format!("something of a flow cannot be read: {error}")))?;
+    let read = T::deserialize(&mut reader).map_err(|error| unreadable(&error))?;
     *bytes = reader.into_inner();
     Ok(read)
+}
+
+/// A function that reads the next value of `bytes`, as [`next`] does. It copies less, but cannot tell where a value ends.
+pub(super) fn reader<T: DeserializeOwned>(bytes: &[u8]) -> impl FnMut() -> Result<T> {
+    let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
+    reader.set_max_depth(MAX_DEPTH);
+    move || T::deserialize(&mut reader).map_err(|error| unreadable(&error))
+}
+
+fn unreadable(error: &rmp_serde::decode::Error) -> Error {
+    Error::internal(format!("something of a flow cannot be read: {error}"))
 }

@@ -16,7 +16,7 @@ use super::{
     durable::Store,
     figures::{Figures, NodeFigures},
     member::cancelled,
-    remote::{Offer, Wire, serve},
+    remote::{Offer, Wire, serve, when_woken},
     renewal::Renewals,
     scope::{FlowScope, Phase},
     wiring::Gauge,
@@ -181,7 +181,7 @@ impl FlowControl {
     /// Why it went away; kind `Cancelled` if the flow was cancelled.
     pub async fn serve(&self, wire: Box<dyn Wire>) -> Result<()> {
         tokio::select! {
-            () = self.scope.reached(Phase::Cancelled) => Err(cancelled()),
+            () = when_woken(self.scope.reached(Phase::Cancelled)) => Err(cancelled()),
             served = serve(&self.offers, &self.scope, wire) => served,
         }
     }

@@ -98,9 +98,9 @@ fn begin(flow: &Flow, node: &str, folder: &Path, runtime: &FlowRuntime) -> Start
     let listener = SocketFolder::new(folder).listen(node).expect("a socket");
     let control = started.control();
     tokio::spawn(async move {
-        while let Ok((wire, _)) = listener.accept().await {
+        while let Ok(wire) = SocketFolder::accept(&listener).await {
             let control = control.clone();
-            tokio::spawn(async move { drop(control.serve(Box::new(wire)).await) });
+            tokio::spawn(async move { drop(control.serve(wire).await) });
         }
     });
     started

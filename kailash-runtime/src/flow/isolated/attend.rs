@@ -104,7 +104,7 @@ async fn converse(flow: &Shared, node: &str, listener: &UnixListener) -> Gone {
 /// Takes in how the node stands.
 async fn hear(flow: &Shared, node: &str, news: &mut (impl AsyncRead + Unpin)) -> Gone {
     loop {
-        match read(news, Duration::MAX).await {
+        match read(news).await {
             Ok((News::Stands(stands), _)) => flow.stands(stands.into()),
             Ok((News::Ended { results, for_good }, _)) => flow.ended(node, results, for_good),
             Ok((News::Failed(error), _)) => return Gone::Failed(error.into()),

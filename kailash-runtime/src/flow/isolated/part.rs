@@ -48,7 +48,7 @@ impl FlowPart {
         let away = |error: std::io::Error| Error::new(ErrorKind::Unavailable, "flow.away", error.to_string());
         let wire = self.sockets.reach(&orders_of(&self.node)).await.map_err(away)?;
         let (mut orders, mut news) = split(wire);
-        let Order::Begin { document, params, folder } = read(&mut orders, Duration::MAX).await?.0 else {
+        let Order::Begin { document, params, folder } = read(&mut orders).await?.0 else {
             return Err(Error::internal("the first order is not to begin"));
         };
         let worked = match self.begin(registry, services, (document, params), folder) {
@@ -91,7 +91,7 @@ impl FlowPart {
 /// Does what it is told, until the flow is over.
 async fn obey(orders: &mut (impl AsyncRead + Unpin), control: &FlowControl) -> Result<()> {
     loop {
-        match read(orders, Duration::MAX).await?.0 {
+        match read(orders).await?.0 {
             Order::Stop => control.stop(),
             Order::Over => return Ok(()),
             Order::Begin { .. } => return Err(Error::internal("it has begun already")),
@@ -137,13 +137,13 @@ pub(super) async fn serve(listeners: Vec<UnixListener>, control: &FlowControl) -
 
 async fn serve_at(listener: UnixListener, control: &FlowControl) -> Error {
     loop {
-        let wire = match listener.accept().await {
-            Ok((wire, _)) => wire,
+        let wire = match SocketFolder::accept(&listener).await {
+            Ok(wire) => wire,
             Err(error) => return Error::new(ErrorKind::Unavailable, "flow.socket", error.to_string()),
         };
         let control = control.clone();
         tokio::spawn(async move {
-            if let Err(error) = control.serve(Box::new(wire)).await {
+            if let Err(error) = control.serve(wire).await {
                 tracing::debug!(%error, "a process behind a link is gone");
             }
         });

@@ -21,7 +21,9 @@ use super::{
     frame::{read, write},
     items::unpacked,
     peers::Peers,
+    read_timeout::ReadTimeout,
     said::{FORMAT, Hello, Position, SILENCE, Said, refused},
+    when_woken,
 };
 use crate::flow::{
     durable::Copied,
@@ -128,11 +130,11 @@ impl Fetch {
             () = self.scope.leaves() => return Ok(End::Left),
         };
         let (reader, mut writer) = split(reached);
-        let mut reader = BufReader::new(reader);
+        let mut reader = BufReader::new(ReadTimeout::new(reader, SILENCE));
         let (from, flow) = (self.to.position(*life), self.scope.fingerprint.clone());
         let hello = Hello { major: FORMAT.major, minor: FORMAT.minor, flow, link: self.link, from };
         write(&mut writer, &hello, &[]).await?;
-        match (read(&mut reader, SILENCE).await?.0, &self.to) {
+        match (read(&mut reader).await?.0, &self.to) {
             (Said::Welcome(Position::Memory { life: now, have }), Destination::Memory(arrivals)) => {
                 *life = now;
                 arrivals.begin(have);
@@ -154,8 +156,8 @@ impl Fetch {
         };
         let end = tokio::select! {
             end = taken => end?,
-            error = told => return Err(error),
-            () = self.scope.leaves() => End::Left,
+            error = when_woken(told) => return Err(error),
+            () = when_woken(self.scope.leaves()) => End::Left,
         };
         if let Destination::Memory(arrivals) = &self.to {
             // What has come is not sent to the next process again.
@@ -167,7 +169,7 @@ impl Fetch {
     /// Takes in what comes, to the end of the link.
     async fn take(&self, reader: &mut (impl AsyncRead + Unpin), attempt: &mut u32) -> Result<End> {
         loop {
-            let (said, rest) = read(reader, SILENCE).await?;
+            let (said, rest) = read(reader).await?;
             match (said, &self.to) {
                 (Said::Items { count, small, missed }, Destination::Memory(arrivals))
                     if arrivals.expects(count) =>

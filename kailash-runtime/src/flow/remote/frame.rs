@@ -5,15 +5,12 @@
 //!   4 bytes              4 bytes                                   large values are not copied
 //! ```
 
-use std::{io, time::Duration};
+use std::io;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kailash_core::{Error, ErrorKind, Result};
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    time::timeout,
-};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::flow::packed;
 
@@ -26,6 +23,9 @@ pub(super) const MAX_REST: u32 = 80 << 20;
 /// Bytes up to this length are sent together with what is before them.
 const SMALL: usize = 16 << 10;
 
+/// Room for a frame with one small item, so that its buffers need not grow.
+pub(super) const INITIAL_CAPACITY: usize = 512;
+
 /// Sends a frame.
 ///
 /// # Errors
@@ -35,7 +35,8 @@ pub(in crate::flow) async fn write<T: Serialize>(
     head: &T,
     rest: &[Bytes],
 ) -> Result<()> {
-    let mut bytes = vec![0; 8];
+    let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
+    bytes.extend_from_slice(&[0; 8]);
     packed::put(&mut bytes, head)?;
     let lengths = [bytes.len() - 8, rest.iter().map(Bytes::len).sum()];
     for (at, (length, most)) in lengths.into_iter().zip([MAX_HEAD, MAX_REST]).enumerate() {
@@ -55,32 +56,33 @@ pub(in crate::flow) async fn write<T: Serialize>(
     wire.flush().await.map_err(broken)
 }
 
-/// Reads a frame, as long as something comes every `patience`.
+/// Reads a frame.
 ///
 /// # Errors
 /// As [`write`]; kind `Internal` for a head that is none.
 pub(in crate::flow) async fn read<T: DeserializeOwned>(
     wire: &mut (impl AsyncRead + Unpin),
-    patience: Duration,
 ) -> Result<(T, Bytes)> {
-    let lengths = take(wire, 8, patience).await?;
+    let mut lengths = [0; 8];
+    wire.read_exact(&mut lengths).await.map_err(broken)?;
     let [head, rest] = [0, 4].map(|at| (&lengths[at..]).get_u32_le());
     if head > MAX_HEAD || rest > MAX_REST {
         return Err(too_long());
     }
-    let head = take(wire, head as usize, patience).await?;
-    Ok((packed::next(&mut &*head)?, take(wire, rest as usize, patience).await?))
+    let mut bytes = take(wire, (head + rest) as usize).await?;
+    let decoded = packed::reader(&bytes[..head as usize])()?;
+    bytes.advance(head as usize);
+    Ok((decoded, bytes))
 }
 
-async fn take(wire: &mut (impl AsyncRead + Unpin), length: usize, patience: Duration) -> Result<Bytes> {
+async fn take(wire: &mut (impl AsyncRead + Unpin), length: usize) -> Result<Bytes> {
     // Room is made for what came, not for what was announced.
     let mut bytes = BytesMut::with_capacity(length.min(4 << 20));
     while bytes.len() < length {
         let left = length - bytes.len();
         bytes.reserve(left.min(4 << 20));
         let mut room = (&mut bytes).limit(left);
-        let read = timeout(patience, wire.read_buf(&mut room)).await;
-        if read.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(broken)? == 0 {
+        if wire.read_buf(&mut room).await.map_err(broken)? == 0 {
             return Err(broken(io::ErrorKind::UnexpectedEof.into()));
         }
     }
@@ -105,14 +107,14 @@ mod tests {
         let rest = [Bytes::from_static(b"ab"), Bytes::from(vec![7; 100_000]), Bytes::from_static(b"c")];
         let mut sent = Vec::new();
         write(&mut sent, &"head", &rest).await.unwrap();
-        let (head, bytes): (String, Bytes) = read(&mut &*sent, Duration::MAX).await.unwrap();
+        let (head, bytes): (String, Bytes) = read(&mut &*sent).await.unwrap();
         assert_eq!((head.as_str(), bytes), ("head", Bytes::from(rest.concat())));
         for length in [0, 7, 12, sent.len() - 1] {
-            let cut = read::<String>(&mut &sent[..length], Duration::MAX).await.unwrap_err();
+            let cut = read::<String>(&mut &sent[..length]).await.unwrap_err();
             assert_eq!(cut.code(), "link.broken");
         }
         sent[3] = 0xff;
-        assert_eq!(read::<String>(&mut &*sent, Duration::MAX).await.unwrap_err().code(), "link.frame");
+        assert_eq!(read::<String>(&mut &*sent).await.unwrap_err().code(), "link.frame");
         let large = [Bytes::from(vec![0; 81 << 20])];
         assert_eq!(write(&mut Vec::new(), &"", &large).await.unwrap_err().code(), "link.frame");
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kailash_core::{Error, ErrorKind, Map, Result, Value, node::Item};
 
-use super::frame::MAX_REST;
+use super::frame::{INITIAL_CAPACITY, MAX_REST};
 use crate::flow::packed::{self, Known};
 
 /// Bytes from this length on are not copied.
@@ -39,6 +39,9 @@ impl Packed {
             Some(bytes) => (packed::known(item), u32::try_from(bytes.len()).unwrap_or(u32::MAX), &null),
             None => (packed::known(item), 0, &item.value),
         };
+        if self.count == 0 {
+            self.small.reserve(INITIAL_CAPACITY);
+        }
         packed::put(&mut self.small, &written)?;
         let length = self.length + apart.map_or(0, Bytes::len);
         if self.small.len() + length > MAX_REST as usize {
@@ -68,9 +71,9 @@ pub(super) fn unpacked(count: u32, small: u32, mut rest: Bytes) -> Result<Vec<It
         return Err(cut());
     }
     let small = rest.split_to(small as usize);
-    let (mut small, mut items) = (&*small, Vec::new());
+    let (mut next, mut items) = (packed::reader::<Written<Map, Value>>(&small), Vec::new());
     for _ in 0..count {
-        let (known, apart, value): Written<Map, Value> = packed::next(&mut small)?;
+        let (known, apart, value) = next()?;
         let value = match apart as usize {
             0 => value,
             length if length <= rest.len() => Value::bytes(rest.split_to(length)),

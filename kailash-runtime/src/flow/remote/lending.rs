@@ -83,7 +83,7 @@ impl Lending {
                 has_ended = true;
                 voice.say(&Said::End, &[]).await?;
             }
-            voice.wait(rings, done).await?;
+            voice.wait(rings).await?;
         }
     }
 }

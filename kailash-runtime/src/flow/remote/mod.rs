@@ -16,13 +16,17 @@ mod items;
 mod lending;
 mod offer;
 mod peers;
+mod read_timeout;
 #[cfg(feature = "redis")]
 mod redis;
 mod said;
 mod sending;
 #[cfg(feature = "isolated")]
 mod sockets;
+#[cfg(feature = "isolated")]
+mod unix;
 mod voice;
+mod when_woken;
 
 #[cfg(feature = "redis")]
 pub use self::redis::{RedisListener, RedisSockets};
@@ -34,3 +38,4 @@ pub(super) use offer::{Offer, serve};
 pub use peers::{Peers, Wire};
 #[cfg(feature = "isolated")]
 pub use sockets::SocketFolder;
+pub(super) use when_woken::when_woken;

@@ -13,9 +13,11 @@ use super::{
     frame::read,
     lending::Lending,
     peers::Wire,
+    read_timeout::ReadTimeout,
     said::{Ask, Hello, Position, Said},
     sending::Sending,
     voice::Voice,
+    when_woken,
 };
 use crate::flow::{durable::Ledger, link::Consumer, scope::FlowScope};
 
@@ -94,7 +96,7 @@ impl Offer {
         });
         let mut newest = self.newest.subscribe();
         tokio::select! {
-            _ = newest.wait_for(|newest| *newest != turn) => Err(gone("it has connected again")),
+            _ = when_woken(newest.wait_for(|newest| *newest != turn)) => Err(gone("it has connected again")),
             ended = self.converse(flow, wire, position) => ended,
         }
     }
@@ -109,7 +111,7 @@ impl Offer {
                 voice.say(&Said::Welcome(welcome), &[]).await?;
                 let (told, mut asks) = watch::channel(Ask { have: next, upto: next });
                 let ended = tokio::select! {
-                    ended = hear(reader, &told) => ended,
+                    ended = when_woken(hear(reader, &told, &self.bell)) => ended,
                     ended = link.send(flow, &mut voice, &mut asks, &self.bell, next) => ended,
                 };
                 // It may have said what it had just before it went away.
@@ -124,7 +126,7 @@ impl Offer {
                 voice.say(&Said::Welcome(Position::Ledger { next, done }), &[]).await?;
                 let (told, mut done) = watch::channel(done);
                 tokio::select! {
-                    ended = hear(reader, &told) => ended,
+                    ended = when_woken(hear(reader, &told, &self.bell)) => ended,
                     ended = link.send(&mut voice, &mut done, &self.bell, next) => ended,
                 }
             }
@@ -136,11 +138,16 @@ impl Offer {
     }
 }
 
-/// Hears what the other end says, until the connection breaks.
-async fn hear<T: DeserializeOwned>(reader: impl AsyncRead + Unpin, told: &watch::Sender<T>) -> Result<()> {
+/// Hears what the other end says and rings `bell` for it, until the connection breaks.
+async fn hear<T: DeserializeOwned>(
+    reader: impl AsyncRead + Unpin,
+    told: &watch::Sender<T>,
+    bell: &Notify,
+) -> Result<()> {
     let mut reader = BufReader::new(reader);
     loop {
-        told.send_replace(read(&mut reader, Duration::MAX).await?.0);
+        told.send_replace(read(&mut reader).await?.0);
+        bell.notify_waiters();
     }
 }
 
@@ -153,7 +160,7 @@ pub(in crate::flow) async fn serve(
     flow: &FlowScope,
     mut wire: Box<dyn Wire>,
 ) -> Result<()> {
-    let (hello, _) = read::<Hello>(&mut wire, GREETING).await?;
+    let (hello, _) = read::<Hello>(&mut ReadTimeout::new(&mut wire, GREETING)).await?;
     let link = hello.check().and_then(|()| {
         if hello.flow != flow.fingerprint {
             let message = "another workflow runs here under this name";

@@ -109,7 +109,7 @@ impl Sending {
                     Phase::Cancelled => {}
                 }
             }
-            voice.wait(rings, asks).await?;
+            voice.wait(rings).await?;
         }
     }
 
@@ -139,8 +139,8 @@ impl Sending {
         }
         let count = packed.count;
         *next += u64::from(count);
-        let (small, rest) = packed.rest();
-        (count > 0).then_some((Said::Items { count, small, missed: before }, rest))
+        let (small, rest) = (count > 0).then(|| packed.rest())?;
+        Some((Said::Items { count, small, missed: before }, rest))
     }
 
     /// Takes `most` items at most from the link. Returns whether there were some.

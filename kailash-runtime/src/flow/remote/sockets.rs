@@ -9,7 +9,10 @@ use async_trait::async_trait;
 use kailash_core::{Error, Result, exec::BlobRef};
 use tokio::net::{UnixListener, UnixStream};
 
-use super::peers::{Peers, Wire};
+use super::{
+    peers::{Peers, Wire},
+    unix::UnixWire,
+};
 
 /// A folder in which each node of a flow has a Unix socket: processes of one machine. Whoever may enter the folder gets what the links
 /// hold, so nobody else should.
@@ -42,6 +45,15 @@ impl SocketFolder {
         removed.and_then(|()| UnixListener::bind(&path)).map_err(|error| Error::io(&path, error))
     }
 
+    /// Accepts the next connection at `listener`, for [`FlowControl::serve`](crate::FlowControl::serve). A plain `UnixStream`
+    /// works there too, but wakes this process once more for each item that it sends.
+    ///
+    /// # Errors
+    /// What accepting can fail with.
+    pub async fn accept(listener: &UnixListener) -> io::Result<Box<dyn Wire>> {
+        Ok(Box::new(UnixWire::new(listener.accept().await?.0)?))
+    }
+
     fn path(&self, node: &str) -> PathBuf {
         self.0.join(&BlobRef::of(node.as_bytes(), "").hash[..16])
     }
@@ -50,6 +62,6 @@ impl SocketFolder {
 #[async_trait]
 impl Peers for SocketFolder {
     async fn reach(&self, node: &str) -> io::Result<Box<dyn Wire>> {
-        Ok(Box::new(UnixStream::connect(self.path(node)).await?))
+        Ok(Box::new(UnixWire::new(UnixStream::connect(self.path(node)).await?)?))
     }
 }

@@ -1,13 +1,13 @@
 //! What the node before a link says, and that it is there when it has nothing to say.
 
-use std::time::Duration;
+use std::{pin::Pin, time::Duration};
 
 use bytes::Bytes;
 use kailash_core::Result;
 use tokio::{
     io::AsyncWrite,
-    sync::{futures::Notified, watch},
-    time::{Instant, sleep_until},
+    sync::futures::Notified,
+    time::{Instant, Sleep, sleep},
 };
 
 use super::{frame::write, said::Said};
@@ -20,11 +20,13 @@ pub(super) struct Voice<W> {
     wire: W,
     /// When something was said last.
     said: Instant,
+    /// Fires when a beat is due at the earliest. It is moved then, not with each item.
+    timer: Pin<Box<Sleep>>,
 }
 
 impl<W: AsyncWrite + Unpin> Voice<W> {
     pub(super) fn new(wire: W) -> Self {
-        Self { wire, said: Instant::now() }
+        Self { wire, said: Instant::now(), timer: Box::pin(sleep(BEAT)) }
     }
 
     /// Says something.
@@ -37,20 +39,20 @@ impl<W: AsyncWrite + Unpin> Voice<W> {
         Ok(())
     }
 
-    /// Waits until there may be something to say, because the link rings or the other end has `told` something. Says at times that this
-    /// end is there.
+    /// Waits until there may be something to say, because the link rings. Says at times that this end is there.
     ///
     /// # Errors
     /// Why the connection broke.
-    pub(super) async fn wait<T>(&mut self, rings: Notified<'_>, told: &mut watch::Receiver<T>) -> Result<()> {
+    pub(super) async fn wait(&mut self, rings: Notified<'_>) -> Result<()> {
         tokio::select! {
-            () = rings => Ok(()),
-            // Whoever hears the other end says why it is not heard any more.
-            changed = told.changed() => match changed {
-                Ok(()) => Ok(()),
-                Err(_) => std::future::pending().await,
-            },
-            () = sleep_until(self.said + BEAT) => self.say(&Said::Beat, &[]).await,
+            biased;
+            () = rings => return Ok(()),
+            () = &mut self.timer => {}
         }
+        if self.said.elapsed() >= BEAT {
+            self.say(&Said::Beat, &[]).await?;
+        }
+        self.timer.as_mut().reset(self.said + BEAT);
+        Ok(())
     }
 }
