@@ -29,6 +29,28 @@ pub trait Run: Send + Sync {
     fn restore(&self) -> Option<&dyn Restore> {
         None
     }
+
+    /// Whether the work of a call is limited by the size of its inputs or by a budget: see [`Body::bounded`].
+    fn is_bounded(&self) -> bool {
+        false
+    }
+}
+
+/// Code that [`Body::bounded`] has marked.
+struct Bounded(Arc<dyn Run>);
+
+impl Run for Bounded {
+    fn run(&self, inputs: Inputs, cx: &Context) -> Result<Outcome> {
+        self.0.run(inputs, cx)
+    }
+
+    fn restore(&self) -> Option<&dyn Restore> {
+        self.0.restore()
+    }
+
+    fn is_bounded(&self) -> bool {
+        true
+    }
 }
 
 /// Restores the memory of a process. A resumed run takes the outputs of a node from its journal, but what the node left in
@@ -179,6 +201,16 @@ impl Body {
     #[must_use]
     pub fn blocking(mut self) -> Self {
         self.blocks = true;
+        self
+    }
+
+    /// The same compute body, which promises that the work of a call is limited by the size of its inputs or by a budget.
+    /// A flow runs it on the executor for as long as its calls take microseconds, which saves two thread switches per item.
+    #[must_use]
+    pub fn bounded(mut self) -> Self {
+        if let Some(Whole::Compute(run)) = &mut self.whole {
+            *run = Arc::new(Bounded(Arc::clone(run)));
+        }
         self
     }
 

@@ -1,10 +1,13 @@
 //! A node's whole form, called with one item at a time. What it gives is that item still: its number, its time, what is known of it.
 
+use std::{sync::Arc, time::Instant};
+
 use kailash_core::{
     Error, Result, Value,
     node::{Context, Item, Lift, Outcome, Wake, Whole, Woken},
 };
 
+use super::placement::CallCost;
 use crate::{
     plan::FlowMember,
     run::{guarded, no_suspension, timed_out},
@@ -17,6 +20,7 @@ pub(super) struct Lifted<'p> {
     pub(super) body: &'p Whole,
     pub(super) lift: Lift,
     pub(super) port: usize,
+    pub(super) cost: Option<Arc<CallCost>>,
 }
 
 impl Lifted<'_> {
@@ -40,7 +44,14 @@ impl Lifted<'_> {
             (None, Lift::PerBatch) => inputs.set(self.port, Value::list(vec![item.value.clone()])),
         }
         let outcome = match self.body {
-            Whole::Inline(body) | Whole::Compute(body) => guarded(|| body.run(inputs, cx))?,
+            Whole::Inline(body) | Whole::Compute(body) => {
+                let timed = self.cost.as_ref().map(|cost| (cost, Instant::now()));
+                let outcome = guarded(|| body.run(inputs, cx));
+                if let Some((cost, began)) = timed {
+                    cost.note(began.elapsed()).await;
+                }
+                outcome?
+            }
             Whole::Future(body) => {
                 let work = guarded(|| Ok(body.run(inputs, cx.clone())))?;
                 match self.plan.options.timeout() {

@@ -29,6 +29,7 @@ use super::{
     inbox::{From, Inbox},
     lifted::Lifted,
     outlets::Outlets,
+    placement::CallCost,
     portion::BATCH,
     scope::{FlowScope, Phase},
 };
@@ -59,6 +60,8 @@ pub(super) struct Member {
     pub(super) losses: Arc<Losses>,
     /// How many calls were made.
     pub(super) calls: u32,
+    /// How slow they were, if that decides where the node runs.
+    pub(super) cost: Option<Arc<CallCost>>,
     /// What keeps the turns of a node at durable links.
     pub(super) keeper: Option<Keeper>,
     /// What leaves out items that come again. Replicas share it.
@@ -143,7 +146,7 @@ impl Member {
                 Some(Form::Own(Streaming::Source(factory))) => self.make(plan, &**factory).await,
                 Some(Form::Own(Streaming::Stage(factory))) => self.process(plan, &**factory).await,
                 Some(Form::Lifted { body, lift, port }) => {
-                    let lifted = Lifted { plan, body, lift: *lift, port: *port };
+                    let lifted = Lifted { plan, body, lift: *lift, port: *port, cost: self.cost.clone() };
                     if plan.suspends { self.call_suspending(&lifted).await } else { self.call(&lifted).await }
                 }
             }?;

@@ -24,6 +24,7 @@ mod order;
 mod outlets;
 mod packed;
 mod partitions;
+mod placement;
 mod portion;
 mod remote;
 mod renewal;

@@ -8,21 +8,16 @@ use std::{
 
 use futures_util::future::join_all;
 use kailash_core::{
-    Error, ErrorKind, Result, RunId, Services, Text, Workflow,
+    Error, Result, RunId, Services, Text, Workflow,
     exec::{Clock, SystemClock},
-    node::Outputs,
     validate::Issues,
     workflow::{Params, Qos},
 };
-use tokio::{
-    runtime::Handle,
-    sync::{oneshot, watch},
-    task::JoinSet,
-};
+use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
 use super::{
     durable::Store,
-    member::Member,
+    placement::{on_a_thread, run_bounded},
     remote::Peers,
     scope::{FlowScope, Phase},
     under_way::{Flow, FlowControl, FlowFolder},
@@ -202,8 +197,10 @@ impl FlowRuntime {
         }
         for member in nodes {
             let (at, name) = (member.at, scope.names[member.slot].clone());
-            if members[at].has_thread {
-                let done = on_a_thread(&name, member)?;
+            if let Some(cost) = member.cost.clone() {
+                tasks.spawn(async move { (at, name.clone(), run_bounded(name, member, cost).await) });
+            } else if members[at].has_thread {
+                let done = on_a_thread(&name, member.run())?;
                 tasks.spawn(async move { (at, name, done.await) });
             } else {
                 tasks.spawn(async move { (at, name, member.run().await) });
@@ -266,14 +263,4 @@ impl FlowRuntime {
         };
         Ok(Some(folder))
     }
-}
-
-/// Has a node work on a thread of its own, for as long as it lives: those that tokio has for blocking work are for short work.
-fn on_a_thread(node: &str, member: Member) -> Result<impl Future<Output = Result<Outputs>> + use<>> {
-    let (executor, (sender, receiver)) = (Handle::current(), oneshot::channel());
-    let work = move || drop(sender.send(executor.block_on(member.run())));
-    let thread = std::thread::Builder::new().name(format!("flow-{node}").chars().take(15).collect());
-    let lost = |error: std::io::Error| Error::new(ErrorKind::Unavailable, "flow.thread", error.to_string());
-    thread.spawn(work).map_err(lost)?;
-    Ok(async { receiver.await.unwrap_or_else(|_| Err(Error::internal("the thread of a node ended"))) })
 }

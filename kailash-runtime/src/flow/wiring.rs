@@ -147,6 +147,7 @@ impl Wiring {
                 out,
                 losses: Arc::clone(losses),
                 calls: 0,
+                cost: plan.is_bounded().then(Arc::default),
                 keeper,
                 known: known.clone(),
             });

@@ -9,6 +9,7 @@ mod ends;
 mod failures;
 mod options;
 mod parts;
+mod placement;
 mod qos;
 #[cfg(feature = "redis")]
 mod redis;

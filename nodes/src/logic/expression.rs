@@ -47,7 +47,7 @@ impl NodeType for Expression {
         let body = Body::compute(move |inputs: Inputs, _| {
             Ok(Outputs::one(expression.eval(variables::of(&names, &inputs))?).into())
         });
-        Ok(body.with_lift(Lift::PerItem))
+        Ok(body.bounded().with_lift(Lift::PerItem))
     }
 }
 

@@ -52,7 +52,7 @@ impl NodeType for Template {
         let body = Body::compute(move |inputs: Inputs, _| {
             Ok(Outputs::one(template.render(variables::of(&names, &inputs))?).into())
         });
-        Ok(body.with_lift(Lift::PerItem))
+        Ok(body.bounded().with_lift(Lift::PerItem))
     }
 }
 

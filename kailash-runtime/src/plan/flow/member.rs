@@ -64,11 +64,17 @@ impl FlowMember {
             && self.inputs == other.inputs
     }
 
+    /// Whether it needs its thread only while its calls are slow. Replicas are there to compute in parallel.
+    pub(crate) fn is_bounded(&self) -> bool {
+        self.replicas == 1
+            && matches!(&self.form, Some(Form::Lifted { body: Whole::Compute(body), .. }) if body.is_bounded())
+    }
+
     /// Whether `other` can work in its place, at the same links.
     pub(super) fn has_place_for(&self, other: &Self) -> bool {
         let place = |node: &Self| {
             let (ports, names) = (node.ports.clone(), (node.input_names.clone(), node.outputs.clone()));
-            (node.id.clone(), node.has_thread, node.circle, ports, names)
+            (node.id.clone(), node.has_thread, node.is_bounded(), node.circle, ports, names)
         };
         place(self) == place(other) && self.flow == other.flow
     }

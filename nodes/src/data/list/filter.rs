@@ -97,7 +97,7 @@ impl NodeType for Filter {
             }
             Ok(Outcome::Done(Outputs::one(keep(data, &test, cx)?)))
         };
-        Ok(Body::compute(run).with_lift(Lift::PerBatch))
+        Ok(Body::compute(run).bounded().with_lift(Lift::PerBatch))
     }
 }
 

@@ -88,7 +88,7 @@ impl NodeType for MapItems {
             }
             Ok(Outcome::Done(Outputs::one(items)))
         };
-        Ok(Body::compute(run).with_lift(Lift::PerBatch))
+        Ok(Body::compute(run).bounded().with_lift(Lift::PerBatch))
     }
 }
 

@@ -218,7 +218,7 @@ impl NodeType for Switch {
             let result = passes_result.then_some(Some(result));
             Ok(branches.into_iter().chain(result).collect::<Outputs>().into())
         });
-        Ok(body.with_lift(Lift::PerItem))
+        Ok(body.bounded().with_lift(Lift::PerItem))
     }
 }
 

@@ -1,0 +1,44 @@
+//! On which thread a node that computes runs.
+
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
+
+use kailash_core::node::{Body, Context, Inputs};
+use kailash_runtime::testing::{Flow, Node, one};
+
+use super::bodies::{Seen, count, run, see};
+
+/// For each number from 1 to `to`, whether `body` got it on the executor. It is slow with those from 101 to 110.
+async fn on_the_executor(to: i64, body: fn(Body) -> Body) -> Vec<bool> {
+    let (seen, executor) = (Seen::default(), thread::current().id());
+    let compute = Body::compute(move |inputs: Inputs, _: &Context| {
+        let (number, began) = (inputs.int(0)?.unwrap_or(0), Instant::now());
+        while (101..=110).contains(&number) && began.elapsed() < Duration::from_millis(6) {}
+        one(if thread::current().id() == executor { number } else { -number })
+    });
+    let mut flow = Flow::new();
+    flow.node("count", count(to, Duration::ZERO))
+        .node("compute", Node::of(body(compute)).needs(&["x"]))
+        .node("see", see(&seen, Duration::ZERO))
+        .wire("count.out", "compute.x")
+        .stream("compute.out", "see.items");
+    run(&flow).await.expect("it runs");
+    let numbers = seen.numbers();
+    assert!(numbers.iter().map(|number| number.abs()).eq(1..=to), "every item, in order");
+    numbers.iter().map(|number| *number > 0).collect()
+}
+
+#[tokio::test]
+async fn a_bounded_node_has_a_thread_only_while_its_calls_are_slow() {
+    let places = on_the_executor(30_000, Body::bounded).await;
+    assert!(places[0], "it starts on the executor");
+    assert!(!places[101..110].contains(&true), "one slow call moves it");
+    assert!(places[110..].contains(&true), "it comes back");
+}
+
+#[tokio::test]
+async fn any_other_node_that_computes_keeps_its_thread() {
+    assert!(!on_the_executor(100, |body| body).await.contains(&true));
+}
