@@ -27,6 +27,48 @@ pub(crate) fn certificate(folder: &std::path::Path, name: &str) {
     assert!(run.status.success(), "{}", String::from_utf8_lossy(&run.stderr));
 }
 
+#[cfg(any(feature = "http", feature = "kafka", feature = "mqtt"))]
+pub(crate) use flow_output::FlowOutput;
+
+#[cfg(any(feature = "http", feature = "kafka", feature = "mqtt"))]
+mod flow_output {
+    use async_trait::async_trait;
+    use kailash_core::{
+        Error, Result, Value,
+        node::{Context, Emit, Item, Outputs, Progress, Source},
+    };
+
+    /// Collects what a source emits, and continues after a failed item as a flow does.
+    #[derive(Default)]
+    pub(crate) struct FlowOutput {
+        pub(crate) items: Vec<Value>,
+        /// The failed items, each with the code of its error.
+        pub(crate) failed: Vec<(Value, String)>,
+    }
+
+    impl FlowOutput {
+        /// Pulls `source` to its end.
+        pub(crate) async fn drain(source: &mut dyn Source, cx: &Context) -> (Self, Outputs) {
+            let mut out = Self::default();
+            while source.pull(cx, &mut out).await.unwrap() == Progress::More {}
+            (out, source.finish(cx).await.unwrap())
+        }
+    }
+
+    #[async_trait]
+    impl Emit for FlowOutput {
+        async fn emit(&mut self, _: usize, items: Vec<Item>) -> Result<()> {
+            self.items.extend(Item::values(items));
+            Ok(())
+        }
+
+        async fn leave_out(&mut self, item: Item, error: Error) -> Result<()> {
+            self.failed.push((item.value, error.code().to_owned()));
+            Ok(())
+        }
+    }
+}
+
 struct Lone {
     run: u128,
     clock: SystemClock,

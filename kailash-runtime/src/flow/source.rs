@@ -107,6 +107,10 @@ impl Emit for Pulled<'_> {
         self.keeper.as_ref().map_or(usize::MAX, |keeper| keeper.free())
     }
 
+    async fn leave_out(&mut self, item: Item, error: Error) -> Result<()> {
+        self.out.leave_out(item, error).await
+    }
+
     async fn flush(&mut self) -> Result<()> {
         let Some(keeper) = &mut self.keeper else { return Ok(()) };
         let refuse = |error: &Error| self.losses.leave_out(1, error);

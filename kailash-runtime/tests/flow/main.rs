@@ -19,4 +19,5 @@ mod replicas;
 #[cfg(feature = "redis")]
 #[path = "../distributed/server.rs"]
 mod server;
+mod sources;
 mod system;

@@ -60,8 +60,8 @@ pub struct KafkaConsumer {
     /// What the values of messages become. Keys and headers are text where they are UTF-8, else bytes.
     #[serde(default)]
     format: MessageFormat,
-    /// Whether a message whose value is not of `format`, or is too long, is left out and counted; otherwise it fails the
-    /// node.
+    /// Whether a message whose value is not of `format`, or is too long, is only logged and counted in `skipped`.
+    /// Otherwise it fails a run; a flow handles it as `flow.on_error` says, and by default counts it as failed and continues.
     #[serde(default)]
     skip_invalid: bool,
     /// The number of messages after which it ends. A stream without it goes on; the whole form takes 1000.

@@ -35,6 +35,8 @@ pub(super) struct Consuming {
     read: HashMap<(String, i32), i64>,
     count: u64,
     skipped: u64,
+    /// Messages that cannot be read and are not reported yet, each with the reason.
+    invalid: Vec<(Value, Error)>,
 }
 
 struct Open {
@@ -59,7 +61,7 @@ impl Drop for Open {
 impl Consuming {
     /// Nothing is opened yet.
     pub(super) fn new(request: Arc<Request>, topics: Vec<String>) -> Self {
-        Self { request, topics, open: None, read: HashMap::new(), count: 0, skipped: 0 }
+        Self { request, topics, open: None, read: HashMap::new(), count: 0, skipped: 0, invalid: Vec::new() }
     }
 
     /// Collects messages until there are enough or the time is over.
@@ -70,7 +72,7 @@ impl Consuming {
         let end = Instant::now() + self.request.timeout;
         self.open(cx).await?;
         let mut messages = Vec::new();
-        while !self.is_over() && Instant::now() < end {
+        while !self.is_over() && self.invalid.is_empty() && Instant::now() < end {
             cx.check()?;
             messages.extend(self.batch(end, cx).await?);
         }
@@ -134,8 +136,14 @@ impl Consuming {
                 Ok(message) => {
                     match self.request.describe(&message) {
                         Ok(described) => batch.push(described),
-                        Err(_) if self.request.skip_invalid => self.skipped += 1,
-                        Err(error) => return Err(error),
+                        Err(error) => {
+                            self.skipped += 1;
+                            if self.request.skip_invalid {
+                                crate::messaging::log_skipped(self.skipped, &error);
+                            } else {
+                                self.invalid.push((self.request.describe_invalid(&message), error));
+                            }
+                        }
                     }
                     self.read.insert((message.topic().to_owned(), message.partition()), message.offset() + 1);
                 }
@@ -181,6 +189,9 @@ impl Consuming {
 
     /// Commits how far was read, leaves the group, and gives the outputs that are whole values.
     async fn close(&mut self, cx: &Context) -> Result<Outputs> {
+        if let Some((_, error)) = self.invalid.first() {
+            return Err(error.clone());
+        }
         let positions = self.positions()?;
         if let Some(member) = self.open.as_mut().and_then(|open| open.member.take()) {
             let committed = cx.blocking(move || {
@@ -243,6 +254,14 @@ impl Source for Consuming {
                 out.flush().await
             };
             open.member()?.stay_during(cx, delivery).await?;
+        }
+        if !self.invalid.is_empty() {
+            // A flow reports them and continues. Unless they are committed then, they come again and block the others.
+            for (message, error) in self.invalid.clone() {
+                out.leave_out(message.into(), error).await?;
+            }
+            out.flush().await?;
+            self.invalid.clear();
         }
         self.commit()?;
         Ok(if self.is_over() { Progress::End } else { Progress::More })

@@ -67,6 +67,17 @@ impl Request {
         Ok(config)
     }
 
+    /// Where a message is that [`Request::describe`] refuses, and its raw value unless that is too long.
+    pub(super) fn describe_invalid(&self, message: &BorrowedMessage<'_>) -> Value {
+        let value = message.payload().filter(|payload| payload.len() <= self.max_message_bytes as usize);
+        let mut map = Map::with_capacity(4);
+        map.insert("topic", message.topic());
+        map.insert("partition", message.partition());
+        map.insert("offset", message.offset());
+        map.insert("value", value.map_or(Value::Null, text_or_bytes));
+        map.into()
+    }
+
     /// A message as those who follow see it.
     ///
     /// # Errors

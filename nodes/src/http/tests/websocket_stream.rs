@@ -166,6 +166,27 @@ async fn messages_before_a_failure_go_out_before_it() {
     assert_eq!((error.code(), items.0), ("websocket.json", vec![value!(0), value!(1), value!(2)]));
 }
 
+#[tokio::test]
+async fn a_flow_reports_an_unreadable_message_and_keeps_the_connection() {
+    let (url, _) = talking(|mut socket: Served| async move {
+        for message in
+            [Message::text("1"), Message::text("{"), Message::binary(vec![0xff]), Message::text("2")]
+        {
+            socket.send(message).await.unwrap();
+        }
+        while let Some(Ok(_)) = socket.next().await {}
+    })
+    .await;
+    let (config, cx) = (value!({"url": (url), "message_format": "json", "max_messages": 2}), context());
+    let mut source = source::<WebSocket>(&config, &cx).unwrap();
+    let (out, _) = crate::testing::FlowOutput::drain(&mut *source, &cx).await;
+    assert_eq!(out.items, [value!(1), value!(2)]);
+    assert_eq!(
+        out.failed,
+        [value!("{"), Value::bytes(vec![0xff_u8])].map(|raw| (raw, "websocket.json".to_owned()))
+    );
+}
+
 /// Keeps everything.
 struct Kept(Vec<Value>);
 

@@ -52,6 +52,14 @@ pub(super) fn value(message: Message, format: MessageFormat) -> Result<Option<(V
     Ok(Some((value, size)))
 }
 
+/// The content of a message as it arrived.
+pub(super) fn raw(message: Message) -> Value {
+    match message {
+        Message::Text(text) => text.as_str().into(),
+        other => Value::bytes(other.into_data()),
+    }
+}
+
 fn from_json(bytes: &[u8]) -> Result<Value> {
     Value::from_external_json(bytes).map_err(|error| {
         Error::invalid("websocket.json", format!("a message is not JSON: {error}")).with_source(error)

@@ -34,6 +34,8 @@ pub(super) const NO_CODE: u16 = 1005;
 pub(super) enum Event {
     /// A message came, of so many bytes.
     Message(Value, usize),
+    /// A message came, of so many bytes, that is not of the format. The connection is still good.
+    Invalid(Value, usize, Error),
     /// Everything that was waiting is sent.
     Sent,
     /// The server closed the connection with this code.
@@ -80,7 +82,7 @@ impl Session {
     ///
     /// # Errors
     /// Kind `Unavailable`, codes `websocket.io` and `websocket.silent`; kind `Limit`, code `websocket.too_large`; kind
-    /// `Invalid`, codes `websocket.protocol` and `websocket.json`.
+    /// `Invalid`, code `websocket.protocol`.
     pub(super) async fn next(&mut self) -> Result<Event> {
         loop {
             let beat = self.next_beat;
@@ -119,8 +121,11 @@ impl Session {
             let code = frame.as_ref().map_or(NO_CODE, |frame| u16::from(frame.code));
             return Poll::Ready(Ok(Some(Event::Closed(code))));
         }
-        let value = frame::value(received, self.format)?;
-        Poll::Ready(Ok(value.map(|(value, size)| Event::Message(value, size))))
+        let size = received.len();
+        Poll::Ready(Ok(match frame::value(received.clone(), self.format) {
+            Ok(value) => value.map(|(value, size)| Event::Message(value, size)),
+            Err(error) => Some(Event::Invalid(frame::raw(received), size, error)),
+        }))
     }
 
     /// Sends as much as goes out without waiting.
@@ -168,9 +173,7 @@ impl Session {
             loop {
                 match self.next().await {
                     Ok(Event::Closed(code)) => return Some(code),
-                    Ok(Event::Message(..) | Event::Sent) => {}
-                    // What comes after the end does not matter, but for the end of the connection.
-                    Err(error) if error.code() == "websocket.json" => {}
+                    Ok(Event::Message(..) | Event::Invalid(..) | Event::Sent) => {}
                     Err(_) => return None,
                 }
             }

@@ -46,6 +46,14 @@ pub enum OnFull {
     DropOldest,
 }
 
+/// A message that waits to be emitted.
+struct Buffered {
+    value: Value,
+    size: usize,
+    /// Why it is not of the format; `value` is its raw content then.
+    error: Option<Error>,
+}
+
 /// Messages as they arrive.
 pub(super) struct Listening {
     peer: Arc<Peer>,
@@ -57,7 +65,7 @@ pub(super) struct Listening {
     nothing_unsent: bool,
     /// How the connection ended, until what came before has gone out.
     end: Option<Result<u16>>,
-    buffer: VecDeque<(Value, usize)>,
+    buffer: VecDeque<Buffered>,
     buffered_bytes: usize,
     /// Messages that arrived on all connections.
     arrived: u64,
@@ -153,10 +161,19 @@ impl Listening {
     fn make_room(&mut self, size: usize) {
         let most = self.peer.max_total_bytes;
         while self.is_full() || self.buffered_bytes.saturating_add(size) > most {
-            let Some((_, size)) = self.buffer.pop_front() else { return };
+            let Some(Buffered { size, .. }) = self.buffer.pop_front() else { return };
             self.buffered_bytes -= size;
             self.lost += 1;
         }
+    }
+
+    fn push(&mut self, message: Buffered) {
+        self.failures = 0;
+        if self.peer.on_full == OnFull::DropOldest {
+            self.make_room(message.size);
+        }
+        self.buffered_bytes += message.size;
+        self.buffer.push_back(message);
     }
 
     /// Takes what happened on the socket.
@@ -166,16 +183,12 @@ impl Listening {
                 self.all_sent = true;
                 self.nothing_unsent = true;
             }
-            Ok(Event::Message(..)) if self.has_enough() => {}
+            Ok(Event::Message(..) | Event::Invalid(..)) if self.has_enough() => {}
             Ok(Event::Message(value, size)) => {
                 self.arrived += 1;
-                self.failures = 0;
-                if self.peer.on_full == OnFull::DropOldest {
-                    self.make_room(size);
-                }
-                self.buffered_bytes += size;
-                self.buffer.push_back((value, size));
+                self.push(Buffered { value, size, error: None });
             }
+            Ok(Event::Invalid(value, size, error)) => self.push(Buffered { value, size, error: Some(error) }),
             Ok(Event::Closed(code)) => self.end = Some(Ok(code)),
             Err(error) => self.end = Some(Err(error)),
         }
@@ -216,13 +229,20 @@ impl Listening {
         }
     }
 
-    /// Emits what is buffered, and serves the socket meanwhile.
+    /// Emits what is buffered up to an invalid message, and serves the socket meanwhile.
     async fn emit(&mut self, out: &mut dyn Emit) -> Result<()> {
-        let count = self.buffer.len().min(BATCH);
+        while let Some(Buffered { value, size, error: Some(error) }) =
+            self.buffer.pop_front_if(|message| message.error.is_some())
+        {
+            self.buffered_bytes -= size;
+            out.leave_out(value.into(), error.at(self.given.place())).await?;
+        }
+        let count = self.buffer.iter().take(BATCH).take_while(|message| message.error.is_none()).count();
         if count == 0 {
             return Ok(());
         }
-        let (batch, sizes): (Vec<Value>, Vec<usize>) = self.buffer.drain(..count).unzip();
+        let batch = self.buffer.drain(..count).map(|message| (message.value, message.size));
+        let (batch, sizes): (Vec<Value>, Vec<usize>) = batch.unzip();
         self.buffered_bytes -= sizes.into_iter().sum::<usize>();
         let mut emitting = pin!(out.emit(0, Item::all(batch)));
         loop {

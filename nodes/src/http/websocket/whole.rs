@@ -52,6 +52,7 @@ async fn exchange(peer: &Peer, mut given: Given, cx: &Context) -> Result<Outputs
                     }
                     received.push(value);
                 }
+                Event::Invalid(_, _, error) => return Err(error),
                 Event::Sent => all_sent = true,
                 Event::Closed(code) => {
                     session.closed().await;

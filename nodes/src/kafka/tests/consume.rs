@@ -165,6 +165,28 @@ async fn a_message_that_is_not_of_the_format_fails_the_node_or_is_left_out() {
 }
 
 #[tokio::test]
+async fn a_flow_reports_an_unreadable_message_and_commits_it() {
+    let mock = Mock::new(1);
+    mock.fill([value!("1"), value!("no {json"), value!("2"), value!("3")]).await;
+    let config = value!({
+        "brokers": (mock.cluster.bootstrap_servers()), "group_id": "g", "start_from": "earliest", "session_timeout_s": 6,
+        "format": "json", "max_messages": 2,
+    });
+    let node: KafkaConsumer = kailash_core::from_value(&config).unwrap();
+    let cx = BuildContext { services: &Services::default(), node: &Text::from("node"), inputs: &[] };
+    let Some(Streaming::Source(factory)) = node.build(&cx).unwrap().streaming else {
+        panic!("it is a source")
+    };
+    let cx = context(1);
+    let mut source = factory.open([Some(value!("t"))].into_iter().collect(), &cx).unwrap();
+    let (out, outputs) = crate::testing::FlowOutput::drain(&mut *source, &cx).await;
+    assert_eq!((values(&out.items), outputs.get(2)), (numbers(1..3), Some(&value!(1))));
+    let invalid = value!({"topic": "t", "partition": 0, "offset": 1, "value": "no {json"});
+    assert_eq!(out.failed, [(invalid, "kafka.value".to_owned())]);
+    assert_eq!(collected(&mock.collect("g", value!({"max_messages": 1})).await.unwrap()), numbers(3..4));
+}
+
+#[tokio::test]
 async fn a_message_that_is_too_long_fails_the_node_or_is_left_out() {
     let mock = Mock::new(1);
     mock.fill([value!("x".repeat(5000)), value!("ok")]).await;
