@@ -48,6 +48,11 @@ fn denied(message: impl Into<String>) -> Error {
     Error::new(ErrorKind::Denied, "mqtt.denied", message)
 }
 
+/// "Server moved" is permanent. "Use another server" is temporary, and is retried like any lost connection (MQTT 5.0, 4.11).
+fn moved(message: String) -> Error {
+    unavailable("mqtt.connect", message).with_retry(Retry::Never).with_hint("set `broker` to its new address")
+}
+
 fn refused(code: Refused) -> Error {
     let message = format!("the broker refused the connection: {code:?}");
     match code {
@@ -63,9 +68,7 @@ fn refused(code: Refused) -> Error {
                 .with_retry(Retry::Never)
                 .with_hint("the broker must speak MQTT 5")
         }
-        Refused::UseAnotherServer | Refused::ServerMoved => {
-            unavailable("mqtt.connect", message).with_retry(Retry::Never)
-        }
+        Refused::ServerMoved => moved(message),
         _ => unavailable("mqtt.connect", message),
     }
 }
@@ -79,9 +82,7 @@ fn ended(code: Ended) -> Error {
         Ended::PacketTooLarge => {
             Error::new(ErrorKind::Limit, "mqtt.too_large", message).with_retry(Retry::Never)
         }
-        Ended::UseAnotherServer | Ended::ServerMoved => {
-            unavailable("mqtt.connect", message).with_retry(Retry::Never)
-        }
+        Ended::ServerMoved => moved(message),
         _ => unavailable("mqtt.connect", message),
     }
 }

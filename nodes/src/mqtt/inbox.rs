@@ -1,26 +1,26 @@
 //! What a subscription asked for and what arrived for it, bounded.
 //!
-//! Messages of QoS 1 and 2 are bounded by the broker: it leaves no more of them unacknowledged than it was told. Those of
-//! QoS 0 know no brake, so that what finds no room is dropped and counted.
+//! Messages of QoS 1 and 2 are bounded by the Receive Maximum. A broker that exceeds it, as Mosquitto 2.0.11 does under load, is
+//! not read until there is room again. Messages of QoS 0 have no flow control: those that find no room are dropped and counted.
 
 use std::{
     collections::VecDeque,
     ops::Range,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use kailash_core::{Result, exec::Timestamp, node::Context};
 use rumqttc::{Publish, QoS, RetainForwardRule, SubscribeFilter, SubscribeReasonCode};
 use tokio::sync::Notify;
 
-use super::error;
+use super::{error, socket::SocketControl};
 
 /// How many messages a broker may leave unacknowledged, unless more are to be held.
 pub(super) const RECEIVE_MAXIMUM: u16 = 256;
-/// How many messages of QoS 0 wait at most.
-const MOST: usize = 1024;
-/// How many bytes of messages of QoS 0 wait at most.
-const MOST_BYTES: usize = 16 << 20;
+/// How much memory the waiting messages of QoS 0 take at most: enough for a burst of some 50,000 small ones.
+const MAX_QOS_0_BYTES: usize = 16 << 20;
+/// How many messages are a backlog.
+const BACKLOG: usize = 1024;
 
 /// A message that arrived.
 #[derive(Debug)]
@@ -36,6 +36,9 @@ pub(super) struct Subscription {
     filters: Vec<String>,
     qos: QoS,
     receive_maximum: u16,
+    /// How long the link waits between reads at a high rate.
+    pub(super) linger_ms: u8,
+    socket: Arc<SocketControl>,
     cx: Context,
     state: Mutex<State>,
     changed: Notify,
@@ -57,8 +60,15 @@ struct State {
 impl Subscription {
     /// A subscription to `filters` at a broker that leaves no more than `receive_maximum` messages unacknowledged; `cx`
     /// tells the time.
-    pub(super) fn new(filters: Vec<String>, qos: QoS, receive_maximum: u16, cx: Context) -> Self {
-        Self { filters, qos, receive_maximum, cx, state: Mutex::default(), changed: Notify::new() }
+    pub(super) fn new(
+        filters: Vec<String>,
+        qos: QoS,
+        receive_maximum: u16,
+        socket: Arc<SocketControl>,
+        cx: Context,
+    ) -> Self {
+        let (state, changed) = (Mutex::default(), Notify::new());
+        Self { filters, qos, receive_maximum, linger_ms: 0, socket, cx, state, changed }
     }
 
     /// What to ask the broker for. Retained messages come with the first time only.
@@ -96,16 +106,24 @@ impl Subscription {
     pub(super) fn offer(&self, message: Publish) {
         let mut state = self.lock();
         if message.qos == QoS::AtMostOnce {
-            let bytes = message.payload.len() + message.topic.len();
-            if state.lossy >= MOST || state.bytes + bytes > MOST_BYTES {
+            let bytes = memory_of(&message);
+            if state.lossy > 0 && state.bytes + bytes > MAX_QOS_0_BYTES {
                 state.dropped += 1;
+                let dropped = state.dropped;
+                drop(state);
+                // An endless stream never returns its count.
+                if dropped.is_power_of_two() {
+                    let message =
+                        "dropped an MQTT message of QoS 0: they arrive faster than they are processed";
+                    tracing::warn!(target: "kailash::data", unit = %self.cx.unit(), dropped, "{message}");
+                }
                 return;
             }
             state.lossy += 1;
             state.bytes += bytes;
         } else if state.queue.len() - state.lossy >= usize::from(self.receive_maximum) {
-            // Only a broker that ignores the maximum it was told gets here. It keeps what is not acknowledged.
-            return;
+            // It cannot be dropped: the broker would send it again only over a new connection.
+            self.socket.pause();
         }
         let connection = state.connection;
         state.queue.push_back(Arrived { message, at: self.cx.clock().now(), connection });
@@ -120,9 +138,20 @@ impl Subscription {
         let taken: Vec<Arrived> = state.queue.drain(..count).collect();
         for lossy in taken.iter().filter(|arrived| arrived.message.qos == QoS::AtMostOnce) {
             state.lossy -= 1;
-            state.bytes -= lossy.message.payload.len() + lossy.message.topic.len();
+            state.bytes -= memory_of(&lossy.message);
+        }
+        if state.queue.len() - state.lossy <= usize::from(self.receive_maximum) {
+            self.socket.resume();
+        }
+        if state.queue.is_empty() {
+            state.queue.shrink_to(BACKLOG);
         }
         taken
+    }
+
+    /// Whether many messages wait.
+    pub(super) fn is_backlogged(&self) -> bool {
+        self.lock().queue.len() >= BACKLOG
     }
 
     /// The connection there is now.
@@ -156,13 +185,18 @@ impl Subscription {
     }
 }
 
+/// The memory that `message` takes while it waits.
+fn memory_of(message: &Publish) -> usize {
+    size_of::<Arrived>() + message.topic.len() + message.payload.len()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn inbox(receive_maximum: u16) -> Subscription {
         let cx = crate::testing::context(1);
-        Subscription::new(vec!["a".into()], QoS::AtLeastOnce, receive_maximum, cx)
+        Subscription::new(vec!["a".into()], QoS::AtLeastOnce, receive_maximum, Arc::default(), cx)
     }
 
     fn message(qos: QoS) -> Publish {
@@ -188,16 +222,20 @@ mod tests {
     fn messages_of_qos_0_take_no_room_from_others() {
         let inbox = inbox(2);
         inbox.connected(false);
-        for _ in 0..MOST + 3 {
+        let most = MAX_QOS_0_BYTES / memory_of(&message(QoS::AtMostOnce));
+        assert!(most > 50_000);
+        for _ in 0..most + 3 {
             inbox.offer(message(QoS::AtMostOnce));
         }
         assert_eq!(inbox.dropped(), 3);
         for _ in 0..3 {
             inbox.offer(message(QoS::AtLeastOnce));
         }
-        let taken = inbox.take(usize::MAX);
-        assert_eq!(taken.len(), MOST + 2, "as many as the broker was told");
+        assert!(inbox.socket.is_paused(), "one more than the broker was told");
+        assert_eq!(inbox.take(usize::MAX).len(), most + 3);
+        assert!(!inbox.socket.is_paused());
         inbox.offer(message(QoS::AtMostOnce));
         assert_eq!((inbox.take(10).len(), inbox.dropped()), (1, 3));
+        assert!(inbox.lock().queue.capacity() <= 2 * BACKLOG, "the memory of a burst is given back");
     }
 }

@@ -7,32 +7,30 @@
 //! ```
 //! A connection that is lost is made again as long as the link is there; one that is refused for good ends it.
 
-use std::{
-    hash::{DefaultHasher, Hash, Hasher},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use kailash_core::{Error, ErrorKind, Result, Retry, exec::RetryPolicy};
-use rumqttc::{
-    AsyncClient, ConnAck, ConnectionError, DisconnectProperties, DisconnectReasonCode, Event, EventLoop,
-    Outgoing, Packet,
-};
+use kailash_core::{Error, ErrorKind, Result};
+use rumqttc::AsyncClient;
 use tokio::{
     sync::{oneshot, watch},
     task::JoinHandle,
     time::{Instant, timeout, timeout_at},
 };
 
-use super::{error, inbox::Subscription, sessions::EmptySession, settings::Opening};
+use super::{
+    driver::{Driver, GOODBYE, PACKET_BATCH},
+    inbox::Subscription,
+    sessions::EmptySession,
+    settings::Opening,
+    socket::SocketControl,
+};
 
-/// How long a DISCONNECT may take.
-const GOODBYE: Duration = Duration::from_secs(1);
+/// How many published messages may be unacknowledged. rumqttc allocates a slot of 200 bytes for each, 65,535 by default,
+/// and scans all slots at every flush and every acknowledgement.
+pub(super) const MAX_IN_FLIGHT: u16 = 256;
 /// How many requests wait for the connection at most, beside an acknowledgement of each message that a broker may leave
 /// unacknowledged.
 const REQUESTS: usize = 1024;
-/// A connection that is lost sooner than this counts as one that was not made: waits go on growing.
-const STABLE: Duration = Duration::from_secs(5);
 
 /// Whether a link can be used.
 #[derive(Clone, Debug)]
@@ -66,6 +64,7 @@ pub(super) struct Session {
 pub(super) struct Link {
     pub(super) client: AsyncClient,
     pub(super) place: String,
+    pub(super) socket: Arc<SocketControl>,
     status: watch::Receiver<Status>,
     stop: Option<oneshot::Sender<()>>,
     task: Option<JoinHandle<()>>,
@@ -74,7 +73,10 @@ pub(super) struct Link {
 impl Link {
     /// Opens a link: a task that connects and stays connected.
     pub(super) fn open(opening: Opening, session: Session, subscription: Option<Arc<Subscription>>) -> Self {
-        let Opening { mut options, place } = opening;
+        let Opening { mut options, place, socket } = opening;
+        // A subscriber publishes nothing.
+        options.set_outgoing_inflight_upper_limit(if subscription.is_some() { 1 } else { MAX_IN_FLIGHT });
+        options.set_max_request_batch(PACKET_BATCH).set_read_batch_size(PACKET_BATCH);
         options.set_clean_start(!session.persistent);
         let expiry = u32::try_from(session.expiry.as_secs()).unwrap_or(u32::MAX);
         options.set_session_expiry_interval(Some(expiry));
@@ -85,19 +87,9 @@ impl Link {
         let (client, events) = AsyncClient::builder(options).capacity(requests).build();
         let (sender, status) = watch::channel(Status::Connecting(None));
         let (stop, stopped) = oneshot::channel();
-        let driver = Driver {
-            events,
-            client: client.clone(),
-            status: sender,
-            subscription,
-            persistent: session.persistent,
-            place: place.clone(),
-            attempts: 0,
-            since: None,
-            granted: None,
-        };
+        let driver = Driver::new((client.clone(), events), sender, subscription, session, &place, &socket);
         let task = tokio::spawn(driver.run(stopped));
-        Self { client, place, status, stop: Some(stop), task: Some(task) }
+        Self { client, place, socket, status, stop: Some(stop), task: Some(task) }
     }
 
     /// Whether the link's task goes on: it may have failed, or its executor ended.
@@ -163,163 +155,5 @@ impl Link {
         {
             tracing::debug!(%error, "the task of an MQTT connection ended early");
         }
-    }
-}
-
-/// What keeps a link up.
-struct Driver {
-    events: EventLoop,
-    client: AsyncClient,
-    status: watch::Sender<Status>,
-    subscription: Option<Arc<Subscription>>,
-    persistent: bool,
-    place: String,
-    /// Connections tried in a row without lasting success.
-    attempts: u32,
-    /// Since when there is a connection.
-    since: Option<Instant>,
-    /// What the broker granted with this connection, while it isn't ready for use.
-    granted: Option<Granted>,
-}
-
-impl Driver {
-    async fn run(mut self, mut stopped: oneshot::Receiver<()>) {
-        loop {
-            let event = tokio::select! {
-                event = self.events.poll() => event,
-                _ = &mut stopped => return self.say_goodbye().await,
-            };
-            let outcome = match event {
-                Ok(event) => self.take(event).map(|()| None),
-                Err(error) => self.lost(&error).map(Some),
-            };
-            match outcome {
-                Ok(None) => {}
-                Ok(Some(wait)) => tokio::select! {
-                    () = tokio::time::sleep(wait) => {}
-                    _ = &mut stopped => return self.say_goodbye().await,
-                },
-                Err(failure) => {
-                    self.set(Status::Failed(failure));
-                    return self.say_goodbye().await;
-                }
-            }
-        }
-    }
-
-    fn set(&self, status: Status) {
-        self.status.send_replace(status);
-        if let Some(subscription) = &self.subscription {
-            subscription.wake();
-        }
-    }
-
-    fn take(&mut self, event: Event) -> Result<()> {
-        match (event, &self.subscription) {
-            (Event::Incoming(Packet::ConnAck(ack)), subscription) => {
-                self.since = Some(Instant::now());
-                // From now on the broker goes on with the session after a connection is lost.
-                self.events.options.set_clean_start(false);
-                self.events.options.clear_session_store();
-                let granted = granted(&ack);
-                tracing::debug!(
-                    place = self.place,
-                    session_present = ack.session_present,
-                    "connected to an MQTT broker"
-                );
-                match subscription {
-                    Some(subscription) => {
-                        subscription.connected(ack.session_present);
-                        let request = self.client.try_subscribe_many(subscription.filters());
-                        request.map_err(|error| Error::internal(format!("cannot subscribe: {error}")))?;
-                        self.granted = Some(granted);
-                    }
-                    None => self.set(Status::Ready(granted)),
-                }
-                Ok(())
-            }
-            (Event::Incoming(Packet::SubAck(ack)), Some(subscription)) => {
-                subscription.granted(&ack.return_codes).map_err(|error| error.at(self.place.clone()))?;
-                if let Some(granted) = self.granted.take() {
-                    self.set(Status::Ready(granted));
-                }
-                Ok(())
-            }
-            (Event::Incoming(Packet::Publish(message)), Some(subscription)) => {
-                subscription.offer(message);
-                Ok(())
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// How long to wait before connecting again, or that it is of no use.
-    fn lost(&mut self, error: &ConnectionError) -> Result<Duration> {
-        let mut error = error::connection(error, &self.place);
-        match self.since.take().map(|since| since.elapsed()) {
-            Some(lasted) if lasted < STABLE => {
-                error = error
-                    .with_hint("if others connect with the same `client_id`, the broker ends the older one");
-            }
-            Some(_) => self.attempts = 0,
-            None => {}
-        }
-        self.attempts = (self.attempts + 1).min(999);
-        let policy =
-            RetryPolicy { max_attempts: 1000, delay_ms: 100, max_delay_ms: 5000, ..RetryPolicy::default() };
-        let Some(wait) = policy.next_delay(self.attempts, &error, self.chance()) else {
-            return Err(error.with_retry(Retry::Never));
-        };
-        tracing::debug!(place = self.place, %error, ?wait, "an MQTT connection is made again");
-        self.granted = None;
-        self.set(Status::Connecting(Some(error)));
-        Ok(wait)
-    }
-
-    /// A number from 0 to 1 that differs from client to client and from attempt to attempt.
-    fn chance(&self) -> f64 {
-        let mut hasher = DefaultHasher::new();
-        (self.events.options.client_id(), self.attempts).hash(&mut hasher);
-        f64::from(u32::try_from(hasher.finish() >> 32).unwrap_or(0)) / (f64::from(u32::MAX) + 1.0)
-    }
-
-    async fn say_goodbye(&mut self) {
-        // A session that nobody goes on with later is forgotten at once.
-        let session_expiry_interval = (!self.persistent).then_some(0);
-        let properties = DisconnectProperties {
-            session_expiry_interval,
-            reason_string: None,
-            user_properties: Vec::new(),
-            server_reference: None,
-        };
-        let normal = DisconnectReasonCode::NormalDisconnection;
-        let asked = if self.since.is_some() {
-            // Acknowledgements on their way go first.
-            self.client.try_disconnect_with_properties_timeout(normal, properties, GOODBYE)
-        } else {
-            self.client.try_disconnect_now_with_properties(normal, properties)
-        };
-        if asked.is_err() {
-            return;
-        }
-        let gone = async {
-            while let Ok(event) = self.events.poll().await {
-                if event == Event::Outgoing(Outgoing::Disconnect) {
-                    break;
-                }
-            }
-        };
-        if timeout(GOODBYE, gone).await.is_err() {
-            tracing::debug!(place = self.place, "an MQTT broker did not take a DISCONNECT in time");
-        }
-    }
-}
-
-fn granted(ack: &ConnAck) -> Granted {
-    let properties = ack.properties.as_ref();
-    Granted {
-        max_packet_bytes: properties.and_then(|p| p.max_packet_size),
-        max_qos: properties.and_then(|p| p.max_qos).unwrap_or(2),
-        retain: properties.and_then(|p| p.retain_available) != Some(0),
     }
 }

@@ -3,8 +3,10 @@
 mod address;
 mod clients;
 mod config;
+mod driver;
 mod error;
 mod inbox;
+mod linger;
 mod link;
 mod message;
 mod payload;
@@ -14,6 +16,7 @@ mod receiving;
 mod reply;
 mod sessions;
 mod settings;
+mod socket;
 mod subscribe;
 #[cfg(test)]
 mod tests;

@@ -14,13 +14,13 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{
     error,
-    link::{Granted, Link},
+    link::{Granted, Link, MAX_IN_FLIGHT},
     message::Message,
 };
 use crate::messaging::Refusal;
 
 /// How many messages are under way at once.
-const WINDOW: usize = 256;
+const WINDOW: usize = MAX_IN_FLIGHT as usize;
 /// What a PUBLISH has beside topic, payload and correlation data, at most.
 const HEAD_BYTES: usize = 16;
 
@@ -82,6 +82,9 @@ async fn round<'m>(
         progress.refused.extend(checked.err().map(|error| (*at, error)));
         progress.refused.last().is_none_or(|(refused, _)| refused != at)
     });
+    // A message of QoS 0 counts as published once it is flushed.
+    let has_qos_0 = messages.iter().any(|(_, message)| message.qos == QoS::AtMostOnce);
+    let _write_through = has_qos_0.then(|| link.socket.write_through());
     let mut notices = Vec::with_capacity(messages.len());
     for (at, message) in &messages {
         progress.once |= message.qos == QoS::ExactlyOnce;

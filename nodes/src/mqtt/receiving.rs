@@ -23,11 +23,13 @@ use super::{
     reply,
     settings::Settings,
 };
+use crate::messaging::{log_skipped, text_or_bytes};
 
 /// How many messages leave at once.
 const BATCH: usize = 256;
 /// How long a pull waits before it looks around.
 const PAUSE: Duration = Duration::from_secs(1);
+const SKIP_HINT: &str = "set `skip_invalid` to skip such messages";
 
 /// What is received.
 #[derive(Clone)]
@@ -41,6 +43,7 @@ pub(super) struct Request {
     pub(super) duration: Option<Duration>,
     pub(super) timeout: Duration,
     pub(super) max_message_bytes: u32,
+    pub(super) linger_ms: u8,
 }
 
 /// A subscription at work. Dropping it ends its connection.
@@ -58,6 +61,8 @@ pub(super) struct Receiving {
 struct Taken {
     /// None for one that is left out.
     message: Option<Value>,
+    /// The message with its raw payload, and why that cannot be read; none with `skip_invalid`.
+    invalid: Option<(Value, Error)>,
     arrived: Arrived,
 }
 
@@ -98,7 +103,11 @@ impl Receiving {
                 self.acknowledge(&held);
                 messages.extend(held.drain(..).filter_map(|taken| taken.message));
             }
-            held.extend(self.batch(end).await?);
+            let mut batch = self.batch(end).await?;
+            if let Some((_, error)) = batch.iter_mut().find_map(|taken| taken.invalid.take()) {
+                return Err(error);
+            }
+            held.extend(batch);
             self.forget_repeated(&mut held);
         }
         self.acknowledge(&held);
@@ -112,8 +121,10 @@ impl Receiving {
         let mut opening = self.request.settings.open(cx).await?;
         opening.options.set_receive_maximum(Some(self.receive_maximum));
         opening.options.set_max_packet_size(Some(self.request.max_message_bytes));
-        let (filters, qos) = (self.filters.clone(), self.request.qos);
-        let inbox = Arc::new(Subscription::new(filters, qos, self.receive_maximum, cx.clone()));
+        let (filters, qos, socket) = (self.filters.clone(), self.request.qos, Arc::clone(&opening.socket));
+        let mut inbox = Subscription::new(filters, qos, self.receive_maximum, socket, cx.clone());
+        inbox.linger_ms = self.request.linger_ms;
+        let inbox = Arc::new(inbox);
         let link = Link::open(opening, self.request.session, Some(Arc::clone(&inbox)));
         link.ready(deadline).await?;
         let end = self.request.duration.map(|duration| Instant::now() + duration);
@@ -150,18 +161,27 @@ impl Receiving {
         };
         let mut batch = Vec::with_capacity(taken.len());
         for mut arrived in taken {
-            let message = match self.describe(&arrived) {
-                Ok(message) => Some(message),
-                Err(_) if self.request.skip_invalid => None,
-                Err(error) => return Err(error),
-            };
+            let (mut message, mut invalid) = (None, None);
+            match self.request.format.read(arrived.message.payload.clone(), CODE) {
+                Ok(payload) => {
+                    self.count += 1;
+                    message = Some(describe(&arrived, payload));
+                }
+                Err(error) => {
+                    self.skipped += 1;
+                    let error = error.at(String::from_utf8_lossy(&arrived.message.topic).into_owned());
+                    if self.request.skip_invalid {
+                        log_skipped(self.skipped, &error);
+                    } else {
+                        let error = if error.hint().is_some() { error } else { error.with_hint(SKIP_HINT) };
+                        invalid = Some((describe(&arrived, text_or_bytes(&arrived.message.payload)), error));
+                    }
+                }
+            }
             // An acknowledgement needs no payload.
             arrived.message.payload.clear();
-            batch.push(Taken { message, arrived });
+            batch.push(Taken { message, invalid, arrived });
         }
-        let count = batch.iter().filter(|taken| taken.message.is_some()).count();
-        self.count += count as u64;
-        self.skipped += (batch.len() - count) as u64;
         Ok(batch)
     }
 
@@ -173,25 +193,13 @@ impl Receiving {
             return;
         }
         let (count, skipped) = (&mut self.count, &mut self.skipped);
-        held.retain(|Taken { message, arrived }| {
+        held.retain(|Taken { message, arrived, .. }| {
             let again = arrived.message.qos != QoS::AtMostOnce && repeated.contains(&arrived.connection);
             if again {
                 *(if message.is_some() { &mut *count } else { &mut *skipped }) -= 1;
             }
             !again
         });
-    }
-
-    fn describe(&self, arrived: &Arrived) -> Result<Value> {
-        let topic = String::from_utf8_lossy(&arrived.message.topic);
-        let payload = self.request.format.read(arrived.message.payload.clone(), CODE);
-        let mut map = Map::with_capacity(5);
-        map.insert("topic", topic.as_ref());
-        map.insert("payload", payload.map_err(|error| error.at(topic.into_owned()))?);
-        map.insert("qos", arrived.message.qos as u8);
-        map.insert("retain", arrived.message.retain);
-        map.insert("received_at", arrived.at.to_string());
-        Ok(map.into())
     }
 
     /// Tells the broker that `taken` need not come again. Over a new connection it does not have to be told: it either
@@ -225,6 +233,17 @@ impl Receiving {
     }
 }
 
+/// A message as the next nodes see it.
+fn describe(arrived: &Arrived, payload: Value) -> Value {
+    let mut map = Map::with_capacity(5);
+    map.insert("topic", String::from_utf8_lossy(&arrived.message.topic).as_ref());
+    map.insert("payload", payload);
+    map.insert("qos", arrived.message.qos as u8);
+    map.insert("retain", arrived.message.retain);
+    map.insert("received_at", arrived.at.to_string());
+    map.into()
+}
+
 #[async_trait]
 impl Source for Receiving {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
@@ -235,9 +254,15 @@ impl Source for Receiving {
             return Ok(Progress::End);
         }
         let mut taken = self.batch(Instant::now() + PAUSE).await?;
+        // A flow reports it and continues. Unless it is acknowledged then, it comes again and blocks the others.
+        for (message, error) in taken.iter_mut().filter_map(|taken| taken.invalid.take()) {
+            out.leave_out(message.into(), error).await?;
+        }
         let items: Vec<Item> = taken.iter_mut().filter_map(Taken::item).collect();
         if !items.is_empty() {
             out.emit(0, items).await?;
+        }
+        if !taken.is_empty() {
             out.flush().await?;
         }
         self.acknowledge(&taken);

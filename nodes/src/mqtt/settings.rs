@@ -1,11 +1,14 @@
 //! How a broker is reached: the config that both types share, checked and made ready for the client.
 
-use std::{path::PathBuf, time::Duration};
+use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
 use kailash_core::{Error, ErrorKind, Result, RunId, node::Context};
-use rumqttc::{AckMode, Broker, MqttOptions, TlsConfiguration, Transport};
+use rumqttc::{AckMode, Broker, MqttOptions, TlsConfiguration, Transport, default_socket_connect};
 
-use super::address::Address;
+use super::{
+    address::Address,
+    socket::{Socket, SocketControl},
+};
 use crate::{
     policy::NodePolicy,
     secret::SecretRef,
@@ -34,6 +37,7 @@ pub(super) struct Settings {
 pub(super) struct Opening {
     pub(super) options: MqttOptions,
     pub(super) place: String,
+    pub(super) socket: Arc<SocketControl>,
 }
 
 impl Settings {
@@ -48,12 +52,10 @@ impl Settings {
         options.set_keep_alive(self.keep_alive);
         options.set_ack_mode(AckMode::Manual);
         options.set_connect_timeout(Duration::from_secs(10));
-        let mut network = options.network_options();
-        network.set_tcp_nodelay(true);
-        options.set_network_options(network);
         if self.policy.settings().is_some() {
-            self.confine(&mut options).await?;
+            self.check_policy().await?;
         }
+        let socket = self.set_connector(&mut options);
         match (&self.username, &self.password) {
             (Some(name), Some(password)) => {
                 options.set_credentials(name.clone(), password.read("mqtt.secret", cx).await?);
@@ -67,12 +69,12 @@ impl Settings {
             let tls = cx.blocking(move || tls(ca_file, &at)).await?;
             options.set_transport(Transport::tls_with_config(tls));
         }
-        Ok(Opening { options, place })
+        Ok(Opening { options, place, socket })
     }
 
-    /// Refuses what the policy forbids, and has every later attempt connect only to addresses that it allows.
-    async fn confine(&self, options: &mut MqttOptions) -> Result<()> {
-        let (policy, Address { host, port, .. }) = (self.policy.clone(), &self.address);
+    /// Refuses what the policy forbids.
+    async fn check_policy(&self) -> Result<()> {
+        let (policy, Address { host, port, .. }) = (&self.policy, &self.address);
         self.password.iter().try_for_each(|password| policy.check_secret(password))?;
         self.ca_file.iter().try_for_each(|file| policy.check_read(file))?;
         // A name that cannot be resolved now is tried again by the connection.
@@ -81,16 +83,25 @@ impl Settings {
         {
             return Err(error);
         }
-        let endpoint = format!("{host}:{port}");
-        options.set_socket_connector(move |_, _| {
-            let (policy, endpoint) = (policy.clone(), endpoint.clone());
+        Ok(())
+    }
+
+    /// Has every attempt use a [`Socket`], and connect only to addresses that the policy allows.
+    fn set_connector(&self, options: &mut MqttOptions) -> Arc<SocketControl> {
+        let control = Arc::<SocketControl>::default();
+        let (policy, shared) = (self.policy.clone(), Arc::clone(&control));
+        options.set_socket_connector(move |endpoint, network| {
+            let (policy, control) = (policy.clone(), Arc::clone(&shared));
             async move {
-                let stream = policy.connect(&endpoint, 0).await.map_err(std::io::Error::other)??;
-                stream.set_nodelay(true)?;
-                Ok(stream)
+                let stream = if policy.settings().is_some() {
+                    policy.connect(&endpoint, 0).await.map_err(io::Error::other)??
+                } else {
+                    default_socket_connect(endpoint, network).await?
+                };
+                Socket::new(stream, control)
             }
         });
-        Ok(())
+        control
     }
 }
 

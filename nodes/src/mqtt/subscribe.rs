@@ -61,7 +61,8 @@ pub struct MqttSubscribe {
     /// What payloads become.
     #[serde(default)]
     format: MessageFormat,
-    /// Whether a message whose payload is not of `format` is left out and counted; otherwise it fails the node.
+    /// Whether a message whose payload is not of `format` is only logged and counted in `skipped`. Otherwise it fails a run;
+    /// a flow handles it as `flow.on_error` says, and by default counts it as failed and continues.
     #[serde(default)]
     skip_invalid: bool,
     /// The number of messages after which it ends. A stream without it goes on; the whole form takes 1000.
@@ -88,6 +89,10 @@ pub struct MqttSubscribe {
     /// longer ones.
     #[serde(default = "mebibyte")]
     max_message_bytes: u32,
+    /// Milliseconds to wait between reads while more than 2,000 messages a second arrive, so that they are processed in
+    /// batches. That saves CPU time, and delays a message by up to a millisecond more than this. 0 never waits.
+    #[serde(default = "one")]
+    linger_ms: u8,
     /// A file in PEM with the certificates of the authority that vouches for the broker. Without it those count that this
     /// machine trusts.
     #[serde(default)]
@@ -206,6 +211,7 @@ impl NodeType for MqttSubscribe {
             duration: self.duration_s.map(seconds).transpose()?,
             timeout: seconds(self.timeout_s)?,
             max_message_bytes: self.max_message_bytes,
+            linger_ms: self.linger_ms,
         };
         let request = Arc::new(request);
         let streamed = Arc::clone(&request);

@@ -2,6 +2,7 @@
 
 mod broker;
 mod configs;
+mod connection;
 mod peer;
 mod publish;
 mod reply;

@@ -170,6 +170,45 @@ async fn payloads_of_another_format_fail_the_node_or_are_counted() {
 }
 
 #[tokio::test]
+async fn a_flow_reports_an_unreadable_message_and_acknowledges_it() {
+    let broker = Broker::start().await;
+    let config = |messages: u64, seconds: f64| value!({"client_id": "flow", "persistent": true, "format": "json", "max_messages": messages, "duration_s": seconds});
+    collect(&broker, config(1, 0.1), "k").await.unwrap();
+    send(&broker, "k", ["1", "ERROR", "2"].map(Value::from)).await;
+    let Streaming::Source(source) = streaming::<MqttSubscribe>(&broker, config(2, 20.0)) else {
+        panic!("it is a source")
+    };
+    let cx = crate::testing::context(1);
+    let mut source = source.open([Some(value!("k"))].into_iter().collect(), &cx).unwrap();
+    let (out, outputs) = crate::testing::FlowOutput::drain(&mut *source, &cx).await;
+    let read: Vec<_> = out.items.iter().filter_map(|message| message.get("payload")).collect();
+    assert_eq!((read, outputs.get(3)), (vec![&value!(1), &value!(2)], Some(&value!(1))));
+    let [(message, code)] = &out.failed[..] else { panic!("{:?}", out.failed) };
+    assert_eq!((message.get("payload"), code.as_str()), (Some(&value!("ERROR")), "mqtt.payload"));
+    send(&broker, "k", [value!(3)]).await;
+    assert_eq!(payloads(&collect(&broker, config(1, 20.0), "k").await.unwrap()), [value!(3)]);
+}
+
+#[tokio::test]
+async fn a_burst_of_qos_0_waits_for_a_busy_consumer() {
+    const BURST: usize = 5000;
+    let broker = Broker::with(|_| "allow_anonymous true\nmax_queued_messages 0\n".into()).await;
+    let config = value!({"max_messages": (BURST + 1), "duration_s": 20, "client_id": "busy"});
+    let Streaming::Source(source) = streaming::<MqttSubscribe>(&broker, config) else {
+        panic!("it is a source")
+    };
+    let cx = crate::testing::context(1);
+    let mut source = source.open([Some(value!("k"))].into_iter().collect(), &cx).unwrap();
+    publish(&broker, value!({"retain": true}), value!({"topic": "k", "payload": "first"})).await.unwrap();
+    source.pull(&cx, &mut crate::testing::FlowOutput::default()).await.unwrap();
+    let burst = value!({"topic": "k", "messages": (vec![value!("x"); BURST])});
+    publish(&broker, value!({"qos": 0}), burst).await.unwrap();
+    broker.wrote_again("Sending PUBLISH to busy", BURST).await;
+    let (_, outputs) = crate::testing::FlowOutput::drain(&mut *source, &cx).await;
+    assert_eq!((outputs.get(1), outputs.get(2)), (Some(&value!(BURST + 1)), Some(&value!(0))));
+}
+
+#[tokio::test]
 async fn a_longer_message_than_allowed_is_not_delivered() {
     let broker = Broker::start().await;
     let config = value!({"max_message_bytes": 200, "max_messages": 1});

@@ -1,0 +1,53 @@
+//! Decides when a subscriber waits before it reads again, so that messages arrive in batches.
+//!
+//! Waking up and passing a batch on costs several times as much as a message in it. Messages that arrive one by one at a high
+//! rate would each pay that.
+
+use std::time::{Duration, Instant};
+
+/// Messages that follow each other within this time on average are worth batching: 2,000 a second.
+const MAX_GAP: Duration = Duration::from_micros(500);
+/// How many messages the rate is estimated from, at least.
+const MIN_SAMPLE: u32 = 4;
+
+/// The rate at which messages arrive.
+pub(super) struct Linger {
+    since: Instant,
+    messages: u32,
+}
+
+impl Linger {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { since: now, messages: 0 }
+    }
+
+    /// Counts the `messages` of one read, and returns whether to wait before the next.
+    pub(super) fn after_read(&mut self, messages: u32, now: Instant) -> bool {
+        self.messages += messages;
+        if self.messages < MIN_SAMPLE {
+            return false;
+        }
+        let is_dense = now.duration_since(self.since) < MAX_GAP * self.messages;
+        *self = Self::new(now);
+        is_dense
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_high_rate_is_batched() {
+        let mut now = Instant::now();
+        let mut linger = Linger::new(now);
+        let mut read = |messages, after_us| {
+            now += Duration::from_micros(after_us);
+            linger.after_read(messages, now)
+        };
+        assert!((0..100).all(|_| !read(1, 1000)), "1,000 a second");
+        assert_eq!([(); 4].map(|()| read(1, 100)), [false, false, false, true]);
+        assert!(read(20, 2000), "the rate holds while it waits");
+        assert!(!read(20, 1_000_000), "a burst after a quiet time");
+    }
+}
