@@ -4,8 +4,8 @@
 
 pub use kailash_core::{
     Array, Error, ErrorKind, Event, FormatVersion, Kind, Map, Numbers, Path, Registry, Result, Retry, RunId,
-    RunStatus, Services, Text, UnitId, Value, Workflow, WorkflowBuilder, comparison, event, exec, expr,
-    format, from_value, log, node, to_value, validate, value,
+    RunStatus, Services, Text, UnitId, Value, Workflow, WorkflowBuilder, columns, comparison, event, exec,
+    expr, format, from_value, log, node, to_value, validate, value,
     workflow::{self, CycleDraft, Params},
 };
 pub use kailash_runtime::{

@@ -8,6 +8,7 @@
 //!                            └── registry: node types ──┘
 //! ```
 
+pub mod columns;
 pub mod error;
 pub mod event;
 pub mod exec;

@@ -7,6 +7,7 @@ mod catalog;
 #[cfg(all(feature = "http", feature = "otlp"))]
 mod certificates;
 mod cluster;
+mod columns;
 #[cfg(all(feature = "gateway", feature = "http", feature = "mqtt", feature = "redis", feature = "sql"))]
 mod confinement;
 mod convert;

@@ -129,16 +129,21 @@ impl Object for ListView {
     }
 }
 
+/// The value under `key`. Cloning it first keeps a row of a batch from converting the whole column.
+fn entry(map: &Map, key: &str) -> Option<Jinja> {
+    map.get_cloned(key).as_ref().map(to_jinja)
+}
+
 #[derive(Debug)]
 pub(super) struct MapView(pub(super) Arc<Map>);
 
 impl Object for MapView {
     fn get_value(self: &Arc<Self>, key: &Jinja) -> Option<Jinja> {
-        self.0.get(key.as_str()?).map(to_jinja)
+        entry(&self.0, key.as_str()?)
     }
 
     fn get_value_by_str(self: &Arc<Self>, key: &str) -> Option<Jinja> {
-        self.0.get(key).map(to_jinja)
+        entry(&self.0, key)
     }
 
     fn enumerate(self: &Arc<Self>) -> Enumerator {
@@ -168,11 +173,11 @@ impl EntryView {
 
 impl Object for EntryView {
     fn get_value(self: &Arc<Self>, key: &Jinja) -> Option<Jinja> {
-        self.find(key.as_str()?).map(to_jinja)
+        self.get_value_by_str(key.as_str()?)
     }
 
     fn get_value_by_str(self: &Arc<Self>, key: &str) -> Option<Jinja> {
-        self.find(key).map(to_jinja)
+        if key == self.name { Some(to_jinja(&self.value)) } else { entry(self.value.as_map()?, key) }
     }
 
     fn enumerate(self: &Arc<Self>) -> Enumerator {

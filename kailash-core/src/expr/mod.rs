@@ -8,6 +8,7 @@ mod absent;
 mod budget;
 #[cfg(test)]
 mod budget_tests;
+mod columnar;
 mod convert;
 #[cfg(test)]
 mod everyday_tests;
@@ -34,6 +35,7 @@ use minijinja::{Environment, Expression, UndefinedBehavior, value::Value as Jinj
 pub use self::{
     absent::{Absent, Names, absent_name},
     budget::MemoryCeiling,
+    columnar::ColumnExpr,
     convert::{from_jinja, to_jinja},
     limits::confine,
     rewrite::template as rewrite_template,

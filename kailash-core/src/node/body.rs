@@ -12,7 +12,7 @@
 use std::{future::Future, pin::Pin, sync::Arc};
 
 use super::{Context, Inputs, Outcome, Ready, Scope, SourceFactory, StageFactory};
-use crate::{Result, Text, exec::Timestamp};
+use crate::{Result, Text, columns::Columns, exec::Timestamp};
 
 /// A boxed future that may move between threads.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -24,6 +24,15 @@ pub trait Run: Send + Sync {
     /// # Errors
     /// Whatever the node's own work can fail with.
     fn run(&self, inputs: Inputs, cx: &Context) -> Result<Outcome>;
+
+    /// The fast path of a body that is lifted [per batch](Lift::PerBatch): its first output for the rows of `columns`, which
+    /// take the place of the streamed input.
+    ///
+    /// After `None` the runtime calls [`Run::run`] with the same rows as items. So a body returns `None` wherever it would
+    /// fail, and leaves the [progress of its stream](Context::stream) unchanged then.
+    fn run_columns(&self, _columns: &Columns, _inputs: Inputs, _cx: &Context) -> Option<Columns> {
+        None
+    }
 
     /// How to restore what the body changed in the memory of its process, if it changes any.
     fn restore(&self) -> Option<&dyn Restore> {
@@ -42,6 +51,10 @@ struct Bounded(Arc<dyn Run>);
 impl Run for Bounded {
     fn run(&self, inputs: Inputs, cx: &Context) -> Result<Outcome> {
         self.0.run(inputs, cx)
+    }
+
+    fn run_columns(&self, columns: &Columns, inputs: Inputs, cx: &Context) -> Option<Columns> {
+        self.0.run_columns(columns, inputs, cx)
     }
 
     fn restore(&self) -> Option<&dyn Restore> {

@@ -5,11 +5,12 @@
 //!    ^                                           │ finish
 //!    └────────── waits while the link is full    └──> whole-value outputs: counts, aggregates
 //! ```
+//! A batch is a list of items or, where both ends know them, [`Columns`].
 
 use async_trait::async_trait;
 
 use super::{Context, Inputs, Item, Outputs, StageState};
-use crate::{Error, Result};
+use crate::{Error, Result, columns::Columns};
 
 /// Where items leave a source or a stage.
 #[async_trait]
@@ -24,6 +25,22 @@ pub trait Emit: Send {
     /// with the position of the source, so it exceeds its capacity if they are more.
     fn room(&self) -> usize {
         usize::MAX
+    }
+
+    /// Whether columns travel on as columns. If not, a source does better to make items.
+    fn carries_columns(&self) -> bool {
+        false
+    }
+
+    /// Sends the rows of `columns` from output port `port`; by default as items.
+    ///
+    /// # Errors
+    /// As [`Emit::emit`].
+    async fn emit_columns(&mut self, port: usize, columns: Columns) -> Result<()> {
+        for items in columns.items() {
+            self.emit(port, items).await?;
+        }
+        Ok(())
     }
 
     /// Leaves out an item that a stage cannot process, so that it goes on with the others.
@@ -120,6 +137,24 @@ pub trait Stage: Send {
         cx: &Context,
         out: &mut dyn Emit,
     ) -> Result<()>;
+
+    /// Works on the rows of `columns`, which arrived at input `port`; by default as items.
+    ///
+    /// # Errors
+    /// Those of [`Stage::process`] for the same rows.
+    async fn process_columns(
+        &mut self,
+        port: usize,
+        columns: Columns,
+        cx: &Context,
+        out: &mut dyn Emit,
+    ) -> Result<()> {
+        for items in columns.items() {
+            cx.check()?;
+            self.process(port, items, cx, out).await?;
+        }
+        Ok(())
+    }
 
     /// Whether it holds something of the items that it took, such as a sum or a file that is not complete: another one cannot go
     /// on in its place after a failure.

@@ -134,7 +134,12 @@ impl Serialize for Value {
 
 impl Serialize for Map {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(self.iter())
+        match self.as_row() {
+            Some((columns, row)) => {
+                serializer.collect_map(columns.iter().map(|(name, column)| (name, column.cell(row))))
+            }
+            None => serializer.collect_map(self.iter()),
+        }
     }
 }
 

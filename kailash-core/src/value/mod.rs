@@ -17,6 +17,7 @@ mod json;
 mod kind;
 mod long_integers;
 mod map;
+mod map_iter;
 pub(crate) mod number;
 mod path;
 mod ser;

@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 
 use super::Value;
+use crate::columns::{Cell, Decimal};
 
 /// A number. Integers are exact up to 38 digits, so that long ids in text do not become equal.
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +35,14 @@ impl Number {
 
     /// The number that `text` holds: digits with an optional sign, point and exponent, and white space around them.
     pub(crate) fn parse(text: &str) -> Option<Self> {
+        match Decimal::parse(text) {
+            Some(Decimal { number: Cell::Int(n), .. }) => Some(Self::Int(n.into())),
+            Some(Decimal { number: Cell::Float(x), point: Some(b'.'), .. }) => Some(Self::Float(x)),
+            _ => Self::parse_any_spelling(text),
+        }
+    }
+
+    fn parse_any_spelling(text: &str) -> Option<Self> {
         let text = text.trim();
         // `inf`, `nan` and the like are words, not data.
         let starts =
@@ -92,6 +101,10 @@ fn to_f64(n: i128) -> f64 {
 fn float_to_integer(x: f64, n: i128) -> Option<Ordering> {
     /// 2^127, the first integer that is too large for 128 bits.
     const END: f64 = 170_141_183_460_469_231_731_687_303_715_884_105_728.0;
+    // Up to 2^53 a double holds the integer exactly.
+    if n.unsigned_abs() <= 1 << 53 {
+        return x.partial_cmp(&(n as i64 as f64));
+    }
     if x.is_nan() {
         return None;
     }

@@ -48,6 +48,17 @@ impl Size {
         Walk { max_bytes, bytes: 0, values: 0, reused: 0, cache: None }.measure(value)
     }
 
+    /// The bytes of a map with the keys of `map` and only null in it.
+    pub(crate) fn of_nulls(map: &Map) -> u64 {
+        SLOT + map_bytes(map) + SLOT * map.len() as u64
+    }
+
+    /// The bytes that a text of `length` points to.
+    #[inline]
+    pub(crate) fn of_text(length: usize) -> u64 {
+        if length > INLINE_TEXT { 16 + length as u64 } else { 0 }
+    }
+
     /// The error of a run whose values exceed `max_bytes`; `subject` names them, such as "the joined rows".
     #[must_use]
     pub fn exceeded(subject: &str, max_bytes: u64) -> Error {
@@ -139,7 +150,13 @@ impl Walk<'_> {
     fn visit(&mut self, value: &Value, level: usize) -> usize {
         match value {
             Value::List(items) => self.nested(value, items.iter(), level),
-            Value::Map(map) => self.nested(value, map.values(), level),
+            Value::Map(map) => match map.as_row().and_then(|(columns, row)| columns.flat_row_bytes(row)) {
+                Some(bytes) => {
+                    self.add(bytes, 1 + map.len() as u64);
+                    1
+                }
+                None => self.nested(value, map.values(), level),
+            },
             _ => {
                 self.add(SLOT + own_bytes(value), 1);
                 0
@@ -188,7 +205,7 @@ impl Walk<'_> {
 #[inline]
 fn own_bytes(value: &Value) -> u64 {
     let bytes = match value {
-        Value::Str(text) if text.len() > INLINE_TEXT => 16 + text.len(),
+        Value::Str(text) => return Size::of_text(text.len()),
         Value::Bytes(bytes) => 48 + bytes.len(),
         Value::Array(array) => {
             let width = match array.numbers() {
@@ -200,21 +217,37 @@ fn own_bytes(value: &Value) -> u64 {
             64 + width * array.len()
         }
         Value::List(_) => 40,
-        // An entry has a key, a hash and a place in the index.
-        Value::Map(map) => {
-            88 + map.keys().map(|key| 32 + key.len().saturating_sub(SHARED_KEY)).sum::<usize>()
-        }
+        Value::Map(map) => return map_bytes(map),
         _ => 0,
     };
     bytes as u64
+}
+
+/// The bytes of a map without its values, in its largest form: an entry has a key, a hash and a place in the index.
+fn map_bytes(map: &Map) -> u64 {
+    88 + map.keys().map(|key| 32 + key.len().saturating_sub(SHARED_KEY) as u64).sum::<u64>()
+}
+
+/// What `value` adds to the memory if it is a flat row of a batch. A batch counts as its rows, or as its columns where that
+/// is more; `credits` holds for each batch what its columns have counted beyond its rows so far.
+fn shared_row_bytes(value: &Value, credits: &mut HashMap<usize, u64>) -> Option<u64> {
+    let (columns, row) = value.as_map()?.as_row()?;
+    let (bytes, mut batch) = (columns.flat_row_bytes(row)?, 0);
+    let credit = credits.entry(columns.address()).or_insert_with(|| {
+        batch = columns.memory();
+        batch
+    });
+    let covered = bytes.min(*credit);
+    *credit -= covered;
+    Some(batch + bytes - covered)
 }
 
 /// The estimated bytes that `values` hold together, with every shared part counted once. Counting stops soon after
 /// `max_bytes`.
 pub fn memory_of<'v>(values: impl IntoIterator<Item = &'v Value>, max_bytes: u64) -> u64 {
     let (mut seen, mut pending, mut total) = (HashSet::new(), Vec::new(), 0_u64);
+    let mut credits = HashMap::new();
     let mut count = |value: &'v Value, pending: &mut Vec<&'v Value>| {
-        total += SLOT;
         let shared = match value {
             Value::List(items) => (Arc::strong_count(items) > 1).then(|| (Arc::as_ptr(items).addr(), 0)),
             Value::Map(map) => (Arc::strong_count(map) > 1).then(|| (Arc::as_ptr(map).addr(), 0)),
@@ -224,8 +257,12 @@ pub fn memory_of<'v>(values: impl IntoIterator<Item = &'v Value>, max_bytes: u64
             Value::Array(array) => Some((Arc::as_ptr(array).addr(), 0)),
             _ => None,
         };
-        if shared.is_none_or(|place| seen.insert(place)) {
-            total += own_bytes(value);
+        if shared.is_some_and(|place| !seen.insert(place)) {
+            total += SLOT;
+        } else if let Some(bytes) = shared_row_bytes(value, &mut credits) {
+            total += bytes;
+        } else {
+            total += SLOT + own_bytes(value);
             if matches!(value, Value::List(_) | Value::Map(_)) {
                 pending.push(value);
             }

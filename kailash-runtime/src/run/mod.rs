@@ -14,6 +14,7 @@ mod handle;
 mod journaling;
 mod lane;
 mod line;
+mod links;
 mod pipeline;
 mod pump;
 mod results;

@@ -7,10 +7,10 @@
 
 use std::{panic::AssertUnwindSafe, sync::Arc};
 
-use async_trait::async_trait;
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use kailash_core::{
-    Error, ErrorKind, Result, Retry, Size, Value,
+    Error, Result, Size, Value,
+    columns::Columns,
     exec::Monotonic,
     expr::MemoryCeiling,
     node::{
@@ -26,18 +26,13 @@ use tokio::{
 use super::{
     Run, body,
     engine::Compute,
+    links::{Batch, Delivery, LINK_CLOSED, Links},
     stream_warnings::{CollectedSize, report_end},
 };
 use crate::{
     plan::{Form, PipelineMember, PipelinePlan},
     schedule::too_many,
 };
-
-/// Items on their way to an input.
-type Batch = (usize, Vec<Item>);
-
-/// Why a producer stops when its consumer is gone; the consumer knows the real reason.
-const LINK_CLOSED: &str = "link.closed";
 
 /// Runs every node of a pipeline to its end and gives the outputs of all of them, in the order of their slots.
 pub(crate) async fn run(
@@ -91,7 +86,7 @@ type Task = BoxFuture<'static, (usize, Result<Outputs>)>;
 /// One task for each node that runs, joined by links.
 fn connect(run: &Arc<Run>, plan: &Arc<PipelinePlan>, given: Vec<Option<Given>>) -> Vec<Task> {
     let capacity = run.engine.settings.link_capacity;
-    let (senders, receivers): (Vec<Sender<Batch>>, Vec<Receiver<Batch>>) =
+    let (senders, receivers): (Vec<Sender<Delivery>>, Vec<Receiver<Delivery>>) =
         plan.members.iter().map(|_| mpsc::channel(capacity)).unzip();
     let runs: Vec<bool> = given.iter().map(Option::is_some).collect();
     let tasks = receivers.into_iter().zip(given).enumerate().filter_map(|(at, (receiver, given))| {
@@ -119,7 +114,7 @@ async fn member_run(
     run: &Run,
     member: &PipelineMember,
     given: Given,
-    mut receiver: Receiver<Batch>,
+    mut receiver: Receiver<Delivery>,
     out: &mut Links,
 ) -> Result<Outputs> {
     let Given { inputs, cx } = given;
@@ -134,48 +129,104 @@ async fn member_run(
         }
         Form::Own(Streaming::Stage(factory)) => {
             let mut stage = factory.open(inputs, cx)?;
-            while let Some((port, items)) = receiver.recv().await {
+            while let Some((port, batch)) = receiver.recv().await {
                 cx.check()?;
-                stage.process(port, items, cx, out).await?;
+                match batch {
+                    Batch::Items(items) => stage.process(port, items, cx, out).await?,
+                    Batch::Columns(columns) => stage.process_columns(port, columns, cx, out).await?,
+                }
             }
             stage.finish(cx, out).await
         }
         Form::Lifted { body, lift, port } => {
             let cx = &cx.clone().for_stream();
-            while let Some((_, items)) = receiver.recv().await {
-                cx.check()?;
-                let items = Item::values(items);
-                let with = |value| {
-                    let mut inputs = inputs.clone();
-                    inputs.set(*port, value);
-                    inputs
-                };
-                let calls: Vec<Inputs> = match lift {
-                    Lift::PerBatch => vec![with(Value::list(items))],
-                    Lift::PerItem => items.into_iter().map(with).collect(),
-                };
-                let mut ports: Vec<Vec<Value>> = vec![Vec::new(); member.collects.len()];
-                for outputs in call_all(run, body, calls, cx).await? {
-                    if outputs.len() > ports.len() {
-                        return Err(too_many(outputs.len(), ports.len()));
-                    }
-                    for (port, value) in outputs.into_iter().enumerate() {
-                        match (value, lift) {
-                            (None, _) => {}
-                            (Some(value), Lift::PerBatch) if port == 0 => {
-                                ports[port].extend(value.into_list().map_err(|_| not_a_list())?);
-                            }
-                            (Some(value), _) => ports[port].push(value),
-                        }
-                    }
-                }
-                for (port, values) in ports.into_iter().enumerate() {
-                    out.emit(port, Item::all(values)).await?;
+            let lifted =
+                Lifted { run, body, lift: *lift, port: *port, outputs: member.collects.len(), inputs, cx };
+            while let Some((_, batch)) = receiver.recv().await {
+                match batch {
+                    Batch::Items(items) => lifted.items(items, out).await?,
+                    Batch::Columns(columns) => lifted.columns(columns, out).await?,
                 }
             }
             report_end(cx);
             Ok(Outputs::default())
         }
+    }
+}
+
+/// A whole form that takes a stream at input `port`.
+struct Lifted<'a> {
+    run: &'a Run,
+    body: &'a Whole,
+    lift: Lift,
+    port: usize,
+    /// How many outputs it has.
+    outputs: usize,
+    inputs: Inputs,
+    cx: &'a Context,
+}
+
+impl Lifted<'_> {
+    async fn items(&self, items: Vec<Item>, out: &mut Links) -> Result<()> {
+        self.cx.check()?;
+        let items = Item::values(items);
+        let with = |value| {
+            let mut inputs = self.inputs.clone();
+            inputs.set(self.port, value);
+            inputs
+        };
+        let calls: Vec<Inputs> = match self.lift {
+            Lift::PerBatch => vec![with(Value::list(items))],
+            Lift::PerItem => items.into_iter().map(with).collect(),
+        };
+        let mut ports: Vec<Vec<Value>> = vec![Vec::new(); self.outputs];
+        for outputs in call_all(self.run, self.body, calls, self.cx).await? {
+            if outputs.len() > ports.len() {
+                return Err(too_many(outputs.len(), ports.len()));
+            }
+            for (port, value) in outputs.into_iter().enumerate() {
+                match (value, self.lift) {
+                    (None, _) => {}
+                    (Some(value), Lift::PerBatch) if port == 0 => {
+                        ports[port].extend(value.into_list().map_err(|_| not_a_list())?);
+                    }
+                    (Some(value), _) => ports[port].push(value),
+                }
+            }
+        }
+        for (port, values) in ports.into_iter().enumerate() {
+            out.emit(port, Item::all(values)).await?;
+        }
+        Ok(())
+    }
+
+    async fn columns(&self, columns: Columns, out: &mut Links) -> Result<()> {
+        self.cx.check()?;
+        if let Some(result) = self.run_columns(&columns).await? {
+            return out.emit_columns(0, result).await;
+        }
+        for items in columns.items() {
+            self.items(items, out).await?;
+        }
+        Ok(())
+    }
+
+    /// What the fast path of the body gives, if it has one for these columns.
+    async fn run_columns(&self, columns: &Columns) -> Result<Option<Columns>> {
+        let (Lift::PerBatch, Whole::Inline(body) | Whole::Compute(body)) = (self.lift, self.body) else {
+            return Ok(None);
+        };
+        let (body, columns, inputs, cx) =
+            (Arc::clone(body), columns.clone(), self.inputs.clone(), self.cx.clone());
+        let job = move || {
+            let _ceiling = MemoryCeiling::set(cx.max_value_bytes());
+            Ok(body.run_columns(&columns, inputs, &cx))
+        };
+        if matches!(self.body, Whole::Inline(_)) {
+            return job();
+        }
+        let lane = &self.run.engine.lane;
+        lane.job(lane.seat().await?, job).await
     }
 }
 
@@ -264,51 +315,4 @@ fn note(
         Err(error) => return Err((at, error)),
     }
     Ok(())
-}
-
-/// What leaves one node.
-struct Links {
-    /// The links: (output, input there, link).
-    links: Vec<(usize, usize, Sender<Batch>)>,
-    /// For each output the items so far, if they are collected into a list.
-    collected: Vec<Option<Vec<Value>>>,
-    size: CollectedSize,
-}
-
-impl Links {
-    /// The outputs of the node, whose whole values are `whole`. Where it gave none the collected items are the value.
-    fn outputs(self, mut whole: Outputs) -> Result<Outputs> {
-        if whole.len() > self.collected.len() {
-            return Err(too_many(whole.len(), self.collected.len()));
-        }
-        let outputs = self.collected.into_iter().enumerate();
-        Ok(outputs.map(|(port, items)| whole.take(port).or_else(|| items.map(Value::list))).collect())
-    }
-}
-
-#[async_trait]
-impl Emit for Links {
-    async fn emit(&mut self, port: usize, items: Vec<Item>) -> Result<()> {
-        if items.is_empty() {
-            return Ok(());
-        }
-        if let Some(Some(collected)) = self.collected.get_mut(port) {
-            collected.extend(items.iter().map(|item| item.value.clone()));
-            self.size.add(&items)?;
-        }
-        let last = self.links.iter().rposition(|(output, ..)| *output == port);
-        let mut items = Some(items);
-        for at in 0..self.links.len() {
-            let (output, input, link) = &self.links[at];
-            if *output != port {
-                continue;
-            }
-            let batch = if Some(at) == last { items.take() } else { items.clone() };
-            link.send((*input, batch.unwrap_or_default())).await.map_err(|_| {
-                Error::new(ErrorKind::Cancelled, LINK_CLOSED, "the node behind the link has stopped")
-                    .with_retry(Retry::Never)
-            })?;
-        }
-        Ok(())
-    }
 }

@@ -1,8 +1,8 @@
 //! Warnings about streams: what a node left for the end of its stream, and lists of items that grow large.
 
 use kailash_core::{
-    Result, Size,
-    node::{Context, Item, StreamProgress},
+    Result, Size, Value,
+    node::{Context, StreamProgress},
 };
 
 /// The estimated size in bytes at which collected items are first reported.
@@ -34,18 +34,23 @@ impl CollectedSize {
     ///
     /// # Errors
     /// Kind `Limit`, code `value.memory`, if the items so far exceed the limit for the values of the run.
-    pub(super) fn add(&mut self, items: &[Item]) -> Result<()> {
-        self.items += items.len();
+    pub(super) fn add(&mut self, items: &[Value]) -> Result<()> {
         let limit = self.cx.max_value_bytes();
         for item in items {
-            self.bytes = self.bytes.saturating_add(Size::of(&item.value, limit).bytes);
+            self.items += 1;
+            self.bytes = self.bytes.saturating_add(Size::of(item, limit).bytes);
             if self.bytes > limit {
                 return Err(Size::exceeded("the items that are collected at the end of the stream", limit));
             }
+            // For each item, so that the figures do not depend on the size of batches.
+            if self.bytes > self.next_warning {
+                self.warn();
+            }
         }
-        if self.bytes <= self.next_warning {
-            return Ok(());
-        }
+        Ok(())
+    }
+
+    fn warn(&mut self) {
         self.next_warning = self.bytes.saturating_mul(2);
         let unit = self.cx.unit();
         let hint = "end the stream in a writer or in `Aggregate`; run a source without an end with `kailash flow run`";
@@ -53,6 +58,5 @@ impl CollectedSize {
             target: "kailash::data", %unit, hint,
             "{} items (about {} MiB) are held in memory until the stream ends", self.items, self.bytes >> 20
         );
-        Ok(())
     }
 }

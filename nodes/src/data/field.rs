@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use kailash_core::{
     Error, Map, Path, Result, Text, Value,
+    columns::{Column, Columns},
     expr::Expr,
     nearest,
     node::{Context, Inputs, Item, StreamProgress},
@@ -11,6 +12,9 @@ use kailash_core::{
 
 /// How many items are worked on between two looks at whether to go on.
 pub(crate) const CHECK_EVERY: usize = 16;
+
+/// The name of the item as a whole in expressions.
+pub(crate) const ITEM: &str = "item";
 
 /// How many items are looked at for similar names.
 const SAMPLE: usize = 100;
@@ -44,11 +48,16 @@ impl Field {
 
     /// The value of the field in `item`; `None` if it is missing or the item is no map.
     pub(crate) fn of(&self, item: &Value) -> Option<Value> {
-        match (item.as_map()?.get(&self.name), &self.path) {
-            (Some(value), _) => Some(value.clone()),
+        match (item.as_map()?.get_cloned(&self.name), &self.path) {
+            (Some(value), _) => Some(value),
             (None, Some(path)) => path.resolve(item).ok(),
             (None, None) => None,
         }
+    }
+
+    /// The column of the field. Without one, a path may still lead to values: only [`Field::of`] finds those.
+    pub(crate) fn column<'c>(&self, columns: &'c Columns) -> Option<&'c Column> {
+        columns.column(&self.name).map(|column| &**column)
     }
 
     /// Refuses a field that no map in `items` has: a slip in its name must not pass as missing data. In a stream, which may
@@ -129,6 +138,11 @@ impl UnseenFields {
         }
     }
 
+    /// Notes that items had all of the fields.
+    pub(crate) fn clear(&mut self) {
+        self.fields.clear();
+    }
+
     /// Reports those that are missing, once.
     pub(crate) fn report(&mut self, cx: &Context) {
         let fields = std::mem::take(&mut self.fields);
@@ -138,9 +152,17 @@ impl UnseenFields {
     }
 }
 
+/// Notes that a body has worked on `columns` of its stream, and that they had the field that it needs.
+pub(crate) fn note_columns(columns: &Columns, cx: &Context) {
+    if let Some(stream) = cx.stream() {
+        stream.advance(columns.len());
+        stream.settle();
+    }
+}
+
 /// Evaluates `expr` for an item: the names in it are the item's keys, and `item` is the item as a whole.
 pub(crate) fn eval(expr: &Expr, item: &Value, index: usize) -> Result<Value> {
-    expr.eval_item("item", item).map_err(|error| at_item(error, index))
+    expr.eval_item(ITEM, item).map_err(|error| at_item(error, index))
 }
 
 /// The error at the item at position `index`.

@@ -9,6 +9,7 @@
 use async_trait::async_trait;
 use kailash_core::{
     Error, Result, Text, Value,
+    columns::{Columns, segments},
     node::{Context, Emit, Item, Outcome, Outputs, Progress, Source, Stage, StageState},
 };
 
@@ -33,6 +34,19 @@ pub(super) trait Rows: Send + Sized + 'static {
             rows.push(row);
         }
         Ok(rows)
+    }
+
+    /// The next rows as columns. After `None`, [`Rows::batch`] has them in another form, or shows the end.
+    fn columns(&mut self) -> Result<Option<Columns>> {
+        Ok(None)
+    }
+
+    /// The next rows, as columns if those are wanted and the rows have that form; none at the end.
+    fn chunk(&mut self, wants_columns: bool, most: usize) -> Result<Chunk> {
+        match if wants_columns { self.columns()? } else { None } {
+            Some(columns) => Ok(Chunk::Columns(columns)),
+            None => self.batch(most).map(Chunk::Rows),
+        }
     }
 
     /// Reads `count` rows for nothing.
@@ -61,6 +75,28 @@ pub(super) trait Rows: Send + Sized + 'static {
     }
 }
 
+/// Rows in either form.
+pub(super) enum Chunk {
+    Rows(Vec<Value>),
+    Columns(Columns),
+}
+
+impl Chunk {
+    pub(super) fn len(&self) -> usize {
+        match self {
+            Self::Rows(rows) => rows.len(),
+            Self::Columns(columns) => columns.len(),
+        }
+    }
+
+    pub(super) async fn emit(self, port: usize, out: &mut dyn Emit) -> Result<()> {
+        match self {
+            Self::Rows(rows) => out.emit(port, Item::all(rows)).await,
+            Self::Columns(columns) => out.emit_columns(port, columns).await,
+        }
+    }
+}
+
 /// A blocking writer of rows that leaves no trace unless it is finished.
 pub(super) trait Sink: Send + Sized + 'static {
     /// Writes a row.
@@ -70,11 +106,19 @@ pub(super) trait Sink: Send + Sized + 'static {
 
     /// Writes rows, looking now and then whether to go on.
     fn write_all(&mut self, rows: &[Value], cx: &Context) -> Result<()> {
-        for chunk in rows.chunks(BATCH_ROWS) {
+        for segment in segments(rows) {
             cx.check()?;
-            chunk.iter().try_for_each(|row| self.write_row(row))?;
+            match &segment.batch {
+                Some((columns, rows)) => self.write_columns(columns, rows)?,
+                None => segment.items.iter().try_for_each(|row| self.write_row(row))?,
+            }
         }
         Ok(())
+    }
+
+    /// Writes the given rows of `columns`.
+    fn write_columns(&mut self, columns: &Columns, rows: &[u32]) -> Result<()> {
+        rows.iter().try_for_each(|row| self.write_row(&columns.row(*row).into()))
     }
 }
 
@@ -166,13 +210,13 @@ impl<R: Rows> Source for FileSource<R> {
             self.rows.with(cx, move |rows| rows.pass_over(given, &check)).await?;
         }
         self.has_begun = true;
-        let most = out.room();
-        let batch = self.rows.with(cx, move |rows| rows.batch(most)).await?;
-        if batch.is_empty() {
+        let (wants_columns, most) = (out.carries_columns(), out.room());
+        let chunk = self.rows.with(cx, move |rows| rows.chunk(wants_columns, most)).await?;
+        if chunk.len() == 0 {
             return Ok(Progress::End);
         }
-        self.state.set(ROWS, given + batch.len() as u64);
-        out.emit(self.port, Item::all(batch)).await?;
+        self.state.set(ROWS, given + chunk.len() as u64);
+        chunk.emit(self.port, out).await?;
         Ok(Progress::More)
     }
 
@@ -200,6 +244,16 @@ impl<S: Sink> Stage for FileStage<S> {
     ) -> Result<()> {
         let (rows, check) = (Item::values(items), cx.clone());
         self.sink.with(cx, move |sink| sink.write_all(&rows, &check)).await
+    }
+
+    async fn process_columns(
+        &mut self,
+        _port: usize,
+        columns: Columns,
+        cx: &Context,
+        _out: &mut dyn Emit,
+    ) -> Result<()> {
+        self.sink.with(cx, move |sink| sink.write_columns(&columns, &columns.all_rows())).await
     }
 
     async fn finish(&mut self, cx: &Context, _out: &mut dyn Emit) -> Result<Outputs> {

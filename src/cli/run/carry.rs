@@ -86,6 +86,10 @@ pub(in crate::cli) fn out(
     let took = started.elapsed();
     executor.block_on(chosen.leave(GRACE));
     let durations = listener.end()?;
+    if let Ok((results, _)) = &outcome {
+        // The process ends next, and freeing millions of rows one by one would only delay that.
+        std::mem::forget(results.to_map());
+    }
     let quiet = how.quiet || how.events;
     let (printed, code) = match (outcome, how.json) {
         (Err(RunError::Refused(issues)), _) => return Ok(Err(Refusal::in_source(source, issues))),

@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use kailash_core::{Error, Result, Text, Value};
+use kailash_core::{Error, Result, Text, columns::Cell};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -33,7 +33,7 @@ pub(super) struct RowFormat {
 /// The text of one row under way, reused for the next one.
 #[derive(Default)]
 pub(super) struct RowText {
-    cells: Vec<String>,
+    cell: String,
     text: String,
 }
 
@@ -77,7 +77,9 @@ impl RowFormat {
 
     fn push(&self, line: &mut String, cell: &str, is_quoted: bool) {
         let special = |byte: u8| byte == self.delimiter || matches!(byte, b'"' | b'\n' | b'\r');
-        let has_edge = cell.starts_with(char::is_whitespace) || cell.ends_with(char::is_whitespace);
+        let is_visible = |byte: Option<&u8>| byte.is_none_or(u8::is_ascii_graphic);
+        let has_edge = !(is_visible(cell.as_bytes().first()) && is_visible(cell.as_bytes().last()))
+            && (cell.starts_with(char::is_whitespace) || cell.ends_with(char::is_whitespace));
         if !is_quoted && !has_edge && !cell.bytes().any(special) {
             line.push_str(cell);
             return;
@@ -90,15 +92,23 @@ impl RowFormat {
         line.push('"');
     }
 
-    /// The text of a value in a cell.
-    fn write(&self, cell: &mut String, value: &Value) -> Result<()> {
-        match value {
-            Value::Null => {}
-            Value::Str(text) => cell.push_str(&self.marked(text)),
-            Value::Float(_) if self.has_decimal_comma => cell.push_str(&value.to_json()?.replace('.', ",")),
-            other => cell.push_str(&other.to_json()?),
+    /// The text of a value in a cell; it is made in `buffer` unless the value has it.
+    #[inline]
+    fn text<'a>(&self, cell: Cell<'a>, buffer: &'a mut String) -> Result<&'a str> {
+        buffer.clear();
+        match cell {
+            Cell::Null => {}
+            Cell::Text(text) if !self.marks(text) => return Ok(text),
+            Cell::Text(text) => buffer.push_str(&self.marked(text)),
+            other => other.push_json(buffer)?,
         }
-        Ok(())
+        if self.has_decimal_comma
+            && matches!(cell, Cell::Float(_))
+            && let Some(point) = buffer.find('.')
+        {
+            buffer.replace_range(point..=point, ",");
+        }
+        Ok(buffer)
     }
 }
 
@@ -119,24 +129,26 @@ impl RowText {
     pub(super) fn line<'a>(
         &mut self,
         format: &RowFormat,
-        values: impl ExactSizeIterator<Item = &'a Value>,
+        values: impl ExactSizeIterator<Item = Cell<'a>> + Clone,
         header: &[Text],
     ) -> Result<&str> {
         let count = values.len();
-        self.cells.resize_with(count, String::new);
-        for (cell, value) in self.cells.iter_mut().zip(values) {
-            cell.clear();
-            format.write(cell, value)?;
+        // The first cell nearly always settles both.
+        let (mut is_empty, mut is_header) = (true, count > 1 && count == header.len());
+        for (index, value) in values.clone().enumerate() {
+            let cell = format.text(value, &mut self.cell)?;
+            is_empty = is_empty && cell.trim_start().is_empty();
+            is_header = is_header && format.marked(&header[index]) == cell;
+            if !is_empty && !is_header {
+                break;
+            }
         }
-        let is_empty = self.cells.iter().all(|cell| cell.trim().is_empty());
-        let is_header = count > 1
-            && count == header.len()
-            && self.cells.iter().zip(header).all(|(cell, name)| format.marked(name) == **cell);
         self.text.clear();
-        for (index, cell) in self.cells.iter().enumerate() {
+        for (index, value) in values.enumerate() {
             if index > 0 {
                 self.text.push(char::from(format.delimiter));
             }
+            let cell = format.text(value, &mut self.cell)?;
             // In a table of one column nothing else shows the delimiter.
             let could_mislead = count == 1 && cell.contains([',', ';', '\t', '|']);
             format.push(&mut self.text, cell, is_header || could_mislead || (is_empty && index == 0));
@@ -154,7 +166,7 @@ pub(super) fn in_row(error: Error, row: u64) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use kailash_core::value;
+    use kailash_core::{Value, value};
 
     use super::*;
 
@@ -166,7 +178,7 @@ mod tests {
     };
 
     fn line(values: &Value, header: &[Text]) -> String {
-        let values = values.as_list().unwrap().iter();
+        let values = values.as_list().unwrap().iter().map(Cell::from);
         RowText::default().line(&FOR_SPREADSHEETS, values, header).unwrap().to_owned()
     }
 

@@ -2,12 +2,24 @@
 
 use std::path::Path;
 
-use kailash_core::{Error, ErrorKind, Result, Text, Value};
+use kailash_core::{
+    Error, ErrorKind, Result, Text, Value,
+    columns::{Cell, Columns},
+    node::Context,
+};
 
 use crate::data::{
-    stream::Rows,
+    stream::{Chunk, Rows},
     table::{Batch, Table, TableFormat, TableSettings},
 };
+
+/// Fewer rows are cheaper as values than as columns.
+const MIN_COLUMN_ROWS: usize = 8;
+/// Bounds what later nodes make of one batch of very short rows.
+const MAX_COLUMN_ROWS: usize = 8192;
+/// Rows of a file that is read whole are shared only once so many bytes were read. A shared row keeps its batch in memory,
+/// which is only worth it for large tables.
+const OWN_ROWS_BYTES: u64 = 1 << 20;
 
 /// An open table that gives its rows.
 pub(super) struct TableRows {
@@ -59,49 +71,79 @@ impl TableRows {
             None => error,
         }
     }
+
+    /// Reads the next batch if this one has no more rows. There is none at the end.
+    fn fill(&mut self) -> Result<()> {
+        if self.batch.as_ref().is_none_or(|batch| self.next == batch.len()) {
+            self.next = 0;
+            self.batch = self.table.next_into(self.batch.take())?;
+        }
+        Ok(())
+    }
+
+    /// Counts the `bytes` of rows against the limit, if there is one.
+    fn charge(&mut self, bytes: impl FnOnce() -> u64) -> Result<()> {
+        if let Some(left) = &mut self.memory_left {
+            let message = "the rows take too much memory";
+            *left = left
+                .checked_sub(bytes())
+                .ok_or_else(|| Error::new(ErrorKind::Limit, "file.too_large", message))?;
+        }
+        Ok(())
+    }
 }
 
 impl Rows for TableRows {
     fn next_row(&mut self) -> Result<Option<Value>> {
-        loop {
-            if let Some(batch) = &self.batch
-                && self.next < batch.len()
-            {
-                self.next += 1;
-                let row = batch.row(self.next - 1)?;
-                if let Some(left) = &mut self.memory_left {
-                    let message = "the rows take too much memory";
-                    *left = left
-                        .checked_sub(memory(&row))
-                        .ok_or_else(|| Error::new(ErrorKind::Limit, "file.too_large", message))?;
-                }
-                return Ok(Some(row));
-            }
-            let memory = self.batch.take().map(Batch::into_memory).unwrap_or_default();
-            self.next = 0;
-            self.batch = self.table.next_into(memory)?;
-            if self.batch.is_none() {
-                return Ok(None);
-            }
-        }
+        self.fill()?;
+        let Some(batch) = &self.batch else { return Ok(None) };
+        self.next += 1;
+        let row = batch.row(self.next - 1)?;
+        self.charge(|| match &row {
+            Value::Map(map) => memory(map.values().map(Cell::from)),
+            other => memory(other.as_list().unwrap_or_default().iter().map(Cell::from)),
+        })?;
+        Ok(Some(row))
     }
 
     fn bytes_read(&self) -> u64 {
         self.table.bytes_read()
     }
+
+    fn columns(&mut self) -> Result<Option<Columns>> {
+        self.fill()?;
+        let batch = self.batch.as_ref().filter(|batch| batch.len() - self.next >= MIN_COLUMN_ROWS);
+        let columns =
+            batch.and_then(|batch| batch.to_columns(self.next..batch.len().min(self.next + MAX_COLUMN_ROWS)));
+        let Some(columns) = columns else { return Ok(None) };
+        self.next += columns.len();
+        let row_memory = |row| memory(columns.iter().map(|(_, column)| column.cell(row)));
+        self.charge(|| columns.all_rows().into_iter().map(row_memory).sum())?;
+        Ok(Some(columns))
+    }
+
+    fn all(mut self, cx: &Context) -> Result<Vec<Value>> {
+        let mut rows = Vec::new();
+        loop {
+            cx.check()?;
+            match self.chunk(self.bytes_read() > OWN_ROWS_BYTES)? {
+                Chunk::Columns(columns) => columns.shared_rows(&mut rows),
+                Chunk::Rows(more) if more.is_empty() => return Ok(rows),
+                Chunk::Rows(mut more) => rows.append(&mut more),
+            }
+        }
+    }
 }
 
 /// About how many bytes of memory a row takes: the shorter its text, the more of them for each byte of the file.
-fn memory(row: &Value) -> u64 {
+fn memory<'a>(row: impl Iterator<Item = Cell<'a>>) -> u64 {
     // Measured: a map with its table of keys, and a key, its hash and its value.
     const ROW: usize = 128;
     const CELL: usize = 48;
     // Shorter text is kept in the value.
-    let text = |value: &Value| value.as_str().map_or(0, |text| if text.len() > 15 { text.len() } else { 0 });
-    let (cells, text) = match row {
-        Value::Map(map) => (map.len(), map.values().map(text).sum()),
-        Value::List(items) => (items.len(), items.iter().map(text).sum::<usize>()),
-        _ => (0, 0),
+    let bytes = |cell| match cell {
+        Cell::Text(text) if text.len() > 15 => CELL + text.len(),
+        _ => CELL,
     };
-    (ROW + cells * CELL + text) as u64
+    (ROW + row.map(bytes).sum::<usize>()) as u64
 }

@@ -13,7 +13,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kailash_core::{Error, ErrorKind, Map, Result, Text, Value};
+use kailash_core::{
+    Error, ErrorKind, Map, Result, Text, Value,
+    columns::{Cell, Column, Columns},
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -144,10 +147,15 @@ impl TableFile {
             self.columns.extend(new);
             self.widths.push((self.rows, self.columns.len()));
         }
-        let values: Vec<&Value> =
-            self.columns.iter().map(|column| row.get(column).unwrap_or(&Value::Null)).collect();
+        let cells: Vec<Cell<'_>> =
+            self.columns.iter().map(|column| row.cell(column).unwrap_or(Cell::Null)).collect();
+        self.write_cells(&cells)
+    }
+
+    /// Writes a row that has a cell for each column of the file.
+    fn write_cells(&mut self, cells: &[Cell<'_>]) -> Result<()> {
         let header = if self.options.headers { &self.columns[..] } else { &[] };
-        let line = self.text.line(&self.options.rows, values.into_iter(), header);
+        let line = self.text.line(&self.options.rows, cells.iter().copied(), header);
         let line = line.map_err(|error| in_row(error, self.rows + 1))?;
         put(&mut self.out, line, &self.options, &self.path).map_err(|error| placed(error, self.rows + 1))
     }
@@ -156,7 +164,7 @@ impl TableFile {
         if items.len() != count {
             return Err(self.error(format!("the row has {} fields, the first row {count}", items.len())));
         }
-        let line = self.text.line(&self.options.rows, items.iter(), &[]);
+        let line = self.text.line(&self.options.rows, items.iter().map(Cell::from), &[]);
         let line = line.map_err(|error| in_row(error, self.rows + 1))?;
         put(&mut self.out, line, &self.options, &self.path).map_err(|error| placed(error, self.rows + 1))
     }
@@ -196,6 +204,23 @@ impl Sink for TableFile {
         }
         self.shape = Some(shape);
         self.rows += 1;
+        Ok(())
+    }
+
+    fn write_columns(&mut self, columns: &Columns, rows: &[u32]) -> Result<()> {
+        // All rows have the keys of the first, so only that one can start the file, add columns or be refused for its keys.
+        let Some((first, others)) = rows.split_first() else { return Ok(()) };
+        self.write_row(&columns.row(*first).into())?;
+        let sources: Vec<Option<&Column>> =
+            self.columns.iter().map(|name| columns.column(name).map(|column| &**column)).collect();
+        let mut cells = vec![Cell::Null; sources.len()];
+        for row in others {
+            for (cell, source) in cells.iter_mut().zip(&sources) {
+                *cell = source.map_or(Cell::Null, |column| column.cell(*row));
+            }
+            self.write_cells(&cells)?;
+            self.rows += 1;
+        }
         Ok(())
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kailash_core::{
     Error, Kind, Result, Value,
+    columns::{Columns, segments},
     node::{
         Body, BuildContext, Context, Emit, Input, Inputs, Item, NodeType, Outcome, Output, Outputs, Setup,
         Spec, Stage,
@@ -97,9 +98,18 @@ fn add(groups: &mut Groups, plan: &Plan, data: &Value, cx: &Context) -> Result<(
     let items = data.as_list().ok_or_else(|| {
         Error::invalid("input.kind", format!("`data` wants a list of maps, not {}", data.kind()))
     })?;
-    for chunk in items.chunks(CHECK_EVERY) {
-        cx.check()?;
-        chunk.iter().try_for_each(|item| groups.add(plan, item))?;
+    for segment in segments(items) {
+        if let Some((columns, rows)) = &segment.batch
+            && let Some(columns) = plan.columns(columns)
+        {
+            cx.check()?;
+            groups.add_rows(plan, &columns, rows)?;
+            continue;
+        }
+        for chunk in segment.items.chunks(CHECK_EVERY) {
+            cx.check()?;
+            chunk.iter().try_for_each(|item| groups.add(plan, item))?;
+        }
     }
     Ok(())
 }
@@ -115,6 +125,23 @@ impl Stage for AggregateStage {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, _: &mut dyn Emit) -> Result<()> {
         self.unseen.look(&items, cx);
         items.iter().try_for_each(|item| self.groups.add(&self.plan, &item.value))
+    }
+
+    async fn process_columns(
+        &mut self,
+        port: usize,
+        columns: Columns,
+        cx: &Context,
+        out: &mut dyn Emit,
+    ) -> Result<()> {
+        if let Some(needed) = self.plan.columns(&columns) {
+            self.unseen.clear();
+            return self.groups.add_rows(&self.plan, &needed, &columns.all_rows());
+        }
+        for items in columns.items() {
+            self.process(port, items, cx, out).await?;
+        }
+        Ok(())
     }
 
     async fn finish(&mut self, cx: &Context, _: &mut dyn Emit) -> Result<Outputs> {

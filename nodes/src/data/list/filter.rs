@@ -1,23 +1,24 @@
 //! `Filter`: the items of a list for which a comparison or a condition holds.
 
-use std::sync::Arc;
-
 use kailash_core::{
-    Kind, Result, Value,
+    Error, Kind, Result, Value,
+    columns::{Columns, segments},
     comparison::Comparison,
     expr::Expr,
     import::SdkNode,
     node::{
-        Body, BuildContext, Context, Input, Inputs, Lift, NodeType, Outcome, Output, Outputs, Setup, Spec,
+        Body, BuildContext, Context, Input, Inputs, Lift, NodeType, Outcome, Output, Outputs, Run, Setup,
+        Spec,
     },
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::item_expr::ItemExpr;
 use crate::data::{
     compare::{Operator, matches_by},
     early,
-    field::{CHECK_EVERY, Field, at_item, eval},
+    field::{CHECK_EVERY, Field, at_item, note_columns},
 };
 
 /// Keeps items of a list.
@@ -38,6 +39,9 @@ const DATA: usize = 0;
 const FIELD: usize = 1;
 const OPERATOR: usize = 2;
 const VALUE: usize = 3;
+
+/// Where fewer than one in so many rows of a batch pass, they are copied, so that they do not keep the batch in memory.
+const SPARSE: usize = 16;
 
 impl NodeType for Filter {
     fn spec() -> Spec {
@@ -86,55 +90,97 @@ impl NodeType for Filter {
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        let condition = self.condition.as_deref().map(Expr::compile).transpose()?;
-        let (compare, optional) = (self.compare, self.optional);
-        let run = move |mut inputs: Inputs, cx: &Context| {
-            let data = inputs.value(DATA)?;
-            let test = Test::new(&mut inputs, condition.as_ref(), compare)?;
-            let needed = test.field.as_ref().filter(|_| !optional && !test.asks_for_null());
-            if let (Some(field), Some(items)) = (needed, data.as_list()) {
-                field.check_in(items, cx)?;
-            }
-            Ok(Outcome::Done(Outputs::one(keep(data, &test, cx)?)))
-        };
-        Ok(Body::compute(run).bounded().with_lift(Lift::PerBatch))
+        let condition = self.condition.as_deref().map(ItemExpr::compile).transpose()?;
+        let body = FilterBody { condition, compare: self.compare, optional: self.optional };
+        Ok(Body::compute_with(body).bounded().with_lift(Lift::PerBatch))
     }
 }
 
-fn keep(data: Value, test: &Test<'_>, cx: &Context) -> Result<Value> {
-    let first = cx.first_index(data.as_list().map_or(0, <[Value]>::len));
-    let check = |index: usize, item: &Value| {
-        let index = first + index;
+struct FilterBody {
+    condition: Option<ItemExpr>,
+    compare: Comparison,
+    optional: bool,
+}
+
+impl Run for FilterBody {
+    fn run(&self, mut inputs: Inputs, cx: &Context) -> Result<Outcome> {
+        let data = inputs.value(DATA)?;
+        let test = Test::new(&mut inputs, self.condition.as_ref(), self.compare)?;
+        let needed = test.field.as_ref().filter(|_| !self.optional && !test.asks_for_null());
+        if let (Some(field), Some(items)) = (needed, data.as_list()) {
+            field.check_in(items, cx)?;
+        }
+        let kept = match data {
+            Value::List(items) => keep(&items, &test, cx)?,
+            other => keep(&Inputs::from_iter([Some(other)]).list(0)?, &test, cx)?,
+        };
+        Ok(Outcome::Done(Outputs::one(kept)))
+    }
+
+    fn run_columns(&self, columns: &Columns, mut inputs: Inputs, cx: &Context) -> Option<Columns> {
+        let test = Test::new(&mut inputs, self.condition.as_ref(), self.compare).ok()?;
+        let kept = test.rows(columns, columns.all_rows(), cx)?;
+        note_columns(columns, cx);
+        Some(columns.take(&kept))
+    }
+}
+
+fn keep(items: &[Value], test: &Test<'_>, cx: &Context) -> Result<Vec<Value>> {
+    let (mut kept, mut first) = (Vec::new(), cx.first_index(items.len()));
+    for segment in segments(items) {
+        let by_columns = segment.batch.and_then(|(columns, rows)| {
+            let passed = test.rows(columns, rows.clone(), cx)?;
+            Some((columns, rows, passed))
+        });
+        match by_columns {
+            Some((columns, _, passed)) if passed.len() * SPARSE < columns.len() => {
+                cx.check()?;
+                kept.extend(passed.into_iter().map(|row| Value::from(columns.row(row))));
+            }
+            Some((_, rows, passed)) => {
+                cx.check()?;
+                let mut passed = passed.into_iter().peekable();
+                let items = segment.items.iter().zip(&rows);
+                kept.extend(
+                    items.filter(|(_, row)| passed.next_if_eq(*row).is_some()).map(|(item, _)| item.clone()),
+                );
+            }
+            None => keep_items(segment.items, first, test, cx, &mut kept)?,
+        }
+        first += segment.items.len();
+    }
+    Ok(kept)
+}
+
+/// Adds those of `items` to `kept` for which `test` holds; `first` is the position of the first one.
+fn keep_items(
+    items: &[Value],
+    first: usize,
+    test: &Test<'_>,
+    cx: &Context,
+    kept: &mut Vec<Value>,
+) -> Result<()> {
+    for (index, item) in (first..).zip(items) {
         if index.is_multiple_of(CHECK_EVERY) {
             cx.check()?;
         }
-        test.holds(item, index)
-            .map_err(|error| if error.place().is_some() { error } else { at_item(error, index) })
-    };
-    let shared = match data {
-        Value::List(items) => match Arc::try_unwrap(items) {
-            Ok(own) => {
-                let kept = own.into_iter().enumerate().map(|(i, item)| Ok(check(i, &item)?.then_some(item)));
-                return kept.filter_map(Result::transpose).collect::<Result<Vec<_>>>().map(Value::list);
-            }
-            Err(shared) => shared,
-        },
-        other => Arc::new(Inputs::from_iter([Some(other)]).list(0)?),
-    };
-    // Somebody else holds the list: only what is kept is cloned.
-    let kept = shared.iter().enumerate().map(|(i, item)| Ok(check(i, item)?.then(|| item.clone())));
-    kept.filter_map(Result::transpose).collect::<Result<Vec<_>>>().map(Value::list)
+        let placed = |error: Error| if error.place().is_some() { error } else { at_item(error, index) };
+        if test.holds(item, index).map_err(placed)? {
+            kept.push(item.clone());
+        }
+    }
+    Ok(())
 }
 
 struct Test<'a> {
     compare: Comparison,
     field: Option<Field>,
     comparison: Option<(Operator, Value)>,
-    condition: Option<&'a Expr>,
+    condition: Option<&'a ItemExpr>,
 }
 
 impl<'a> Test<'a> {
-    fn new(inputs: &mut Inputs, condition: Option<&'a Expr>, compare: Comparison) -> Result<Self> {
+    fn new(inputs: &mut Inputs, condition: Option<&'a ItemExpr>, compare: Comparison) -> Result<Self> {
         let field = Field::of_input(inputs, FIELD);
         let operator: Operator = inputs.text(OPERATOR)?.parse()?;
         let value = inputs.take(VALUE);
@@ -162,15 +208,39 @@ impl<'a> Test<'a> {
             }
         }
         match self.condition {
-            Some(condition) => eval(condition, item, index).map(|value| value.is_truthy()),
+            Some(condition) => condition.eval(item, index).map(|value| value.is_truthy()),
             None => Ok(true),
         }
+    }
+
+    /// Those of `rows` for which it [holds](Test::holds). `None` if the field is no column, or if a row fails.
+    fn rows(&self, columns: &Columns, mut rows: Vec<u32>, cx: &Context) -> Option<Vec<u32>> {
+        if let Some((operator, value)) = &self.comparison {
+            let column = self.field.as_ref()?.column(columns)?;
+            let mut kept = 0;
+            for at in 0..rows.len() {
+                let row = rows[at];
+                // Without a branch: which rows hold is hard to predict.
+                rows[kept] = row;
+                kept += usize::from(matches_by(self.compare, *operator, &column.value(row), value).ok()?);
+            }
+            rows.truncate(kept);
+        }
+        let Some(condition) = self.condition else { return Some(rows) };
+        let mut kept = Vec::with_capacity(rows.len());
+        condition.eval_rows(columns, &rows, cx, |row, value| {
+            if value.is_truthy() {
+                kept.push(row);
+            }
+            Some(())
+        })?;
+        Some(kept)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use kailash_core::{Error, Services, testing::NodeTest, value};
+    use kailash_core::{Services, testing::NodeTest, value};
     use proptest::prelude::*;
 
     use super::*;

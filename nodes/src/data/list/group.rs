@@ -1,10 +1,11 @@
 //! Groups of items with their metrics, in the order in which they were first seen.
 
+mod columns;
 mod durable;
 
 use std::collections::HashMap;
 
-use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value};
+use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value, columns::Cell};
 
 pub(super) use self::durable::DurableAggregate;
 use super::metric::{Metrics, Tally};
@@ -45,7 +46,7 @@ struct Group {
 /// The groups of the items so far.
 #[derive(Default)]
 pub(super) struct Groups {
-    by_key: HashMap<String, usize>,
+    by_key: HashMap<Text, usize>,
     groups: Vec<Group>,
     items: usize,
 }
@@ -67,20 +68,23 @@ impl Groups {
         let key = fingerprint(&keys)?;
         let position = match self.by_key.get(&key) {
             Some(position) => *position,
-            None if self.groups.len() >= plan.max_groups => {
-                let message = format!("there are more than {} groups", plan.max_groups);
-                let error = Error::new(ErrorKind::Limit, "aggregate.groups", message);
-                return Err(error
-                    .with_retry(Retry::Never)
-                    .with_hint("group by fewer fields, or raise `max_groups`"));
-            }
-            None => {
-                self.groups.push(Group { keys, tallies: fresh(plan) });
-                self.by_key.insert(key, self.groups.len() - 1);
-                self.groups.len() - 1
-            }
+            None => self.insert(plan, key, keys)?,
         };
         Ok(&mut self.groups[position])
+    }
+
+    /// Starts the group with the fingerprint `key`, and returns its position.
+    fn insert(&mut self, plan: &Plan, key: Text, keys: Vec<Value>) -> Result<usize> {
+        if self.groups.len() >= plan.max_groups {
+            let message = format!("there are more than {} groups", plan.max_groups);
+            let error = Error::new(ErrorKind::Limit, "aggregate.groups", message);
+            return Err(error
+                .with_retry(Retry::Never)
+                .with_hint("group by fewer fields, or raise `max_groups`"));
+        }
+        self.groups.push(Group { keys, tallies: fresh(plan) });
+        self.by_key.insert(key, self.groups.len() - 1);
+        Ok(self.groups.len() - 1)
     }
 
     /// One map for each group; without `group_by` one map, also of no items.
@@ -105,14 +109,17 @@ fn fresh(plan: &Plan) -> Vec<Tally> {
 }
 
 /// A text that two lists of keys share exactly if they are equal; 1 and 1.0 are.
-fn fingerprint(keys: &[Value]) -> Result<String> {
+fn fingerprint(keys: &[Value]) -> Result<Text> {
     let mut text = String::new();
-    for key in keys {
-        match key.as_i64() {
-            Some(integer) => text.push_str(&integer.to_string()),
-            None => text.push_str(&key.to_json()?),
-        }
-        text.push(',');
+    keys.iter().try_for_each(|key| push_fingerprint(&mut text, key.into()))?;
+    Ok(text.into())
+}
+
+fn push_fingerprint(text: &mut String, key: Cell<'_>) -> Result<()> {
+    match key {
+        Cell::Float(x) => Value::Float(x).as_i64().map_or(key, Cell::Int).push_json(text)?,
+        _ => key.push_json(text)?,
     }
-    Ok(text)
+    text.push(',');
+    Ok(())
 }

@@ -2,18 +2,21 @@
 
 use kailash_core::{
     Error, Kind, Result, Size, Text, Value,
+    columns::{Column, Columns, segments},
     comparison::{as_number, not_a_number},
     expr::Expr,
     node::{
-        Body, BuildContext, Context, Input, Inputs, Lift, NodeType, Outcome, Output, Outputs, Setup, Spec,
+        Body, BuildContext, Context, Input, Inputs, Lift, NodeType, Outcome, Output, Outputs, Run, Setup,
+        Spec,
     },
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::item_expr::ItemExpr;
 use crate::data::{
     early,
-    field::{CHECK_EVERY, Field, at_item, eval},
+    field::{CHECK_EVERY, Field, at_item, note_columns},
 };
 
 /// Changes the items of a list.
@@ -31,6 +34,9 @@ const FIELD: usize = 1;
 const NEW_FIELD: usize = 2;
 const OPERATION: usize = 3;
 const VALUE: usize = 4;
+
+/// Rows whose new values take more than this are changed as items, of which a batch has fewer.
+const MAX_BATCH_BYTES: u64 = 8 << 20;
 
 impl NodeType for MapItems {
     fn spec() -> Spec {
@@ -67,28 +73,59 @@ impl NodeType for MapItems {
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        let expression = self.expression.as_deref().map(Expr::compile).transpose()?;
-        let optional = self.optional;
-        let run = move |mut inputs: Inputs, cx: &Context| {
-            let mut items = inputs.list(DATA)?;
-            let change = Change::new(&mut inputs, expression.as_ref())?;
-            let needed = change.field.as_ref().filter(|_| !optional && change.expression.is_none());
-            needed.map_or(Ok(()), |field| field.check_in(&items, cx))?;
-            let first = cx.first_index(items.len());
-            let (limit, mut bytes) = (cx.max_value_bytes(), 0_u64);
-            for (index, item) in items.iter_mut().enumerate() {
-                let index = first + index;
-                if index.is_multiple_of(CHECK_EVERY) {
+        let expression = self.expression.as_deref().map(ItemExpr::compile).transpose()?;
+        Ok(Body::compute_with(MapBody { expression, optional: self.optional })
+            .bounded()
+            .with_lift(Lift::PerBatch))
+    }
+}
+
+struct MapBody {
+    expression: Option<ItemExpr>,
+    optional: bool,
+}
+
+impl Run for MapBody {
+    fn run(&self, mut inputs: Inputs, cx: &Context) -> Result<Outcome> {
+        let mut items = inputs.list(DATA)?;
+        let change = Change::new(&mut inputs, self.expression.as_ref())?;
+        let needed = change.field.as_ref().filter(|_| !self.optional && change.expression.is_none());
+        needed.map_or(Ok(()), |field| field.check_in(&items, cx))?;
+        let first = cx.first_index(items.len());
+        let (limit, mut bytes, mut done) = (cx.max_value_bytes(), 0_u64, 0);
+        while done < items.len() {
+            let Some(segment) = segments(&items[done..]).next() else { break };
+            let positions = done..done + segment.items.len();
+            done = positions.end;
+            let by_columns = segment
+                .batch
+                .and_then(|(columns, rows)| change.apply_columns(&columns.take(&rows), limit - bytes, cx));
+            if let Some((changed, new_bytes)) = by_columns {
+                cx.check()?;
+                let mut rows = Vec::new();
+                changed.shared_rows(&mut rows);
+                items[positions].swap_with_slice(&mut rows);
+                bytes += new_bytes;
+                continue;
+            }
+            for at in positions {
+                if (first + at).is_multiple_of(CHECK_EVERY) {
                     cx.check()?;
                 }
-                bytes = bytes.saturating_add(change.apply(item, index, limit)?);
+                bytes = bytes.saturating_add(change.apply(&mut items[at], first + at, limit)?);
                 if bytes > limit {
                     return Err(Size::exceeded("the changed items", limit));
                 }
             }
-            Ok(Outcome::Done(Outputs::one(items)))
-        };
-        Ok(Body::compute(run).bounded().with_lift(Lift::PerBatch))
+        }
+        Ok(Outcome::Done(Outputs::one(items)))
+    }
+
+    fn run_columns(&self, columns: &Columns, mut inputs: Inputs, cx: &Context) -> Option<Columns> {
+        let change = Change::new(&mut inputs, self.expression.as_ref()).ok()?;
+        let (changed, _) = change.apply_columns(columns, cx.max_value_bytes(), cx)?;
+        note_columns(columns, cx);
+        Some(changed)
     }
 }
 
@@ -97,11 +134,11 @@ struct Change<'a> {
     target: Option<Text>,
     operation: Operation,
     value: Value,
-    expression: Option<&'a Expr>,
+    expression: Option<&'a ItemExpr>,
 }
 
 impl<'a> Change<'a> {
-    fn new(inputs: &mut Inputs, expression: Option<&'a Expr>) -> Result<Self> {
+    fn new(inputs: &mut Inputs, expression: Option<&'a ItemExpr>) -> Result<Self> {
         let field = Field::of_input(inputs, FIELD);
         let new_field = Field::of_input(inputs, NEW_FIELD);
         let target = new_field.as_ref().or(field.as_ref()).map(|field| Text::from(field.name()));
@@ -117,7 +154,7 @@ impl<'a> Change<'a> {
     /// Changes `item`, and returns the bytes of the new value; measuring stops above `limit`.
     fn apply(&self, item: &mut Value, index: usize, limit: u64) -> Result<u64> {
         let result = match (self.expression, &self.field) {
-            (Some(expression), _) => eval(expression, item, index)?,
+            (Some(expression), _) => expression.eval(item, index)?,
             (None, None) if item.as_map().is_some() => return Ok(0),
             (None, field) => {
                 let before = match field {
@@ -135,6 +172,35 @@ impl<'a> Change<'a> {
             (item, _) => *item = result,
         }
         Ok(bytes)
+    }
+
+    /// What [`Change::apply`] makes of all rows, and the bytes of the new values. `None` if the result is no batch, if the
+    /// field is no column, if a row fails, or if the bytes exceed `limit`.
+    fn apply_columns(&self, columns: &Columns, limit: u64, cx: &Context) -> Option<(Columns, u64)> {
+        let rows = columns.all_rows();
+        let (mut values, mut bytes) = (Vec::with_capacity(rows.len()), 0_u64);
+        let mut push = |value: Value| {
+            bytes = bytes.saturating_add(Size::of(&value, limit).bytes);
+            values.push(value);
+            (bytes <= limit.min(MAX_BATCH_BYTES)).then_some(())
+        };
+        match (self.expression, &self.field, &self.target) {
+            (Some(expression), _, None) => {
+                let records = expression.records(columns)?;
+                let bytes = rows.iter().map(|row| records.row_bytes(*row)).sum();
+                return (bytes <= limit).then_some((records, bytes));
+            }
+            (Some(expression), ..) => {
+                expression.eval_rows(columns, &rows, cx, |_, cell| push(cell.to_value()))?;
+            }
+            (None, None, _) => return Some((columns.clone(), 0)),
+            (None, Some(field), _) => {
+                let column = field.column(columns)?;
+                rows.iter()
+                    .try_for_each(|row| push(self.operation.apply(column.value(*row), &self.value).ok()?))?;
+            }
+        }
+        Some((columns.with_column(self.target.clone()?, Column::from_values(&values)).ok()?, bytes))
     }
 }
 

@@ -118,10 +118,14 @@ impl Tally {
             }
             return Ok(());
         };
-        let Some(value) = field.of(item).filter(|value| !value.is_null() && value.as_str() != Some(""))
-        else {
+        self.add_value(field, field.of(item).unwrap_or_default())
+    }
+
+    /// Takes the `value` that the next item has in `field`.
+    pub(super) fn add_value(&mut self, field: &Field, value: Value) -> Result<()> {
+        if value.is_null() || matches!(&value, Value::Str(text) if text.is_empty()) {
             return Ok(());
-        };
+        }
         match self {
             Self::Count(n) => *n += 1,
             Self::Sum { whole, sum, correction } => {

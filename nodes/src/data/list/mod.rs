@@ -3,6 +3,7 @@
 mod aggregate;
 mod filter;
 mod group;
+mod item_expr;
 mod join;
 mod map;
 mod metric;

@@ -1,8 +1,11 @@
 //! Some rows of a table, as values or as typed columns.
 
-use std::{path::Path, sync::Arc};
+use std::{ops::Range, path::Path, sync::Arc};
 
-use kailash_core::{Error, Result, Value};
+use kailash_core::{
+    Error, Result, Value,
+    columns::{self, Cell, Columns},
+};
 
 use super::{
     cells::Cells,
@@ -62,6 +65,7 @@ impl Batch {
     }
 
     /// The text of a cell; that of one which is not there is empty.
+    #[inline]
     #[must_use]
     pub fn text(&self, row: usize, column: usize) -> &str {
         self.text.get(self.cells.range(row, column)).unwrap_or_default()
@@ -111,9 +115,32 @@ impl Batch {
         })
     }
 
-    /// The memory of its text, for the next batch.
-    pub(crate) fn into_memory(self) -> Vec<u8> {
-        self.text.into_bytes()
+    /// The given rows, with the values that [`Batch::row`] gives. `None` if they are no maps with the same keys,
+    /// or if a cell does not fit its type.
+    pub(crate) fn to_columns(&self, rows: Range<usize>) -> Option<Columns> {
+        let schema = &self.schema;
+        let is_short = |row| self.cells.row(row).len() < schema.columns.len();
+        if !schema.has_names() || (schema.omits_missing && rows.clone().any(is_short)) {
+            return None;
+        }
+        let (mut named, mut cells) = (Vec::with_capacity(schema.columns.len()), vec![Cell::Null; rows.len()]);
+        for (index, column) in schema.columns.iter().enumerate() {
+            let data = if column.kind == ColumnType::Time {
+                let times = rows.clone().map(|row| column.value(self.text(row, index)).ok());
+                columns::Column::from_values(&times.collect::<Option<Vec<_>>>()?)
+            } else {
+                column.read_cells(rows.clone().map(|row| self.text(row, index)), &mut cells)?;
+                columns::Column::new(&cells)
+            };
+            named.push((column.name.clone(), Arc::new(data)));
+        }
+        Columns::new(named).ok()
+    }
+
+    /// Its cells with their text again.
+    pub(super) fn into_cells(mut self) -> Cells {
+        self.cells.text = self.text.into_bytes();
+        self.cells
     }
 
     fn each<T>(&self, index: usize, read: impl Fn(&str) -> Result<Option<T>>) -> Result<Vec<Option<T>>> {

@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use super::simple_row;
+
 /// A cell: a part of the buffer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Cell {
@@ -9,6 +11,13 @@ pub(super) struct Cell {
     end: u32,
     /// Whether it stood in quotes: an empty one is meant then, and spaces belong to it.
     pub(super) is_quoted: bool,
+}
+
+impl Cell {
+    #[inline]
+    pub(super) fn new(range: Range<usize>, is_quoted: bool) -> Self {
+        Self { start: range.start as u32, end: range.end as u32, is_quoted }
+    }
 }
 
 /// A row: its cells, and the line on which it begins.
@@ -28,11 +37,6 @@ pub(super) struct Cells {
 }
 
 impl Cells {
-    /// No rows, in memory that was used before.
-    pub(super) fn with_memory(text: Vec<u8>) -> Self {
-        Self { text, ..Self::default() }
-    }
-
     /// Forgets all rows but keeps their memory.
     pub(super) fn clear(&mut self) {
         self.text.clear();
@@ -46,6 +50,7 @@ impl Cells {
     }
 
     /// The cells of a row; none for a row that isn't there.
+    #[inline]
     pub(super) fn row(&self, row: usize) -> &[Cell] {
         let Some(row) = self.rows.get(row) else { return &[] };
         self.cells.get(row.first as usize..row.end as usize).unwrap_or_default()
@@ -67,6 +72,7 @@ impl Cells {
     }
 
     /// Where a cell lies in the buffer; a cell that the row doesn't have is empty.
+    #[inline]
     pub(super) fn range(&self, row: usize, column: usize) -> Range<usize> {
         self.row(row).get(column).map_or(0..0, |cell| cell.start as usize..cell.end as usize)
     }
@@ -88,10 +94,22 @@ impl Cells {
 
     /// Adds a cell to the last row.
     pub(super) fn push(&mut self, range: Range<usize>, is_quoted: bool) {
-        self.cells.push(Cell { start: range.start as u32, end: range.end as u32, is_quoted });
+        self.cells.push(Cell::new(range, is_quoted));
         if let Some(row) = self.rows.last_mut() {
             row.end += 1;
         }
+    }
+
+    /// Adds the row at `from` of the text if it is [simple](simple_row), and returns where the next one begins.
+    #[inline]
+    pub(super) fn push_simple_row(&mut self, from: usize, delimiter: u8, line: u64) -> Option<usize> {
+        let first = self.cells.len();
+        let next = simple_row::scan(&self.text, from, delimiter, &mut self.cells);
+        match next {
+            Some(_) => self.rows.push(Row { first: first as u32, end: self.cells.len() as u32, line }),
+            None => self.cells.truncate(first),
+        }
+        next
     }
 
     /// Takes the quotes out of the quoted cells of the last row: `""` is one, and a single one ends the quoted part.

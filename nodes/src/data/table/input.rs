@@ -203,10 +203,11 @@ impl Read for Transcoder {
                 State::Ascii(last) => {
                     let last = *last;
                     let count = self.pass(buffer)?;
-                    let Some(first) = buffer[..count].iter().position(|byte| !byte.is_ascii()) else {
+                    let first = encoding_rs::Encoding::ascii_valid_up_to(&buffer[..count]);
+                    if first == count {
                         self.state = State::Ascii(buffer[..count].last().copied().unwrap_or(last));
                         return Ok(count);
-                    };
+                    }
                     let before = if first > 0 { buffer[first - 1] } else { last };
                     // What follows is decided on, then given.
                     self.raw.splice(..0, buffer[first..count].iter().copied());

@@ -18,6 +18,7 @@ mod rows;
 mod scanner;
 mod schema;
 mod settings;
+mod simple_row;
 #[cfg(test)]
 mod tests;
 mod time;

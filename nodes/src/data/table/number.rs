@@ -3,7 +3,10 @@
 //! A single cell can often be read in several ways (`1.234`), a column rarely: [`Spellings`] is the set of those ways
 //! that fit all cells so far.
 
-use kailash_core::{Error, Result};
+use kailash_core::{
+    Error, Result,
+    columns::{Cell, Decimal},
+};
 use serde::{Deserialize, Serialize};
 
 /// How numbers are spelled: the decimal sign, and what groups digits by thousands.
@@ -29,6 +32,15 @@ pub(super) enum Number {
 }
 
 impl Number {
+    #[inline]
+    pub(super) fn of(decimal: Decimal) -> Option<Self> {
+        match decimal.number {
+            Cell::Int(number) => Some(Self::Int(number)),
+            Cell::Float(number) => Some(Self::Float(number)),
+            _ => None,
+        }
+    }
+
     pub(super) fn value(self) -> f64 {
         match self {
             Self::Int(number) => number as f64,
@@ -61,6 +73,15 @@ impl Spellings {
     pub(super) const ALL: Self = Self(0xff);
     /// The decimal point, with any groups but commas and none.
     const POINT: Self = Self(0b0101_0101);
+
+    /// The formats in which digits with this decimal sign are a number. If `could_group`, as in `1.234`, that includes the
+    /// one in which the sign groups thousands.
+    pub(super) fn of_decimal(point: u8, could_group: bool) -> Self {
+        match point {
+            b'.' => Self(Self::POINT.0 | u8::from(could_group) << 3),
+            _ => Self(!Self::POINT.0 | u8::from(could_group) << 2),
+        }
+    }
 
     /// The formats that `settings` leave open.
     pub(super) fn allowed(decimal: Option<char>, thousands: Option<char>) -> Self {
@@ -136,6 +157,21 @@ impl NumberFormat {
 
     /// The number that `text` is.
     pub(super) fn read(self, text: &str) -> Option<Number> {
+        self.read_decimal(text).or_else(|| self.read_any_spelling(text))
+    }
+
+    /// The number that `text` is, if it is a [`Decimal`] with the sign of this format.
+    #[inline]
+    pub(super) fn read_decimal(self, text: &str) -> Option<Number> {
+        let decimal = Decimal::parse(text)?;
+        if decimal.point.is_none_or(|point| char::from(point) == self.decimal) {
+            Number::of(decimal)
+        } else {
+            None
+        }
+    }
+
+    fn read_any_spelling(self, text: &str) -> Option<Number> {
         let Self { decimal, thousands } = self;
         let first = text.as_bytes().first()?;
         if !first.is_ascii_digit() && !matches!(first, b'-' | b'+' | b'.' | b',') {
@@ -191,6 +227,19 @@ fn plain(text: &str) -> Option<Number> {
     (!is_whole).then_some(Number::Float(number))
 }
 
+/// Whether the start of `text` shows that it is a number in no format: words, dates, and codes such as `12-B`.
+#[inline]
+pub(super) fn starts_as_no_number(text: &str) -> bool {
+    let bytes = text.as_bytes();
+    let digits = bytes.iter().take_while(|byte| byte.is_ascii_digit()).count();
+    match bytes.get(digits) {
+        Some(b'.' | b',' | b'\'') | None => false,
+        Some(b'-' | b'+') => digits > 0,
+        Some(b'e' | b'E') => digits == 0,
+        Some(byte) => byte.is_ascii_graphic(),
+    }
+}
+
 /// Whether `text` looks like a number but is a code: with zeros before it, a plus, or spaces around.
 pub(super) fn is_code(text: &str) -> bool {
     let digits = text.strip_prefix('-').unwrap_or(text).as_bytes();
@@ -205,7 +254,7 @@ pub(super) fn is_code(text: &str) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct DigitGroups {
     /// Digits before the first separator.
-    first: usize,
+    pub(super) first: usize,
     pub(super) separators: usize,
 }
 
@@ -245,6 +294,16 @@ mod tests {
         }
         for text in ["inf", "nan", "1e999", "9400111899223197428490", "0x10", "1_000"] {
             assert_eq!(read('.', None, text), None, "{text}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn decimals_are_read_as_any_other_spelling(text in "-?[0-9]{1,20}([.,][0-9]{1,5})?") {
+            for (decimal, thousands) in FORMATS {
+                let format = NumberFormat { decimal, thousands };
+                proptest::prop_assert_eq!(format.read(&text), format.read_any_spelling(&text));
+            }
         }
     }
 

@@ -1,10 +1,10 @@
 //! What the cells of a column have in common, and the type that follows from it.
 
-use kailash_core::{Error, Result};
+use kailash_core::{Error, Result, columns::Decimal};
 
 use super::{
     ColumnType,
-    number::{DigitGroups, Number, NumberFormat, Spellings, is_code},
+    number::{DigitGroups, Number, NumberFormat, Spellings, is_code, starts_as_no_number},
     time::{DateFormat, DateOrders},
 };
 
@@ -78,9 +78,10 @@ impl Default for Profile {
 
 /// The truth value that a cell is.
 pub(super) fn boolean(text: &str) -> Option<bool> {
-    match text {
-        "true" | "True" | "TRUE" => Some(true),
-        "false" | "False" | "FALSE" => Some(false),
+    // As bytes, which are compared without a call.
+    match text.as_bytes() {
+        b"true" | b"True" | b"TRUE" => Some(true),
+        b"false" | b"False" | b"FALSE" => Some(false),
         _ => None,
     }
 }
@@ -99,6 +100,38 @@ impl Profile {
             return;
         }
         self.cells += 1;
+        match Decimal::parse(text) {
+            _ if with_times => self.add_any(text, true),
+            Some(decimal) => self.add_decimal(text, decimal),
+            None if starts_as_no_number(text) => self.booleans += u64::from(boolean(text).is_some()),
+            None => self.add_any(text, false),
+        }
+    }
+
+    /// What [`Profile::add_any`] does for the most common numbers, without trying each format.
+    #[inline]
+    fn add_decimal(&mut self, text: &str, decimal: Decimal) {
+        let ([b'-', unsigned @ ..] | unsigned) = text.as_bytes();
+        let (whole, has_leading_zero) = (decimal.whole_digits, matches!(unsigned, [b'0', ..]));
+        self.numbers += 1;
+        self.codes += u64::from(has_leading_zero && whole > 1);
+        if let Some(point) = decimal.point {
+            let could_group = whole <= 3 && unsigned.len() == usize::from(whole) + 4 && !has_leading_zero;
+            self.spellings = self.spellings.and(Spellings::of_decimal(point, could_group));
+            self.is_whole = false;
+            self.example.clear();
+            self.example.push_str(text);
+            if could_group {
+                self.grouped.add(DigitGroups { first: whole.into(), separators: 1 });
+            }
+        } else {
+            self.short_numbers += u64::from(whole <= 3);
+        }
+        let value = Number::of(decimal).map_or(f64::NAN, Number::value);
+        (self.least, self.greatest) = (self.least.min(value), self.greatest.max(value));
+    }
+
+    fn add_any(&mut self, text: &str, with_times: bool) {
         let trimmed = text.trim();
         let spellings = Spellings::of(trimmed);
         if !spellings.is_empty() {
@@ -285,6 +318,18 @@ mod tests {
         let mut profile = Profile::default();
         cells.iter().for_each(|cell| profile.add(cell, true));
         profile
+    }
+
+    proptest::proptest! {
+        #![proptest_config(proptest::test_runner::Config::with_cases(3000))]
+
+        #[test]
+        fn common_cells_are_counted_as_all_others(text in "-?[0-9]{1,5}([.,][0-9]{1,4})?|[019.,' eEa:+-]{1,6}|true") {
+            let (mut fast, mut general) = (Profile::default(), Profile { cells: 1, ..Profile::default() });
+            fast.add(&text, false);
+            general.add_any(&text, false);
+            proptest::prop_assert_eq!(format!("{fast:?}"), format!("{general:?}"));
+        }
     }
 
     #[test]

@@ -117,11 +117,12 @@ impl Table {
     /// # Errors
     /// A failed read; a row with too many cells or a quote that never closes, with its line.
     pub fn next_batch(&mut self) -> Result<Option<Batch>> {
-        self.next_into(Vec::new())
+        self.next_into(None)
     }
 
     /// [`Table::next_batch`], in the memory of a batch that is no longer needed.
-    pub(crate) fn next_into(&mut self, memory: Vec<u8>) -> Result<Option<Batch>> {
+    pub(crate) fn next_into(&mut self, used: Option<Batch>) -> Result<Option<Batch>> {
+        let memory = used.map(Batch::into_cells).unwrap_or_default();
         let Some(mut cells) = self.rows.next(memory, &self.path)? else { return Ok(None) };
         let text = match String::from_utf8(std::mem::take(&mut cells.text)) {
             Ok(text) => text,
@@ -169,17 +170,18 @@ impl Table {
         }
         let (is_stream, has_times) = (self.settings.is_stream, self.settings.has_times());
         let (mut kept, mut rows, mut bytes, mut is_whole) = (VecDeque::new(), 0, 0, false);
+        let mut used = None;
         loop {
             if is_stream && (rows >= STREAM_ROWS || bytes > MAX_RECORD_BYTES) {
                 break;
             }
-            let Some(batch) = self.next_batch()? else {
+            let Some(batch) = self.next_into(used.take())? else {
                 is_whole = true;
                 break;
             };
             let looked_at = if is_stream { batch.len().min(STREAM_ROWS - rows) } else { batch.len() };
-            for row in 0..looked_at {
-                for (column, profile) in self.profiles.iter_mut().enumerate() {
+            for (column, profile) in self.profiles.iter_mut().enumerate() {
+                for row in 0..looked_at {
                     profile.add(batch.text(row, column), has_times);
                 }
             }
@@ -187,9 +189,9 @@ impl Table {
             bytes += batch.text.len();
             // A small table is not read again.
             if is_stream || bytes <= MAX_RECORD_BYTES {
-                let mut cells = batch.cells;
-                cells.text = batch.text.into_bytes();
-                kept.push_back(cells);
+                kept.push_back(batch.into_cells());
+            } else {
+                used = Some(batch);
             }
         }
         self.format.undecided = schema

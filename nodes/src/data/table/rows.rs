@@ -63,7 +63,7 @@ impl Rows {
         settings: &TableSettings,
         format: &mut TableFormat,
     ) -> Result<Vec<Text>> {
-        let Some(mut cells) = self.next(Vec::new(), path)? else {
+        let Some(mut cells) = self.next(Cells::default(), path)? else {
             if !settings.headers {
                 return Ok(Vec::new());
             }
@@ -121,8 +121,7 @@ impl Rows {
     }
 
     /// The next rows, without those that repeat the header; `None` at the end.
-    pub(super) fn next(&mut self, memory: Vec<u8>, path: &Path) -> Result<Option<Cells>> {
-        let mut memory = Cells::with_memory(memory);
+    pub(super) fn next(&mut self, mut memory: Cells, path: &Path) -> Result<Option<Cells>> {
         loop {
             let mut cells = match self.waiting.pop_front() {
                 Some(cells) => cells,

@@ -131,6 +131,12 @@ impl Scanner {
 
     /// Adds the row that begins at `from` to `cells`.
     fn row(&mut self, cells: &mut Cells, from: usize) -> Scanned {
+        if !self.marks.is_spaced
+            && let Some(next) = cells.push_simple_row(from, self.marks.delimiter, self.line)
+        {
+            self.line += 1;
+            return Scanned::Row(next);
+        }
         cells.begin(self.line);
         let (mut at, mut breaks, mut has_raw) = (from, 0, false);
         let end = loop {
@@ -236,7 +242,14 @@ mod tests {
                 }))
             }
         }
-        let source = Box::new(Slow(text.as_bytes().to_vec().into_iter()));
+        scan_from(Box::new(Slow(text.as_bytes().to_vec().into_iter())), delimiter, is_spaced)
+    }
+
+    fn scan_from(
+        source: Box<dyn Read + Send>,
+        delimiter: u8,
+        is_spaced: bool,
+    ) -> Result<Vec<(u64, Vec<String>)>> {
         let mut scanner = Scanner::new(source, Marks { delimiter, is_spaced }, 1);
         let (mut cells, mut rows) = (Cells::default(), Vec::new());
         loop {
@@ -279,6 +292,18 @@ mod tests {
             let error = scan(text, b',', false).unwrap_err();
             assert_eq!((error.code(), error.place()), ("csv.quote", Some("t.csv line 2")), "{text:?}");
         }
+    }
+
+    #[test]
+    fn simple_rows_are_scanned_as_all_others() {
+        use proptest::prelude::*;
+        // Without spaces in the text, `is_spaced` only turns the fast path off.
+        proptest!(|(text in "(([aä\\x0b-]{0,10}|\"[a,]{0,9}\"|[a\"\r\n]{0,2})(,|,|\n|\r\n)){0,20}")| {
+            let scanned = |is_spaced| {
+                scan_from(Box::new(io::Cursor::new(text.clone())), b',', is_spaced).map_err(|error| format!("{error:?}"))
+            };
+            prop_assert_eq!(scanned(false), scanned(true));
+        });
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The columns of a table: their names, types, and how text becomes a value.
 
 use jiff::Timestamp;
-use kailash_core::{Error, Map, Result, Text, Value, nearest};
+use kailash_core::{Error, Map, Result, Text, Value, columns::Cell, nearest};
 
 use super::{
     cells::Cells,
@@ -76,6 +76,39 @@ impl Column {
                     .map_err(|_| self.misfit(text))?,
             },
         })
+    }
+
+    /// Sets each of `cells` to the [value](Column::value) of its text. `None` where that fails, and for times, whose text
+    /// has to be made.
+    pub(super) fn read_cells<'a>(
+        &self,
+        texts: impl Iterator<Item = &'a str>,
+        cells: &mut [Cell<'a>],
+    ) -> Option<()> {
+        // Each arm stores its own cell. One that is returned and then copied stalls the processor for longer than all else.
+        if self.kind == ColumnType::Text {
+            for (cell, text) in cells.iter_mut().zip(texts) {
+                match text.is_empty() && self.has_nulls {
+                    true => *cell = Cell::Null,
+                    false => *cell = Cell::Text(text),
+                }
+            }
+            return Some(());
+        }
+        for (cell, text) in cells.iter_mut().zip(texts) {
+            match (self.kind, self.numbers.read_decimal(text)) {
+                (ColumnType::Integer | ColumnType::Number, Some(Number::Int(n))) => *cell = Cell::Int(n),
+                (ColumnType::Number, Some(Number::Float(x))) => *cell = Cell::Float(x),
+                _ => match self.value(text).ok()? {
+                    Value::Null => *cell = Cell::Null,
+                    Value::Bool(b) => *cell = Cell::Bool(b),
+                    Value::Int(n) => *cell = Cell::Int(n),
+                    Value::Float(x) => *cell = Cell::Float(x),
+                    _ => return None,
+                },
+            }
+        }
+        Some(())
     }
 
     pub(super) fn number(&self, text: &str) -> Result<Option<Number>> {
@@ -153,6 +186,11 @@ impl Schema {
         };
         let template = headers.then(|| names.iter().map(|name| (name.clone(), Value::Null)).collect());
         Self { columns: names.iter().map(column).collect(), template, omits_missing: false }
+    }
+
+    /// Whether rows are maps.
+    pub(super) fn has_names(&self) -> bool {
+        self.template.is_some()
     }
 
     /// The position of the column called `name`.

@@ -1,0 +1,136 @@
+//! A batch means its rows, in whichever form they are read.
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::{memory_of, value};
+
+fn any_value() -> impl Strategy<Value = Value> {
+    prop_oneof![
+        Just(Value::Null),
+        any::<bool>().prop_map(Value::from),
+        any::<u64>().prop_map(Value::from),
+        (-1e9_f64..1e9).prop_map(Value::from),
+        "[aä\"\\\\\n]{0,20}".prop_map(Value::from),
+        Just(value!([1, {"a": null}])),
+    ]
+}
+
+fn any_column(rows: usize) -> impl Strategy<Value = Vec<Value>> {
+    let text = prop::option::of("[aä]{0,20}").prop_map(Value::from);
+    let scalar = prop_oneof![Just(Value::Null), (0..3).prop_map(Value::from), Just(value!(1.0))];
+    prop_oneof![
+        3 => prop::collection::vec(text, rows),
+        3 => prop::collection::vec(scalar, rows),
+        1 => prop::collection::vec(any_value(), rows),
+    ]
+}
+
+/// A batch of up to 20 columns, and its rows made without it.
+fn any_batch() -> impl Strategy<Value = (Columns, Vec<Value>)> {
+    let table = (1_usize..12).prop_flat_map(|rows| prop::collection::vec(any_column(rows), 1..20));
+    table.prop_map(|table| {
+        let named = || table.iter().enumerate().map(|(at, values)| (Text::from(format!("c{at}")), values));
+        let row =
+            |row: usize| named().map(|(name, values)| (name, values[row].clone())).collect::<Map>().into();
+        let columns = named().map(|(name, values)| (name, Arc::new(Column::from_values(values))));
+        (Columns::new(columns.collect()).unwrap(), (0..table[0].len()).map(row).collect())
+    })
+}
+
+fn shared(columns: &Columns) -> Vec<Value> {
+    let mut list = Vec::new();
+    columns.shared_rows(&mut list);
+    list
+}
+
+fn numbers(count: i64) -> Columns {
+    let values: Vec<Value> = (0..count).map(Value::from).collect();
+    Columns::new(vec![("n".into(), Arc::new(Column::from_values(&values)))]).unwrap()
+}
+
+proptest! {
+    #[test]
+    fn shared_and_copied_rows_are_the_rows_of_the_batch((columns, rows) in any_batch()) {
+        let rows = Value::list(rows);
+        for list in [shared(&columns), Item::values(columns.items().flatten().collect())].map(Value::list) {
+            prop_assert_eq!(Size::of(&list, u64::MAX), Size::of(&rows, u64::MAX));
+            prop_assert_eq!(list.to_json().unwrap(), rows.to_json().unwrap());
+            prop_assert_eq!(format!("{list:?}"), format!("{rows:?}"));
+            prop_assert_eq!(&list, &rows);
+        }
+    }
+
+    #[test]
+    fn changing_a_shared_row_leaves_the_batch_as_it_is((columns, rows) in any_batch()) {
+        let change = |row: &Value| {
+            let mut row = row.clone().into_map().unwrap();
+            (row.insert("c1", 7), row.remove("c0"), row.into_iter().collect::<Vec<_>>())
+        };
+        let list = shared(&columns);
+        prop_assert_eq!(change(&list[0]), change(&rows[0]));
+        prop_assert_eq!(list, rows);
+    }
+
+    #[test]
+    fn take_gives_the_chosen_rows((columns, rows) in any_batch(), picks in prop::collection::vec(0_u32..99, 0..20)) {
+        let picks: Vec<u32> = picks.iter().map(|pick| pick % rows.len() as u32).collect();
+        let expected: Vec<Value> = picks.iter().map(|row| rows[*row as usize].clone()).collect();
+        prop_assert_eq!(shared(&columns.take(&picks)), expected);
+    }
+
+    #[test]
+    fn rows_share_a_key_number_exactly_if_their_keys_are_identical((columns, _) in any_batch()) {
+        let keys: Vec<&Column> = columns.iter().take(2).map(|(_, column)| &**column).collect();
+        let mut seen: Vec<Vec<Cell<'_>>> = Vec::new();
+        for (row, number) in (0..).zip(key_numbers(&keys, &columns.all_rows())) {
+            let cells: Vec<Cell<'_>> = keys.iter().map(|column| column.cell(row)).collect();
+            let is_flat = !cells.iter().any(|cell| matches!(cell, Cell::Other(_)));
+            let known = seen.iter().position(|known| is_flat && *known == cells);
+            prop_assert_eq!(number as usize, known.unwrap_or(seen.len()));
+            seen.extend(known.is_none().then_some(cells));
+        }
+    }
+
+    #[test]
+    fn a_cell_has_the_json_of_its_value(value in prop_oneof![any_value(), any::<f64>().prop_map(Value::from)]) {
+        let mut json = String::new();
+        Cell::from(&value).push_json(&mut json).unwrap();
+        prop_assert_eq!(json, value.to_json().unwrap());
+    }
+
+    #[test]
+    fn a_decimal_is_what_the_standard_library_reads(text in "-?[0-9]{1,18}(\\.[0-9]{1,6}|\\.[0-9]{1,22})?") {
+        let expected = text.parse().map_or_else(|_| Cell::Float(text.parse().unwrap()), Cell::Int);
+        prop_assert_eq!(format!("{:?}", Decimal::parse(&text).unwrap().number), format!("{expected:?}"));
+    }
+}
+
+#[test]
+fn other_spellings_are_no_decimals() {
+    for text in ["", "-", "+1", " 1", "1 ", ".5", "5.", "1e3", "1.2.3", "1-2", "9223372036854775808"] {
+        assert_eq!(Decimal::parse(text), None, "{text}");
+    }
+}
+
+#[test]
+fn a_list_is_cut_where_its_batches_start_and_end() {
+    let (first, second) = (shared(&numbers(20)), shared(&numbers(10)));
+    let list = [&[value!(1)], &first[5..], &second[..2], &first[..1], &second[..]].concat();
+    let found = segments(&list).map(|part| (part.items.len(), part.batch.map(|(_, rows)| rows[0])));
+    assert_eq!(found.collect::<Vec<_>>(), [(1, None), (15, Some(5)), (3, None), (10, Some(0))]);
+}
+
+#[test]
+fn one_shared_row_counts_as_the_memory_of_its_batch() {
+    let columns = numbers(10_000);
+    let (list, copies) = (shared(&columns), Item::values(columns.items().flatten().collect()));
+    assert_eq!(memory_of(&list[..1], u64::MAX), 90_000);
+    assert_eq!(memory_of(&list, u64::MAX), memory_of(&copies, u64::MAX));
+}
+
+#[test]
+fn columns_of_different_lengths_are_refused() {
+    let error = numbers(3).with_column("m".into(), Column::new(&[Cell::Null])).unwrap_err();
+    assert_eq!(error.code(), "columns.length");
+}

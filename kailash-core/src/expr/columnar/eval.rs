@@ -1,0 +1,214 @@
+//! The translated expression and its value for one row. `None` always means: ask the engine.
+
+use std::cmp::Ordering;
+
+use crate::{
+    Value,
+    columns::{Cell, Column, Decimal},
+    expr::budget::LARGE_TEXT,
+    value::{comparison::text_order, number::Number},
+};
+
+/// Up to here integers are exact as doubles. The engine's operators differ in how they treat larger ones.
+const MAX_EXACT: u64 = 1 << 53;
+
+#[derive(Debug)]
+pub(super) enum Node {
+    Constant(Value),
+    /// A column, by its position among the fields of the expression.
+    Field(usize),
+    Unary(Unary, Box<Node>),
+    Binary(Binary, Box<[Node; 2]>),
+    And(Box<[Node; 2]>),
+    Or(Box<[Node; 2]>),
+    /// All comparisons of a chain such as `a < b < c`.
+    All(Vec<Node>),
+    /// Whether the value equals one of the others.
+    In(Box<Node>, Vec<Node>),
+    /// The condition and both branches.
+    If(Box<[Node; 3]>),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Unary {
+    Not,
+    Negate,
+    Float,
+    Int,
+    Length,
+    IsNone,
+    IsDefined,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Binary {
+    Equal,
+    NotEqual,
+    Ordered(fn(Ordering) -> bool),
+    InText,
+    StartsWith,
+    EndsWith,
+    Arithmetic(Arithmetic),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Arithmetic {
+    Add,
+    Subtract,
+    Multiply,
+    Divide,
+    FloorDivide,
+    Remainder,
+}
+
+impl Node {
+    #[inline]
+    pub(super) fn eval<'a>(&'a self, fields: &[&'a Column], row: u32) -> Option<Cell<'a>> {
+        match self {
+            Self::Constant(value) => Some(Cell::from(value)),
+            Self::Field(field) => match fields[*field].cell(row) {
+                // These count against the budget of an evaluation.
+                Cell::Text(text) if text.len() >= LARGE_TEXT => None,
+                Cell::Other(_) => None,
+                cell => Some(cell),
+            },
+            _ => self.eval_operator(fields, row),
+        }
+    }
+
+    fn eval_operator<'a>(&'a self, fields: &[&'a Column], row: u32) -> Option<Cell<'a>> {
+        let eval = |node: &'a Self| node.eval(fields, row);
+        match self {
+            Self::Constant(_) | Self::Field(_) => None,
+            Self::Unary(op, operand) => op.apply(eval(operand)?),
+            Self::Binary(op, operands) => op.apply(eval(&operands[0])?, eval(&operands[1])?),
+            Self::And(operands) => {
+                let left = eval(&operands[0])?;
+                if left.is_truthy() { eval(&operands[1]) } else { Some(left) }
+            }
+            Self::Or(operands) => {
+                let left = eval(&operands[0])?;
+                if left.is_truthy() { Some(left) } else { eval(&operands[1]) }
+            }
+            // No short circuit: the engine may evaluate every operand of a chain, and fail with a later one.
+            Self::All(parts) => {
+                parts.iter().try_fold(true, |all, part| Some(eval(part)?.is_truthy() && all)).map(Cell::Bool)
+            }
+            Self::In(part, list) => {
+                let part = eval(part)?;
+                list.iter()
+                    .try_fold(false, |any, item| Some(equal(part, eval(item)?)? || any))
+                    .map(Cell::Bool)
+            }
+            Self::If(parts) => eval(&parts[if eval(&parts[0])?.is_truthy() { 1 } else { 2 }]),
+        }
+    }
+}
+
+impl Unary {
+    fn apply(self, cell: Cell<'_>) -> Option<Cell<'static>> {
+        Some(match (self, cell) {
+            (Self::Not, _) => Cell::Bool(!cell.is_truthy()),
+            (Self::IsNone, _) => Cell::Bool(matches!(cell, Cell::Null)),
+            (Self::IsDefined, _) => Cell::Bool(true),
+            (Self::Negate, _) => match number(cell)? {
+                Number::Int(n) => Cell::Int(i64::try_from(n).ok()?.checked_neg()?),
+                Number::Float(x) => Cell::Float(-x),
+            },
+            (Self::Float, Cell::Text(text)) => Cell::Float(text.parse().ok()?),
+            (Self::Float, _) => Cell::Float(exact(number(cell)?)?),
+            (Self::Int, Cell::Int(n)) => Cell::Int(n),
+            (Self::Int, Cell::Float(x)) if x.abs() < MAX_EXACT as f64 => Cell::Int(x as i64),
+            (Self::Int, Cell::Text(text)) => Decimal::parse(text).filter(|n| n.point.is_none())?.number,
+            (Self::Length, Cell::Text(text)) => Cell::Int(i64::try_from(text.chars().count()).ok()?),
+            (Self::Int | Self::Length, _) => return None,
+        })
+    }
+}
+
+impl Binary {
+    #[inline]
+    fn apply(self, a: Cell<'_>, b: Cell<'_>) -> Option<Cell<'static>> {
+        Some(Cell::Bool(match (self, a, b) {
+            (Self::Arithmetic(op), ..) => return op.apply(a, b),
+            (Self::Equal, ..) => equal(a, b)?,
+            (Self::NotEqual, ..) => !equal(a, b)?,
+            (Self::Ordered(_), Cell::Bool(_), _) | (Self::Ordered(_), _, Cell::Bool(_)) => return None,
+            (Self::Ordered(wanted), Cell::Text(a), Cell::Text(b)) => wanted(text_order(a, b)),
+            (Self::Ordered(wanted), ..) => numeric_order(a, b).is_some_and(wanted),
+            (Self::InText, Cell::Text(part), Cell::Text(whole)) => whole.contains(part),
+            (Self::StartsWith, Cell::Text(whole), Cell::Text(part)) => whole.starts_with(part),
+            (Self::EndsWith, Cell::Text(whole), Cell::Text(part)) => whole.ends_with(part),
+            (Self::InText | Self::StartsWith | Self::EndsWith, ..) => return None,
+        }))
+    }
+}
+
+impl Arithmetic {
+    fn apply(self, a: Cell<'_>, b: Cell<'_>) -> Option<Cell<'static>> {
+        // Two texts are joined, or refused.
+        if let (Self::Add, Cell::Text(_), Cell::Text(_)) = (self, a, b) {
+            return None;
+        }
+        match (number(a)?, number(b)?) {
+            (Number::Int(a), Number::Int(b)) if self != Self::Divide => {
+                let (a, b) = (i64::try_from(a).ok()?, i64::try_from(b).ok()?);
+                Some(Cell::Int(match self {
+                    Self::Add => a.checked_add(b)?,
+                    Self::Subtract => a.checked_sub(b)?,
+                    Self::Multiply => a.checked_mul(b)?,
+                    Self::FloorDivide if b > 0 => a.div_euclid(b),
+                    Self::Remainder if b > 0 => a.rem_euclid(b),
+                    _ => return None,
+                }))
+            }
+            (a, b) => {
+                let (a, b) = (exact(a)?, exact(b)?);
+                Some(Cell::Float(match self {
+                    Self::Add => a + b,
+                    Self::Subtract => a - b,
+                    Self::Multiply => a * b,
+                    Self::Divide if b != 0.0 => a / b,
+                    _ => return None,
+                }))
+            }
+        }
+    }
+}
+
+#[inline]
+fn equal(a: Cell<'_>, b: Cell<'_>) -> Option<bool> {
+    Some(match (a, b) {
+        (Cell::Text(a), Cell::Text(b)) => a == b,
+        (Cell::Int(a), Cell::Int(b)) => a == b,
+        (Cell::Bool(a), Cell::Bool(b)) => a == b,
+        (Cell::Null, Cell::Null) => true,
+        (Cell::Null, _) | (_, Cell::Null) => false,
+        (Cell::Text(_), _) | (_, Cell::Text(_)) => numeric_order(a, b) == Some(Ordering::Equal),
+        _ => exact(number(a)?)? == exact(number(b)?)?,
+    })
+}
+
+/// The order of two cells if both are numbers or hold one.
+#[inline]
+fn numeric_order(a: Cell<'_>, b: Cell<'_>) -> Option<Ordering> {
+    number(a)?.order(number(b)?)
+}
+
+#[inline]
+fn number(cell: Cell<'_>) -> Option<Number> {
+    match cell {
+        Cell::Int(n) => Some(Number::Int(n.into())),
+        Cell::Float(x) => Some(Number::Float(x)),
+        Cell::Text(text) => Number::parse(text),
+        _ => None,
+    }
+}
+
+#[inline]
+fn exact(number: Number) -> Option<f64> {
+    match number {
+        Number::Int(n) => (n.unsigned_abs() <= MAX_EXACT.into()).then_some(n as i64 as f64),
+        Number::Float(x) => Some(x),
+    }
+}

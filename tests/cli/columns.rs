@@ -1,0 +1,218 @@
+//! Columns and items give the same results, files, errors and warnings: seeded random tables and pipelines.
+//!
+//! Over streams, an `Expression` behind the reader turns columns into items. Without streams, the rows of a small file are
+//! plain values, and a long blank line makes the same file large enough for columns.
+
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use serde_json::{Value, json};
+
+use crate::support::Folder;
+
+/// The cells of each column: the usual ones, and those that only some tables have.
+const COLUMNS: [(&str, &[&str], &[&str]); 6] = [
+    ("id", &["1", "2", "3", "-4", "0", "9007199254740993"], &["", "007", "n/a", " 5"]),
+    (
+        "city",
+        &["Wien", "Zürich", "\"Graz, AT\"", "a name that is not stored inline"],
+        &["", "\"a\"\"b\"", "\"x\ny\"", "=1"],
+    ),
+    ("price", &["1", "1.0", "2.50", "-0.125", "19.99", "12.345"], &["", "1e3", "0.1234567890123456789", "x"]),
+    ("qty", &["1", "2", "10", "25"], &["0", ""]),
+    ("paid", &["true", "false"], &["", "TRUE"]),
+    ("day", &["2026-03-02", "2025-12-31"], &["", "soon"]),
+];
+const FIELDS: [&str; 10] = ["id", "city", "price", "qty", "paid", "day", "price", "qty", "new", "prise"];
+const CONDITIONS: [&str; 9] = [
+    "price > 2 and qty <= 10",
+    "city in ['Wien', 'Zürich'] or not paid",
+    "item.id != 1 and 'a' not in city",
+    "price * qty >= 20",
+    "1 < qty < 20 and day >= '2026-01-01'",
+    "price is not none and id % 2 == 1",
+    "city|lower is startingwith('w')",
+    "paid == true",
+    "prise > 1",
+];
+const EXPRESSIONS: [&str; 8] = [
+    "price * qty",
+    "price / qty if qty else none",
+    "price|float + qty|int",
+    "city ~ '!'",
+    "[id, qty]",
+    "{'city': city, 'qty': item.qty, 'price': price, 'id': id, 'new': price * 2}",
+    "{'city': city|upper, 'qty': qty, 'price': price}",
+    "{'qty': qty}",
+];
+
+struct Random(StdRng);
+
+impl Random {
+    fn pick<T: Clone>(&mut self, options: &[T]) -> T {
+        options.choose(&mut self.0).unwrap().clone()
+    }
+
+    fn one_in(&mut self, n: u32) -> bool {
+        self.0.random_ratio(1, n)
+    }
+
+    /// The rows of a table, without its header.
+    fn rows(&mut self) -> String {
+        let is_odd = COLUMNS.map(|_| self.one_in(4));
+        let has_short_rows = self.one_in(8);
+        let mut text = String::new();
+        for _ in 0..self.0.random_range(20..150) {
+            let width = if has_short_rows && self.one_in(20) { 4 } else { COLUMNS.len() };
+            let cells = COLUMNS.iter().zip(is_odd).take(width).map(|((_, usual, odd), is_odd)| {
+                let cells = if is_odd && self.one_in(5) { odd } else { usual };
+                self.pick(cells)
+            });
+            text += &(cells.collect::<Vec<_>>().join(",") + "\n");
+        }
+        text
+    }
+
+    fn reader(&mut self) -> Value {
+        let types = self.pick(&[json!({}), json!({}), json!({}), json!({"day": "time", "price": "number"})]);
+        json!({"type": "CSVReader", "config": {"file_path": "in.csv", "delimiter": ",", "skip_lines": 0,
+            "infer_types": self.one_in(2), "types": types, "plain": self.one_in(8)}})
+    }
+
+    /// A node between reader and writer, and its output.
+    fn step(&mut self) -> (Value, &'static str) {
+        let field = self.pick(&FIELDS);
+        let (kind, config) = match self.0.random_range(0..5) {
+            0 | 1 => {
+                let (operator, value) = self.pick(&[
+                    (">", json!(1.5)),
+                    ("<=", json!("2")),
+                    ("!=", json!(1)),
+                    ("==", json!("Wien")),
+                    ("not_in", json!([2, "Wien"])),
+                    ("contains", json!("1")),
+                    ("starts_with", json!(1)),
+                    ("not_null", json!(null)),
+                ]);
+                let compare = self.pick(&["number", "number", "text"]);
+                ("Filter", json!({"field": field, "operator": operator, "value": value, "compare": compare}))
+            }
+            2 => ("Filter", json!({"condition": self.pick(&CONDITIONS)})),
+            3 => {
+                let (operation, target) =
+                    (self.pick(&["upper", "multiply", "add", "string"]), self.pick(&[None, Some("new")]));
+                ("Map", json!({"field": field, "new_field": target, "operation": operation, "value": 2}))
+            }
+            _ => {
+                let expression = self.pick(&EXPRESSIONS);
+                let target = (!expression.starts_with('{')).then(|| self.pick(&["new", "price"]));
+                ("Map", json!({"expression": expression, "new_field": target}))
+            }
+        };
+        (json!({"type": kind, "config": config}), if kind == "Map" { "mapped_data" } else { "filtered_data" })
+    }
+
+    fn aggregate(&mut self) -> Value {
+        let mut keys: Vec<&str> = (0..self.0.random_range(0..3)).map(|_| self.pick(&FIELDS)).collect();
+        keys.dedup();
+        let numeric =
+            json!({"op": self.pick(&["sum", "mean", "std"]), "field": self.pick(&["id", "price", "qty"])});
+        let any =
+            json!({"op": self.pick(&["count", "min", "max", "first", "last"]), "field": self.pick(&FIELDS)});
+        json!({"type": "Aggregate", "config": {"group_by": keys, "max_groups": self.pick(&[5, 99, 99, 99, 99, 99]),
+            "metrics": {"n": {"op": "count"}, "numeric": numeric, "any": any}}})
+    }
+
+    fn writer(&mut self) -> Value {
+        json!({"type": "CSVWriter", "config": {"file_path": "out.csv", "delimiter": self.pick(&[",", ";"]),
+            "decimal_comma": self.one_in(3), "for_spreadsheets": self.one_in(3)}})
+    }
+}
+
+/// A reader, steps with their outputs, and a last node.
+struct Pipeline(Value, Vec<(Value, &'static str)>, Value);
+
+/// What a run shows: its errors if it fails, else its results, its warnings and the file that it wrote.
+fn outcome(pipeline: &Pipeline, rows: &str, is_stream: bool, as_columns: bool) -> Value {
+    let Pipeline(reader, steps, last) = pipeline;
+    let (mut nodes, mut connections, mut from) =
+        (json!({"read": reader}), Vec::new(), "read.data".to_owned());
+    let mut add = |id: &str, node: &Value, input: &str, output: &str| {
+        nodes[id] = node.clone();
+        connections.push(json!({"from": from, "to": format!("{id}.{input}"), "stream": is_stream}));
+        from = format!("{id}.{output}");
+    };
+    if is_stream && !as_columns {
+        add("items", &json!({"type": "Expression", "config": {"expression": "row"}}), "row", "result");
+    }
+    for (at, (step, output)) in steps.iter().enumerate() {
+        add(&format!("step{at}"), step, "data", output);
+    }
+    add("last", last, "data", "");
+    let document = json!({"format": "1.0", "name": "w", "nodes": nodes, "connections": connections});
+    let folder = Folder::with("w.json", document.to_string());
+    let blank = " ".repeat(if as_columns && !is_stream { 1_100_000 } else { 0 });
+    folder.write("in.csv", format!("{}\n{blank}\n{rows}", COLUMNS.map(|(name, ..)| name).join(",")));
+    let said = folder.kailash(&["run", "w.json", "--json"]);
+    let mut answer = said.json();
+    assert_ne!(answer["status"], "refused", "{document}: {answer}");
+    if said.code != 0 {
+        return json!({"errors": answer["errors"].to_string().replace(folder.path("").to_str().unwrap(), "")});
+    }
+    answer["results"].as_object_mut().unwrap().remove("items");
+    let warnings = said.err.lines().filter_map(|line| Some(line.split_once("no item has")?.1));
+    // The id of the run stands between the message and the hint.
+    let mut warnings: Vec<_> =
+        warnings.map(|text| (text.split(" unit=").next(), text.split(" hint=").nth(1))).collect();
+    warnings.sort_unstable();
+    let file = std::fs::read_to_string(folder.path("out.csv")).ok();
+    json!({"results": answer["results"], "warnings": warnings, "file": file})
+}
+
+/// Compares both paths for `count` seeds, or for as many as `KAILASH_SEEDS` says.
+fn compare(count: u64, is_stream: bool) -> Vec<Value> {
+    let count = std::env::var("KAILASH_SEEDS").map_or(count, |count| count.parse().unwrap());
+    let case = |seed| {
+        let mut random = Random(StdRng::seed_from_u64(seed));
+        let steps = (0..random.0.random_range(0..3)).map(|_| random.step()).collect();
+        let last = if random.one_in(2) { random.aggregate() } else { random.writer() };
+        let (pipeline, rows) = (Pipeline(random.reader(), steps, last), random.rows());
+        let [columns, items] =
+            [true, false].map(|as_columns| outcome(&pipeline, &rows, is_stream, as_columns));
+        assert_eq!(columns, items, "seed {seed}");
+        columns
+    };
+    let outcomes: Vec<Value> = (0..count).map(case).collect();
+    let failed = outcomes.iter().filter(|outcome| outcome.get("errors").is_some()).count();
+    assert!(failed > 0 && failed * 4 < outcomes.len() * 3, "{failed} of {count} runs failed");
+    outcomes
+}
+
+#[test]
+fn streams_of_columns_and_of_items_give_the_same() {
+    let outcomes = compare(60, true);
+    assert!(outcomes.iter().any(|outcome| outcome["warnings"].get(0).is_some()), "no run had a warning");
+}
+
+#[test]
+fn lists_of_shared_and_of_plain_rows_give_the_same() {
+    compare(30, false);
+}
+
+#[test]
+fn an_error_in_a_later_batch_names_its_item() {
+    let rows = "1,Wien,2.50,1,true,2026-03-02\n".repeat(12_000)
+        + "1,Wien,x,1,true,2026-03-02\n"
+        + &"1,Wien,2,1\n".repeat(9);
+    let reader =
+        json!({"type": "CSVReader", "config": {"file_path": "in.csv", "delimiter": ",", "skip_lines": 0}});
+    for last in [
+        json!({"type": "Filter", "config": {"condition": "price * 2 > 9"}}),
+        json!({"type": "Map", "config": {"field": "price", "operation": "add", "value": 1}}),
+        json!({"type": "Aggregate", "config": {"metrics": {"sum": {"op": "sum", "field": "price"}}}}),
+    ] {
+        let pipeline = Pipeline(reader.clone(), Vec::new(), last);
+        for is_stream in [true, false] {
+            let errors = outcome(&pipeline, &rows, is_stream, true)["errors"].to_string();
+            assert!(errors.contains("item 12000") && errors.contains("`x`"), "{errors}");
+        }
+    }
+}
