@@ -1,7 +1,5 @@
 //! Logs on stderr: where they are asked for, warnings about data, and always those of a host, which sends its spans away too.
 
-use std::io;
-
 use kailash::host::config::{LogFormat, TelemetrySection};
 use kailash_core::{Error, Result};
 use tracing_subscriber::{
@@ -11,7 +9,7 @@ use tracing_subscriber::{
     util::SubscriberInitExt,
 };
 
-use super::term::Paint;
+use super::term::{Paint, err};
 
 /// What `-v` and `-vv` log.
 const INFO: &str = "info,openraft=error";
@@ -23,11 +21,18 @@ const EVERYTHING: &str = "info,openraft=error,kailash=trace";
 /// What is logged by default: that data is probably not what a workflow expects.
 const DATA: &str = "off,kailash::data=warn";
 
+/// OpenTelemetry's variables for the address of a collector.
+const OTLP_ENDPOINTS: [&str; 3] = [
+    "OTEL_EXPORTER_OTLP_ENDPOINT",
+    "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT",
+    "OTEL_EXPORTER_OTLP_METRICS_ENDPOINT",
+];
+
 /// Logs what `-v` or RUST_LOG ask for, or else only warnings about data.
 pub(super) fn begin(verbose: u8) {
     let filter = asked(verbose).unwrap_or_else(|| DATA.to_owned());
     let logs = tracing_subscriber::fmt().with_env_filter(EnvFilter::builder().parse_lossy(filter));
-    logs.with_writer(io::stderr).with_ansi(Paint::stderr().is_on()).init();
+    logs.with_writer(err).with_ansi(Paint::stderr().is_on()).init();
 }
 
 /// The filter that RUST_LOG or `-v` ask for.
@@ -64,14 +69,14 @@ impl Telemetry {
     /// Logs what RUST_LOG or `-v` ask for, else what the config does.
     ///
     /// # Errors
-    /// As [`filter`]; what keeps spans from being sent.
+    /// As [`filter`].
     pub(super) fn begin(section: &TelemetrySection, verbose: u8) -> Result<Self> {
         let filter = match asked(verbose) {
             Some(filter) => EnvFilter::builder().parse_lossy(filter),
             None => filter(section)?,
         };
         // Spans are lines too, when they end, if the filter lets them through.
-        let lines = tracing_subscriber::fmt::layer().with_writer(io::stderr).with_span_events(FmtSpan::CLOSE);
+        let lines = tracing_subscriber::fmt::layer().with_writer(err).with_span_events(FmtSpan::CLOSE);
         let lines: Box<dyn Layer<Registry> + Send + Sync> = match section.log_format {
             LogFormat::Text => lines.with_ansi(Paint::stderr().is_on()).with_filter(filter).boxed(),
             LogFormat::Json => {
@@ -84,14 +89,20 @@ impl Telemetry {
         {
             let exported = section.otlp_endpoint.as_ref();
             let exported =
-                exported.map(|endpoint| kailash::host::trace::export(endpoint, section)).transpose()?;
-            let (layer, exporter) = exported.unzip();
+                exported.map(|endpoint| kailash::host::trace::export(endpoint, section)).transpose();
+            let failure = exported.as_ref().err().cloned();
+            let (layer, exporter) = exported.ok().flatten().unzip();
             logs.with(layer).init();
+            if let Some(error) = failure {
+                tracing::error!(%error, "cannot export spans");
+            }
+            warn_of_ignored_endpoint(section);
             Ok(Self { exporter })
         }
         #[cfg(not(feature = "otlp"))]
         {
             logs.init();
+            warn_of_ignored_endpoint(section);
             Ok(Self {})
         }
     }
@@ -104,6 +115,19 @@ impl Telemetry {
         {
             tracing::warn!(%error, "the last spans are lost");
         }
+    }
+}
+
+fn warn_of_ignored_endpoint(section: &TelemetrySection) {
+    let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    if let (Some(variable), None) = (OTLP_ENDPOINTS.into_iter().find(is_set), &section.otlp_endpoint) {
+        let hint = match cfg!(feature = "otlp") {
+            true => {
+                "export needs an HTTP URL in OTEL_EXPORTER_OTLP_ENDPOINT, no protocol `grpc` and no OTEL_SDK_DISABLED"
+            }
+            false => "build Kailash with the feature `otlp`",
+        };
+        tracing::warn!(hint, "{variable} is ignored: neither spans nor metrics are sent");
     }
 }
 

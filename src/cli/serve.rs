@@ -5,20 +5,21 @@ use std::{path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 use anyhow::{Context, Result};
 use kailash::{
     host::{
-        Host, Tls, check_cluster_token,
+        Host, Tls, check_cluster_token, check_files,
         config::{Config, Layers, LogFormat},
         exposure,
         keys::Keys,
     },
     http::{Listener, Socket},
 };
+use kailash_core::validate::Issue;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::{
     logs::{self, Telemetry},
     refusal::Refusal,
+    signals::StopSignals,
     term::{Paint, clean, err},
 };
 
@@ -36,8 +37,10 @@ makes each an object.
 Settings come from defaults, then the file, then variables like KAILASH_HTTP__LISTEN, then flags.
 An address that others can reach needs an API key first: `kailash keys add NAME`.
 
-SIGTERM or Ctrl-C: no more runs are taken, those under way end or are put aside to go on at the next start. A second
-signal ends the process at once.
+A host starts without the files that it cannot use, and reports them; --check fails on them.
+
+SIGTERM, SIGHUP or Ctrl-C: no more runs are taken, those under way end or are put aside to go on at the next start. A second
+SIGTERM or Ctrl-C ends the process at once.
 Exit status: 0 stopped by a signal, 1 failed, 2 refused: nothing was begun.";
 
 /// How long answers under way may take when everything else has stopped.
@@ -89,7 +92,7 @@ impl Args {
 }
 
 /// The variables that are text; others are none of ours.
-fn variables() -> impl Iterator<Item = (String, String)> {
+pub(super) fn variables() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
 }
@@ -103,8 +106,12 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
         let tls = Tls::open(&config).map_err(Refusal::from)?;
         check_cluster_token(&config).map_err(Refusal::from)?;
         let mut registry = super::load::registry()?;
-        config.node_policy().and_then(|policy| policy.guard(&mut registry, None)).map_err(Refusal::from)?;
-        kailash::host::prices::open(config.resources.prices.as_deref()).map_err(Refusal::from)?;
+        let folder = config.host.folder.as_deref();
+        config.node_policy().and_then(|policy| policy.guard(&mut registry, folder)).map_err(Refusal::from)?;
+        let issues: Vec<Issue> = check_files(&config, &registry).iter().map(Issue::from_error).collect();
+        if !issues.is_empty() {
+            return Err(Refusal { name: None, source: None, issues }.into());
+        }
         let text = toml::to_string(&config).context("the config has no text")?;
         super::term::out().write_all(text.as_bytes())?;
         let findings =
@@ -161,9 +168,9 @@ async fn serve(mut config: Config) -> Result<ExitCode> {
         config.flows.part = vec![program, "flow".into(), "part".into()];
     }
     let format = config.telemetry.log_format;
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut signals = StopSignals::new()?;
     // Runs go on as soon as the host is up: what refuses the start comes first.
-    let keys = Keys::open(&config.host.data).map_err(Refusal::from)?;
+    let keys = Keys::open_unchecked(&config.host.data);
     let socket = Socket::bind(&config.http, &keys).await.map_err(Refusal::from)?;
     let host = Arc::new(Host::start(config).await.map_err(Refusal::from)?);
     let listener = Listener::on(socket, Arc::clone(&host)).map_err(Refusal::from)?;
@@ -171,8 +178,7 @@ async fn serve(mut config: Config) -> Result<ExitCode> {
     let stop = CancellationToken::new();
     let serving = tokio::spawn(listener.serve(stop.clone(), LAST_ANSWERS));
     let failed = tokio::select! {
-        _ = terminate.recv() => false,
-        _ = interrupt.recv() => false,
+        _ = signals.next() => false,
         () = host.failed() => true,
     };
     // Runs are brought to rest also if nobody reads what is said.
@@ -187,8 +193,7 @@ async fn serve(mut config: Config) -> Result<ExitCode> {
     };
     tokio::select! {
         served = resting => served.context("the listener")?,
-        _ = terminate.recv() => return Ok(ExitCode::FAILURE),
-        _ = interrupt.recv() => return Ok(ExitCode::FAILURE),
+        () = signals.forced() => return Ok(ExitCode::FAILURE),
     }
     Ok(if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }

@@ -16,7 +16,7 @@ pub(super) struct Options {
     /// The form of the log: `text`, or `json` for an object a line
     #[arg(long, value_name = "FORM", env = "KAILASH_TELEMETRY__LOG_FORMAT")]
     log_format: Option<String>,
-    /// Where spans are sent: an OTLP collector that takes protobuf over HTTP, such as http://127.0.0.1:4318
+    /// Where spans are sent: an OTLP collector that takes protobuf over HTTP, such as http://127.0.0.1:4318 [default: OTEL_EXPORTER_OTLP_ENDPOINT]
     #[arg(long, value_name = "URL", env = "KAILASH_TELEMETRY__OTLP_ENDPOINT", hide_env_values = true)]
     otlp_endpoint: Option<String>,
     /// What it is called in traces
@@ -38,6 +38,7 @@ impl Options {
         ];
         let given = given.iter().filter_map(|(key, value)| Some(format!("telemetry.{key}={}", (*value)?)));
         let given: Vec<String> = given.collect();
-        Ok(Layers::new().settings(given.iter().map(String::as_str))?.config()?.telemetry)
+        let standard = super::serve::variables().filter(|(name, _)| name.starts_with("OTEL_"));
+        Ok(Layers::new().variables(standard)?.settings(given.iter().map(String::as_str))?.config()?.telemetry)
     }
 }

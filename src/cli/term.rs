@@ -11,9 +11,23 @@ pub(super) fn out() -> BufWriter<StdoutLock<'static>> {
     BufWriter::new(io::stdout().lock())
 }
 
-/// Stderr.
-pub(super) fn err() -> StderrLock<'static> {
-    io::stderr().lock()
+/// Stderr. Writing to it never fails.
+pub(super) fn err() -> LossyStderr {
+    LossyStderr(io::stderr().lock())
+}
+
+/// Drops what cannot be written: a full disk or a closed terminal under the log must not end the work.
+pub(super) struct LossyStderr(StderrLock<'static>);
+
+impl io::Write for LossyStderr {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        drop(self.0.write_all(bytes));
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// The width of the terminal that stdout is, in columns; 100 where it is none.

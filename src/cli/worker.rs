@@ -13,7 +13,6 @@ use kailash_core::{
 };
 use kailash_nodes::policy::NodePolicy;
 use kailash_runtime::{Queue, Worker, WorkerSettings};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -21,6 +20,7 @@ use super::{
     load::{confined, go_to},
     logs::{self, Telemetry},
     refusal::Refusal,
+    signals::StopSignals,
     telemetry,
     term::err,
 };
@@ -35,8 +35,8 @@ Examples:
 The address may hold a password: give it in KAILASH_REDIS then, where other users of the machine do not see it.
 Relative paths of nodes start from the worker's own folder, and services such as caches are its own.
 
-SIGTERM or Ctrl-C: no more tasks are taken, those under way end, the rest is left to other workers. A second signal ends
-the process at once: its tasks are taken over when their lease has ended.
+SIGTERM, SIGHUP or Ctrl-C: no more tasks are taken, those under way end, the rest is left to other workers. A second SIGTERM
+or Ctrl-C ends the process at once: its tasks are taken over when their lease has ended.
 Exit status: 0 stopped by a signal, 1 failed, 2 refused: nothing was begun.";
 
 /// Run nodes for runs elsewhere (`kailash run --runtime distributed`)
@@ -143,7 +143,7 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
 }
 
 async fn work(args: &Args, policy: NodePolicy) -> Result<ExitCode> {
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut signals = StopSignals::new()?;
     let (registry, services) = confined(policy).map_err(Refusal::from)?;
     let settings = args.settings();
     let queues = settings.queues.iter().map(|queue| format!("{} ({})", queue.name, queue.concurrency));
@@ -162,16 +162,14 @@ async fn work(args: &Args, policy: NodePolicy) -> Result<ExitCode> {
     let mut working = tokio::spawn(worker.run(stop.clone()));
     tokio::select! {
         ended = &mut working => return Ok(ended?.map(|()| ExitCode::FAILURE)?),
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
+        _ = signals.next() => {}
     }
     // Tasks are brought to their end also if nobody reads what is said.
     drop(writeln!(err(), "stopping: tasks under way end, the rest is left to others"));
     stop.cancel();
     tokio::select! {
         ended = working => ended??,
-        _ = terminate.recv() => return Ok(ExitCode::FAILURE),
-        _ = interrupt.recv() => return Ok(ExitCode::FAILURE),
+        () = signals.forced() => return Ok(ExitCode::FAILURE),
     }
     Ok(ExitCode::SUCCESS)
 }

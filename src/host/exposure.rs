@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use kailash_core::Result;
 use serde::Serialize;
 
-use super::{Host, Tls, cluster_token, config::Config, confinement, keys::Keys};
+use super::{Host, Tls, cluster_token, config::Config, confinement, keys::Keys, workflows::Workflows};
 
 /// Something that is open or at risk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -38,9 +38,9 @@ impl Finding {
 /// What a host with this config leaves open, the warnings first. Blocks.
 ///
 /// # Errors
-/// A file of keys that cannot be read.
+/// None at present.
 pub fn findings(config: &Config, keys: &Keys, tls: Option<&Tls>) -> Result<Vec<Finding>> {
-    let mut findings = callers(config, keys)?;
+    let mut findings = callers(config, keys);
     findings.extend(transport(config));
     findings.extend(tls.into_iter().flat_map(Tls::warnings));
     findings.extend(cluster_token::warning(config));
@@ -57,7 +57,7 @@ pub fn findings(config: &Config, keys: &Keys, tls: Option<&Tls>) -> Result<Vec<F
 }
 
 impl Host {
-    /// What this host leaves open now, after its quarantined runs and the risks of its workflows. Blocks.
+    /// What this host leaves open now, after its quarantined runs, its unusable files and the risks of its workflows. Blocks.
     ///
     /// # Errors
     /// As [`findings`].
@@ -69,13 +69,26 @@ impl Host {
             Finding::warning("run.quarantined", message, hint)
         });
         Ok(quarantined
+            .chain(self.unusable.findings())
+            .chain(of_schedules(&self.config, &self.workflows))
             .chain(confinement::of_workflows(&self.workflows))
             .chain(findings(&self.config, &self.keys, self.identity.tls.as_ref())?)
             .collect())
     }
 }
 
-fn callers(config: &Config, keys: &Keys) -> Result<Vec<Finding>> {
+/// The schedules whose workflow is not registered, for example because its document was left out.
+pub(super) fn of_schedules(config: &Config, workflows: &Workflows) -> Vec<Finding> {
+    let idle = config.schedules.iter().filter(|(_, schedule)| workflows.newest(&schedule.workflow).is_err());
+    idle.map(|(name, schedule)| {
+        let message =
+            format!("schedule `{name}` starts no runs: there is no workflow `{}`", schedule.workflow);
+        Finding::warning("schedule.workflow", message, "register the workflow; the host needs no restart")
+    })
+    .collect()
+}
+
+fn callers(config: &Config, keys: &Keys) -> Vec<Finding> {
     let (http, mut findings) = (&config.http, Vec::new());
     if http.listen.ip().is_loopback() && !http.require_key {
         let message = "every user of this machine has all scopes without an API key";
@@ -86,7 +99,7 @@ fn callers(config: &Config, keys: &Keys) -> Result<Vec<Finding>> {
                 format!("{message}, even once there are keys: the data folder is from an earlier release");
             let hint = "set `http.require_key = true`, or `http.trust_loopback = true` to keep it so";
             findings.push(Finding::warning("keys.loopback", message, hint));
-        } else if !keys.were_issued()? {
+        } else if keys.were_issued().is_ok_and(|were_issued| !were_issued) {
             findings.push(Finding::open(
                 "keys.loopback",
                 message,
@@ -98,7 +111,7 @@ fn callers(config: &Config, keys: &Keys) -> Result<Vec<Finding>> {
         let message = "keys with the scope `execute` can replace queries, paths and URLs of every workflow";
         findings.push(Finding::open("keys.overrides", message, "remove `http.execute_overrides_config`"));
     }
-    Ok(findings)
+    findings
 }
 
 fn transport(config: &Config) -> Vec<Finding> {

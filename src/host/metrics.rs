@@ -184,6 +184,11 @@ impl Metrics {
         }
     }
 
+    /// Adds how many files the host could not use.
+    pub(super) fn add_unusable_files(&self, files: &super::unusable::UnusableFiles) {
+        lock(&self.0.registry).register_collector(Box::new(files.clone()));
+    }
+
     /// Adds what nodes count.
     pub(super) fn tell_of_nodes(&self, metrics: NodeMetrics) {
         lock(&self.0.nodes_own).register_collector(Box::new(NodeFamilies(metrics)));

@@ -8,6 +8,7 @@
 pub mod audit;
 mod availability;
 pub(crate) mod caller_params;
+mod check;
 mod client;
 mod clock;
 mod cluster;
@@ -39,12 +40,14 @@ mod start;
 mod supervise;
 mod tls;
 pub mod trace;
+mod unusable;
 mod warming;
 mod webhook;
 #[cfg(feature = "redis")]
 mod worker;
 pub mod workflows;
 
+pub use check::check_files;
 pub use client::client_builder;
 pub use cluster::{Cluster, ClusterEvent};
 pub use cluster_token::check_cluster_token;

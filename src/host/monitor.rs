@@ -21,6 +21,7 @@ use super::{
     config::{Config, MonitorSection},
     flows::{FlowWatch, Flows},
     supervise::{Policy, Supervisor},
+    unusable::UnusableFiles,
     webhook::Webhook,
 };
 
@@ -34,20 +35,24 @@ const AGAIN: Duration = Duration::from_millis(10);
 /// Opens the monitor with what it knew when the host stopped. Blocks while that is read. What was damaged is forgotten.
 ///
 /// # Errors
-/// A folder that cannot be used, or that another process has.
-pub(super) async fn open(config: &Config) -> Result<Monitoring> {
+/// A folder that another process has.
+pub(super) async fn open(config: &Config, unusable: &UnusableFiles) -> Result<Monitoring> {
     let (folder, until) = (config.host.data.join("monitor"), Instant::now() + HELD);
+    let detectors = || Some(Detectors::with_deep(config.monitor.deep.clone()));
     loop {
-        let detectors = Detectors::with_deep(config.monitor.deep.clone());
-        match Monitoring::open(&folder, config.monitor.settings(), Some(detectors)) {
+        match Monitoring::open(&folder, config.monitor.settings(), detectors()) {
             Ok((monitoring, damage)) => {
                 if let Some(error) = damage {
-                    tracing::warn!(%error, "a part of what was monitored is damaged and forgotten");
+                    unusable.report(&folder, "a part of the monitor's history is lost", error);
                 }
                 return Ok(monitoring);
             }
             Err(error) if error.code() == "log.locked" && Instant::now() < until => {}
-            Err(error) => return Err(error),
+            Err(error) if error.code() == "log.locked" => return Err(error),
+            Err(error) => {
+                unusable.report(&folder, "the monitor keeps its history in memory only", error);
+                return Ok(Monitoring::temporary(config.monitor.settings(), detectors()));
+            }
         }
         sleep(AGAIN).await;
     }

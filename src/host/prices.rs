@@ -6,6 +6,8 @@ use kailash_core::{Error, Result, Value};
 use kailash_edge::allocate::cost::PriceTable;
 use kailash_nodes::data::table::{Inference, Table, TableSettings};
 
+use super::unusable::UnusableFiles;
+
 /// The price table at `path`, or the example's. Blocks.
 ///
 /// A table of rows has the fields of `[[prices]]` as its columns. Its version is the file's name; its date and source are in
@@ -19,6 +21,19 @@ pub fn open(path: Option<&Path>) -> Result<PriceTable> {
             rows(table)
         }
         _ => PriceTable::open(path),
+    }
+}
+
+/// [`open`] for a host: an empty table in place of an unusable one, because the example's prices would give wrong savings.
+pub(super) fn open_or_empty(path: Option<&Path>, unusable: &UnusableFiles) -> Result<PriceTable> {
+    match (open(path), path) {
+        (Err(error), Some(path)) => {
+            unusable.report(path, "the host has no prices", error);
+            let (version, date) = ("none".to_owned(), "1970-01-01".to_owned());
+            let source = "the price table cannot be read".to_owned();
+            Ok(PriceTable { version, date, source, prices: Vec::new() })
+        }
+        (table, _) => table,
     }
 }
 

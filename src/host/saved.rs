@@ -1,8 +1,12 @@
 //! What a host learns and is to know after a restart too: saved every few minutes, and when the host stops.
 
-use std::time::Duration;
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
-use kailash_core::Result;
+use kailash_core::{Error, Result};
 use kailash_edge::{allocate::Allocation, warm::Warming};
 use tokio::{
     task::spawn_blocking,
@@ -10,7 +14,10 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::supervise::{Policy, Supervisor};
+use super::{
+    supervise::{Policy, Supervisor},
+    unusable::UnusableFiles,
+};
 
 /// How often it is saved. A crash takes what was learnt since.
 const EVERY: Duration = Duration::from_secs(5 * 60);
@@ -41,6 +48,30 @@ impl Learnt for Warming {
     fn save(&self) -> Result<()> {
         self.save()
     }
+}
+
+/// Opens the saved states in `folder` and reports the damaged ones; a `temporary` state if the folder cannot be used. Blocks.
+pub(super) fn open<L: Learnt>(
+    folder: &Path,
+    open: impl FnOnce(&Path) -> Result<L>,
+    temporary: impl FnOnce() -> Result<L>,
+    unusable: &UnusableFiles,
+) -> Result<L> {
+    let files = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    // Files with an extension are unfinished or were renamed before.
+    let mut states: Vec<PathBuf> = files.filter(|path| path.extension().is_none()).collect();
+    states.iter().for_each(|state| unusable.require_file(state));
+    states.retain(|state| state.exists());
+    let opened = open(folder);
+    // Opening renames a state whose content is damaged, and logs why.
+    for state in states.iter().filter(|state| !state.exists()) {
+        let error = Error::invalid("state.damaged", "the saved state is damaged");
+        unusable.report(state, "it was renamed to `*.damaged`, and its history starts empty", error);
+    }
+    opened.or_else(|error| {
+        unusable.report(folder, "its history is kept in memory only", error);
+        temporary()
+    })
 }
 
 /// Saves `learnt` every few minutes, until the supervisor stops.

@@ -27,6 +27,7 @@ use super::{
     schedules::Schedules,
     supervise::{Policy, Supervisor},
     trace::{Spans, log_hook},
+    unusable::UnusableFiles,
     warming::Warmer,
     webhook::Webhook,
     workflows::Workflows,
@@ -63,6 +64,7 @@ pub struct Host {
     allocation: Option<Allocation>,
     /// What it makes ready before it is used, if its nodes can have it do so.
     warming: Option<Warming>,
+    pub(super) unusable: UnusableFiles,
     supervisor: Supervisor,
 }
 
@@ -76,33 +78,41 @@ impl Host {
         kailash_nodes::register_all(&mut registry)?;
         config.validate()?;
         let policy = config.node_policy()?;
-        let (identity, spans) = (Identity::open(&config)?, Spans::default());
+        let ((identity, unusable), spans) = (open_data_folder(&config)?, Spans::default());
         let cluster = Cluster::prepare(&config, &identity, spans.clone());
         let (folder, data) = (config.host.folder.clone(), config.host.data.clone());
-        let monitoring = Some(monitor::open(&config).await?);
+        let monitoring = Some(monitor::open(&config, &unusable).await?);
         let coordination = Some(cluster.coordination().clone());
-        let prices = super::prices::open(config.resources.prices.as_deref())?;
-        let allocation = Some(Allocation::with_prices(&data.join("resources"), prices)?);
-        let warming = Some(Warming::open(&data.join("warming"))?);
+        let prices = super::prices::open_or_empty(config.resources.prices.as_deref(), &unusable)?;
+        let allocation = Some(saved::open(
+            &data.join("resources"),
+            |folder| Allocation::with_prices(folder, prices.clone()),
+            || Allocation::temporary_with_prices(prices.clone()),
+            &unusable,
+        )?);
+        let warming = Some(saved::open(&data.join("warming"), Warming::open, Warming::temporary, &unusable)?);
         let services = Surroundings { folder, policy, coordination, monitoring, allocation, warming };
-        Self::of(config, identity, registry, kailash_nodes::services(services)?, cluster, spans).await
+        Self::of(config, identity, registry, kailash_nodes::services(services)?, cluster, spans, unusable)
+            .await
     }
 
     /// Builds a host with the node types of `registry` and the services that they need, and lets runs go on that were cut
     /// off or whose time has come. A monitor among the services is the host's too, and is kept as whoever made it says.
     ///
+    /// Damaged files and documents that cannot be registered are left out: see [`Host::unusable_files`].
+    ///
     /// # Errors
-    /// A folder that cannot be used, a damaged journal, a document that cannot be registered; a section `[nodes]` whose
+    /// A data folder that cannot be used; damaged files of TLS or of the cluster; a section `[nodes]` whose
     /// [policy](Config::node_policy) is not among the services.
     pub async fn with(config: Config, registry: Registry, services: Services) -> Result<Self> {
         config.validate()?;
         confinement::check_services(&config, &services)?;
-        let (identity, spans) = (Identity::open(&config)?, Spans::default());
+        let ((identity, unusable), spans) = (open_data_folder(&config)?, Spans::default());
         let cluster = match services.get::<Coordination>() {
             Some(own) => Cluster::around(own.clone(), &config)?,
             None => Cluster::prepare(&config, &identity, spans.clone()),
         };
-        Self::of(config, identity, registry, services, cluster, spans).await
+        Self::of(config, identity, registry, services, cluster, spans, unusable).await
     }
 
     async fn of(
@@ -112,30 +122,29 @@ impl Host {
         services: Services,
         cluster: Cluster,
         spans: Spans,
+        unusable: UnusableFiles,
     ) -> Result<Self> {
         NodePolicy::of(&services).guard(&mut registry, config.host.folder.as_deref())?;
-        let keys = Keys::open(&config.host.data)?;
+        let keys = unusable.keys().clone();
         let findings = exposure::findings(&config, &keys, identity.tls.as_ref())?;
         findings.iter().filter(|finding| finding.warning).for_each(exposure::Finding::log);
         let monitoring = match services.get::<Monitoring>() {
             Some(own) => own.clone(),
-            None => monitor::open(&config).await?,
+            None => monitor::open(&config, &unusable).await?,
         };
         let allocation = services.get::<Allocation>().cloned();
         let warming = services.get::<Warming>().cloned();
-        let webhook = Webhook::of(&config.monitor, &monitoring, &identity.id)?;
+        let webhook = Webhook::of(&config.monitor, &monitoring, &identity.id, &unusable)?;
         let clock = HostClock::open(&config);
         cluster.signal(Signal::Warm);
         cluster.begin_if_told().await?;
         let kept = match config.journal.enabled {
-            true => Some(Kept::open(&config, cluster.coordination()).await?),
+            true => Some(Kept::open(&config, cluster.coordination(), &unusable).await?),
             false => None,
         };
         clock.follow(&config, cluster.coordination());
-        let workflows = Workflows::open(registry, config.host.data.join("workflows"))?;
-        if let Some(folder) = &config.workflows.folder {
-            workflows.register_folder(folder)?;
-        }
+        let workflows = Workflows::open(registry, &config, &unusable);
+        exposure::of_schedules(&config, &workflows).iter().for_each(exposure::Finding::log);
         confinement::of_workflows(&workflows).iter().for_each(exposure::Finding::log);
         let (bus, metrics) = (Bus::default(), Metrics::default());
         let settings = Settings {
@@ -157,10 +166,11 @@ impl Host {
         }
         let mut supervisor = Supervisor::default();
         // Started first, so that it stops last and writes the entries of all other tasks.
-        let audit = AuditLog::new(&config.host.data, &config.audit);
+        let audit = AuditLog::new(&config);
         let writer = audit.clone();
         supervisor.start("audit", Policy::Restart, move |stop| writer.clone().write_until(stop));
         metrics.add_security(&audit, identity.tls.clone());
+        metrics.add_unusable_files(&unusable);
         let of_flows = services.clone();
         let runtime = runtime::make(&config, services, settings, &metrics, &mut supervisor).await?;
         if let Some(warming) = &warming {
@@ -170,7 +180,7 @@ impl Host {
         let latencies = Latencies::new(monitoring.clone(), warming.clone());
         let told = (metrics.clone(), spans, latencies, audit.clone());
         let runs = Runs::new(runtime, kept, workflows.clone(), told, &config.runs, clock.clone());
-        runs.recover().await?;
+        runs.recover(&config.host.data.join("journal"), &unusable).await?;
         supervisor.start("clock", Policy::Restart, move |stop| clock.clone().save_until(stop));
         metrics.watch(runs.downgrade());
         cluster.tell(&metrics);
@@ -192,7 +202,7 @@ impl Host {
         supervisor.start("journal", Policy::StopHost, move |stop| watched.clone().watch_journal(stop));
         let schedules = Schedules::of(&config, &cluster, &runs, &workflows, &metrics)?;
         supervisor.start("schedules", Policy::Restart, move |stop| schedules.clone().run(stop));
-        let flows = Flows::open(workflows.clone(), of_flows, &config)?;
+        let flows = Flows::open(workflows.clone(), of_flows, &config, &unusable);
         metrics.tell_of_flows(&flows);
         let fresh = config.monitor.settings().health.silence;
         metrics.tell_of_machine(MachineMetrics::new(monitoring.clone(), fresh));
@@ -202,7 +212,7 @@ impl Host {
             saved::begin(allocation, &mut supervisor);
         }
         #[cfg(feature = "otlp")]
-        super::otlp::begin(&config.telemetry, &identity.id, &metrics, &mut supervisor)?;
+        super::otlp::begin(&config.telemetry, &identity.id, &metrics, &mut supervisor, &unusable)?;
         cluster.signal(Signal::Ready);
         tracing::info!(host = %identity.id, data = %config.host.data.display(), "the host is up");
         Ok(Self {
@@ -219,8 +229,15 @@ impl Host {
             monitoring,
             allocation,
             warming,
+            unusable,
             supervisor,
         })
+    }
+
+    /// How many files the host could not use and left out. [`Host::findings`] names them.
+    #[must_use]
+    pub fn unusable_files(&self) -> usize {
+        self.unusable.count()
     }
 
     /// Takes no more runs, and brings those under way to their end or puts them aside; stops its flows.
@@ -252,6 +269,14 @@ impl Host {
         self.cluster.stop().await;
         tracing::info!(host = %self.identity.id, "the host is at rest");
     }
+}
+
+/// Makes or checks the data folder. Blocks.
+fn open_data_folder(config: &Config) -> Result<(Identity, UnusableFiles)> {
+    let unusable = UnusableFiles::new(Keys::open_unchecked(&config.host.data));
+    let identity = Identity::open(config, &unusable)?;
+    unusable.check_layout(&config.host.data);
+    Ok((identity, unusable))
 }
 
 /// Makes the folder, if it is missing, for nobody else to read.

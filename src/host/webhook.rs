@@ -20,9 +20,10 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    client::{cause, client},
+    client::{cause, client, client_builder},
     config::MonitorSection,
     readable,
+    unusable::UnusableFiles,
 };
 
 /// How often is looked for notices.
@@ -60,23 +61,34 @@ impl Webhook {
     /// The webhook that `section` names, if it does, for the alerts of `host`. Blocks while the secret is read.
     ///
     /// # Errors
-    /// A missing secret, or one that is no token; an unusable `webhook_ca_file`.
-    pub(super) fn of(section: &MonitorSection, monitoring: &Monitoring, host: &str) -> Result<Option<Self>> {
+    /// A missing variable, or one that holds no token. Unusable files are reported instead.
+    pub(super) fn of(
+        section: &MonitorSection,
+        monitoring: &Monitoring,
+        host: &str,
+        unusable: &UnusableFiles,
+    ) -> Result<Option<Self>> {
         let Some(webhook) = &section.webhook else { return Ok(None) };
         let wrong = |message: String| Error::invalid("config.webhook", message);
         let url = webhook.as_str().parse::<Url>();
         let url = url.map_err(|error| wrong(format!("that is no URL: {error}")).at("monitor.webhook"))?;
         let token = section.webhook_token.clone();
-        if let Some(secret) = &token {
-            bearer(secret)?;
+        if let Some(secret) = &token
+            && let Err(error) = bearer(secret)
+        {
+            let SecretRef::File(file) = secret else { return Err(error) };
+            // The token is read again for each notice.
+            unusable.report(file, "alerts wait until the webhook's token can be read", error);
         }
-        Ok(Some(Self {
-            client: client(&url, section.webhook_ca_file.as_deref())?,
-            url,
-            token,
-            monitoring: monitoring.clone(),
-            host: host.to_owned(),
-        }))
+        let ca_file = section.webhook_ca_file.as_deref();
+        let client = match (client(&url, ca_file), ca_file) {
+            (Err(error), Some(file)) => {
+                unusable.report(file, "no alerts are sent to the webhook", error);
+                return Ok(None);
+            }
+            (client, _) => client?,
+        };
+        Ok(Some(Self { client, url, token, monitoring: monitoring.clone(), host: host.to_owned() }))
     }
 
     /// Sends notices until `stop`.
@@ -154,6 +166,17 @@ impl Webhook {
         };
         Err(failed(format!("it answers {status}")).with_retry(retry))
     }
+}
+
+/// Checks the files of the webhook, if there is one. Blocks.
+pub(super) fn check(section: &MonitorSection) -> Result<()> {
+    if section.webhook.is_none() {
+        return Ok(());
+    }
+    if let Some(secret @ SecretRef::File(_)) = &section.webhook_token {
+        bearer(secret)?;
+    }
+    section.webhook_ca_file.as_deref().map_or(Ok(()), |file| client_builder(Some(file), false).map(drop))
 }
 
 /// The header that shows a token. Blocks while the secret is read.

@@ -32,7 +32,7 @@ use crate::host::{
     keys::{Key, Keys},
 };
 
-/// How many tokens are hashed at a time: each takes 19 MiB and tens of milliseconds.
+/// How many keys of release 0.1.0 are checked with Argon2 at a time: each takes 19 MiB and tens of milliseconds.
 const HASHED_AT_ONCE: usize = 1;
 
 /// The routes that are answered whatever the load and whoever asks: who is told 429 here would think the host dead.
@@ -144,10 +144,13 @@ impl Guard {
     }
 
     async fn authenticate(&self, keys: &Keys, token: &str, from: IpAddr) -> Result<Arc<Key>, Problem> {
-        if let Some(key) = keys.remembered_shared(token).map_err(|error| unauthorized(&error))? {
+        let checked = keys.check_quickly(token);
+        if let Ok(Some(key)) = checked {
             return Ok(key);
         }
         self.check_rate(None, from)?;
+        checked.map_err(|error| unauthorized(&error))?;
+        // Only a key that still has an Argon2 hash gets here.
         let _queued = self
             .hashing_queue
             .try_acquire()
@@ -155,8 +158,7 @@ impl Guard {
         let one = Arc::clone(&self.hashing).acquire_owned().await;
         let (keys, token) = (keys.clone(), token.to_owned());
         let check = move || {
-            // A request before it in the queue may have had the same token.
-            let checked = keys.remembered(&token).transpose().unwrap_or_else(|| keys.check(&token));
+            let checked = keys.check(&token);
             // Held for as long as the hashing takes, even if the client leaves.
             drop(one);
             checked

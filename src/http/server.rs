@@ -49,7 +49,8 @@ impl Socket {
     /// Kind `Denied`, code `http.open`, for an address that others can reach while there is no API key; an address that
     /// cannot be bound.
     pub async fn bind(section: &HttpSection, keys: &Keys) -> Result<Self> {
-        if !section.listen.ip().is_loopback() && !keys.any()? {
+        // While the keys cannot be read, every request that needs one is rejected.
+        if !section.listen.ip().is_loopback() && keys.any().is_ok_and(|any| !any) {
             let message = format!("{} can be reached by others, and there is no API key", section.listen);
             let add = format!("kailash keys add NAME --data {}", keys.folder().display());
             return Err(Error::new(ErrorKind::Denied, "http.open", message)

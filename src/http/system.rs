@@ -20,10 +20,14 @@ pub(super) async fn ready(State(app): State<App>) -> Result<Response, Problem> {
     let runs = &app.0.host.runs;
     let (status, ready) = readiness(runs.is_draining(), runs.wait_for_journal());
     let count = |status| runs.count(status);
-    let told = json!({
+    let mut told = json!({
         "status": ready, "running": count(RunStatus::Running), "pending": count(RunStatus::Pending),
         "suspended": count(RunStatus::Suspended),
     });
+    let unusable = app.0.host.unusable_files();
+    if unusable > 0 {
+        told["unusable_files"] = unusable.into();
+    }
     json_answer(status, &told)
 }
 

@@ -11,6 +11,8 @@ mod columns;
 #[cfg(all(feature = "gateway", feature = "http", feature = "mqtt", feature = "redis", feature = "sql"))]
 mod confinement;
 mod convert;
+#[cfg(feature = "http")]
+mod damaged_files;
 mod flow;
 mod flow_documents;
 #[cfg(feature = "http")]
@@ -19,14 +21,18 @@ mod flow_state;
 #[cfg(target_os = "linux")]
 mod fuzz_documents;
 mod graph;
+#[cfg(target_os = "linux")]
+mod hang_up;
 mod inputs;
 mod journal;
+mod logs;
 #[cfg(feature = "redis")]
 mod metrics;
 mod monitor;
 mod new;
 mod params;
 mod pipes;
+mod process;
 #[cfg(feature = "redis")]
 mod redis;
 mod refused;

@@ -1,10 +1,11 @@
 //! One trace of a run whose nodes go to a worker: a real host, a real worker, and a stand-in for a collector.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
 use crate::{
+    process::{Process, SERVE},
     redis::{Hosting, Redis, Working},
     support::Folder,
 };
@@ -88,4 +89,22 @@ fn travelled_together(trace: &Trace) -> bool {
     inside(span("far", "two"), if together { span("far", "one") } else { span("near", "two") });
     assert_eq!(trace.len(), 7);
     together
+}
+
+#[tokio::test]
+async fn the_standard_variables_name_the_collector() {
+    let (url, received) = collector();
+    for (traces_path, expected) in [(None, "/otlp/v1/traces"), (Some("/v2/spans"), "/v2/spans")] {
+        let folder = Folder::new();
+        let mut command = folder.command(&SERVE);
+        command.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("{url}/otlp"));
+        command.envs(traces_path.map(|path| ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", format!("{url}{path}"))));
+        let mut host = Process::start(&mut command);
+        let workflow =
+            json!({"format": "1.0", "nodes": {"a": {"type": "Expression", "config": {"expression": "1"}}}});
+        host.api().await.post("/execute", json!({ "workflow": workflow })).await;
+        host.stop().await;
+        let paths: BTreeSet<String> = received.try_iter().map(|request| request.path).collect();
+        assert_eq!(Vec::from_iter(paths), ["/otlp/v1/metrics", expected]);
+    }
 }

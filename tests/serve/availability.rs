@@ -67,6 +67,19 @@ async fn health_is_answered_while_streams_and_slow_clients_take_all_connections(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn hundreds_of_slow_clients_at_one_address_leave_room_for_runs_at_the_default_limits() {
+    let served = Served::with(&["http.head_timeout_s=600", "http.body_timeout_s=600"]).await;
+    let mut held = Vec::new();
+    // Both ends are in this process, which may have only 1,024 descriptors.
+    for text in [SLOW_HEAD, SLOW_BODY].repeat(200) {
+        held.push(send(&served, 1, text).await);
+    }
+    assert_eq!(get(&served, 1, "/ready", None).await.0, 200);
+    let executed = timeout(PATIENCE, served.post("/workflows/count/execute", &inputs(1))).await;
+    assert_eq!(executed.expect("the host answers").0, StatusCode::OK);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn streams_are_limited_by_address_and_by_key() {
     let served = Served::with(&["http.max_streams_per_client=2", "http.trust_loopback=true"]).await;
     let (_, key) = served.host.keys.add("one", Scopes::all()).unwrap();

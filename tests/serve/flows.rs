@@ -185,3 +185,22 @@ async fn the_counters_of_a_flow_go_on_when_it_is_started_again_after_a_failure()
     }
     panic!("nobody tried again");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn beyond_a_hundred_versions_the_oldest_give_way_except_that_of_a_flow() {
+    let (ticks, documents) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let version = |number: u32| ticking(&ticks.path().join(number.to_string()).display().to_string());
+    let served = Served::new().await;
+    deploy(&served, &version(1)).await;
+    assert_eq!(served.post("/flows/ticking/stop", &json!({})).await.0, StatusCode::OK);
+    for number in 2..=101 {
+        assert_eq!(served.post("/workflows", &version(number)).await.0, StatusCode::CREATED, "{number}");
+    }
+    std::fs::write(documents.path().join("ticking.json"), version(102).to_string()).unwrap();
+    let served = served.restarted(&[&format!("workflows.folder={}", documents.path().display())]).await;
+    let numbers: Vec<u32> =
+        served.host.workflows.versions("ticking").unwrap().iter().map(|one| one.number).collect();
+    assert_eq!(numbers, [1].into_iter().chain(4..=102).collect::<Vec<_>>());
+    assert_eq!(served.host.config.host.data.join("workflows/ticking").read_dir().unwrap().count(), 100);
+    assert_eq!(served.host.unusable_files(), 0);
+}

@@ -93,7 +93,7 @@ async fn wrong_keys_are_refused_also_where_none_is_needed_and_never_told_again()
     }
     let kept = std::fs::read_to_string(served.host.config.host.data.join("keys.json")).unwrap();
     let secret = token.rsplit('_').next().unwrap();
-    assert!(kept.contains("$argon2id$") && !kept.contains(secret), "only a hash is kept");
+    assert!(kept.contains("\"blake3:") && !kept.contains(secret), "only a hash is kept");
 }
 
 #[tokio::test(flavor = "multi_thread")]

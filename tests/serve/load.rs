@@ -12,21 +12,26 @@ use tokio::{io::AsyncWriteExt, net::TcpStream};
 
 use crate::support::{Served, inputs, until};
 
+/// How many runs a test submits, a multiple of 20. `tests/soak` asks for 10,000.
+fn run_count() -> usize {
+    std::env::var("KAILASH_LOAD_RUNS").map_or(1000, |count| count.parse().unwrap())
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_submits_at_a_time_are_all_kept_and_all_end() {
-    const SUBMITS: usize = 10_000;
+async fn many_submits_at_a_time_are_all_kept_and_all_end() {
+    let submits = run_count();
     let served =
         Served::with(&["http.max_requests=20000", "http.max_connections=20000", "http.head_timeout_s=120"])
             .await;
     let began = Instant::now();
     let mut body = inputs(1);
     body["mode"] = json!("async");
-    // 500 connections, each with 20 requests behind each other.
-    let clients = (0..500).map(|_| {
+    // Each client sends 20 requests, one after the other.
+    let clients = (0..submits / 20).map(|_| {
         let (served, body) = (&served, &body);
         async move {
             let mut kept = 0;
-            for _ in 0..SUBMITS / 500 {
+            for _ in 0..20 {
                 let (status, told) = served.post("/workflows/count/execute", body).await;
                 assert_eq!(status, StatusCode::ACCEPTED, "{told}");
                 kept += 1;
@@ -35,16 +40,16 @@ async fn ten_thousand_submits_at_a_time_are_all_kept_and_all_end() {
         }
     });
     let kept: usize = futures_util::future::join_all(clients).await.into_iter().sum();
-    assert_eq!(kept, SUBMITS);
-    until(|| served.host.runs.count(RunStatus::Completed) == SUBMITS).await;
-    println!("{SUBMITS} runs were kept and ended in {:?}", began.elapsed());
-    assert_eq!(served.world.calls(), SUBMITS, "each ran once");
+    assert_eq!(kept, submits);
+    until(|| served.host.runs.count(RunStatus::Completed) == submits).await;
+    println!("{submits} runs were kept and ended in {:?}", began.elapsed());
+    assert_eq!(served.world.calls(), submits, "each ran once");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_runs_wait_for_their_turn_and_survive_a_restart() {
-    const RUNS: usize = 10_000;
-    let settings = ["runs.max_running=4"];
+async fn many_runs_wait_for_their_turn_and_survive_a_restart() {
+    let runs = run_count();
+    let settings = ["runs.max_running=4", "runs.slow_start_s=0"];
     let served = Served::with(&settings).await;
     let workflow = served.host.workflows.newest("count").unwrap().workflow;
     let hold = served.host.workflows.newest("hold").unwrap().workflow;
@@ -67,19 +72,19 @@ async fn ten_thousand_runs_wait_for_their_turn_and_survive_a_restart() {
     served.world.holding(4).await;
     let mut params = Params::new();
     params.set_everywhere("x", 1);
-    for _ in 0..RUNS {
+    for _ in 0..runs {
         waiting.push(submit(&workflow, params.clone()).await);
     }
     for submitted in &waiting {
         submitted.recorded().await.unwrap();
     }
-    assert_eq!(served.host.runs.count(RunStatus::Pending), RUNS);
+    assert_eq!(served.host.runs.count(RunStatus::Pending), runs);
     served.world.open(4);
     drop((holding, waiting));
     let served = served.restarted(&settings).await;
     let began = Instant::now();
-    until(|| served.host.runs.count(RunStatus::Completed) == RUNS + 4).await;
-    println!("the rest of {RUNS} runs ended {:?} after the restart", began.elapsed());
+    until(|| served.host.runs.count(RunStatus::Completed) == runs + 4).await;
+    println!("the rest of {runs} runs ended {:?} after the restart", began.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]

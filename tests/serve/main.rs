@@ -20,6 +20,7 @@ mod key_restrictions;
 mod load;
 mod metrics;
 mod monitor;
+mod retention;
 mod runs;
 mod support;
 mod tls;

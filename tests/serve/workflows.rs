@@ -147,7 +147,7 @@ async fn node_types_are_listed_with_their_schemas() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_files_of_one_name_in_the_folder_are_refused_before_anything_is_registered() {
+async fn two_files_of_one_name_in_the_folder_are_both_left_out() {
     let (data, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let document = |value: u32| json!({"format": "1.0", "name": "flow", "nodes": [{"id": "n", "type": "Expression", "config": {"expression": value.to_string()}}]});
     for (file, value) in [("a.json", 1), ("b.json", 2)] {
@@ -164,12 +164,16 @@ async fn two_files_of_one_name_in_the_folder_are_refused_before_anything_is_regi
             .config()
             .unwrap()
     };
-    let refused = kailash::host::Host::start(config()).await.err().unwrap();
+    let host = kailash::host::Host::start(config()).await.unwrap();
+    assert_eq!((host.workflows.names().len(), host.unusable_files()), (0, 2));
+    let refused = kailash::host::check_files(&config(), host.workflows.registry()).remove(0);
     assert_eq!(refused.code(), "workflow.twice");
     assert!(
         ["a.json", "b.json", "`flow`"].iter().all(|named| refused.message().contains(named)),
         "{refused}"
     );
+    host.stop().await;
+    drop(host);
     std::fs::remove_file(folder.path().join("b.json")).unwrap();
     let host = kailash::host::Host::start(config()).await.unwrap();
     assert_eq!(host.workflows.versions("flow").unwrap().len(), 1);

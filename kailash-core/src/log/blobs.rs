@@ -31,8 +31,8 @@ const UNFINISHED: &str = "new";
 /// Every call blocks for as long as the disk takes.
 pub struct FolderBlobStore {
     root: PathBuf,
-    /// Held while links come and go.
-    changing: Mutex<()>,
+    /// Held while links come and go. The bytes of all contents, once [`FolderBlobStore::size`] has counted them.
+    changing: Mutex<Option<u64>>,
 }
 
 impl FolderBlobStore {
@@ -55,7 +55,8 @@ impl FolderBlobStore {
     /// # Errors
     /// Failing storage.
     pub fn keep_only<'h>(&self, holders: impl IntoIterator<Item = &'h str>) -> Result<usize> {
-        let _changing = self.lock();
+        let mut size = self.lock();
+        *size = None;
         let failed = |error| Error::io(&self.root, error);
         for file in names(&self.root.join("content")).map_err(failed)? {
             if file.extension().is_some_and(|end| end == UNFINISHED) {
@@ -68,7 +69,25 @@ impl FolderBlobStore {
         }
         let kept: HashSet<PathBuf> = holders.into_iter().map(|holder| self.holder(holder)).collect();
         let gone = held.into_iter().filter(|holder| !kept.contains(holder));
-        gone.map(|holder| self.let_go(&holder).map_err(failed)).map(|freed| freed.map(|()| 1)).sum()
+        gone.map(|holder| self.let_go(&holder, &mut size).map_err(failed))
+            .map(|freed| freed.map(|()| 1))
+            .sum()
+    }
+
+    /// The bytes of all blobs. The first call reads the folder.
+    ///
+    /// # Errors
+    /// Failing storage.
+    pub fn size(&self) -> Result<u64> {
+        let mut size = self.lock();
+        let bytes = size.map_or_else(|| folder_size(&self.root.join("content")), Ok);
+        Ok(*size.insert(bytes.map_err(|error| Error::io(&self.root, error))?))
+    }
+
+    /// The bytes of the blobs of `holder`, those that it shares included; 0 if they cannot be read.
+    #[must_use]
+    pub fn size_of(&self, holder: &str) -> u64 {
+        folder_size(&self.holder(holder)).unwrap_or(0)
     }
 
     /// Blobs in the folder `root`, to be read: nothing is made.
@@ -86,11 +105,11 @@ impl FolderBlobStore {
         self.root.join("holders").join(blake3::hash(holder.as_bytes()).to_hex().as_str())
     }
 
-    fn lock(&self) -> MutexGuard<'_, ()> {
+    fn lock(&self) -> MutexGuard<'_, Option<u64>> {
         self.changing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn keep(&self, holder: &Path, hash: &str, content: &[u8]) -> io::Result<()> {
+    fn keep(&self, holder: &Path, hash: &str, content: &[u8], size: &mut Option<u64>) -> io::Result<()> {
         let target = self.content(hash);
         if !target.exists() {
             let beside = target.with_extension(UNFINISHED);
@@ -99,6 +118,7 @@ impl FolderBlobStore {
                 drop(fs::remove_file(&beside));
                 return Err(error);
             }
+            *size = size.map(|size| size + content.len() as u64);
             sync_folder(&self.root.join("content"))?;
         }
         private_folder(holder)?;
@@ -109,7 +129,7 @@ impl FolderBlobStore {
         }
     }
 
-    fn let_go(&self, holder: &Path) -> io::Result<()> {
+    fn let_go(&self, holder: &Path, size: &mut Option<u64>) -> io::Result<()> {
         let held = match fs::read_dir(holder) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
             other => other?,
@@ -118,8 +138,9 @@ impl FolderBlobStore {
             let entry = entry?;
             let content = self.root.join("content").join(entry.file_name());
             fs::remove_file(entry.path())?;
-            if fs::metadata(&content).is_ok_and(|content| content.nlink() == 1) {
+            if let Some(unheld) = fs::metadata(&content).ok().filter(|content| content.nlink() == 1) {
                 fs::remove_file(&content)?;
+                *size = size.map(|size| size.saturating_sub(unheld.len()));
             }
         }
         fs::remove_dir(holder)
@@ -137,6 +158,10 @@ fn names(folder: &Path) -> io::Result<Vec<PathBuf>> {
     fs::read_dir(folder)?.map(|entry| entry.map(|entry| entry.path())).collect()
 }
 
+fn folder_size(folder: &Path) -> io::Result<u64> {
+    fs::read_dir(folder)?.map(|entry| Ok(entry?.metadata()?.len())).sum()
+}
+
 fn sync_folder(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
@@ -146,8 +171,8 @@ impl BlobStore for FolderBlobStore {
     async fn put(&self, holder: &str, content: Bytes, media: &str) -> Result<BlobRef> {
         let blob = BlobRef::of(&content, media);
         let holder = self.holder(holder);
-        let _changing = self.lock();
-        self.keep(&holder, &blob.hash, &content).map_err(|error| Error::io(&self.root, error))?;
+        let kept = self.keep(&holder, &blob.hash, &content, &mut self.lock());
+        kept.map_err(|error| Error::io(&self.root, error))?;
         Ok(blob)
     }
 
@@ -170,7 +195,6 @@ impl BlobStore for FolderBlobStore {
 
     async fn release(&self, holder: &str) -> Result<()> {
         let holder = self.holder(holder);
-        let _changing = self.lock();
-        self.let_go(&holder).map_err(|error| Error::io(&holder, error))
+        self.let_go(&holder, &mut self.lock()).map_err(|error| Error::io(&holder, error))
     }
 }

@@ -6,7 +6,10 @@ use std::{
     path::PathBuf,
 };
 
-use super::disk::{Disk, DiskFile, disk_error, in_use};
+use super::{
+    disk::{Disk, DiskFile, disk_error, in_use},
+    segment,
+};
 use crate::Result;
 
 /// A folder of the file system that is read and left as it is. No process can write a log in it meanwhile.
@@ -35,6 +38,17 @@ impl ReadOnlyFolder {
             Err(TryLockError::WouldBlock) => Err(in_use(&path)),
             Err(TryLockError::Error(error)) => Err(wrong(error)),
         }
+    }
+
+    /// The last segment, if it has no valid header. Opening the log drops such a file if it has no valid record either,
+    /// because a crash leaves one behind. So does damage that wipes the whole file.
+    #[must_use]
+    pub fn segment_without_header(&self) -> Option<PathBuf> {
+        let first = self.list().ok()?.iter().filter_map(|name| segment::first_of(name)).max()?;
+        let file = Disk::open(self, &segment::name(first)).ok()?;
+        let has_header = file.size().ok()? >= segment::START as u64
+            && segment::read_header(&file.read(0, segment::START).ok()?).ok()?.is_some();
+        (!has_header).then(|| self.path.join(segment::name(first)))
     }
 }
 

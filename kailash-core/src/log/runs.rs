@@ -9,14 +9,17 @@
 use std::{
     collections::BTreeMap,
     ops::Bound,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use async_trait::async_trait;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures_channel::oneshot;
 
-use super::{Disk, LogSettings, SegmentLog, segment::lost};
+use super::{Disk, LogSettings, SegmentLog, record, segment::lost};
 use crate::{
     Error, ErrorKind, Result, RunId,
     exec::{Entry, RunLog, check_record},
@@ -34,6 +37,7 @@ pub struct SegmentRunLog {
     log: SegmentLog,
     index: Arc<Mutex<Index>>,
     segment_bytes: u64,
+    is_compacting: AtomicBool,
 }
 
 #[derive(Default)]
@@ -41,6 +45,8 @@ struct Index {
     runs: BTreeMap<RunId, Journal>,
     /// The bytes of all records that are not forgotten.
     live: u64,
+    /// How many records those are.
+    records: u64,
 }
 
 #[derive(Default)]
@@ -79,12 +85,20 @@ impl Index {
         if journal.places[at] == UNKNOWN {
             journal.bytes += size;
             self.live += size;
+            self.records += 1;
         }
         journal.places[at] = place;
     }
 
     fn forget(&mut self, run: RunId) {
-        self.live -= self.runs.remove(&run).map_or(0, |journal| journal.bytes);
+        let Some(journal) = self.runs.remove(&run) else { return };
+        self.live -= journal.bytes;
+        self.records -= journal.places.iter().filter(|place| **place != UNKNOWN).count() as u64;
+    }
+
+    /// The live bytes with the headers of their records.
+    fn live_on_disk(&self) -> u64 {
+        self.live + self.records * record::HEADER as u64
     }
 
     fn set(&mut self, run: RunId, state: State) {
@@ -119,7 +133,12 @@ impl SegmentRunLog {
         if let Some((run, _)) = lacking {
             return Err(lost(format!("run {run} lacks a record")));
         }
-        Ok(Self { log, index: Arc::new(Mutex::new(index)), segment_bytes })
+        Ok(Self {
+            log,
+            index: Arc::new(Mutex::new(index)),
+            segment_bytes,
+            is_compacting: AtomicBool::new(false),
+        })
     }
 
     /// Why the log takes nothing more until it is opened again.
@@ -132,6 +151,27 @@ impl SegmentRunLog {
     #[must_use]
     pub fn size(&self) -> (u64, u64) {
         (self.log.segments().iter().map(|(_, bytes)| bytes).sum(), lock(&self.index).live)
+    }
+
+    /// The bytes on disk of the runs that are not forgotten, with the headers of their records.
+    #[must_use]
+    pub fn live_bytes(&self) -> u64 {
+        lock(&self.index).live_on_disk()
+    }
+
+    /// The share of `run` in [`SegmentRunLog::live_bytes`].
+    #[must_use]
+    pub fn bytes_of(&self, run: RunId) -> u64 {
+        let bytes = |journal: &Journal| journal.bytes + (journal.places.len() * record::HEADER) as u64;
+        lock(&self.index).runs.get(&run).map_or(0, bytes)
+    }
+
+    /// Frees the space of forgotten runs until the log has `bytes` at most, or almost all of it is live.
+    ///
+    /// # Errors
+    /// Failing storage.
+    pub async fn shrink_to(&self, bytes: u64) -> Result<()> {
+        self.compact(|index| bytes.max(index.live_on_disk() / 8 * 9 + self.segment_bytes)).await
     }
 
     /// Puts records behind what waits to be written; `then` changes the index when they are durable, or failed.
@@ -151,12 +191,19 @@ impl SegmentRunLog {
         Ok(receiver)
     }
 
-    /// Frees what is dead, once that is most of the log: moves what lives in the oldest segment to the end.
-    async fn compact(&self) -> Result<()> {
+    /// Frees the oldest segments while the log is longer than `allowed`; their live records move to the end.
+    async fn compact(&self, allowed: impl Fn(&Index) -> u64) -> Result<()> {
+        // Two at a time would each copy the same records.
+        if self.is_compacting.swap(true, Ordering::Acquire) {
+            return Ok(());
+        }
+        let _compacting = ClearOnDrop(&self.is_compacting);
+        let end = self.log.next();
         loop {
             let segments = self.log.segments();
             let total: u64 = segments.iter().map(|(_, bytes)| bytes).sum();
-            let worth = total > 2 * lock(&self.index).live + 4 * self.segment_bytes;
+            // One pass at most: behind `end` are the copies.
+            let worth = self.log.first() < end && total > allowed(&lock(&self.index));
             let (true, Some((first, _)), Some((second, _))) = (worth, segments.first(), segments.get(1))
             else {
                 return Ok(());
@@ -202,6 +249,14 @@ impl SegmentRunLog {
             }
         });
         moved.map(Relocation::Moving)
+    }
+}
+
+struct ClearOnDrop<'f>(&'f AtomicBool);
+
+impl Drop for ClearOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(false, Ordering::Release);
     }
 }
 
@@ -297,7 +352,7 @@ impl RunLog for SegmentRunLog {
             forgotten
         };
         forgotten.await.map_err(|_| gone())??;
-        self.compact().await
+        self.compact(|index| 2 * index.live + 4 * self.segment_bytes).await
     }
 }
 

@@ -39,7 +39,8 @@ Examples:
 Connections say how items travel: `stream: durable` (every item, kept on disk until it was processed), `true` (every
 item), `balanced` (the newest ones), `realtime` (the newest one).
 
-Ctrl-C stops the sources; what is on its way arrives, or waits on disk for the next start. A second Ctrl-C exits at once.
+Ctrl-C, SIGTERM or SIGHUP stops the sources; what is on its way arrives, or waits on disk for the next start. A second
+Ctrl-C exits at once.
 Exit status: 0 ended or stopped, 1 failed, 2 refused: nothing was begun.";
 
 /// Run a flow until its sources end or it is stopped

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use kailash_core::{
     Workflow,
     exec::Priority,
@@ -76,7 +76,9 @@ pub(in crate::cli) fn out(
             }));
         }
     };
-    let control = handle.control();
+    let (control, on_hang_up) = (handle.control(), handle.control());
+    // A lost terminal does not mean that the run is unwanted: one with a journal can be resumed.
+    signals.hang_up_with(move || on_hang_up.wind_down().unwrap_or_else(|_| on_hang_up.cancel()));
     signals.cancel_with(move || control.cancel());
     if !how.quiet && !how.events {
         warn(workflow)?;
@@ -94,7 +96,9 @@ pub(in crate::cli) fn out(
     let (printed, code) = match (outcome, how.json) {
         (Err(RunError::Refused(issues)), _) => return Ok(Err(Refusal::in_source(source, issues))),
         (Err(RunError::Lost { error, .. }), _) => return Err(error.into()),
-        (Err(suspended @ RunError::Suspended { .. }), _) => return Err(suspended.into()),
+        (Err(RunError::Suspended { run, .. }), _) => {
+            bail!("run {run} is suspended: `kailash resume` continues it")
+        }
         (Ok((results, id)), true) => (
             answer::completed(id, &results, took).and_then(|lost| told_of_lost(lost, quiet)),
             ExitCode::SUCCESS,

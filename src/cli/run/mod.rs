@@ -52,7 +52,8 @@ Parameters: --param goes before --params, which goes before the document's own `
 --json prints one object: run_id, status (completed, failed, cancelled, refused), results by node and output,
 errors (node, kind, code, message, retry), skipped, duration_ms. Numbers that JSON does not know (NaN) become null.
 
-Ctrl-C cancels the run: what is done is printed. A second Ctrl-C exits at once.
+Ctrl-C cancels the run: what is done is printed. A second Ctrl-C exits at once. SIGHUP cancels it too, but suspends a
+run that has a journal.
 Exit status: 0 completed, 1 failed or cancelled, 2 refused: nothing was begun.";
 
 /// Run a workflow

@@ -24,12 +24,14 @@ pub use self::{
     entry::{AuditEntry, Series},
     files::read,
 };
-use super::config::AuditSection;
+use super::config::{AuditSection, Config};
 
 /// How long entries are collected for one write.
 const FLUSH_DELAY: Duration = Duration::from_millis(100);
 /// The most bytes of a series that wait for a slow disk.
 const MAX_BUFFER_BYTES: usize = 8 << 20;
+/// The least size of a file that follows from `journal.max_bytes`.
+const MIN_FILE_BYTES: u64 = 16 << 10;
 
 /// A handle to the audit log of a data folder.
 #[derive(Clone)]
@@ -38,6 +40,8 @@ pub struct AuditLog(Arc<Inner>);
 struct Inner {
     data: PathBuf,
     section: AuditSection,
+    /// The size at which the file of the activity is rotated.
+    activity_file_bytes: u64,
     changes: SeriesWriter,
     activity: SeriesWriter,
     has_entries: Notify,
@@ -56,10 +60,18 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl AuditLog {
-    pub(super) fn new(data: &Path, section: &AuditSection) -> Self {
+    pub(super) fn new(config: &Config) -> Self {
+        let (data, section) = (&config.host.data, &config.audit);
+        // Two series of two files each.
+        let mut activity_file_bytes = section.max_bytes / 4;
+        if section.max_bytes == AuditSection::default().max_bytes {
+            // The activity has a line for each run, so a small limit on the history of runs applies to it too.
+            activity_file_bytes = (config.journal.max_bytes / 8).clamp(MIN_FILE_BYTES, activity_file_bytes);
+        }
         Self(Arc::new(Inner {
-            data: data.to_owned(),
+            data: data.clone(),
             section: section.clone(),
+            activity_file_bytes,
             changes: SeriesWriter::default(),
             activity: SeriesWriter::default(),
             has_entries: Notify::new(),
@@ -137,8 +149,11 @@ impl AuditLog {
         if lines.is_empty() {
             return;
         }
-        // Two series of two files each.
-        let written = files::append(&self.0.data, series, &lines, self.0.section.max_bytes / 4);
+        let max_bytes = match series {
+            Series::Changes => self.0.section.max_bytes / 4,
+            Series::Activity => self.0.activity_file_bytes,
+        };
+        let written = files::append(&self.0.data, series, &lines, max_bytes);
         if let Err(error) = &written {
             self.0.lost.inc_by(lines.split_inclusive(|byte| *byte == b'\n').count() as u64);
             if !*is_failing {

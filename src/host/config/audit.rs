@@ -10,6 +10,7 @@ pub struct AuditSection {
     /// Whether the host writes it.
     pub enabled: bool,
     /// The most bytes of its files: half for changes, half for runs and other activity. The oldest entries are deleted.
+    /// At the default, the activity also takes no more than a quarter of `journal.max_bytes`.
     pub max_bytes: u64,
 }
 

@@ -16,23 +16,27 @@ impl Endpoint {
         &self.0
     }
 
-    /// The URL that spans are posted to.
+    /// The URL that spans are posted to: `/v1/traces` below this one, unless its path ends in `/traces`.
     #[must_use]
     pub fn traces(&self) -> String {
-        let base = self.0.trim_end_matches('/');
-        let (_, place) = base.split_once("://").unwrap_or_default();
-        if place.contains('/') { self.0.clone() } else { format!("{base}/v1/traces") }
+        match self.without_traces() {
+            Some(_) => self.0.clone(),
+            None => format!("{}/v1/traces", self.0.trim_end_matches('/')),
+        }
     }
 
-    /// The URL that metrics are posted to: beside that of spans if it ends in `/traces`, else below it.
+    /// The URL that metrics are posted to: beside that of spans.
     #[must_use]
     pub fn metrics(&self) -> String {
-        let traces = self.traces();
-        let base = traces.trim_end_matches('/');
-        match base.strip_suffix("/traces") {
+        match self.without_traces() {
             Some(base) => format!("{base}/metrics"),
-            None => format!("{base}/v1/metrics"),
+            None => format!("{}/v1/metrics", self.0.trim_end_matches('/')),
         }
+    }
+
+    fn without_traces(&self) -> Option<&str> {
+        // `http://traces` names a host.
+        self.0.trim_end_matches('/').strip_suffix("/traces").filter(|base| !base.ends_with(":/"))
     }
 }
 
@@ -79,7 +83,7 @@ mod tests {
     use crate::host::config::Layers;
 
     #[test]
-    fn an_endpoint_without_a_path_is_asked_at_the_usual_one() {
+    fn the_path_of_each_signal_is_added_to_a_base_address() {
         let asked = |text: &str| {
             let endpoint = text.parse::<Endpoint>().unwrap();
             (endpoint.traces(), endpoint.metrics())
@@ -88,7 +92,9 @@ mod tests {
             ("http://c:4318", "http://c:4318/v1/traces", "http://c:4318/v1/metrics"),
             ("http://c:4318/", "http://c:4318/v1/traces", "http://c:4318/v1/metrics"),
             ("https://c/otlp/v1/traces", "https://c/otlp/v1/traces", "https://c/otlp/v1/metrics"),
-            ("https://c/otlp", "https://c/otlp", "https://c/otlp/v1/metrics"),
+            ("https://c/otlp", "https://c/otlp/v1/traces", "https://c/otlp/v1/metrics"),
+            ("https://c/otlp/", "https://c/otlp/v1/traces", "https://c/otlp/v1/metrics"),
+            ("http://traces", "http://traces/v1/traces", "http://traces/v1/metrics"),
         ] {
             assert_eq!(asked(text), (traces.to_owned(), metrics.to_owned()), "{text}");
         }

@@ -6,7 +6,7 @@ use kailash_core::{Error, Result};
 use serde::Deserialize;
 use toml::{Table, Value};
 
-use super::Config;
+use super::{Config, telemetry::standard_endpoint};
 
 /// What variables of the environment that belong to the config begin with; sections and keys are joined by `__`.
 const PREFIX: &str = "KAILASH_";
@@ -59,11 +59,21 @@ impl Layers {
         Ok(self)
     }
 
-    /// Adds variables like `KAILASH_HTTP__LISTEN`; others are not looked at.
+    /// Adds variables like `KAILASH_HTTP__LISTEN`. `OTEL_EXPORTER_OTLP_ENDPOINT` goes below all layers; others are not looked at.
     ///
     /// # Errors
     /// Keys that do not exist and values of a wrong kind, with the variable.
     pub fn variables(mut self, variables: impl IntoIterator<Item = (String, String)>) -> Result<Self> {
+        let variables: Vec<_> = variables.into_iter().collect();
+        if let Some(endpoint) = standard_endpoint(&variables) {
+            let layers = std::mem::take(&mut self.0);
+            self.add(
+                &["telemetry", "otlp_endpoint"].map(str::to_owned),
+                endpoint.as_str(),
+                "OTEL_EXPORTER_OTLP_ENDPOINT",
+            )?;
+            lay(&mut self.0, layers);
+        }
         for (name, value) in variables {
             let Some(key) = name.strip_prefix(PREFIX).filter(|key| key.contains("__")) else { continue };
             let path: Vec<String> = key.split("__").map(str::to_lowercase).collect();

@@ -132,8 +132,10 @@ pub struct JournalSection {
     pub keep_days: u32,
     /// How many runs are kept.
     pub keep_runs: usize,
-    /// How many bytes the journal may take before runs that ended are forgotten, the oldest first.
+    /// How many bytes the journal may take on disk, large values included. Runs that ended are forgotten, the oldest first.
     pub max_bytes: u64,
+    /// Whether the host salvages a damaged journal at its start. Otherwise it refuses to start.
+    pub salvage: bool,
 }
 
 /// Where the journals of runs are kept.
@@ -264,6 +266,7 @@ impl Default for JournalSection {
             keep_days: 30,
             keep_runs: 100_000,
             max_bytes: 4 << 30,
+            salvage: true,
         }
     }
 }

@@ -18,6 +18,7 @@ mod watch;
 
 use std::{
     collections::BTreeMap,
+    path::Path,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -42,6 +43,7 @@ pub use self::{
 use super::{
     caller_params::{self, InputRights},
     config::{Config, DistributedSection},
+    unusable::UnusableFiles,
     workflows::{Version, Workflows},
 };
 
@@ -82,24 +84,27 @@ struct Inner {
 
 impl Flows {
     /// The flows of a host, those that should run started. Blocks.
-    ///
-    /// # Errors
-    /// A folder that cannot be read.
-    pub(super) fn open(workflows: Workflows, services: Services, config: &Config) -> Result<Self> {
+    pub(super) fn open(
+        workflows: Workflows,
+        services: Services,
+        config: &Config,
+        unusable: &UnusableFiles,
+    ) -> Self {
         let (flows, changing) = (Mutex::default(), tokio::sync::Mutex::default());
-        let store = Arc::new(Store::open(config.host.data.join("flows"))?);
+        let store = Arc::new(Store::new(&config.host.data));
         let (command, folder) = (config.flows.part.clone().into(), config.host.folder.clone());
         let policy = kailash_nodes::policy::NodePolicy::of(&services);
         let (redis, parts) = (config.distributed.clone(), Parts { command, folder, policy });
         let this = Self(Arc::new(Inner { workflows, services, store, redis, parts, flows, changing }));
-        for (name, order) in this.0.store.all()? {
+        for (name, order) in this.0.store.all(unusable) {
             let version = this.version(&name, Some(order.version));
             let begun = version.and_then(|version| this.begin(&name, &order, &version));
             if let Err(error) = begun {
+                unusable.report(&this.0.store.file(&name), "the flow cannot start", error.clone());
                 this.lock().insert(name.clone(), Attended::lost(name, order, &error));
             }
         }
-        Ok(this)
+        this
     }
 
     /// Keeps the newest version of workflow `name` running, or version `number`, as `wanted`. One that runs already goes on as that says,
@@ -346,6 +351,16 @@ impl Flows {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Text, Arc<Attended>>> {
         self.0.flows.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The version of workflow `name` that is deployed as a flow in the data folder, running or not. Blocks.
+pub(super) fn deployed_version(data: &Path, name: &str) -> Option<u32> {
+    Store::new(data).order(name).ok().map(|order| order.version)
+}
+
+/// Reports the flows in the data folder that cannot be read. Blocks.
+pub(super) fn check(data: &Path, unusable: &UnusableFiles) {
+    Store::new(data).read_all(unusable);
 }
 
 /// A workflow that is sound, but not as a flow with these parameters.

@@ -1,12 +1,15 @@
 //! Flows on disk: `NAME/flow.json` says what should run, `NAME/links/` is what its durable links hold.
 
-use std::{fs, io, path::PathBuf};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
 
 use kailash_core::{Error, Map, Result, Text};
 use serde::{Deserialize, Serialize};
 
 use super::peers::Elsewhere;
-use crate::host::whole_file;
+use crate::host::{unusable::UnusableFiles, whole_file};
 
 /// What becomes of a flow when the host starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,30 +69,38 @@ impl Order {
 pub(super) struct Store(PathBuf);
 
 impl Store {
-    pub(super) fn open(folder: PathBuf) -> Result<Self> {
-        fs::create_dir_all(&folder).map_err(|error| Error::io(&folder, error))?;
-        Ok(Self(folder))
+    /// The flows in the data folder of a host.
+    pub(super) fn new(data: &Path) -> Self {
+        Self(data.join("flows"))
     }
 
-    /// Every flow. What cannot be read is left out and logged.
-    pub(super) fn all(&self) -> Result<Vec<(Text, Order)>> {
+    /// Every flow that can be read.
+    pub(super) fn all(&self, unusable: &UnusableFiles) -> Vec<(Text, Order)> {
+        let all = self.read_all(unusable);
+        for (name, _) in all.iter().filter(|(_, order)| order.wanted == Wanted::Ended && !order.is_shared()) {
+            self.forget(name).unwrap_or_else(|error| tracing::warn!(flow = %name, %error, "not forgotten"));
+        }
+        all
+    }
+
+    /// [`Store::all`] that changes nothing.
+    pub(super) fn read_all(&self, unusable: &UnusableFiles) -> Vec<(Text, Order)> {
+        let entries = fs::read_dir(&self.0).map_err(|error| {
+            if error.kind() != io::ErrorKind::NotFound {
+                unusable.report(&self.0, "the flows in it are left out", Error::io(&self.0, error));
+            }
+        });
+        let folders = entries.into_iter().flatten().flatten().filter(|entry| !entry.path().is_file());
         let mut all = Vec::new();
-        for entry in fs::read_dir(&self.0).map_err(|error| Error::io(&self.0, error))? {
-            let entry = entry.map_err(|error| Error::io(&self.0, error))?;
-            let Ok(name) = entry.file_name().into_string() else { continue };
+        for name in folders.filter_map(|entry| entry.file_name().into_string().ok()) {
             match self.order(&name) {
-                Ok(order) => {
-                    if order.wanted == Wanted::Ended && !order.is_shared() {
-                        let forgotten = self.forget(&name);
-                        forgotten
-                            .unwrap_or_else(|error| tracing::warn!(flow = name, %error, "not forgotten"));
-                    }
-                    all.push((name.into(), order));
+                Ok(order) => all.push((name.into(), order)),
+                Err(error) => {
+                    unusable.report(&self.file(&name), "the flow is left out; its links stay", error);
                 }
-                Err(error) => tracing::warn!(flow = name, %error, "left out"),
             }
         }
-        Ok(all)
+        all
     }
 
     pub(super) fn order(&self, name: &str) -> Result<Order> {
@@ -134,7 +145,7 @@ impl Store {
         self.0.join(name).join("links")
     }
 
-    fn file(&self, name: &str) -> PathBuf {
+    pub(super) fn file(&self, name: &str) -> PathBuf {
         self.0.join(name).join("flow.json")
     }
 }

@@ -1,6 +1,7 @@
 //! API keys: who may do what. Only hashes are kept.
 
 mod file;
+mod hash;
 mod loopback;
 mod restrictions;
 mod scope;
@@ -28,9 +29,6 @@ use super::files::random_hex;
 /// What every key begins with.
 const PREFIX: &str = "kls_";
 
-/// How many tokens are remembered as good: hashing one anew takes tens of milliseconds.
-const REMEMBERED: usize = 1024;
-
 /// A key as it is kept.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -46,7 +44,7 @@ pub struct Key {
     /// What narrows it beyond its scopes.
     #[serde(skip)]
     pub restrictions: Restrictions,
-    /// Argon2id of the secret, in PHC form.
+    /// The hash of the secret.
     hash: String,
 }
 
@@ -75,13 +73,24 @@ struct Inner {
 
 #[derive(Default)]
 struct State {
-    keys: Vec<Arc<Key>>,
-    /// The revision of the file that `keys` come from.
+    stored: file::Stored,
+    /// The revision of the files that `stored` comes from.
     revision: Option<file::Revision>,
     /// When the revision was last compared with that of the file.
     checked: Option<Instant>,
-    /// BLAKE3 of tokens that were found good, with their keys.
-    good: HashMap<[u8; 32], usize>,
+    /// By id, the keys whose secret has a known digest. Those with an Argon2 hash are added when they are first used.
+    digests: HashMap<String, (blake3::Hash, Arc<Key>)>,
+}
+
+impl State {
+    fn new(stored: file::Stored, revision: Option<file::Revision>) -> Self {
+        let entry = |key: &Arc<Key>| Some((key.id.clone(), (hash::stored_digest(key)?, Arc::clone(key))));
+        Self { digests: stored.keys.iter().filter_map(entry).collect(), stored, revision, checked: None }
+    }
+
+    fn argon2_key(&self, id: &str) -> Option<&Arc<Key>> {
+        self.stored.keys.iter().find(|key| key.id == id && hash::is_argon2(key))
+    }
 }
 
 impl Keys {
@@ -90,10 +99,21 @@ impl Keys {
     /// # Errors
     /// A file that cannot be read.
     pub fn open(data: &Path) -> Result<Self> {
+        let keys = Self::open_unchecked(data);
+        keys.file_error().map_or(Ok(keys), Err)
+    }
+
+    /// [`Keys::open`] for a host, which starts although a file cannot be read. The keys that depend on that file are rejected
+    /// until it is repaired. Blocks.
+    #[must_use]
+    pub fn open_unchecked(data: &Path) -> Self {
         let (path, is_legacy_folder) = (data.join("keys.json"), loopback::is_legacy_folder(data));
-        let keys = Self(Arc::new(Inner { path, is_legacy_folder, state: Mutex::default() }));
-        drop(keys.fresh()?);
-        Ok(keys)
+        Self(Arc::new(Inner { path, is_legacy_folder, state: Mutex::default() }))
+    }
+
+    /// Why the keys or their restrictions cannot be read now.
+    pub(super) fn file_error(&self) -> Option<Error> {
+        self.fresh().map_or_else(Some, |state| state.stored.restrictions_error.clone())
     }
 
     /// The data folder that they are kept in.
@@ -107,7 +127,9 @@ impl Keys {
     /// # Errors
     /// A file that cannot be read.
     pub fn list(&self) -> Result<Vec<Key>> {
-        Ok(self.fresh()?.keys.iter().map(|key| Key::clone(key)).collect())
+        let stored = &self.fresh()?.stored;
+        stored.restrictions_error.clone().map_or(Ok(()), Err)?;
+        Ok(stored.keys.iter().map(|key| Key::clone(key)).collect())
     }
 
     /// Makes a key. The token is returned this once and kept nowhere. Blocks.
@@ -135,7 +157,7 @@ impl Keys {
         restrictions.check(&scopes, created)?;
         let (id, secret) = (random_hex::<8>()?, random_hex::<32>()?);
         let key = Key {
-            hash: file::hash(&secret, &restrictions)?,
+            hash: hash::encode(&secret, &restrictions),
             id,
             name: name.to_owned(),
             scopes,
@@ -144,12 +166,10 @@ impl Keys {
         };
         let token = format!("{PREFIX}{}_{secret}", key.id);
         prepare_folder(self.folder())?;
-        let _alone = file::lock(&self.0.path)?;
-        let mut state = self.fresh()?;
-        let mut keys = state.keys.clone();
-        keys.push(Arc::new(key.clone()));
-        file::write(&self.0.path, &keys)?;
-        *state = State { keys, revision: file::revision(&self.0.path)?, ..State::default() };
+        self.change(|keys| {
+            keys.push(Arc::new(key.clone()));
+            Ok(())
+        })?;
         Ok((key, token))
     }
 
@@ -158,28 +178,29 @@ impl Keys {
     /// # Errors
     /// Kind `Missing`, code `key.unknown`; kind `Conflict`, code `key.ambiguous`, if several have the name.
     pub fn revoke(&self, name: &str) -> Result<Key> {
-        let _alone = file::lock(&self.0.path)?;
-        let mut state = self.fresh()?;
-        let found: Vec<usize> = (0..state.keys.len())
-            .filter(|at| state.keys[*at].id == name || state.keys[*at].name == name)
-            .collect();
-        let at = match found.as_slice() {
-            [one] => *one,
-            [] => return Err(Error::missing("key.unknown", format!("there is no key `{name}`"))),
-            _ => {
-                let error = Error::new(
-                    ErrorKind::Conflict,
-                    "key.ambiguous",
-                    format!("several keys are called `{name}`"),
-                );
-                return Err(error.with_hint("give the id"));
+        self.change(|keys| {
+            let found: Vec<usize> =
+                (0..keys.len()).filter(|at| keys[*at].id == name || keys[*at].name == name).collect();
+            match found.as_slice() {
+                [one] => Ok(Arc::unwrap_or_clone(keys.remove(*one))),
+                [] => Err(Error::missing("key.unknown", format!("there is no key `{name}`"))),
+                _ => {
+                    let message = format!("several keys are called `{name}`");
+                    Err(Error::new(ErrorKind::Conflict, "key.ambiguous", message).with_hint("give the id"))
+                }
             }
-        };
-        let mut keys = state.keys.clone();
-        let gone = keys.remove(at);
-        file::write(&self.0.path, &keys)?;
-        *state = State { keys, revision: file::revision(&self.0.path)?, ..State::default() };
-        Ok(Arc::unwrap_or_clone(gone))
+        })
+    }
+
+    /// Changes the keys as the file has them, under its lock. Requests are answered meanwhile. Blocks.
+    fn change<T>(&self, change: impl FnOnce(&mut Vec<Arc<Key>>) -> Result<T>) -> Result<T> {
+        let _alone = file::lock(&self.0.path)?;
+        let before = file::read(&self.0.path)?;
+        let mut keys = before.keys.clone();
+        let changed = change(&mut keys)?;
+        file::write(&self.0.path, &before, &keys)?;
+        *self.0.state.lock().unwrap_or_else(PoisonError::into_inner) = State::default();
+        Ok(changed)
     }
 
     /// Whether there is any key.
@@ -187,7 +208,7 @@ impl Keys {
     /// # Errors
     /// A file that cannot be read.
     pub fn any(&self) -> Result<bool> {
-        Ok(!self.fresh()?.keys.is_empty())
+        Ok(!self.fresh()?.stored.keys.is_empty())
     }
 
     /// Whether a key was ever made here. Revoking the last one does not undo that, or it would open the host.
@@ -207,46 +228,70 @@ impl Keys {
     /// Whether `key` is neither revoked nor expired.
     pub(crate) fn is_valid(&self, key: &Key) -> bool {
         key.check_expiry().is_ok()
-            && self.fresh().is_ok_and(|state| state.keys.iter().any(|known| known.id == key.id))
+            && self
+                .fresh()
+                .is_ok_and(|state| state.digests.contains_key(&key.id) || state.argon2_key(&key.id).is_some())
     }
 
-    /// The key of `token`, if it was checked before. Quick.
+    /// The key of `token`, unless the token is wrong or needs the slow first check of a key of release 0.1.0. Quick.
     ///
     /// # Errors
     /// A file that cannot be read; kind `Denied`, code `key.expired`.
     pub fn remembered(&self, token: &str) -> Result<Option<Key>> {
-        Ok(self.remembered_shared(token)?.map(Arc::unwrap_or_clone))
+        match self.check_quickly(token) {
+            Err(error) if error.code() == "key.wrong" => Ok(None),
+            checked => Ok(checked?.map(Arc::unwrap_or_clone)),
+        }
     }
 
-    /// [`Keys::remembered`] without a copy.
-    pub(crate) fn remembered_shared(&self, token: &str) -> Result<Option<Arc<Key>>> {
-        let state = self.fresh()?;
-        let at = state.good.get(blake3::hash(token.as_bytes()).as_bytes());
-        at.and_then(|at| state.keys.get(*at))
-            .map(|key| key.check_expiry().map(|()| Arc::clone(key)))
-            .transpose()
+    /// [`Keys::check`], or none if that would need Argon2.
+    pub(crate) fn check_quickly(&self, token: &str) -> Result<Option<Arc<Key>>> {
+        let (id, secret) = split(token)?;
+        let digest = hash::digest(secret);
+        let state = self.fresh().map_err(unreadable)?;
+        match state.digests.get(id) {
+            Some((known, key)) if *known == digest => key.check_expiry().map(|()| Some(Arc::clone(key))),
+            None if state.argon2_key(id).is_some() => Ok(None),
+            _ => Err(wrong()),
+        }
     }
 
-    /// Checks `token` and returns its key. Takes tens of milliseconds of a core.
+    /// Checks `token` and returns its key. The first check of a key of release 0.1.0 blocks for tens of milliseconds, and
+    /// replaces its Argon2 hash.
     ///
     /// # Errors
-    /// Kind `Denied`, code `key.wrong` or `key.expired`.
+    /// Kind `Denied`, code `key.wrong` or `key.expired`; kind `Unavailable`, code `key.file`.
     pub fn check(&self, token: &str) -> Result<Key> {
-        let wrong = || Error::new(ErrorKind::Denied, "key.wrong", "the API key is not known here");
-        let parts = token.strip_prefix(PREFIX).and_then(|rest| rest.split_once('_'));
-        let (id, secret) = parts.ok_or_else(wrong)?;
-        let candidate = self.fresh()?.keys.iter().find(|key| key.id == id).cloned().ok_or_else(wrong)?;
-        if !file::verify(secret, &candidate) {
-            return Err(wrong());
+        let (id, secret) = split(token)?;
+        let old = {
+            let state = self.fresh().map_err(unreadable)?;
+            state.argon2_key(id).filter(|_| !state.digests.contains_key(id)).cloned()
+        };
+        if let Some(old) = old.filter(|old| hash::verify_argon2(secret, old)) {
+            self.upgrade(&old, secret)?;
         }
-        let mut state = self.fresh()?;
-        let at = state.keys.iter().position(|key| key.id == candidate.id).ok_or_else(wrong)?;
-        if state.good.len() >= REMEMBERED {
-            state.good.clear();
+        // The key may have been revoked meanwhile.
+        self.check_quickly(token)?.map(Arc::unwrap_or_clone).ok_or_else(wrong)
+    }
+
+    /// Replaces the Argon2 hash of `old`, if the file still has that key; in memory alone if the file cannot be written.
+    fn upgrade(&self, old: &Key, secret: &str) -> Result<()> {
+        let is_same = |key: &Key| key.id == old.id && key.hash == old.hash && hash::is_argon2(key);
+        let stored = self.change(|keys| {
+            for key in keys.iter_mut().filter(|key| is_same(key)) {
+                let key = Arc::make_mut(key);
+                key.hash = hash::encode(secret, &key.restrictions);
+            }
+            Ok(())
+        });
+        if let Err(error) = stored {
+            tracing::warn!(key = old.id, %error, "cannot store the new hash of an API key");
+            let mut state = self.fresh().map_err(unreadable)?;
+            if let Some(key) = state.argon2_key(&old.id).filter(|key| is_same(key)).cloned() {
+                state.digests.insert(key.id.clone(), (hash::digest(secret), key));
+            }
         }
-        state.good.insert(*blake3::hash(token.as_bytes()).as_bytes(), at);
-        candidate.check_expiry()?;
-        Ok(Arc::unwrap_or_clone(candidate))
+        Ok(())
     }
 
     /// The keys as the file has them now.
@@ -258,9 +303,28 @@ impl Keys {
         }
         let revision = file::revision(&self.0.path)?;
         if revision != state.revision {
-            *state = State { keys: file::read(&self.0.path)?, revision, ..State::default() };
+            *state = State::new(file::read(&self.0.path)?, revision);
         }
         state.checked = Some(now);
         Ok(state)
     }
 }
+
+/// The id and the secret in a token.
+fn split(token: &str) -> Result<(&str, &str)> {
+    token.strip_prefix(PREFIX).and_then(|rest| rest.split_once('_')).ok_or_else(wrong)
+}
+
+fn wrong() -> Error {
+    Error::new(ErrorKind::Denied, "key.wrong", "the API key is not known here")
+}
+
+/// The message names no file, because the caller is not authenticated.
+fn unreadable(cause: Error) -> Error {
+    Error::new(ErrorKind::Unavailable, "key.file", "the host cannot read its API keys")
+        .with_hint("`kailash keys list` on the host shows the reason")
+        .with_source(cause)
+}
+
+#[cfg(test)]
+mod tests;

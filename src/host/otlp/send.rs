@@ -9,7 +9,9 @@ use kailash_core::{
     exec::{Clock, SystemClock},
 };
 use opentelemetry::KeyValue;
-use opentelemetry_otlp::{OTEL_EXPORTER_OTLP_HEADERS, OTEL_EXPORTER_OTLP_METRICS_HEADERS};
+use opentelemetry_otlp::{
+    OTEL_EXPORTER_OTLP_HEADERS, OTEL_EXPORTER_OTLP_METRICS_ENDPOINT, OTEL_EXPORTER_OTLP_METRICS_HEADERS,
+};
 use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceResponse;
 use opentelemetry_sdk::Resource;
 use percent_encoding::percent_decode_str;
@@ -27,7 +29,8 @@ use crate::host::{
     client::{cause, client},
     config::TelemetrySection,
     supervise::{Policy, Supervisor},
-    trace::resource,
+    trace::{resource, signal_url},
+    unusable::UnusableFiles,
 };
 
 /// The standard variable that says whither metrics go; `none` for nowhere.
@@ -61,18 +64,28 @@ pub(in crate::host) fn begin(
     id: &str,
     metrics: &Metrics,
     supervisor: &mut Supervisor,
+    unusable: &UnusableFiles,
 ) -> Result<()> {
     let Some(endpoint) = &section.otlp_endpoint else { return Ok(()) };
     // Some collectors take spans alone.
     if env::var(EXPORTER).is_ok_and(|exporter| exporter == "none") {
         return Ok(());
     }
-    let url = endpoint.metrics().parse::<Url>().map_err(|error| {
+    let url = signal_url(OTEL_EXPORTER_OTLP_METRICS_ENDPOINT).unwrap_or_else(|| endpoint.metrics());
+    let url = url.parse::<Url>().map_err(|error| {
         Error::invalid("config.otlp", format!("that is no URL: {error}")).at("telemetry.otlp_endpoint")
     })?;
     let told = env::var(OTEL_EXPORTER_OTLP_METRICS_HEADERS).or_else(|_| env::var(OTEL_EXPORTER_OTLP_HEADERS));
+    let ca_file = section.otlp_ca_file.as_deref();
+    let client = match (client(&url, ca_file), ca_file) {
+        (Err(error), Some(file)) => {
+            unusable.report(file, "neither spans nor metrics are sent", error);
+            return Ok(());
+        }
+        (client, _) => client?,
+    };
     let sender = Sender {
-        client: client(&url, section.otlp_ca_file.as_deref())?,
+        client,
         url,
         headers: headers(&told.unwrap_or_default()),
         resource: resource(section)

@@ -1,12 +1,13 @@
 //! Keeping the journal within its bounds: runs are forgotten on request, and when they are old or too many.
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
+use futures_util::future::join_all;
 use kailash_core::{Error, ErrorKind, Result, RunId, exec::Timestamp};
 use kailash_edge::coordinate::Journals;
 use tokio_util::sync::CancellationToken;
 
-use super::{Kept, Runs};
+use super::{Kept, Runs, local_journal::LocalJournal};
 use crate::host::clock::Retention;
 
 /// How often is looked for runs to forget.
@@ -18,7 +19,10 @@ const EVERY_IN_CLUSTER: Duration = Duration::from_secs(5);
 /// The share of the room in the cluster from which on runs that ended are forgotten: three quarters.
 const FULL: (u64, u64) = (3, 4);
 
-/// How many runs of the cluster are forgotten at once.
+/// The least time between two checks of the journal's size.
+const SIZE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// How many runs are forgotten at once.
 const AT_ONCE: usize = 256;
 
 /// How often is looked whether the journal still works.
@@ -61,8 +65,28 @@ impl Runs {
             self.keep_within(kept).await;
             tokio::select! {
                 () = tokio::time::sleep(every) => {}
+                () = self.until_nearly_full(kept.local()) => {}
                 () = stop.cancelled() => return Ok(()),
             }
+        }
+    }
+
+    /// Waits until room has to be made in the journal; for ever if the cluster keeps it.
+    async fn until_nearly_full(&self, journal: Option<&LocalJournal>) {
+        let Some(journal) = journal else { return std::future::pending().await };
+        if journal.is_nearly_full() {
+            // The last attempt did not make enough room, most often because open runs take it.
+            tokio::time::sleep(LOOK).await;
+        }
+        loop {
+            let mut changed = pin!(self.0.changed.notified());
+            changed.as_mut().enable();
+            if journal.is_nearly_full() {
+                return;
+            }
+            tokio::time::sleep(SIZE_CHECK_INTERVAL).await;
+            // A long run grows without beginning or ending.
+            tokio::time::timeout(LOOK, changed).await.unwrap_or_default();
         }
     }
 
@@ -90,14 +114,45 @@ impl Runs {
             }
             return;
         }
-        let (ended, mut count, retention) = self.ended_runs(kept);
-        for (run, at) in ended {
-            let too_many = count > kept.section.keep_runs || kept.is_too_large();
-            if too_many || retention.is_expired(at) {
-                match self.forget(run).await {
-                    Ok(()) => count -= 1,
-                    Err(error) => tracing::warn!(%run, %error, "a run cannot be forgotten"),
+        if let Some(journal) = kept.local()
+            && let Err(error) = self.keep_local_within(kept, journal).await
+        {
+            tracing::warn!(%error, "cannot forget old runs");
+        }
+    }
+
+    async fn keep_local_within(&self, kept: &Kept, journal: &LocalJournal) -> Result<()> {
+        let mut is_making_room = journal.is_nearly_full();
+        loop {
+            let (ended, count, retention) = self.ended_runs(kept);
+            let mut runs = count.saturating_sub(kept.section.keep_runs);
+            let mut bytes = if is_making_room { journal.excess() } else { 0 };
+            let mut gone = Vec::new();
+            for (run, at) in ended {
+                if runs > 0 || bytes > 0 || retention.is_expired(at) {
+                    runs = runs.saturating_sub(1);
+                    bytes -= if bytes > 0 { journal.bytes_of(run).min(bytes) } else { 0 };
+                    gone.push(run);
                 }
+            }
+            // Together they share one sync of the disk.
+            for some in gone.chunks(AT_ONCE) {
+                let errors = join_all(some.iter().map(|run| self.forget(*run)))
+                    .await
+                    .into_iter()
+                    .filter_map(Result::err);
+                // A client may be deleting one of them.
+                let mut failures =
+                    errors.filter(|error| !matches!(error.kind(), ErrorKind::Missing | ErrorKind::Conflict));
+                failures.next().map_or(Ok(()), Err)?;
+            }
+            if is_making_room {
+                journal.compact().await?;
+            }
+            // Blobs that other runs share were not freed, and new runs have come.
+            is_making_room = journal.is_nearly_full();
+            if gone.is_empty() || bytes > 0 || !is_making_room {
+                return Ok(());
             }
         }
     }

@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use kailash_core::{
-    Error, ErrorKind, Result, Retry, RunId,
-    exec::RunLog,
-    log::{Folder, FolderBlobStore, LogSettings, SegmentRunLog},
-};
+use kailash_core::{Error, ErrorKind, Result, Retry};
 use kailash_edge::coordinate::{Coordination, Journals};
 use kailash_runtime::Journal;
 
-use super::quarantine::CrashCounts;
-use crate::host::config::{Config, JournalPlace, JournalSection};
+use super::{local_journal::LocalJournal, quarantine::CrashCounts};
+use crate::host::{
+    config::{Config, JournalPlace, JournalSection},
+    unusable::UnusableFiles,
+};
 
 /// Where runs are kept beyond the life of the process.
 pub(in crate::host) struct Kept {
@@ -22,7 +21,7 @@ pub(in crate::host) struct Kept {
 }
 
 enum Place {
-    Host(Arc<SegmentRunLog>),
+    Host(LocalJournal),
     Cluster(Journals),
 }
 
@@ -30,25 +29,21 @@ impl Kept {
     /// The journals that `config` says.
     ///
     /// # Errors
-    /// A folder that cannot be used, a damaged journal.
-    pub(in crate::host) async fn open(config: &Config, coordination: &Coordination) -> Result<Self> {
+    /// As [`LocalJournal::open`]; a cluster that cannot be opened.
+    pub(in crate::host) async fn open(
+        config: &Config,
+        coordination: &Coordination,
+        unusable: &UnusableFiles,
+    ) -> Result<Self> {
         let section = config.journal.clone();
-        let crashes = CrashCounts::open(&config.host.data, config.runs.max_crashes)?;
+        let crashes = CrashCounts::open(&config.host.data, config.runs.max_crashes);
         if section.place == JournalPlace::Cluster {
             let journals = Journals::new(coordination.coordinator().await?.clone(), section.cluster_bytes);
             let journal = Journal::new(Arc::new(journals.clone()), Arc::new(journals.clone()));
             return Ok(Self { journal, section, crashes, place: Place::Cluster(journals) });
         }
-        let folder = config.host.data.join("journal");
-        let log = Arc::new(SegmentRunLog::open(Folder::open(folder.join("log"))?, LogSettings::default())?);
-        let blobs = FolderBlobStore::open(folder.join("blobs"))?;
-        let runs: Vec<String> = log.runs(None, usize::MAX).await?.iter().map(RunId::to_string).collect();
-        let freed = blobs.keep_only(runs.iter().map(String::as_str))?;
-        if freed > 0 {
-            tracing::info!(runs = freed, "large values of runs that are forgotten were freed");
-        }
-        let journal = Journal::new(Arc::clone(&log) as _, Arc::new(blobs));
-        Ok(Self { journal, section, crashes, place: Place::Host(log) })
+        let local = LocalJournal::open(&config.host.data.join("journal"), &section, unusable).await?;
+        Ok(Self { journal: local.journal(), section, crashes, place: Place::Host(local) })
     }
 
     /// The journals of all hosts, if the cluster keeps them.
@@ -62,17 +57,16 @@ impl Kept {
     /// What keeps it from ever taking anything again.
     pub(super) fn broken(&self) -> Option<Error> {
         match &self.place {
-            Place::Host(log) => log.broken(),
+            Place::Host(local) => local.broken(),
             Place::Cluster(journals) => journals.broken(),
         }
     }
 
-    /// Whether runs that ended are to be forgotten for the sake of room in the host's own folder.
-    pub(super) fn is_too_large(&self) -> bool {
+    /// The journal in the host's own folder, unless the cluster keeps it.
+    pub(super) fn local(&self) -> Option<&LocalJournal> {
         match &self.place {
-            // What is dead already is freed by itself: only what lives counts.
-            Place::Host(log) => log.size().1 > self.section.max_bytes,
-            Place::Cluster(_) => false,
+            Place::Host(local) => Some(local),
+            Place::Cluster(_) => None,
         }
     }
 

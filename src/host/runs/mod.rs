@@ -15,6 +15,7 @@ mod ended;
 mod follow;
 mod forget;
 mod kept;
+mod local_journal;
 mod origin;
 mod others;
 mod places;

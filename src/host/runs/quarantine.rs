@@ -32,12 +32,15 @@ pub(super) struct CrashCounts {
 
 impl CrashCounts {
     /// Reads what the last process left in `data`. Blocks.
-    pub(super) fn open(data: &Path, limit: u32) -> Result<Self> {
+    pub(super) fn open(data: &Path, limit: u32) -> Self {
         let folder = data.join("resumed");
         let files = match fs::read_dir(&folder) {
             Ok(files) => Some(files),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => return Err(Error::io(&folder, error)),
+            Err(error) => {
+                tracing::warn!(folder = %folder.display(), %error, "cannot read the crash counts of runs");
+                None
+            }
         };
         let count = |file: fs::DirEntry| {
             // A power loss may leave the file empty.
@@ -46,7 +49,7 @@ impl CrashCounts {
             Some((file.file_name().to_str()?.parse().ok()?, crashes))
         };
         let counts = files.into_iter().flatten().flatten().filter_map(count).collect();
-        Ok(Self { folder, limit, counts: Mutex::new(counts) })
+        Self { folder, limit, counts: Mutex::new(counts) }
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<RunId, u32>> {
@@ -173,7 +176,7 @@ mod tests {
     #[test]
     fn only_crashes_in_a_row_count_and_only_while_the_run_is_running() {
         let data = tempfile::tempdir().unwrap();
-        let start = || CrashCounts::open(data.path(), 2).unwrap();
+        let start = || CrashCounts::open(data.path(), 2);
         // Woken by its timer, it crashes the host before the journal knows.
         start().begin(RUN, false).unwrap();
         // The host crashes while the run waits in the backlog.
@@ -183,13 +186,13 @@ mod tests {
         host.clear(RUN);
         start().begin(RUN, true).unwrap();
         assert_eq!(start().begin(RUN, true).unwrap_err().code(), "run.quarantined");
-        CrashCounts::open(data.path(), 0).unwrap().begin(RUN, true).unwrap();
+        CrashCounts::open(data.path(), 0).begin(RUN, true).unwrap();
     }
 
     #[test]
     fn a_stop_that_does_not_wait_for_the_run_is_no_crash() {
         let data = tempfile::tempdir().unwrap();
-        let start = || CrashCounts::open(data.path(), 2).unwrap();
+        let start = || CrashCounts::open(data.path(), 2);
         start().stopped(RUN);
         start().begin(RUN, true).unwrap();
         start().begin(RUN, true).unwrap();

@@ -1,19 +1,23 @@
 //! Taking up the runs that the journal knows: those that were cut off go on, the others are listed.
 
+use std::path::Path;
+
 use kailash_core::{Map, Result, RunId, RunStatus, exec::Timestamp};
 use kailash_runtime::Summary;
 
 use super::{Head, Runs, SubmitKey, submit::label};
+use crate::host::unusable::UnusableFiles;
 
 /// How many runs are read at a time.
 const PAGE: usize = 1000;
 
 impl Runs {
     /// Reads every run of the journal. One that was under way when the process ended goes on as those whose time has come.
+    /// One that cannot be read is reported, and stays in the journal in `folder`.
     ///
     /// # Errors
-    /// Damage in storage.
-    pub(in crate::host) async fn recover(&self) -> Result<()> {
+    /// Runs that cannot be listed.
+    pub(in crate::host) async fn recover(&self, folder: &Path, unusable: &UnusableFiles) -> Result<()> {
         // Those in the cluster are followed, with those of the other hosts.
         let Some(kept) = self.0.kept.as_ref().filter(|kept| kept.in_cluster().is_none()) else {
             return Ok(());
@@ -25,7 +29,13 @@ impl Runs {
             let Some(newest) = page.last() else { break };
             last = Some(*newest);
             for run in page {
-                let summary = kept.journal.summary(run).await?;
+                let summary = match kept.journal.summary(run).await {
+                    Ok(summary) => summary,
+                    Err(error) => {
+                        unusable.report(folder, format!("run {run} is left out"), error);
+                        continue;
+                    }
+                };
                 (known, cut_off) = (known + 1, cut_off + u64::from(summary.status() == RunStatus::Running));
                 let head = head_of(&summary, now);
                 let mut state = self.lock();

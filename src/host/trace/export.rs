@@ -4,7 +4,9 @@ use std::{thread, time::Duration};
 
 use kailash_core::{Error, ErrorKind, Result};
 use opentelemetry::{KeyValue, trace::TracerProvider};
-use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig, WithHttpConfig};
+use opentelemetry_otlp::{
+    OTEL_EXPORTER_OTLP_TRACES_ENDPOINT, Protocol, SpanExporter, WithExportConfig, WithHttpConfig,
+};
 use opentelemetry_sdk::{Resource, resource::ResourceBuilder, trace::SdkTracerProvider};
 use reqwest::blocking;
 use tracing::Subscriber;
@@ -50,6 +52,11 @@ pub(in crate::host) fn resource(section: &TelemetrySection) -> ResourceBuilder {
         .with_attribute(KeyValue::new("service.version", env!("CARGO_PKG_VERSION")))
 }
 
+/// The whole URL for one signal, if the standard `variable` for it holds one.
+pub(in crate::host) fn signal_url(variable: &str) -> Option<String> {
+    std::env::var(variable).ok()?.trim().parse::<Endpoint>().ok().map(String::from)
+}
+
 /// The client that posts spans.
 fn client(section: &TelemetrySection) -> Result<blocking::Client> {
     let failed = |message: String| Error::new(ErrorKind::Internal, "otlp.start", message);
@@ -74,7 +81,7 @@ where
         .with_http()
         .with_http_client(client(section)?)
         .with_protocol(Protocol::HttpBinary)
-        .with_endpoint(endpoint.traces())
+        .with_endpoint(signal_url(OTEL_EXPORTER_OTLP_TRACES_ENDPOINT).unwrap_or_else(|| endpoint.traces()))
         .with_timeout(TIMEOUT)
         .build()
         .map_err(|error| Error::new(ErrorKind::Internal, "otlp.start", error.to_string()))?;

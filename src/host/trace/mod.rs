@@ -18,9 +18,9 @@ mod tests;
 
 pub use answers::{PEERS, TASKS};
 #[cfg(feature = "otlp")]
-pub(super) use export::resource;
-#[cfg(feature = "otlp")]
 pub use export::{Exporter, export};
+#[cfg(feature = "otlp")]
+pub(super) use export::{resource, signal_url};
 pub use kailash_core::TraceParent;
 pub use spans::{NODES, RUNS, Spans};
 

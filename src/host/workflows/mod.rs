@@ -1,11 +1,12 @@
 //! The workflows of a host: registered by name, kept in versions, ready to be run.
 
+mod folder;
 mod name;
 mod store;
 
 use std::{
     collections::{BTreeMap, HashMap},
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
 
@@ -17,8 +18,9 @@ use kailash_core::{
 };
 
 use self::store::Store;
+use super::{config::Config, flows, unusable::UnusableFiles};
 
-/// How many workflows a host keeps, and how many versions of each.
+/// How many workflows a host keeps, and how many versions of each. The oldest version gives way to a new one.
 const MAX_WORKFLOWS: usize = 10_000;
 const MAX_VERSIONS: usize = 100;
 
@@ -40,6 +42,8 @@ pub struct Workflows(Arc<Inner>);
 struct Inner {
     registry: Registry,
     store: Store,
+    /// The data folder of the host.
+    data: PathBuf,
     /// Versions by name, the oldest first; never empty.
     names: RwLock<BTreeMap<Text, Vec<Version>>>,
     /// The highest version that each name had while the host lives: a number is not given twice.
@@ -49,67 +53,27 @@ struct Inner {
 }
 
 impl Workflows {
-    /// The workflows kept in `folder`. Blocks. One that this release cannot build is left out and logged.
-    ///
-    /// # Errors
-    /// A folder that cannot be read.
-    pub(super) fn open(registry: Registry, folder: PathBuf) -> Result<Self> {
-        let store = Store::open(folder)?;
-        let mut names: BTreeMap<Text, Vec<Version>> = BTreeMap::new();
-        for kept in store.all()? {
-            match WorkflowBuilder::from(kept.document).build(&registry) {
-                Ok(workflow) => {
-                    let version = Version { number: kept.number, workflow, registered: kept.registered };
-                    names.entry(kept.name).or_default().push(version);
-                }
-                Err(issues) => {
-                    tracing::warn!(workflow = %kept.name, version = kept.number, %issues, "left out");
+    /// The stored workflows, and on top of them those of `workflows.folder`. What cannot be used is left out. Blocks.
+    pub(super) fn open(registry: Registry, config: &Config, unusable: &UnusableFiles) -> Self {
+        let store = store_of(config);
+        store.create(unusable);
+        let names = RwLock::new(stored_versions(&store, &registry, unusable));
+        let (data, highest, registering) = (config.host.data.clone(), Mutex::default(), Arc::default());
+        let this = Self(Arc::new(Inner { registry, store, data, names, highest, registering }));
+        if let Some(folder) = &config.workflows.folder {
+            for (file, workflow) in folder::workflows(folder, this.registry(), unusable) {
+                if let Err(error) = this.put(workflow) {
+                    unusable.report(&file, folder::LEFT_OUT, error);
                 }
             }
         }
-        names.values_mut().for_each(|versions| versions.sort_by_key(|version| version.number));
-        let registering = Arc::default();
-        Ok(Self(Arc::new(Inner {
-            registry,
-            store,
-            names: RwLock::new(names),
-            highest: Mutex::default(),
-            registering,
-        })))
+        this
     }
 
     /// The node types.
     #[must_use]
     pub fn registry(&self) -> &Registry {
         &self.0.registry
-    }
-
-    /// Registers every document in `folder`, by the name that it has, else by that of its file. Blocks.
-    ///
-    /// # Errors
-    /// Kind `Invalid`, code `workflow.twice`, for two documents of one name: each would be a new version of the other, at
-    /// every start; the first document that cannot be registered, with its file.
-    pub(super) fn register_folder(&self, folder: &Path) -> Result<()> {
-        let mut documents = store::documents_in(folder)?;
-        let mut files: HashMap<Text, &Path> = HashMap::new();
-        for (file, document) in &mut documents {
-            let file: &Path = file;
-            if document.name.is_empty() {
-                document.name = file.file_stem().unwrap_or_default().to_string_lossy().as_ref().into();
-            }
-            if let Some(first) = files.insert(document.name.clone(), file) {
-                let [first, second] = [first, file].map(|file| file.display().to_string());
-                let message = format!("`{first}` and `{second}` are both called `{}`", document.name);
-                let error = Error::invalid("workflow.twice", message).at(second);
-                return Err(error.with_hint("keep one of them here, or give it a name of its own"));
-            }
-        }
-        for (file, document) in documents {
-            let placed = |error: Error| error.at(file.display().to_string());
-            let built = self.build(document).map_err(|issues| placed(issues.into()))?;
-            self.put(built).map_err(placed)?;
-        }
-        Ok(())
     }
 
     /// Builds a workflow of `document` without registering it.
@@ -124,7 +88,7 @@ impl Workflows {
     ///
     /// # Errors
     /// Kind `Invalid`, code `workflow.name`, for a name that cannot be one, and `config.masked`, for a mask in the place of
-    /// a stored secret; kind `Limit` for too many; kind `Unavailable`,
+    /// a stored secret; kind `Limit` for too many workflows; kind `Unavailable`,
     /// code `workflow.storage`, for storage that fails: why is logged, because it names files of the host.
     pub async fn register(&self, workflow: Workflow) -> Result<(Version, bool)> {
         // Elsewhere it stays a warning: a document that redacts data holds the same text.
@@ -150,22 +114,17 @@ impl Workflows {
     fn put(&self, workflow: Workflow) -> Result<(Version, bool)> {
         let name = workflow.name().clone();
         name::check(&name)?;
-        let (newest, count) = {
+        let newest = {
             let names = self.read();
             if names.len() >= MAX_WORKFLOWS && !names.contains_key(&name) {
                 return Err(too_many(format!("there are {MAX_WORKFLOWS} workflows already")));
             }
-            let versions = names.get(&name).map(Vec::as_slice).unwrap_or_default();
-            (versions.last().cloned(), versions.len())
+            names.get(&name).and_then(|versions| versions.last()).cloned()
         };
         if let Some(newest) = &newest
             && newest.workflow.document() == workflow.document()
         {
             return Ok((newest.clone(), false));
-        }
-        if count >= MAX_VERSIONS {
-            return Err(too_many(format!("`{name}` has {MAX_VERSIONS} versions already"))
-                .with_hint("delete those that are not needed any more"));
         }
         let highest = self.highest().get(&name).copied().unwrap_or_default();
         let highest = highest.max(newest.map_or(0, |newest| newest.number));
@@ -174,8 +133,36 @@ impl Workflows {
         self.0.store.keep(&name, number, registered, workflow.document())?;
         let version = Version { number, workflow, registered };
         self.note_highest(&name, number);
-        self.write().entry(name).or_default().push(version.clone());
+        self.write().entry(name.clone()).or_default().push(version.clone());
+        self.evict_old_versions(&name);
         Ok((version, true))
+    }
+
+    /// Deletes the oldest versions beyond the limit, except the one that a flow uses. Runs have their own copies. Blocks.
+    fn evict_old_versions(&self, name: &str) {
+        let versions = self.versions(name).unwrap_or_default();
+        if versions.len() <= MAX_VERSIONS {
+            return;
+        }
+        let deployed = flows::deployed_version(&self.0.data, name);
+        let unused = versions.iter().map(|version| version.number).filter(|number| Some(*number) != deployed);
+        for number in unused.take(versions.len() - MAX_VERSIONS) {
+            if let Err(error) = self.remove_version(name, number) {
+                tracing::warn!(workflow = name, version = number, %error, "cannot delete an old version");
+            }
+        }
+    }
+
+    fn remove_version(&self, name: &str, number: u32) -> Result<()> {
+        self.0.store.remove(name, number)?;
+        let mut names = self.write();
+        if let Some(versions) = names.get_mut(name) {
+            versions.retain(|version| version.number != number);
+            if versions.is_empty() {
+                names.remove(name);
+            }
+        }
+        Ok(())
     }
 
     /// The names, in order.
@@ -225,16 +212,7 @@ impl Workflows {
         };
         let (this, name) = (self.clone(), Text::from(name));
         let removed = tokio::task::spawn_blocking(move || {
-            for number in gone {
-                this.0.store.remove(&name, number)?;
-                let mut names = this.write();
-                if let Some(versions) = names.get_mut(&name) {
-                    versions.retain(|version| version.number != number);
-                    if versions.is_empty() {
-                        names.remove(&name);
-                    }
-                }
-            }
+            gone.into_iter().try_for_each(|number| this.remove_version(&name, number))?;
             drop(one);
             Ok(())
         });
@@ -270,6 +248,37 @@ impl Workflows {
     fn write(&self) -> RwLockWriteGuard<'_, BTreeMap<Text, Vec<Version>>> {
         self.0.names.write().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Reports the stored versions and the documents that a host with `config` would leave out. Changes nothing. Blocks.
+pub(super) fn check(registry: &Registry, config: &Config, unusable: &UnusableFiles) {
+    stored_versions(&store_of(config), registry, unusable);
+    if let Some(folder) = &config.workflows.folder {
+        folder::workflows(folder, registry, unusable);
+    }
+}
+
+fn store_of(config: &Config) -> Store {
+    Store::new(config.host.data.join("workflows"))
+}
+
+fn stored_versions(
+    store: &Store,
+    registry: &Registry,
+    unusable: &UnusableFiles,
+) -> BTreeMap<Text, Vec<Version>> {
+    let mut names: BTreeMap<Text, Vec<Version>> = BTreeMap::new();
+    for kept in store.all(unusable) {
+        match WorkflowBuilder::from(kept.document).build(registry) {
+            Ok(workflow) => {
+                let version = Version { number: kept.number, workflow, registered: kept.registered };
+                names.entry(kept.name).or_default().push(version);
+            }
+            Err(issues) => unusable.report(&kept.file, "this version is left out", issues.into()),
+        }
+    }
+    names.values_mut().for_each(|versions| versions.sort_by_key(|version| version.number));
+    names
 }
 
 /// The host cannot keep a workflow.

@@ -2,18 +2,21 @@
 
 use std::{
     ffi::OsStr,
-    fs,
+    fs, io,
     path::{Path, PathBuf},
 };
 
 use kailash_core::{
-    Error, Result, Text,
+    Error, ErrorKind, Result, Text,
     exec::Timestamp,
     format::{Syntax, read, to_text},
     workflow::{Dialect, Document},
 };
 
-use crate::host::whole_file;
+use crate::host::{
+    unusable::{UnusableFiles, open_regular},
+    whole_file,
+};
 
 /// The most bytes of a document.
 const MAX_BYTES: u64 = 64 << 20;
@@ -23,6 +26,7 @@ pub(super) struct Store(PathBuf);
 
 /// A version as it was found.
 pub(super) struct Kept {
+    pub(super) file: PathBuf,
     pub(super) name: Text,
     pub(super) number: u32,
     pub(super) registered: Timestamp,
@@ -30,23 +34,37 @@ pub(super) struct Kept {
 }
 
 impl Store {
-    pub(super) fn open(folder: PathBuf) -> Result<Self> {
-        fs::create_dir_all(&folder).map_err(|error| Error::io(&folder, error))?;
-        Ok(Self(folder))
+    pub(super) fn new(folder: PathBuf) -> Self {
+        Self(folder)
     }
 
-    /// Every version of every workflow. A file that cannot be read as one is left out and logged.
-    pub(super) fn all(&self) -> Result<Vec<Kept>> {
+    /// Makes the folder if it is missing.
+    pub(super) fn create(&self, unusable: &UnusableFiles) {
+        if let Err(error) = fs::create_dir_all(&self.0) {
+            unusable.report(&self.0, "no workflow can be registered", Error::io(&self.0, error));
+        }
+    }
+
+    /// Every version of every workflow that can be read.
+    pub(super) fn all(&self, unusable: &UnusableFiles) -> Vec<Kept> {
+        let list = |folder: &Path| {
+            entries(folder).unwrap_or_else(|error| {
+                if error.kind() != ErrorKind::Missing {
+                    unusable.report(folder, "the workflows in it are left out", error);
+                }
+                Vec::new()
+            })
+        };
         let mut all = Vec::new();
-        for folder in entries(&self.0)?.into_iter().filter(|path| path.is_dir()) {
-            for file in entries(&folder)? {
+        for folder in list(&self.0).into_iter().filter(|path| path.is_dir()) {
+            for file in list(&folder) {
                 match kept(&folder, &file) {
                     Ok(kept) => all.extend(kept),
-                    Err(error) => tracing::warn!(file = %file.display(), %error, "left out"),
+                    Err(error) => unusable.report(&file, "this version is left out", error),
                 }
             }
         }
-        Ok(all)
+        all
     }
 
     /// A version that no file has yet, above `newest`: one that is not understood is never written over.
@@ -103,30 +121,23 @@ fn kept(folder: &Path, file: &Path) -> Result<Option<Kept>> {
     let modified = modified.map_err(|error| Error::io(file, error))?;
     let millis = modified.duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_millis();
     let registered = Timestamp::from_unix_millis(i64::try_from(millis).unwrap_or(i64::MAX));
-    Ok(Some(Kept { name: name.into(), number, registered, document: document(file)? }))
+    Ok(Some(Kept { file: file.to_owned(), name: name.into(), number, registered, document: document(file)? }))
 }
 
-/// The documents in `folder`, with their files, in order.
-pub(super) fn documents_in(folder: &Path) -> Result<Vec<(PathBuf, Document)>> {
-    let known = |path: &PathBuf| {
-        path.extension().and_then(OsStr::to_str).is_some_and(|name| ["json", "yaml", "yml"].contains(&name))
-    };
-    let files = entries(folder)?.into_iter().filter(known);
-    files.map(|file| Ok((file.clone(), document(&file)?))).collect()
-}
-
-fn document(file: &Path) -> Result<Document> {
-    let metadata = fs::metadata(file).map_err(|error| Error::io(file, error))?;
-    if metadata.len() > MAX_BYTES {
+/// Reads the document in `file`.
+pub(super) fn document(file: &Path) -> Result<Document> {
+    let failed = |error| Error::io(file, error);
+    let opened = open_regular(file).map_err(failed)?;
+    if opened.metadata().map_err(failed)?.len() > MAX_BYTES {
         return Err(Error::invalid("document.size", "a document may have 64 MiB at most"));
     }
-    let text = fs::read_to_string(file).map_err(|error| Error::io(file, error))?;
+    let text = io::read_to_string(opened).map_err(failed)?;
     read(&text, Syntax::of_path(file)).map_err(|issues| Error::from(issues).at(file.display().to_string()))
 }
 
-fn entries(folder: &Path) -> Result<Vec<PathBuf>> {
+pub(super) fn entries(folder: &Path) -> Result<Vec<PathBuf>> {
     let listed = fs::read_dir(folder).and_then(|entries| {
-        entries.map(|entry| entry.map(|entry| entry.path())).collect::<std::io::Result<Vec<_>>>()
+        entries.map(|entry| entry.map(|entry| entry.path())).collect::<io::Result<Vec<_>>>()
     });
     let mut listed = listed.map_err(|error| Error::io(folder, error))?;
     listed.sort_unstable();

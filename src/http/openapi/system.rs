@@ -60,6 +60,7 @@ pub(super) fn schemas() -> Json {
             "running": count("How many runs are under way."),
             "pending": count("How many runs wait for their turn."),
             "suspended": count("How many runs wait for a time or a signal."),
-        }), &[]),
+            "unusable_files": count("How many files the host left out, if any. `GET /security` names them."),
+        }), &["unusable_files"]),
     })
 }

@@ -92,10 +92,7 @@ fn kept(operation: Operation) -> Operation {
         .answers(200, "It is the same as the newest version: nothing was changed.", json_of("Workflow"))
         .answers(201, "It is a new version.", json_of("Workflow"))
         .header(201, "Location", true, place)
-        .refuses(
-            429,
-            "Too many requests, or there are 10 000 workflows or 100 versions of this one already (then `retry` is `never`).",
-        );
+        .refuses(429, "Too many requests, or there are 10 000 workflows already (then `retry` is `never`).");
     let next = ["getWorkflow", "listVersions", "getInputSchema", "deleteWorkflow"];
     next.into_iter()
         .fold(operation, |operation, next| operation.leads(201, next, "name", "$response.body#/name"))

@@ -57,9 +57,17 @@ impl Allocation {
     /// # Errors
     /// None at present.
     pub fn temporary() -> Result<Self> {
+        Self::temporary_with_prices(PriceTable::open(None)?)
+    }
+
+    /// [`Allocation::temporary`] with these prices.
+    ///
+    /// # Errors
+    /// None at present.
+    pub fn temporary_with_prices(prices: PriceTable) -> Result<Self> {
         let analyzer = Analyzer::new(AnalyzerSettings::default())?;
         let scaler = Scaler::new(ScalerSettings::default())?;
-        let costs = CostOptimizer::new(OptimizerSettings::default(), PriceTable::open(None)?)?;
+        let costs = CostOptimizer::new(OptimizerSettings::default(), prices)?;
         Ok(Self::new(analyzer, scaler, costs, None, Arc::new(SystemClock::default())))
     }
 

@@ -11,10 +11,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use tokio::{
-    signal::unix::{SignalKind, signal},
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
 
 use self::{
     member::{Member, addresses, begin, stop},
@@ -65,7 +62,7 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
 }
 
 async fn demo(root: &Path, hosts: u8) -> Result<()> {
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut signals = crate::cli::signals::StopSignals::new()?;
     let addresses = addresses(root, hosts)?;
     let first = &addresses[0];
     let mut members = Vec::new();
@@ -74,8 +71,7 @@ async fn demo(root: &Path, hosts: u8) -> Result<()> {
     }
     let watched = tokio::select! {
         watched = watch(root, &mut members) => watched,
-        _ = interrupt.recv() => Ok(()),
-        _ = terminate.recv() => Ok(()),
+        _ = signals.next() => Ok(()),
     };
     say(&Paint::stdout().dim("stopping"))?;
     stop(members).await?;

@@ -38,7 +38,7 @@ impl Kept {
     /// # Errors
     /// Code `log.locked` if another process has the folder; `format.newer`; failing storage.
     pub fn open(folder: &Path, monitor: Monitor, now: i64) -> Result<Opened> {
-        Self::open_with(folder, monitor, now, &LogSettings::default())
+        Self::open_with(folder, monitor, now, &log_settings())
     }
 
     pub(super) fn open_with(folder: &Path, monitor: Monitor, now: i64, log: &LogSettings) -> Result<Opened> {
@@ -76,7 +76,7 @@ impl Kept {
     /// # Errors
     /// As [`Kept::open`], with `log.damaged`.
     pub fn resume(folder: &Path) -> Result<Self> {
-        Ok(Self { log: SegmentLog::open(Folder::open(folder)?, LogSettings::default())?, round: None })
+        Ok(Self { log: SegmentLog::open(Folder::open(folder)?, log_settings())?, round: None })
     }
 
     /// Writes what [`Monitor::flush`] gave, and frees what is no longer needed. When it returns, that survives the power
@@ -109,6 +109,11 @@ impl Kept {
     pub fn size(&self) -> u64 {
         self.log.segments().iter().map(|(_, bytes)| bytes).sum()
     }
+}
+
+/// Small segments, because space is freed by whole ones and a monitor often has less than a megabyte of samples.
+fn log_settings() -> LogSettings {
+    LogSettings { segment_bytes: 1 << 20, ..LogSettings::default() }
 }
 
 fn put_aside(folder: &Path) -> Result<()> {

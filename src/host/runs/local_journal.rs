@@ -1,0 +1,149 @@
+//! The journal in the host's own folder: opened, salvaged if it is damaged, and measured against `journal.max_bytes`.
+//!
+//! ```text
+//! 0 ────────────── 5/8 ───────── 3/4 ──────────── 7/8 ────────────── max_bytes
+//!     runs that are kept    after compaction    trimming starts     for preallocated room and new runs
+//! ```
+
+use std::{
+    fs::{self, File},
+    io,
+    path::Path,
+    sync::Arc,
+};
+
+use kailash_core::{
+    Error, Result, RunId,
+    exec::{Clock, RunLog, SystemClock},
+    log::{Folder, FolderBlobStore, LogSettings, ReadOnlyFolder, Salvage, SegmentRunLog},
+};
+use kailash_runtime::{Fate, Journal};
+
+use crate::host::{
+    config::JournalSection,
+    unusable::{UnusableFiles, rename_damaged},
+};
+
+/// The smallest segment. Space is freed by whole segments, so one is a sixteenth of `journal.max_bytes` at most.
+const MIN_SEGMENT_BYTES: u64 = 4 << 10;
+
+/// The log and the blobs of a host's runs.
+pub(super) struct LocalJournal {
+    log: Arc<SegmentRunLog>,
+    blobs: Arc<FolderBlobStore>,
+    /// An eighth of `journal.max_bytes`.
+    eighth: u64,
+}
+
+impl LocalJournal {
+    /// Opens the journal in `folder`. Blocks.
+    ///
+    /// # Errors
+    /// A folder that cannot be used; damage that may not or cannot be salvaged.
+    pub(super) async fn open(
+        folder: &Path,
+        section: &JournalSection,
+        unusable: &UnusableFiles,
+    ) -> Result<Self> {
+        let usual = LogSettings::default();
+        let segment_bytes = (section.max_bytes / 16).clamp(MIN_SEGMENT_BYTES, usual.segment_bytes);
+        let open = |path: &Path| {
+            SegmentRunLog::open(Folder::open(path)?, LogSettings { segment_bytes, ..usual.clone() })
+        };
+        let (path, copy) = (folder.join("log"), folder.join("log.salvaged"));
+        if copy.exists() && !path.exists() {
+            // A crash came between the two renames below.
+            rename_durably(&copy, &path)?;
+        }
+        let blobs = Arc::new(FolderBlobStore::open(folder.join("blobs"))?);
+        let log = match open(&path) {
+            Err(damage) if section.salvage && matches!(damage.code(), "log.damaged" | "log.io") => {
+                let (cut, lost) = salvage(&path, &copy, open, &blobs).await.map_err(|error| {
+                    tracing::error!(%error, "cannot salvage the journal");
+                    damage.clone()
+                })?;
+                let original = rename_damaged(&path)?;
+                rename_durably(&copy, &path)?;
+                let consequence = format!(
+                    "it was salvaged; {cut} runs are marked as failed, at least {lost} are lost, and the original is `{}`",
+                    original.display()
+                );
+                unusable.report(
+                    &path,
+                    consequence,
+                    damage.with_hint("delete the original when it is no longer needed"),
+                );
+                open(&path)?
+            }
+            log => log?,
+        };
+        let runs: Vec<String> = log.runs(None, usize::MAX).await?.iter().map(RunId::to_string).collect();
+        match blobs.keep_only(runs.iter().map(String::as_str)) {
+            Ok(0) => {}
+            Ok(freed) => tracing::info!(runs = freed, "large values of runs that are forgotten were freed"),
+            Err(error) => {
+                unusable.report(&folder.join("blobs"), "values of forgotten runs are not freed", error);
+            }
+        }
+        Ok(Self { log: Arc::new(log), blobs, eighth: section.max_bytes / 8 })
+    }
+
+    pub(super) fn journal(&self) -> Journal {
+        Journal::new(Arc::clone(&self.log) as _, Arc::clone(&self.blobs) as _)
+    }
+
+    /// Why it accepts nothing until it is opened again.
+    pub(super) fn broken(&self) -> Option<Error> {
+        self.log.broken()
+    }
+
+    /// Whether it is time to make room.
+    pub(super) fn is_nearly_full(&self) -> bool {
+        self.log.size().0 + self.blob_bytes() > 7 * self.eighth
+    }
+
+    /// How many bytes of runs to forget when making room.
+    pub(super) fn excess(&self) -> u64 {
+        (self.log.live_bytes() + self.blob_bytes()).saturating_sub(5 * self.eighth)
+    }
+
+    /// The most that forgetting `run` frees.
+    pub(super) fn bytes_of(&self, run: RunId) -> u64 {
+        self.log.bytes_of(run) + self.blobs.size_of(&run.to_string())
+    }
+
+    /// Gives the space of forgotten runs back to the file system.
+    pub(super) async fn compact(&self) -> Result<()> {
+        self.log.shrink_to((6 * self.eighth).saturating_sub(self.blob_bytes())).await
+    }
+
+    fn blob_bytes(&self) -> u64 {
+        // A folder that cannot be listed was reported at the start.
+        self.blobs.size().unwrap_or(0)
+    }
+}
+
+/// Copies what can be trusted of the log in `damaged` into a new one in `copy`. Returns how many runs are cut, and how many lost.
+async fn salvage(
+    damaged: &Path,
+    copy: &Path,
+    open: impl FnOnce(&Path) -> Result<SegmentRunLog>,
+    blobs: &Arc<FolderBlobStore>,
+) -> Result<(usize, usize)> {
+    // Its lock keeps other processes out until the copy is complete.
+    let folder = ReadOnlyFolder::open(damaged)?;
+    let found = Salvage::of(&folder)?;
+    match fs::remove_dir_all(copy) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(Error::io(copy, error)),
+        _ => {}
+    }
+    let journal = Journal::new(Arc::new(open(copy)?), Arc::clone(blobs) as _);
+    let runs = journal.salvage(&found, &**blobs, SystemClock::default().now()).await?;
+    let count = |fate| runs.iter().filter(|run| run.fate == fate).count();
+    Ok((count(Fate::Cut), count(Fate::Lost)))
+}
+
+fn rename_durably(from: &Path, to: &Path) -> Result<()> {
+    let renamed = fs::rename(from, to).and_then(|()| File::open(to.join(".."))?.sync_all());
+    renamed.map_err(|error| Error::io(to, error))
+}

@@ -1,0 +1,64 @@
+//! The documents of `workflows.folder`, which a host registers at its start.
+
+use std::{
+    collections::BTreeMap,
+    ffi::OsStr,
+    path::{Path, PathBuf},
+};
+
+use kailash_core::{Error, Registry, Text, Workflow, WorkflowBuilder, workflow::Document};
+
+use super::{name, store};
+use crate::host::unusable::UnusableFiles;
+
+/// What becomes of a document that cannot be registered.
+pub(super) const LEFT_OUT: &str = "the document is left out; versions that were registered before stay";
+
+/// The workflows in `folder` with their files, each by the name in it, else by that of its file. Blocks.
+pub(super) fn workflows(
+    folder: &Path,
+    registry: &Registry,
+    unusable: &UnusableFiles,
+) -> Vec<(PathBuf, Workflow)> {
+    let mut workflows = Vec::new();
+    for (name, documents) in documents_by_name(folder, unusable) {
+        let files: Vec<String> = documents.iter().map(|(file, _)| format!("`{}`", file.display())).collect();
+        for (file, document) in documents {
+            // None of several is chosen: each would be a new version of the others, at every start.
+            let built = if files.len() > 1 {
+                let message = format!("{} have the same name `{name}`", files.join(" and "));
+                Err(Error::invalid("workflow.twice", message)
+                    .with_hint("remove or rename all but one of them"))
+            } else {
+                name::check(&name).and_then(|()| Ok(WorkflowBuilder::from(document).build(registry)?))
+            };
+            match built {
+                Ok(workflow) => workflows.push((file, workflow)),
+                Err(error) => unusable.report(&file, LEFT_OUT, error),
+            }
+        }
+    }
+    workflows
+}
+
+fn documents_by_name(folder: &Path, unusable: &UnusableFiles) -> BTreeMap<Text, Vec<(PathBuf, Document)>> {
+    let files = store::entries(folder).unwrap_or_else(|error| {
+        unusable.report(folder, "the documents in it are left out", error);
+        Vec::new()
+    });
+    let is_document =
+        |path: &PathBuf| matches!(path.extension().and_then(OsStr::to_str), Some("json" | "yaml" | "yml"));
+    let mut by_name: BTreeMap<Text, Vec<_>> = BTreeMap::new();
+    for file in files.into_iter().filter(is_document) {
+        match store::document(&file) {
+            Ok(mut document) => {
+                if document.name.is_empty() {
+                    document.name = file.file_stem().unwrap_or_default().to_string_lossy().as_ref().into();
+                }
+                by_name.entry(document.name.clone()).or_default().push((file, document));
+            }
+            Err(error) => unusable.report(&file, LEFT_OUT, error),
+        }
+    }
+    by_name
+}

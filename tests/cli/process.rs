@@ -1,0 +1,131 @@
+//! A process of the test with its stderr in a file, and requests to one that is a host.
+
+use std::{
+    fs::{self, File},
+    process::{Child, Command},
+    time::{Duration, Instant},
+};
+
+use reqwest::{Client, Method};
+use serde_json::Value;
+use tempfile::NamedTempFile;
+
+use crate::support::signal;
+
+/// The arguments of a host with its data in `data`.
+pub(crate) const SERVE: [&str; 5] = ["serve", "--data", "data", "--listen", "127.0.0.1:0"];
+
+/// Polls until `check` has a result, for a minute at most.
+pub(crate) async fn eventually<T>(what: &str, mut check: impl AsyncFnMut() -> Option<T>) -> T {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        if let Some(result) = check().await {
+            return result;
+        }
+        assert!(Instant::now() < deadline, "timed out waiting for {what}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// A process that is killed when it is dropped.
+pub(crate) struct Process {
+    child: Child,
+    log: NamedTempFile,
+}
+
+impl Process {
+    pub(crate) fn start(command: &mut Command) -> Self {
+        let log = NamedTempFile::new().unwrap();
+        Self { child: command.stderr(log.reopen().unwrap()).spawn().unwrap(), log }
+    }
+
+    /// [`Process::start`] with stderr in `file`.
+    pub(crate) fn with_stderr(command: &mut Command, file: File) -> Self {
+        Self { child: command.stderr(file).spawn().unwrap(), log: NamedTempFile::new().unwrap() }
+    }
+
+    pub(crate) fn log(&self) -> String {
+        String::from_utf8_lossy(&fs::read(self.log.path()).unwrap()).into_owned()
+    }
+
+    /// The rest of the first line of the log that begins with `prefix`; none if the process ends without one.
+    pub(crate) async fn line(&mut self, prefix: &str) -> Option<String> {
+        eventually(prefix, async || {
+            let has_ended = self.child.try_wait().unwrap().is_some();
+            let log = self.log();
+            let rest =
+                log.split_inclusive('\n').find_map(|line| line.strip_prefix(prefix)?.strip_suffix('\n'));
+            (rest.is_some() || has_ended).then(|| rest.map(str::to_owned))
+        })
+        .await
+    }
+
+    /// The API of a host, once it serves.
+    pub(crate) async fn api(&mut self) -> Api {
+        let url = self.line("kailash serves ").await;
+        Api::at(url.unwrap_or_else(|| panic!("the host does not start: {}", self.log())))
+    }
+
+    pub(crate) fn signal(&self, name: &str) {
+        signal(&self.child, name);
+    }
+
+    /// The exit code; none if a signal killed it.
+    pub(crate) async fn exit_code(&mut self) -> Option<i32> {
+        eventually("the exit", async || self.child.try_wait().unwrap()).await.code()
+    }
+
+    /// Stops it with SIGTERM, and returns its log.
+    pub(crate) async fn stop(mut self) -> String {
+        self.signal("-TERM");
+        assert_eq!(self.exit_code().await, Some(0), "{}", self.log());
+        self.log()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.child.kill().unwrap();
+        self.child.wait().unwrap();
+    }
+}
+
+/// The HTTP API of a host.
+#[derive(Clone)]
+pub(crate) struct Api {
+    client: Client,
+    url: String,
+    key: Option<String>,
+}
+
+impl Api {
+    pub(crate) fn at(url: String) -> Self {
+        // Loading the system's certificates would take longer than the requests.
+        Self { client: Client::builder().tls_certs_only([]).build().unwrap(), url, key: None }
+    }
+
+    pub(crate) fn with_key(&self, key: &str) -> Self {
+        Self { key: Some(key.to_owned()), ..self.clone() }
+    }
+
+    /// The status and the body, as JSON or else as text; status 0 if the host cannot be reached.
+    pub(crate) async fn send(&self, method: Method, path: &str, body: Option<Value>) -> (u16, Value) {
+        let request = self.client.request(method, format!("{}{path}", self.url));
+        let request = self.key.iter().fold(request, |request, key| request.bearer_auth(key));
+        let request = body.iter().fold(request, |request, body| request.json(body));
+        let Ok(response) = request.send().await else { return (0, Value::Null) };
+        let (status, text) = (response.status().as_u16(), response.text().await.unwrap());
+        (status, serde_json::from_str(&text).unwrap_or_else(|_| text.into()))
+    }
+
+    pub(crate) async fn get(&self, path: &str) -> (u16, Value) {
+        self.send(Method::GET, path, None).await
+    }
+
+    /// The body of a `POST` that succeeds.
+    pub(crate) async fn post(&self, path: &str, body: Value) -> Value {
+        let (status, body) = self.send(Method::POST, path, Some(body)).await;
+        assert!((200..300).contains(&status), "{path}: {status} {body}");
+        body
+    }
+}
