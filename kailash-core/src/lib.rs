@@ -18,6 +18,7 @@ pub mod id;
 pub mod import;
 pub mod log;
 pub mod node;
+pub mod path_text;
 mod registry;
 pub mod secrets;
 mod services;

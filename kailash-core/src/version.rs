@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{Error, Result};
 
-/// A format version `major.minor`. Readers accept their own and the previous major, and refuse newer ones.
+/// A format version `major.minor`. Readers refuse a newer major; see `guides/formats.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FormatVersion {
     /// Changes when old readers can no longer read.
@@ -22,18 +22,27 @@ impl FormatVersion {
         Self { major, minor }
     }
 
-    /// Whether a reader of version `self` can read `written`.
+    /// Whether a reader of version `self` can read data that was stored as `written`. Stored data is never too old.
     ///
     /// # Errors
-    /// Code `format.newer` or `format.too_old`.
+    /// Code `format.newer`.
     pub fn check(self, written: Self) -> Result<()> {
         if written.major > self.major {
             let error = Error::invalid("format.newer", format!("format {written} is newer than {self}"));
             return Err(error.with_hint("use a newer Kailash"));
         }
-        if written.major + 1 < self.major {
+        Ok(())
+    }
+
+    /// Whether a process of version `self` can read a message of `written`: one of its own major or the one before.
+    ///
+    /// # Errors
+    /// Code `format.newer` or `format.too_old`.
+    pub fn check_message(self, written: Self) -> Result<()> {
+        self.check(written)?;
+        if self.major - written.major > 1 {
             let error = Error::invalid("format.too_old", format!("format {written} is too old for {self}"));
-            return Err(error.with_hint("convert it with the release before this one"));
+            return Err(error.with_hint("upgrade the process that sent it"));
         }
         Ok(())
     }
@@ -76,11 +85,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_previous_major_is_read_and_a_newer_one_refused() {
+    fn stored_data_is_never_too_old_and_a_newer_major_is_refused() {
         let reader = FormatVersion::new(3, 1);
-        assert!(reader.check(FormatVersion::new(2, 9)).is_ok());
-        assert!(reader.check(FormatVersion::new(3, 7)).is_ok());
+        for (major, minor) in [(0, 0), (1, 0), (2, 9), (3, 7)] {
+            reader.check(FormatVersion::new(major, minor)).unwrap();
+        }
         assert_eq!(reader.check(FormatVersion::new(4, 0)).unwrap_err().code(), "format.newer");
-        assert_eq!(reader.check(FormatVersion::new(1, 0)).unwrap_err().code(), "format.too_old");
+    }
+
+    #[test]
+    fn a_message_may_be_one_major_behind() {
+        let check = |major| FormatVersion::new(3, 1).check_message(FormatVersion::new(major, 7));
+        assert!(check(2).is_ok() && check(3).is_ok());
+        assert_eq!(check(4).unwrap_err().code(), "format.newer");
+        assert_eq!(check(1).unwrap_err().code(), "format.too_old");
     }
 }

@@ -37,7 +37,7 @@ pub mod tls;
 pub mod vision;
 pub mod wait;
 
-pub use data::AtomicFile;
+pub use data::{AtomicFile, TemporaryFolder};
 pub use secret::SecretRef;
 
 use std::path::PathBuf;

@@ -16,7 +16,7 @@ use kailash_core::{format::Position, secrets::mask_line, validate::Issue};
 use super::{
     refusal::Refusal,
     source::Source,
-    term::{Paint, clean},
+    term::{Paint, clean, columns},
 };
 
 /// Problems that are printed; more are only counted.
@@ -125,7 +125,10 @@ fn window(line: &str, column: usize) -> (String, String, usize) {
     let from = if chars.len() <= MAX_LINE { 0 } else { at.saturating_sub(MAX_LINE / 2) };
     let to = chars.len().min(from + MAX_LINE);
     let mut shown: String = chars[from..to].iter().collect();
-    let mut before: String = chars[from..at].iter().map(|c| if *c == '\t' { '\t' } else { ' ' }).collect();
+    let width = |part: &[char]| columns(&part.iter().collect::<String>());
+    let spaces: Vec<String> =
+        chars[from..at].split(|c| *c == '\t').map(|part| " ".repeat(width(part))).collect();
+    let mut before = spaces.join("\t");
     if from > 0 {
         shown.insert(0, '…');
         before.push(' ');
@@ -133,14 +136,15 @@ fn window(line: &str, column: usize) -> (String, String, usize) {
     if to < chars.len() {
         shown.push('…');
     }
+    let is_in_word = |c: char| c.is_alphanumeric() || "_-.".contains(c) || width(&[c]) == 0;
     let marked = match chars.get(at) {
         Some(quote @ ('"' | '\'')) => {
             chars[at + 1..to].iter().position(|c| c == quote).map_or(1, |length| length + 2)
         }
-        Some(_) => chars[at..to].iter().take_while(|c| c.is_alphanumeric() || "_-.".contains(**c)).count(),
-        None => 1,
+        Some(_) => chars[at..to].iter().take_while(|c| is_in_word(**c)).count(),
+        None => 0,
     };
-    (shown, before, marked.max(1))
+    (shown, before, width(&chars[at..at + marked]).max(1))
 }
 
 #[cfg(test)]
@@ -152,6 +156,12 @@ mod tests {
         assert_eq!(window(r#"  "operater": 1"#, 3), (r#"  "operater": 1"#.into(), "  ".into(), 10));
         assert_eq!(window("\tfield: x", 2), ("\tfield: x".into(), "\t".into(), 5));
         assert_eq!(window("x", 9), ("x".into(), " ".into(), 1));
+    }
+
+    #[test]
+    fn the_mark_stands_under_its_word_behind_wide_characters() {
+        assert_eq!(window("温度: { 種類: x }", 7), ("温度: { 種類: x }".into(), " ".repeat(8), 4));
+        assert_eq!(window("e\u{301}: e\u{301}t", 5), ("e\u{301}: e\u{301}t".into(), " ".repeat(3), 2));
     }
 
     #[test]

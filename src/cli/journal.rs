@@ -46,7 +46,7 @@ pub(super) fn is_there(folder: &Path) -> Done<(), Refusal> {
 
 /// What is noted of a run: the folder that it begins in.
 pub(super) fn labels() -> Map {
-    let here = std::env::current_dir().ok().and_then(|here| here.to_str().map(str::to_owned));
+    let here = std::env::current_dir().ok().map(|here| kailash_core::path_text::encode(&here).into_owned());
     here.map(|here| (FOLDER.into(), here.into())).into_iter().collect()
 }
 

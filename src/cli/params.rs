@@ -2,9 +2,11 @@
 
 use std::path::PathBuf;
 
+use clap::builder::{OsStringValueParser, TypedValueParser};
 use kailash_core::{
     Error, Value, Workflow,
     format::{Syntax, keep_digits},
+    path_text,
     validate::{Issue, Issues},
     workflow::{InputType, Params},
 };
@@ -16,11 +18,19 @@ use super::{refusal::Refusal, source::Source};
 pub(super) struct ParamArgs {
     /// A value for an input: `node.name=value` for one node, `name=value` for every node that has it. The value is
     /// JSON, else text
-    #[arg(long, value_name = "[NODE.]NAME=VALUE")]
+    #[arg(long, value_name = "[NODE.]NAME=VALUE", value_parser = text_with_paths())]
     param: Vec<String>,
     /// A JSON or YAML file of values: `{node: {name: value}}` or `{name: value}`
     #[arg(long, value_name = "FILE")]
     params: Option<PathBuf>,
+}
+
+/// Parses an argument that may hold a path which is not UTF-8.
+pub(super) fn text_with_paths() -> impl TypedValueParser<Value = String> {
+    OsStringValueParser::new().map(|argument| match argument.into_string() {
+        Ok(text) => text,
+        Err(argument) => path_text::encode(&argument).into_owned(),
+    })
 }
 
 /// Parameters whose files were read.

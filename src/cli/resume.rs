@@ -70,7 +70,11 @@ fn prepare(args: &Args) -> Result<Result<(Source, Workflow, Work), Refusal>> {
         Ok(past) => past,
         Err(refusal) => return Ok(Err(refusal)),
     };
-    let began_in = past.labels().get(journal::FOLDER).and_then(|folder| folder.as_str()).map(PathBuf::from);
+    let began_in = past
+        .labels()
+        .get(journal::FOLDER)
+        .and_then(|folder| folder.as_str())
+        .map(kailash_core::path_text::decode);
     if let Some(folder) = args.dir.clone().or(began_in)
         && let Err(refusal) = go_to(&folder)
     {

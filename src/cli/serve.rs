@@ -12,7 +12,7 @@ use kailash::{
     },
     http::{Listener, Socket},
 };
-use kailash_core::validate::Issue;
+use kailash_core::{path_text, validate::Issue};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio_util::sync::CancellationToken;
 
@@ -58,15 +58,15 @@ pub(super) struct Args {
     listen: Option<String>,
     /// The folder of everything that the host keeps: `host.data`
     #[arg(long, value_name = "FOLDER")]
-    data: Option<String>,
+    data: Option<PathBuf>,
     /// A folder of documents that are registered at the start: `workflows.folder`
     #[arg(long, value_name = "FOLDER")]
-    workflows: Option<String>,
+    workflows: Option<PathBuf>,
     /// The folder that relative paths of nodes start from: `host.folder`
     #[arg(long, value_name = "FOLDER")]
-    dir: Option<String>,
+    dir: Option<PathBuf>,
     /// Any setting
-    #[arg(long, value_name = "SECTION.KEY=VALUE")]
+    #[arg(long, value_name = "SECTION.KEY=VALUE", value_parser = super::params::text_with_paths())]
     set: Vec<String>,
     /// Print the config that all layers make, and on stderr what it leaves open; begin nothing
     #[arg(long)]
@@ -75,11 +75,13 @@ pub(super) struct Args {
 
 impl Args {
     fn config(&self) -> kailash_core::Result<Config> {
+        // In quotes, so that a folder called `2026` is no number.
+        let quoted = |path: &PathBuf| toml::Value::from(&*path_text::encode(path)).to_string();
         let flags = [
-            ("http.listen", &self.listen),
-            ("host.data", &self.data),
-            ("workflows.folder", &self.workflows),
-            ("host.folder", &self.dir),
+            ("http.listen", self.listen.clone()),
+            ("host.data", self.data.as_ref().map(quoted)),
+            ("workflows.folder", self.workflows.as_ref().map(quoted)),
+            ("host.folder", self.dir.as_ref().map(quoted)),
         ];
         let flags = flags.iter().filter_map(|(key, value)| Some(format!("{key}={}", value.as_ref()?)));
         let settings: Vec<String> = self.set.iter().cloned().chain(flags).collect();
@@ -91,10 +93,10 @@ impl Args {
     }
 }
 
-/// The variables that are text; others are none of ours.
+/// The variables whose names are text; others are none of ours.
 pub(super) fn variables() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, path_text::encode(&value).into_owned())))
 }
 
 /// Runs the command.
@@ -164,7 +166,7 @@ fn say(format: LogFormat, what: &str) -> Result<()> {
 
 async fn serve(mut config: Config) -> Result<ExitCode> {
     if config.flows.part.is_empty() {
-        let program = std::env::current_exe()?.to_string_lossy().into_owned();
+        let program = path_text::encode(&std::env::current_exe()?).into_owned();
         config.flows.part = vec![program, "flow".into(), "part".into()];
     }
     let format = config.telemetry.log_format;

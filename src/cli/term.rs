@@ -6,6 +6,8 @@ use std::{
     io::{self, BufWriter, IsTerminal, StderrLock, StdoutLock},
 };
 
+use unicode_width::UnicodeWidthStr;
+
 /// Stdout, to be flushed when done.
 pub(super) fn out() -> BufWriter<StdoutLock<'static>> {
     BufWriter::new(io::stdout().lock())
@@ -110,13 +112,27 @@ pub(super) fn clean(text: &str) -> Cow<'_, str> {
     cleaned.into()
 }
 
-/// `text` in one line of at most `width` characters.
+/// How many columns of a terminal `text` takes: two for most characters of East Asia, none for a combining accent.
+pub(super) fn columns(text: &str) -> usize {
+    text.width()
+}
+
+/// `text` with spaces behind it, up to `width` columns. The widths of `format!` count characters instead.
+pub(super) fn padded(text: &str, width: usize) -> String {
+    format!("{text}{:1$}", "", width.saturating_sub(columns(text)))
+}
+
+/// `text` in one line of at most `width` columns.
 pub(super) fn one_line(text: &str, width: usize) -> String {
+    // Characters without a width must not make the line endless.
+    const MAX_CHARACTERS_PER_COLUMN: usize = 8;
     let cleaned = clean(text);
-    let mut line: String =
-        cleaned.chars().map(|c| if c.is_whitespace() { ' ' } else { c }).take(width + 1).collect();
-    if line.chars().count() > width {
-        line = line.chars().take(width.saturating_sub(1)).collect();
+    let mut characters = cleaned.chars().map(|c| if c.is_whitespace() { ' ' } else { c });
+    let mut line: String = characters.by_ref().take((width + 1) * MAX_CHARACTERS_PER_COLUMN).collect();
+    if characters.next().is_some() || columns(&line) > width {
+        let starts: Vec<usize> = line.char_indices().map(|(start, _)| start).collect();
+        let fitting = starts.partition_point(|start| columns(&line[..*start]) < width);
+        line.truncate(starts[fitting.saturating_sub(1)]);
         line.push('…');
     }
     line
@@ -136,5 +152,18 @@ mod tests {
     fn a_long_line_ends_in_an_ellipsis() {
         assert_eq!(one_line("abcdef", 4), "abc…");
         assert_eq!(one_line("abcd", 4), "abcd");
+    }
+
+    #[test]
+    fn wide_characters_take_two_columns_and_accents_none() {
+        assert_eq!(
+            [one_line("温度計器", 8), one_line("温度計器", 7), one_line("温度計器", 6)],
+            ["温度計器", "温度計…", "温度…"]
+        );
+        assert_eq!(one_line("cafe\u{301}", 4), "cafe\u{301}");
+        assert_eq!(
+            [padded("温度", 5), padded("e\u{301}", 2), padded("abc", 2)],
+            ["温度 ", "e\u{301} ", "abc"]
+        );
     }
 }

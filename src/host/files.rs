@@ -12,6 +12,13 @@ pub(crate) fn whole_file(path: &Path, content: &[u8]) -> Result<()> {
     file.commit()
 }
 
+/// Removes what [`whole_file`] left in the data folder when a process was killed. Blocks.
+pub(super) fn remove_abandoned_files(data: &Path) {
+    AtomicFile::remove_abandoned(data);
+    let folders = ["workflows", "flows"].into_iter().flat_map(|name| std::fs::read_dir(data.join(name)));
+    folders.flatten().flatten().for_each(|folder| AtomicFile::remove_abandoned(&folder.path()));
+}
+
 /// `N` random bytes of the system's generator, in hex.
 ///
 /// # Errors
@@ -24,4 +31,26 @@ pub fn random_hex<const N: usize>() -> Result<String> {
         write!(hex, "{byte:02x}").map_err(|error| Error::internal(error.to_string()))?;
     }
     Ok(hex)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn abandoned_files_are_removed_wherever_a_host_writes_whole_files() {
+        let data = tempfile::tempdir().unwrap();
+        let folders = ["", "workflows/a", "flows/b"].map(|folder| data.path().join(folder));
+        for folder in &folders {
+            fs::create_dir_all(folder).unwrap();
+            whole_file(&folder.join("kept.json"), b"{}").unwrap();
+            fs::write(folder.join(".kailash-Ab12Cd34.tmp"), "{").unwrap();
+        }
+        remove_abandoned_files(data.path());
+        for folder in &folders {
+            assert!(folder.join("kept.json").exists() && !folder.join(".kailash-Ab12Cd34.tmp").exists());
+        }
+    }
 }

@@ -19,6 +19,7 @@ mod events;
 pub mod exposure;
 mod files;
 pub mod flows;
+mod formats;
 mod identity;
 pub mod keys;
 mod latencies;

@@ -126,6 +126,7 @@ impl Host {
     ) -> Result<Self> {
         NodePolicy::of(&services).guard(&mut registry, config.host.folder.as_deref())?;
         let keys = unusable.keys().clone();
+        super::files::remove_abandoned_files(&config.host.data);
         let findings = exposure::findings(&config, &keys, identity.tls.as_ref())?;
         findings.iter().filter(|finding| finding.warning).for_each(exposure::Finding::log);
         let monitoring = match services.get::<Monitoring>() {
@@ -273,6 +274,7 @@ impl Host {
 
 /// Makes or checks the data folder. Blocks.
 fn open_data_folder(config: &Config) -> Result<(Identity, UnusableFiles)> {
+    super::formats::check(&config.host.data)?;
     let unusable = UnusableFiles::new(Keys::open_unchecked(&config.host.data));
     let identity = Identity::open(config, &unusable)?;
     unusable.check_layout(&config.host.data);

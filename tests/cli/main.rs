@@ -13,6 +13,7 @@ mod confinement;
 mod convert;
 #[cfg(feature = "http")]
 mod damaged_files;
+mod files;
 mod flow;
 mod flow_documents;
 #[cfg(feature = "http")]

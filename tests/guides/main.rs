@@ -10,6 +10,8 @@
     reason = "a test stops where something it needs is missing"
 )]
 
+mod formats;
+
 use std::{path::Path, process::Command};
 
 struct Block {
@@ -120,6 +122,8 @@ guides! {
     tables_work_as_written: "tables.md";
     web_services_work_as_written: "web-services.md";
     durability_works_as_written: "durability.md";
+    formats_work_as_written: "formats.md";
+    files_work_as_written: "files.md";
     serving_works_as_written: "serving.md";
     operating_works_as_written: "operating.md";
     keys_work_as_written: "keys.md";

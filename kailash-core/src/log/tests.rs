@@ -92,7 +92,7 @@ fn a_wrong_bit_before_the_last_write_is_refused_with_its_place() {
             let wrong = disk.after_power_loss(0);
             wrong.damage(name, |bytes| bytes[at] ^= 4).unwrap();
             let error = refused(&wrong);
-            assert!(["log.damaged", "format.newer", "format.too_old"].contains(&error.code()), "{error}");
+            assert!(["log.damaged", "format.newer"].contains(&error.code()), "{error}");
         }
     }
     let wrong = disk.after_power_loss(0);

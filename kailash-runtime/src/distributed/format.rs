@@ -65,8 +65,18 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
 /// As [`decode`].
 pub(super) fn decode_with_format<T: DeserializeOwned>(bytes: &[u8]) -> Result<(FormatVersion, T)> {
     let (format, content) = apart(bytes)?;
-    spoken().check(format)?;
+    spoken().check_message(format)?;
     Ok((format, read(content)?))
+}
+
+/// What `bytes` hold that were stored, such as a dead letter: they are never too old.
+///
+/// # Errors
+/// Code `format.newer`; kind `Invalid`, code `wire.message`.
+pub(super) fn decode_stored<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
+    let (format, content) = apart(bytes)?;
+    spoken().check(format)?;
+    read(content)
 }
 
 /// The message in `bytes`, whatever release it is of: for those whose form only grows.

@@ -1,8 +1,9 @@
 //! A file that appears whole or not at all: written beside its target, synced, then renamed onto it.
 //!
 //! ```text
-//! create ──> .tmpXXXX (same directory) ──write──> commit: flush, fsync, rename, fsync of the directory
+//! create ──> temporary file beside it ──write──> commit: flush, fsync, rename, fsync of the directory
 //!                  └── dropped before commit: removed, the target untouched
+//!                  └── process killed: removed by the next writer in that directory
 //! ```
 
 use std::{
@@ -13,6 +14,8 @@ use std::{
 
 use kailash_core::{Error, Result};
 use tempfile::NamedTempFile;
+
+use super::temporary;
 
 const BUFFER_BYTES: usize = 64 << 10;
 
@@ -40,6 +43,11 @@ impl AtomicFile {
         Self::with_mode(target, 0o600, false)
     }
 
+    /// Removes the temporary files that killed processes left in `directory`, as each new file does. Blocks.
+    pub fn remove_abandoned(directory: &Path) {
+        temporary::remove_abandoned_files(directory);
+    }
+
     fn with_mode(target: &Path, mode: u32, as_before: bool) -> Result<Self> {
         let fail = |error| Error::io(target, error);
         // Through a link to what it leads to: renaming onto the link would cut it.
@@ -57,13 +65,7 @@ impl AtomicFile {
             Some(parent) if !parent.as_os_str().is_empty() => parent,
             _ => Path::new("."),
         };
-        let mut builder = tempfile::Builder::new();
-        #[cfg(unix)]
-        let permissions = std::os::unix::fs::PermissionsExt::from_mode(mode);
-        #[cfg(unix)]
-        builder.permissions(permissions);
-        let temp = builder
-            .tempfile_in(directory)
+        let temp = temporary::create_file(directory, mode)
             .map_err(|error| fail(error.kind().into()).with_hint("is the directory there, and writable?"))?;
         if let Some(permissions) = existing {
             temp.as_file().set_permissions(permissions).map_err(fail)?;

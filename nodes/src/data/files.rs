@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use kailash_core::{Error, ErrorKind, Result, Retry, node::BuildContext};
+use kailash_core::{Error, ErrorKind, Result, Retry, node::BuildContext, path_text};
 
 /// What the whole form of a reader takes at most unless its config says otherwise: 256 MiB.
 pub(super) const DEFAULT_MAX_BYTES: u64 = 256 << 20;
@@ -25,10 +25,11 @@ impl WorkDir {
         cx.services.get::<Self>().cloned().unwrap_or_default()
     }
 
-    /// The path that `path` of a document stands for; an absolute one stays as it is.
+    /// The path that `path` of a document stands for; an absolute one stays as it is. Bytes that are not UTF-8 are
+    /// written as [`path_text`] says.
     #[must_use]
     pub fn resolve(&self, path: &str) -> PathBuf {
-        self.0.join(path)
+        self.0.join(path_text::decode(path))
     }
 
     /// Like [`WorkDir::resolve`], for a path that is to be opened.
@@ -128,5 +129,25 @@ mod tests {
     fn an_endless_device_is_cut_off_at_the_limit() {
         let error = read("/dev/zero".as_ref(), 1000).unwrap_err();
         assert_eq!((error.code(), error.kind()), ("file.too_large", ErrorKind::Limit));
+    }
+
+    #[test]
+    fn a_name_that_is_not_utf_8_is_confined_by_what_it_resolves_to() {
+        use std::{ffi::OsStr, os::unix::ffi::OsStrExt};
+
+        use crate::policy::{FileAccess, NodePolicy, PolicySettings};
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name: &[u8]| dir.path().join(OsStr::from_bytes(name));
+        std::fs::create_dir(path(b"in")).unwrap();
+        std::fs::write(path(b"secret"), "x").unwrap();
+        std::os::unix::fs::symlink(path(b"secret"), path(b"in/link\xe4")).unwrap();
+        let mut settings = PolicySettings::default();
+        settings.write.push(path(b"in"));
+        let access =
+            FileAccess { dir: WorkDir(dir.path().into()), policy: NodePolicy::new(&settings, None).unwrap() };
+        assert_eq!(access.writable("in/M\u{10fee4}rz").unwrap(), path(b"in/M\xe4rz"));
+        for outside in ["in/link\u{10fee4}", "in\u{10fee4}/a"] {
+            assert_eq!(access.readable(outside).unwrap_err().code(), "policy.file");
+        }
     }
 }

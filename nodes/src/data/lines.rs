@@ -32,6 +32,10 @@ impl Lines {
     /// # Errors
     /// Kind `Limit`, code `file.line_size`, for a line over 16 MiB; a failed read.
     pub(super) fn advance(&mut self) -> Result<bool> {
+        // What is appended later would pass for a line of its own.
+        if self.lacks_line_break() {
+            return Ok(false);
+        }
         self.line.clear();
         let mut bounded = (&mut self.reader).take(MAX_RECORD_BYTES as u64 + 1);
         let read = bounded.read_until(b'\n', &mut self.line).map_err(|error| failure(&self.path, error))?;
@@ -50,6 +54,11 @@ impl Lines {
         let line = self.line.strip_suffix(b"\n").unwrap_or(&self.line);
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         if self.number == 1 { without_bom(line) } else { line }
+    }
+
+    /// Whether the file ends within the line read last.
+    pub(super) fn lacks_line_break(&self) -> bool {
+        self.line.last().is_some_and(|byte| *byte != b'\n')
     }
 
     /// Where the line read last stands, for messages.
@@ -91,5 +100,15 @@ mod tests {
         let error = lines(&vec![b'x'; MAX_RECORD_BYTES + 1]).unwrap_err();
         assert_eq!(error.code(), "file.line_size");
         assert!(lines(&vec![b'x'; MAX_RECORD_BYTES]).is_ok());
+    }
+
+    #[test]
+    fn the_rest_of_a_half_written_line_is_no_line_of_its_own() {
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        std::io::Write::write_all(&mut file, b"fir").unwrap();
+        let mut lines = Lines::new(File::open(file.path()).unwrap(), file.path());
+        assert!(lines.advance().unwrap() && lines.lacks_line_break());
+        std::io::Write::write_all(&mut file, b"st\n").unwrap();
+        assert!(!lines.advance().unwrap());
     }
 }

@@ -8,16 +8,20 @@ mod early;
 mod encoding;
 pub(crate) mod field;
 mod files;
+pub(crate) mod fingerprint;
 mod json;
 mod lines;
 mod list;
+mod rotation;
 mod stream;
 pub mod table;
+mod temporary;
 mod text;
 
 pub use atomic::AtomicFile;
 pub use files::WorkDir;
 use kailash_core::{Registry, Result};
+pub use temporary::TemporaryFolder;
 
 /// Registers every type of the family.
 ///

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use kailash_core::{
     Error, Result, Text, Value,
     columns::{Columns, segments},
-    node::{Context, Emit, Item, Outcome, Outputs, Progress, Source, Stage, StageState},
+    node::{Context, Emit, Item, Outcome, Outputs, Progress, Source, Stage},
 };
 
 /// Rows of one batch at most.
@@ -49,17 +49,17 @@ pub(super) trait Rows: Send + Sized + 'static {
         }
     }
 
-    /// Reads `count` rows for nothing.
-    fn pass_over(&mut self, count: u64, cx: &Context) -> Result<()> {
+    /// Skips `count` rows; whether there were as many.
+    fn pass_over(&mut self, count: u64, cx: &Context) -> Result<bool> {
         for row in 0..count {
             if row % BATCH_ROWS as u64 == 0 {
                 cx.check()?;
             }
             if self.next_row()?.is_none() {
-                break;
+                return Ok(false);
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     /// All rows.
@@ -149,7 +149,7 @@ impl<T: Send + 'static> Held<T> {
     }
 
     /// Runs `job` on it, on a blocking thread.
-    async fn with<R: Send + 'static>(
+    pub(super) async fn with<R: Send + 'static>(
         &mut self,
         cx: &Context,
         job: impl FnOnce(&mut T) -> Result<R> + Send + 'static,
@@ -175,53 +175,30 @@ impl<T: Send + 'static> Held<T> {
     }
 }
 
-/// A source of the rows of a file. Where a flow keeps its state it goes on with the row after the last one that it gave.
+/// A source of rows that keeps no position.
 pub(super) struct FileSource<R> {
     rows: Held<R>,
     /// The output port that rows leave from.
     port: usize,
-    /// Which file it is: how far it was in another one means nothing here.
-    file: Text,
-    state: StageState,
-    has_begun: bool,
 }
 
-/// The keys of its state: the file, and how many rows of it were given.
-const FILE: &str = "file";
-const ROWS: &str = "rows";
-
 impl<R: Rows> FileSource<R> {
-    /// A source of the `rows` of `file`, which leave from output `port`.
-    pub(super) fn new(rows: Held<R>, port: usize, file: impl Into<Text>) -> Self {
-        Self { rows, port, file: file.into(), state: StageState::default(), has_begun: false }
+    /// A source of `rows`, which leave from output `port`.
+    pub(super) fn new(rows: Held<R>, port: usize) -> Self {
+        Self { rows, port }
     }
 }
 
 #[async_trait]
 impl<R: Rows> Source for FileSource<R> {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
-        if !self.has_begun && self.state.get(FILE).and_then(Value::as_str) != Some(&*self.file) {
-            self.state.set(FILE, self.file.clone());
-            self.state.remove(ROWS);
-        }
-        let given = self.state.get(ROWS).and_then(Value::as_u64).unwrap_or(0);
-        if !self.has_begun && given > 0 {
-            let check = cx.clone();
-            self.rows.with(cx, move |rows| rows.pass_over(given, &check)).await?;
-        }
-        self.has_begun = true;
         let (wants_columns, most) = (out.carries_columns(), out.room());
         let chunk = self.rows.with(cx, move |rows| rows.chunk(wants_columns, most)).await?;
         if chunk.len() == 0 {
             return Ok(Progress::End);
         }
-        self.state.set(ROWS, given + chunk.len() as u64);
         chunk.emit(self.port, out).await?;
         Ok(Progress::More)
-    }
-
-    fn state(&mut self) -> Option<&mut StageState> {
-        Some(&mut self.state)
     }
 }
 

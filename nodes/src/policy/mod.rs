@@ -20,7 +20,7 @@ use std::{
     sync::Arc,
 };
 
-use kailash_core::{Error, ErrorKind, Result, Services};
+use kailash_core::{Error, ErrorKind, Result, Services, path_text};
 
 pub(crate) use files::FileAccess;
 #[cfg(any(feature = "http", feature = "mqtt"))]
@@ -101,8 +101,10 @@ impl NodePolicy {
     pub fn pass_to(&self, command: &mut Command) {
         match &self.0 {
             // A policy that cannot be written becomes empty text, which the child refuses.
-            Some(rules) => command
-                .env(VARIABLE, serde_json::to_string(&(&rules.settings, &rules.data)).unwrap_or_default()),
+            Some(rules) => {
+                let data = rules.data.as_ref().map(path_text::encode);
+                command.env(VARIABLE, serde_json::to_string(&(&rules.settings, data)).unwrap_or_default())
+            }
             None => command.env_remove(VARIABLE),
         };
     }
@@ -113,11 +115,11 @@ impl NodePolicy {
     /// As [`NodePolicy::new`].
     pub fn inherited() -> Result<Self> {
         let Some(text) = std::env::var_os(VARIABLE) else { return Ok(Self::default()) };
-        let (settings, data): (PolicySettings, Option<PathBuf>) =
+        let (settings, data): (PolicySettings, Option<String>) =
             serde_json::from_slice(text.as_encoded_bytes()).map_err(|error| {
                 invalid(VARIABLE, format!("the policy of the parent process cannot be read: {error}"))
             })?;
-        Self::new(&settings, data.as_deref())
+        Self::new(&settings, data.as_deref().map(path_text::decode).as_deref())
     }
 
     /// Checks that a node may use `secret`.

@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
+use kailash_core::path_text;
 use serde::{Deserialize, Serialize};
 
 use crate::code::python::PythonSettings;
@@ -12,10 +13,13 @@ use crate::code::python::PythonSettings;
 #[non_exhaustive]
 pub struct PolicySettings {
     /// Folders and files that nodes may read.
+    #[serde(with = "path_text::list")]
     pub read: Vec<PathBuf>,
     /// Folders that nodes may read and write.
+    #[serde(with = "path_text::list")]
     pub write: Vec<PathBuf>,
     /// Folders and files that `file:` references may name. Nodes cannot read them as data.
+    #[serde(with = "path_text::list")]
     pub secret_files: Vec<PathBuf>,
     /// Variables that `env:` references may name: `NAME`, or `PREFIX*`.
     pub env: Vec<String>,

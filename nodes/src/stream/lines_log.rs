@@ -6,10 +6,12 @@
 //! Behind a durable link each item stands there once: how long the last file was after a turn is kept with the turn, and what is
 //! behind that after a crash is cut off before the turn comes again. A turn writes to one file, and none but that is ever cut.
 //! The first file is created and noted before the first turn, so that this holds for that turn, too.
+//! A file that somebody else has moved, replaced or truncated is left alone, and the next one is begun.
 
 use std::{
     fs::{self, File, OpenOptions},
-    io::{Seek, SeekFrom, Write},
+    io::Write,
+    os::unix::fs::MetadataExt,
     path::PathBuf,
 };
 
@@ -25,7 +27,7 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::policy::FileAccess;
+use crate::{data::fingerprint::Fingerprint, policy::FileAccess};
 
 /// Appends items to files.
 #[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
@@ -104,6 +106,7 @@ impl Log {
         let files = self.files.take().ok_or_else(|| Error::internal("files were used after a failure"))?;
         if self.state.get(FOLDER).and_then(Value::as_str) != Some(&*self.name) {
             KEYS.into_iter().for_each(|key| drop(self.state.remove(key)));
+            Fingerprint::clear(&mut self.state);
             self.state.set(FOLDER, self.name.clone());
         }
         Ok((files, self.kept(KEYS[0]).zip(self.kept(KEYS[1]))))
@@ -114,6 +117,7 @@ impl Log {
 impl Stage for Log {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
         let (mut files, known) = self.take_files()?;
+        let fingerprint = if files.file.is_none() { Fingerprint::load(&self.state)? } else { None };
         let (mut lines, mut rows) = (Vec::new(), self.kept(KEYS[2]).unwrap_or(0));
         for item in items {
             match item.value.to_json() {
@@ -126,11 +130,12 @@ impl Stage for Log {
             }
         }
         let files = cx.blocking(move || {
-            files.open(known)?;
+            files.open(known, fingerprint)?;
             files.append(&lines)?;
-            Ok(files)
+            Ok((files.fingerprint()?, files))
         });
-        let files = files.await?;
+        let (fingerprint, files) = files.await?;
+        fingerprint.store(&mut self.state);
         let now = [files.number, files.length, rows];
         KEYS.into_iter().zip(now).for_each(|(key, value)| self.state.set(key, value));
         self.files = Some(files);
@@ -139,7 +144,9 @@ impl Stage for Log {
 
     async fn resume(&mut self, cx: &Context) -> Result<()> {
         let (mut files, known) = self.take_files()?;
-        let (is_open, files) = cx.blocking(move || Ok((files.open(known).is_ok(), files))).await?;
+        let fingerprint = Fingerprint::load(&self.state)?;
+        let (is_open, files) =
+            cx.blocking(move || Ok((files.open(known, fingerprint).is_ok(), files))).await?;
         // Otherwise the first batch meets the same failure, and the flow retries it.
         if is_open {
             self.state.set(KEYS[0], files.number);
@@ -160,30 +167,49 @@ impl Stage for Log {
 
 impl Files {
     /// Opens the last file, if none is open: where it ended when it was `known` last, else behind all that is there.
-    fn open(&mut self, known: Option<(u64, u64)>) -> Result<()> {
+    fn open(&mut self, known: Option<(u64, u64)>, fingerprint: Option<Fingerprint>) -> Result<()> {
         if self.file.is_some() {
-            return Ok(());
+            return if self.is_untouched() { Ok(()) } else { self.begin_next() };
         }
-        fs::create_dir_all(&self.folder).map_err(|error| Error::io(&self.folder, error))?;
-        let newest = self.numbers()?.into_iter().max().unwrap_or(0);
-        let path = self.path(known.map_or(0, |(number, _)| number));
-        let opened = known.filter(|(_, length)| {
-            fs::symlink_metadata(&path).is_ok_and(|file| file.is_file() && file.len() >= *length)
-        });
-        let Some((number, length)) = opened else {
-            // Not into a file of somebody else, nor into one that is not what it was.
-            return self.begin(newest + 1);
-        };
-        let mut file = OpenOptions::new().write(true).open(&path).map_err(|error| Error::io(&path, error))?;
-        let cut = file.set_len(length).and_then(|()| file.seek(SeekFrom::End(0)));
-        cut.map_err(|error| Error::io(&path, error))?;
-        (self.number, self.length, self.file) = (number, length, Some(file));
+        let Some((number, length)) = known else { return self.begin_next() };
+        self.number = number;
+        let path = self.path(number);
+        let failed = |error| Error::io(&path, error);
+        // Not into a file of somebody else, nor into one that is not what it was.
+        if !fs::symlink_metadata(&path).is_ok_and(|file| file.is_file() && file.len() >= length) {
+            return self.begin_next();
+        }
+        let file = OpenOptions::new().read(true).append(true).open(&path).map_err(failed)?;
+        // After a rollback to 0.1.0 the fingerprint is that of an earlier turn.
+        if let Some(fingerprint) = fingerprint.filter(|fingerprint| fingerprint.length == length)
+            && !fingerprint.matches(&file).map_err(failed)?
+        {
+            return self.begin_next();
+        }
+        file.set_len(length).map_err(failed)?;
+        (self.length, self.file) = (length, Some(file));
         Ok(())
     }
 
-    fn begin(&mut self, number: u64) -> Result<()> {
+    /// Whether the open file still has its name and its length.
+    fn is_untouched(&self) -> bool {
+        let own = self.file.as_ref().and_then(|file| file.metadata().ok());
+        let named = fs::symlink_metadata(self.path(self.number)).ok();
+        own.zip(named).is_some_and(|(own, named)| own.ino() == named.ino() && own.len() == self.length)
+    }
+
+    fn fingerprint(&self) -> Result<Fingerprint> {
+        let file = self.file.as_ref().ok_or_else(|| Error::internal("no file is open"))?;
+        Fingerprint::of(file, self.length).map_err(|error| Error::io(&self.path(self.number), error))
+    }
+
+    /// Begins a file with a number that was not used yet.
+    fn begin_next(&mut self) -> Result<()> {
+        fs::create_dir_all(&self.folder).map_err(|error| Error::io(&self.folder, error))?;
+        let number = self.numbers()?.into_iter().fold(self.number, u64::max) + 1;
         let path = self.path(number);
-        let made = File::create_new(&path).and_then(|file| {
+        // Appending leaves no hole if the file is truncated just before a write.
+        let made = OpenOptions::new().read(true).append(true).create_new(true).open(&path).and_then(|file| {
             File::open(&self.folder)?.sync_all()?;
             Ok(file)
         });
@@ -206,8 +232,7 @@ impl Files {
         file.write_all(lines).and_then(|()| file.sync_data()).map_err(|error| Error::io(&path, error))?;
         self.length += lines.len() as u64;
         if self.length >= self.settings.max_bytes {
-            let newest = self.numbers()?.into_iter().max().unwrap_or(self.number);
-            self.begin(newest + 1)?;
+            self.begin_next()?;
         }
         Ok(())
     }
@@ -263,21 +288,55 @@ mod tests {
             file: None,
         };
         let mut first = files();
-        first.open(None).unwrap();
+        first.open(None, None).unwrap();
         first.append(b"1\n").unwrap();
         let known = (first.number, first.length);
         // The turn of these was never kept; the next file belongs to nobody.
         first.append(b"2\n3\n").unwrap();
         assert_eq!(first.number, 2);
         let mut second = files();
-        second.open(Some(known)).unwrap();
+        second.open(Some(known), None).unwrap();
         second.append(b"2\n").unwrap();
         assert_eq!(fs::read_to_string(second.path(1)).unwrap(), "1\n2\n");
         assert_eq!((second.number, second.numbers().unwrap().len()), (3, 3));
         // Somebody took the file away.
         fs::remove_file(second.path(1)).unwrap();
         let mut third = files();
-        third.open(Some((1, 4))).unwrap();
+        third.open(Some((1, 4)), None).unwrap();
         assert_eq!((third.number, third.length), (4, 0));
+    }
+
+    fn files_in(folder: PathBuf) -> Files {
+        Files { folder, settings: JsonLinesLog::default(), number: 0, length: 0, file: None }
+    }
+
+    #[test]
+    fn a_file_that_is_rotated_while_it_is_open_takes_no_more_lines() {
+        let rotations: [fn(&std::path::Path); 3] = [
+            |path| fs::rename(path, path.with_extension("old")).unwrap(),
+            |path| fs::write(path, "").unwrap(),
+            |path| fs::remove_dir_all(path.parent().unwrap()).unwrap(),
+        ];
+        for rotate in rotations {
+            let dir = tempfile::tempdir().unwrap();
+            let mut files = files_in(dir.path().join("log"));
+            files.open(None, None).and_then(|()| files.append(b"1\n")).unwrap();
+            rotate(&files.path(1));
+            files.open(Some((1, 2)), None).and_then(|()| files.append(b"2\n")).unwrap();
+            assert_eq!(fs::read_to_string(files.path(2)).unwrap(), "2\n");
+            assert_eq!(fs::read(files.path(1)).unwrap_or_default(), b"");
+        }
+    }
+
+    #[test]
+    fn another_file_under_the_last_name_is_not_cut() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut first = files_in(dir.path().into());
+        first.open(None, None).and_then(|()| first.append(b"1\n")).unwrap();
+        let fingerprint = first.fingerprint().unwrap();
+        fs::write(first.path(1), "7\n8\n").unwrap();
+        let mut second = files_in(dir.path().into());
+        second.open(Some((1, 2)), Some(fingerprint)).unwrap();
+        assert_eq!((second.number, fs::read_to_string(second.path(1)).unwrap().as_str()), (2, "7\n8\n"));
     }
 }

@@ -14,6 +14,7 @@ use std::{fs::File, io, os::unix::fs::FileExt, path::PathBuf, time::Duration};
 use kailash_core::{Error, ErrorKind, Result, Retry};
 
 use super::picture::is_jpeg;
+use crate::data::fingerprint::Fingerprint;
 
 /// The most bytes that a frame may have: 64 MiB.
 const MAX_FRAME: u32 = 64 << 20;
@@ -82,6 +83,16 @@ impl Avi {
     /// The byte at which it goes on.
     pub(super) fn at(&self) -> u64 {
         self.at
+    }
+
+    /// What the file is recognised by, up to the next chunk.
+    pub(super) fn fingerprint(&self) -> Result<Fingerprint> {
+        Fingerprint::of(&self.file, self.at).map_err(|error| Error::io(&self.path, error))
+    }
+
+    /// Whether this is the file that `fingerprint` was taken of.
+    pub(super) fn matches(&self, fingerprint: &Fingerprint) -> Result<bool> {
+        fingerprint.matches(&self.file).map_err(|error| Error::io(&self.path, error))
     }
 
     /// Goes back to the first frame.

@@ -6,7 +6,10 @@
 //! The times are counted from the first frame, so that they do not drift. Whoever comes too late for some of them gets the next
 //! frame at once and the one after it at the next time: nothing is left out, and nothing comes in a burst.
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use kailash_core::{
@@ -22,6 +25,7 @@ use serde::Deserialize;
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
 use super::avi::Avi;
+use crate::data::fingerprint::Fingerprint;
 use crate::policy::FileAccess;
 use crate::seconds::seconds;
 
@@ -123,6 +127,18 @@ impl Film {
     }
 }
 
+/// Opens the file at `byte`, or at its beginning if it is not the one that `fingerprint` was taken of.
+fn resume(path: &Path, byte: u64, fingerprint: Option<Fingerprint>) -> Result<Avi> {
+    let mut avi = Avi::open(path.to_owned(), byte)?;
+    if let Some(fingerprint) = fingerprint
+        && !avi.matches(&fingerprint)?
+    {
+        tracing::warn!(path = %path.display(), "the video was replaced, and is read from its first frame");
+        avi.rewind();
+    }
+    Ok(avi)
+}
+
 /// The next frame: the first one after the last one, until `avi` was played `repeat` times.
 fn play(avi: &mut Avi, plays: &mut u64, repeat: u64) -> Result<Option<Vec<u8>>> {
     if let Some(frame) = avi.frame()? {
@@ -141,14 +157,15 @@ impl Source for Film {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
         if self.state.get(FILE).and_then(Value::as_str) != Some(&*self.file) {
             KEYS.into_iter().for_each(|key| drop(self.state.remove(key)));
+            Fingerprint::clear(&mut self.state);
             self.state.set(FILE, self.file.clone());
         }
         let [number, mut plays, byte] = self.kept();
         let mut avi = match self.avi.take() {
             Some(avi) => avi,
             None => {
-                let path = self.path.clone();
-                cx.blocking(move || Avi::open(path, byte)).await?
+                let (path, fingerprint) = (self.path.clone(), Fingerprint::load(&self.state)?);
+                cx.blocking(move || resume(&path, byte, fingerprint)).await?
             }
         };
         if !self.is_due(self.frame_time.unwrap_or(avi.frame_time())).await {
@@ -158,12 +175,13 @@ impl Source for Film {
         let repeat = self.repeat;
         let played = cx.blocking(move || {
             let frame = play(&mut avi, &mut plays, repeat)?;
-            Ok((avi, plays, frame))
+            Ok((avi.fingerprint()?, avi, plays, frame))
         });
-        let (avi, plays, frame) = played.await?;
+        let (fingerprint, avi, plays, frame) = played.await?;
         let Some(frame) = frame else { return Ok(Progress::End) };
         let now = [number + 1, plays, avi.at()];
         KEYS.into_iter().zip(now).for_each(|(key, value)| self.state.set(key, value));
+        fingerprint.store(&mut self.state);
         self.avi = Some(avi);
         out.emit(0, vec![Item::from(Value::bytes(frame)).with_meta("frame", number)]).await?;
         Ok(Progress::More)
@@ -226,5 +244,19 @@ mod tests {
         assert_eq!(pull(&mut first, 40).await.unwrap(), all[..40]);
         second.state = first.state;
         assert_eq!(pull(&mut second, 63).await.unwrap(), all[40..]);
+    }
+
+    #[tokio::test]
+    async fn a_video_that_was_replaced_is_read_from_its_first_frame() {
+        let mut first = film(Duration::ZERO);
+        let frames = pull(&mut first, 40).await.unwrap();
+        // The same frames at another rate.
+        let (mut content, other) =
+            (std::fs::read(&first.path).unwrap(), tempfile::NamedTempFile::new().unwrap());
+        let header = content.windows(4).position(|id| id == b"avih").unwrap();
+        content[header + 8] ^= 1;
+        std::fs::write(other.path(), content).unwrap();
+        let mut second = Film { path: other.path().into(), state: first.state, ..film(Duration::ZERO) };
+        assert_eq!(pull(&mut second, 1).await.unwrap()[0].value, frames[0].value);
     }
 }

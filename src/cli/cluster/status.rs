@@ -11,7 +11,7 @@ use crate::cli::{
     journal::wait,
     refusal::Refusal,
     remote::{Client, Place, Trouble},
-    term::{Paint, clean, out},
+    term::{Paint, clean, columns, out, padded},
 };
 
 /// How many leases are shown.
@@ -154,7 +154,7 @@ fn draw(
         writeln!(into, "snapshot  to entry {last}, {}, of {age} ago", bytes(*size))?;
     }
     writeln!(into)?;
-    let wide = |cells: &[&str]| cells.iter().map(|cell| cell.chars().count()).max().unwrap_or(0);
+    let wide = |cells: &[&str]| cells.iter().map(|cell| columns(cell)).max().unwrap_or(0);
     let hosts: Vec<String> = standing.members.iter().map(|member| clean(&member.host).into_owned()).collect();
     let host_width = wide(&hosts.iter().map(String::as_str).chain(["host"]).collect::<Vec<_>>());
     let places: Vec<String> =
@@ -187,9 +187,8 @@ fn draw(
             Some(silent) => format!("{} ago", age(silent)),
         };
         let mark = if own { "*" } else { " " };
-        let line = format!(
-            "{mark} {host:<host_width$}  {role}  {lifecycle}  {place:<place_width$}  {lag:>8}  {heard}"
-        );
+        let (host, place) = (padded(host, host_width), padded(place, place_width));
+        let line = format!("{mark} {host}  {role}  {lifecycle}  {place}  {lag:>8}  {heard}");
         writeln!(into, "{}", line.trim_end())?;
     }
     if !leases.is_empty() {
@@ -203,7 +202,8 @@ fn draw(
         )?;
         for (lease, name) in leases.iter().zip(&names) {
             let since = age(now.saturating_sub(lease.since_ms));
-            writeln!(into, "  {name:<width$}  {:>8}  {since:>7}  {}", lease.token, clean(&lease.holder))?;
+            let name = padded(name, width);
+            writeln!(into, "  {name}  {:>8}  {since:>7}  {}", lease.token, clean(&lease.holder))?;
         }
     }
     Ok(())

@@ -11,7 +11,7 @@ use kailash_core::exec::Priority;
 use kailash_runtime::{QueueState, RateLimit};
 
 use super::{Question, lasted, say};
-use crate::cli::term::{Paint, clean};
+use crate::cli::term::{Paint, clean, columns, padded};
 
 const ABOUT: &str = "\
 waiting    tasks that no worker holds (the lag)
@@ -108,7 +108,7 @@ fn lines(queue: &QueueState) -> impl Iterator<Item = Line<'_>> {
 }
 
 fn table(out: &mut dyn Write, queues: &[QueueState], paint: Paint) -> io::Result<()> {
-    let names = queues.iter().map(|queue| clean(&queue.name).chars().count()).max().unwrap_or(0).max(10);
+    let names = queues.iter().map(|queue| columns(&clean(&queue.name))).max().unwrap_or(0).max(10);
     let head = format!(
         "{:names$}  {:>9}  {:>9}  {:>6}  {:>8}  limit",
         "queue", "waiting", "under way", "again", "oldest"
@@ -116,8 +116,7 @@ fn table(out: &mut dyn Write, queues: &[QueueState], paint: Paint) -> io::Result
     writeln!(out, "{}", paint.dim(head))?;
     for line in queues.iter().flat_map(lines) {
         let name = if line.is_part { format!("  {}", line.name) } else { clean(line.name).into_owned() };
-        let (name, oldest) =
-            (format!("{name:names$}"), line.oldest_ms.map_or_else(|| "-".to_owned(), lasted));
+        let (name, oldest) = (padded(&name, names), line.oldest_ms.map_or_else(|| "-".to_owned(), lasted));
         let [waiting, under_way, again] = line.counts;
         let counts = format!("{waiting:>9}  {under_way:>9}  {again:>6}  {oldest:>8}");
         match (line.is_part, line.limit) {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use kailash_core::{Error, Map, Result, Workflow, node::BoxFuture, validate::Issues, workflow::Params};
-use kailash_nodes::policy::NodePolicy;
+use kailash_nodes::{TemporaryFolder, policy::NodePolicy};
 use kailash_runtime::{FlowPart, FlowRuntime, IsolatedRuntime, NodeFigures};
 
 use crate::cli::load::confined;
@@ -40,9 +40,7 @@ impl Started {
         params: &Params,
         verbose: u8,
     ) -> Result<Self, Issues> {
-        let failed = |error: std::io::Error| Error::io(&std::env::temp_dir(), error);
-        // Only this user may enter it.
-        let sockets = tempfile::tempdir().map_err(failed)?;
+        let sockets = TemporaryFolder::new_in(&std::env::temp_dir())?;
         let program = std::env::current_exe().map_err(|error| Error::internal(error.to_string()))?;
         let command = move || {
             let mut command = Command::new(&program);

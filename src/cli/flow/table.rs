@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kailash_runtime::NodeFigures;
 
-use crate::cli::term::{Paint, clean, one_line};
+use crate::cli::term::{Paint, clean, columns, one_line, padded};
 
 /// What the columns are called.
 const HEAD: [&str; 8] = ["node", "taken", "/s", "given", "missed", "failed", "waiting", "age p50 / p99"];
@@ -22,10 +22,11 @@ pub(super) fn lines(
     paint: Paint,
     width: usize,
 ) -> Vec<String> {
-    let ids = now.iter().map(|node| node.node.chars().count()).max().unwrap_or(0).clamp(4, 28);
+    let ids = now.iter().map(|node| columns(&node.node)).max().unwrap_or(0).clamp(4, 28);
     let row = |cells: &[String; 8]| {
         let [node, taken, rate, given, missed, failed, waiting, age] = cells;
-        format!("{node:ids$} {taken:>11} {rate:>9} {given:>11} {missed:>9} {failed:>7} {waiting:>8}  {age}")
+        let node = padded(node, ids);
+        format!("{node} {taken:>11} {rate:>9} {given:>11} {missed:>9} {failed:>7} {waiting:>8}  {age}")
     };
     let mut lines = vec![paint.dim(row(&HEAD.map(str::to_owned)).trim_end())];
     for (at, node) in now.iter().enumerate() {

@@ -2,7 +2,7 @@
 
 use kailash::graph::Picture;
 
-use crate::cli::term::clean;
+use crate::cli::term::{clean, columns, padded};
 
 /// Draws `picture`.
 pub(super) fn draw(picture: &Picture) -> String {
@@ -16,7 +16,7 @@ pub(super) fn draw(picture: &Picture) -> String {
     }
     for (node, leaving) in picture.nodes.iter().zip(&leaving) {
         text.push_str(&format!("{} ({})\n", clean(&node.id), clean(&node.kind)));
-        let longest = leaving.iter().map(|at| picture.lines[*at].output.chars().count()).max().unwrap_or(0);
+        let longest = leaving.iter().map(|at| columns(&picture.lines[*at].output)).max().unwrap_or(0);
         for at in leaving {
             let line = &picture.lines[*at];
             let arrow = match (&line.back, line.stream) {
@@ -26,7 +26,7 @@ pub(super) fn draw(picture: &Picture) -> String {
             };
             let back = line.back.as_ref().map(|ending| format!("   back, {ending}")).unwrap_or_default();
             let (to, input) = (&picture.nodes[line.to].id, &line.input);
-            let drawn = format!("    {:longest$} {arrow} {to}.{input}{back}", line.output);
+            let drawn = format!("    {} {arrow} {to}.{input}{back}", padded(&line.output, longest));
             text.push_str(&format!("{}\n", clean(&drawn)));
         }
     }

@@ -6,7 +6,7 @@ use super::{
     look::{Alert, Look},
     rows::{COLUMNS, Row, rows, size},
 };
-use crate::cli::term::{Paint, one_line};
+use crate::cli::term::{self, Paint, one_line, padded};
 
 /// How long a bar is at most, a value, and a name at most.
 const BAR: usize = 20;
@@ -23,7 +23,7 @@ pub(super) fn lines(look: &Look, paint: Paint, width: usize) -> Vec<String> {
     if rows.is_empty() {
         lines.push(paint.dim("nothing was measured in the last minutes"));
     }
-    let names = rows.iter().map(|row| row.name.chars().count()).max().unwrap_or(0).min(NAME);
+    let names = rows.iter().map(|row| term::columns(&row.name)).max().unwrap_or(0).min(NAME);
     lines.extend(rows.iter().map(|row| measured(row, names, paint, width)));
     if !look.processes.is_empty() {
         lines.extend([String::new(), paint.dim(" cores    memory  process")]);
@@ -52,8 +52,8 @@ fn measured(row: &Row, names: usize, paint: Paint, width: usize) -> String {
         before.map_or(' ', level)
     });
     let past: String = past.skip(COLUMNS - columns).collect();
-    let name = one_line(&row.name, names);
-    format!("{name:names$}{bar}  {:>VALUE$}  {}", row.value, paint.cyan(past))
+    let name = padded(&one_line(&row.name, names), names);
+    format!("{name}{bar}  {:>VALUE$}  {}", row.value, paint.cyan(past))
 }
 
 fn level(share: f64) -> char {

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use kailash_core::{RegisteredType, node::Effect};
 
 use super::parameter::parameters;
-use crate::cli::term::Paint;
+use crate::cli::term::{Paint, columns};
 
 /// Prints `registered` in lines of at most `width` characters.
 pub(super) fn print(
@@ -60,7 +60,7 @@ fn wrapped(out: &mut impl Write, text: &str, margin: usize, width: usize) -> io:
     let room = width.saturating_sub(margin).max(20);
     let mut line = String::new();
     for word in text.split_whitespace() {
-        if !line.is_empty() && line.chars().count() + 1 + word.chars().count() > room {
+        if !line.is_empty() && columns(&line) + 1 + columns(word) > room {
             writeln!(out, "{:margin$}{line}", "")?;
             line.clear();
         }

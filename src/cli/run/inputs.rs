@@ -10,7 +10,7 @@ use kailash_core::{
 
 use crate::cli::{
     file,
-    term::{self, Paint, clean, one_line},
+    term::{self, Paint, clean, columns, one_line, padded},
 };
 
 /// The most characters of a default that are shown.
@@ -109,12 +109,12 @@ fn print(rows: &[Row], declared: bool) -> io::Result<()> {
         return out.flush();
     }
     let width = |column: fn(&Row) -> &String| {
-        rows.iter().map(|row| clean(column(row)).chars().count()).max().unwrap_or_default()
+        rows.iter().map(|row| columns(&clean(column(row)))).max().unwrap_or_default()
     };
     let widths = [width(|row| &row.name), width(|row| &row.kind), width(|row| &row.need)];
     for Row { name, kind, need, doc } in rows {
         let [name, kind, need] = [(name, widths[0]), (kind, widths[1]), (need, widths[2])]
-            .map(|(text, width)| format!("{:width$}", clean(text)));
+            .map(|(text, width)| padded(&clean(text), width));
         let line = format!("{}  {kind}  {need}  {}", paint.cyan(name), paint.dim(one_line(doc, 200)));
         writeln!(out, "{}", line.trim_end())?;
     }

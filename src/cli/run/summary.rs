@@ -11,7 +11,7 @@ use kailash_runtime::{NodeError, NodeStatus, Results, Unfinished};
 use super::{listen::Durations, values::lines};
 use crate::cli::{
     answer,
-    term::{Paint, clean, err, one_line, out, width},
+    term::{Paint, clean, columns, err, one_line, out, padded, width},
 };
 
 /// Nodes that are listed; `--json` has all.
@@ -59,11 +59,11 @@ fn nodes(
     durations: &Durations,
 ) -> io::Result<()> {
     let (mut out, paint, width) = (out(), Paint::stdout(), width());
-    let longest = workflow.nodes().iter().take(MAX_NODES).map(|node| node.id.chars().count()).max();
+    let longest = workflow.nodes().iter().take(MAX_NODES).map(|node| columns(&node.id)).max();
     let column = longest.unwrap_or(0).min(28);
     for node in workflow.nodes().iter().take(MAX_NODES) {
         let id = one_line(&node.id, column.max(8));
-        let id = paint.bold(format!("{id:column$}"));
+        let id = paint.bold(padded(&id, column));
         let lasted = durations.get(&node.id).map(|ms| time(*ms)).unwrap_or_default();
         match results.status(&node.id) {
             Some(NodeStatus::Done) => writeln!(out, "{} {id}  {}", paint.green("✓"), paint.dim(lasted))?,
@@ -74,9 +74,9 @@ fn nodes(
             _ => writeln!(out, "{} {id}  {}", paint.dim("-"), paint.dim("skipped"))?,
         }
         let Some(outputs) = results.node(&node.id) else { continue };
-        let names = outputs.keys().map(|name| name.chars().count()).max().unwrap_or(0).min(24);
+        let names = outputs.keys().map(|name| columns(name)).max().unwrap_or(0).min(24);
         for (name, value) in &outputs {
-            let name = format!("{:names$}", one_line(name, names.max(8)));
+            let name = padded(&one_line(name, names.max(8)), names);
             let shown = lines(value, width.saturating_sub(names + 6).max(20));
             writeln!(
                 out,

@@ -13,6 +13,7 @@ use kailash_core::{
     log::{FolderBlobStore, ReadOnlyFolder, Salvage},
     validate::Issue,
 };
+use kailash_nodes::TemporaryFolder;
 
 use super::report::Report;
 use crate::cli::{entry::decided, journal, refusal::Refusal};
@@ -56,6 +57,7 @@ pub(super) fn main(from: &Path, args: &Args, as_json: bool) -> Result<ExitCode> 
 /// Refuses a folder that holds something, or that lies in the damaged journal.
 fn check(from: &Path, to: &Path) -> Result<()> {
     let refuse = |message: String| Refusal::of(Issue::error("journal.to", message).hint("name a new folder"));
+    TemporaryFolder::remove_abandoned(to);
     let empty = match fs::read_dir(to) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => true,
         Err(error) => return Err(refuse(format!("`{}`: {error}", to.display())).into()),
@@ -77,7 +79,7 @@ fn check(from: &Path, to: &Path) -> Result<()> {
 fn copy(from: &Path, to: &Path, found: &Salvage) -> Result<Vec<kailash_runtime::Salvaged>> {
     let place = || format!("`{}`", to.display());
     fs::DirBuilder::new().recursive(true).mode(0o700).create(to).with_context(place)?;
-    let partial = tempfile::Builder::new().prefix(".partial-").tempdir_in(to).with_context(place)?;
+    let partial = TemporaryFolder::new_in(to)?;
     let blobs = FolderBlobStore::to_read(from.join("blobs"));
     let new = journal::open(partial.path())?;
     let now = SystemClock::default().now();
@@ -87,7 +89,7 @@ fn copy(from: &Path, to: &Path, found: &Salvage) -> Result<Vec<kailash_runtime::
     for part in ["blobs", "log"] {
         fs::rename(partial.path().join(part), to.join(part)).with_context(place)?;
     }
-    partial.close().with_context(place)?;
+    drop(partial);
     for folder in [to, &to.join("..")] {
         fs::File::open(folder).and_then(|folder| folder.sync_all()).with_context(place)?;
     }

@@ -35,6 +35,7 @@ pub struct ClusterSection {
 pub struct ClusterTlsSection {
     /// The authority that signs the certificates of all members, in PEM; several while one takes the place of another.
     /// With it peers are spoken to over TLS only. The file is read again when it changes.
+    #[serde(default, with = "kailash_core::path_text::optional")]
     pub authority: Option<PathBuf>,
 }
 

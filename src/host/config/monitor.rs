@@ -42,6 +42,7 @@ pub struct MonitorSection {
     pub webhook_token: Option<SecretRef>,
     /// A PEM file with the certificate of the webhook's server, or of its authority. No other server is trusted then.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, with = "kailash_core::path_text::optional")]
     pub webhook_ca_file: Option<PathBuf>,
 }
 

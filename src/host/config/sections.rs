@@ -6,6 +6,7 @@ use std::{
     path::PathBuf,
 };
 
+use kailash_core::path_text;
 use kailash_nodes::{SecretRef, policy::PolicySettings};
 use serde::{Deserialize, Serialize};
 
@@ -68,6 +69,7 @@ pub struct FlowsSection {
 #[serde(default, deny_unknown_fields)]
 pub struct ResourcesSection {
     /// The price table that savings are found by, in TOML or as a table such as CSV; an example for hardware of one's own if it is not given.
+    #[serde(with = "path_text::optional")]
     pub prices: Option<PathBuf>,
 }
 
@@ -76,8 +78,10 @@ pub struct ResourcesSection {
 #[serde(default, deny_unknown_fields)]
 pub struct HostSection {
     /// The folder of everything that the host keeps: journal, workflows, keys, its id.
+    #[serde(with = "path_text")]
     pub data: PathBuf,
     /// The folder that relative paths of nodes start from; the process's own if it is not given.
+    #[serde(with = "path_text::optional")]
     pub folder: Option<PathBuf>,
     /// How long runs and requests may take to come to their end when the host stops, in seconds.
     pub drain_s: u64,
@@ -206,6 +210,7 @@ impl RuntimeName {
 #[serde(default, deny_unknown_fields)]
 pub struct WorkflowsSection {
     /// A folder of documents that are registered when the host starts.
+    #[serde(with = "path_text::optional")]
     pub folder: Option<PathBuf>,
 }
 
@@ -226,8 +231,10 @@ pub struct IdentitySection {
 #[serde(default, deny_unknown_fields)]
 pub struct TlsSection {
     /// The host's certificate, then those that lead to its authority.
+    #[serde(with = "path_text::optional")]
     pub certificates: Option<PathBuf>,
     /// The private key of the host's certificate.
+    #[serde(with = "path_text::optional")]
     pub key: Option<PathBuf>,
 }
 

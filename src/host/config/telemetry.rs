@@ -23,6 +23,7 @@ pub struct TelemetrySection {
     pub otlp_endpoint: Option<Endpoint>,
     /// A PEM file with the certificate of the collector, or of its authority. No other server is trusted then.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, with = "kailash_core::path_text::optional")]
     pub otlp_ca_file: Option<PathBuf>,
     /// What this host is called in traces and metrics.
     pub service_name: String,

@@ -75,8 +75,7 @@ impl Starter {
             let flow = self.runtime.start(workflow, params)?;
             return Ok((Control::Here(flow.control()), Box::pin(flow.wait())));
         };
-        // Only this user may enter it.
-        let sockets = tempfile::tempdir().map_err(|error| Error::io(&std::env::temp_dir(), error))?;
+        let sockets = kailash_nodes::TemporaryFolder::new_in(&std::env::temp_dir())?;
         let parts = parts.clone();
         let isolated = IsolatedRuntime::new(self.runtime.clone(), move || parts.command());
         let flow = isolated.start(workflow, params, sockets.path())?;
@@ -100,7 +99,7 @@ impl Starter {
 
 impl Parts {
     fn command(&self) -> Command {
-        let mut command = Command::new(&self.command[0]);
+        let mut command = Command::new(kailash_core::path_text::decode(&self.command[0]));
         // What nodes print is for the log.
         command.args(&self.command[1..]).stdout(Stdio::from(std::io::stderr()));
         self.policy.pass_to(&mut command);

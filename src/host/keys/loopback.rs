@@ -4,7 +4,7 @@ use std::{io, path::Path};
 
 use kailash_core::Result;
 
-use crate::host::{private_folder, whole_file};
+use crate::host::{formats, private_folder, whole_file};
 
 const MARKER: &str = "keys-required";
 const MARKER_TEXT: &[u8] =
@@ -15,6 +15,7 @@ const SIGNS_OF_USE: [&str; 4] = ["host-id", "keys.json", "journal/log", "monitor
 
 /// Makes the data folder if it is missing, and marks it if it is new. Blocks.
 pub(in crate::host) fn prepare_folder(data: &Path) -> Result<()> {
+    formats::check(data)?;
     private_folder(data)?;
     if is_legacy_folder(data) || has_marker(data) {
         return Ok(());

@@ -99,6 +99,7 @@ impl Keys {
     /// # Errors
     /// A file that cannot be read.
     pub fn open(data: &Path) -> Result<Self> {
+        super::formats::check(data)?;
         let keys = Self::open_unchecked(data);
         keys.file_error().map_or(Ok(keys), Err)
     }

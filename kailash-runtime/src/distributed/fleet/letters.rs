@@ -15,8 +15,8 @@ use super::Fleet;
 use crate::{
     distributed::{
         broker::{Blobs, Broker, Entry, entries, refusal},
-        format::encode_for,
-        wire::{Recipe, Task, call_name, decode, encode, marks_name},
+        format::{decode_stored, encode_for},
+        wire::{Recipe, Task, call_name, encode, marks_name},
     },
     journal::{KeptError, Payload},
 };
@@ -140,8 +140,8 @@ impl Fleet {
     /// Kind `Missing`, code `letter.missing`; as [`Fleet::dead_letters`].
     pub async fn dead_letter(&self, id: &str) -> Result<(DeadLetter, Value)> {
         let entry = self.letter(id).await?;
-        let task: Task = decode(&decode::<Letter>(&entry.body)?.task)?;
-        let recipe: Recipe = decode(&task.recipe)?;
+        let task: Task = decode_stored(&decode_stored::<Letter>(&entry.body)?.task)?;
+        let recipe: Recipe = decode_stored(&task.recipe)?;
         let given = recipe.inputs.iter().zip(task.inputs);
         let given = given.filter_map(|(name, input)| Some((name.clone(), input?.here()?)));
         let inputs: Map = given.collect();
@@ -153,7 +153,7 @@ impl Fleet {
     /// # Errors
     /// As [`Fleet::dead_letter`].
     pub async fn retry(&self, id: &str) -> Result<()> {
-        let letter: Letter = decode(&self.letter(id).await?.body)?;
+        let letter: Letter = decode_stored(&self.letter(id).await?.body)?;
         let mut task = Task::decode(&letter.task)?;
         // Its driver may be gone, and the marks with it.
         task.reply_to = self.0.key("retried", id).into();
@@ -177,7 +177,9 @@ impl Fleet {
         let letter = self.letter(id).await?;
         let mut forget = redis::pipe();
         // Large inputs of one that cannot be read are gone after a day.
-        if let Ok(task) = decode::<Letter>(&letter.body).and_then(|letter| decode::<Task>(&letter.task)) {
+        if let Ok(task) =
+            decode_stored::<Letter>(&letter.body).and_then(|letter| decode_stored::<Task>(&letter.task))
+        {
             Blobs(self.0.clone()).release_in(&mut forget, &holder(&task));
         }
         forget.cmd("XDEL").arg(letters(&self.0)).arg(id);
@@ -207,9 +209,9 @@ impl Fleet {
     }
 
     fn told(&self, entry: &Entry) -> Result<DeadLetter> {
-        let letter: Letter = decode(&entry.body)?;
-        let task: Task = decode(&letter.task)?;
-        let recipe: Recipe = decode(&task.recipe)?;
+        let letter: Letter = decode_stored(&entry.body)?;
+        let task: Task = decode_stored(&letter.task)?;
+        let recipe: Recipe = decode_stored(&task.recipe)?;
         let (queue, priority) = self.0.queue_of(&letter.queue);
         Ok(DeadLetter {
             id: entry.id.clone(),

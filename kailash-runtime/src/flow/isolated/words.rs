@@ -25,6 +25,7 @@ pub(super) enum Order {
         document: Value,
         params: Given,
         /// Where durable links lie.
+        #[serde(default, with = "kailash_core::path_text::optional")]
         folder: Option<PathBuf>,
     },
     /// The flow stops.

@@ -70,7 +70,7 @@ impl Hello {
     /// # Errors
     /// Code `format.newer` or `format.too_old`.
     pub(super) fn check(&self) -> Result<()> {
-        FORMAT.check(FormatVersion::new(self.major, self.minor))
+        FORMAT.check_message(FormatVersion::new(self.major, self.minor))
     }
 }
 

@@ -18,7 +18,8 @@ use crate::data::{
     early,
     encoding::Encoding,
     files::{self, DEFAULT_MAX_BYTES},
-    stream::{FileSource, Held, Rows},
+    rotation::{RotatingSource, Segment},
+    stream::Rows,
     table::{ColumnType, DateFormat, Inference, TableSettings},
 };
 use crate::policy::FileAccess;
@@ -147,8 +148,10 @@ impl NodeType for CsvReader {
             }
             (settings.is_stream, settings.max_bytes) = (true, u64::MAX);
             let file = path.display().to_string();
-            let rows = Held::closed(move || TableRows::open(&path, settings));
-            Ok(Box::new(FileSource::new(rows, 0, file)) as Box<dyn Source>)
+            let open = move |file: &Segment| {
+                TableRows::open(&file.path, TableSettings { is_rotated: file.is_rotated, ..settings.clone() })
+            };
+            Ok(Box::new(RotatingSource::new(path, file, 0, &stream_dir.policy, open)) as Box<dyn Source>)
         };
         Ok(Body::future(whole).with_source(source))
     }

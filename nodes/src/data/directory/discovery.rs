@@ -158,11 +158,10 @@ impl NodeType for FileDiscovery {
             }
         };
         let source = move |inputs: Inputs, cx: &Context| {
-            let what = format!("{inputs:?}");
             let (query, wanted) = streamed.search(inputs, &stream_dir)?;
             let cx = cx.clone();
             let rows = Held::closed(move || Ok(Search::new(query.walk()?, wanted, cx)));
-            let files = FileSource::new(rows, 0, what);
+            let files = FileSource::new(rows, 0);
             Ok(Box::new(Discovering::new(files)) as Box<dyn Source>)
         };
         Ok(Body::future(whole).with_source(source))

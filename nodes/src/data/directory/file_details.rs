@@ -8,7 +8,7 @@ use std::{
     time::SystemTime,
 };
 
-use kailash_core::{Map, Value, exec::Timestamp};
+use kailash_core::{Map, Value, exec::Timestamp, path_text};
 
 use super::mime;
 
@@ -34,11 +34,11 @@ impl Age {
 /// The details of the file at `path`, which the document calls `told`. Blocks.
 pub(super) fn of(told: &Path, path: &Path, with_metadata: bool) -> Map {
     let told = told.strip_prefix(".").unwrap_or(told);
-    let text = |path: &Path| path.to_string_lossy().into_owned();
+    let text = |path: &Path| path_text::encode(path).into_owned();
     let mut file = Map::new();
     file.insert("type", "file");
     file.insert("path", text(told));
-    file.insert("name", told.file_name().unwrap_or_default().to_string_lossy().into_owned());
+    file.insert("name", text(told.file_name().unwrap_or_default().as_ref()));
     let directory = told.parent().filter(|parent| !parent.as_os_str().is_empty());
     file.insert("directory", directory.map_or_else(|| ".".to_owned(), text));
     let metadata = match std::fs::metadata(path) {
@@ -66,7 +66,7 @@ pub(super) fn of(told: &Path, path: &Path, with_metadata: bool) -> Map {
 }
 
 fn add_metadata(file: &mut Map, path: &Path, mode: u32) {
-    let extension = |path: &Path| path.extension().map(|end| end.to_string_lossy().to_lowercase());
+    let extension = |path: &Path| path.extension().map(|end| path_text::encode(end).to_lowercase());
     let own = extension(path);
     let encoding = match own.as_deref() {
         Some("gz") => Some("gzip"),
@@ -87,7 +87,7 @@ fn add_metadata(file: &mut Map, path: &Path, mode: u32) {
     file.insert("is_symlink", link.is_some());
     if let Some(target) = link {
         file.insert("link_target_exists", target.exists());
-        file.insert("link_target", target.to_string_lossy().into_owned());
+        file.insert("link_target", path_text::encode(&target).into_owned());
     }
     if mime.is_some_and(|mime| mime.starts_with("text/")) && encoding.is_none() {
         add_sample(file, path);

@@ -10,6 +10,7 @@ use kailash_core::{
     node::{
         Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
     },
+    path_text,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -112,7 +113,7 @@ impl NodeType for FileSearch {
                         let message = format!("a search path must be text, not {}", root.kind());
                         return Err(Error::invalid("directory.path", message).at("search_paths"));
                     };
-                    roots.push((PathBuf::from(name), dir.readable(name)?));
+                    roots.push((path_text::decode(name), dir.readable(name)?));
                 }
                 let (wanted, unwanted) = (patterns(&mut inputs, 1)?, patterns(&mut inputs, 2)?);
                 let check = cx.clone();
@@ -152,7 +153,7 @@ impl FileSearch {
                     continue;
                 }
                 counts.found += 1;
-                let name = entry.file_name().to_string_lossy();
+                let name = path_text::encode(entry.file_name());
                 if fits(&name, unwanted) || !(wanted.is_empty() || fits(&name, wanted)) {
                     continue;
                 }

@@ -7,7 +7,9 @@ use std::{
 };
 
 use fast_glob::glob_match;
-use kailash_core::{Error, ErrorKind, Result, Retry, Value, exec::Timestamp, node::Context, value};
+use kailash_core::{
+    Error, ErrorKind, Result, Retry, Value, exec::Timestamp, node::Context, path_text, value,
+};
 use walkdir::{DirEntry, FilterEntry, IntoIter, WalkDir};
 
 use super::mime;
@@ -84,8 +86,8 @@ impl Query {
 
     /// A pattern with a `/` is for the path within the directory, another for the file's name.
     fn selects(&self, entry: &DirEntry) -> bool {
-        let name = entry.file_name().to_string_lossy();
-        let within = entry.path().strip_prefix(&self.directory).unwrap_or(entry.path()).to_string_lossy();
+        let name = path_text::encode(entry.file_name());
+        let within = path_text::encode(entry.path().strip_prefix(&self.directory).unwrap_or(entry.path()));
         let fits = |pattern: &String| {
             let subject = if pattern.contains('/') { &within } else { &name };
             fits(pattern, subject)
@@ -158,8 +160,8 @@ fn is_hidden(entry: &DirEntry) -> bool {
 }
 
 fn describe(path: &Path, metadata: &Metadata) -> Found {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let extension = path.extension().map_or_else(String::new, |end| format!(".{}", end.to_string_lossy()));
+    let name = path_text::encode(path.file_name().unwrap_or_default());
+    let extension = path.extension().map_or_else(String::new, |end| format!(".{}", path_text::encode(end)));
     let extension = extension.to_lowercase();
     let kind = kind_of(&extension);
     let modified = metadata.modified().ok().and_then(|at| {
@@ -169,7 +171,7 @@ fn describe(path: &Path, metadata: &Metadata) -> Found {
     });
     let size = metadata.len();
     let info = value!({
-        "file_path": (path.to_string_lossy().into_owned()),
+        "file_path": (path_text::encode(path).into_owned()),
         "file_name": (name.into_owned()),
         "file_type": kind,
         "file_extension": extension,

@@ -5,7 +5,7 @@ use kailash_core::{
     Result, Value,
     exec::Timestamp,
     node::{Context, Emit, Item, Outputs, Progress, Source},
-    value,
+    path_text, value,
 };
 
 use super::{
@@ -72,8 +72,8 @@ impl Rows for Search {
         Ok(found.map(|file| {
             self.size += file.size;
             value!({
-                "path": (file.path.to_string_lossy().into_owned()),
-                "name": (file.path.file_name().unwrap_or_default().to_string_lossy().into_owned()),
+                "path": (path_text::encode(&file.path).into_owned()),
+                "name": (path_text::encode(file.path.file_name().unwrap_or_default()).into_owned()),
                 "size": (file.size),
                 "modified": (file.modified.map(|at| at.to_string())),
                 "type": (file.kind),

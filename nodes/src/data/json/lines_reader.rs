@@ -1,14 +1,14 @@
 //! `JSONLinesReader`: a file of one JSON value a line to a list or a stream of values.
 
 use std::{
-    fs::File,
-    io::{BufRead, BufReader},
+    io::{BufRead, BufReader, Read},
     path::Path,
     sync::Arc,
+    time::Duration,
 };
 
 use kailash_core::{
-    Error, Kind, Result, Value,
+    Error, Kind, Result, Retry, Value,
     node::{
         Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Source, Spec,
     },
@@ -20,7 +20,8 @@ use crate::data::{
     encoding::Encoding,
     files::{self, DEFAULT_MAX_BYTES},
     lines::Lines,
-    stream::{FileSource, Held, Rows},
+    rotation::{RotatingSource, Segment},
+    stream::Rows,
     table::Transcoder,
 };
 use crate::policy::FileAccess;
@@ -67,28 +68,35 @@ impl NodeType for JsonLinesReader {
         let source = move |mut inputs: Inputs, _: &Context| {
             let name = inputs.text(0)?;
             let path = source_dir.readable(&name)?;
-            let rows = Held::closed(move || JsonRows::new(files::open(&path)?, &path));
-            Ok(Box::new(FileSource::new(rows, 0, name)) as Box<dyn Source>)
+            let open = |file: &Segment| {
+                Ok(JsonRows { is_rotated: file.is_rotated, ..JsonRows::new(file.content()?, &file.path)? })
+            };
+            Ok(Box::new(RotatingSource::new(path, name, 0, &source_dir.policy, open)) as Box<dyn Source>)
         };
         Ok(Body::future(whole).with_source(source))
     }
 }
 
-struct JsonRows(Lines);
+struct JsonRows {
+    lines: Lines,
+    /// Whether a last line that was cut off is left out instead of refused.
+    is_rotated: bool,
+}
 
 impl JsonRows {
     /// Reads `file` as UTF-8, unless it begins with a byte order mark or with the zeros of UTF-16.
-    fn new(file: File, path: &Path) -> Result<Self> {
+    fn new(file: impl Read + Send + 'static, path: &Path) -> Result<Self> {
         let mut file = BufReader::new(file);
         let head = file.fill_buf().map_err(|error| Error::io(path, error))?;
         let declared = head.iter().take(2).all(|byte| *byte != 0).then_some(Encoding::UTF_8);
-        Ok(Self(Lines::new(Transcoder::new(Box::new(file), declared, Arc::default()), path)))
+        let lines = Lines::new(Transcoder::new(Box::new(file), declared, Arc::default()), path);
+        Ok(Self { lines, is_rotated: false })
     }
 
     /// Reads the next line; whether there was one.
     fn advance(&mut self) -> Result<bool> {
         // The decoder's hint names the setting `encoding`, which this node does not have.
-        self.0.advance().map_err(|error| match error.code() {
+        self.lines.advance().map_err(|error| match error.code() {
             "text.encoding" => error.with_hint("save the file as UTF-8"),
             _ => error,
         })
@@ -98,17 +106,27 @@ impl JsonRows {
 impl Rows for JsonRows {
     fn next_row(&mut self) -> Result<Option<Value>> {
         while self.advance()? {
-            let line = self.0.line();
+            let line = self.lines.line();
             if line.iter().all(u8::is_ascii_whitespace) {
                 continue;
             }
-            return Value::from_external_json(line).map(Some).map_err(|error| error.at(self.0.place()));
+            return match Value::from_external_json(line).map_err(|error| error.at(self.lines.place())) {
+                Ok(value) => Ok(Some(value)),
+                Err(error) if !self.lines.lacks_line_break() => Err(error),
+                Err(error) if self.is_rotated => {
+                    tracing::warn!(%error, "the last line of a rotated file is cut off, and is left out");
+                    Ok(None)
+                }
+                Err(error) => Err(error
+                    .with_retry(Retry::After(Duration::ZERO))
+                    .with_hint("the file ends within this line: if it is still being written, try again")),
+            };
         }
         Ok(None)
     }
 
     fn bytes_read(&self) -> u64 {
-        self.0.bytes()
+        self.lines.bytes()
     }
 }
 
@@ -162,5 +180,14 @@ mod tests {
         let error = node.run(value!({})).await.unwrap_err();
         assert_eq!(error.code(), "json.syntax");
         assert_eq!(error.place(), Some(format!("{} line 2", file.path().display()).as_str()));
+    }
+
+    #[tokio::test]
+    async fn only_a_line_that_is_cut_off_is_worth_a_retry() {
+        for (content, retry) in [("1\n{\"a", Retry::After(Duration::ZERO)), ("1\n{\"a\n", Retry::Never)] {
+            let (_file, node) = node(content);
+            let error = node.run(value!({})).await.unwrap_err();
+            assert_eq!((error.code(), error.retry()), ("json.syntax", retry));
+        }
     }
 }

@@ -84,6 +84,12 @@ pub(super) fn unpacked(packing: Packing, source: Box<dyn Read + Send>, limit: u6
     }
 }
 
+/// A reader of what the file at `path` unpacks to. Blocks.
+pub(in crate::data) fn open_unpacked(path: &Path) -> Result<Box<dyn Read + Send>> {
+    let (packing, source) = Input::File(path.to_owned()).open()?;
+    Ok(unpacked(packing, source, u64::MAX))
+}
+
 /// The error of a failed read of `path`; what a reader of ours said stays as it is.
 pub(in crate::data) fn failure(path: &Path, error: io::Error) -> Error {
     match error.downcast::<Error>() {

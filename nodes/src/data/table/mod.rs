@@ -10,6 +10,7 @@ mod batch;
 mod cells;
 mod format;
 mod input;
+mod last_row;
 mod layout;
 mod number;
 mod profile;
@@ -25,7 +26,7 @@ mod time;
 mod workbook;
 mod zstd;
 
-pub(super) use input::{Transcoder, failure};
+pub(super) use input::{Transcoder, failure, open_unpacked};
 pub(super) use workbook::is_workbook;
 
 pub use batch::{Batch, ColumnData};

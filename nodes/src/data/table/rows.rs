@@ -13,6 +13,7 @@ use super::{
     cells::Cells,
     format::{Declared, TableFormat},
     input::{self, Input, Packing, Transcoder},
+    last_row::LastRowCheck,
     layout::{Layout, Wanted},
     scanner::Scanner,
     settings::TableSettings,
@@ -30,6 +31,7 @@ pub(super) struct Rows {
     header: Option<Header>,
     is_fenced: bool,
     is_sheet: bool,
+    last_row: Option<LastRowCheck>,
 }
 
 /// The header as it stands in the file, so that it is known again where files were joined.
@@ -45,8 +47,11 @@ impl Rows {
         };
         let mut format = TableFormat { delimiter: b',', declared, ..TableFormat::default() };
         let (scanner, is_fenced) = scanner(input, settings, &mut format)?;
+        let is_sheet = settings.is_sheet;
+        let last_row =
+            (!is_fenced && !is_sheet && !settings.is_plain).then(|| LastRowCheck::new(settings.is_rotated));
         let mut rows =
-            Self { scanner, waiting: VecDeque::new(), header: None, is_fenced, is_sheet: settings.is_sheet };
+            Self { scanner, waiting: VecDeque::new(), header: None, is_fenced, is_sheet, last_row };
         let names = rows.columns(input.path(), settings, &mut format)?;
         Ok((rows, names, format))
     }
@@ -130,6 +135,11 @@ impl Rows {
                     self.scanner.read(&mut cells, path)?;
                     if cells.len() == 0 {
                         return Ok(None);
+                    }
+                    if let Some(last_row) = &mut self.last_row {
+                        let lacks_line_break =
+                            self.scanner.is_at_end() && !matches!(cells.text.last(), Some(b'\n' | b'\r'));
+                        last_row.check(&mut cells, lacks_line_break, path)?;
                     }
                     if self.is_sheet {
                         workbook::restore_line_breaks(&mut cells.text);

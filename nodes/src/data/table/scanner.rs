@@ -71,6 +71,11 @@ impl Scanner {
         self.bytes
     }
 
+    /// Whether the source has ended. That shows only when no complete row is left to read.
+    pub(super) fn is_at_end(&self) -> bool {
+        self.is_at_end
+    }
+
     /// Whether text stood behind a closing quote: a sign of another delimiter.
     pub(super) fn has_odd_quotes(&self) -> bool {
         self.has_odd_quotes

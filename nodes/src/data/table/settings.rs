@@ -76,6 +76,8 @@ pub struct TableSettings {
     pub max_bytes: u64,
     /// Whether the text was made of a sheet.
     pub(crate) is_sheet: bool,
+    /// Whether a last row that was cut off is left out instead of refused, because nobody will complete it.
+    pub(crate) is_rotated: bool,
 }
 
 impl Default for TableSettings {
@@ -95,6 +97,7 @@ impl Default for TableSettings {
             is_stream: false,
             max_bytes: u64::MAX,
             is_sheet: false,
+            is_rotated: false,
         }
     }
 }

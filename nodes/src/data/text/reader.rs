@@ -17,7 +17,8 @@ use crate::data::{
     encoding::Encoding,
     files::{self, DEFAULT_MAX_BYTES},
     lines::Lines,
-    stream::{FileSource, Held, Rows},
+    rotation::{RotatingSource, Segment},
+    stream::Rows,
     table::Transcoder,
 };
 use crate::policy::FileAccess;
@@ -83,11 +84,12 @@ impl NodeType for TextReader {
         let source = move |mut inputs: Inputs, _: &Context| {
             let path = source_dir.readable(&inputs.text(0)?)?;
             let (file, encoding) = (path.display().to_string(), inputs.text(1)?.parse()?);
-            let rows = Held::closed(move || {
-                let text = Transcoder::new(Box::new(files::open(&path)?), Some(encoding), Arc::default());
-                Ok(TextRows(Lines::new(text, &path)))
-            });
-            Ok(Box::new(FileSource::new(rows, LINES_PORT, file)) as Box<dyn Source>)
+            let open = move |file: &Segment| {
+                let text = Transcoder::new(file.content()?, Some(encoding), Arc::default());
+                Ok(TextRows(Lines::new(text, &file.path)))
+            };
+            let source = RotatingSource::new(path, file, LINES_PORT, &source_dir.policy, open);
+            Ok(Box::new(source) as Box<dyn Source>)
         };
         Ok(Body::future(whole).with_source(source))
     }

@@ -11,7 +11,10 @@
 //!
 //! Lines of older releases have no hash of their own: theirs is that of the whole line. None follows one that has it.
 
-use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value};
+use kailash_core::{Error, ErrorKind, FormatVersion, Map, Result, Retry, Text, Value};
+
+/// The format of lines. One without the key `format` is 1.0.
+const FORMAT: FormatVersion = FormatVersion::new(1, 0);
 
 /// What the first line has in place of a hash.
 const NOTHING: &str = "0000000000000000000000000000000000000000000000000000000000000000";
@@ -64,10 +67,14 @@ impl Tip {
     /// The end of the chain after a `line` that was read, and the record.
     ///
     /// # Errors
-    /// Kind `Invalid`, code `audit.broken`: it is no record or not tied to the one before.
+    /// Kind `Invalid`, code `audit.broken`: it is no record or not tied to the one before. Code `format.newer`.
     pub(super) fn follow(&self, line: &[u8]) -> Result<(Self, Value)> {
         let record = Value::from_json_slice(line)
             .map_err(|error| self.broken(&format!("is no record: {}", error.message())))?;
+        if let Some(written) = record.get("format").and_then(Value::as_str).and_then(|text| text.parse().ok())
+        {
+            FORMAT.check(written)?;
+        }
         if record.get("seq").and_then(Value::as_u64) != Some(self.seq + 1) {
             return Err(self.broken("has another number"));
         }
@@ -139,6 +146,13 @@ mod tests {
         let lines = lines();
         assert_eq!(verify(&lines).unwrap().seq, 3);
         assert!(lines[0].contains(NOTHING));
+    }
+
+    #[test]
+    fn a_line_of_a_later_major_is_refused_as_such() {
+        let line = |format: &str| Tip::empty().line(value!({"format": format}).as_map().unwrap()).unwrap();
+        verify(&[line("1.3")]).unwrap();
+        assert_eq!(verify(&[line("2.0")]).unwrap_err().code(), "format.newer");
     }
 
     #[test]

@@ -24,7 +24,7 @@ use crate::cli::{
     journal::wait,
     refusal::Refusal,
     remote::{Client, Place, Trouble, part_of_path},
-    term::{Paint, clean, err, one_line, out, width},
+    term::{Paint, clean, columns, err, one_line, out, padded, width},
 };
 
 /// A flow of a host.
@@ -97,7 +97,7 @@ pub(super) fn list(args: &List) -> Result<ExitCode> {
     } else if flows.is_empty() {
         writeln!(err(), "the host keeps no flow running: `kailash flow deploy FILE`")?;
     }
-    let column = flows.iter().map(|flow| flow.name.chars().count()).max().unwrap_or(0);
+    let column = flows.iter().map(|flow| columns(&flow.name)).max().unwrap_or(0);
     for flow in flows.iter().filter(|_| !args.json) {
         let status = format!("{:8}", clean(&flow.status));
         let status = match flow.status.as_str() {
@@ -108,7 +108,7 @@ pub(super) fn list(args: &List) -> Result<ExitCode> {
         let again = if flow.restarts > 0 { format!("  {} restarts", flow.restarts) } else { String::new() };
         let note = flow.note.as_deref().filter(|note| *note != flow.status).unwrap_or_default();
         let line = format!("version {}  since {}{again}  {note}", flow.version, flow.since);
-        let name = format!("{:column$}", clean(&flow.name));
+        let name = padded(&clean(&flow.name), column);
         writeln!(
             out,
             "{}  {status}  {}",

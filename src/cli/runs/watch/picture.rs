@@ -9,7 +9,7 @@ use super::{
     node::{Node, State},
     row::Run,
 };
-use crate::cli::term::{Paint, one_line};
+use crate::cli::term::{Paint, columns, one_line, padded};
 
 /// The size of a terminal in columns and lines, and whether it has colours.
 #[derive(Clone, Copy)]
@@ -70,7 +70,7 @@ impl Canvas {
 
     /// The width of the column of workflows.
     fn names<'r>(self, runs: impl Iterator<Item = &'r Run>) -> usize {
-        let longest = runs.map(|run| run.workflow.chars().count()).max().unwrap_or(0);
+        let longest = runs.map(|run| columns(&run.workflow)).max().unwrap_or(0);
         longest.clamp(8, (self.width / 4).max(8))
     }
 
@@ -97,7 +97,7 @@ impl Canvas {
         let (begin, doing) = (begin(run, name), doing(run));
         let begin = format!("{begin}  {elapsed:>8}  {:>9}  ", nodes(run));
         let failed_text = format!("{:>6}", if failed > 0 { failed.to_string() } else { String::new() });
-        let left = self.width.saturating_sub(begin.chars().count() + 8);
+        let left = self.width.saturating_sub(columns(&begin) + 8);
         let failed_text = if failed > 0 { self.paint.red(failed_text) } else { failed_text };
         let doing = fitted(&doing, left);
         let doing = if run.status == RunStatus::Running { doing } else { self.paint.yellow(doing) };
@@ -109,7 +109,7 @@ impl Canvas {
         let begin = format!("{}  {:>8}  {:>9}  ", begin(run, name), elapsed.unwrap_or_default(), nodes(run));
         let failed = run.nodes.iter().find(|node| node.state == State::Failed);
         let why = failed.map(|node| format!("{}: {}", node.id, node.said.as_deref().unwrap_or_default()));
-        let left = self.width.saturating_sub(begin.chars().count() + 13);
+        let left = self.width.saturating_sub(columns(&begin) + 13);
         let why = fitted(&why.unwrap_or_default(), left);
         format!("{begin}{}  {why}", self.status(run.status)).trim_end().to_owned()
     }
@@ -140,7 +140,7 @@ impl Canvas {
         lines.push(line.trim_end().to_owned());
         lines.push(String::new());
         let place = self.height.saturating_sub(lines.len() + 1);
-        let longest = run.nodes.iter().map(|node| node.id.chars().count()).max().unwrap_or(0);
+        let longest = run.nodes.iter().map(|node| columns(&node.id)).max().unwrap_or(0);
         let name = longest.clamp(8, (self.width / 3).max(8));
         // Where not all have a place, those under way and those that failed go before.
         let matters = |node: &&Node| node.state.is_open() || node.state == State::Failed;
@@ -181,8 +181,8 @@ impl Canvas {
             state if state.is_open() => node.since.map(|since| lasted(now.saturating_since(since))),
             _ => None,
         };
-        let head = format!("{:<name$}  {:>8}  ", one_line(&node.id, name), took.unwrap_or_default());
-        let left = self.width.saturating_sub(head.chars().count() + 2);
+        let head = format!("{}  {:>8}  ", padded(&one_line(&node.id, name), name), took.unwrap_or_default());
+        let left = self.width.saturating_sub(columns(&head) + 2);
         let said = self.said(node, run, left);
         format!("{mark} {head}{said}").trim_end().to_owned()
     }
@@ -221,7 +221,7 @@ fn fitted(text: &str, width: usize) -> String {
 fn begin(run: &Run, name: usize) -> String {
     let id = run.id.to_string();
     let short = id.rsplit('-').next().unwrap_or(&id);
-    format!("{short:<12}  {:<name$}", one_line(&run.workflow, name))
+    format!("{short:<12}  {}", padded(&one_line(&run.workflow, name), name))
 }
 
 /// How many nodes are done, and of how many.

@@ -119,7 +119,7 @@ impl Local {
     /// `format.newer` for a client of a later version; kind `Conflict`, code `peer.cluster`, for one of another cluster;
     /// kind `Unavailable`, code `peer.no_cluster`, as long as the server belongs to none.
     pub(super) fn welcome(&self, hello: &Hello) -> Result<(Welcome, Expected)> {
-        FORMAT.check(hello.format)?;
+        FORMAT.check_message(hello.format)?;
         let Some(cluster) = self.cluster else {
             let error =
                 Error::new(ErrorKind::Unavailable, "peer.no_cluster", "this host belongs to no cluster yet");
@@ -145,7 +145,7 @@ impl Local {
     /// Kind `Denied`, code `peer.token`, for a server that does not know the token; `peer.cluster` for one of another
     /// cluster.
     pub(super) fn proof(&self, hello: &Hello, welcome: &Welcome) -> Result<Proof> {
-        FORMAT.check(welcome.format)?;
+        FORMAT.check_message(welcome.format)?;
         let said = (welcome.cluster, welcome.member, welcome.nonce);
         if !same(&self.key.mac("server", hello, said), &welcome.mac) {
             return Err(stranger("the peer does not know the cluster's token"));

@@ -48,13 +48,29 @@ pub struct Price {
     /// The commitment in months.
     #[serde(default = "a_year")]
     pub commitment: u32,
-    /// Three letters, such as `USD`.
+    /// Three letters, such as `USD`. A row without them has those of the other rows, or `USD` if no row has any.
+    #[serde(default = "default_currency")]
     pub currency: String,
 }
 
 /// Whether `name` is one of a currency, such as `USD`.
 pub(super) fn is_currency(name: &str) -> bool {
     name.len() == 3 && name.bytes().all(|letter| letter.is_ascii_uppercase())
+}
+
+pub(super) fn default_currency() -> String {
+    "USD".to_owned()
+}
+
+/// The currencies as a table states them.
+#[derive(Deserialize)]
+struct StatedCurrencies {
+    prices: Vec<StatedCurrency>,
+}
+
+#[derive(Deserialize)]
+struct StatedCurrency {
+    currency: Option<String>,
 }
 
 fn a_year() -> u32 {
@@ -115,7 +131,9 @@ impl PriceTable {
     /// # Errors
     /// [`PriceError`] says what is wrong and where.
     pub fn from_toml(text: &str) -> Result<Self, PriceError> {
-        let table: Self = toml::from_str(text).map_err(|error| PriceError::Syntax(error.to_string()))?;
+        let syntax = |error: toml::de::Error| PriceError::Syntax(error.to_string());
+        let mut table: Self = toml::from_str(text).map_err(syntax)?;
+        table.fill_in_currencies(&toml::from_str(text).map_err(syntax)?)?;
         let header = [
             ("version", !table.version.trim().is_empty()),
             ("date", table.date.parse::<Date>().is_ok()),
@@ -135,6 +153,19 @@ impl PriceTable {
             }
         }
         Ok(table)
+    }
+
+    /// Gives the rows without a currency the one that the others have.
+    fn fill_in_currencies(&mut self, stated: &StatedCurrencies) -> Result<(), PriceError> {
+        let currencies: BTreeSet<&String> = stated.prices.iter().flat_map(|row| &row.currency).collect();
+        for (place, (price, row)) in self.prices.iter_mut().zip(&stated.prices).enumerate() {
+            match (&row.currency, currencies.first()) {
+                (None, Some(only)) if currencies.len() == 1 => price.currency.clone_from(only),
+                (None, Some(_)) => return Err(PriceError::Row { row: place + 1, field: "currency" }),
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     /// The example that comes with the program: hardware of one's own, computed from assumptions that it states.
@@ -194,5 +225,24 @@ mod tests {
             PriceError::Row { row: 2, field: "instance_type" }
         );
         assert!(matches!(refused("cpu = 4", "cpus = 4"), PriceError::Syntax(_)));
+    }
+
+    #[test]
+    fn a_row_without_a_currency_has_that_of_the_others_or_dollars() {
+        let currencies = |lines: &[&str]| {
+            let row = |(n, line)| {
+                format!(
+                    "[[prices]]\nprovider = 'aws'\nregion = 'r'\ninstance_type = 't{n}'\ncpu = 1\nmemory = 1\non_demand = 1\n{line}\n"
+                )
+            };
+            let rows: String = lines.iter().enumerate().map(row).collect();
+            let table =
+                PriceTable::from_toml(&format!("version = '1'\ndate = '2027-01-04'\nsource = 's'\n{rows}"));
+            table.map(|table| table.prices.into_iter().map(|price| price.currency).collect::<Vec<_>>())
+        };
+        assert_eq!(currencies(&["", ""]).unwrap(), ["USD", "USD"]);
+        assert_eq!(currencies(&["", "currency = 'CHF'"]).unwrap(), ["CHF", "CHF"]);
+        let ambiguous = currencies(&["currency = 'EUR'", "currency = 'CHF'", ""]);
+        assert_eq!(ambiguous, Err(PriceError::Row { row: 3, field: "currency" }));
     }
 }

@@ -61,7 +61,8 @@ pub struct CostRecord {
     pub cost_per_hour: f64,
     /// How many hours, up to the time of the record.
     pub usage_hours: f64,
-    /// Three letters, such as `USD`.
+    /// Three letters; `USD` if they are left out.
+    #[serde(default = "super::prices::default_currency")]
     pub currency: String,
     /// The machine, if the price table has it; without it there is no advice.
     #[serde(default)]

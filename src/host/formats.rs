@@ -1,0 +1,88 @@
+//! The format numbers of those files in a data folder that have no place for one.
+//!
+//! A release that changes such a file so that earlier ones would misread it notes the new number in `formats.json`, such as
+//! `{"keys": "2.0"}`. A format that is not named there has major 1, so this release writes no such file.
+
+use std::{collections::BTreeMap, fs, io, path::Path};
+
+use kailash_core::{Error, FormatVersion, Result};
+
+const FILE: &str = "formats.json";
+
+const HOST_ID: FormatVersion = FormatVersion::new(1, 0);
+/// 1.1 adds kinds of hashes.
+const KEYS: FormatVersion = FormatVersion::new(1, 1);
+const KEY_RESTRICTIONS: FormatVersion = FormatVersion::new(1, 0);
+const KEYS_REQUIRED: FormatVersion = FormatVersion::new(1, 0);
+const AUDIT: FormatVersion = FormatVersion::new(1, 0);
+const RESUMED: FormatVersion = FormatVersion::new(1, 0);
+const WORKFLOWS: FormatVersion = FormatVersion::new(1, 0);
+const FLOWS: FormatVersion = FormatVersion::new(1, 0);
+const CLUSTER: FormatVersion = FormatVersion::new(1, 0);
+const RESOURCES: FormatVersion = FormatVersion::new(1, 0);
+const WARMING: FormatVersion = FormatVersion::new(1, 0);
+
+const FORMATS: [(&str, FormatVersion); 11] = [
+    ("host-id", HOST_ID),
+    ("keys", KEYS),
+    ("key-restrictions", KEY_RESTRICTIONS),
+    ("keys-required", KEYS_REQUIRED),
+    ("audit", AUDIT),
+    ("resumed", RESUMED),
+    ("workflows", WORKFLOWS),
+    ("flows", FLOWS),
+    ("cluster", CLUSTER),
+    ("resources", RESOURCES),
+    ("warming", WARMING),
+];
+
+/// Checks that this release can read the data folder. Formats that it does not know are those of files that it never opens.
+/// Blocks.
+///
+/// # Errors
+/// Code `format.newer`.
+pub(super) fn check(data: &Path) -> Result<()> {
+    let path = data.join(FILE);
+    let read = fs::read(&path).and_then(|text| Ok(serde_json::from_slice(&text)?));
+    let stored: BTreeMap<String, FormatVersion> = match read {
+        Ok(stored) => stored,
+        Err(error) => {
+            // One damaged file must not stop a host.
+            if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) {
+                tracing::warn!(file = %path.display(), %error, "the format numbers cannot be read; major 1 is assumed");
+            }
+            return Ok(());
+        }
+    };
+    for (name, own) in FORMATS {
+        if let Some(written) = stored.get(name).filter(|written| own.check(**written).is_err()) {
+            let message =
+                format!("`{name}` is stored in format {written}, and this release reads up to {own}");
+            return Err(Error::invalid("format.newer", message)
+                .at(path.display().to_string())
+                .with_hint("use the newer Kailash that wrote this data folder, or restore a backup"));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_newer_major_of_a_known_format_is_refused() {
+        let data = tempfile::tempdir().unwrap();
+        check(data.path()).unwrap();
+        let checked = |text: &str| {
+            fs::write(data.path().join(FILE), text).unwrap();
+            check(data.path())
+        };
+        for text in [r#"{"keys": "1.7", "models": "3.0"}"#, "", "{"] {
+            checked(text).unwrap();
+        }
+        let error = checked(r#"{"audit": "1.0", "keys": "2.0"}"#).unwrap_err();
+        assert_eq!(error.code(), "format.newer");
+        assert!(error.message().contains("`keys` is stored in format 2.0"), "{error}");
+    }
+}

@@ -1,0 +1,146 @@
+#!/usr/bin/env python3
+"""Makes and packs the data sets of release 0.2.0: what those of 0.1.0 do not hold. Usage: release_0_2.py PROGRAM [NAME...]
+
+They are written to ../data, or to the folder in DATA."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+sys.path.insert(0, str(HERE.parent / "lib"))
+from kx import Host, clean_environment, kailash, logged, until  # noqa: E402
+
+PROGRAM = os.path.abspath(sys.argv[1])
+
+
+def node(kind, **config):
+    return {"type": kind, "config": config}
+
+
+def document(name, nodes, *connections, **more):
+    links = [{"from": link[0], "to": link[1]} | ({"stream": link[2]} if link[2:] else {}) for link in connections]
+    return {"format": "1.0", "name": name, "nodes": nodes, "connections": links} | more
+
+
+def host(root):
+    """A data folder with restricted keys, an audit log, a document with `inputs`, and a quarantined run."""
+    work = root / "work"
+    (root / "host.toml").write_text('[host]\ndata = "data"\nfolder = "work"\n[runs]\nslow_start_s = 0\n[journal]\nkeep_days = 36500\n[nodes]\nread = ["work"]\n')
+
+    def add_key(*words):
+        return json.loads(kailash(PROGRAM, "keys", "--data", "data", "--json", "add", *words, cwd=root).stdout)
+
+    keys = {
+        "admin": add_key("admin", "--scopes", "read,execute,manage"),
+        "shop": add_key("shop", "--workflows", "greet*", "--expires", "2999-01-01", "--max-runs", "5", "--rate", "1000"),
+        "blind": add_key("blind", "--scopes", "read", "--hide-outputs"),
+    }
+    inputs = {"who": {"type": "string", "required": True, "to": "say.who"}}
+    documents = [
+        document("greeting", {"say": node("Template", template="hello {{ who }}")}, format="1.1", inputs=inputs),
+        document("blocked", {"read": node("TextReader", file_path="pipe")}),
+        document("broken", {"read": node("JSONLinesReader", file_path="missing.jsonl"), "windows": node("Window", size=2)}, ("read.data", "windows.data", True)),
+        document("cached", {"set": node("Cache", operation="set", key="k", value=42),
+                            "wait": node("SignalWait", signal_name="go") | {"timeout_ms": 100 * 365 * 86400 * 1000},
+                            "get": node("Cache", operation="get")},
+                 ("set.value", "wait.data"), ("wait.signal_data", "get.key")),
+    ]
+    # Reading a pipe without a writer keeps a run running.
+    os.mkfifo(work / "pipe")
+
+    def start():
+        return Host(PROGRAM, root, "--config", "host.toml", key=keys["admin"]["token"])
+
+    with start() as one:
+        for workflow in documents:
+            one.do("PUT", f"/workflows/{workflow['name']}", workflow)
+        shop = {"authorization": f"Bearer {keys['shop']['token']}"}
+        runs = {"greeting": one.do("POST", "/workflows/greeting/execute", {"inputs": {"who": "Ada"}}, headers=shop)["run_id"]}
+        for name, status in (("broken", "failed"), ("cached", "suspended"), ("blocked", "running")):
+            runs[name] = one.do("POST", f"/workflows/{name}/execute", {"mode": "async"})["run_id"]
+            one.until(runs[name], status)
+        until("the audit log has the runs", lambda: all(run in kailash(PROGRAM, "audit", "--data", "data", cwd=root).stdout for run in runs.values()))
+    with start() as one:
+        until("the run is resumed", (root / "data/resumed" / runs["blocked"]).exists)
+    with start() as one:
+        until("the run is quarantined", lambda: one.run(runs["blocked"]).get("quarantined"))
+        one.stop()
+    (work / "pipe").unlink()
+    (work / "pipe").write_text("at last")
+    for name in ("keys-required", "key-restrictions.json", "audit/changes.jsonl", "audit/activity.jsonl", f"resumed/{runs['blocked']}"):
+        assert (root / "data" / name).exists(), name
+    audit = [json.loads(line) for line in kailash(PROGRAM, "audit", "--data", "data", "--json", cwd=root).stdout.splitlines()]
+    return {"kind": "keyed_host", "keys": keys, "runs": runs, "audit": audit}
+
+
+def killed_flow(root, flow, is_halfway):
+    """Runs `flow` until it `is_halfway`, and kills it."""
+    work = root / "work"
+    (work / "flow.json").write_text(json.dumps(flow, indent=1))
+    command = [PROGRAM, "flow", "run", "flow.json", "--keep", "../links", "--quiet"]
+    child = subprocess.Popen(command, cwd=work, env=clean_environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+    try:
+        until("the flow is halfway", lambda: child.poll() is not None or is_halfway())
+        assert child.poll() is None, child.communicate()
+    finally:
+        child.kill()
+        child.wait()
+
+
+def readers(root):
+    """Three readers in the middle of their files. The check rotates these, so that only the fingerprints lead to the rest."""
+    work, rows = root / "work", 4000
+    files = {"jsonl": ("JSONLinesReader", "data", "", "{}\n"), "txt": ("TextReader", "lines", "", "{}\n"), "csv": ("CSVReader", "data", "n,m\n", "{},0\n")}
+    nodes, connections = {}, []
+    for name, (kind, output, header, row) in files.items():
+        (work / f"in.{name}").write_text(header + "".join(row.format(n) for n in range(rows)))
+        code = "import time\ntime.sleep(0.0003)\nresult = int(r['n'] if isinstance(r, dict) else r)"
+        nodes |= {name: node(kind, file_path=f"in.{name}"), f"slow-{name}": node("PythonCode", code=code), f"log-{name}": node("JSONLinesLog", folder=name)}
+        connections += [(f"{name}.{output}", f"slow-{name}.r", {"qos": "durable", "capacity": 20}), (f"slow-{name}.result", f"log-{name}.data", "durable")]
+    killed_flow(root, document("readers", nodes, *connections), lambda: all(logged(work / name) for name in files))
+    assert all(len(logged(work / name)) < rows - 2048 for name in files), "a reader may have reached its end"
+    assert sum(b"fingerprint" in log.read_bytes() for log in (root / "links").rglob("*.log")) == 2 * len(files)
+    new = {name: header + row.format(rows) for name, (_, _, header, row) in files.items()}
+    return {"kind": "rotated_readers", "rows": rows + 1, "new": new}
+
+
+def stages(root):
+    """Stages that hold items or sums behind durable links."""
+    work, ticks, keys, size = root / "work", 300, 40, 7
+    nodes = {
+        "clock": node("Timer", every=0.01, count=ticks),
+        "key": node("Expression", expression=f"{{'key': t.tick % {keys}}}"),
+        "once": node("Expression", expression="k.key") | {"flow": {"distinct": "key"}},
+        "delay": node("Delay", seconds=1.5),
+        "windows": node("Window", size=size),
+        "total": node("Aggregate", metrics={"sum": {"op": "sum", "field": "tick"}, "count": {"op": "count"}}),
+    } | {f"log-{name}": node("JSONLinesLog", folder=name) for name in ("once", "delay", "windows")}
+    links = [("clock.ticks", target) for target in ("key.t", "delay.data", "windows.data", "total.data")]
+    links += [("key.result", "once.k"), ("once.result", "log-once.data"), ("delay.data", "log-delay.data"), ("windows.windows", "log-windows.data")]
+    flow = document("stages", nodes, *[(*link, "durable") for link in links])
+    killed_flow(root, flow, lambda: len(logged(work / "once")) == keys and len(logged(work / "windows")) * size > 2 * keys)
+    assert len(logged(work / "windows")) * size < ticks - keys, "too few ticks are left to show a forgotten key"
+    return {"kind": "stages", "ticks": ticks, "keys": keys, "size": size}
+
+
+def formats_of(name):
+    """The present numbers of the formats for which guides/formats.md names the data set."""
+    rows = re.findall(r"^\| `(\S+)` \|.*\| \[(\d+\.\d+)\]\(.*?\) \| (.*?) \|", (HERE.parents[2] / "guides/formats.md").read_text(), re.MULTILINE)
+    return {format: number for format, number, sets in rows if f"`{name}`" in sets}
+
+
+SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages}
+for name in sys.argv[2:] or SETS:
+    with tempfile.TemporaryDirectory() as folder:
+        root = Path(folder) / name
+        (root / "work").mkdir(parents=True)
+        made = {"made_by": kailash(PROGRAM, "--version", cwd=root).stdout.strip(), "made_at": time.strftime("%FT%TZ", time.gmtime())}
+        expected = SETS[name](root) | made | {"what": SETS[name].__doc__, "formats": formats_of(name)}
+        (root / "expected.json").write_text(json.dumps(expected, indent=1))
+        subprocess.run([sys.executable, HERE / "pack.py", root, os.environ.get("DATA", HERE.parent / "data")], check=True)
