@@ -74,6 +74,11 @@ impl Runs {
         state.runs_by_schedule.get(name)?.iter().copied().find(|run| state.table.is_open(*run))
     }
 
+    /// Whether the cluster keeps the journals, so that every host knows every run.
+    pub(in crate::host) fn shares_journals(&self) -> bool {
+        self.in_cluster().is_some()
+    }
+
     /// Whether a run was submitted with `key`.
     pub(in crate::host) fn knows_key(&self, key: SubmitKey) -> bool {
         !matches!(self.lock().table.submitted(key), Ok(None))

@@ -16,22 +16,30 @@ use kailash_edge::coordinate::{
 
 use super::{Claim, cluster_time, timetable::Timetable};
 
-/// How long the lock outlives its host. A restart that is quicker keeps it.
-const LOCK_TTL_MS: u64 = 10_000;
-const LOCK_RENEWAL: Duration = Duration::from_secs(3);
+/// How long the lock outlives its host: as long as it takes to declare a host dead.
+const LOCK_TTL: Duration = Duration::from_secs(5);
+/// The same from the first renewal on, for a run that only its own host can resume. It covers a restart.
+const LONG_LOCK_TTL: Duration = Duration::from_secs(30);
+/// How often the lock is renewed within its time to live.
+const RENEWALS: u32 = 5;
 
 /// One host's access to the entries of one schedule.
 pub(super) struct ClusterClaims {
     coordinator: Coordinator,
     last_key: String,
     lock_key: String,
-    renewed: Option<Instant>,
+    /// The time to live of a renewed lock.
+    renewed_ttl: Duration,
+    /// When the lock is to be renewed; none if this host does not hold it.
+    renew_at: Option<Instant>,
 }
 
 impl ClusterClaims {
-    pub(super) fn new(coordinator: Coordinator, name: &str) -> Self {
+    pub(super) fn new(coordinator: Coordinator, name: &str, shares_journals: bool) -> Self {
         let (last_key, lock_key) = (format!("schedule/{name}"), format!("schedule/{name}#running"));
-        Self { coordinator, last_key, lock_key, renewed: None }
+        let renewed_ttl = if shares_journals { LOCK_TTL } else { LONG_LOCK_TTL };
+        // The previous process may have left the lock behind.
+        Self { coordinator, last_key, lock_key, renewed_ttl, renew_at: Some(Instant::now()) }
     }
 
     /// Takes the time `at`, unless another host has. With `exclusive` it takes the lock first.
@@ -59,12 +67,14 @@ impl ClusterClaims {
         let (own, time) = (self.holder(), at.as_millisecond().to_string());
         loop {
             let entry = self.coordinator.get(&self.lock_key, Consistency::Linearizable).await?.value;
+            // A lock that is held for an earlier run keeps its time to live.
+            let ttl = entry.as_ref().and_then(|entry| entry.ttl).map_or(LOCK_TTL, Duration::from_millis);
             match entry.as_ref().map(parse_lock).transpose()? {
                 Some((holder, held_for)) if holder != own => {
                     return Ok(if held_for == time { Claim::Taken } else { Claim::Overlaps });
                 }
                 // The caller knows whether a run of this host is open.
-                _ if self.put_lock(&time, entry.as_ref()).await? => return Ok(Claim::Won),
+                _ if self.put_lock(&time, entry.as_ref(), ttl).await? => return Ok(Claim::Won),
                 _ => {}
             }
         }
@@ -76,11 +86,11 @@ impl ClusterClaims {
         let entry = self.coordinator.get(&self.lock_key, Consistency::StaleOk).await?.value;
         let (holder, time) = entry.as_ref().map(parse_lock).transpose()?.unzip();
         let is_own = holder == Some(self.holder());
-        // The local copy may not have this host's last write yet.
-        let is_recent = self.renewed.is_some_and(|renewed| renewed.elapsed() < LOCK_RENEWAL);
-        if is_open && !is_recent && (is_own || entry.is_none()) {
-            self.put_lock(&time.unwrap_or_default(), entry.as_ref()).await?;
-        } else if !is_open && (is_own || self.renewed.is_some()) {
+        let is_due = self.renew_at.is_none_or(|at| at <= Instant::now());
+        if is_open && is_due && (is_own || entry.is_none()) {
+            self.put_lock(&time.unwrap_or_default(), entry.as_ref(), self.renewed_ttl).await?;
+        } else if !is_open && (is_own || self.renew_at.is_some()) {
+            // Also if the local copy lacks this host's last write.
             self.unlock().await?;
         }
         Ok(())
@@ -94,7 +104,7 @@ impl ClusterClaims {
             let (key, expect) = (self.lock_key.as_str().into(), Expect::Version(entry.version));
             self.propose(Command::Delete { key, expect, fence: None }).await?;
         }
-        self.renewed = None;
+        self.renew_at = None;
         Ok(())
     }
 
@@ -102,10 +112,13 @@ impl ClusterClaims {
         format!("{:016x}", self.coordinator.member())
     }
 
-    async fn put_lock(&mut self, time: &str, before: Option<&Entry>) -> Result<bool> {
+    async fn put_lock(&mut self, time: &str, before: Option<&Entry>, ttl: Duration) -> Result<bool> {
         let value = Value::from(format!("{} {time}", self.holder()));
-        let is_held = self.put(&self.lock_key, &value, before, Some(LOCK_TTL_MS)).await?;
-        self.renewed = is_held.then(Instant::now);
+        let is_held = self.put(&self.lock_key, &value, before, u64::try_from(ttl.as_millis()).ok()).await?;
+        // Taking a time must not put off the first renewal, which may prolong the time to live.
+        let next = Instant::now() + ttl / RENEWALS;
+        let pending = self.renew_at.filter(|_| before.is_some() && ttl != self.renewed_ttl);
+        self.renew_at = is_held.then_some(pending.unwrap_or(next));
         Ok(is_held)
     }
 

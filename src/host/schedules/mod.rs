@@ -124,7 +124,9 @@ impl Schedules {
     async fn follow(&self, schedule: &Schedule, started: Instant, stop: &CancellationToken) {
         let mut cursor = None;
         let mut claims = match self.coordinator.clone() {
-            Some(coordinator) => Claims::Cluster(ClusterClaims::new(coordinator, &schedule.name)),
+            Some(coordinator) => {
+                Claims::Cluster(ClusterClaims::new(coordinator, &schedule.name, self.runs.shares_journals()))
+            }
             None => Claims::Host(None),
         };
         while !stop.is_cancelled() {
