@@ -126,7 +126,7 @@ impl Rows for TableRows {
         let mut rows = Vec::new();
         loop {
             cx.check()?;
-            match self.chunk(self.bytes_read() > OWN_ROWS_BYTES)? {
+            match self.chunk(self.bytes_read() > OWN_ROWS_BYTES, usize::MAX)? {
                 Chunk::Columns(columns) => columns.shared_rows(&mut rows),
                 Chunk::Rows(more) if more.is_empty() => return Ok(rows),
                 Chunk::Rows(mut more) => rows.append(&mut more),
