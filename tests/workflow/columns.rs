@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use kailash::{
-    Kind, LocalRuntime, Params, Registry, Result, Runtime, Settings, Value, WorkflowBuilder,
+    Kind, LocalRuntime, Params, Registry, Result, Settings, Value, WorkflowBuilder,
     columns::{Columns, segments},
     node::{
         Body, BuildContext, Context, Emit, Input, Inputs, Item, NodeType, Outcome, Output, Outputs, Spec,
