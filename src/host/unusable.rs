@@ -40,11 +40,12 @@ const FOLDERS: [&str; 12] = [
 ];
 
 /// Files in the data folder that the host opens later, and makes if they are missing.
-const FILES: [&str; 7] = [
+const FILES: [&str; 8] = [
     "audit/activity.1.jsonl",
     "audit/activity.jsonl",
     "audit/changes.1.jsonl",
     "audit/changes.jsonl",
+    "clock.json",
     "cluster/lock",
     "journal/log/lock",
     "monitor/lock",
