@@ -248,21 +248,21 @@ impl Source for Consuming {
             return Ok(Progress::End);
         }
         let batch = self.batch(Instant::now() + PAUSE, cx).await?;
-        if let Some(open) = self.open.as_ref().filter(|_| !batch.is_empty()) {
+        let invalid = self.invalid.clone();
+        if let Some(open) = self.open.as_ref().filter(|_| !batch.is_empty() || !invalid.is_empty()) {
             let delivery = async {
-                out.emit(0, Item::all(batch)).await?;
+                if !batch.is_empty() {
+                    out.emit(0, Item::all(batch)).await?;
+                }
+                // A flow reports them and continues. Unless they are committed then, they come again and block the others.
+                for (message, error) in invalid {
+                    out.leave_out(message.into(), error).await?;
+                }
                 out.flush().await
             };
             open.member()?.stay_during(cx, delivery).await?;
         }
-        if !self.invalid.is_empty() {
-            // A flow reports them and continues. Unless they are committed then, they come again and block the others.
-            for (message, error) in self.invalid.clone() {
-                out.leave_out(message.into(), error).await?;
-            }
-            out.flush().await?;
-            self.invalid.clear();
-        }
+        self.invalid.clear();
         self.commit()?;
         Ok(if self.is_over() { Progress::End } else { Progress::More })
     }
