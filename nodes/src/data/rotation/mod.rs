@@ -14,7 +14,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
 use kailash_core::{
-    Result, Text, Value,
+    ErrorKind, Result, Retry, Text, Value,
     node::{Context, Emit, Item, Progress, Source, StageState},
 };
 
@@ -84,10 +84,13 @@ impl<R: Rows> Source for RotatingSource<R> {
             }
         };
         let (most, check) = (BATCH_ROWS.min(out.room()), cx.clone());
-        let Some((rows, position)) = cursor.with(cx, move |cursor| cursor.next_batch(most, &check)).await?
-        else {
-            return Ok(Progress::End);
-        };
+        let next = cursor.with(cx, move |cursor| cursor.next_batch(most, &check)).await;
+        // A flow retries without a limit, and the rest of a half-written row may never come.
+        let next = next.map_err(|error| match error.kind() {
+            ErrorKind::Invalid => error.with_retry(Retry::Never),
+            _ => error,
+        });
+        let Some((rows, position)) = next? else { return Ok(Progress::End) };
         state.set(ROWS, position.rows);
         match position.fingerprint {
             Some(fingerprint) => fingerprint.store(state),
