@@ -3,9 +3,11 @@
 //! A release that changes such a file so that earlier ones would misread it notes the new number in `formats.json`, such as
 //! `{"keys": "2.0"}`. A format that is not named there has major 1, so this release writes no such file.
 
-use std::{collections::BTreeMap, fs, io, path::Path};
+use std::{collections::BTreeMap, io, path::Path};
 
 use kailash_core::{Error, FormatVersion, Result};
+
+use super::unusable::open_regular;
 
 const FILE: &str = "formats.json";
 
@@ -16,19 +18,21 @@ const KEY_RESTRICTIONS: FormatVersion = FormatVersion::new(1, 0);
 const KEYS_REQUIRED: FormatVersion = FormatVersion::new(1, 0);
 const AUDIT: FormatVersion = FormatVersion::new(1, 0);
 const RESUMED: FormatVersion = FormatVersion::new(1, 0);
+const CLOCK: FormatVersion = FormatVersion::new(1, 0);
 const WORKFLOWS: FormatVersion = FormatVersion::new(1, 0);
 const FLOWS: FormatVersion = FormatVersion::new(1, 0);
 const CLUSTER: FormatVersion = FormatVersion::new(1, 0);
 const RESOURCES: FormatVersion = FormatVersion::new(1, 0);
 const WARMING: FormatVersion = FormatVersion::new(1, 0);
 
-const FORMATS: [(&str, FormatVersion); 11] = [
+const FORMATS: [(&str, FormatVersion); 12] = [
     ("host-id", HOST_ID),
     ("keys", KEYS),
     ("key-restrictions", KEY_RESTRICTIONS),
     ("keys-required", KEYS_REQUIRED),
     ("audit", AUDIT),
     ("resumed", RESUMED),
+    ("clock", CLOCK),
     ("workflows", WORKFLOWS),
     ("flows", FLOWS),
     ("cluster", CLUSTER),
@@ -43,7 +47,7 @@ const FORMATS: [(&str, FormatVersion); 11] = [
 /// Code `format.newer`.
 pub(super) fn check(data: &Path) -> Result<()> {
     let path = data.join(FILE);
-    let read = fs::read(&path).and_then(|text| Ok(serde_json::from_slice(&text)?));
+    let read = open_regular(&path).and_then(|file| Ok(serde_json::from_reader(io::BufReader::new(file))?));
     let stored: BTreeMap<String, FormatVersion> = match read {
         Ok(stored) => stored,
         Err(error) => {
@@ -68,6 +72,8 @@ pub(super) fn check(data: &Path) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

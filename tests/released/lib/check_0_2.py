@@ -30,6 +30,7 @@ def keyed_host(program, root, wanted):
         host.do("POST", f"/runs/{runs['blocked']}/resume")
         same(host.until(runs["blocked"], "completed")["outputs"], {"read": {"text": "at last"}}, "the quarantined run")
         host.stop()
+        need("cannot read" not in host.told(), f"the host cannot read a file: {host.told()[-500:]}")
         need(not damage(root) and not complaints(host.told()), f"damage: {damage(root)} {complaints(host.told())[:3]}")
     audit = [json.loads(line) for line in kailash(program, "audit", "--data", "data", "--json", cwd=root).stdout.splitlines()]
     for entry in wanted["audit"]:

@@ -73,8 +73,9 @@ def host(root):
         one.stop()
     (work / "pipe").unlink()
     (work / "pipe").write_text("at last")
-    for name in ("keys-required", "key-restrictions.json", "audit/changes.jsonl", "audit/activity.jsonl", f"resumed/{runs['blocked']}"):
+    for name in ("clock.json", "keys-required", "key-restrictions.json", "audit/changes.jsonl", "audit/activity.jsonl", f"resumed/{runs['blocked']}"):
         assert (root / "data" / name).exists(), name
+    assert (root / "data/keys.json").read_text().count("blake3:") == len(keys)
     audit = [json.loads(line) for line in kailash(PROGRAM, "audit", "--data", "data", "--json", cwd=root).stdout.splitlines()]
     return {"kind": "keyed_host", "keys": keys, "runs": runs, "audit": audit}
 
