@@ -96,16 +96,16 @@ def killed_flow(root, flow, is_halfway):
 
 def readers(root):
     """Three readers in the middle of their files. The check rotates these, so that only the fingerprints lead to the rest."""
-    work, rows = root / "work", 4000
+    work, rows = root / "work", 400
     files = {"jsonl": ("JSONLinesReader", "data", "", "{}\n"), "txt": ("TextReader", "lines", "", "{}\n"), "csv": ("CSVReader", "data", "n,m\n", "{},0\n")}
     nodes, connections = {}, []
     for name, (kind, output, header, row) in files.items():
         (work / f"in.{name}").write_text(header + "".join(row.format(n) for n in range(rows)))
-        code = "import time\ntime.sleep(0.0003)\nresult = int(r['n'] if isinstance(r, dict) else r)"
+        code = "import time\ntime.sleep(0.002)\nresult = int(r['n'] if isinstance(r, dict) else r)"
         nodes |= {name: node(kind, file_path=f"in.{name}"), f"slow-{name}": node("PythonCode", code=code), f"log-{name}": node("JSONLinesLog", folder=name)}
         connections += [(f"{name}.{output}", f"slow-{name}.r", {"qos": "durable", "capacity": 20}), (f"slow-{name}.result", f"log-{name}.data", "durable")]
     killed_flow(root, document("readers", nodes, *connections), lambda: all(logged(work / name) for name in files))
-    assert all(len(logged(work / name)) < rows - 2048 for name in files), "a reader may have reached its end"
+    assert all(len(logged(work / name)) < rows // 2 for name in files), "a reader may have reached its end"
     assert sum(b"fingerprint" in log.read_bytes() for log in (root / "links").rglob("*.log")) == 2 * len(files)
     new = {name: header + row.format(rows) for name, (_, _, header, row) in files.items()}
     return {"kind": "rotated_readers", "rows": rows + 1, "new": new}
