@@ -103,7 +103,7 @@ impl Receiving {
                 self.acknowledge(&held);
                 messages.extend(held.drain(..).filter_map(|taken| taken.message));
             }
-            let mut batch = self.batch(end).await?;
+            let mut batch = self.batch(end, BATCH).await?;
             if let Some((_, error)) = batch.iter_mut().find_map(|taken| taken.invalid.take()) {
                 return Err(error);
             }
@@ -139,13 +139,13 @@ impl Receiving {
             || end.is_some_and(|end| Instant::now() >= end)
     }
 
-    /// The next messages, none if there were none until `deadline`.
-    async fn batch(&mut self, deadline: Instant) -> Result<Vec<Taken>> {
+    /// Up to `most` messages, none if there were none until `deadline`.
+    async fn batch(&mut self, deadline: Instant, most: usize) -> Result<Vec<Taken>> {
         let Some(open) = &self.open else {
             return Err(Error::internal("a subscription was used before it was opened"));
         };
         let left = self.request.max_messages.map_or(u64::MAX, |most| most - self.count);
-        let most = usize::try_from(left).unwrap_or(usize::MAX).min(BATCH);
+        let most = usize::try_from(left).unwrap_or(usize::MAX).min(most);
         let deadline = open.end.map_or(deadline, |end| end.min(deadline));
         let taken = loop {
             let taken = open.inbox.take(most);
@@ -253,7 +253,7 @@ impl Source for Receiving {
         if self.is_over() {
             return Ok(Progress::End);
         }
-        let mut taken = self.batch(Instant::now() + PAUSE).await?;
+        let mut taken = self.batch(Instant::now() + PAUSE, BATCH.min(out.room())).await?;
         // A flow reports it and continues. Unless it is acknowledged then, it comes again and blocks the others.
         for (message, error) in taken.iter_mut().filter_map(|taken| taken.invalid.take()) {
             out.leave_out(message.into(), error).await?;
