@@ -18,6 +18,8 @@ mod flow;
 mod flow_documents;
 #[cfg(feature = "http")]
 mod flow_failures;
+#[cfg(feature = "mqtt")]
+mod flow_mqtt;
 mod flow_state;
 #[cfg(target_os = "linux")]
 mod fuzz_documents;
