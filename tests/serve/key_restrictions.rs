@@ -80,7 +80,7 @@ async fn a_data_folder_of_an_earlier_release_keeps_loopback_open_with_a_warning(
 #[tokio::test(flavor = "multi_thread")]
 async fn an_expired_key_is_rejected_and_its_stream_ends() {
     let served = Served::new().await;
-    let expires = SystemClock::default().now().after(Duration::from_secs(2));
+    let expires = SystemClock::default().now().after(Duration::from_secs(3));
     let key = restricted(&served, |key| key.expires = Some(expires));
     let stream = open(&served, &key, "/events").await;
     assert_eq!(stream.status(), StatusCode::OK);

@@ -179,6 +179,8 @@ impl Schedules {
 
     async fn handle(&self, schedule: &Schedule, claims: &mut Claims, due: Due) -> Result<()> {
         let (name, at) = (schedule.name.as_str(), due.at);
+        // A host that left the workflow out must not take the time from those that have it.
+        self.workflows.newest(&schedule.section.workflow)?;
         let claim = match claims {
             Claims::Host(last) => self.claim_on_host(schedule, last, at),
             Claims::Cluster(claims) => claims.claim(&schedule.timetable, at, !schedule.overlap).await?,

@@ -56,3 +56,29 @@ async fn each_time_begins_one_run_whichever_host_takes_it() {
         stop(member.host.take().unwrap()).await;
     }
 }
+
+#[tokio::test]
+async fn a_host_that_left_a_workflow_out_leaves_its_times_to_the_others() {
+    let data = TempDir::new().unwrap();
+    let folder = data.path().join("workflows");
+    fs::create_dir(&folder).unwrap();
+    let tick = r#"{"name": "tick", "nodes": {"n": {"type": "Expression", "config": {"expression": "1"}}}}"#;
+    fs::write(folder.join("tick.json"), tick).unwrap();
+    fs::write(folder.join("broken.json"), "").unwrap();
+    let settings = [
+        listen(&free_address()),
+        format!("workflows.folder={}", folder.display()),
+        r#"schedules.tick={workflow = "tick", cron = "* * * * * *"}"#.to_owned(),
+        r#"schedules.broken={workflow = "broken", cron = "* * * * * *"}"#.to_owned(),
+    ];
+    let mut member = Member::start(&data, "edge-1", &settings).await;
+    while begins(&member).await.len() < 2 {
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    }
+    for (schedule, status) in [("tick", 200), ("broken", 404)] {
+        let claim = reqwest::get(format!("{}/cluster/map/schedule%2F{schedule}", member.http)).await.unwrap();
+        assert_eq!(claim.status().as_u16(), status, "{schedule}");
+    }
+    member.stop.cancel();
+    stop(member.host.take().unwrap()).await;
+}
