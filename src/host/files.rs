@@ -46,11 +46,14 @@ mod tests {
         for folder in &folders {
             fs::create_dir_all(folder).unwrap();
             whole_file(&folder.join("kept.json"), b"{}").unwrap();
-            fs::write(folder.join(".kailash-Ab12Cd34.tmp"), "{").unwrap();
+            fs::write(folder.join(".kailash-Ab12Cd34Ef56Gh78Ij90.tmp"), "{").unwrap();
         }
         remove_abandoned_files(data.path());
         for folder in &folders {
-            assert!(folder.join("kept.json").exists() && !folder.join(".kailash-Ab12Cd34.tmp").exists());
+            assert!(
+                folder.join("kept.json").exists()
+                    && !folder.join(".kailash-Ab12Cd34Ef56Gh78Ij90.tmp").exists()
+            );
         }
     }
 }

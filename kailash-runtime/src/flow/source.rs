@@ -37,12 +37,12 @@ impl Member {
                 () = flow.reached(Phase::Stopping) => return Ok(End::Pause(Outputs::default())),
             };
             // Otherwise it begins from the start.
-            let goes_on = match (source.state(), &self.keeper) {
-                (Some(state), Some(keeper)) => {
+            let goes_on = match self.keeper.as_ref().and_then(|keeper| Some((source.state()?, keeper))) {
+                Some((state, keeper)) => {
                     *state = keeper.state();
                     true
                 }
-                _ => source.pressure() == Pressure::Lossy,
+                None => source.pressure() == Pressure::Lossy,
             };
             self.inbox.renewal.allow(goes_on);
             let given = self.losses.figures.given();

@@ -18,7 +18,8 @@ use tempfile::{Builder, NamedTempFile, TempDir};
 
 const PREFIX: &str = ".kailash-";
 const SUFFIX: &str = ".tmp";
-const RANDOM_CHARACTERS: usize = 8;
+/// So many that no name which a person chose has this form.
+const RANDOM_CHARACTERS: usize = 20;
 
 /// A folder with more entries is listed once in [`SWEEP_INTERVAL`], so that filling it does not take quadratic time.
 const LARGE_FOLDER_ENTRIES: usize = 256;
@@ -112,8 +113,9 @@ fn sweep(folder: &Path, is_wanted: fn(&FileType) -> bool, remove: fn(&Path) -> i
         entries += 1;
         let name = entry.file_name();
         let random = name.to_str().and_then(|name| name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX));
-        if random.is_none_or(|random| random.len() != RANDOM_CHARACTERS)
-            || !entry.file_type().is_ok_and(|kind| is_wanted(&kind))
+        if random.is_none_or(|random| {
+            random.len() != RANDOM_CHARACTERS || !random.bytes().all(|byte| byte.is_ascii_alphanumeric())
+        }) || !entry.file_type().is_ok_and(|kind| is_wanted(&kind))
         {
             continue;
         }
@@ -148,9 +150,9 @@ mod tests {
         let mut living = AtomicFile::create(&dir.path().join("living.txt")).unwrap();
         // Closed without being removed, as by a kill.
         let (_, abandoned) = create_file(dir.path(), 0o600).unwrap().keep().unwrap();
-        let others = [".tmpAb12Cd", ".kailash-notes.tmp", "kept.txt"].map(|name| dir.path().join(name));
+        let others = [".tmpAb12Cd", ".kailash-settings.tmp", "kept.txt"].map(|name| dir.path().join(name));
         others.iter().for_each(|path| fs::write(path, "x").unwrap());
-        let link = dir.path().join(".kailash-12345678.tmp");
+        let link = dir.path().join(".kailash-12345678901234567890.tmp");
         std::os::unix::fs::symlink(&others[2], &link).unwrap();
 
         AtomicFile::create(&dir.path().join("other.txt")).unwrap().commit().unwrap();

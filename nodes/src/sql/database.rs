@@ -50,7 +50,7 @@ pub enum ResultFormat {
 /// changes of its session (`SET`, `PRAGMA`, `ATTACH`, temporary tables, locks of the session) ends with it.
 ///
 /// PgBouncer works with its default settings, in session and in transaction pooling; only procedures that commit need session
-/// pooling. A write to a standby fails with `sql.read_only` and may be retried: the next attempt connects again.
+/// pooling, and statement pooling is not supported. A write to a standby fails with `sql.read_only` and may be retried: the next attempt connects again.
 ///
 /// Text for a `json` or `jsonb` parameter is taken as JSON if it holds an object, an array or a quoted string. Any other text
 /// becomes a JSON string, also `123` and `true`. `?::text::jsonb` always parses, and `to_jsonb(?::text)` never does.

@@ -145,10 +145,12 @@ impl Stage for Log {
     async fn resume(&mut self, cx: &Context) -> Result<()> {
         let (mut files, known) = self.take_files()?;
         let fingerprint = Fingerprint::load(&self.state)?;
-        let (is_open, files) =
-            cx.blocking(move || Ok((files.open(known, fingerprint).is_ok(), files))).await?;
+        let open =
+            move || Ok((files.open(known, fingerprint).and_then(|()| files.fingerprint()).ok(), files));
+        let (opened, files) = cx.blocking(open).await?;
         // Otherwise the first batch meets the same failure, and the flow retries it.
-        if is_open {
+        if let Some(fingerprint) = opened {
+            fingerprint.store(&mut self.state);
             self.state.set(KEYS[0], files.number);
             self.state.set(KEYS[1], files.length);
         }
@@ -182,7 +184,9 @@ impl Files {
         let file = OpenOptions::new().read(true).append(true).open(&path).map_err(failed)?;
         // After a rollback to 0.1.0 the fingerprint is that of an earlier turn.
         if let Some(fingerprint) = fingerprint.filter(|fingerprint| fingerprint.length == length)
-            && !fingerprint.matches(&file).map_err(failed)?
+            && (!fingerprint.matches(&file).map_err(failed)?
+                // The fingerprint of no bytes matches every file.
+                || (length == 0 && file.metadata().map_err(failed)?.ino() != fingerprint.inode))
         {
             return self.begin_next();
         }

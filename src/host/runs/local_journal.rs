@@ -78,7 +78,9 @@ impl LocalJournal {
             log => log?,
         };
         let runs: Vec<String> = log.runs(None, usize::MAX).await?.iter().map(RunId::to_string).collect();
-        match blobs.keep_only(runs.iter().map(String::as_str)) {
+        // Whoever restores the original of a salvaged journal needs the values of the runs that the copy lacks.
+        let has_original = folder.join("log.damaged").exists();
+        match if has_original { Ok(0) } else { blobs.keep_only(runs.iter().map(String::as_str)) } {
             Ok(0) => {}
             Ok(freed) => tracing::info!(runs = freed, "large values of runs that are forgotten were freed"),
             Err(error) => {

@@ -140,6 +140,7 @@ impl Coordinator {
         };
         let silence = shared.settings.silence();
         let quorum = match role {
+            _ if self.check_not_second_cluster().is_err() => false,
             // Nobody else need be heard.
             Role::Leader if voters == [shared.peers.local().member] => true,
             Role::Leader => metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < silence),

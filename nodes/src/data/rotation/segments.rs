@@ -182,6 +182,15 @@ impl Segments {
         let entries = fs::read_dir(folder).into_iter().flatten().flatten();
         let mut siblings: Vec<Sibling> = entries.filter_map(sibling).collect();
         siblings.sort_by(|a, b| a.order().cmp(&b.order()));
+        let numbered: Vec<_> = siblings.iter().filter(|sibling| sibling.counter > 0).collect();
+        // Log4j numbers upwards by default. Times that fall all the way could also come from a clock that was set back.
+        if numbered.len() > 1 && numbered.is_sorted_by(|a, b| a.modified > b.modified) {
+            tracing::warn!(
+                path = %self.path.display(),
+                "rotated files with higher numbers are newer, but are taken as older: rows may be skipped or repeated; \
+                 let the newest rotated file have the number 1"
+            );
+        }
         siblings
     }
 }
