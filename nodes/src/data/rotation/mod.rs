@@ -14,7 +14,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
 use kailash_core::{
-    ErrorKind, Result, Retry, Text, Value,
+    Error, ErrorKind, Result, Text, Value,
     node::{Context, Emit, Item, Progress, Source, StageState},
 };
 
@@ -71,6 +71,17 @@ fn stored_position(state: &mut StageState, name: &Text) -> Result<Position> {
     Ok(Position { rows, fingerprint: Fingerprint::load(state)? })
 }
 
+/// Makes an error in the content final: a flow retries without a limit, and the rest of a half-written row may never come.
+/// File and line go into the message, because the flow reports the node as the place.
+fn for_flow(error: Error) -> Error {
+    if error.kind() != ErrorKind::Invalid {
+        return error;
+    }
+    let place = error.place().map(|place| format!("{place}: ")).unwrap_or_default();
+    let last = Error::new(ErrorKind::Invalid, error.code().to_owned(), format!("{place}{}", error.message()));
+    error.hint().into_iter().fold(last, Error::with_hint)
+}
+
 #[async_trait]
 impl<R: Rows> Source for RotatingSource<R> {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
@@ -85,12 +96,7 @@ impl<R: Rows> Source for RotatingSource<R> {
         };
         let (most, check) = (BATCH_ROWS.min(out.room()), cx.clone());
         let next = cursor.with(cx, move |cursor| cursor.next_batch(most, &check)).await;
-        // A flow retries without a limit, and the rest of a half-written row may never come.
-        let next = next.map_err(|error| match error.kind() {
-            ErrorKind::Invalid => error.with_retry(Retry::Never),
-            _ => error,
-        });
-        let Some((rows, position)) = next? else { return Ok(Progress::End) };
+        let Some((rows, position)) = next.map_err(for_flow)? else { return Ok(Progress::End) };
         state.set(ROWS, position.rows);
         match position.fingerprint {
             Some(fingerprint) => fingerprint.store(state),

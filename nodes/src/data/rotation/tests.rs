@@ -39,8 +39,13 @@ struct Log {
 #[async_trait]
 impl Emit for Log {
     async fn emit(&mut self, _: usize, items: Vec<Item>) -> Result<()> {
-        let number = |item: &Item| item.value.to_json().unwrap().replace(|c: char| !c.is_ascii_digit(), "");
-        self.numbers.extend(items.iter().map(|item| number(item).parse::<u64>().unwrap()));
+        let number = |row: &Value| match row.as_list() {
+            Some(list) => list[0].as_u64(),
+            None => {
+                row.get("n").unwrap_or(row).as_str()?.trim_start_matches('[').split(',').next()?.parse().ok()
+            }
+        };
+        self.numbers.extend(items.iter().map(|item| number(&item.value).unwrap()));
         Ok(())
     }
 }
@@ -240,7 +245,7 @@ async fn a_row_that_was_cut_off_stops_the_reader_only_until_the_file_is_rotated(
                     Err(error) => break error,
                 }
             };
-            assert!(error.place().unwrap().contains("app.log line 500"), "{error}");
+            assert!(error.message().contains("app.log line 500"), "{error}");
         }
         log.rename("app.log", "app.log.1");
         log.write("app.log", OLD_ROWS..OLD_ROWS + 10);
