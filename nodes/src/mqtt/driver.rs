@@ -210,7 +210,7 @@ impl Driver {
         f64::from(u32::try_from(hasher.finish() >> 32).unwrap_or(0)) / (f64::from(u32::MAX) + 1.0)
     }
 
-    async fn say_goodbye(&mut self) {
+    async fn say_goodbye(self) {
         let _write_through = self.socket.write_through();
         // A session that nobody goes on with later is forgotten at once.
         let session_expiry_interval = (!self.persistent).then_some(0);
@@ -230,14 +230,20 @@ impl Driver {
         if asked.is_err() {
             return;
         }
-        let gone = async {
-            while let Ok(event) = self.events.poll().await {
+        if self.since.is_some() {
+            self.socket.begin_closing();
+        }
+        let (mut events, socket) = (self.events, self.socket);
+        let gone = async move {
+            while let Ok(event) = events.poll().await {
                 if event == Event::Outgoing(Outgoing::Disconnect) {
                     break;
                 }
             }
+            drop(events);
+            socket.closed_by_broker().await
         };
-        if timeout(GOODBYE, gone).await.is_err() {
+        if !matches!(timeout(GOODBYE, gone).await, Ok(Ok(()))) {
             tracing::debug!(place = self.place, "an MQTT broker did not take a DISCONNECT in time");
         }
     }

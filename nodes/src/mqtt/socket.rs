@@ -5,9 +5,10 @@
 
 use std::{
     io,
+    os::fd::AsFd,
     pin::Pin,
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering::Relaxed},
     },
     task::{Context, Poll, ready},
@@ -17,7 +18,7 @@ use std::{
 use bytes::{Buf, BytesMut};
 use futures_util::task::AtomicWaker;
 use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf},
     net::TcpStream,
     time::{Sleep, sleep},
 };
@@ -36,6 +37,9 @@ pub(super) struct SocketControl {
     is_paused: AtomicBool,
     /// The reader that waits for the end of a pause.
     reader: AtomicWaker,
+    is_closing: AtomicBool,
+    /// The connection of a socket that was dropped while closing.
+    closing: Mutex<Option<std::net::TcpStream>>,
 }
 
 /// While it exists, a flush hands the packets to the kernel.
@@ -71,6 +75,20 @@ impl SocketControl {
         if self.is_paused.swap(false, Relaxed) {
             self.reader.wake();
         }
+    }
+
+    /// Keeps the connection open beyond its socket, for [`SocketControl::closed_by_broker`].
+    pub(super) fn begin_closing(&self) {
+        self.is_closing.store(true, Relaxed);
+    }
+
+    /// Waits until the broker has read everything and closes its side. Closing first resets the connection as soon as the broker
+    /// sends anything more, and it then discards the acknowledgements that it has not read.
+    pub(super) async fn closed_by_broker(&self) -> io::Result<()> {
+        let closing = self.closing.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let Some(mut stream) = closing.map(TcpStream::from_std).transpose()? else { return Ok(()) };
+        stream.shutdown().await?;
+        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.map(drop)
     }
 
     fn poll_resumed(&self, cx: &Context<'_>) -> Poll<()> {
@@ -203,16 +221,17 @@ impl Drop for Socket {
         if !self.held.is_empty() {
             drop(self.stream.try_write(&self.held));
         }
+        if self.control.is_closing.load(Relaxed) {
+            let stream = self.stream.as_fd().try_clone_to_owned().ok().map(Into::into);
+            *self.control.closing.lock().unwrap_or_else(PoisonError::into_inner) = stream;
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
-    use tokio::{
-        io::{AsyncReadExt, AsyncWriteExt},
-        net::TcpListener,
-    };
+    use tokio::{io::AsyncReadExt, net::TcpListener};
 
     use super::*;
 
