@@ -28,6 +28,7 @@ pub(super) struct Weights {
 
 impl Weights {
     /// Those before anything was learnt at all: the matches alone count.
+    #[cfg(any(test, feature = "learn-prior"))]
     pub(super) const PRIOR: Self = {
         let mut features = [0.0; FEATURES];
         features[0] = 1.0;

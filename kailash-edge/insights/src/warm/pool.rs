@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::array;
 use super::bins::{self, COUNT, OCTAVES};
-use super::prior::{Prior, tail};
+use super::prior::Prior;
 use super::tuning::Tuning;
 
 /// How many levels there are: 0, 1..=2, 3..=6, 7..=14, 15..=30 and more idle times before.
@@ -36,6 +36,7 @@ pub(super) struct Idles {
 impl Idles {
     const NONE: Self = Self { ended: [0.0; COUNT], beyond: 0.0, lasting: [0.0; COUNT] };
 
+    #[cfg(feature = "learn-prior")]
     fn add(&mut self, other: &Self) {
         let sums = self.ended.iter_mut().chain(&mut self.lasting);
         sums.zip(other.ended.iter().chain(&other.lasting)).for_each(|(sum, more)| *sum += more);
@@ -105,10 +106,11 @@ impl Pool {
     }
 
     /// Hazards of each level, drawn towards those of all levels, drawn towards a heavy tail.
+    #[cfg(feature = "learn-prior")]
     pub(super) fn smooth(&self, tuning: &Tuning) -> [[f32; COUNT]; LEVELS] {
         let mut all = Idles::NONE;
         self.levels.iter().for_each(|sums| all.add(sums));
-        let all = all.hazards(&tail(), tuning.tail_strength);
+        let all = all.hazards(&super::prior::tail(), tuning.tail_strength);
         self.levels.each_ref().map(|level| level.hazards(&all, tuning.tail_strength))
     }
 

@@ -4,7 +4,9 @@
 //! that knows this from the start keeps fewer of them in vain. [`Prior::default`] holds it as population statistics; it is
 //! learnt in minutes, so with another tick it is only a first guess, which own uses soon outweigh.
 
-use super::bins::{self, COUNT};
+#[cfg(any(test, feature = "learn-prior"))]
+use super::bins;
+use super::bins::COUNT;
 use super::learner::{Matrix, Row, SIZE};
 use super::learnt;
 use super::model::Weights;
@@ -39,6 +41,7 @@ impl Default for Prior {
 impl Prior {
     /// Of someone who never saw a trace: the matches alone count, and the longer something has been idle, the longer it will
     /// be.
+    #[cfg(any(test, feature = "learn-prior"))]
     pub(super) fn ignorant() -> Self {
         let one = std::array::from_fn(|row| std::array::from_fn(|column| f32::from(u8::from(row == column))));
         Self { weights: [Weights::PRIOR; STAGES], precision: [one; STAGES], hazards: [tail(); LEVELS] }
@@ -66,6 +69,7 @@ impl Prior {
 }
 
 /// A chance of about a third per doubling of the idle time.
+#[cfg(any(test, feature = "learn-prior"))]
 pub(super) fn tail() -> [f32; COUNT] {
     std::array::from_fn(|bin| 0.35 * bins::WIDTH[bin] / (bins::BEGIN[bin] as f32 + bins::WIDTH[bin]))
 }
