@@ -134,7 +134,11 @@ impl HostPeers {
         name: &str,
         elsewhere: &Elsewhere,
         policy: NodePolicy,
-        #[cfg_attr(not(feature = "redis"), expect(unused_variables))] server: &DistributedSection,
+        #[cfg_attr(
+            not(feature = "redis"),
+            expect(unused_variables, reason = "only links over Redis need it")
+        )]
+        server: &DistributedSection,
     ) -> Result<Self> {
         let wrong = || Error::internal("a flow with wrong hosts was kept");
         let links = elsewhere.hosts.iter().filter(|(_, url)| *url != REDIS).map(|(node, url)| {
@@ -164,9 +168,12 @@ impl HostPeers {
     }
 
     /// Gives other hosts what is on the links from these nodes, where they do not ask for it over HTTP, until this is dropped.
-    #[cfg_attr(not(feature = "redis"), expect(unused_variables, clippy::unused_self))]
+    #[cfg_attr(
+        not(feature = "redis"),
+        expect(unused_variables, clippy::unused_self, reason = "only links over Redis need it")
+    )]
     pub(super) fn serve(&self, control: &FlowControl) -> JoinSet<()> {
-        #[cfg_attr(not(feature = "redis"), expect(unused_mut))]
+        #[cfg_attr(not(feature = "redis"), expect(unused_mut, reason = "only links over Redis need it"))]
         let mut serving = JoinSet::new();
         #[cfg(feature = "redis")]
         for node in self.redis.iter().flat_map(|_| control.figures()) {
