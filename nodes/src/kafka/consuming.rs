@@ -74,7 +74,7 @@ impl Consuming {
         let mut messages = Vec::new();
         while !self.is_over() && self.invalid.is_empty() && Instant::now() < end {
             cx.check()?;
-            messages.extend(self.batch(end, cx).await?);
+            messages.extend(self.batch(end, BATCH, cx).await?);
         }
         if let Some(open) = self.open.as_ref().filter(|open| !open.ear.joined()) {
             return Err(unjoined(&open.ear));
@@ -98,8 +98,8 @@ impl Consuming {
             || end.is_some_and(|end| Instant::now() >= end)
     }
 
-    /// The next messages, none if there were none until `deadline`.
-    async fn batch(&mut self, deadline: Instant, cx: &Context) -> Result<Vec<Value>> {
+    /// Up to `limit` messages, none if there were none until `deadline`.
+    async fn batch(&mut self, deadline: Instant, limit: usize, cx: &Context) -> Result<Vec<Value>> {
         let Some(open) = &mut self.open else {
             return Err(Error::internal("a consumer was used before it was opened"));
         };
@@ -110,7 +110,7 @@ impl Consuming {
         let until = if open.ear.joined() { open.end } else { Some(open.by) };
         let deadline = until.map_or(deadline, |until| until.min(deadline));
         let left = self.request.max_messages.map_or(u64::MAX, |most| most - self.count);
-        let most = usize::try_from(left).unwrap_or(usize::MAX).min(BATCH);
+        let most = usize::try_from(left).unwrap_or(usize::MAX).min(limit);
         let (mut batch, mut taken) = (Vec::new(), 0);
         let polled = tokio::select! {
             biased;
@@ -247,7 +247,7 @@ impl Source for Consuming {
         if self.is_over() {
             return Ok(Progress::End);
         }
-        let batch = self.batch(Instant::now() + PAUSE, cx).await?;
+        let batch = self.batch(Instant::now() + PAUSE, BATCH.min(out.room()), cx).await?;
         let invalid = self.invalid.clone();
         if let Some(open) = self.open.as_ref().filter(|_| !batch.is_empty() || !invalid.is_empty()) {
             let delivery = async {

@@ -237,7 +237,8 @@ impl Listening {
             self.buffered_bytes -= size;
             out.leave_out(value.into(), error.at(self.given.place())).await?;
         }
-        let count = self.buffer.iter().take(BATCH).take_while(|message| message.error.is_none()).count();
+        let limit = BATCH.min(out.room());
+        let count = self.buffer.iter().take(limit).take_while(|message| message.error.is_none()).count();
         if count == 0 {
             return Ok(());
         }
