@@ -108,7 +108,7 @@ fn add(groups: &mut Groups, plan: &Plan, data: &Value, cx: &Context) -> Result<(
         }
         for chunk in segment.items.chunks(CHECK_EVERY) {
             cx.check()?;
-            chunk.iter().try_for_each(|item| groups.add(plan, item))?;
+            chunk.iter().try_for_each(|item| groups.add(plan, item).map(drop))?;
         }
     }
     Ok(())
@@ -124,7 +124,7 @@ struct AggregateStage {
 impl Stage for AggregateStage {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, _: &mut dyn Emit) -> Result<()> {
         self.unseen.look(&items, cx);
-        items.iter().try_for_each(|item| self.groups.add(&self.plan, &item.value))
+        items.iter().try_for_each(|item| self.groups.add(&self.plan, &item.value).map(drop))
     }
 
     async fn process_columns(
@@ -139,6 +139,7 @@ impl Stage for AggregateStage {
             return self.groups.add_rows(&self.plan, &needed, &columns.all_rows());
         }
         for items in columns.items() {
+            cx.check()?;
             self.process(port, items, cx, out).await?;
         }
         Ok(())

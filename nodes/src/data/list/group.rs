@@ -52,25 +52,25 @@ pub(super) struct Groups {
 }
 
 impl Groups {
-    /// Takes the next item.
-    pub(super) fn add(&mut self, plan: &Plan, item: &Value) -> Result<()> {
+    /// Takes the next item, and returns the position of its group.
+    pub(super) fn add(&mut self, plan: &Plan, item: &Value) -> Result<usize> {
         let index = self.items;
         self.items += 1;
-        let group = self.group(plan, item).map_err(|error| at_item(error, index))?;
-        for (tally, (_, field, _)) in group.tallies.iter_mut().zip(&plan.metrics) {
+        let position = self.position(plan, item).map_err(|error| at_item(error, index))?;
+        for (tally, (_, field, _)) in self.groups[position].tallies.iter_mut().zip(&plan.metrics) {
             tally.add(field.as_ref(), item).map_err(|error| at_item(error, index))?;
         }
-        Ok(())
+        Ok(position)
     }
 
-    fn group(&mut self, plan: &Plan, item: &Value) -> Result<&mut Group> {
+    /// The position of the group of `item`, which is created if it is new.
+    fn position(&mut self, plan: &Plan, item: &Value) -> Result<usize> {
         let keys: Vec<Value> = plan.group_by.iter().map(|field| field.of(item).unwrap_or_default()).collect();
         let key = fingerprint(&keys)?;
-        let position = match self.by_key.get(&key) {
-            Some(position) => *position,
-            None => self.insert(plan, key, keys)?,
-        };
-        Ok(&mut self.groups[position])
+        match self.by_key.get(&key) {
+            Some(position) => Ok(*position),
+            None => self.insert(plan, key, keys),
+        }
     }
 
     /// Starts the group with the fingerprint `key`, and returns its position.

@@ -22,7 +22,7 @@ use self::cursor::{Cursor, Opener, Position};
 pub(super) use self::segments::Segment;
 use super::{
     fingerprint::Fingerprint,
-    stream::{BATCH_ROWS, FileSource, Held, Rows},
+    stream::{FileSource, Held, Rows},
 };
 use crate::policy::NodePolicy;
 
@@ -94,7 +94,7 @@ impl<R: Rows> Source for RotatingSource<R> {
                 unopened.insert(Held::Ready(Cursor::new(path, policy, open, position)))
             }
         };
-        let (most, check) = (BATCH_ROWS.min(out.room()), cx.clone());
+        let (most, check) = (out.room(), cx.clone());
         let next = cursor.with(cx, move |cursor| cursor.next_batch(most, &check)).await;
         let Some((rows, position)) = next.map_err(for_flow)? else { return Ok(Progress::End) };
         state.set(ROWS, position.rows);

@@ -60,13 +60,7 @@ impl DurableAggregate {
             groups.items += 1;
             return Err(at_item(error, groups.items - 1));
         }
-        groups.add(plan, item)?;
-        let keys: Vec<Value> = plan.group_by.iter().map(|field| field.of(item).unwrap_or_default()).collect();
-        groups
-            .by_key
-            .get(&fingerprint(&keys)?)
-            .copied()
-            .ok_or_else(|| Error::internal("an item has no group"))
+        groups.add(plan, item)
     }
 
     fn decode_group(&self, stored: &Value) -> Option<Group> {
@@ -228,7 +222,9 @@ mod tests {
             let ops = ["count", "sum", "mean", "std", "min", "max", "first", "last"];
             let items: Vec<Value> = rows.into_iter().map(|(g, v)| value!({"g": g, "v": v})).collect();
             let (plan, mut groups) = (plan(&ops), Groups::default());
-            items.iter().for_each(|item| groups.add(&plan, item).unwrap());
+            for item in &items {
+                groups.add(&plan, item).unwrap();
+            }
             let done = with_restarts(|_| open(&ops), &items, batch).unwrap();
             prop_assert_eq!(done.outputs, Outputs::one(groups.finish(&plan)));
         }
