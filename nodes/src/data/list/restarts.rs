@@ -1,13 +1,11 @@
 //! For tests: a stage that is opened anew from its state before every turn, as after a crash.
 
-use std::{collections::HashMap, sync::Arc};
+use std::collections::HashMap;
 
 use async_trait::async_trait;
 use kailash_core::{
-    Error, Result, RunId, Text, UnitId, Value,
-    event::What,
-    exec::{Clock, SystemClock},
-    node::{Context, Emit, Item, Outputs, RunScope, Stage, UnitKey},
+    Error, Result, Text, Value,
+    node::{Emit, Item, Outputs, Stage},
 };
 
 /// What the stage did in all turns.
@@ -33,35 +31,13 @@ impl Emit for Done {
     }
 }
 
-struct Scope(SystemClock);
-
-impl RunScope for Scope {
-    fn unit_id(&self, _: UnitKey) -> UnitId {
-        UnitId { run: RunId::from_u128(1), path: Vec::new() }
-    }
-
-    fn is_cancelled(&self) -> bool {
-        false
-    }
-
-    fn clock(&self) -> &dyn Clock {
-        &self.0
-    }
-
-    fn emit(&self, _: UnitKey, _: u32, _: What) {}
-
-    fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>) {
-        job();
-    }
-}
-
 /// Gives `values` in turns of `batch` to stages that `open` makes for the number of a turn. The last turn finishes.
 pub(super) fn with_restarts(
     open: impl Fn(usize) -> Box<dyn Stage>,
     values: &[Value],
     batch: usize,
 ) -> Result<Done> {
-    let cx = Context::new(Arc::new(Scope(SystemClock::default())), UnitKey::default(), 1, None);
+    let cx = crate::testing::context(1);
     let (mut done, mut stored) = (Done::default(), HashMap::<Text, Value>::new());
     tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
         for (turn, values) in values.chunks(batch).map(Some).chain([None]).enumerate() {

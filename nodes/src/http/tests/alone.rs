@@ -1,40 +1,14 @@
 //! The source of a node by itself, to be pulled by hand.
 
-use std::sync::Arc;
-
 use kailash_core::{
-    Registry, Result, RunId, Services, Step, UnitId, Value,
-    event::What,
-    exec::{Clock, SystemClock},
-    node::{BuildContext, Context, Inputs, NodeType, RunScope, Source, Streaming, UnitKey},
+    Registry, Result, Services, Value,
+    node::{BuildContext, Context, Inputs, NodeType, Source, Streaming},
     validate::Nesting,
 };
 
-struct Alone(SystemClock);
-
-impl RunScope for Alone {
-    fn unit_id(&self, _: UnitKey) -> UnitId {
-        UnitId { run: RunId::from_u128(7), path: vec![Step { node: "node".into(), iteration: 0, item: 0 }] }
-    }
-
-    fn is_cancelled(&self) -> bool {
-        false
-    }
-
-    fn clock(&self) -> &dyn Clock {
-        &self.0
-    }
-
-    fn emit(&self, _: UnitKey, _: u32, _: What) {}
-
-    fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>) {
-        std::thread::spawn(job);
-    }
-}
-
 /// The context of a run with one node.
 pub(in crate::http) fn context() -> Context {
-    Context::new(Arc::new(Alone(SystemClock::default())), UnitKey::default(), 1, None)
+    crate::testing::context(7)
 }
 
 /// The source of a node of type `T`, whose inputs all come from `config`.

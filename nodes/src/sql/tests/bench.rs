@@ -1,19 +1,11 @@
 //! A database for one test, and nodes at it.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering},
-};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use kailash_core::{
-    Map, Result, RunId, Services, Text, UnitId, Value,
-    event::What,
-    exec::{Clock, SystemClock},
-    from_value,
-    node::{
-        BuildContext, Context, Emit, Inputs, Item, NodeType, RunScope, Source, Stage, Streaming, UnitKey,
-    },
+    Map, Result, Services, Text, Value, from_value,
+    node::{BuildContext, Context, Emit, Inputs, Item, NodeType, Source, Stage, Streaming},
     testing::NodeTest,
     value,
 };
@@ -151,27 +143,5 @@ impl Emit for Count {
 
 /// The context of a run that goes on for ever.
 pub(super) fn context() -> Context {
-    Context::new(Arc::new(LoneRun(SystemClock::default())), UnitKey::default(), 1, None)
-}
-
-struct LoneRun(SystemClock);
-
-impl RunScope for LoneRun {
-    fn unit_id(&self, _: UnitKey) -> UnitId {
-        UnitId { run: RunId::from_u128(0), path: Vec::new() }
-    }
-
-    fn is_cancelled(&self) -> bool {
-        false
-    }
-
-    fn clock(&self) -> &dyn Clock {
-        &self.0
-    }
-
-    fn emit(&self, _: UnitKey, _: u32, _: What) {}
-
-    fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>) {
-        std::thread::spawn(job);
-    }
+    crate::testing::context(0)
 }
