@@ -26,7 +26,7 @@ impl WorkDir {
     }
 
     /// The path that `path` of a document stands for; an absolute one stays as it is. Bytes that are not UTF-8 are
-    /// written as [`path_text`] says.
+    /// encoded with [`path_text`].
     #[must_use]
     pub fn resolve(&self, path: &str) -> PathBuf {
         self.0.join(path_text::decode(path))

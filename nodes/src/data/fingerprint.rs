@@ -48,7 +48,7 @@ impl Fingerprint {
         Ok(Self { inode, length: head.len() as u64, hashes: [hash(&head), hash(&[])] })
     }
 
-    /// Whether `file` begins with the bytes that this was taken of. Blocks.
+    /// Whether `file` begins with the bytes that this was computed from. Blocks.
     pub(crate) fn matches(&self, file: &File) -> io::Result<bool> {
         let [head, tail] = parts(self.length);
         Ok(hash_at(file, head)? == self.hashes[0] && hash_at(file, tail)? == self.hashes[1])

@@ -25,11 +25,11 @@ pub(super) trait Rows: Send + Sized + 'static {
     /// How many bytes the rows so far took.
     fn bytes_read(&self) -> u64;
 
-    /// The next rows, `most` at most; none at the end.
-    fn batch(&mut self, most: usize) -> Result<Vec<Value>> {
+    /// Up to `limit` rows; none at the end.
+    fn batch(&mut self, limit: usize) -> Result<Vec<Value>> {
         let mut rows = Vec::new();
         let start = self.bytes_read();
-        while rows.len() < BATCH_ROWS.min(most) && self.bytes_read() - start < BATCH_BYTES {
+        while rows.len() < BATCH_ROWS.min(limit) && self.bytes_read() - start < BATCH_BYTES {
             let Some(row) = self.next_row()? else { break };
             rows.push(row);
         }
@@ -42,10 +42,10 @@ pub(super) trait Rows: Send + Sized + 'static {
     }
 
     /// The next rows, as columns if those are wanted and the rows have that form; none at the end.
-    fn chunk(&mut self, wants_columns: bool, most: usize) -> Result<Chunk> {
+    fn chunk(&mut self, wants_columns: bool, limit: usize) -> Result<Chunk> {
         match if wants_columns { self.columns()? } else { None } {
             Some(columns) => Ok(Chunk::Columns(columns)),
-            None => self.batch(most).map(Chunk::Rows),
+            None => self.batch(limit).map(Chunk::Rows),
         }
     }
 
@@ -192,8 +192,8 @@ impl<R: Rows> FileSource<R> {
 #[async_trait]
 impl<R: Rows> Source for FileSource<R> {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
-        let (wants_columns, most) = (out.carries_columns(), out.room());
-        let chunk = self.rows.with(cx, move |rows| rows.chunk(wants_columns, most)).await?;
+        let (wants_columns, limit) = (out.carries_columns(), out.room());
+        let chunk = self.rows.with(cx, move |rows| rows.chunk(wants_columns, limit)).await?;
         if chunk.len() == 0 {
             return Ok(Progress::End);
         }

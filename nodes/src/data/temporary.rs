@@ -1,6 +1,6 @@
 //! Temporary files and folders that do not pile up when their process is killed. Everything here blocks.
 //!
-//! Each is called `.kailash-RANDOM.tmp`, and its maker holds a lock on it (`flock`). The kernel releases the lock when the
+//! Each is called `.kailash-RANDOM.tmp`, and its creator holds a lock on it (`flock`). The kernel releases the lock when the
 //! process ends, so one that can be locked is abandoned. Making one removes the abandoned ones beside it.
 
 use std::{
@@ -119,7 +119,7 @@ fn sweep(folder: &Path, is_wanted: fn(&FileType) -> bool, remove: fn(&Path) -> i
         {
             continue;
         }
-        // In a shared folder, somebody may have put a link or a pipe there since it was listed.
+        // In a shared folder, another user may have put a link or a pipe there since it was listed.
         let (path, flags) = (entry.path(), libc::O_NOFOLLOW | libc::O_NONBLOCK);
         let Ok(file) = File::options().read(true).custom_flags(flags).open(&path) else { continue };
         if file.try_lock_shared().is_ok() {

@@ -1,4 +1,4 @@
-//! How a server says that a client sends too many requests, and when it may send again.
+//! How a server reports that a client sends too many requests, and when it may send again.
 
 use std::time::Duration;
 

@@ -28,8 +28,8 @@ use super::{
 /// acknowledgement, so more would cost time.
 pub(super) const PACKET_BATCH: usize = 64;
 /// How long a DISCONNECT may take.
-pub(super) const GOODBYE: Duration = Duration::from_secs(1);
-/// A connection that is lost sooner than this counts as one that was not made: waits go on growing.
+pub(super) const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// A connection that is lost sooner than this counts as a failed attempt: the backoff keeps growing.
 const STABLE: Duration = Duration::from_secs(5);
 
 /// What keeps a link up.
@@ -74,7 +74,7 @@ impl Driver {
         }
     }
 
-    /// Keeps the link connected until it fails for good or is `stopped`.
+    /// Keeps the link connected until it fails permanently or is `stopped`.
     pub(super) async fn run(mut self, mut stopped: oneshot::Receiver<()>) {
         loop {
             self.socket.set_awaits_replies(self.events.state.inflight() > 0);
@@ -84,7 +84,7 @@ impl Driver {
             }
             let event = tokio::select! {
                 event = self.events.poll() => event,
-                _ = &mut stopped => return self.say_goodbye().await,
+                _ = &mut stopped => return self.disconnect().await,
             };
             let outcome = match event {
                 Ok(event) => self.take_all(event).map(|()| None),
@@ -94,11 +94,11 @@ impl Driver {
                 Ok(None) => {}
                 Ok(Some(wait)) => tokio::select! {
                     () = tokio::time::sleep(wait) => {}
-                    _ = &mut stopped => return self.say_goodbye().await,
+                    _ = &mut stopped => return self.disconnect().await,
                 },
                 Err(failure) => {
                     self.set(Status::Failed(failure));
-                    return self.say_goodbye().await;
+                    return self.disconnect().await;
                 }
             }
         }
@@ -136,7 +136,7 @@ impl Driver {
         match (event, &self.subscription) {
             (Event::Incoming(Packet::ConnAck(ack)), subscription) => {
                 self.since = Some(Instant::now());
-                // From now on the broker goes on with the session after a connection is lost.
+                // From now on the broker resumes the session after a connection is lost.
                 self.events.options.set_clean_start(false);
                 self.events.options.clear_session_store();
                 let granted = granted(&ack);
@@ -176,7 +176,7 @@ impl Driver {
         }
     }
 
-    /// How long to wait before connecting again, or that it is of no use.
+    /// The delay before reconnecting, or the error if it is permanent.
     fn lost(&mut self, error: &ConnectionError) -> Result<Duration> {
         let mut error = error::connection(error, &self.place);
         let lasted = self.since.take().map(|since| since.elapsed());
@@ -190,7 +190,7 @@ impl Driver {
         self.attempts = (self.attempts + 1).min(999);
         let policy =
             RetryPolicy { max_attempts: 1000, delay_ms: 100, max_delay_ms: 5000, ..RetryPolicy::default() };
-        let Some(wait) = policy.next_delay(self.attempts, &error, self.chance()) else {
+        let Some(wait) = policy.next_delay(self.attempts, &error, self.jitter()) else {
             return Err(error.with_retry(Retry::Never));
         };
         if lasted.is_some() || self.attempts.is_power_of_two() {
@@ -204,15 +204,15 @@ impl Driver {
     }
 
     /// A number from 0 to 1 that differs from client to client and from attempt to attempt.
-    fn chance(&self) -> f64 {
+    fn jitter(&self) -> f64 {
         let mut hasher = DefaultHasher::new();
         (self.events.options.client_id(), self.attempts).hash(&mut hasher);
         f64::from(u32::try_from(hasher.finish() >> 32).unwrap_or(0)) / (f64::from(u32::MAX) + 1.0)
     }
 
-    async fn say_goodbye(self) {
+    async fn disconnect(self) {
         let _write_through = self.socket.write_through();
-        // A session that nobody goes on with later is forgotten at once.
+        // A session that is not persistent expires at once.
         let session_expiry_interval = (!self.persistent).then_some(0);
         let properties = DisconnectProperties {
             session_expiry_interval,
@@ -223,7 +223,7 @@ impl Driver {
         let normal = DisconnectReasonCode::NormalDisconnection;
         let asked = if self.since.is_some() {
             // Acknowledgements on their way go first.
-            self.client.try_disconnect_with_properties_timeout(normal, properties, GOODBYE)
+            self.client.try_disconnect_with_properties_timeout(normal, properties, DISCONNECT_TIMEOUT)
         } else {
             self.client.try_disconnect_now_with_properties(normal, properties)
         };
@@ -243,8 +243,11 @@ impl Driver {
             drop(events);
             socket.closed_by_broker().await
         };
-        if !matches!(timeout(GOODBYE, gone).await, Ok(Ok(()))) {
-            tracing::debug!(place = self.place, "an MQTT broker did not take a DISCONNECT in time");
+        if !matches!(timeout(DISCONNECT_TIMEOUT, gone).await, Ok(Ok(()))) {
+            tracing::debug!(
+                place = self.place,
+                "an MQTT broker did not close the connection in time after a DISCONNECT"
+            );
         }
     }
 }

@@ -231,7 +231,7 @@ mod tests {
         for _ in 0..3 {
             inbox.offer(message(QoS::AtLeastOnce));
         }
-        assert!(inbox.socket.is_paused(), "one more than the broker was told");
+        assert!(inbox.socket.is_paused(), "one more than the Receive Maximum");
         assert_eq!(inbox.take(usize::MAX).len(), most + 3);
         assert!(!inbox.socket.is_paused());
         inbox.offer(message(QoS::AtMostOnce));

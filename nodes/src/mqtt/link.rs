@@ -18,7 +18,7 @@ use tokio::{
 };
 
 use super::{
-    driver::{Driver, GOODBYE, PACKET_BATCH},
+    driver::{DISCONNECT_TIMEOUT, Driver, PACKET_BATCH},
     inbox::Subscription,
     sessions::EmptySession,
     settings::Opening,
@@ -151,7 +151,7 @@ impl Link {
     pub(super) async fn close(mut self) {
         drop(self.stop.take());
         if let Some(task) = self.task.take()
-            && let Ok(Err(error)) = timeout(GOODBYE * 2, task).await
+            && let Ok(Err(error)) = timeout(DISCONNECT_TIMEOUT * 2, task).await
         {
             tracing::debug!(%error, "the task of an MQTT connection ended early");
         }

@@ -139,13 +139,13 @@ impl Receiving {
             || end.is_some_and(|end| Instant::now() >= end)
     }
 
-    /// Up to `most` messages, none if there were none until `deadline`.
-    async fn batch(&mut self, deadline: Instant, most: usize) -> Result<Vec<Taken>> {
+    /// Up to `limit` messages, none if there were none until `deadline`.
+    async fn batch(&mut self, deadline: Instant, limit: usize) -> Result<Vec<Taken>> {
         let Some(open) = &self.open else {
             return Err(Error::internal("a subscription was used before it was opened"));
         };
         let left = self.request.max_messages.map_or(u64::MAX, |most| most - self.count);
-        let most = usize::try_from(left).unwrap_or(usize::MAX).min(most);
+        let most = usize::try_from(left).unwrap_or(usize::MAX).min(limit);
         let deadline = open.end.map_or(deadline, |end| end.min(deadline));
         let taken = loop {
             let taken = open.inbox.take(most);

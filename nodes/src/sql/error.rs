@@ -18,7 +18,7 @@ pub(super) struct Failure {
 }
 
 impl Failure {
-    /// Whether the server takes no writes for now, as a former primary after a failover.
+    /// Whether the server temporarily rejects writes, as a former primary does after a failover.
     pub(super) fn is_of_read_only_server(&self) -> bool {
         (self.error.kind(), self.error.code()) == (ErrorKind::Unavailable, "sql.read_only")
     }

@@ -185,7 +185,7 @@ impl Lease {
         self.pool.put(self.connection);
     }
 
-    /// Closes the idle connections of the pool if `failure` says that they lead to a server that takes no writes.
+    /// Closes the idle connections of the pool if `failure` shows that they lead to a read-only server.
     pub(super) fn note(&self, failure: &Failure) {
         if failure.is_of_read_only_server() {
             self.pool.idle().clear();

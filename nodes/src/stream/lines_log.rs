@@ -5,8 +5,8 @@
 //! ```
 //! Behind a durable link each item stands there once: how long the last file was after a turn is kept with the turn, and what is
 //! behind that after a crash is cut off before the turn comes again. A turn writes to one file, and none but that is ever cut.
-//! The first file is created and noted before the first turn, so that this holds for that turn, too.
-//! A file that somebody else has moved, replaced or truncated is left alone, and the next one is begun.
+//! The first file is created and recorded before the first turn, so that this holds for that turn, too.
+//! A file that another process has moved, replaced or truncated is left alone, and a new one is created.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -177,7 +177,7 @@ impl Files {
         self.number = number;
         let path = self.path(number);
         let failed = |error| Error::io(&path, error);
-        // Not into a file of somebody else, nor into one that is not what it was.
+        // Never append to a foreign file, or to one that has changed.
         if !fs::symlink_metadata(&path).is_ok_and(|file| file.is_file() && file.len() >= length) {
             return self.begin_next();
         }
@@ -207,7 +207,7 @@ impl Files {
         Fingerprint::of(file, self.length).map_err(|error| Error::io(&self.path(self.number), error))
     }
 
-    /// Begins a file with a number that was not used yet.
+    /// Creates a file with a number that was not used yet.
     fn begin_next(&mut self) -> Result<()> {
         fs::create_dir_all(&self.folder).map_err(|error| Error::io(&self.folder, error))?;
         let number = self.numbers()?.into_iter().fold(self.number, u64::max) + 1;

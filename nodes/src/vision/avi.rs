@@ -90,7 +90,7 @@ impl Avi {
         Fingerprint::of(&self.file, self.at).map_err(|error| Error::io(&self.path, error))
     }
 
-    /// Whether this is the file that `fingerprint` was taken of.
+    /// Whether this is the file that `fingerprint` was computed from.
     pub(super) fn matches(&self, fingerprint: &Fingerprint) -> Result<bool> {
         fingerprint.matches(&self.file).map_err(|error| Error::io(&self.path, error))
     }

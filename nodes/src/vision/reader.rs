@@ -127,7 +127,7 @@ impl Film {
     }
 }
 
-/// Opens the file at `byte`, or at its beginning if it is not the one that `fingerprint` was taken of.
+/// Opens the file at `byte`, or at its beginning if it is not the one that `fingerprint` was computed from.
 fn resume(path: &Path, byte: u64, fingerprint: Option<Fingerprint>) -> Result<Avi> {
     let mut avi = Avi::open(path.to_owned(), byte)?;
     if let Some(fingerprint) = fingerprint

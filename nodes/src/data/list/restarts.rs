@@ -1,4 +1,4 @@
-//! For tests: a stage that is opened anew from its state before every turn, as after a crash.
+//! For tests: a stage that is reopened from its state before every batch, as after a crash.
 
 use std::collections::HashMap;
 
@@ -8,7 +8,7 @@ use kailash_core::{
     node::{Emit, Item, Outputs, Stage},
 };
 
-/// What the stage did in all turns.
+/// What the stage did in all batches.
 #[derive(Debug, Default)]
 pub(super) struct Done {
     pub(super) items: Vec<Value>,
@@ -31,7 +31,7 @@ impl Emit for Done {
     }
 }
 
-/// Gives `values` in turns of `batch` to stages that `open` makes for the number of a turn. The last turn finishes.
+/// Processes `values` in chunks of `batch`, each in a new stage that `open` makes from its index. One more stage finishes.
 pub(super) fn with_restarts(
     open: impl Fn(usize) -> Box<dyn Stage>,
     values: &[Value],
@@ -40,8 +40,8 @@ pub(super) fn with_restarts(
     let cx = crate::testing::context(1);
     let (mut done, mut stored) = (Done::default(), HashMap::<Text, Value>::new());
     tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
-        for (turn, values) in values.chunks(batch).map(Some).chain([None]).enumerate() {
-            let mut stage = open(turn);
+        for (index, values) in values.chunks(batch).map(Some).chain([None]).enumerate() {
+            let mut stage = open(index);
             *stage.state().unwrap() = stored.clone().into_iter().collect();
             stage.resume(&cx).await?;
             let Some(values) = values else {

@@ -49,13 +49,17 @@ impl<R: Rows> Cursor<R> {
         Self { segments: Segments::new(path, policy), open, position, current: None }
     }
 
-    /// The next rows, `most` at most, and the position behind them; `None` at the end of the newest file.
-    pub(super) fn next_batch(&mut self, most: usize, cx: &Context) -> Result<Option<(Vec<Value>, Position)>> {
+    /// Up to `limit` rows, and the position after them; `None` at the end of the newest file.
+    pub(super) fn next_batch(
+        &mut self,
+        limit: usize,
+        cx: &Context,
+    ) -> Result<Option<(Vec<Value>, Position)>> {
         loop {
             cx.check()?;
             let next = match self.current.take() {
                 None => self.resume()?,
-                Some(mut current) => match self.read(&mut current, most)? {
+                Some(mut current) => match self.read(&mut current, limit)? {
                     None => continue,
                     Some(rows) if rows.is_empty() => self.after_end()?,
                     Some(rows) => {
@@ -70,8 +74,8 @@ impl<R: Rows> Cursor<R> {
     }
 
     /// The next rows of `current`; `None` if it has to be looked for again.
-    fn read(&mut self, current: &mut Current<R>, most: usize) -> Result<Option<Vec<Value>>> {
-        let rows = current.rows.batch(most);
+    fn read(&mut self, current: &mut Current<R>, limit: usize) -> Result<Option<Vec<Value>>> {
+        let rows = current.rows.batch(limit);
         let mut fingerprint = self.position.fingerprint;
         // A packed file does not change, and keeps the fingerprint that it was found by.
         if let (Some(file), Some(before)) = (&current.file, fingerprint)

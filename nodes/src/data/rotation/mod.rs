@@ -41,7 +41,7 @@ pub(super) struct RotatingSource<R> {
     /// Present once a flow has asked for it.
     state: Option<StageState>,
     cursor: Option<Held<Cursor<R>>>,
-    /// Reads the file where nobody keeps the position.
+    /// Reads the file if no position is stored.
     plain: FileSource<R>,
 }
 
@@ -94,8 +94,8 @@ impl<R: Rows> Source for RotatingSource<R> {
                 unopened.insert(Held::Ready(Cursor::new(path, policy, open, position)))
             }
         };
-        let (most, check) = (out.room(), cx.clone());
-        let next = cursor.with(cx, move |cursor| cursor.next_batch(most, &check)).await;
+        let (limit, check) = (out.room(), cx.clone());
+        let next = cursor.with(cx, move |cursor| cursor.next_batch(limit, &check)).await;
         let Some((rows, position)) = next.map_err(for_flow)? else { return Ok(Progress::End) };
         state.set(ROWS, position.rows);
         match position.fingerprint {

@@ -23,7 +23,7 @@ const MAX_COUNTER: u16 = 999;
 #[derive(Clone, Debug)]
 pub(in crate::data) struct Segment {
     pub(in crate::data) path: PathBuf,
-    /// Nobody completes the last row of a rotated file.
+    /// A rotated file is no longer written, so an incomplete last row stays incomplete.
     pub(in crate::data) is_rotated: bool,
     /// Whether it was compressed after its rotation.
     pub(super) is_packed: bool,
@@ -114,7 +114,7 @@ impl Segments {
         }
     }
 
-    /// The file that `fingerprint` was taken of, or a copy of it.
+    /// The file that `fingerprint` was computed from, or a copy of it.
     pub(super) fn find(&self, fingerprint: &Fingerprint) -> Result<Option<Segment>> {
         let mut live = self.live_if_present()?.filter(|live| live.inode.is_some());
         if let Some(path) = live.as_ref().map(|live| &live.path) {

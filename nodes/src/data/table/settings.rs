@@ -76,7 +76,7 @@ pub struct TableSettings {
     pub max_bytes: u64,
     /// Whether the text was made of a sheet.
     pub(crate) is_sheet: bool,
-    /// Whether a last row that was cut off is left out instead of refused, because nobody will complete it.
+    /// Whether a last row that was cut off is left out instead of refused, because the file is no longer written.
     pub(crate) is_rotated: bool,
 }
 

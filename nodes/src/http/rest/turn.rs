@@ -32,7 +32,7 @@ pub(super) struct Turner {
     last: Bytes,
     /// Whether the last page had fewer items than another, so that it probably was the last one.
     was_short: bool,
-    /// The items of the first and of the last page: some services answer a number behind the end with one of them.
+    /// The items of the first and of the last page: some services answer a number past the end with one of them.
     first_items: Vec<Value>,
     last_items: Vec<Value>,
 }
@@ -184,7 +184,7 @@ impl Turner {
     }
 }
 
-/// Whether an answer is one that services give for a number behind the last page.
+/// Whether an answer is one that services return for a number past the last page.
 fn is_out_of_range(answer: &Answer) -> bool {
     matches!(answer.status.as_u16(), 400 | 404 | 410 | 416 | 422)
         || answer.status.is_success() && answer.body.is_empty()

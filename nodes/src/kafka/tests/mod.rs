@@ -108,7 +108,7 @@ impl Mock {
         committed.find_partition("t", partition).unwrap().offset()
     }
 
-    /// The first offset of a partition of `t`, and the one behind its last message.
+    /// The first offset of a partition of `t`, and the one after its last message.
     fn watermarks(&self, partition: i32) -> (i64, i64) {
         self.observer("observer").fetch_watermarks("t", partition, TIMEOUT).unwrap()
     }

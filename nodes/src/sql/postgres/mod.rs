@@ -38,7 +38,7 @@ pub(super) fn configure(options: PgConnectOptions) -> PgConnectOptions {
         .application_name("kailash")
         // PgBouncer refuses this startup parameter. Numbers are read in binary, so they lose no digits.
         .extra_float_digits(None)
-        // Whatever the address says: without a cache the driver never closes a prepared statement.
+        // Overrides the address: without a cache the driver never closes a prepared statement.
         .statement_cache_capacity(CACHED_STATEMENTS)
         .disable_statement_logging()
 }
@@ -98,7 +98,7 @@ impl Link {
     /// Whether `failure` may come from types that parameters had before their tables changed. A statement that failed has
     /// done nothing.
     async fn has_other_types(&mut self, failure: &Failure, statement: &Statement) -> bool {
-        // Behind a pooler no types are kept.
+        // Behind a pooler no types are cached.
         if self.pooled || failure.error.code() != "sql.value" || statement.values.is_empty() {
             return false;
         }

@@ -1,8 +1,8 @@
-//! `Aggregate` behind a durable link: each group is an entry of the state, so a turn writes only the groups that it changes.
+//! `Aggregate` behind a durable link: each group is an entry of the state, so a checkpoint writes only the groups that it changes.
 //!
 //! ```text
 //! "aggregate"   [[fields of group_by], [[field, initial tally], ...]]    what the tallies mean
-//! "items"       how many items were taken
+//! "items"       how many items were received
 //! "group/7"     [[keys], [tally, ...]]                                   the eighth group, in the order first seen
 //! ```
 
@@ -199,14 +199,14 @@ mod tests {
     }
 
     #[test]
-    fn a_turn_writes_only_the_groups_that_it_changes() {
+    fn a_checkpoint_writes_only_the_groups_that_it_changes() {
         let items: Vec<_> = (0..500).map(|n| value!({"g": n, "v": n})).collect();
         assert_eq!(with_restarts(|_| open(&["sum"]), &items, 5).unwrap().entries_written, 1 + 500 + 100);
     }
 
     #[test]
     fn stored_groups_of_other_metrics_are_refused() {
-        let open = |turn| open(if turn == 0 { &["min"] } else { &["max"] });
+        let open = |batch| open(if batch == 0 { &["min"] } else { &["max"] });
         let error = with_restarts(open, &[value!({"g": 1, "v": 2})], 1).unwrap_err();
         assert_eq!(error.code(), "flow.state");
     }

@@ -1,4 +1,4 @@
-//! `Window` behind a durable link: each item of the open window is an entry of the state, so a turn writes only what it adds.
+//! `Window` behind a durable link: each item of the open window is an entry of the state, so a checkpoint writes only new items.
 
 use std::ops::Range;
 
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_turn_writes_only_the_items_that_it_adds() {
+    fn a_checkpoint_writes_only_the_items_that_it_adds() {
         let done = with_restarts(|_| open(1000, 1000), &numbers(500), 5).unwrap();
         assert_eq!(done.entries_written, 500 + 100);
     }
@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn stored_items_are_cut_by_a_size_that_has_changed() {
         let done =
-            with_restarts(|turn| if turn == 0 { open(9, 9) } else { open(2, 2) }, &numbers(5), 5).unwrap();
+            with_restarts(|batch| if batch == 0 { open(9, 9) } else { open(2, 2) }, &numbers(5), 5).unwrap();
         let windows: Vec<_> =
             done.items.iter().map(|window| window.get("items").unwrap().to_json().unwrap()).collect();
         assert_eq!(windows, ["[0,1]", "[2,3]", "[4]"]);
