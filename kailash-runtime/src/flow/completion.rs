@@ -8,18 +8,14 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Write},
+    io::Write,
     path::{Path, PathBuf},
 };
 
-use kailash_core::{
-    Map, Result, Workflow,
-    log::{Folder, disk_error},
-    workflow::Params,
-};
+use kailash_core::{Map, Result, Workflow, log::Folder, workflow::Params};
 
 use super::{
-    durable::{GONE, Store, hash_of},
+    durable::{GONE, Store, folder_error, hash_of},
     packed,
 };
 
@@ -62,7 +58,7 @@ impl FlowCompletion {
             [&*own, folder].into_iter().try_for_each(|folder| File::open(folder)?.sync_all())?;
             Ok(file)
         };
-        let file = write().map_err(|error| failed(&error, &own))?;
+        let file = write().map_err(|error| folder_error(&error, &own))?;
         Store::forget_all(folder)?;
         Ok(Some(Self { results: results.clone(), folder: own, _file: file, _lock: lock }))
     }
@@ -78,28 +74,28 @@ impl FlowCompletion {
             return Ok(None);
         }
         let lock = Folder::open(folder)?;
-        let bytes = fs::read(&path).map_err(|error| failed(&error, &own))?;
-        // A record is only cut off before the ledgers are removed, and these say themselves that the flow has ended.
+        let bytes = fs::read(&path).map_err(|error| folder_error(&error, &own))?;
+        // A record can only be truncated before the ledgers are removed, and the ledgers record the end too.
         let Ok((of, results)) = packed::next::<(String, Map)>(&mut &bytes[..]) else { return Ok(None) };
         Store::forget_all(folder)?;
-        let file = File::open(&path).map_err(|error| failed(&error, &own))?;
+        let file = File::open(&path).map_err(|error| folder_error(&error, &own))?;
         let found = Self { results, folder: own, _file: file, _lock: lock };
         if of == identity(workflow, params) { Ok(Some(found)) } else { found.acknowledge().map(|()| None) }
     }
 
-    /// The outputs that are whole values, as [`Flow::wait`](crate::Flow::wait) gave them.
+    /// The outputs that are whole values, as [`Flow::wait`](crate::Flow::wait) returned them.
     #[must_use]
     pub fn results(&self) -> &Map {
         &self.results
     }
 
-    /// Removes the record: the next start of the flow begins anew.
+    /// Removes the record: the next start runs the flow from the beginning.
     ///
     /// # Errors
     /// Failing storage.
     pub fn acknowledge(&self) -> Result<()> {
         let removed = fs::remove_file(self.folder.join(RECORD)).and_then(|()| fs::remove_dir(&self.folder));
-        removed.map_err(|error| failed(&error, &self.folder))
+        removed.map_err(|error| folder_error(&error, &self.folder))
     }
 }
 
@@ -113,8 +109,4 @@ fn record_folder(folder: &Path) -> PathBuf {
 
 fn identity(workflow: &Workflow, params: &Params) -> String {
     hash_of(&format!("{:032x} {params:?}", workflow.fingerprint()))
-}
-
-fn failed(error: &io::Error, folder: &Path) -> kailash_core::Error {
-    disk_error(error, &format!("the folder {}", folder.display()))
 }

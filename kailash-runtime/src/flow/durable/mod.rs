@@ -25,6 +25,6 @@ pub(super) use keeper::Keeper;
 pub(super) use ledger::Ledger;
 pub(super) use pick::Pick;
 pub(super) use record::{Place, Way};
-pub(super) use store::{GONE, Store, hash_of};
+pub(super) use store::{GONE, Store, folder_error, hash_of};
 pub(super) use subscription::{Look, Subscription};
 pub(super) use supply::Supply;

@@ -40,7 +40,7 @@ impl Store {
     /// folder; failing storage.
     pub(in crate::flow) fn open(root: &Path, links: &str) -> Result<Self> {
         let lock = Folder::open(root)?;
-        let failed = |error| disk_error(&error, &format!("the folder {}", root.display()));
+        let failed = |error| folder_error(&error, root);
         remove_gone(root).map_err(failed)?;
         let hash = hash_of(links);
         let id = known(root, &hash)?.unwrap_or_else(RunId::generate);
@@ -109,8 +109,7 @@ impl Store {
             return Ok(Vec::new());
         }
         let entries = fs::read_dir(root).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-        let entries =
-            entries.map_err(|error| disk_error(&error, &format!("the folder {}", root.display())))?;
+        let entries = entries.map_err(|error| folder_error(&error, root))?;
         let has_ledgers = |entry: &&fs::DirEntry| {
             entry
                 .file_name()
@@ -130,12 +129,17 @@ impl Store {
     }
 }
 
-/// Removes the ledgers in `folder` all at once: half of a flow would begin anew where the other half has ended.
+/// Removes the ledgers in `folder` all at once: otherwise half of a flow could restart after the other half has ended.
 fn remove(folder: &Path) -> Result<()> {
     let mut gone = folder.as_os_str().to_owned();
     gone.push(GONE);
     let removed = fs::rename(folder, &gone).and_then(|()| fs::remove_dir_all(&gone));
     removed.map_err(|error| disk_error(&error, &format!("removing {}", folder.display())))
+}
+
+/// The error of a failed operation on `folder`.
+pub(in crate::flow) fn folder_error(error: &io::Error, folder: &Path) -> Error {
+    disk_error(error, &format!("the folder {}", folder.display()))
 }
 
 /// A short text that is another one for another text.
@@ -145,7 +149,7 @@ pub(in crate::flow) fn hash_of(text: &str) -> String {
 
 /// The flow in a folder, whose links must have this hash.
 fn known(root: &Path, hash: &str) -> Result<Option<RunId>> {
-    let failed = |error| disk_error(&error, &format!("the folder {}", root.display()));
+    let failed = |error| folder_error(&error, root);
     for entry in fs::read_dir(root).map_err(failed)? {
         let name = entry.map_err(failed)?.file_name();
         let Some((id, of)) = name.to_str().and_then(|name| name.split_once('.')) else { continue };
