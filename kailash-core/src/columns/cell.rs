@@ -65,7 +65,7 @@ impl Cell<'_> {
         }
     }
 
-    /// Adds what [`Value::to_json`] gives to `out`. Numbers and most texts need no allocation.
+    /// Appends the text of [`Value::to_json`] to `out`. Numbers and most texts need no allocation.
     ///
     /// # Errors
     /// As [`Value::to_json`].

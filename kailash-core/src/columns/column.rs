@@ -9,7 +9,7 @@ use crate::{Size, Value};
 #[derive(Debug)]
 pub struct Column {
     data: Data,
-    /// The cells as values, made when a shared row first has to lend one.
+    /// The cells as values, built when a shared row first has to return a `&Value`.
     values: OnceLock<Vec<Value>>,
 }
 
@@ -145,7 +145,7 @@ impl Column {
     }
 }
 
-/// The form for texts. It has one way to store nothing, so it holds empty texts or nulls, not both.
+/// The form for texts. An empty range means either empty text or null, so a column cannot hold both.
 fn texts(cells: &[Cell<'_>]) -> Option<Data> {
     let (mut bytes, mut has_empty, mut has_null) = (0, false, false);
     for cell in cells {

@@ -53,7 +53,7 @@ impl Decimal {
     }
 }
 
-/// `number` with the leading digits of `text` behind it, and their count. Too many digits wrap around.
+/// `number` with the leading digits of `text` appended, and their count. Too many digits wrap around.
 #[inline]
 fn digits(mut number: u64, text: &[u8]) -> (u64, usize) {
     let mut count = 0;

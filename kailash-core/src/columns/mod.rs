@@ -107,7 +107,7 @@ impl Columns {
         self.0.columns.get(self.0.names.position(name)?)
     }
 
-    /// The batch with `column` in place of the one called `name`, or behind all others.
+    /// The batch with `column` in place of the one called `name`, or as the last column.
     ///
     /// # Errors
     /// As [`Columns::new`].
@@ -147,7 +147,7 @@ impl Columns {
         (first..self.0.len).take(ITEMS_PER_BATCH).map(|row| Item::from(self.row(row))).collect()
     }
 
-    /// The bytes that [`Size::of`] gives for a row.
+    /// The bytes that [`Size::of`] returns for a row.
     #[must_use]
     pub fn row_bytes(&self, row: u32) -> u64 {
         self.flat_row_bytes(row).unwrap_or_else(|| Size::of(&self.row(row).into(), u64::MAX).bytes)
@@ -165,7 +165,7 @@ impl Columns {
         self.0.columns.iter().map(|column| column.memory()).sum()
     }
 
-    /// What tells this batch from others while it exists.
+    /// Identifies this batch for as long as it exists.
     #[inline]
     pub(crate) fn address(&self) -> usize {
         Arc::as_ptr(&self.0).addr()

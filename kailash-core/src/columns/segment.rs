@@ -1,4 +1,4 @@
-//! Finds the batches again whose rows a list holds, so that nodes work on lists as they do on streams.
+//! Finds the batches whose rows a list holds, so that nodes work on lists as they do on streams.
 
 use super::Columns;
 use crate::Value;

@@ -1,6 +1,6 @@
 //! Compiled code that stays in memory only if it runs often.
 //!
-//! minijinja reserves 9 KB for each program, however short, and cannot give them back. Compiling a short source takes a few
+//! minijinja reserves 9 KB for each program, however short, and cannot release them. Compiling a short source takes a few
 //! microseconds, so one that runs seldom is compiled for each use.
 
 use std::{
@@ -11,10 +11,10 @@ use std::{
 
 use minijinja::Error;
 
-/// Longer sources are always kept: they cost more to compile, and the parser needs more stack for them.
+/// Longer sources are always cached: they cost more to compile, and the parser needs more stack for them.
 const MAX_SHORT_SOURCE: usize = 512;
 
-/// A program is kept from this many uses within [`WINDOW`] on.
+/// A program is cached once it has this many uses within [`WINDOW`].
 const FREQUENT_USES: u32 = 16;
 const WINDOW: Duration = Duration::from_secs(1);
 
@@ -24,34 +24,34 @@ pub(super) struct Program<T> {
     compile: fn(String) -> Result<T, Error>,
     /// The start of the current window, and the uses since.
     recent: Mutex<(Instant, u32)>,
-    kept: OnceLock<Box<T>>,
+    cached: OnceLock<Box<T>>,
 }
 
 /// The code of a program, for one use.
 pub(super) enum Compiled<'p, T> {
-    Kept(&'p T),
+    Cached(&'p T),
     Temporary(T),
 }
 
 impl<T> Program<T> {
     pub(super) fn new(source: String, compile: fn(String) -> Result<T, Error>) -> Result<Self, Error> {
-        let (source, kept) = if source.len() > MAX_SHORT_SOURCE {
+        let (source, cached) = if source.len() > MAX_SHORT_SOURCE {
             (Box::default(), OnceLock::from(Box::new(compile(source)?)))
         } else {
             let copy = source.as_str().into();
             compile(source)?;
             (copy, OnceLock::new())
         };
-        Ok(Self { source, compile, recent: Mutex::new((Instant::now(), 0)), kept })
+        Ok(Self { source, compile, recent: Mutex::new((Instant::now(), 0)), cached })
     }
 
     pub(super) fn compiled(&self) -> Result<Compiled<'_, T>, Error> {
-        if let Some(kept) = self.kept.get() {
-            return Ok(Compiled::Kept(kept));
+        if let Some(cached) = self.cached.get() {
+            return Ok(Compiled::Cached(cached));
         }
         let compiled = (self.compile)(self.source.to_string())?;
         Ok(if self.count_use(Instant::now()) >= FREQUENT_USES {
-            Compiled::Kept(self.kept.get_or_init(|| Box::new(compiled)))
+            Compiled::Cached(self.cached.get_or_init(|| Box::new(compiled)))
         } else {
             Compiled::Temporary(compiled)
         })
@@ -73,7 +73,7 @@ impl<T> Deref for Compiled<'_, T> {
 
     fn deref(&self) -> &T {
         match self {
-            Self::Kept(kept) => kept,
+            Self::Cached(cached) => cached,
             Self::Temporary(temporary) => temporary,
         }
     }
@@ -83,15 +83,15 @@ impl<T> Deref for Compiled<'_, T> {
 mod tests {
     use super::*;
 
-    fn is_kept(program: &Program<String>) -> bool {
-        matches!(program.compiled().unwrap(), Compiled::Kept(_))
+    fn is_cached(program: &Program<String>) -> bool {
+        matches!(program.compiled().unwrap(), Compiled::Cached(_))
     }
 
     #[test]
-    fn a_short_program_is_kept_only_after_frequent_use() {
+    fn a_short_program_is_cached_only_after_frequent_use() {
         let program = Program::new("a + 1".into(), Ok).unwrap();
-        assert!(!is_kept(&program));
-        assert!((0..10_000).any(|_| is_kept(&program)));
+        assert!(!is_cached(&program));
+        assert!((0..10_000).any(|_| is_cached(&program)));
         assert_eq!(*program.compiled().unwrap(), "a + 1");
     }
 
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_program_is_kept_at_once() {
-        assert!(is_kept(&Program::new("a".repeat(MAX_SHORT_SOURCE + 1), Ok).unwrap()));
+    fn a_long_program_is_cached_at_once() {
+        assert!(is_cached(&Program::new("a".repeat(MAX_SHORT_SOURCE + 1), Ok).unwrap()));
     }
 }

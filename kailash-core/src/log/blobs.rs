@@ -31,7 +31,7 @@ const UNFINISHED: &str = "new";
 /// Every call blocks for as long as the disk takes.
 pub struct FolderBlobStore {
     root: PathBuf,
-    /// Held while links come and go. The bytes of all contents, once [`FolderBlobStore::size`] has counted them.
+    /// Locked while links are added or removed. Caches the bytes of all contents, once [`FolderBlobStore::size`] has counted them.
     changing: Mutex<Option<u64>>,
 }
 
@@ -171,8 +171,8 @@ impl BlobStore for FolderBlobStore {
     async fn put(&self, holder: &str, content: Bytes, media: &str) -> Result<BlobRef> {
         let blob = BlobRef::of(&content, media);
         let holder = self.holder(holder);
-        let kept = self.keep(&holder, &blob.hash, &content, &mut self.lock());
-        kept.map_err(|error| Error::io(&self.root, error))?;
+        let stored = self.keep(&holder, &blob.hash, &content, &mut self.lock());
+        stored.map_err(|error| Error::io(&self.root, error))?;
         Ok(blob)
     }
 

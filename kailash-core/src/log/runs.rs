@@ -202,7 +202,7 @@ impl SegmentRunLog {
         loop {
             let segments = self.log.segments();
             let total: u64 = segments.iter().map(|(_, bytes)| bytes).sum();
-            // One pass at most: behind `end` are the copies.
+            // One pass at most: the records from `end` on include the copies.
             let worth = self.log.first() < end && total > allowed(&lock(&self.index));
             let (true, Some((first, _)), Some((second, _))) = (worth, segments.first(), segments.get(1))
             else {
@@ -252,6 +252,7 @@ impl SegmentRunLog {
     }
 }
 
+/// Clears a flag on every exit, also when the future that set it is dropped.
 struct ClearOnDrop<'f>(&'f AtomicBool);
 
 impl Drop for ClearOnDrop<'_> {

@@ -26,7 +26,7 @@ pub(super) fn quote(json: &[u8]) -> Option<Vec<u8>> {
     (copied > 0).then(|| [&quoted, &json[copied..]].concat())
 }
 
-/// The position behind the closing quote of the string whose content begins at `at`.
+/// The position after the closing quote of the string whose content begins at `at`.
 fn end_of_string(json: &[u8], mut at: usize) -> usize {
     while let Some(&byte) = json.get(at).filter(|byte| **byte != b'"') {
         at += if byte == b'\\' { 2 } else { 1 };

@@ -117,8 +117,8 @@ impl Attached {
         let mut read = Pipeline::new();
         read.cmd("XREAD").arg("COUNT").arg(WAIT.1).arg("BLOCK").arg(WAIT.0);
         read.arg("STREAMS").arg(&self.key).arg(&self.last);
-        let told = self.connection.read(&read).await?;
-        for entry in streams(told).into_iter().flat_map(|(_, entries)| entries) {
+        let reply = self.connection.read(&read).await?;
+        for entry in streams(reply).into_iter().flat_map(|(_, entries)| entries) {
             match decode(&entry.body) {
                 Ok(word) => self.words.push_back(word),
                 Err(error) => {

@@ -69,7 +69,7 @@ pub(super) fn decode_with_format<T: DeserializeOwned>(bytes: &[u8]) -> Result<(F
     Ok((format, read(content)?))
 }
 
-/// What `bytes` hold that were stored, such as a dead letter: they are never too old.
+/// Decodes stored `bytes`, such as a dead letter. Unlike a message, they are never too old.
 ///
 /// # Errors
 /// Code `format.newer`; kind `Invalid`, code `wire.message`.

@@ -143,7 +143,7 @@ mod tests {
         Timestamp::from_unix_millis(number * 60_000)
     }
 
-    /// The state of a queue that got items at minute 100, each due after as many minutes as its value says.
+    /// The state of a queue that got items at minute 100, each with its wait in minutes as its value.
     fn saved(waits: &[i64]) -> Option<StageState> {
         let mut queue = DelayQueue::restore(Some(StageState::default()), minute(100)).unwrap();
         for wait in waits {

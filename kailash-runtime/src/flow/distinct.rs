@@ -21,7 +21,7 @@ pub(super) type Admitted = (u64, u64);
 
 /// Knows the items that a node took lately.
 pub(super) struct Known {
-    /// What tells them apart, as written and as a path, if it is not their numbers.
+    /// The key that identifies items, as written and as a path; none if their numbers do.
     key: Option<(String, Path)>,
     seen: Mutex<Seen>,
 }
@@ -64,7 +64,7 @@ impl Known {
         (before - items.len()) as u64
     }
 
-    /// What tells an item from others; none for one that has nothing of the kind. `bytes` is a buffer.
+    /// The hash of an item's key or number; none if it lacks that. `bytes` is a scratch buffer.
     fn fingerprint(&self, input: usize, item: &Item, bytes: &mut Vec<u8>) -> Option<u64> {
         bytes.clear();
         let written = match &self.key {

@@ -25,7 +25,7 @@ pub(super) struct Lifted<'p> {
 
 impl Lifted<'_> {
     /// Calls it with `item` and adds what it gives to `given`, by output. `joined` holds the values of all inputs if there are several.
-    /// Returns what the node waits for if it suspends; `is_due` says that the time has come which it waited for.
+    /// Returns what the node waits for if it suspends. `is_due` marks the call after that wait has elapsed.
     pub(super) async fn call(
         &self,
         item: &Item,

@@ -59,7 +59,7 @@ impl Link {
         if state.consumers == 0 { 0 } else { state.items.len() }
     }
 
-    /// Puts `items` behind the others. If the link waits, they go in as there is room for them.
+    /// Appends `items`. If the link waits, they are added as capacity becomes free.
     async fn send(&self, items: Vec<Item>) -> Result<()> {
         let mut items = VecDeque::from(items);
         loop {

@@ -96,7 +96,7 @@ impl Member {
             return Ok(Outputs::default());
         }
         if let Some(outputs) = self.keeper.as_mut().map(Keeper::ended).transpose()?.flatten() {
-            // Nothing may be written behind the last turn.
+            // Nothing may be written after the last turn.
             self.known = None;
             // Whoever still sends something here sends it to others as well.
             self.inbox.pause();
@@ -168,7 +168,7 @@ impl Member {
         *self.flow.phase.borrow() == Phase::Running && !self.inbox.renewal.is_due()
     }
 
-    /// Limits the `most` items of a turn to what fits into the durable links behind the node.
+    /// Limits the `most` items of a turn to what fits into the node's outgoing durable links.
     pub(super) fn fitting(&self, most: usize) -> usize {
         // While the flow stops those links are not read, and what is in memory must still get there.
         self.keeper.as_ref().filter(|_| self.goes_on()).map_or(most, |keeper| most.min(keeper.free()))

@@ -47,7 +47,7 @@ pub(super) fn next<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<T> {
     Ok(read)
 }
 
-/// A function that reads the next value of `bytes`, as [`next`] does. It copies less, but cannot tell where a value ends.
+/// A function that reads the next value of `bytes`, as [`next`] does. It copies less, but does not report where a value ends.
 pub(super) fn reader<T: DeserializeOwned>(bytes: &[u8]) -> impl FnMut() -> Result<T> {
     let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
     reader.set_max_depth(MAX_DEPTH);

@@ -180,20 +180,20 @@ impl Member {
         Ok(if self.pauses() { End::Pause(nothing) } else { End::Last(nothing) })
     }
 
-    /// Calls a whole form with one item, retries as its failures allow, and sends on what it gives. Returns what the node waits
+    /// Calls a whole form with one item, retries as its failures allow, and emits its outputs. Returns what the node waits
     /// for if it suspends. The arguments are those of [`Lifted::call`].
     pub(super) async fn call_item(
         &mut self,
         lifted: &Lifted<'_>,
         (item, joined): (&Item, Option<&[(usize, Value)]>),
         is_due: bool,
-        given: &mut [Vec<Item>],
+        outputs: &mut [Vec<Item>],
     ) -> Result<Option<Wake>> {
         let mut attempt = 0;
         let wake = loop {
             // A body that computes or blocks never yields, so the task would not notice by itself that the flow was cancelled.
             self.cx.check()?;
-            let error = match guarded(lifted.call(item, joined, is_due, &self.cx, given)).await {
+            let error = match guarded(lifted.call(item, joined, is_due, &self.cx, outputs)).await {
                 Ok(wake) => break wake,
                 Err(error) if error.kind() == ErrorKind::Cancelled => return Err(error),
                 Err(error) => error,
@@ -207,7 +207,7 @@ impl Member {
             self.wait(wait).await?;
         };
         // At once: the next item may take its time.
-        for (port, items) in given.iter_mut().enumerate().filter(|(_, items)| !items.is_empty()) {
+        for (port, items) in outputs.iter_mut().enumerate().filter(|(_, items)| !items.is_empty()) {
             self.out.emit(port, std::mem::take(items)).await?;
         }
         Ok(wake)

@@ -4,7 +4,7 @@
 //! link ──> call ──suspends──> [ DelayQueue ] ──due──> call again ──> link
 //! ```
 //! At durable links, taking items and releasing them are turns like any other. After a crash an item is therefore in exactly one
-//! place: the link before the node, the queue, or the link behind it.
+//! place: the incoming link, the queue, or the outgoing link.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ use super::{
 use crate::run::report_end;
 
 impl Member {
-    /// Calls a whole form with each item, and again when the time has come that it asks for.
+    /// Calls a whole form with each item, and again at the time that it asks for.
     pub(super) async fn call_suspending(&mut self, lifted: &Lifted<'_>) -> Result<End> {
         self.cx = self.cx.clone().for_stream();
         let (flow, plan) = (Arc::clone(&self.flow), lifted.plan);
@@ -37,7 +37,7 @@ impl Member {
         // Replicas keep an order only if each finishes with an item before it takes the next one.
         let is_serial = plan.flow.in_order && plan.replicas > 1;
         let mut portion = if plan.acts || is_serial { Portion::ONE } else { Portion::SOME };
-        let mut given = vec![Vec::new(); plan.outputs.len()];
+        let mut outputs = vec![Vec::new(); plan.outputs.len()];
         let mut has_input = true;
         let pauses = loop {
             // A node that pauses releases nothing more: it saves all that still arrives for the next start.
@@ -56,7 +56,7 @@ impl Member {
                     for _ in 0..self.fitting(portion.most) {
                         let Some(delayed) = queue.pop_due() else { break };
                         self.turn(None);
-                        self.call_or_hold(lifted, delayed, true, &mut queue, &mut given).await?;
+                        self.call_or_hold(lifted, delayed, true, &mut queue, &mut outputs).await?;
                     }
                 }
                 taken = self.next(portion.most), if has_input && !is_full => {
@@ -66,11 +66,11 @@ impl Member {
                     };
                     portion.begin();
                     for item in items {
-                        let (joined, given_up) = joins.as_mut().map_or((None, 0), |joins| joins.add(port, &item));
-                        self.losses.figures.missed(given_up);
+                        let (joined, dropped) = joins.as_mut().map_or((None, 0), |joins| joins.add(port, &item));
+                        self.losses.figures.missed(dropped);
                         if joins.is_none() || joined.is_some() {
                             let delayed = DelayedItem { item, joined };
-                            self.call_or_hold(lifted, delayed, false, &mut queue, &mut given).await?;
+                            self.call_or_hold(lifted, delayed, false, &mut queue, &mut outputs).await?;
                             self.turn(None);
                         }
                     }
@@ -97,9 +97,9 @@ impl Member {
         delayed: DelayedItem,
         is_due: bool,
         queue: &mut DelayQueue,
-        given: &mut [Vec<Item>],
+        outputs: &mut [Vec<Item>],
     ) -> Result<()> {
-        match self.call_item(lifted, (&delayed.item, delayed.joined.as_deref()), is_due, given).await? {
+        match self.call_item(lifted, (&delayed.item, delayed.joined.as_deref()), is_due, outputs).await? {
             None => Ok(()),
             Some(Wake::At(due)) => queue.push(delayed, due, self.flow.clock.now()),
             Some(Wake::Signal(_) | Wake::Either { .. }) => {

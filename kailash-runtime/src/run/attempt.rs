@@ -61,7 +61,7 @@ pub(crate) async fn attempts(run: Arc<Run>, ready: Ready) -> Result<Outcome> {
                     };
                     inputs.take_woken();
                     let suspended = Some(Box::new(SuspendedAttempt { attempt, deadline }));
-                    // Until its wish to be suspended lands.
+                    // Held until the scheduler handles the suspension.
                     state.kept.insert(unit, Ready { unit, scope, inputs, suspended });
                 }
                 return Ok(outcome);

@@ -211,7 +211,7 @@ impl Lifted<'_> {
         Ok(())
     }
 
-    /// What the fast path of the body gives, if it has one for these columns.
+    /// The result of the body's fast path, if it has one for these columns.
     async fn run_columns(&self, columns: &Columns) -> Result<Option<Columns>> {
         let (Lift::PerBatch, Whole::Inline(body) | Whole::Compute(body)) = (self.lift, self.body) else {
             return Ok(None);

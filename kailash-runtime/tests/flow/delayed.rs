@@ -17,7 +17,7 @@ use super::{
     durable::steps,
 };
 
-/// Holds each number for as many milliseconds as `millis` says.
+/// Holds each number for the milliseconds that `millis` returns.
 fn delay(millis: fn(u64) -> u64) -> Node {
     let body = move |inputs: Inputs, cx: &Context| {
         let number = inputs.int(0)?.unwrap_or(0);

@@ -43,7 +43,7 @@ impl Connection {
 
     /// Sends one blocking read, and returns its reply.
     ///
-    /// A former primary still answers reads, but may get no new data. So after a read that waited in vain, a connection to a
+    /// A former primary still answers reads, but may get no new data. So after a read that timed out, a connection to a
     /// replica is closed, and the next read resolves the address again.
     ///
     /// # Errors
@@ -80,7 +80,7 @@ pub(super) async fn connect(client: &Client, limit: Duration) -> Result<Multiple
 /// What each of `commands` is answered. A refusal stands in its place.
 ///
 /// # Errors
-/// The connection is lost, or its server is loading or not the primary. Either way it is not to be used again.
+/// The connection is lost, or its server is loading or not the primary. In each case the connection must not be reused.
 pub(crate) async fn send(connection: &mut MultiplexedConnection, commands: &Pipeline) -> Result<Vec<Reply>> {
     let replies = exchange(connection, commands).await?;
     replies.iter().find_map(unavailable).map_or(Ok(replies), Err)

@@ -24,7 +24,7 @@ fn refused(code: &'static str, error: &RedisError) -> Error {
         .with_hint("the address may carry a user and a password: redis://USER:PASSWORD@HOST:PORT")
 }
 
-/// The error of a reply by which a server says that it cannot act as the primary now. Only a new connection finds the server
+/// The error for a reply from a server that cannot act as the primary now. Only a new connection finds the server
 /// that the address leads to after a failover.
 pub(in super::super) fn unavailable(reply: &Reply) -> Option<Error> {
     let Reply::ServerError(error) = reply else { return None };

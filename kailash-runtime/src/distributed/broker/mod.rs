@@ -72,17 +72,17 @@ impl Broker {
         let broker = Self::new(client(url)?, prefix);
         let mut sections = redis::pipe();
         sections.cmd("INFO").arg("server").cmd("INFO").arg("memory");
-        let told = broker.ask(&sections).await?;
-        if let Some(refused) = told.first().and_then(refusal) {
+        let replies = broker.ask(&sections).await?;
+        if let Some(refused) = replies.first().and_then(refusal) {
             return Err(refused);
         }
-        if let Some(policy) = told.last().and_then(info::eviction_policy) {
+        if let Some(policy) = replies.last().and_then(info::eviction_policy) {
             tracing::warn!(
                 policy,
                 "Redis evicts keys when it is full, which loses tasks and results: set `maxmemory-policy noeviction`"
             );
         }
-        let version = told.first().and_then(|server| info::field(server, "redis_version"));
+        let version = replies.first().and_then(|server| info::field(server, "redis_version"));
         let version = version.ok_or_else(|| Error::internal("Redis does not tell its version"))?;
         let major = version.split('.').next().and_then(|major| major.parse::<u32>().ok());
         if major.is_some_and(|major| major >= OLDEST) {
@@ -161,11 +161,11 @@ impl Broker {
         replies.iter().find_map(unavailable).map_or(Ok(replies), Err)
     }
 
-    /// [`Broker::ask`] for a caller that must know which commands were carried out: the refusals of a server that is loading
+    /// [`Broker::ask`] for a caller that must know which commands were executed: the refusals of a server that is loading
     /// or not the primary are replies, too.
     ///
     /// # Errors
-    /// As [`Broker::ask`]. The commands may have been carried out then.
+    /// As [`Broker::ask`]. The commands may have been executed even so.
     pub(super) async fn exchange(&self, commands: &Pipeline) -> Result<Vec<Reply>> {
         let replies = connection::exchange(&mut self.reach().await?, commands).await;
         let refused = replies.iter().flatten().find_map(unavailable);

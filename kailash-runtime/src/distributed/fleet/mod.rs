@@ -58,15 +58,15 @@ async fn members(broker: &Broker, set: &str) -> Result<Vec<String>> {
     let mut read = redis::pipe();
     read.cmd("INFO").arg("replication").cmd("SMEMBERS").arg(broker.key("known", set));
     let mut replies = broker.ask(&read).await?;
-    let told = replies.pop();
+    let reply = replies.pop();
     // A former primary refuses no read, so nothing else would end the connection to it.
     if replies.iter().any(super::broker::is_replica) {
         broker.part().await;
     }
-    if let Some(refused) = told.as_ref().and_then(super::broker::refusal) {
+    if let Some(refused) = reply.as_ref().and_then(super::broker::refusal) {
         return Err(refused);
     }
-    let names = match &told {
+    let names = match &reply {
         Some(redis::Value::Array(names) | redis::Value::Set(names)) => {
             names.iter().filter_map(text).collect()
         }

@@ -172,15 +172,15 @@ impl Keeper {
         let ended = ended.map(|outputs| self.spill(outputs)).transpose()?;
         let mut turn = Writer::new(self.given.clone());
         let mut entries = std::mem::take(&mut self.changes);
-        let mut written = self.admitted.len() - std::mem::take(&mut self.unwritten);
+        let mut first_to_write = self.admitted.len() - std::mem::take(&mut self.unwritten);
         let is_whole =
             self.state.is_empty() && self.admitted.is_empty() || self.behind > RETOLD + 4 * self.whole;
         if is_whole {
-            written = 0;
+            first_to_write = 0;
             entries = self.state.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
         }
         entries.iter().try_for_each(|entry| turn.entry(entry))?;
-        let admitted: Vec<_> = self.admitted.range(written..).copied().collect();
+        let admitted: Vec<_> = self.admitted.range(first_to_write..).copied().collect();
         if is_whole {
             (self.since, self.behind, self.whole) = (self.next, 0, turn.len() + size_of_val(&admitted[..]));
         }
@@ -200,7 +200,7 @@ impl Keeper {
         self.ledger.append(records, self.since, ended.is_some(), acks)
     }
 
-    /// How many items the node should give at most in its next turn, at least 1.
+    /// How many items the node should emit at most in its next turn, at least 1.
     pub(in crate::flow) fn free(&self) -> usize {
         self.ledger.book().free().max(1)
     }

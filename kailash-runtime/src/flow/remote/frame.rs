@@ -23,7 +23,7 @@ pub(super) const MAX_REST: u32 = 80 << 20;
 /// Bytes up to this length are sent together with what is before them.
 const SMALL: usize = 16 << 10;
 
-/// Room for a frame with one small item, so that its buffers need not grow.
+/// Enough for a frame with one small item, so that its buffers need not grow.
 pub(super) const INITIAL_CAPACITY: usize = 512;
 
 /// Sends a frame.

@@ -138,16 +138,16 @@ impl Offer {
     }
 }
 
-/// Hears what the other end says and rings `bell` for it, until the connection breaks.
+/// Publishes each message of the peer in `latest` and notifies `wakeup`, until the connection breaks.
 async fn hear<T: DeserializeOwned>(
     reader: impl AsyncRead + Unpin,
-    told: &watch::Sender<T>,
-    bell: &Notify,
+    latest: &watch::Sender<T>,
+    wakeup: &Notify,
 ) -> Result<()> {
     let mut reader = BufReader::new(reader);
     loop {
-        told.send_replace(read(&mut reader).await?.0);
-        bell.notify_waiters();
+        latest.send_replace(read(&mut reader).await?.0);
+        wakeup.notify_waiters();
     }
 }
 

@@ -20,7 +20,7 @@ use tokio::{
 pub(super) struct UnixWire {
     socket: UnixStream,
     reader: pipe::Receiver,
-    /// Reports when the send buffer has room again.
+    /// Reports when the send buffer has free space again.
     writable: Option<pipe::Sender>,
     /// Whether a write has blocked since the last flush.
     has_blocked: bool,
@@ -44,9 +44,9 @@ impl UnixWire {
             let sent = match &self.writable {
                 None => send(&self.socket),
                 Some(writable) => {
-                    let room = writable.poll_write_ready(cx);
-                    self.has_blocked |= room.is_pending();
-                    ready!(room)?;
+                    let readiness = writable.poll_write_ready(cx);
+                    self.has_blocked |= readiness.is_pending();
+                    ready!(readiness)?;
                     writable.try_io(|| send(&self.socket))
                 }
             };

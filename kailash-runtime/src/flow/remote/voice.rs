@@ -20,7 +20,7 @@ pub(super) struct Voice<W> {
     wire: W,
     /// When something was said last.
     said: Instant,
-    /// Fires when a beat is due at the earliest. It is moved then, not with each item.
+    /// Fires at the earliest time that a heartbeat can be due. It is reset then, not for each item.
     timer: Pin<Box<Sleep>>,
 }
 
@@ -39,14 +39,14 @@ impl<W: AsyncWrite + Unpin> Voice<W> {
         Ok(())
     }
 
-    /// Waits until there may be something to say, because the link rings. Says at times that this end is there.
+    /// Waits for `wakeup`, which signals that there may be something to send, or for the timer. Sends a heartbeat if one is due.
     ///
     /// # Errors
     /// Why the connection broke.
-    pub(super) async fn wait(&mut self, rings: Notified<'_>) -> Result<()> {
+    pub(super) async fn wait(&mut self, wakeup: Notified<'_>) -> Result<()> {
         tokio::select! {
             biased;
-            () = rings => return Ok(()),
+            () = wakeup => return Ok(()),
             () = &mut self.timer => {}
         }
         if self.said.elapsed() >= BEAT {

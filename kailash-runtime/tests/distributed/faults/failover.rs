@@ -149,7 +149,7 @@ async fn links_of_flows_connect_again_after_a_failover() {
         let (mut here, there) = tokio::join!(reach(), listener.accept());
         here.write_u8(7).await.expect("it is open");
         here.flush().await.expect("it is open");
-        there.expect("somebody calls").read_u8().await.expect("it arrives")
+        there.expect("a peer connects").read_u8().await.expect("it arrives")
     };
     assert_eq!(timeout(RECOVERY, recovering).await.expect("the link recovers"), 7);
 }
