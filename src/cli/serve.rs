@@ -39,7 +39,7 @@ An address that others can reach needs an API key first: `kailash keys add NAME`
 
 A host starts without the files that it cannot use, and reports them; --check fails on them.
 
-SIGTERM, SIGHUP or Ctrl-C: no more runs are taken, those under way end or are put aside to go on at the next start. A second
+SIGTERM, SIGHUP or Ctrl-C: new runs are rejected; running ones end, or are suspended until the next start. A second
 SIGTERM or Ctrl-C ends the process at once.
 Exit status: 0 stopped by a signal, 1 failed, 2 refused: nothing was begun.";
 
@@ -93,7 +93,7 @@ impl Args {
     }
 }
 
-/// The variables whose names are text; others are none of ours.
+/// The variables whose names are valid UTF-8. No other name can be a setting.
 pub(super) fn variables() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, path_text::encode(&value).into_owned())))

@@ -68,7 +68,7 @@ impl StopSignals {
     }
 }
 
-/// Whether the process may have been started with SIGHUP ignored. `sigaction` would tell, but needs `unsafe`.
+/// Whether the process may have been started with SIGHUP ignored. `sigaction` would report it, but needs `unsafe`.
 fn may_ignore_hang_up() -> bool {
     let status = std::fs::read("/proc/self/status").unwrap_or_default();
     let status = String::from_utf8_lossy(&status);
@@ -99,7 +99,7 @@ impl Signals {
         drop(self.0.cancel.set(Box::new(cancel)));
     }
 
-    /// Says what SIGHUP does instead of cancelling.
+    /// Sets what SIGHUP does instead of cancelling.
     pub(in crate::cli) fn hang_up_with(&self, stop: impl Fn() + Send + Sync + 'static) {
         drop(self.0.hang_up.set(Box::new(stop)));
     }

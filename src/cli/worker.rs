@@ -35,7 +35,7 @@ Examples:
 The address may hold a password: give it in KAILASH_REDIS then, where other users of the machine do not see it.
 Relative paths of nodes start from the worker's own folder, and services such as caches are its own.
 
-SIGTERM, SIGHUP or Ctrl-C: no more tasks are taken, those under way end, the rest is left to other workers. A second SIGTERM
+SIGTERM, SIGHUP or Ctrl-C: the worker finishes its running tasks and leaves the rest to other workers. A second SIGTERM
 or Ctrl-C ends the process at once: its tasks are taken over when their lease has ended.
 Exit status: 0 stopped by a signal, 1 failed, 2 refused: nothing was begun.";
 

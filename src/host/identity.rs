@@ -83,7 +83,7 @@ fn stored_or_new(path: &Path, unusable: &UnusableFiles) -> Result<String> {
     match stored(path) {
         Ok(Some(id)) => return Ok(id),
         Ok(None) => {}
-        Err(error) => unusable.set_aside(path, error),
+        Err(error) => unusable.rename_and_report(path, error),
     }
     let id = format!("host-{}", super::random_hex::<8>()?);
     if let Err(error) = super::whole_file(path, id.as_bytes()) {

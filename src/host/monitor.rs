@@ -85,7 +85,7 @@ async fn keep(monitoring: Monitoring, flows: Flows, stop: CancellationToken) -> 
         watch.look(&flows, &monitoring);
         monitoring.with(|monitor, now| monitor.tick(now));
         if let Some(Err(error)) = stop.run_until_cancelled(monitoring.write()).await {
-            tracing::warn!(%error, "what is monitored is not written down");
+            tracing::warn!(%error, "cannot save the monitor's history");
         }
     }
     Ok(())
@@ -98,7 +98,7 @@ pub(super) async fn end(monitoring: &Monitoring, patience: Duration) {
     spawn_blocking(move || watched.end()).await.ok();
     match timeout(patience, monitoring.write()).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::warn!(%error, "the last of what was monitored is not written down"),
-        Err(_) => tracing::warn!("the last of what was monitored is not written down in time"),
+        Ok(Err(error)) => tracing::warn!(%error, "cannot save the monitor's history at shutdown"),
+        Err(_) => tracing::warn!("saving the monitor's history timed out at shutdown"),
     }
 }

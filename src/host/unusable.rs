@@ -93,7 +93,7 @@ impl UnusableFiles {
     }
 
     /// Renames `path` so that the host can make it again, and reports it. Blocks.
-    pub(super) fn set_aside(&self, path: &Path, error: Error) {
+    pub(super) fn rename_and_report(&self, path: &Path, error: Error) {
         match rename_damaged(path) {
             Ok(new) => self.report(path, format_args!("it was renamed to `{}`", new.display()), error),
             Err(cause) => {
@@ -102,22 +102,22 @@ impl UnusableFiles {
         }
     }
 
-    /// Sets `path` aside if it exists and is no readable file. Blocks.
+    /// Renames `path` to `*.damaged` if it exists and is not a readable file. Blocks.
     pub(super) fn require_file(&self, path: &Path) {
         match open_regular(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                self.set_aside(path, Error::io(path, error));
+                self.rename_and_report(path, Error::io(path, error));
             }
             _ => {}
         }
     }
 
-    /// Sets aside what blocks the folders and files of a host in `data`. Blocks.
+    /// Renames to `*.damaged` what blocks the folders and files of a host in `data`. Blocks.
     pub(super) fn check_layout(&self, data: &Path) {
         for folder in FOLDERS.map(|name| data.join(name)) {
             // A link may lead to a volume that is not mounted yet.
             if folder.is_file() && !folder.is_symlink() {
-                self.set_aside(&folder, Error::io(&folder, io::ErrorKind::NotADirectory.into()));
+                self.rename_and_report(&folder, Error::io(&folder, io::ErrorKind::NotADirectory.into()));
             }
         }
         // Not a file that is merely unreadable: another process may hold it as its lock.

@@ -57,7 +57,7 @@ pub(crate) fn read<S: DeserializeOwned, T, E: Display>(
     };
     let aside = folder.join(format!("{name}.damaged"));
     fs::rename(&path, &aside).map_err(|error| Error::io(&path, error))?;
-    tracing::warn!(target: "kailash_edge::kept", file = %aside.display(), %damage, "what was known is damaged, and begins anew");
+    tracing::warn!(target: "kailash_edge::kept", file = %aside.display(), %damage, "a saved state is damaged: it was renamed, and the state starts empty");
     Ok(None)
 }
 

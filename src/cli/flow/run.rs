@@ -39,7 +39,7 @@ Examples:
 Connections say how items travel: `stream: durable` (every item, kept on disk until it was processed), `true` (every
 item), `balanced` (the newest ones), `realtime` (the newest one).
 
-Ctrl-C, SIGTERM or SIGHUP stops the sources; what is on its way arrives, or waits on disk for the next start. A second
+Ctrl-C, SIGTERM or SIGHUP stops the sources; items in flight arrive, or wait on disk for the next start. A second
 Ctrl-C exits at once.
 Exit status: 0 ended or stopped, 1 failed, 2 refused: nothing was begun.";
 
@@ -143,7 +143,7 @@ fn carry(
 fn exit_after(completion: &FlowCompletion, printed: Result<()>) -> Result<ExitCode> {
     decided(printed, ExitCode::SUCCESS)?;
     completion.acknowledge()?;
-    // No destructors: a process that is killed from here on looks as if it had failed, yet its next start begins anew.
+    // No destructors: a process that is killed from here on looks as if it had failed, yet its next start is from scratch.
     std::process::exit(0)
 }
 

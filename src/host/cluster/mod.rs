@@ -192,7 +192,7 @@ impl Begin {
     }
 }
 
-/// Joins the cluster of a seed, or without seeds that which has invited this host, and tells the others where this member is now.
+/// Joins the cluster of a seed, or without seeds the one that invited this host, and announces this member's address.
 async fn join(coordinator: Coordinator, seeds: Vec<Text>, voter: bool) {
     loop {
         let seeds = if seeds.is_empty() { coordinator.inviters() } else { seeds.clone() };

@@ -1,4 +1,4 @@
-//! The config as it is written. It differs from [`Config`] in one key: `overlap` stands in a schedule's table, but
+//! The config as it is written. It differs from [`Config`] in one key: `overlap` is in a schedule's table, but
 //! [`ScheduleSection`] cannot get another field without breaking programs that build one.
 
 use std::collections::{BTreeMap, BTreeSet};

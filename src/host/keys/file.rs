@@ -1,6 +1,6 @@
 //! The files of keys.
 //!
-//! Release 0.1.0 rejects unknown fields in `keys.json`, so restrictions stand in a file beside it.
+//! Release 0.1.0 rejects unknown fields in `keys.json`, so restrictions are stored in a file beside it.
 
 use std::{
     collections::BTreeMap,
@@ -66,7 +66,7 @@ pub(super) fn lock(path: &Path) -> Result<File> {
     locked.map_err(|error| Error::io(&beside, error))
 }
 
-/// Replaces `before` with `keys`: the restrictions if they differ and then the keys, each file whole or not at all.
+/// Replaces `before` with `keys`: the restrictions if they differ and then the keys, each file atomically.
 pub(super) fn write(path: &Path, before: &Stored, keys: &[Arc<Key>]) -> Result<()> {
     let restrictions = restrictions_of(keys);
     if restrictions != restrictions_of(&before.keys) {

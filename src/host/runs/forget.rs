@@ -71,11 +71,11 @@ impl Runs {
         }
     }
 
-    /// Waits until room has to be made in the journal; for ever if the cluster keeps it.
+    /// Waits until the journal needs trimming. Never returns if the cluster stores the journal.
     async fn until_nearly_full(&self, journal: Option<&LocalJournal>) {
         let Some(journal) = journal else { return std::future::pending().await };
         if journal.is_nearly_full() {
-            // The last attempt did not make enough room, most often because open runs take it.
+            // The last attempt did not free enough space, most often because open runs use it.
             tokio::time::sleep(LOOK).await;
         }
         loop {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 0 ────────────── 5/8 ───────── 3/4 ──────────── 7/8 ────────────── max_bytes
-//!     runs that are kept    after compaction    trimming starts     for preallocated room and new runs
+//!     retained runs         after compaction    trimming starts     for preallocated space and new runs
 //! ```
 
 use std::{
@@ -78,7 +78,7 @@ impl LocalJournal {
             log => log?,
         };
         let runs: Vec<String> = log.runs(None, usize::MAX).await?.iter().map(RunId::to_string).collect();
-        // Whoever restores the original of a salvaged journal needs the values of the runs that the copy lacks.
+        // Restoring the original of a salvaged journal needs the values of the runs that the copy lacks.
         let has_original = folder.join("log.damaged").exists();
         match if has_original { Ok(0) } else { blobs.keep_only(runs.iter().map(String::as_str)) } {
             Ok(0) => {}
@@ -99,12 +99,12 @@ impl LocalJournal {
         self.log.broken()
     }
 
-    /// Whether it is time to make room.
+    /// Whether the journal needs trimming.
     pub(super) fn is_nearly_full(&self) -> bool {
         self.log.size().0 + self.blob_bytes() > 7 * self.eighth
     }
 
-    /// How many bytes of runs to forget when making room.
+    /// How many bytes of runs to forget when trimming.
     pub(super) fn excess(&self) -> u64 {
         (self.log.live_bytes() + self.blob_bytes()).saturating_sub(5 * self.eighth)
     }

@@ -25,7 +25,7 @@ pub struct Head {
     pub began: Timestamp,
     /// When it ended.
     pub ended: Option<Timestamp>,
-    /// When it goes on at the latest, if it is suspended. This is steady time, which differs from the wall clock by that one's
+    /// When it resumes at the latest, if it is suspended. This is steady time, which differs from the wall clock by that one's
     /// jumps; [`Runs::waits_for`](super::Runs::waits_for) has the wall-clock time.
     pub until: Option<Timestamp>,
     /// The key that it was submitted with.

@@ -52,7 +52,7 @@ impl ClusterClaims {
         let entry = self.coordinator.get(&self.last_key, Consistency::Linearizable).await?.value;
         let last = entry.as_ref().map(|entry| entry.value.value()).transpose()?;
         let last = last.and_then(|last| Timestamp::from_millisecond(last.as_i64()?).ok());
-        // Read after the entry: a host that stood still must not take newer times for a clock that was set back.
+        // Read after the entry: a host that was paused must not mistake newer times for a clock that was set back.
         let now = cluster_time(&self.coordinator).unwrap_or(at).max(at);
         if !timetable.admits(at, last, now) {
             return Ok(Claim::Taken);

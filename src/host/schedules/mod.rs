@@ -32,7 +32,7 @@ use super::{
 const MAX_SLEEP: Duration = Duration::from_secs(1);
 /// The shortest one.
 const MIN_SLEEP: Duration = Duration::from_millis(1);
-/// How often a host that has just started looks whether it knows the cluster time.
+/// How often a host that has just started checks whether it knows the cluster time.
 const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a host that stops tries to release the locks of its schedules.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -141,7 +141,7 @@ impl Schedules {
             if let Some(due) = cursor.advance(timetable, now, uptime).filter(|_| !self.runs.is_draining())
                 && let Err(error) = self.handle(schedule, &mut claims, due).await
             {
-                tracing::error!(schedule = schedule.name, at = %due.at, %error, "no run began");
+                tracing::error!(schedule = schedule.name, at = %due.at, %error, "cannot start a scheduled run");
             }
             let Some(locked_for) = stop.run_until_cancelled(self.maintain_lock(schedule, &mut claims)).await
             else {

@@ -1,4 +1,4 @@
-//! Telling the first start of a cluster's first host from a start after it lost its disk.
+//! Distinguishes the first start of a cluster's first host from a start after it lost its disk.
 //!
 //! Both find an empty folder and no seeds. The difference is that the members of an existing cluster keep dialing the address,
 //! and invite the host that they find there.
@@ -14,7 +14,7 @@ use tokio::{sync::Notify, time::timeout};
 
 use super::{Coordinator, net::ClusterId};
 
-/// How many senders of invitations are kept as seeds.
+/// The maximum number of inviters that are used as seeds.
 const MAX_INVITERS: usize = 16;
 
 /// The invitations that this process has received.

@@ -75,7 +75,7 @@ impl Coordinator {
                 let Answer::Renewed(renewed) = carried.answer else { return };
                 self.0.kept.change(|kept| {
                     for ((lease, token), _) in grants.iter().zip(renewed).filter(|(_, renewed)| !renewed) {
-                        tracing::info!(target: "kailash_edge::coordinate::keeper", %lease, "a lease that was kept here is lost");
+                        tracing::info!(target: "kailash_edge::coordinate::keeper", %lease, "this host has lost a lease");
                         if kept.get(lease) == Some(token) {
                             kept.remove(lease);
                         }
@@ -84,7 +84,7 @@ impl Coordinator {
             }
             // It is tried again before long.
             Err(error) => {
-                tracing::debug!(target: "kailash_edge::coordinate::keeper", %error, "leases that are kept here were not renewed");
+                tracing::debug!(target: "kailash_edge::coordinate::keeper", %error, "cannot renew the leases of this host");
             }
         }
     }

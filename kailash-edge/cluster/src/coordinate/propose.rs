@@ -31,7 +31,7 @@ const NO_QUORUM: &str = "coordinate.no_quorum";
 /// A command that was carried out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Carried {
-    /// The log index at which it was carried out, however often it was sent.
+    /// The log index at which it was applied, however often it was sent.
     pub index: u64,
     /// The term of the leader that answered.
     pub term: u64,
@@ -70,7 +70,7 @@ impl Coordinator {
             })?;
         self.0.settings.observing.0.committed(began.elapsed());
         match told {
-            // The members no longer remember whether they have carried it out.
+            // The members no longer remember whether they have applied it.
             Told::Proposed { applied: Applied(Some(Err(refusal))), .. } if &*refusal.code == SETTLED => {
                 Err(unconfirmed(&refusal.into()))
             }
@@ -94,7 +94,7 @@ impl Coordinator {
                 Err(error) => Err(error),
             };
             if let Err(error) = written {
-                tracing::debug!(target: "kailash_edge::coordinate::propose", %error, "what was not renewed was not ended");
+                tracing::debug!(target: "kailash_edge::coordinate::propose", %error, "cannot expire a lease or an entry");
             }
         });
     }

@@ -67,7 +67,7 @@ impl CoordinatorService {
                 }
                 // It is tried again before long.
                 if let Err(error) = keeping.tell_lifecycle().await {
-                    tracing::debug!(target: "kailash_edge::coordinate::service", %error, "the others do not know where this host stands");
+                    tracing::debug!(target: "kailash_edge::coordinate::service", %error, "cannot publish the lifecycle state of this host");
                 }
             }
         }));
@@ -102,10 +102,10 @@ impl CoordinatorService {
         if self.coordinator.status().role == Role::Leader
             && let Err(error) = self.coordinator.hand_over().await
         {
-            tracing::debug!(target: "kailash_edge::coordinate::service", %error, "nobody takes the lead now");
+            tracing::debug!(target: "kailash_edge::coordinate::service", %error, "cannot transfer the leadership");
         }
         if let Err(error) = self.coordinator.stop().await {
-            tracing::warn!(target: "kailash_edge::coordinate::service", %error, "the Raft group did not stop well");
+            tracing::warn!(target: "kailash_edge::coordinate::service", %error, "cannot stop the Raft group cleanly");
         }
     }
 
@@ -116,7 +116,7 @@ impl CoordinatorService {
         }
         let told = timeout(self.coordinator.0.settings.silence(), self.coordinator.tell_lifecycle());
         if !matches!(told.await, Ok(Ok(()))) {
-            tracing::debug!(target: "kailash_edge::coordinate::service", "the others were not told that this host ends");
+            tracing::debug!(target: "kailash_edge::coordinate::service", "cannot publish the final lifecycle state of this host");
         }
     }
 
@@ -189,7 +189,7 @@ impl CoordinatorService {
         let raft = shared.raft.clone();
         tokio::spawn(async move {
             if let Err(error) = raft.trigger().snapshot().await {
-                tracing::debug!(target: "kailash_edge::coordinate::service", %error, "no snapshot");
+                tracing::debug!(target: "kailash_edge::coordinate::service", %error, "cannot trigger a snapshot");
             }
         });
     }

@@ -7,7 +7,7 @@ use kailash_core::{
 
 use super::{Table, layout::END};
 
-/// A copy in progress. Its file lacks the end mark until [`Table::seal`], so [`Table::open`] takes it for unfinished.
+/// A copy in progress. Its file lacks the end mark until [`Table::seal`], so [`Table::open`] treats it as unfinished.
 pub(crate) struct TableCopy {
     name: String,
     file: Box<dyn DiskFile>,
@@ -47,7 +47,7 @@ impl TableCopy {
         if self.tail != END {
             return Ok(None);
         }
-        // Zeros reserve the room for the mark.
+        // Zeros reserve the space for the mark.
         let written = self.file.write(self.written, &[0; END.len()]).and_then(|()| self.file.sync());
         written.map_err(|error| self.failed(&error))?;
         Table::open_unsealed(&self.name, self.file)

@@ -59,7 +59,7 @@ impl<'k> Place<'k> {
         out.extend_from_slice(self.first);
     }
 
-    /// The place at the start of `bytes`, and its length there; none if it is not whole.
+    /// The place at the start of `bytes`, and its length there; none if it is truncated.
     fn decode(bytes: &'k [u8]) -> Option<(Self, usize)> {
         let offset = u64::from_le_bytes(*bytes.first_chunk()?);
         let length = u32::from_le_bytes(*bytes.get(8..)?.first_chunk()?);
@@ -76,7 +76,7 @@ pub(super) struct Index {
 }
 
 impl Index {
-    /// The index in `bytes`; none if a place is not whole, or its block reaches beyond `blocks_end`.
+    /// The index in `bytes`; none if a place is truncated, or its block reaches beyond `blocks_end`.
     pub(super) fn decode(mut bytes: Vec<u8>, blocks_end: u64) -> Option<Self> {
         let (mut starts, mut start) = (Vec::new(), 0);
         while start < bytes.len() {

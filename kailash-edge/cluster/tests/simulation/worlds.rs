@@ -13,7 +13,7 @@ use crate::{
 /// everything that follows from one.
 const SHORT: u64 = 7;
 
-/// Seeds of long worlds in which something was wrong that is mended.
+/// Regression seeds: long worlds that once failed.
 const MENDED: &[u64] = &[5, 7, 23, 952, 2086, 2096];
 
 /// How many of a hundred worlds may be too much disturbed to say anything.

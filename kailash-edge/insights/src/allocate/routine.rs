@@ -76,7 +76,7 @@ impl Repeated {
         let Self { latest, end, thread } = self;
         drop(end);
         if thread.join().is_err() {
-            tracing::error!(target: "kailash_edge::allocate::routine", "what a host does with its resources by itself had panicked");
+            tracing::error!(target: "kailash_edge::allocate::routine", "a background task of the resource management panicked");
         }
         latest.lock().unwrap_or_else(PoisonError::into_inner).take()
     }

@@ -117,10 +117,10 @@ fn end_all(watches: impl IntoIterator<Item = Watch>) {
         match ended.recv_timeout(patience) {
             Ok(()) => {}
             Err(mpsc::RecvTimeoutError::Disconnected) => {
-                tracing::error!(target: "kailash_edge::monitor::host", "the watch over the machine had panicked");
+                tracing::error!(target: "kailash_edge::monitor::host", "the collector of machine metrics panicked");
             }
             Err(mpsc::RecvTimeoutError::Timeout) => {
-                tracing::warn!(target: "kailash_edge::monitor::host", "the watch over the machine does not end and is given up");
+                tracing::warn!(target: "kailash_edge::monitor::host", "the collector of machine metrics does not stop and is abandoned");
                 patience = Duration::ZERO;
             }
         }
@@ -286,7 +286,7 @@ impl Inner {
             let (metric, value) = (reading.metric, reading.value);
             let measured = Measurement { edge_node, metric, tags: &tags, value, at: Some(now) };
             if let Err(error) = monitor.record_metric(now, &measured) {
-                tracing::debug!(target: "kailash_edge::monitor::host", metric, %error, "what the machine says is not kept");
+                tracing::debug!(target: "kailash_edge::monitor::host", metric, %error, "cannot record a metric of the machine");
             }
         }
         monitor.tick(now);
@@ -301,7 +301,7 @@ async fn watching(monitoring: Weak<Inner>, mut collector: Collector, edge: Strin
         let Some(inner) = monitoring.upgrade() else { return };
         inner.record(&edge, &mut collector);
         if let Err(error) = inner.write().await {
-            tracing::warn!(target: "kailash_edge::monitor::host", %error, "what is monitored is not written down");
+            tracing::warn!(target: "kailash_edge::monitor::host", %error, "cannot save the monitor's history");
         }
     }
 }

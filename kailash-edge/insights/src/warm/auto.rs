@@ -96,7 +96,7 @@ impl Warming {
         if let Some(auto) = auto
             && let Err(error) = self.start_auto(auto)
         {
-            tracing::warn!(target: "kailash_edge::warm::auto", %error, "the host does not warm by itself, as it was told to");
+            tracing::warn!(target: "kailash_edge::warm::auto", %error, "cannot resume automatic warming");
         }
     }
 

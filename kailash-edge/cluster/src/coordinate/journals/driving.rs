@@ -221,7 +221,7 @@ impl Journals {
         let Some(Fence { lease, token }) = self.held() else { return };
         self.let_go();
         if let Err(error) = self.0.coordinator.propose(Command::Release { lease, token }).await {
-            tracing::debug!(target: "kailash_edge::coordinate::journals::driving", %error, "the lease of this host's runs was not given back; it lapses");
+            tracing::debug!(target: "kailash_edge::coordinate::journals::driving", %error, "cannot release the lease of this host's runs; it expires");
         }
     }
 
@@ -243,7 +243,7 @@ impl Journals {
             match released {
                 Ok(()) => return,
                 Err(error) => {
-                    tracing::debug!(target: "kailash_edge::coordinate::journals::driving", %error, "it is not known yet whether this host drove runs of the cluster");
+                    tracing::debug!(target: "kailash_edge::coordinate::journals::driving", %error, "cannot check or release an earlier lease of this host's runs; retrying");
                 }
             }
             tokio::time::sleep(SILENCE).await;
@@ -295,7 +295,7 @@ impl Journals {
     pub(super) fn lost(&self, lost: &Fence) {
         let mut held = self.0.fence.lock().unwrap_or_else(PoisonError::into_inner);
         if held.as_ref() == Some(lost) {
-            tracing::warn!(target: "kailash_edge::coordinate::journals::driving", "the others took this host for gone: its runs go on elsewhere");
+            tracing::warn!(target: "kailash_edge::coordinate::journals::driving", "the cluster has declared this host dead: its runs resume on other hosts");
             *held = None;
         }
     }

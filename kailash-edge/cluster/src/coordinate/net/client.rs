@@ -288,7 +288,7 @@ async fn handshake(
     Ok(welcome.cluster)
 }
 
-/// A failure between members, as clients must see it. It is no refusal: this attempt or an earlier one may have been carried out.
+/// A failure between members, as clients must see it. It is not a rejection: this or an earlier attempt may have been applied.
 fn as_unavailable(error: &Error) -> Error {
     let unavailable = Error::new(ErrorKind::Unavailable, error.code().to_owned(), error.message());
     match error.hint() {

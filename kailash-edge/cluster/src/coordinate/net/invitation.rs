@@ -1,7 +1,7 @@
 //! The message of a member that dials another member and finds a different host at its address.
 //!
 //! That host may have lost its disk, and with it all knowledge of the cluster. The invitation proves that its sender knows the
-//! token and says where the sender is. It grants nothing: joining takes the usual handshake.
+//! token and contains the sender's address. It grants nothing: joining takes the usual handshake.
 
 use kailash_core::{Result, Text};
 use serde::{Deserialize, Serialize};

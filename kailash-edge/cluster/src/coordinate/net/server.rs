@@ -159,7 +159,7 @@ async fn route<A: Answering>(
         "/append" => {
             let entries = frame::messages(body).map(|message| {
                 let valid = message.and_then(|request| validate::append(&request).map(|()| request));
-                valid.inspect_err(|error| tracing::debug!(target: "kailash_edge::coordinate::net::server", %error, "a stream of entries ends"))
+                valid.inspect_err(|error| tracing::debug!(target: "kailash_edge::coordinate::net::server", %error, "an append stream has failed"))
             });
             let entries = entries.take_while(|message| std::future::ready(message.is_ok()));
             let (hearing, peer) = (Arc::clone(answering), peer.clone());

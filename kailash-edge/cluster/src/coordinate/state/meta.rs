@@ -33,7 +33,7 @@ impl Meta {
         &self.timers
     }
 
-    /// The log index at which `request` was carried out, while its answer is kept.
+    /// The log index at which `request` was applied, as long as its answer is retained.
     pub(in crate::coordinate) fn index_of(&self, request: Request) -> Option<u64> {
         self.requests.index_of(request)
     }

@@ -11,7 +11,7 @@ const CLIENTS: usize = 1024;
 /// How many answers are kept for one client; a request before them is refused.
 const ANSWERS: usize = 16_384;
 
-/// The code for a request whose answer is no longer kept.
+/// The code for a request whose answer has been discarded.
 pub(in crate::coordinate) const SETTLED: &str = "request.settled";
 
 /// The requests of every client.
@@ -33,12 +33,12 @@ struct Client {
 #[serde(transparent)]
 struct Outcome {
     answered: Answered,
-    /// The log index at which the request was carried out. Snapshots store it apart, and those of 0.1.0 lack it.
+    /// The log index at which the request was applied. Snapshots store it separately, and those of 0.1.0 lack it.
     #[serde(skip)]
     index: Option<u64>,
 }
 
-/// A client, the number of its request, and the log index at which that was carried out.
+/// A client, the number of its request, and the log index at which the request was applied.
 pub(in crate::coordinate) type RequestIndex = (u64, u64, u64);
 
 impl Requests {

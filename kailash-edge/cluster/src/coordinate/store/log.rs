@@ -4,7 +4,7 @@
 //!
 //! openraft requires that writes become durable in the order of its calls. Appends and truncations share the queue of the log,
 //! and a vote waits until that queue is empty. Only a purge may overtake: a durable snapshot covers its entries, and the appends
-//! ahead of it may be waiting for the room that it frees.
+//! ahead of it may be waiting for the disk space that it frees.
 
 use std::{
     collections::VecDeque,
@@ -114,7 +114,7 @@ impl LogStore {
         self.0.log.waits_for_room() || self.0.room.is_wanted()
     }
 
-    /// Fails the writes that wait for room, so that the member can stop.
+    /// Fails the writes that wait for disk space, so that the member can stop.
     pub fn close(&self) {
         self.0.room.close();
     }
@@ -131,7 +131,7 @@ impl Inner {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for the writer of the log. Fails if the member stops while the writer waits for room.
+    /// Waits for the writer of the log. Fails if the member stops while the writer waits for disk space.
     async fn wait_for_writer<T>(&self, written: impl Future<Output = Result<T>>) -> io::Result<T> {
         tokio::select! {
             biased;

@@ -37,18 +37,18 @@ pub use snapshot::SnapshotFile;
 pub(in crate::coordinate) use timed::TimedDisk;
 pub use touched::Touched;
 
-/// An error of ours as openraft wants it.
+/// Converts an error for openraft.
 fn io(error: Error) -> std::io::Error {
     std::io::Error::other(error)
 }
 
-/// Syncs every file. A killed process leaves writes in the page cache, and the next one takes what it reads for durable.
+/// Syncs every file. A killed process leaves writes in the page cache, and the next one treats what it reads as durable.
 ///
 /// # Errors
 /// Failing storage.
 pub(in crate::coordinate) fn sync_files(disk: &dyn Disk) -> Result<()> {
     for name in disk.list().map_err(|error| disk_error(&error, "the folder of the cluster"))? {
-        // A file of ours that cannot be opened is reported when it is read.
+        // A file that cannot be opened is reported when it is read.
         if let Ok(file) = disk.open(&name) {
             file.sync().map_err(|error| disk_error(&error, &format!("the file {name}")))?;
         }
@@ -67,5 +67,5 @@ pub(in crate::coordinate) async fn blocking<T: Send + 'static>(
         return work();
     }
     let done = tokio::task::spawn_blocking(work).await;
-    done.unwrap_or_else(|error| Err(Error::internal(format!("a task of the storage: {error}"))))
+    done.unwrap_or_else(|error| Err(Error::internal(format!("a storage task has failed: {error}"))))
 }

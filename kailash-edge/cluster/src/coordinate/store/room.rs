@@ -39,7 +39,7 @@ impl Room {
         }
     }
 
-    /// Returns when this is closed and `is_full` says that another write waits for room.
+    /// Returns when this is closed and `is_full` reports that another write waits for disk space.
     pub(super) async fn closed_while(&self, is_full: impl Fn() -> bool) {
         self.closed.cancelled().await;
         while !is_full() {

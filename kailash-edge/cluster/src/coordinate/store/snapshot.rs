@@ -165,7 +165,7 @@ pub(super) fn keep_only(disk: &dyn Disk, kept: Option<&str>) -> Result<()> {
 /// # Errors
 /// Code `table.damaged`, `format.newer`, or failing storage.
 pub(super) fn newest(disk: &dyn Disk) -> Result<Option<SnapshotFile>> {
-    // Names do not tell: a received snapshot is named before its content is known.
+    // Names do not give the order: a received snapshot is named before its content is known.
     let mut finished = Vec::new();
     for (_, _, name) in list(disk)? {
         if let Some(snapshot) = Table::open(disk, &name)?.map(SnapshotFile::of) {

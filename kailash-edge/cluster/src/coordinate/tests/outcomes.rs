@@ -20,7 +20,7 @@ fn put() -> Command {
 }
 
 #[tokio::test]
-async fn a_repeated_request_reports_the_index_at_which_it_was_carried_out() {
+async fn a_repeated_request_reports_the_index_at_which_it_was_applied() {
     let cluster = Cluster::of(1).await;
     let leader = cluster.coordinator(0);
     leader.catch_up().await.unwrap();
@@ -48,7 +48,7 @@ async fn a_request_whose_answer_is_forgotten_is_not_reported_as_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_that_an_owner_does_not_confirm_may_have_been_carried_out() {
+async fn a_change_that_an_owner_does_not_confirm_may_have_been_applied() {
     let cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let owner = (leader + 1) % 3;

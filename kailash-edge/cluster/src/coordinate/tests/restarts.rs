@@ -73,7 +73,7 @@ async fn a_second_cluster_refuses_requests_once_the_first_reaches_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_reaches_the_next_leader_whoever_answers_at_the_address_of_the_last() {
+async fn a_write_reaches_the_next_leader_if_another_host_has_the_address_of_the_last() {
     for stranger in ["another member", "another cluster", "another token"] {
         let mut cluster = Cluster::of(3).await;
         let leader = cluster.leader().await;

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn one_wrong_clock_moves_nothing_whoever_leads_and_however_long_it_stays() {
+    fn one_wrong_clock_moves_nothing_under_any_leader_for_any_duration() {
         for (leader, error) in [(0, HOUR), (0, -HOUR), (1, HOUR), (1, 7 * SECOND), (0, -EPOCH)] {
             let mut group = Group::new(&[0; 3]);
             group.run(2);

@@ -1,4 +1,4 @@
-//! Writing a snapshot of the state while it goes on changing.
+//! Writes a snapshot of the state without blocking further changes.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -17,10 +17,10 @@ use crate::{
     table::{Changes, Table, TableWriter, merge},
 };
 
-/// How long until a snapshot for which there was no room is tried again.
+/// The delay before a snapshot is retried on a full disk.
 const DISK_FULL_RETRY: Duration = Duration::from_secs(1);
 
-/// A snapshot that is to be written.
+/// The frozen state from which a snapshot is written.
 #[derive(Clone)]
 pub struct Builder {
     pub(super) store: MachineStore,
@@ -30,16 +30,16 @@ pub struct Builder {
 }
 
 impl Builder {
-    /// The snapshot that has arrived meanwhile, if one has. It has more, and the state rests on it.
-    fn overtaken(&self, state: &State) -> Option<SnapshotFile> {
+    /// The leader's snapshot, if one was installed meanwhile. It is newer, and it is the base of the state now.
+    fn superseded_by(&self, state: &State) -> Option<SnapshotFile> {
         let arrived = state.snapshot.as_ref().map(|(snapshot, _)| snapshot.clone());
         arrived.filter(|_| !state.machine.keys.has_frozen(&self.changes))
     }
 
-    /// Writes the snapshot and lets the state rest on it.
+    /// Writes the snapshot and makes it the base of the state.
     fn build(&self) -> Result<SnapshotFile> {
         let (store, disk) = (&self.store.0, &*self.store.0.disk);
-        if let Some(arrived) = self.overtaken(&store.read()) {
+        if let Some(arrived) = self.superseded_by(&store.read()) {
             return Ok(arrived);
         }
         let index = self.about.last.map_or(0, |last| last.index);
@@ -47,7 +47,7 @@ impl Builder {
             store.create_snapshot(index, |name| Ok((TableWriter::create(disk, &name)?, name)))?;
         let written = self.write(writer).and_then(|()| Table::open(disk, &name));
         let mut state = store.write();
-        let snapshot = match (self.overtaken(&state), written) {
+        let snapshot = match (self.superseded_by(&state), written) {
             (None, Ok(Some(table))) => SnapshotFile::of(table),
             (arrived, written) => {
                 drop(state);
@@ -80,14 +80,14 @@ impl RaftSnapshotBuilder<Types> for Builder {
     }
 }
 
-/// Runs `write` until the disk has room for it. The log goes on meanwhile, or waits for room as well.
+/// Retries `write` while the disk is full. Meanwhile the log continues, or waits for disk space too.
 pub(super) async fn retry_while_full<T: Send + 'static>(
     write: impl FnOnce() -> Result<T> + Clone + Send + 'static,
 ) -> io::Result<T> {
     loop {
         match blocking(write.clone()).await {
             Err(error) if error.code() == "log.full" => {
-                tracing::warn!(target: "kailash_edge::coordinate::store::machine", %error, "no room for a snapshot of the replicated state");
+                tracing::warn!(target: "kailash_edge::coordinate::store::machine", %error, "cannot write a snapshot of the replicated state: the disk is full");
             }
             written => return written.map_err(io_error),
         }
