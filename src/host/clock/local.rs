@@ -137,7 +137,7 @@ impl Retention {
     }
 }
 
-fn uptime(clock: &dyn Clock) -> Duration {
+pub(super) fn uptime(clock: &dyn Clock) -> Duration {
     clock.monotonic().saturating_since(Monotonic::default())
 }
 

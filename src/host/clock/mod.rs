@@ -12,13 +12,13 @@ use std::{
 
 use kailash_core::{
     Error, Result,
-    exec::{Clock, Monotonic, SystemClock, Timestamp},
+    exec::{Clock, SystemClock, Timestamp},
 };
 use kailash_edge::coordinate::{Coordination, Coordinator};
 use kailash_runtime::{ClockReading, TimerClock, Wait};
 use tokio_util::sync::CancellationToken;
 
-use self::local::{Checkpoint, LocalTime};
+use self::local::{Checkpoint, LocalTime, uptime};
 pub(super) use self::local::{Retention, is_set};
 use super::{
     config::{Config, JournalPlace},
@@ -104,8 +104,7 @@ impl HostClock {
     /// that no deadline of a journal is due by a wrong clock.
     pub(super) fn timer_now(&self) -> Timestamp {
         if self.lacks_cluster_time() {
-            let uptime = self.0.system.monotonic().saturating_since(Monotonic::default());
-            return Timestamp::from_unix_millis(0).after(uptime);
+            return Timestamp::from_unix_millis(0).after(uptime(&self.0.system));
         }
         self.read().steady
     }

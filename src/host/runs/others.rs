@@ -34,7 +34,7 @@ pub(super) const LATER_MS: i64 = 2000;
 const GOODBYE: Duration = Duration::from_secs(1);
 
 /// How many runs are read at a time.
-const PAGE: usize = 1000;
+pub(super) const PAGE: usize = 1000;
 
 /// How a run that this host does not drive stands here.
 #[derive(Debug, PartialEq)]
@@ -103,7 +103,7 @@ impl Runs {
                 () = stop.cancelled() => {
                     // Others need not wait until this host is taken for gone.
                     if tokio::time::timeout(GOODBYE, journals.stand_down()).await.is_err() {
-                        tracing::debug!("the lease of this host's runs was not given back; it lapses");
+                        tracing::debug!("cannot release the lease of this host's runs; it expires");
                     }
                     return Ok(());
                 }
@@ -173,7 +173,7 @@ impl Runs {
     }
 
     /// Every run of the journals, and every one that is known here.
-    async fn everything(&self) -> Result<Vec<RunId>> {
+    pub(super) async fn everything(&self) -> Result<Vec<RunId>> {
         let Some((kept, _)) = self.in_cluster() else { return Ok(Vec::new()) };
         let mut all = self.lock().table.runs();
         let mut last = None;
@@ -290,7 +290,8 @@ impl Runs {
         }
     }
 
-    pub(super) fn is_in_cluster(&self) -> bool {
+    /// Whether the cluster stores the journals, so that every host knows every run.
+    pub(in crate::host) fn is_in_cluster(&self) -> bool {
         self.in_cluster().is_some()
     }
 

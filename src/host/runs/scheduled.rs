@@ -3,13 +3,10 @@
 use kailash_core::{Result, RunId};
 use kailash_runtime::Summary;
 
-use super::{RunOrigin, Runs, State, SubmitKey, Submitter};
+use super::{RunOrigin, Runs, State, SubmitKey, Submitter, others::PAGE};
 
 /// What the route of a scheduled run starts with.
 const ROUTE_PREFIX: &str = "schedule ";
-
-/// How many runs are read at a time.
-const PAGE: usize = 1000;
 
 impl Submitter {
     /// The schedule `name`.
@@ -46,14 +43,11 @@ impl Runs {
     /// # Errors
     /// Kind `Unavailable` without a majority; damage in storage.
     pub(in crate::host) async fn learn_all(&self) -> Result<()> {
-        let Some((kept, journals)) = self.in_cluster() else { return Ok(()) };
+        let Some((_, journals)) = self.in_cluster() else { return Ok(()) };
         journals.catch_up().await?;
-        let mut last = None;
-        loop {
-            let page = kept.journal.runs(last, PAGE).await?;
-            let Some(newest) = page.last() else { return Ok(()) };
-            last = Some(*newest);
-            for run in page {
+        let runs = self.everything().await?;
+        for page in runs.chunks(PAGE) {
+            for &run in page {
                 if self.head(run).is_err()
                     && let Err(error) = self.look_at(run, true).await
                 {
@@ -62,6 +56,7 @@ impl Runs {
             }
             tokio::task::yield_now().await;
         }
+        Ok(())
     }
 
     pub(in crate::host) fn add_scheduled(&self, name: &str, run: RunId) {
@@ -72,11 +67,6 @@ impl Runs {
     pub(in crate::host) fn open_scheduled(&self, name: &str) -> Option<RunId> {
         let state = self.lock();
         state.runs_by_schedule.get(name)?.iter().copied().find(|run| state.table.is_open(*run))
-    }
-
-    /// Whether the cluster keeps the journals, so that every host knows every run.
-    pub(in crate::host) fn shares_journals(&self) -> bool {
-        self.in_cluster().is_some()
     }
 
     /// Whether a run was submitted with `key`.

@@ -14,8 +14,11 @@ use tokio_util::{sync::CancellationToken, task::task_tracker::TaskTrackerToken};
 
 use super::{Kept, Live, Runs, stopping, table::Claim, taking::elsewhere, unknown};
 
-/// The longest time between two readings of the clock, which moves on when the downtime or the cluster time becomes known.
-const NAP: Duration = Duration::from_millis(500);
+/// The longest time between two readings of the clock, which jumps when the downtime or the cluster time becomes known.
+const MAX_SLEEP: Duration = Duration::from_millis(500);
+
+/// The sleep while no run has a timer.
+const IDLE_SLEEP: Duration = Duration::from_secs(60);
 
 /// After how many milliseconds a run is tried again that could not go on at its time.
 const AGAIN_MS: i64 = 5000;
@@ -79,8 +82,8 @@ impl Runs {
             }
             let next = self.lock().table.next_timer();
             let wait = match next {
-                Some((at, _)) => NAP.min(at.saturating_since(self.timer_now())),
-                None => Duration::from_secs(60),
+                Some((at, _)) => MAX_SLEEP.min(at.saturating_since(self.timer_now())),
+                None => IDLE_SLEEP,
             };
             if let (Some((_, run)), true) = (next, wait.is_zero()) {
                 tokio::select! {

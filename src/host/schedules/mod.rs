@@ -125,7 +125,7 @@ impl Schedules {
         let mut cursor = None;
         let mut claims = match self.coordinator.clone() {
             Some(coordinator) => {
-                Claims::Cluster(ClusterClaims::new(coordinator, &schedule.name, self.runs.shares_journals()))
+                Claims::Cluster(ClusterClaims::new(coordinator, &schedule.name, self.runs.is_in_cluster()))
             }
             None => Claims::Host(None),
         };
