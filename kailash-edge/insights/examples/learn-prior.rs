@@ -2,7 +2,7 @@
 //! `app,memory_mb,m0,m1,...`: uses per minute.
 //!
 //! ```text
-//! cargo run --release -p kailash-insights --example learn-prior -- tests/scoreboards/warming/trace_*.csv > learnt.rs
+//! cargo run --release -p kailash-insights --features learn-prior --example learn-prior -- tests/scoreboards/warming/trace_*.csv > learnt.rs
 //! ```
 
 use std::error::Error;
