@@ -36,19 +36,24 @@ fn sources(tree: &str) -> Vec<(String, String)> {
         .collect()
 }
 
-/// The names of all crates that `package` links without optional features, itself included.
-fn crates_of(package: &str) -> BTreeSet<String> {
+/// The versions of each crate that `package` links with only `features`, itself included.
+fn crates_of(package: &str, features: &str) -> BTreeMap<String, BTreeSet<String>> {
     let output = Command::new(env!("CARGO"))
-        .args(["tree", "--package", package, "--no-default-features"])
+        .args(["tree", "--package", package, "--no-default-features", "--features", features])
         .args(["--edges", "normal", "--prefix", "none", "--locked"])
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .output()
         .expect("cargo tree runs");
     let tree = String::from_utf8_lossy(&output.stdout);
-    let names: BTreeSet<_> =
-        tree.lines().filter_map(|line| line.split(' ').next()).map(str::to_owned).collect();
-    assert!(names.contains(package), "cargo tree failed: {}", String::from_utf8_lossy(&output.stderr));
-    names
+    let mut crates: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for line in tree.lines() {
+        let mut words = line.split(' ').map(str::to_owned);
+        if let Some(name) = words.next() {
+            crates.entry(name).or_default().extend(words.next());
+        }
+    }
+    assert!(crates.contains_key(package), "cargo tree failed: {}", String::from_utf8_lossy(&output.stderr));
+    crates
 }
 
 /// For each crate of the workspace, its dependencies outside tests.
@@ -87,9 +92,9 @@ fn arrows_point_only_where_the_law_allows() {
 
 #[test]
 fn the_core_knows_no_executor_and_no_network() {
-    let crates = crates_of("kailash-core");
+    let crates = crates_of("kailash-core", "default");
     for forbidden in NOT_IN_CORE {
-        assert!(!crates.contains(forbidden), "kailash-core pulls in {forbidden}");
+        assert!(!crates.contains_key(forbidden), "kailash-core pulls in {forbidden}");
     }
 }
 
@@ -126,15 +131,16 @@ fn both_halves_of_kailash_edge_log_under_its_name() {
 
 #[test]
 fn raft_builds_without_linfa_and_statistics_without_raft() {
-    let (cluster, insights) = (crates_of("kailash-cluster"), crates_of("kailash-insights"));
-    assert!(cluster.contains("openraft") && !cluster.contains("linfa"), "{cluster:?}");
-    assert!(insights.contains("linfa") && !insights.contains("openraft"), "{insights:?}");
-    assert!(!insights.contains("linfa-logistic"));
+    let (cluster, insights) = (crates_of("kailash-cluster", ""), crates_of("kailash-insights", ""));
+    assert!(cluster.contains_key("openraft") && !cluster.contains_key("linfa"), "{cluster:?}");
+    assert!(insights.contains_key("linfa") && !insights.contains_key("openraft"), "{insights:?}");
+    assert!(!insights.contains_key("linfa-logistic"));
 }
 
 /// A library user of core and the local runtime compiles few crates.
 #[test]
 fn core_and_the_local_runtime_lean_on_fewer_than_sixty_crates() {
-    let crates = crates_of("kailash-runtime");
-    assert!(crates.len() < 60, "{} crates: {crates:?}", crates.len());
+    let crates = crates_of("kailash-runtime", "");
+    let count: usize = crates.values().map(BTreeSet::len).sum();
+    assert!(crates.contains_key("kailash-core") && count < 60, "{count} crates: {crates:?}");
 }
