@@ -4,7 +4,7 @@ use std::{
     collections::BTreeSet,
     io::{BufRead, BufReader, Read, Write},
     net::TcpListener,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     sync::{
         Arc,
         mpsc::{Receiver, channel},
@@ -20,7 +20,7 @@ use tokio_rustls::rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
 
-use crate::support::{Folder, Said};
+use crate::support::{Folder, KillOnDrop, Said};
 
 /// What a server reports for a connection that brought no request.
 const REFUSED: &str = "refused";
@@ -85,17 +85,6 @@ fn command(folder: &Folder, trusted: &str, arguments: &[&str]) -> Command {
     command
 }
 
-/// A host that is killed when this is dropped.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // It may have ended.
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
-}
-
 /// Starts a host that sends an alert, metrics and spans to a server. Returns the paths that arrived, once all did or a
 /// connection was refused.
 async fn delivered(scheme: &'static str, trusted: &str, settings: &[&str]) -> Vec<String> {
@@ -107,7 +96,7 @@ async fn delivered(scheme: &'static str, trusted: &str, settings: &[&str]) -> Ve
         serve.args(["--set", setting]);
     }
     serve.env("OTEL_BSP_SCHEDULE_DELAY", "200").env("OTEL_METRIC_EXPORT_INTERVAL", "1000");
-    let mut host = Running(serve.stderr(Stdio::piped()).spawn().unwrap());
+    let mut host = KillOnDrop(serve.stderr(Stdio::piped()).spawn().unwrap());
     let mut lines = BufReader::new(host.0.stderr.take().unwrap()).lines();
     let url = lines.find_map(|line| Some(line.unwrap().strip_prefix("kailash serves ")?.to_owned()));
     let url = url.expect("the host starts");

@@ -1,18 +1,10 @@
 //! Files as devices have them: rotated, half-written, left behind by killed writers, and with names that are not UTF-8.
 
-use std::{
-    ffi::OsStr,
-    fs,
-    io::Write,
-    os::unix::ffi::OsStrExt,
-    path::Path,
-    process::Stdio,
-    time::{Duration, Instant},
-};
+use std::{ffi::OsStr, fs, io::Write, os::unix::ffi::OsStrExt, path::Path, process::Stdio};
 
 use serde_json::json;
 
-use crate::support::{Folder, Said};
+use crate::support::{Folder, KillOnDrop, Said, wait_until};
 
 const COPY: &str = r#"
 format: "1.0"
@@ -43,15 +35,6 @@ fn entries(folder: &Path) -> Vec<String> {
     names
 }
 
-fn until(condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !condition() {
-        assert!(Instant::now() < deadline, "the condition was not met in time");
-        #[expect(clippy::disallowed_methods, reason = "another process gives no event")]
-        std::thread::sleep(Duration::from_millis(10));
-    }
-}
-
 #[test]
 fn a_flow_that_failed_at_a_half_written_line_resumes_after_the_rotation() {
     let lines = |numbers: std::ops::Range<u32>| numbers.map(|n| format!("[{n}]\n")).collect::<String>();
@@ -77,15 +60,15 @@ fn the_temporary_file_of_a_writer_is_removed_once_that_is_killed() {
     let copy =
         || assert_eq!(folder.kailash(&["run", "copy.yaml", "--param", "read.file_path=in.jsonl"]).code, 0);
     let mut slow = folder.command(&["run", "copy.yaml", "--param", "read.file_path=/dev/stdin"]);
-    let mut slow = slow.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-    slow.stdin.as_mut().unwrap().write_all("[1234567890]\n".repeat(20_000).as_bytes()).unwrap();
+    let mut slow =
+        KillOnDrop(slow.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
+    slow.0.stdin.as_mut().unwrap().write_all("[1234567890]\n".repeat(20_000).as_bytes()).unwrap();
     let has_content =
         |file: &String| fs::metadata(folder.path("out").join(file)).is_ok_and(|file| file.len() > 0);
-    until(|| entries(&folder.path("out")).iter().any(has_content));
+    wait_until("the writer has written", || entries(&folder.path("out")).iter().any(has_content));
     copy();
     assert_eq!(entries(&folder.path("out")).len(), 2, "the writer is alive");
-    slow.kill().unwrap();
-    slow.wait().unwrap();
+    drop(slow);
     copy();
     assert_eq!(entries(&folder.path("out")), ["copy.jsonl"]);
 }

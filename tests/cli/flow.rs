@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::support::{Folder, KillOnDrop, signal, wait_until};
 
-/// A clock, what passes its ticks on, and what keeps them. It has no end, so a slow machine cannot miss the time to kill it.
+/// A clock, what passes its ticks on, and what logs them. It has no end, so a slow machine cannot miss the time to kill it.
 const TICKS: &str = r#"
 format: "1.0"
 name: ticks
@@ -43,15 +43,15 @@ fn process_of(flow: &Child, node: &str) -> Option<String> {
     children.split_whitespace().find(works_for).map(str::to_owned)
 }
 
-/// The ticks that were kept.
-fn kept(folder: &Folder) -> Vec<u64> {
+/// The ticks that were logged.
+fn logged_ticks(folder: &Folder) -> Vec<u64> {
     folder.logged("ticks").iter().map(|line| line["tick"].as_u64().unwrap()).collect()
 }
 
-/// Waits until more ticks were kept.
+/// Waits until more ticks were logged.
 fn more(folder: &Folder) {
-    let before = kept(folder).len();
-    wait_until("more ticks are kept", || kept(folder).len() > before + 50);
+    let before = logged_ticks(folder).len();
+    wait_until("more ticks are logged", || logged_ticks(folder).len() > before + 50);
 }
 
 /// Kills the process of `node` once ticks arrive.
@@ -65,19 +65,19 @@ fn kill_node(folder: &Folder, parent: &Child, node: &str) {
     assert!(Command::new("kill").args(["-9", &process.unwrap()]).status().unwrap().success());
 }
 
-/// Gives the clock of the document a last tick, a little after those that were kept, and returns it.
+/// Gives the clock of the document a last tick, a little after those that were logged, and returns it.
 fn limit_ticks(folder: &Folder) -> usize {
-    let count = kept(folder).len() + 50;
+    let count = logged_ticks(folder).len() + 50;
     let document =
         folder.read("ticks.yaml").replace("every: 0.005", &format!("every: 0.005, count: {count}"));
     folder.write("ticks.yaml", document);
     count
 }
 
-/// Checks that each tick was kept once. The clock may have been past `count` before it got that limit.
-fn all_are_kept(folder: &Folder, count: usize) {
-    let kept = kept(folder);
-    assert!(kept.len() >= count && kept.iter().copied().eq(1..=kept.len() as u64), "{count}: {kept:?}");
+/// Checks that each tick was logged once. The clock may have been past `count` before it got that limit.
+fn all_are_logged(folder: &Folder, count: usize) {
+    let ticks = logged_ticks(folder);
+    assert!(ticks.len() >= count && ticks.iter().copied().eq(1..=ticks.len() as u64), "{count}: {ticks:?}");
 }
 
 fn stop(mut flow: KillOnDrop) {
@@ -90,7 +90,7 @@ fn run_to_end(folder: &Folder) {
     let count = limit_ticks(folder);
     let said = folder.kailash(&RUN);
     assert_eq!(said.code, 0, "{said:?}");
-    all_are_kept(folder, count);
+    all_are_logged(folder, count);
 }
 
 #[test]
@@ -168,11 +168,11 @@ fn an_engine_starts_the_processes_of_nodes_again_that_die() {
         kill_node(&folder, &engine.child, node);
     }
     more(&folder);
-    assert!(!logs().contains("failed"), "no other node was begun anew: {}", logs());
+    assert!(!logs().contains("failed"), "no other node was restarted: {}", logs());
     let count = limit_ticks(&folder);
     assert_eq!(deploy().code, 0);
     wait_until("the flow has ended", || logs().contains("ended"));
-    all_are_kept(&folder, count);
+    all_are_logged(&folder, count);
 }
 
 /// Halves numbers until they are odd, and remembers how often the last one went round.
@@ -225,7 +225,7 @@ fn a_changed_document_changes_its_nodes_and_not_the_others() {
     }
     let count = limit_ticks(&folder);
     wait_until("the flow has ended", || logs().contains("ended"));
-    all_are_kept(&folder, count);
+    all_are_logged(&folder, count);
 }
 
 #[test]
@@ -264,7 +264,7 @@ fn share(redis: &str, how: &[&str]) {
     assert_eq!(deployed.code, 0, "{deployed:?}");
     // Both have to say so: the first engine only has `pass`.
     wait_until("both parts have ended", || flow("top").out.matches("ended since").count() == 2);
-    all_are_kept(&folder, count);
+    all_are_logged(&folder, count);
     assert_eq!(flow("remove").code, 0);
     drop((first, second));
 }

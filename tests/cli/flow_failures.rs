@@ -1,4 +1,4 @@
-//! Flows whose sinks fail or stand still: no item is lost and counted as a success, and no link overflows.
+//! Flows whose sinks fail or stall: no item is lost and counted as a success, and no link overflows.
 
 use std::{
     io::{BufRead, BufReader, Write},
@@ -86,7 +86,7 @@ fn a_failure_in_an_output_of_an_edge_node_that_no_link_carries_fails_the_item() 
 }
 
 #[test]
-fn durable_links_before_a_sink_that_stands_still_hold_no_more_than_their_capacity() {
+fn durable_links_before_a_stalled_sink_hold_no_more_than_their_capacity() {
     // A port whose connections are closed at once: the request is idempotent, and is retried for ever.
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());

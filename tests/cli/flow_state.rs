@@ -121,7 +121,11 @@ fn a_flow_that_is_killed_after_its_end_is_not_run_again() {
     assert_eq!(left, ["lock"]);
 
     assert_eq!(folder.kailash(&RUN).code, 0);
-    assert_eq!(folder.logged("progress").len(), 2, "after an exit with status 0 the flow begins anew");
+    assert_eq!(
+        folder.logged("progress").len(),
+        2,
+        "after an exit with status 0 the flow starts from the beginning"
+    );
 }
 
 #[test]

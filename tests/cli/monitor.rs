@@ -2,26 +2,15 @@
 
 use std::{
     io::{BufRead, BufReader},
-    process::{Child, Stdio},
+    process::Stdio,
 };
 
 use serde_json::Value;
 
 use crate::{
     serve::{Serving, folder},
-    support::Folder,
+    support::{Folder, KillOnDrop},
 };
-
-/// A process that is killed with this.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // It may have ended.
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
-}
 
 /// Whether a document tells how much of `resource` is in use.
 fn tells_of(told: &Value, resource: &str) -> bool {
@@ -48,7 +37,7 @@ fn this_machine_is_shown_once_where_nobody_could_watch_it() {
 fn as_json_it_is_told_again_and_again() {
     let folder = Folder::new();
     let mut command = folder.command(&["monitor", "--json", "--every", "0.5"]);
-    let mut watching = Running(command.stdout(Stdio::piped()).spawn().unwrap());
+    let mut watching = KillOnDrop(command.stdout(Stdio::piped()).spawn().unwrap());
     let lines = BufReader::new(watching.0.stdout.take().unwrap()).lines();
     let told: Vec<Value> = lines.take(3).map(|line| serde_json::from_str(&line.unwrap()).unwrap()).collect();
     assert_eq!(told.len(), 3);
@@ -63,7 +52,7 @@ fn another_machine_is_told_by_its_host() {
     let folder = folder();
     let Serving { child, url, .. } =
         Serving::with(&folder, &reqwest::Client::new(), &["--set", "monitor.every_s=1"]);
-    let host = Running(child);
+    let host = KillOnDrop(child);
     // How busy it is, is known after the second look.
     let told = loop {
         let said = folder.kailash(&["monitor", "--once", "--json", "--url", &url]);
@@ -75,7 +64,7 @@ fn another_machine_is_told_by_its_host() {
     };
     assert_eq!(told["edge_node"], "local");
     let mut command = folder.command(&["monitor", "--json", "--every", "0.5", "--url", &url]);
-    let mut watching = Running(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap());
+    let mut watching = KillOnDrop(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap());
     let mut lines = BufReader::new(watching.0.stdout.take().unwrap()).lines();
     lines.next().unwrap().unwrap();
     drop(host);

@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File},
-    process::{Child, Command},
+    process::Command,
     time::{Duration, Instant},
 };
 
@@ -10,7 +10,7 @@ use reqwest::{Client, Method};
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
-use crate::support::signal;
+use crate::support::{KillOnDrop, signal};
 
 /// The arguments of a host with its data in `data`.
 pub(crate) const SERVE: [&str; 5] = ["serve", "--data", "data", "--listen", "127.0.0.1:0"];
@@ -29,19 +29,19 @@ pub(crate) async fn eventually<T>(what: &str, mut check: impl AsyncFnMut() -> Op
 
 /// A process that is killed when it is dropped.
 pub(crate) struct Process {
-    child: Child,
+    child: KillOnDrop,
     log: NamedTempFile,
 }
 
 impl Process {
     pub(crate) fn start(command: &mut Command) -> Self {
         let log = NamedTempFile::new().unwrap();
-        Self { child: command.stderr(log.reopen().unwrap()).spawn().unwrap(), log }
+        Self { child: KillOnDrop(command.stderr(log.reopen().unwrap()).spawn().unwrap()), log }
     }
 
     /// [`Process::start`] with stderr in `file`.
     pub(crate) fn with_stderr(command: &mut Command, file: File) -> Self {
-        Self { child: command.stderr(file).spawn().unwrap(), log: NamedTempFile::new().unwrap() }
+        Self { child: KillOnDrop(command.stderr(file).spawn().unwrap()), log: NamedTempFile::new().unwrap() }
     }
 
     pub(crate) fn log(&self) -> String {
@@ -51,7 +51,7 @@ impl Process {
     /// The rest of the first line of the log that begins with `prefix`; none if the process ends without one.
     pub(crate) async fn line(&mut self, prefix: &str) -> Option<String> {
         eventually(prefix, async || {
-            let has_ended = self.child.try_wait().unwrap().is_some();
+            let has_ended = self.child.0.try_wait().unwrap().is_some();
             let log = self.log();
             let rest =
                 log.split_inclusive('\n').find_map(|line| line.strip_prefix(prefix)?.strip_suffix('\n'));
@@ -67,12 +67,12 @@ impl Process {
     }
 
     pub(crate) fn signal(&self, name: &str) {
-        signal(&self.child, name);
+        signal(&self.child.0, name);
     }
 
     /// The exit code; none if a signal killed it.
     pub(crate) async fn exit_code(&mut self) -> Option<i32> {
-        eventually("the exit", async || self.child.try_wait().unwrap()).await.code()
+        eventually("the exit", async || self.child.0.try_wait().unwrap()).await.code()
     }
 
     /// Stops it with SIGTERM, and returns its log.
@@ -80,13 +80,6 @@ impl Process {
         self.signal("-TERM");
         assert_eq!(self.exit_code().await, Some(0), "{}", self.log());
         self.log()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
     }
 }
 

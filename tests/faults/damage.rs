@@ -90,7 +90,7 @@ async fn a_turned_bit_is_refused_and_the_host_comes_back_as_another_member() {
     }
     for (name, part, place) in kinds {
         let leader = cluster.leader().await;
-        // Not edge-1, whoever leads: here it founds a cluster without waiting for the others.
+        // Never edge-1: in this harness it founds a cluster without waiting for the others.
         let at = if leader == 1 { 2 } else { 1 };
         let url = cluster.hosts[leader].url.clone();
         fill(&url, 0, 20, 1000).await;
