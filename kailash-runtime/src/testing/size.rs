@@ -19,10 +19,8 @@ fn chain(make: &Make, flavour: Flavour, length: usize) -> Lab {
 }
 
 pub(super) async fn a_chain_of_a_hundred_thousand_nodes_runs_and_is_dropped(make: Make) {
-    // Bodies that may travel to a worker cost far more. A recursion of 20,000 levels still overflows a stack of 2 MiB.
-    for (flavour, length) in
-        [(Flavour::Inline, 100_000), (Flavour::Compute, 20_000), (Flavour::Future, 20_000)]
-    {
+    let length = 100_000;
+    for flavour in [Flavour::Inline, Flavour::Compute, Flavour::Future] {
         let lab = chain(&make, flavour, length);
         let results = lab.ok().await;
         assert_eq!(

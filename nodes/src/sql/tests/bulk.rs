@@ -96,13 +96,12 @@ async fn more_values_than_a_statement_takes_are_no_problem() {
     for bench in both().await {
         bench.all(["CREATE TABLE t (id INTEGER PRIMARY KEY, a INTEGER, b INTEGER)"]).await;
         let node = bench.bulk(value!({"table": "t", "key_columns": ["id"], "batch_size": 50_000}));
-        // 66,000 values: PostgreSQL takes 65,535 parameters, SQLite fewer.
-        let rows: Vec<Value> = (0..22_000).map(|id| value!({"id": id, "a": 1, "b": 2})).collect();
+        let rows: Vec<Value> = (0..40_000).map(|id| value!({"id": id, "a": 1, "b": 2})).collect();
         let outputs = node.run(value!({"rows": (Value::list(rows))})).await.unwrap();
-        assert_eq!(Value::from(outputs), value!({"rows_written": 22_000, "batches": 1}));
+        assert_eq!(Value::from(outputs), value!({"rows_written": 40_000, "batches": 1}));
         assert_eq!(
             bench.rows("SELECT count(*), sum(b) FROM t", Value::Null).await,
-            value!([[22_000, 44_000]])
+            value!([[40_000, 80_000]])
         );
     }
 }

@@ -97,7 +97,6 @@ fn peak() -> u64 {
 async fn a_stream_may_be_larger_than_its_largest_row() {
     let bench = Bench::sqlite();
     let node = bench.node(value!({"max_bytes": 1000}));
-    let streamed =
-        node.stream(value!({"query": (format!("{NUMBERS} LIMIT 3000"))}), Vec::new()).await.unwrap();
-    assert_eq!(streamed.items[0].len(), 3000, "the limit is that of a row");
+    let streamed = node.stream(value!({"query": NUMBERS}), Vec::new()).await.unwrap();
+    assert_eq!(streamed.items[0].len(), 300_000, "the limit is that of a row");
 }
