@@ -1,9 +1,6 @@
 //! What nodes share whose input `operation` says what they do.
 
-use kailash_core::{
-    Error, Result, Text, Value,
-    node::{Inputs, Setup},
-};
+use kailash_core::{Error, Result, Value, node::Setup};
 
 /// Checks the operation that the config names, if it names one.
 pub(crate) fn check_configured<T>(setup: &Setup<'_>, parse: impl FnOnce(&str) -> Result<T>) -> Result<()> {
@@ -29,7 +26,8 @@ pub(crate) fn needs(code: &'static str, operation: &str, input: &str) -> Error {
 }
 
 /// The text of an input that may be absent.
-pub(crate) fn text(inputs: &mut Inputs, index: usize) -> Option<Text> {
+#[cfg(feature = "edge")]
+pub(crate) fn text(inputs: &mut kailash_core::node::Inputs, index: usize) -> Option<kailash_core::Text> {
     match inputs.take(index) {
         Some(Value::Str(text)) => Some(text),
         _ => None,

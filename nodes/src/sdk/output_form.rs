@@ -16,6 +16,7 @@ pub enum OutputForm {
 
 impl OutputForm {
     /// Whether it is that of the SDK.
+    #[cfg(any(feature = "edge", feature = "http", feature = "sql"))]
     pub(crate) fn is_sdk(self) -> bool {
         self == Self::Sdk
     }
