@@ -178,6 +178,7 @@ impl Coordinator {
     /// The group's task has panicked.
     pub async fn stop(&self) -> Result<()> {
         self.0.log.close();
+        self.0.machine.close();
         self.0.raft.shutdown().await.map_err(|error| Error::internal(format!("the Raft group: {error}")))
     }
 

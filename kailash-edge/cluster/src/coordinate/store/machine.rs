@@ -5,6 +5,7 @@ mod builder;
 use std::{
     io,
     sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
+    time::Duration,
 };
 
 use futures_util::{Stream, StreamExt};
@@ -13,10 +14,11 @@ use openraft::{
     EntryPayload,
     storage::{EntryResponder, RaftStateMachine},
 };
+use tokio_util::sync::CancellationToken;
 
-use self::builder::{Builder, retry_while_full};
+use self::builder::Builder;
 use super::{
-    History, SnapshotFile, Touched,
+    History, SnapshotFile, Touched, blocking,
     incoming::IncomingSnapshot,
     io as io_error,
     kept::Kept,
@@ -30,6 +32,8 @@ use crate::coordinate::{
 
 /// How many keys are read at once to hash them.
 const DIGESTED: usize = 1024;
+/// The delay before a snapshot is retried on a full disk.
+const DISK_FULL_RETRY: Duration = Duration::from_secs(1);
 
 /// The state of a member. Clones are the same state.
 #[derive(Clone)]
@@ -47,6 +51,8 @@ struct Inner {
     progress: watch::Sender<u64>,
     /// Held from choosing the name of a snapshot until its file exists.
     naming: Mutex<()>,
+    /// Cancelled when the member stops.
+    closed: CancellationToken,
 }
 
 struct State {
@@ -68,8 +74,30 @@ impl MachineStore {
         let next = state.next();
         let (history, progress) = (Mutex::new(History::beginning_at(next)), watch::Sender::new(next));
         let (times, touched) = (Mutex::default(), Mutex::new(Touched::all()));
-        let (state, naming) = (RwLock::new(state), Mutex::default());
-        Ok(Self(Arc::new(Inner { disk, state, history, times, touched, progress, naming })))
+        let (state, naming, closed) = (RwLock::new(state), Mutex::default(), CancellationToken::new());
+        Ok(Self(Arc::new(Inner { disk, state, history, times, touched, progress, naming, closed })))
+    }
+
+    /// Fails the snapshots that wait for disk space, so that the member can stop.
+    pub(in crate::coordinate) fn close(&self) {
+        self.0.closed.cancel();
+    }
+
+    /// Retries `write` while the disk is full, until the store is closed. Meanwhile the log continues, or waits too.
+    async fn retry_while_full<T: Send + 'static>(
+        &self,
+        write: impl FnOnce() -> Result<T> + Clone + Send + 'static,
+    ) -> io::Result<T> {
+        loop {
+            let error = match blocking(write.clone()).await {
+                Err(error) if error.code() == "log.full" => error,
+                written => return written.map_err(io_error),
+            };
+            tracing::warn!(target: "kailash_edge::coordinate::store::machine", %error, "cannot write a snapshot of the replicated state: the disk is full");
+            if self.0.closed.run_until_cancelled(tokio::time::sleep(DISK_FULL_RETRY)).await.is_none() {
+                return Err(io_error(error));
+            }
+        }
     }
 
     /// Looks at the state as it is on this member.
@@ -297,7 +325,7 @@ impl RaftStateMachine<Types> for MachineStore {
 
     async fn install_snapshot(&mut self, _: &SnapshotMeta, snapshot: SnapshotFile) -> io::Result<()> {
         let store = self.clone();
-        retry_while_full(move || store.install(&snapshot)).await
+        self.retry_while_full(move || store.install(&snapshot)).await
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {

@@ -1,6 +1,6 @@
 //! Writes a snapshot of the state without blocking further changes.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, sync::Arc};
 
 use kailash_core::{Error, Result};
 use openraft::RaftSnapshotBuilder;
@@ -10,15 +10,12 @@ use crate::{
     coordinate::{
         raft::{Snapshot, Types},
         store::{
-            SnapshotFile, blocking, io as io_error,
+            SnapshotFile, io as io_error,
             snapshot::{self, About},
         },
     },
     table::{Changes, Table, TableWriter, merge},
 };
-
-/// The delay before a snapshot is retried on a full disk.
-const DISK_FULL_RETRY: Duration = Duration::from_secs(1);
 
 /// The frozen state from which a snapshot is written.
 #[derive(Clone)]
@@ -75,22 +72,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let builder = self.clone();
-        let snapshot = retry_while_full(move || builder.build()).await?;
+        let snapshot = self.store.retry_while_full(move || builder.build()).await?;
         Ok(Snapshot { meta: snapshot.meta().map_err(io_error)?, snapshot })
-    }
-}
-
-/// Retries `write` while the disk is full. Meanwhile the log continues, or waits for disk space too.
-pub(super) async fn retry_while_full<T: Send + 'static>(
-    write: impl FnOnce() -> Result<T> + Clone + Send + 'static,
-) -> io::Result<T> {
-    loop {
-        match blocking(write.clone()).await {
-            Err(error) if error.code() == "log.full" => {
-                tracing::warn!(target: "kailash_edge::coordinate::store::machine", %error, "cannot write a snapshot of the replicated state: the disk is full");
-            }
-            written => return written.map_err(io_error),
-        }
-        tokio::time::sleep(DISK_FULL_RETRY).await;
     }
 }

@@ -57,6 +57,19 @@ async fn a_snapshot_holds_the_state_of_its_moment_and_survives() {
     assert_eq!(found.get_current_snapshot().await.unwrap().unwrap().meta, snapshot.meta);
 }
 
+#[tokio::test]
+async fn closing_the_store_fails_a_snapshot_that_waits_for_disk_space() {
+    let disk = SimulatedDisk::default();
+    let mut store = open(&disk);
+    put(&mut store, 0, "key", value!(1)).await;
+    let mut builder = store.get_snapshot_builder().await;
+    disk.set_capacity(Some(0));
+    let build = tokio::spawn(async move { builder.build_snapshot().await.map(drop) });
+    store.close();
+    let result = tokio::time::timeout(std::time::Duration::from_secs(30), build).await;
+    assert!(result.expect("the snapshot still waits").unwrap().is_err());
+}
+
 /// The file of a new snapshot of `source`.
 async fn snapshot_bytes(source: &mut MachineStore) -> Vec<u8> {
     let file = source.get_snapshot_builder().await.build_snapshot().await.unwrap().snapshot;
