@@ -169,6 +169,11 @@ impl EntryView {
     pub(super) fn find(&self, key: &str) -> Option<&Value> {
         if key == self.name { Some(&self.value) } else { self.value.get(key) }
     }
+
+    /// As [`Self::find`], but does not convert the whole column of a shared row.
+    pub(super) fn get_cloned(&self, key: &str) -> Option<Value> {
+        if key == self.name { Some(self.value.clone()) } else { self.value.as_map()?.get_cloned(key) }
+    }
 }
 
 impl Object for EntryView {

@@ -133,7 +133,8 @@ impl Expr {
     /// `expression.eval`, for an unknown name or operands that do not fit.
     pub fn eval(&self, variables: impl Into<Arc<Map>>) -> Result<Value> {
         let variables = variables.into();
-        if let Some(found) = self.path.as_ref().and_then(|path| path::find(|name| variables.get(name), path))
+        if let Some(found) =
+            self.path.as_ref().and_then(|path| path::find(|name| variables.get_cloned(name), path))
         {
             return self.checked(found);
         }
@@ -147,7 +148,9 @@ impl Expr {
     /// As [`Expr::eval`].
     pub fn eval_item(&self, name: &'static str, item: &Value) -> Result<Value> {
         let view = EntryView { name, value: item.clone() };
-        if let Some(found) = self.path.as_ref().and_then(|path| path::find(|name| view.find(name), path)) {
+        if let Some(found) =
+            self.path.as_ref().and_then(|path| path::find(|name| view.get_cloned(name), path))
+        {
             return self.checked(found);
         }
         let view = Arc::new(view);

@@ -19,9 +19,9 @@ fn is_name(name: &str) -> bool {
 }
 
 /// What is found under `path`, going from map to map. None says nothing: the engine knows more ways.
-pub(super) fn find<'v>(lookup: impl Fn(&str) -> Option<&'v Value>, path: &[Text]) -> Option<Value> {
+pub(super) fn find(lookup: impl Fn(&str) -> Option<Value>, path: &[Text]) -> Option<Value> {
     let (first, rest) = path.split_first()?;
-    rest.iter().try_fold(lookup(first)?, |value, name| value.get(name)).cloned()
+    rest.iter().try_fold(lookup(first)?, |value, name| value.as_map()?.get_cloned(name))
 }
 
 #[cfg(test)]
