@@ -72,7 +72,9 @@ async fn a_host_that_left_a_workflow_out_leaves_its_times_to_the_others() {
         r#"schedules.broken={workflow = "broken", cron = "* * * * * *"}"#.to_owned(),
     ];
     let mut member = Member::start(&data, "edge-1", &settings).await;
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
     while begins(&member).await.len() < 2 {
+        assert!(std::time::Instant::now() < deadline, "the valid schedule starts no runs");
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
     for (schedule, status) in [("tick", 200), ("broken", 404)] {
