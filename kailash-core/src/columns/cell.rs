@@ -1,16 +1,16 @@
-//! One value of a column, borrowed.
+//! A borrowed value of a column.
 
 use serde::{Serialize, Serializer};
 
 use crate::{Result, Value};
 
-/// A value that is read where it is stored.
+/// A value that is read in place, without a copy.
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Cell<'a> {
     /// Null.
     Null,
-    /// A truth value.
+    /// A boolean.
     Bool(bool),
     /// An integer that fits `i64`.
     Int(i64),
@@ -37,7 +37,7 @@ impl<'a> From<&'a Value> for Cell<'a> {
 }
 
 impl Cell<'_> {
-    /// The cell as a value; text is copied.
+    /// Converts the cell to a value, copying text.
     #[inline]
     #[must_use]
     pub fn to_value(self) -> Value {
@@ -65,7 +65,7 @@ impl Cell<'_> {
         }
     }
 
-    /// Appends the text of [`Value::to_json`] to `out`. Numbers and most texts need no allocation.
+    /// Appends the output of [`Value::to_json`] to `out`. Numbers and most strings need no allocation.
     ///
     /// # Errors
     /// As [`Value::to_json`].

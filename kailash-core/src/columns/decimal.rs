@@ -1,28 +1,29 @@
-//! The spelling that nearly all numbers in files have, read in one pass.
+//! A single-pass parser for plain decimal notation, which nearly all numbers in files use.
 
 use super::Cell;
 
-/// The most digits before the decimal sign: any such integer fits `i64`.
+/// The maximum number of digits before the decimal separator: any such integer fits `i64`.
 const MAX_DIGITS: usize = 18;
 /// Doubles hold these powers, and integers up to 2^53, exactly. One division then rounds correctly (W. D. Clinger,
 /// "How to read floating point numbers accurately", 1990).
 const POWERS_OF_TEN: [f64; MAX_DIGITS] =
     [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17];
 
-/// A number of an optional minus, digits, and optionally a point or comma with more digits.
+/// A decimal number: an optional minus, digits, and optionally a point or comma followed by more digits.
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Decimal {
-    /// An integer without a decimal sign, else the nearest double.
+    /// An integer if there is no decimal separator, otherwise the nearest double.
     pub number: Cell<'static>,
-    /// The decimal sign, if there is one.
+    /// The decimal separator, if there is one.
     pub point: Option<u8>,
-    /// The number of digits before it.
+    /// The number of digits before the separator.
     pub whole_digits: u8,
 }
 
 impl Decimal {
-    /// The number that `text` is. `None` for other spellings and for very long numbers, which may still be numbers.
+    /// Parses `text`. Returns `None` for other notations and for very long numbers, both of which may still be valid
+    /// numbers.
     #[inline]
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
@@ -30,7 +31,7 @@ impl Decimal {
             [b'-', rest @ ..] => (true, rest),
             all => (false, all),
         };
-        let (whole, count) = digits(0, unsigned);
+        let (whole, count) = append_digits(0, unsigned);
         if !(1..=MAX_DIGITS).contains(&count) {
             return None;
         }
@@ -39,13 +40,13 @@ impl Decimal {
             let number = Cell::Int(if is_negative { -whole.cast_signed() } else { whole.cast_signed() });
             return Some(Self { number, point: None, whole_digits });
         };
-        let (all, decimals) = digits(whole, fraction);
+        let (mantissa, decimals) = append_digits(whole, fraction);
         if !matches!(point, b'.' | b',') || decimals == 0 || decimals < fraction.len() {
             return None;
         }
-        let number = if count + decimals <= MAX_DIGITS && all <= 1 << 53 {
-            let size = all.cast_signed() as f64 / POWERS_OF_TEN[decimals];
-            if is_negative { -size } else { size }
+        let number = if count + decimals <= MAX_DIGITS && mantissa <= 1 << 53 {
+            let magnitude = mantissa.cast_signed() as f64 / POWERS_OF_TEN[decimals];
+            if is_negative { -magnitude } else { magnitude }
         } else {
             text.parse().ok()?
         };
@@ -53,9 +54,9 @@ impl Decimal {
     }
 }
 
-/// `number` with the leading digits of `text` appended, and their count. Too many digits wrap around.
+/// Appends the leading digits of `text` to `number`, and returns the result and the digit count. Wraps on overflow.
 #[inline]
-fn digits(mut number: u64, text: &[u8]) -> (u64, usize) {
+fn append_digits(mut number: u64, text: &[u8]) -> (u64, usize) {
     let mut count = 0;
     while let Some(digit @ b'0'..=b'9') = text.get(count) {
         number = number.wrapping_mul(10).wrapping_add(u64::from(digit - b'0'));

@@ -1,21 +1,22 @@
-//! The distinct keys of a batch, so that grouping looks each of them up once.
+//! Numbers the distinct keys of a batch, so that grouping looks up each key once.
 
 use std::hash::{BuildHasher, RandomState};
 
 use super::{Cell, Column};
 
-const EMPTY: u32 = u32::MAX;
+const EMPTY_SLOT: u32 = u32::MAX;
 
-/// For each of `rows`, the number of its cells in `keys`, counted from 0 in the order of their first occurrence.
+/// Returns a key number for each of `rows`, based on its cells in `keys`. Numbers start at 0, in order of first
+/// occurrence.
 ///
-/// Rows with one number have identical keys. Rows with different numbers may still have equal keys: `1` and `1.0` get two
-/// numbers, and each list or map gets its own.
+/// Rows with the same number have identical keys. Rows with different numbers may still have equal keys: `1` and `1.0`
+/// get different numbers, and so does every list or map.
 ///
 /// # Panics
 /// If a column lacks one of the rows.
 #[must_use]
 pub fn key_numbers(keys: &[&Column], rows: &[u32]) -> Vec<u32> {
-    // A random seed, so that no file can be made to collide.
+    // A random seed prevents crafted input from causing hash collisions.
     let seed = RandomState::new().hash_one(0_u8);
     let mut hashes = vec![seed; rows.len()];
     for column in keys {
@@ -30,20 +31,22 @@ pub fn key_numbers(keys: &[&Column], rows: &[u32]) -> Vec<u32> {
             };
         }
     }
-    // Open addressing, at most half full. A slot holds a number, and `firsts` the hash and first row of each.
+    // Open addressing, at most half full. A slot holds a key number; `firsts` holds the hash and first row of each key.
     let mask = (2 * rows.len()).next_power_of_two() - 1;
-    let (mut slots, mut firsts) = (vec![EMPTY; mask + 1], Vec::<(u64, u32)>::new());
+    let (mut slots, mut firsts) = (vec![EMPTY_SLOT; mask + 1], Vec::<(u64, u32)>::new());
     let number = |(&hash, &row): (&u64, &u32)| {
-        let mut at = hash as usize & mask;
-        while let Some(&(known, first)) = firsts.get(slots[at] as usize) {
-            if known == hash && keys.iter().all(|column| is_identical(column.cell(row), column.cell(first))) {
-                return slots[at];
+        let mut slot = hash as usize & mask;
+        while let Some(&(first_hash, first_row)) = firsts.get(slots[slot] as usize) {
+            if first_hash == hash
+                && keys.iter().all(|column| is_identical(column.cell(row), column.cell(first_row)))
+            {
+                return slots[slot];
             }
-            at = (at + 1) & mask;
+            slot = (slot + 1) & mask;
         }
-        slots[at] = firsts.len() as u32;
+        slots[slot] = firsts.len() as u32;
         firsts.push((hash, row));
-        slots[at]
+        slots[slot]
     };
     hashes.iter().zip(rows).map(number).collect()
 }

@@ -1,12 +1,12 @@
-//! Batches of typed columns: a second form of the rows that stream connections carry.
+//! Batches of typed columns: the columnar representation of the rows that stream connections carry.
 //!
 //! ```text
 //! Columns ── "city"  ─> Text:    one buffer and an offset for each row
 //!         ├─ "price" ─> Scalars: a tag and eight bytes for each row
 //!         └─ "tags"  ─> Values:  anything else
 //! ```
-//! A batch means exactly its rows, each a map with the same keys. It is never a variant of [`Value`]. Code that does not
-//! know columns gets [items](Columns::items); a list holds [maps that read from the batch](Columns::shared_rows).
+//! A batch is equivalent to its rows, each a map with the same keys. It is never a variant of [`Value`]. Code without
+//! column support receives [items](Columns::items); a list holds [maps that read from the batch](Columns::shared_rows).
 
 mod cell;
 mod column;
@@ -27,29 +27,30 @@ pub use self::{
 };
 use crate::{Error, Map, Result, Size, Text, Value, node::Item};
 
-/// The most items in one batch that is converted from columns.
+/// The maximum number of items in a batch that is converted from columns.
 const ITEMS_PER_BATCH: usize = 1024;
 
 /// Rows with the same keys, stored by column. Cloning shares them.
 ///
-/// Methods that take the number of a row panic if there is no such row.
+/// Methods that take a row index panic if it is out of bounds.
 #[derive(Clone)]
-pub struct Columns(Arc<Inner>);
+pub struct Columns(Arc<ColumnsInner>);
 
-struct Inner {
-    /// A row of nulls: it finds columns by name, and rows start as its copy.
+struct ColumnsInner {
+    /// A row of nulls. It maps names to column positions and is the template for new rows.
     names: Map,
     columns: Vec<Arc<Column>>,
     len: u32,
-    /// The [`Size`] of `names`, which is that of a row without long texts; `None` if a column may hold lists or maps.
+    /// The [`Size`] of `names`, which equals that of a row without long strings; `None` if a column may hold lists or
+    /// maps.
     flat_row_bytes: Option<u64>,
 }
 
 impl Columns {
-    /// A batch of named columns. Of two columns with one name the second replaces the first, as in a map.
+    /// Creates a batch of named columns. If two columns have the same name, the second replaces the first, as in a map.
     ///
     /// # Errors
-    /// Kind `Invalid`, code `columns.length`, without a column, or if the columns differ in length.
+    /// Kind `Invalid`, code `columns.length`, if there is no column or the columns differ in length.
     pub fn new(named: Vec<(Text, Arc<Column>)>) -> Result<Self> {
         let len = named.first().map(|(_, column)| column.len());
         let len = len.filter(|len| named.iter().all(|(_, column)| column.len() == *len));
@@ -69,13 +70,13 @@ impl Columns {
                 }
             }
         }
-        Ok(Self::of(names, columns, len))
+        Ok(Self::from_parts(names, columns, len))
     }
 
-    fn of(names: Map, columns: Vec<Arc<Column>>, len: u32) -> Self {
+    fn from_parts(names: Map, columns: Vec<Arc<Column>>, len: u32) -> Self {
         let is_flat = columns.iter().all(|column| column.is_flat());
         let flat_row_bytes = is_flat.then(|| Size::of_nulls(&names));
-        Self(Arc::new(Inner { names, columns, len, flat_row_bytes }))
+        Self(Arc::new(ColumnsInner { names, columns, len, flat_row_bytes }))
     }
 
     /// The number of rows.
@@ -84,13 +85,13 @@ impl Columns {
         self.0.len as usize
     }
 
-    /// Whether there is no row.
+    /// Whether the batch has no rows.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.len == 0
     }
 
-    /// The numbers of all rows.
+    /// The indices of all rows.
     #[must_use]
     pub fn all_rows(&self) -> Vec<u32> {
         (0..self.0.len).collect()
@@ -107,7 +108,7 @@ impl Columns {
         self.0.columns.get(self.0.names.position(name)?)
     }
 
-    /// The batch with `column` in place of the one called `name`, or as the last column.
+    /// Returns a batch in which `column` replaces the column called `name`, or is appended if there is none.
     ///
     /// # Errors
     /// As [`Columns::new`].
@@ -116,29 +117,29 @@ impl Columns {
         Self::new(others.chain([(name, Arc::new(column))]).collect())
     }
 
-    /// A batch of the given rows, in the given order.
+    /// Returns a batch that contains `rows`, in that order.
     #[must_use]
     pub fn take(&self, rows: &[u32]) -> Self {
         if rows.iter().copied().eq(0..self.0.len) {
             return self.clone();
         }
         let columns = self.0.columns.iter().map(|column| Arc::new(column.take(rows))).collect();
-        Self::of(self.0.names.clone(), columns, u32::try_from(rows.len()).unwrap_or(u32::MAX))
+        Self::from_parts(self.0.names.clone(), columns, u32::try_from(rows.len()).unwrap_or(u32::MAX))
     }
 
-    /// A copy of a row, which does not keep the batch in memory.
+    /// Returns a copy of a row, which does not keep the batch alive.
     #[must_use]
     pub fn row(&self, row: u32) -> Map {
         self.0.names.with_values(self.0.columns.iter().map(|column| column.cell(row).to_value()))
     }
 
-    /// Adds all rows to `list`, as maps that read from the batch until they are changed. They need little memory of their
-    /// own, but any one of them keeps the whole batch in memory.
+    /// Appends all rows to `list`, as maps that read from the batch until they are modified. Each map needs little
+    /// memory, but keeps the whole batch alive.
     pub fn shared_rows(&self, list: &mut Vec<Value>) {
-        list.extend((0..self.0.len).map(|row| Value::from(Map::of_row(self.clone(), row))));
+        list.extend((0..self.0.len).map(|row| Value::from(Map::from_row(self.clone(), row))));
     }
 
-    /// Copies of all rows as items, in batches of at most 1,024.
+    /// Returns copies of all rows as items, in batches of at most 1,024.
     pub fn items(&self) -> impl Iterator<Item = Vec<Item>> {
         (0..self.0.len).step_by(ITEMS_PER_BATCH).map(|first| self.items_from(first))
     }

@@ -1,24 +1,24 @@
-//! Finds the batches whose rows a list holds, so that nodes work on lists as they do on streams.
+//! Splits a list into ranges of rows from the same batch, so that nodes process lists by column as they do streams.
 
 use super::Columns;
 use crate::Value;
 
-/// Fewer neighbouring rows of a batch are not worth looking up its columns.
+/// The minimum number of adjacent rows of a batch that justifies looking up its columns.
 const MIN_ROWS: usize = 8;
-/// The most items of a segment without a batch.
+/// The maximum number of items in a segment without a batch.
 const MAX_ITEMS: usize = 1024;
 
-/// Neighbouring items of a list.
+/// Adjacent items of a list.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Segment<'a> {
     /// The items.
     pub items: &'a [Value],
-    /// If all are [shared rows](Columns::shared_rows) of one batch: the batch, and the row of each item.
+    /// The batch and the row of each item, if all items are [shared rows](Columns::shared_rows) of one batch.
     pub batch: Option<(&'a Columns, Vec<u32>)>,
 }
 
-/// Cuts `list` into segments, in order.
+/// Splits `list` into segments, in order.
 pub fn segments(mut list: &[Value]) -> impl Iterator<Item = Segment<'_>> {
     std::iter::from_fn(move || {
         let segment = first_segment(list)?;
@@ -34,15 +34,15 @@ fn first_segment(list: &[Value]) -> Option<Segment<'_>> {
             return Some(Segment { items: &list[..rows.len()], batch: Some((columns, rows)) });
         }
     }
-    let starts_batch = |at: &usize| {
-        shared_row(&list[*at])
-            .is_some_and(|(columns, _)| rows_of(columns, &list[*at..]).nth(MIN_ROWS - 1).is_some())
+    let starts_batch = |index: &usize| {
+        shared_row(&list[*index])
+            .is_some_and(|(columns, _)| rows_of(columns, &list[*index..]).nth(MIN_ROWS - 1).is_some())
     };
-    let most = list.len().min(MAX_ITEMS);
-    Some(Segment { items: &list[..(1..most).find(starts_batch).unwrap_or(most)], batch: None })
+    let max_len = list.len().min(MAX_ITEMS);
+    Some(Segment { items: &list[..(1..max_len).find(starts_batch).unwrap_or(max_len)], batch: None })
 }
 
-/// The rows of the items that `list` starts with, as long as they belong to `columns`.
+/// Returns the row indices of the leading items of `list` that belong to `columns`.
 fn rows_of(columns: &Columns, list: &[Value]) -> impl Iterator<Item = u32> {
     let address = columns.address();
     list.iter().map_while(move |item| {

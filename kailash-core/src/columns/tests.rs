@@ -1,4 +1,4 @@
-//! A batch means its rows, in whichever form they are read.
+//! Tests that a batch is equivalent to its rows in every representation.
 
 use proptest::prelude::*;
 
@@ -26,11 +26,12 @@ fn any_column(rows: usize) -> impl Strategy<Value = Vec<Value>> {
     ]
 }
 
-/// A batch of up to 20 columns, and its rows made without it.
+/// A batch of up to 20 columns, and the same rows built independently.
 fn any_batch() -> impl Strategy<Value = (Columns, Vec<Value>)> {
     let table = (1_usize..12).prop_flat_map(|rows| prop::collection::vec(any_column(rows), 1..20));
     table.prop_map(|table| {
-        let named = || table.iter().enumerate().map(|(at, values)| (Text::from(format!("c{at}")), values));
+        let named =
+            || table.iter().enumerate().map(|(index, values)| (Text::from(format!("c{index}")), values));
         let row =
             |row: usize| named().map(|(name, values)| (name, values[row].clone())).collect::<Map>().into();
         let columns = named().map(|(name, values)| (name, Arc::new(Column::from_values(values))));
@@ -51,7 +52,7 @@ fn numbers(count: i64) -> Columns {
 
 proptest! {
     #[test]
-    fn shared_and_copied_rows_are_the_rows_of_the_batch((columns, rows) in any_batch()) {
+    fn shared_and_copied_rows_equal_the_rows_of_the_batch((columns, rows) in any_batch()) {
         let rows = Value::list(rows);
         for list in [shared(&columns), Item::values(columns.items().flatten().collect())].map(Value::list) {
             prop_assert_eq!(Size::of(&list, u64::MAX), Size::of(&rows, u64::MAX));
@@ -62,7 +63,7 @@ proptest! {
     }
 
     #[test]
-    fn changing_a_shared_row_leaves_the_batch_as_it_is((columns, rows) in any_batch()) {
+    fn changing_a_shared_row_does_not_modify_the_batch((columns, rows) in any_batch()) {
         let change = |row: &Value| {
             let mut row = row.clone().into_map().unwrap();
             (row.insert("c1", 7), row.remove("c0"), row.into_iter().collect::<Vec<_>>())
@@ -73,7 +74,7 @@ proptest! {
     }
 
     #[test]
-    fn take_gives_the_chosen_rows((columns, rows) in any_batch(), picks in prop::collection::vec(0_u32..99, 0..20)) {
+    fn take_returns_the_selected_rows((columns, rows) in any_batch(), picks in prop::collection::vec(0_u32..99, 0..20)) {
         let picks: Vec<u32> = picks.iter().map(|pick| pick % rows.len() as u32).collect();
         let expected: Vec<Value> = picks.iter().map(|row| rows[*row as usize].clone()).collect();
         prop_assert_eq!(shared(&columns.take(&picks)), expected);
@@ -86,39 +87,39 @@ proptest! {
         for (row, number) in (0..).zip(key_numbers(&keys, &columns.all_rows())) {
             let cells: Vec<Cell<'_>> = keys.iter().map(|column| column.cell(row)).collect();
             let is_flat = !cells.iter().any(|cell| matches!(cell, Cell::Other(_)));
-            let known = seen.iter().position(|known| is_flat && *known == cells);
-            prop_assert_eq!(number as usize, known.unwrap_or(seen.len()));
-            seen.extend(known.is_none().then_some(cells));
+            let position = seen.iter().position(|key| is_flat && *key == cells);
+            prop_assert_eq!(number as usize, position.unwrap_or(seen.len()));
+            seen.extend(position.is_none().then_some(cells));
         }
     }
 
     #[test]
-    fn a_cell_has_the_json_of_its_value(value in prop_oneof![any_value(), any::<f64>().prop_map(Value::from)]) {
+    fn cell_json_matches_value_json(value in prop_oneof![any_value(), any::<f64>().prop_map(Value::from)]) {
         let mut json = String::new();
         Cell::from(&value).push_json(&mut json).unwrap();
         prop_assert_eq!(json, value.to_json().unwrap());
     }
 
     #[test]
-    fn a_decimal_is_what_the_standard_library_reads(text in "-?[0-9]{1,18}(\\.[0-9]{1,6}|\\.[0-9]{1,22})?") {
+    fn decimal_parse_matches_the_standard_library(text in "-?[0-9]{1,18}(\\.[0-9]{1,6}|\\.[0-9]{1,22})?") {
         let expected = text.parse().map_or_else(|_| Cell::Float(text.parse().unwrap()), Cell::Int);
         prop_assert_eq!(format!("{:?}", Decimal::parse(&text).unwrap().number), format!("{expected:?}"));
     }
 }
 
 #[test]
-fn other_spellings_are_no_decimals() {
+fn decimal_parse_rejects_other_notations() {
     for text in ["", "-", "+1", " 1", "1 ", ".5", "5.", "1e3", "1.2.3", "1-2", "9223372036854775808"] {
         assert_eq!(Decimal::parse(text), None, "{text}");
     }
 }
 
 #[test]
-fn a_list_is_cut_where_its_batches_start_and_end() {
+fn segments_split_a_list_at_batch_boundaries() {
     let (first, second) = (shared(&numbers(20)), shared(&numbers(10)));
     let list = [&[value!(1)], &first[5..], &second[..2], &first[..1], &second[..]].concat();
-    let found = segments(&list).map(|part| (part.items.len(), part.batch.map(|(_, rows)| rows[0])));
-    assert_eq!(found.collect::<Vec<_>>(), [(1, None), (15, Some(5)), (3, None), (10, Some(0))]);
+    let actual = segments(&list).map(|part| (part.items.len(), part.batch.map(|(_, rows)| rows[0])));
+    assert_eq!(actual.collect::<Vec<_>>(), [(1, None), (15, Some(5)), (3, None), (10, Some(0))]);
 }
 
 #[test]
@@ -130,7 +131,7 @@ fn one_shared_row_counts_as_the_memory_of_its_batch() {
 }
 
 #[test]
-fn columns_of_different_lengths_are_refused() {
+fn columns_of_different_lengths_are_rejected() {
     let error = numbers(3).with_column("m".into(), Column::new(&[Cell::Null])).unwrap_err();
     assert_eq!(error.code(), "columns.length");
 }

@@ -1,15 +1,15 @@
-//! Which name of an expression is absent where it is evaluated.
+//! Finds the undefined name that made an evaluation fail.
 
 use std::collections::HashSet;
 
 use super::convert::{EntryView, MapView};
 use crate::{Map, nearest};
 
-/// The names that an expression can use.
+/// The names that are in scope for an expression.
 pub trait Names {
-    /// Whether there is a value under `name`.
+    /// Whether `name` is defined.
     fn has(&self, name: &str) -> bool;
-    /// The name that is spelled most like `name`.
+    /// Returns the defined name that is most similar to `name`.
     fn like(&self, name: &str) -> Option<String>;
 }
 
@@ -44,56 +44,58 @@ impl Names for EntryView {
     }
 }
 
-/// A name without a value.
-pub struct Absent {
+/// A name that an expression uses but that is not defined.
+pub struct AbsentName {
     /// The name.
     pub name: String,
-    like: Option<String>,
+    suggestion: Option<String>,
 }
 
-impl Absent {
-    /// What to do about it.
+impl AbsentName {
+    /// Returns a hint for fixing the error.
     #[must_use]
     pub fn hint(&self) -> String {
-        match &self.like {
-            Some(like) => format!("did you mean `{like}`?"),
-            None => format!(
-                "`{0}|default(0)` or `{0} is defined` allow for a value that may be absent",
-                self.name
-            ),
+        match &self.suggestion {
+            Some(suggestion) => format!("did you mean `{suggestion}`?"),
+            None => {
+                format!("use `{0}|default(0)` or `{0} is defined` for a value that may be absent", self.name)
+            }
         }
     }
 }
 
-/// How many absent names are considered for an error.
-const MAX_SEARCHED: usize = 256;
+/// The maximum number of undefined names that are considered for an error.
+const MAX_CANDIDATES: usize = 256;
 
-/// What the engine knows by itself.
+/// The engine's built-in global names.
 const GLOBALS: [&str; 3] = ["dict", "namespace", "range"];
 
-/// The first of the names that `source` uses which is absent and not allowed to be.
+/// Returns the first name in `source` that is undefined and not guarded by a test or default.
 #[must_use]
-pub fn absent_name(used: HashSet<String>, source: &str, names: &dyn Names) -> Option<Absent> {
+pub fn absent_name(used: HashSet<String>, source: &str, names: &dyn Names) -> Option<AbsentName> {
     let absent = used.into_iter().filter(|name| !names.has(name) && !GLOBALS.contains(&name.as_str()));
     let mut absent: Vec<String> = absent.collect();
-    // Each name is searched for in the whole source.
+    // Limit the candidates, because each one requires a search of the whole source.
     absent.sort_unstable();
-    absent.truncate(MAX_SEARCHED);
-    let placed = absent.into_iter().filter_map(|name| Some((unguarded(source, &name)?, name)));
-    let (_, name) = placed.min()?;
-    let like = names.like(&name);
-    Some(Absent { name, like })
+    absent.truncate(MAX_CANDIDATES);
+    let positioned = absent.into_iter().filter_map(|name| Some((find_unguarded(source, &name)?, name)));
+    let (_, name) = positioned.min()?;
+    let suggestion = names.like(&name);
+    Some(AbsentName { name, suggestion })
 }
 
-/// Where `name` stands in `source` without a test or default behind it.
-fn unguarded(source: &str, name: &str) -> Option<usize> {
-    let is_part = |sign: char| sign.is_alphanumeric() || sign == '_' || sign == '.';
-    source.match_indices(name).map(|(at, _)| at).find(|at| {
-        let rest = &source[at + name.len()..];
-        let is_whole =
-            !source[..*at].ends_with(is_part) && !rest.starts_with(|sign| is_part(sign) && sign != '.');
-        let behind = rest.trim_start();
-        let filter = behind.strip_prefix('|').map_or("", str::trim_start);
-        is_whole && !behind.starts_with("is ") && !filter.starts_with("default") && !filter.starts_with("d(")
+/// Returns the offset of the first use of `name` in `source` that no test or default follows.
+fn find_unguarded(source: &str, name: &str) -> Option<usize> {
+    let is_name_char = |c: char| c.is_alphanumeric() || c == '_' || c == '.';
+    source.match_indices(name).map(|(offset, _)| offset).find(|offset| {
+        let rest = &source[offset + name.len()..];
+        let is_whole_name =
+            !source[..*offset].ends_with(is_name_char) && !rest.starts_with(|c| is_name_char(c) && c != '.');
+        let after = rest.trim_start();
+        let filter = after.strip_prefix('|').map_or("", str::trim_start);
+        is_whole_name
+            && !after.starts_with("is ")
+            && !filter.starts_with("default")
+            && !filter.starts_with("d(")
     })
 }

@@ -1,8 +1,8 @@
-//! The steps, memory and written text that one evaluation may use.
+//! The per-evaluation budget of steps, memory and template output.
 //!
-//! The engine's fuel counts instructions, whatever their operands. Every operation whose cost depends on its operands is
-//! charged here as well. The budget belongs to the thread, because the engine passes no state to the objects that it reads.
-//! The first limit that is exceeded stays exceeded, so an operation that cannot return an error only has to stop early.
+//! The engine's fuel counts instructions, regardless of their operands. Every operation whose cost depends on its
+//! operands is also charged here. The budget is thread-local, because the engine passes no state to the objects that it
+//! reads. The first exceeded limit is sticky, so an operation that cannot return an error only has to stop early.
 
 use std::{
     cell::{Cell, RefCell},
@@ -13,101 +13,100 @@ use std::{
 use super::{MAX_MEMORY, MAX_STEPS, MAX_TEXT};
 use crate::{Error, ErrorKind, MAX_DEPTH, Retry, SizeCache, Value};
 
-/// What large inputs add to the budget: steps and bytes for each of their values, and bytes for each of their bytes.
+/// The budget increase for large inputs: steps and bytes per input value, and bytes per input byte.
 const STEPS_PER_INPUT_VALUE: u64 = 64;
 const BYTES_PER_INPUT_VALUE: u64 = 96;
 const BYTES_PER_INPUT_BYTE: u64 = 4;
-/// The most steps that large inputs can add.
+/// The maximum number of steps that large inputs can add.
 const MAX_ADDED_STEPS: u64 = 4_000_000_000;
-/// The most memory that large inputs can raise the budget to, without a [`MemoryCeiling`].
-const DEFAULT_CEILING: u64 = 2 << 30;
-/// The text that a template may write, its `set` and `filter` blocks included.
-const MAX_WRITTEN: u64 = 4 * MAX_TEXT as u64;
-/// How many filters may call each other, as in `map('map', 'map', ..)`.
-const MAX_CALLS: u64 = 16;
-/// The shortest text that is charged by itself. Shorter ones are charged with the list or map that holds them.
-pub(super) const LARGE_TEXT: usize = 256;
+/// The maximum memory budget for large inputs if no [`MemoryCeiling`] is set.
+const DEFAULT_MEMORY_CEILING: u64 = 2 << 30;
+/// The maximum output of a template, including its `set` and `filter` blocks.
+const MAX_WRITTEN_BYTES: u64 = 4 * MAX_TEXT as u64;
+/// The maximum depth of nested filter calls, as in `map('map', 'map', ..)`.
+const MAX_CALL_DEPTH: u64 = 16;
+/// Strings of at least this length are charged individually. Shorter ones are charged with the list or map that holds
+/// them.
+pub(super) const LARGE_TEXT_BYTES: usize = 256;
 /// The bytes of text that are copied in one step.
-pub(super) const COPIED_PER_STEP: usize = 256;
+pub(super) const COPY_BYTES_PER_STEP: usize = 256;
 
 /// A limit of an evaluation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Limit {
+pub(super) enum BudgetLimit {
     Steps(u64),
     Memory(u64),
     Text(u64),
     Depth,
 }
 
-impl Limit {
-    /// The error of a `language` (`expression`, `template`), about `subject`.
+impl BudgetLimit {
+    /// Builds the error for `language` (`expression` or `template`), with `subject` in the message.
     fn error(self, language: &str, subject: &str) -> Error {
         let (code, message) = match self {
-            Self::Steps(most) => ("steps", format!("{subject} takes more than {most} steps over its values")),
-            Self::Memory(most) => {
-                ("memory", format!("{subject} needs more than {} MiB of memory", most >> 20))
-            }
-            Self::Text(most) => ("text", format!("{subject}: the text would have more than {most} bytes")),
+            Self::Steps(max) => ("steps", format!("{subject} takes more than {max} steps over its values")),
+            Self::Memory(max) => ("memory", format!("{subject} needs more than {} MiB of memory", max >> 20)),
+            Self::Text(max) => ("text", format!("{subject}: the text would have more than {max} bytes")),
             Self::Depth => ("depth", format!("{subject} is nested more than {MAX_DEPTH} levels deep")),
         };
         let code = format!("{}.{code}", if self == Self::Depth { "value" } else { language });
         let error = Error::new(ErrorKind::Limit, code, message).with_retry(Retry::Never);
         error.with_hint(
-            "look for a value that grows in a loop; work on large lists with Map, Filter or Aggregate",
+            "check for a value that grows in a loop; process large lists with Map, Filter or Aggregate",
         )
     }
 }
 
-struct Budget {
-    /// Outside of an evaluation nothing adds up, and each charge is checked by itself.
+struct EvalBudget {
+    /// Whether an evaluation is running. Outside of one, charges do not accumulate and are checked individually.
     active: Cell<bool>,
     steps: Cell<u64>,
     max_steps: Cell<u64>,
-    /// The bytes of values that are alive, and those that the current filter needs until it returns.
-    held: Cell<u64>,
+    /// The bytes of live values, and the temporary bytes that the current filter needs until it returns.
+    live_bytes: Cell<u64>,
     scratch: Cell<u64>,
     max_bytes: Cell<u64>,
     written: Cell<u64>,
-    calls: Cell<u64>,
-    exceeded: Cell<Option<Limit>>,
+    call_depth: Cell<u64>,
+    exceeded: Cell<Option<BudgetLimit>>,
     /// The steps and bytes that an evaluation starts with.
     base: Cell<(u64, u64)>,
     ceiling: Cell<u64>,
 }
 
-/// The large texts of an evaluation. The engine does not report when it drops one, so they are checked now and then.
-struct Texts {
-    all: Vec<Arc<str>>,
+/// The large strings of an evaluation. The engine does not report when it drops one, so they are swept periodically.
+struct LargeTexts {
+    tracked: Vec<Arc<str>>,
     bytes: u64,
     sweep_at: u64,
 }
 
 thread_local! {
-    static BUDGET: Budget = const {
-        Budget {
+    static BUDGET: EvalBudget = const {
+        EvalBudget {
             active: Cell::new(false),
             steps: Cell::new(0),
             max_steps: Cell::new(MAX_STEPS),
-            held: Cell::new(0),
+            live_bytes: Cell::new(0),
             scratch: Cell::new(0),
             max_bytes: Cell::new(MAX_MEMORY),
             written: Cell::new(0),
-            calls: Cell::new(0),
+            call_depth: Cell::new(0),
             exceeded: Cell::new(None),
             base: Cell::new((MAX_STEPS, MAX_MEMORY)),
-            ceiling: Cell::new(DEFAULT_CEILING),
+            ceiling: Cell::new(DEFAULT_MEMORY_CEILING),
         }
     };
-    /// The variables, until the budget is used up for the first time and they are measured.
+    /// The input variables. They are measured only when the budget is first exhausted.
     static INPUTS: Cell<Option<Value>> = const { Cell::new(None) };
-    static TEXTS: RefCell<Texts> = const { RefCell::new(Texts { all: Vec::new(), bytes: 0, sweep_at: 0 }) };
+    static TEXTS: RefCell<LargeTexts> = const { RefCell::new(LargeTexts { tracked: Vec::new(), bytes: 0, sweep_at: 0 }) };
 }
 
-type Charged = Result<(), minijinja::Error>;
+type ChargeResult = Result<(), minijinja::Error>;
 
-impl Budget {
+impl EvalBudget {
     #[inline]
-    fn check(&self) -> Charged {
+    fn check(&self) -> ChargeResult {
         if self.active.get() && self.exceeded.get().is_none() && self.overrun().is_none() {
             return Ok(());
         }
@@ -115,17 +114,17 @@ impl Budget {
     }
 
     #[inline]
-    fn overrun(&self) -> Option<Limit> {
+    fn overrun(&self) -> Option<BudgetLimit> {
         if self.steps.get() > self.max_steps.get() {
-            return Some(Limit::Steps(self.max_steps.get()));
+            return Some(BudgetLimit::Steps(self.max_steps.get()));
         }
-        let bytes = self.held.get().saturating_add(self.scratch.get());
-        (bytes > self.max_bytes.get()).then(|| Limit::Memory(self.max_bytes.get()))
+        let bytes = self.live_bytes.get().saturating_add(self.scratch.get());
+        (bytes > self.max_bytes.get()).then(|| BudgetLimit::Memory(self.max_bytes.get()))
     }
 
-    /// Frees dropped texts and allows for large inputs before it gives up.
+    /// Releases dropped strings and raises the budget for large inputs, then fails if a limit is still exceeded.
     #[cold]
-    fn recheck(&self) -> Charged {
+    fn recheck(&self) -> ChargeResult {
         if let Some(limit) = self.exceeded.get() {
             return Err(exceed(limit));
         }
@@ -151,16 +150,16 @@ impl Budget {
 
     fn sweep(&self) {
         TEXTS.with_borrow_mut(|texts| {
-            add(&self.steps, texts.all.len() as u64 / 8);
-            texts.all.retain(|text| Arc::strong_count(text) > 1);
-            let alive: u64 = texts.all.iter().map(|text| text.len() as u64).sum();
-            self.held.set(self.held.get().saturating_sub(texts.bytes - alive));
+            add(&self.steps, texts.tracked.len() as u64 / 8);
+            texts.tracked.retain(|text| Arc::strong_count(text) > 1);
+            let alive: u64 = texts.tracked.iter().map(|text| text.len() as u64).sum();
+            self.live_bytes.set(self.live_bytes.get().saturating_sub(texts.bytes - alive));
             (texts.bytes, texts.sweep_at) = (alive, 2 * alive + (1 << 20));
         });
     }
 
     fn reset(&self) {
-        for counter in [&self.steps, &self.held, &self.scratch, &self.written, &self.calls] {
+        for counter in [&self.steps, &self.live_bytes, &self.scratch, &self.written, &self.call_depth] {
             counter.set(0);
         }
         let (steps, bytes) = self.base.get();
@@ -170,29 +169,29 @@ impl Budget {
 }
 
 #[inline]
-fn add(counter: &Cell<u64>, more: u64) {
-    counter.set(counter.get().saturating_add(more));
+fn add(counter: &Cell<u64>, amount: u64) {
+    counter.set(counter.get().saturating_add(amount));
 }
 
-/// Runs `work`, an evaluation in `language` over `inputs`, with a new budget. `subject` names it in errors.
+/// Calls `run`, an evaluation in `language` over `inputs`, with a new budget. `subject` names it in errors.
 ///
 /// # Errors
-/// Kind `Limit` if a limit was exceeded, whatever `work` returned. Kind `Invalid` if the engine panicked.
+/// Kind `Limit` if a limit was exceeded, regardless of the result of `run`. Kind `Invalid` if the engine panicked.
 pub(super) fn evaluate<T>(
     language: &str,
     subject: impl Fn() -> String,
     inputs: Value,
-    work: impl FnOnce() -> crate::Result<T>,
+    run: impl FnOnce() -> crate::Result<T>,
 ) -> crate::Result<T> {
     BUDGET.with(|budget| {
         budget.reset();
         budget.active.set(true);
     });
     INPUTS.set(Some(inputs));
-    // Conditions of cycles run in the scheduler, where no node would catch a panic.
-    let result = catch_unwind(AssertUnwindSafe(work));
+    // Cycle conditions run in the scheduler, where no node would catch a panic.
+    let result = catch_unwind(AssertUnwindSafe(run));
     INPUTS.set(None);
-    TEXTS.with_borrow_mut(|texts| *texts = Texts { all: Vec::new(), bytes: 0, sweep_at: 0 });
+    TEXTS.with_borrow_mut(|texts| *texts = LargeTexts { tracked: Vec::new(), bytes: 0, sweep_at: 0 });
     let exceeded = BUDGET.with(|budget| {
         budget.active.set(false);
         budget.reset();
@@ -203,7 +202,7 @@ pub(super) fn evaluate<T>(
         (Some(limit), result) => {
             let error = limit.error(language, &subject());
             match result.ok().and_then(Result::err).as_ref().and_then(Error::place) {
-                Some(place) => Err(error.at(place)),
+                Some(location) => Err(error.at(location)),
                 None => Err(error),
             }
         }
@@ -216,7 +215,7 @@ pub(super) fn evaluate<T>(
 
 /// Records that `limit` is exceeded, and returns the error that stops the engine.
 #[cold]
-pub(super) fn exceed(limit: Limit) -> minijinja::Error {
+pub(super) fn exceed(limit: BudgetLimit) -> minijinja::Error {
     BUDGET.with(|budget| {
         if budget.active.get() && budget.exceeded.get().is_none() {
             budget.exceeded.set(Some(limit));
@@ -226,7 +225,7 @@ pub(super) fn exceed(limit: Limit) -> minijinja::Error {
     minijinja::Error::new(minijinja::ErrorKind::InvalidOperation, message)
 }
 
-/// Whether this thread is in an evaluation.
+/// Whether this thread is running an evaluation.
 #[inline]
 pub(super) fn is_active() -> bool {
     BUDGET.with(|budget| budget.active.get())
@@ -240,7 +239,7 @@ pub(super) fn is_exceeded() -> bool {
 
 /// Charges `steps`. One step is about the work of visiting one item.
 #[inline]
-pub(super) fn spend(steps: usize) -> Charged {
+pub(super) fn spend(steps: usize) -> ChargeResult {
     BUDGET.with(|budget| {
         add(&budget.steps, steps as u64);
         budget.check()
@@ -249,50 +248,50 @@ pub(super) fn spend(steps: usize) -> Charged {
 
 /// Charges `bytes` until [`release`] or the end of the evaluation.
 #[inline]
-pub(super) fn hold(bytes: usize) -> Charged {
+pub(super) fn hold(bytes: usize) -> ChargeResult {
     BUDGET.with(|budget| {
-        add(&budget.held, bytes as u64);
+        add(&budget.live_bytes, bytes as u64);
         budget.check()
     })
 }
 
-/// Returns bytes that [`hold`] charged.
+/// Releases bytes that [`hold`] charged.
 pub(super) fn release(bytes: usize) {
-    BUDGET.with(|budget| budget.held.set(budget.held.get().saturating_sub(bytes as u64)));
+    BUDGET.with(|budget| budget.live_bytes.set(budget.live_bytes.get().saturating_sub(bytes as u64)));
 }
 
-/// Checks that `bytes` more would fit, without charging them.
-pub(super) fn afford(bytes: usize) -> Charged {
-    let _frame = Scratch::open();
+/// Checks that another `bytes` would fit the budget, without charging them.
+pub(super) fn ensure_capacity(bytes: usize) -> ChargeResult {
+    let _frame = ScratchScope::enter();
     scratch(bytes)
 }
 
-/// Charges `bytes` until the innermost [`Scratch`] ends.
+/// Charges `bytes` until the innermost [`ScratchScope`] ends.
 #[inline]
-pub(super) fn scratch(bytes: usize) -> Charged {
+pub(super) fn scratch(bytes: usize) -> ChargeResult {
     BUDGET.with(|budget| {
         add(&budget.scratch, bytes as u64);
         budget.check()
     })
 }
 
-/// Charges the memory of a large text for as long as it is alive.
-pub(super) fn hold_text(text: Arc<str>) -> Charged {
+/// Charges the memory of a large string for as long as it is alive.
+pub(super) fn hold_text(text: Arc<str>) -> ChargeResult {
     if !is_active() {
         return Ok(());
     }
     let bytes = text.len() as u64;
     let is_due = TEXTS.with_borrow_mut(|texts| {
-        // A filter may return its argument, and a text that is listed twice would never look dropped.
+        // A filter may return its argument, and a string that is tracked twice would never appear to be dropped.
         if Arc::strong_count(&text) > 2 {
             return None;
         }
-        texts.all.push(text);
+        texts.tracked.push(text);
         texts.bytes += bytes;
         Some(texts.bytes > texts.sweep_at)
     });
     BUDGET.with(|budget| {
-        add(&budget.held, is_due.map_or(0, |_| bytes));
+        add(&budget.live_bytes, is_due.map_or(0, |_| bytes));
         if is_due == Some(true) {
             budget.sweep();
         }
@@ -302,77 +301,77 @@ pub(super) fn hold_text(text: Arc<str>) -> Charged {
 
 /// Charges text that a template writes.
 #[inline]
-pub(super) fn write(bytes: usize) -> Charged {
+pub(super) fn write(bytes: usize) -> ChargeResult {
     BUDGET.with(|budget| {
         add(&budget.written, bytes as u64);
-        if budget.written.get() > MAX_WRITTEN {
-            Err(exceed(Limit::Text(MAX_WRITTEN)))
+        if budget.written.get() > MAX_WRITTEN_BYTES {
+            Err(exceed(BudgetLimit::Text(MAX_WRITTEN_BYTES)))
         } else {
             budget.check()
         }
     })
 }
 
-/// The time of one filter call. What [`scratch`] charged meanwhile is returned when it ends.
-pub(super) struct Scratch {
-    before: u64,
-    calls: u64,
+/// The scope of one filter call. Dropping it releases the bytes that [`scratch`] charged within it.
+pub(super) struct ScratchScope {
+    previous_bytes: u64,
+    call_depth: u64,
 }
 
-impl Scratch {
+impl ScratchScope {
     #[inline]
-    pub(super) fn open() -> Self {
+    pub(super) fn enter() -> Self {
         BUDGET.with(|budget| Self {
-            before: budget.scratch.get(),
-            calls: budget.calls.replace(budget.calls.get() + 1),
+            previous_bytes: budget.scratch.get(),
+            call_depth: budget.call_depth.replace(budget.call_depth.get() + 1),
         })
     }
 
     /// Whether another filter made this call.
     pub(super) fn is_nested(&self) -> bool {
-        self.calls > 0
+        self.call_depth > 0
     }
 
-    /// Whether too many filters have called each other.
+    /// Whether filter calls are nested too deeply.
     pub(super) fn is_too_deep(&self) -> bool {
-        self.calls >= MAX_CALLS
+        self.call_depth >= MAX_CALL_DEPTH
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchScope {
     #[inline]
     fn drop(&mut self) {
         BUDGET.with(|budget| {
-            budget.scratch.set(self.before);
-            budget.calls.set(self.calls);
+            budget.scratch.set(self.previous_bytes);
+            budget.call_depth.set(self.call_depth);
         });
     }
 }
 
-/// Sets, on this thread and until it is dropped, the most memory that large inputs can raise an evaluation's budget to.
-/// For runtimes, which pass the limit for the values of a run.
+/// A guard that caps the memory budget of evaluations with large inputs, on this thread and until it is dropped.
+/// Runtimes use it to apply the limit for the values of a run.
 #[derive(Debug)]
 pub struct MemoryCeiling {
-    before: u64,
+    previous: u64,
 }
 
 impl MemoryCeiling {
-    /// A ceiling of `bytes`. [`MAX_MEMORY`] is available even if that is less.
+    /// Sets a ceiling of `bytes`. [`MAX_MEMORY`] is available even if the ceiling is lower.
     #[inline]
     #[must_use]
     pub fn set(bytes: u64) -> Self {
-        Self { before: BUDGET.with(|budget| budget.ceiling.replace(bytes)) }
+        Self { previous: BUDGET.with(|budget| budget.ceiling.replace(bytes)) }
     }
 }
 
 impl Drop for MemoryCeiling {
     #[inline]
     fn drop(&mut self) {
-        BUDGET.with(|budget| budget.ceiling.set(self.before));
+        BUDGET.with(|budget| budget.ceiling.set(self.previous));
     }
 }
 
-/// Gives the evaluations of this thread a smaller budget, so that tests reach it quickly.
+/// Reduces the budget of this thread's evaluations, so that tests exhaust it quickly.
 #[cfg(test)]
 pub(super) fn shrink(steps: u64, bytes: u64) {
     BUDGET.with(|budget| budget.base.set((steps, bytes)));

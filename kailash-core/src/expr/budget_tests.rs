@@ -1,13 +1,13 @@
-//! Each way to use much memory, time or stack ends at a limit, and large ordinary work does not.
+//! Tests that excessive use of memory, time or stack hits a limit, and that large legitimate work does not.
 
 use super::{Expr, Template, budget};
 use crate::{Array, Error, ErrorKind, Map, Numbers, Result, Value, value};
 
-/// The ends of the codes of the budget. Which of the two an operation reaches first does not matter.
-const BUDGET: &[&str] = &["memory", "steps"];
+/// The suffixes of the budget error codes. It does not matter which limit an operation reaches first.
+const BUDGET_CODES: &[&str] = &["memory", "steps"];
 
-fn has_code(error: &Error, ends: &[&str]) -> bool {
-    ends.iter().any(|end| error.code().ends_with(end))
+fn has_code(error: &Error, suffixes: &[&str]) -> bool {
+    suffixes.iter().any(|suffix| error.code().ends_with(suffix))
 }
 
 fn inputs() -> Map {
@@ -20,60 +20,60 @@ fn eval(source: &str) -> Result<Value> {
     Expr::compile(source)?.eval(inputs())
 }
 
-fn fill(source: &str) -> Result<String> {
+fn render(source: &str) -> Result<String> {
     Template::compile(source)?.render(inputs())
 }
 
-/// A template that starts `ns.v` with `first` and runs `body` 9,999 times.
+/// Returns a template that initializes `ns.v` to `first` and runs `body` 9,999 times.
 fn looped(first: &str, body: &str) -> String {
     format!("{{% set ns = namespace(v={first}) %}}{{% for i in range(9999) %}}{body}{{% endfor %}}")
 }
 
-fn limit<T>(result: Result<T>, source: &str) -> Error {
+fn expect_limit<T>(result: Result<T>, source: &str) -> Error {
     let Err(error) = result else { panic!("`{source}` reached no limit") };
     assert_eq!(error.kind(), ErrorKind::Limit, "`{source}`: {error}");
     error
 }
 
 #[test]
-fn values_that_grow_in_a_loop_end_at_a_limit() {
+fn values_that_grow_in_a_loop_hit_a_limit() {
     budget::shrink(2_000_000, 4 << 20);
     for (first, next, code) in [
-        ("'x'", "ns.v ~ ns.v", BUDGET),
-        ("'x'", "ns.v + ns.v", BUDGET),
-        ("'x'", "[ns.v, ns.v]|join", BUDGET),
-        ("'x'", "[ns.v, ns.v]|sum(start='')", BUDGET),
-        ("'x'", "'%s%s'|format(ns.v, ns.v)", BUDGET),
-        ("'\\\\'", "[ns.v]|string", BUDGET),
-        ("[1]", "ns.v + ns.v", BUDGET),
-        ("[1]", "ns.v * 2", BUDGET),
-        ("[1]", "ns.v|chain(ns.v)", BUDGET),
-        ("[1]", "[ns.v, ns.v]", BUDGET),
-        ("[1]", "ns.v|zip(ns.v)", BUDGET),
-        ("[1]", "ns.v|batch(2, ns.v)", BUDGET),
-        ("(1,)", "ns.v + ns.v", BUDGET),
-        ("1", "(ns.v, ns.v)", BUDGET),
-        ("1", "{'a': ns.v, 'b': ns.v}", BUDGET),
-        ("1", "dict(a=ns.v, b=ns.v)", BUDGET),
-        ("[]", "ns.v + [text ~ i]", BUDGET),
+        ("'x'", "ns.v ~ ns.v", BUDGET_CODES),
+        ("'x'", "ns.v + ns.v", BUDGET_CODES),
+        ("'x'", "[ns.v, ns.v]|join", BUDGET_CODES),
+        ("'x'", "[ns.v, ns.v]|sum(start='')", BUDGET_CODES),
+        ("'x'", "'%s%s'|format(ns.v, ns.v)", BUDGET_CODES),
+        ("'\\\\'", "[ns.v]|string", BUDGET_CODES),
+        ("[1]", "ns.v + ns.v", BUDGET_CODES),
+        ("[1]", "ns.v * 2", BUDGET_CODES),
+        ("[1]", "ns.v|chain(ns.v)", BUDGET_CODES),
+        ("[1]", "[ns.v, ns.v]", BUDGET_CODES),
+        ("[1]", "ns.v|zip(ns.v)", BUDGET_CODES),
+        ("[1]", "ns.v|batch(2, ns.v)", BUDGET_CODES),
+        ("(1,)", "ns.v + ns.v", BUDGET_CODES),
+        ("1", "(ns.v, ns.v)", BUDGET_CODES),
+        ("1", "{'a': ns.v, 'b': ns.v}", BUDGET_CODES),
+        ("1", "dict(a=ns.v, b=ns.v)", BUDGET_CODES),
+        ("[]", "ns.v + [text ~ i]", BUDGET_CODES),
         ("1", "[ns.v]", &["depth"]),
         ("1", "(ns.v,)", &["depth"]),
-        ("1", "{ns.v: 1}", BUDGET),
-        ("1", "{{ns.v: ns.v, 'a': ns.v}: 1}", BUDGET),
+        ("1", "{ns.v: 1}", BUDGET_CODES),
+        ("1", "{{ns.v: ns.v, 'a': ns.v}: 1}", BUDGET_CODES),
         ("[1]", "ns.v|batch(1)", &["depth"]),
         ("[1]", "ns.v|groupby('x', default=1)", &["depth"]),
-        ("1", "range(9999)|sort|first", BUDGET),
-        ("1", "[rows] * 50 == [rows|list] * 50", BUDGET),
-        ("1", "text|title|length", BUDGET),
+        ("1", "range(9999)|sort|first", BUDGET_CODES),
+        ("1", "[rows] * 50 == [rows|list] * 50", BUDGET_CODES),
+        ("1", "text|title|length", BUDGET_CODES),
     ] {
         let source = looped(first, &format!("{{% set ns.v = {next} %}}"));
-        let error = limit(fill(&source), next);
+        let error = expect_limit(render(&source), next);
         assert!(has_code(&error, code) && error.place() == Some("template line 1"), "{next}: {error}");
     }
 }
 
 #[test]
-fn text_that_blocks_collect_ends_at_a_limit() {
+fn text_captured_by_blocks_hits_a_limit() {
     let raw = "x".repeat(100_000);
     for source in [
         looped("'x'", "{% set ns.v %}{{ ns.v }}{{ ns.v }}{% endset %}"),
@@ -84,33 +84,33 @@ fn text_that_blocks_collect_ends_at_a_limit() {
         ),
         looped("1", &raw),
     ] {
-        assert_eq!(limit(fill(&source), &source[..60]).code(), "template.text");
+        assert_eq!(expect_limit(render(&source), &source[..60]).code(), "template.text");
     }
 }
 
 #[test]
-fn single_operations_end_at_a_limit() {
+fn single_operations_hit_a_limit() {
     budget::shrink(2_000_000, 4 << 20);
     for (source, code) in [
         ("'x' * 99999999", &["text"][..]),
         ("''|indent(99999999999)", &["text"][..]),
-        ("[1] * 99999999", BUDGET),
-        ("(1,) * 99999999", BUDGET),
-        ("[text] * 9999", BUDGET),
-        ("('x' * 500000)|list", BUDGET),
-        ("('x' * 500000)|split('')", BUDGET),
-        ("(['x'] * 9999)|map('replace', 'x', text)", BUDGET),
-        ("('%(a)s' * 9999)|format(a=text)", BUDGET),
-        ("('x' * 200000)|trim('y' * 200000)", BUDGET),
-        ("[rows] * 9999", BUDGET),
-        ("([rows] * 9999)|string", BUDGET),
-        ("([rows] * 9999)|upper", BUDGET),
-        ("([rows] * 9999)|tojson", BUDGET),
-        ("([rows] * 9999)|sort", BUDGET),
-        ("([rows] * 9999) ~ ''", BUDGET),
-        ("{[rows] * 9999: 1}", BUDGET),
-        ("{'a': 1}[[rows] * 9999]", BUDGET),
-        ("range(9999)|select('in', range(9999))", BUDGET),
+        ("[1] * 99999999", BUDGET_CODES),
+        ("(1,) * 99999999", BUDGET_CODES),
+        ("[text] * 9999", BUDGET_CODES),
+        ("('x' * 500000)|list", BUDGET_CODES),
+        ("('x' * 500000)|split('')", BUDGET_CODES),
+        ("(['x'] * 9999)|map('replace', 'x', text)", BUDGET_CODES),
+        ("('%(a)s' * 9999)|format(a=text)", BUDGET_CODES),
+        ("('x' * 200000)|trim('y' * 200000)", BUDGET_CODES),
+        ("[rows] * 9999", BUDGET_CODES),
+        ("([rows] * 9999)|string", BUDGET_CODES),
+        ("([rows] * 9999)|upper", BUDGET_CODES),
+        ("([rows] * 9999)|tojson", BUDGET_CODES),
+        ("([rows] * 9999)|sort", BUDGET_CODES),
+        ("([rows] * 9999) ~ ''", BUDGET_CODES),
+        ("{[rows] * 9999: 1}", BUDGET_CODES),
+        ("{'a': 1}[[rows] * 9999]", BUDGET_CODES),
+        ("range(9999)|select('in', range(9999))", BUDGET_CODES),
         ("'a'|map(*(['map'] * 999))", &["eval"]),
     ] {
         let error = eval(source).expect_err(source);
@@ -119,7 +119,7 @@ fn single_operations_end_at_a_limit() {
 }
 
 #[test]
-fn a_namespace_cannot_hold_itself() {
+fn namespace_cannot_contain_itself() {
     for body in [
         "{% set ns.v = ns %}",
         "{% set ns.v = [ns] %}",
@@ -129,14 +129,14 @@ fn a_namespace_cannot_hold_itself() {
         "{% set other = namespace(inner=ns) %}",
         "{{ loop.changed(loop) }}",
     ] {
-        let error = fill(&looped("1", body)).expect_err(body);
+        let error = render(&looped("1", body)).expect_err(body);
         assert!(error.message().contains("cannot be stored"), "{body}: {error}");
     }
 }
 
 #[test]
-fn long_chains_are_refused_before_they_are_parsed() {
-    // The quote in the raw block hides what follows from the count of operators.
+fn long_chains_are_rejected_before_parsing() {
+    // The quote in the raw block hides the rest of the source from the operator count.
     let hidden = |rest: String| format!("{{% raw %}}{{{{ '{{% endraw %}}{rest}");
     for source in [
         format!("{{{{ rows{} }}}}", "[0]".repeat(100_000)),
@@ -147,9 +147,12 @@ fn long_chains_are_refused_before_they_are_parsed() {
         hidden(format!("{{{{ {}1 }}}}", "-".repeat(100_000))),
         hidden(format!("{{% if a %}}{}{{% endif %}}", "{% elif a %}".repeat(50_000))),
     ] {
-        assert_eq!(limit(fill(&source), &source[..40]).code(), "expression.nesting");
+        assert_eq!(expect_limit(render(&source), &source[..40]).code(), "expression.nesting");
     }
-    assert_eq!(limit(eval(&format!("rows{}", "[0]".repeat(1000))), "indices").code(), "expression.nesting");
+    assert_eq!(
+        expect_limit(eval(&format!("rows{}", "[0]".repeat(1000))), "indices").code(),
+        "expression.nesting"
+    );
 }
 
 #[test]
@@ -157,32 +160,32 @@ fn the_longest_allowed_chains_fit_the_stack() {
     for link in
         ["[0]", "[i]", "()", "|abs", " ~ 1", " * i", " + i", " < 2", " or 1", " if 1 else 1", " is odd"]
     {
-        let result = fill(&format!("{{% set i = 1 %}}{{{{ 1{} }}}}", link.repeat(595)));
+        let result = render(&format!("{{% set i = 1 %}}{{{{ 1{} }}}}", link.repeat(595)));
         assert!(
             result.as_ref().err().is_none_or(|error| error.code() == "template.eval"),
             "{link}: {result:?}"
         );
     }
     let branches = format!("{{% if 0 %}}{}{{% else %}}last{{% endif %}}", "{% elif 0 %}".repeat(595));
-    assert_eq!(fill(&branches).unwrap(), "last");
+    assert_eq!(render(&branches).unwrap(), "last");
 }
 
 #[test]
-fn operands_that_made_the_engine_panic_are_errors_or_results() {
+fn edge_case_operands_do_not_panic_the_engine() {
     for source in [
         "{{ 1 is divisibleby(0) }}",
         "{% for a in [1] %}{{ loop.cycle() }}{% endfor %}",
         "{{ debug() }}",
         "{{ '%.99999f'|format(3) }}",
     ] {
-        let error = fill(source).expect_err(source);
+        let error = render(source).expect_err(source);
         assert!(error.code() == "template.eval" && !error.message().contains("panic"), "{source}: {error}");
     }
-    assert_eq!(fill("{{ ''[::-1] }}{{ [][::-1] }}{{ 'abc'[0:2:-1] }}").unwrap(), "[]");
+    assert_eq!(render("{{ ''[::-1] }}{{ [][::-1] }}{{ 'abc'[0:2:-1] }}").unwrap(), "[]");
 }
 
 #[test]
-fn replaced_operators_give_what_python_gives() {
+fn rewritten_operators_match_python() {
     for (source, expected) in [
         ("'häuser'[1:4] ~ 'häuser'[::-2] ~ 'abc'[-9:9] ~ 'abc'[2:0:-1]", value!("äusrsäabccb")),
         ("range(9)[-2:] + range(9)[7:2:-2] + range(9)[:5:3]", value!([7, 8, 7, 5, 3, 0, 3])),
@@ -197,9 +200,9 @@ fn replaced_operators_give_what_python_gives() {
         assert_eq!(eval(source).unwrap(), expected, "{source}");
     }
     let loops = "{% for a in [1, 1, 2] %}{{ loop.cycle('a', 'b') }}{{ '!' if loop.changed(a) }}{% endfor %}";
-    assert_eq!(fill(loops).unwrap(), "a!ba!");
+    assert_eq!(render(loops).unwrap(), "a!ba!");
     assert_eq!(
-        fill("{% autoescape true %}{{ '<' ~ 1 }}{{ ['>'] }}{% endautoescape %}")
+        render("{% autoescape true %}{{ '<' ~ 1 }}{{ ['>'] }}{% endautoescape %}")
             .unwrap()
             .matches('&')
             .count(),
@@ -211,9 +214,9 @@ fn replaced_operators_give_what_python_gives() {
 fn dropped_values_do_not_count() {
     budget::shrink(50_000_000, 2 << 20);
     let text = looped("''", "{% set ns.v = ns.v ~ 'twenty bytes a line\\n' %}") + "{{ ns.v|length }}";
-    assert_eq!(fill(&text).unwrap(), "199980");
+    assert_eq!(render(&text).unwrap(), "199980");
     let list = looped("[]", "{% set ns.v = ns.v + [i] %}") + "{{ ns.v|sum }} {{ ns.v[9998] }}";
-    assert_eq!(fill(&list).unwrap(), "49985001 9998");
+    assert_eq!(render(&list).unwrap(), "49985001 9998");
 }
 
 #[test]
@@ -229,5 +232,5 @@ fn large_inputs_raise_the_budget() {
 #[test]
 fn a_report_of_several_megabytes_fits() {
     let report = "{% set body %}{% for r in rows %}{{ r.id }} {{ text|upper ~ text ~ text }}\n{% endfor %}{% endset %}{{ body|trim }}";
-    assert!(fill(report).unwrap().len() > 6_000_000);
+    assert!(render(report).unwrap().len() > 6_000_000);
 }

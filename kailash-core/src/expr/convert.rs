@@ -1,4 +1,4 @@
-//! Values as the engine sees them, and back; lists and maps are looked at where they are.
+//! Conversion between Kailash and minijinja values, with zero-copy views of lists and maps.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use minijinja::value::{Enumerator, Object, ObjectRepr, Value as Jinja, ValueKind
 use super::{budget, guard};
 use crate::{Array, List, Map, Text, Value};
 
-/// A value as minijinja sees it; lists and maps are looked at where they are, not copied.
+/// Converts a value for minijinja. Lists and maps are wrapped in views, not copied.
 #[must_use]
 pub fn to_jinja(value: &Value) -> Jinja {
     match value {
@@ -16,25 +16,25 @@ pub fn to_jinja(value: &Value) -> Jinja {
         Value::Int(n) => Jinja::from(*n),
         Value::UInt(n) => Jinja::from(*n),
         Value::Float(x) => Jinja::from(*x),
-        Value::Str(text) if text.len() < budget::LARGE_TEXT => Jinja::from(text.as_str()),
-        Value::Str(text) => copied(text.len(), || Jinja::from(text.as_str())),
-        Value::Bytes(bytes) => copied(bytes.len(), || Jinja::from_bytes(bytes.to_vec())),
+        Value::Str(text) if text.len() < budget::LARGE_TEXT_BYTES => Jinja::from(text.as_str()),
+        Value::Str(text) => charged_copy(text.len(), || Jinja::from(text.as_str())),
+        Value::Bytes(bytes) => charged_copy(bytes.len(), || Jinja::from_bytes(bytes.to_vec())),
         Value::Array(array) => Jinja::from_object(ArrayView(Arc::clone(array))),
         Value::List(items) => Jinja::from_object(ListView(items.clone())),
         Value::Map(map) => Jinja::from_object(MapView(map.clone())),
     }
 }
 
-/// The engine's copy of a text or buffer. Beyond the budget it is empty, and the evaluation fails.
-fn copied(length: usize, copy: impl FnOnce() -> Jinja) -> Jinja {
+/// Copies a string or buffer for the engine. If that exceeds the budget, the copy is empty and the evaluation fails.
+fn charged_copy(length: usize, copy: impl FnOnce() -> Jinja) -> Jinja {
     if !budget::is_active() {
         return copy();
     }
-    let charged = !budget::is_exceeded() && budget::afford(length).is_ok();
+    let charged = !budget::is_exceeded() && budget::ensure_capacity(length).is_ok();
     charged.then(copy).and_then(|copy| guard::admit(copy).ok()).unwrap_or_else(|| Jinja::from(""))
 }
 
-/// Whether `value` shows a list, map or array of the inputs.
+/// Whether `value` is a view of an input list, map or array.
 #[inline]
 pub(super) fn is_view(value: &Jinja) -> bool {
     value.downcast_object_ref::<MapView>().is_some()
@@ -42,19 +42,19 @@ pub(super) fn is_view(value: &Jinja) -> bool {
         || value.downcast_object_ref::<ArrayView>().is_some()
 }
 
-/// The list or map of the inputs that `value` shows.
-pub(super) fn viewed(value: &Jinja) -> Option<Value> {
+/// Returns the input list or map that `value` is a view of.
+pub(super) fn unwrap_view(value: &Jinja) -> Option<Value> {
     let map = value.downcast_object_ref::<MapView>().map(|view| Value::Map(Arc::clone(&view.0)));
     map.or_else(|| value.downcast_object_ref::<ListView>().map(|view| Value::List(Arc::clone(&view.0))))
 }
 
-/// The value that minijinja gave; `None` if it is undefined or not data.
+/// Converts a minijinja value. Returns `None` if it is undefined or not data.
 #[must_use]
 pub fn from_jinja(value: &Jinja) -> Option<Value> {
-    if let Some(data) = viewed(value) {
+    if let Some(data) = unwrap_view(value) {
         return Some(data);
     }
-    // The engine may share a text or list that is copied here wherever it occurs.
+    // A string or list that the engine shares is copied here once per occurrence.
     let items = value.as_object().and_then(|object| object.enumerator_len()).unwrap_or(0);
     let bytes = value.as_bytes().map_or(0, <[u8]>::len) + items * size_of::<Value>();
     if bytes > 0 && budget::is_active() {
@@ -87,9 +87,9 @@ pub fn from_jinja(value: &Jinja) -> Option<Value> {
 fn key_text(key: &Jinja) -> Option<Text> {
     let text = match key.as_str() {
         Some(text) => Text::from(text),
-        None => guard::printed(key).ok()?.into(),
+        None => guard::to_bounded_string(key).ok()?.into(),
     };
-    if text.len() >= budget::LARGE_TEXT {
+    if text.len() >= budget::LARGE_TEXT_BYTES {
         budget::hold(text.len()).ok()?;
     }
     Some(text)
@@ -129,7 +129,7 @@ impl Object for ListView {
     }
 }
 
-/// The value under `key`. Cloning it first keeps a row of a batch from converting the whole column.
+/// Returns the value under `key`. Cloning it first avoids converting the whole column if the map is a row of a batch.
 fn entry(map: &Map, key: &str) -> Option<Jinja> {
     map.get_cloned(key).as_ref().map(to_jinja)
 }
@@ -148,8 +148,9 @@ impl Object for MapView {
 
     fn enumerate(self: &Arc<Self>) -> Enumerator {
         let map = Arc::clone(&self.0);
-        let key =
-            move |at| map.entry_at(at).map(|(key, _)| to_jinja(&key.clone().into())).unwrap_or_default();
+        let key = move |index| {
+            map.entry_at(index).map(|(key, _)| to_jinja(&key.clone().into())).unwrap_or_default()
+        };
         Enumerator::Iter(Box::new((0..self.0.len()).map(key)))
     }
 
@@ -158,7 +159,7 @@ impl Object for MapView {
     }
 }
 
-/// The entries of a value by name, and the value itself under a name of its own.
+/// Exposes the entries of a value by key, and the value itself under `name`.
 #[derive(Debug)]
 pub(super) struct EntryView {
     pub(super) name: &'static str,
@@ -187,7 +188,7 @@ impl Object for EntryView {
 
     fn enumerate(self: &Arc<Self>) -> Enumerator {
         let entries = self.value.as_map().into_iter().flat_map(Map::keys).filter(|key| **key != self.name);
-        let own = Jinja::from(self.name);
-        Enumerator::Values(entries.map(|key| Jinja::from(key.as_str())).chain([own]).collect())
+        let item_name = Jinja::from(self.name);
+        Enumerator::Values(entries.map(|key| Jinja::from(key.as_str())).chain([item_name]).collect())
     }
 }

@@ -1,7 +1,7 @@
-//! Seeded random expressions and templates, in a child process with limits on memory and CPU time.
+//! Fuzzes seeded random expressions and templates in a child process with memory and CPU limits.
 //!
-//! `KAILASH_FUZZ_SEED` is the first seed and `KAILASH_FUZZ_CASES` the number of cases. Each case has its own seed, which the
-//! child prints first, so the last line names the case that ended it.
+//! `KAILASH_FUZZ_SEED` is the first seed and `KAILASH_FUZZ_CASES` the number of cases. The child prints the seed of
+//! each case before running it, so the last line identifies the case that crashed it.
 
 use std::{
     process::Command,
@@ -12,10 +12,10 @@ use super::{Expr, Template, budget};
 use crate::{Array, Map, Numbers, Value, value};
 
 /// Set in the child process.
-const CHILD: &str = "KAILASH_FUZZ_CHILD";
-/// The address space of the child in KiB, and the longest time for one case.
-const ADDRESS_SPACE: u64 = 1 << 20;
-const PATIENCE: Duration = Duration::from_secs(30);
+const CHILD_ENV: &str = "KAILASH_FUZZ_CHILD";
+/// The address space limit of the child, and the time limit for one case.
+const MAX_ADDRESS_SPACE_KIB: u64 = 1 << 20;
+const CASE_TIMEOUT: Duration = Duration::from_secs(30);
 
 const ATOMS: &str = "0 1 2 -1 3 999 9999 99999999 9223372036854775807 -9223372036854775808 2.5 1e308 true none '' 'a' 'ä<' \
     '7' 'id' 'upper' 'map' 'odd' 'in' '%s%s' '%(a)s' '%999999d' '%.99999f' '0.0' [] [1,2] (1,) {} rows rows text text raw samples \
@@ -30,13 +30,13 @@ const TESTS: &str =
     "defined divisibleby endingwith eq even in iterable lower lt sameas sequence startingwith";
 const OPTIONS: &str = "attribute attribute default start reverse indent a";
 
-struct Dice {
+struct SourceGenerator {
     state: u64,
     is_template: bool,
 }
 
-impl Dice {
-    /// A number below `bound`, by SplitMix64.
+impl SourceGenerator {
+    /// Returns a random number below `bound`, using SplitMix64.
     fn below(&mut self, bound: usize) -> usize {
         self.state = self.state.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mixed = (self.state ^ (self.state >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -44,7 +44,7 @@ impl Dice {
         usize::try_from((mixed ^ (mixed >> 31)) % bound as u64).unwrap()
     }
 
-    fn word(&mut self, words: &'static str) -> &'static str {
+    fn pick(&mut self, words: &'static str) -> &'static str {
         let words: Vec<&str> = words.split_whitespace().collect();
         words[self.below(words.len())]
     }
@@ -53,8 +53,8 @@ impl Dice {
         let count = [0, 0, 0, 1, 1, 2][self.below(6)];
         let mut all: Vec<String> = (0..count).map(|_| self.expression(depth / 2)).collect();
         match self.below(14) {
-            0 | 1 => all.push(format!("{}={}", self.word(OPTIONS), self.expression(0))),
-            2 => all.push(format!("{}{}", self.word("* **"), self.expression(0))),
+            0 | 1 => all.push(format!("{}={}", self.pick(OPTIONS), self.expression(0))),
+            2 => all.push(format!("{}{}", self.pick("* **"), self.expression(0))),
             _ => {}
         }
         all.join(", ")
@@ -63,19 +63,19 @@ impl Dice {
     fn expression(&mut self, depth: usize) -> String {
         let Some(depth) = depth.checked_sub(1) else {
             let words = if self.is_template && self.below(2) == 0 { VARIABLES } else { ATOMS };
-            return self.word(words).to_owned();
+            return self.pick(words).to_owned();
         };
         let (first, other) = (self.expression(depth), self.below(depth + 1));
         let second = self.expression(other);
         match self.below(16) {
-            0..=3 => format!("({first} {} {second})", self.word(OPERATORS)),
-            4..=9 => format!("({first})|{}({})", self.word(FILTERS), self.arguments(depth)),
+            0..=3 => format!("({first} {} {second})", self.pick(OPERATORS)),
+            4..=9 => format!("({first})|{}({})", self.pick(FILTERS), self.arguments(depth)),
             10 => format!("[{first}, {second}]"),
             11 => format!("({first}, {second})"),
             12 => format!("{{{second}: {first}, 'a': {first}}}"),
-            13 => format!("({first})[{second}{}]", self.word(": ::-1 :2 :-1:3 +0")),
-            14 => format!("(({first}) is {}({}))", self.word(TESTS), self.arguments(depth)),
-            _ => format!("{}(a={first}, b={second})", self.word("dict dict namespace")),
+            13 => format!("({first})[{second}{}]", self.pick(": ::-1 :2 :-1:3 +0")),
+            14 => format!("(({first}) is {}({}))", self.pick(TESTS), self.arguments(depth)),
+            _ => format!("{}(a={first}, b={second})", self.pick("dict dict namespace")),
         }
     }
 
@@ -84,13 +84,13 @@ impl Dice {
         let value = self.expression(levels);
         let body: String = (0..depth.min(2)).map(|_| self.statement(depth - 1)).collect();
         match self.below(if depth == 0 { 5 } else { 11 }) {
-            0..=2 => format!("{{% set {} = {value} %}}", self.word("ns.v ns.v ns.w a b")),
+            0..=2 => format!("{{% set {} = {value} %}}", self.pick("ns.v ns.v ns.w a b")),
             3 => format!("{{{{ {value} }}}}"),
             4 => "text ".repeat(self.below(2000)),
             5 => format!("{{% for a in {value} recursive %}}{body}{{% endfor %}}"),
             6 => format!("{{% for b in range(999) if {value} %}}{body}{{% endfor %}}"),
             7 => format!("{{% set ns.v %}}{body}{{% endset %}}"),
-            8 => format!("{{% filter {} %}}{body}{{% endfilter %}}", self.word(FILTERS)),
+            8 => format!("{{% filter {} %}}{body}{{% endfilter %}}", self.pick(FILTERS)),
             9 => format!("{{% autoescape true %}}{body}{{% endautoescape %}}"),
             _ => format!("{{% if {value} %}}{body}{{% endif %}}"),
         }
@@ -99,13 +99,13 @@ impl Dice {
     fn source(&mut self) -> String {
         let depth = self.below(4);
         let mut source = if self.is_template {
-            let (first, body) = (self.word(ATOMS), self.statement(depth.min(2)) + &self.statement(0));
+            let (first, body) = (self.pick(ATOMS), self.statement(depth.min(2)) + &self.statement(0));
             let start = format!("{{% set a, b = [1], 'x' %}}{{% set ns = namespace(v={first}, w=[0]) %}}");
             format!("{start}{{% for i in range(300) %}}{body}{{% endfor %}}{{{{ ns.v }}}}")
         } else {
             self.expression(depth + 1)
         };
-        // Some sources get a short piece repeated, which makes long chains and wrong syntax.
+        // Repeat a short piece in some sources, to produce long chains and invalid syntax.
         if self.below(10) == 0 {
             let start = self.below(source.len());
             let end = (start + 1 + self.below(6)).min(source.len());
@@ -128,49 +128,49 @@ fn inputs() -> Map {
     all.into_map().unwrap()
 }
 
-fn number(name: &str, default: u64) -> u64 {
+fn env_number(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
 
 fn run_cases(first: u64, cases: u64) {
-    // A small budget takes less time to reach, and leaves a missing charge more room to show.
+    // A small budget is exhausted sooner, and makes a missing charge easier to detect.
     budget::shrink(300_000, 4 << 20);
     let (inputs, mut results, mut limits) = (inputs(), 0, 0);
     for seed in first..first + cases {
-        let mut dice = Dice { state: seed, is_template: seed % 2 == 0 };
-        let (source, start) = (dice.source(), Instant::now());
+        let mut generator = SourceGenerator { state: seed, is_template: seed % 2 == 0 };
+        let (source, start) = (generator.source(), Instant::now());
         println!("seed {seed}");
-        let outcome = match dice.is_template {
+        let outcome = match generator.is_template {
             true => Template::compile(&source).and_then(|template| template.render(inputs.clone())).map(drop),
             false => Expr::compile(&source).and_then(|expr| expr.eval(inputs.clone())).map(drop),
         };
-        let shown: String = source.replace("text text ", "").chars().take(600).collect();
-        assert!(start.elapsed() < PATIENCE, "{shown} took {:?}", start.elapsed());
+        let excerpt: String = source.replace("text text ", "").chars().take(600).collect();
+        assert!(start.elapsed() < CASE_TIMEOUT, "{excerpt} took {:?}", start.elapsed());
         match outcome {
             Ok(()) => results += 1,
             Err(error) => {
-                assert!(!error.message().contains("panicked"), "{shown}");
+                assert!(!error.message().contains("panicked"), "{excerpt}");
                 limits += u64::from(error.kind() == crate::ErrorKind::Limit);
             }
         }
     }
     println!("{cases} cases: {results} results, {limits} limits");
-    assert!(cases < 200 || (results > cases / 10 && limits > 0), "the cases test too little");
+    assert!(cases < 200 || (results > cases / 10 && limits > 0), "too few cases succeed or reach a limit");
 }
 
 #[test]
 #[cfg(target_os = "linux")]
 fn random_sources_end_within_limits() {
-    let (first, cases) = (number("KAILASH_FUZZ_SEED", 1), number("KAILASH_FUZZ_CASES", 400));
-    if std::env::var_os(CHILD).is_some() {
+    let (first, cases) = (env_number("KAILASH_FUZZ_SEED", 1), env_number("KAILASH_FUZZ_CASES", 400));
+    if std::env::var_os(CHILD_ENV).is_some() {
         return run_cases(first, cases);
     }
-    let limits = format!("ulimit -v {ADDRESS_SPACE} && ulimit -t {} && exec \"$@\"", 60 + cases / 10);
+    let limits = format!("ulimit -v {MAX_ADDRESS_SPACE_KIB} && ulimit -t {} && exec \"$@\"", 60 + cases / 10);
     let output = Command::new("sh")
         .args(["-c", &limits, "sh"])
         .arg(std::env::current_exe().unwrap())
         .args(["--exact", "expr::fuzz_tests::random_sources_end_within_limits", "--nocapture"])
-        .env(CHILD, "1")
+        .env(CHILD_ENV, "1")
         .output()
         .unwrap();
     let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));

@@ -1,4 +1,4 @@
-//! Filters that could make much out of little, with a bound on what they make.
+//! Bounded versions of the filters whose output can be much larger than their input.
 
 use minijinja::{
     Environment, Error, ErrorKind,
@@ -6,13 +6,14 @@ use minijinja::{
 };
 
 use super::{
-    guard::{self, printed, within},
+    guard::{self, check_text_len, to_bounded_string},
     operators,
 };
 
-/// Prepares `environment` for expressions and templates of users: text and numbers follow the rule of
-/// [`comparison`](crate::comparison), and each operation is bounded. `range` makes 10,000 numbers at most; `pprint` and
-/// `debug` are not there. Only [`Expr`](super::Expr) and [`Template`](super::Template) also bound the sum of all operations.
+/// Configures `environment` for untrusted expressions and templates. Text and numbers follow the rule of
+/// [`comparison`](crate::comparison), and each operation is bounded. `range` produces at most 10,000 numbers; `pprint`
+/// and `debug` are removed. Only [`Expr`](super::Expr) and [`Template`](super::Template) also bound the total cost of
+/// all operations.
 pub fn confine(environment: &mut Environment<'_>) {
     operators::install(environment);
     guard::install(environment);
@@ -20,22 +21,22 @@ pub fn confine(environment: &mut Environment<'_>) {
     environment.remove_global("debug");
 }
 
-/// How many numbers a range may have.
-pub(super) const MAX_RANGE: usize = 10_000;
+/// The maximum number of elements in a range.
+pub(super) const MAX_RANGE_LEN: usize = 10_000;
 
 pub(super) fn range(lower: i64, upper: Option<i64>, step: Option<usize>) -> Result<Vec<Value>, Error> {
     let (lower, upper) = upper.map_or((0, lower), |upper| (lower, upper));
     let numbers: Vec<Value> =
-        (lower..upper).step_by(step.unwrap_or(1).max(1)).take(MAX_RANGE + 1).map(Value::from).collect();
-    if numbers.len() > MAX_RANGE {
-        let message = format!("a range has {MAX_RANGE} numbers at most");
+        (lower..upper).step_by(step.unwrap_or(1).max(1)).take(MAX_RANGE_LEN + 1).map(Value::from).collect();
+    if numbers.len() > MAX_RANGE_LEN {
+        let message = format!("a range has {MAX_RANGE_LEN} numbers at most");
         return Err(Error::new(ErrorKind::InvalidOperation, message));
     }
     Ok(numbers)
 }
 
-/// How many operators `source` has, outside of its texts.
-pub(super) fn operators(source: &str) -> usize {
+/// Counts the operators in `source`, outside of string literals.
+pub(super) fn count_operators(source: &str) -> usize {
     let mut quote = None;
     let mut count = 0;
     let mut escaped = false;
@@ -56,18 +57,18 @@ pub(super) fn operators(source: &str) -> usize {
 
 pub(super) fn replace(text: &str, from: &str, to: &str) -> Result<String, Error> {
     let count = if from.is_empty() { text.chars().count() + 1 } else { text.matches(from).count() };
-    within(text.len().saturating_add(count.saturating_mul(to.len())))?;
+    check_text_len(text.len().saturating_add(count.saturating_mul(to.len())))?;
     Ok(text.replace(from, to))
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "the engine hands options over by value")]
+#[expect(clippy::needless_pass_by_value, reason = "the engine passes options by value")]
 pub(super) fn join(items: &Value, joiner: Option<&str>, options: Kwargs) -> Result<String, Error> {
     let joiner = joiner.map_or_else(|| options.get::<Option<&str>>("d"), |joiner| Ok(Some(joiner)))?;
     let attribute: Option<&str> = options.get("attribute")?;
     options.assert_all_used()?;
     let mut joined = String::new();
-    for (at, item) in operators::items(items)?.into_iter().enumerate() {
-        if at > 0 {
+    for (index, item) in operators::items(items)?.into_iter().enumerate() {
+        if index > 0 {
             joined.push_str(joiner.unwrap_or_default());
         }
         let item = match attribute {
@@ -76,9 +77,9 @@ pub(super) fn join(items: &Value, joiner: Option<&str>, options: Kwargs) -> Resu
         };
         match item.as_str() {
             Some(text) => joined.push_str(text),
-            None => joined.push_str(&printed(&item)?),
+            None => joined.push_str(&to_bounded_string(&item)?),
         }
-        within(joined.len())?;
+        check_text_len(joined.len())?;
     }
     Ok(joined)
 }
@@ -90,16 +91,16 @@ pub(super) fn indent(
     blank_lines: Option<bool>,
 ) -> Result<String, Error> {
     let width = width.unwrap_or(4);
-    within(text.lines().count().max(1).saturating_mul(width).saturating_add(text.len()))?;
+    check_text_len(text.lines().count().max(1).saturating_mul(width).saturating_add(text.len()))?;
     let margin = " ".repeat(width);
     let mut indented = String::new();
-    for (at, line) in text.lines().enumerate() {
-        if at > 0 {
+    for (index, line) in text.lines().enumerate() {
+        if index > 0 {
             indented.push('\n');
         }
-        let wanted =
-            if at == 0 { first_line == Some(true) } else { !line.is_empty() || blank_lines == Some(true) };
-        if wanted {
+        let should_indent =
+            if index == 0 { first_line == Some(true) } else { !line.is_empty() || blank_lines == Some(true) };
+        if should_indent {
             indented.push_str(&margin);
         }
         indented.push_str(line);
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn small_texts_come_out_as_everywhere() {
+    fn bounded_filters_match_jinja_for_small_inputs() {
         assert_eq!(eval("'a-b'|replace('-', '+')").unwrap(), "a+b");
         assert_eq!(eval("[1, 'b', 2.5]|join(', ')").unwrap(), "1, b, 2.5");
         assert_eq!(eval("[{'n': 1}, {'n': 2}]|join('/', attribute='n')").unwrap(), "1/2");
@@ -137,15 +138,15 @@ mod tests {
     }
 
     #[test]
-    fn what_would_grow_without_bound_is_refused() {
+    fn oversized_filter_output_is_rejected() {
         for source in [
             "('a' * 90000)|replace('a', 'b' * 90000)",
             "('a' * 90000)|replace('', 'b' * 90000)",
             "range(9000)|join('b' * 90000)",
             "('a\\n' * 40000)|indent(1000000000)",
         ] {
-            let refused = eval(source).unwrap_err();
-            assert!(refused.contains("more than 16777216 bytes"), "{refused}");
+            let error = eval(source).unwrap_err();
+            assert!(error.contains("more than 16777216 bytes"), "{error}");
         }
         assert!(eval("'a'|pprint").is_err());
     }

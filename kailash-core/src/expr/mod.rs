@@ -1,8 +1,8 @@
-//! Conditions and computed values: Python-like expressions, with a bound on their work.
+//! Python-like expressions and templates for conditions and computed values, with resource limits.
 //!
 //! The language is that of Jinja2 expressions: `error < 0.01 and iteration > 2`. minijinja evaluates it, after
-//! `rewrite` has replaced its operators with those of the [rule](crate::comparison) for text and numbers. A name that is absent
-//! is an error, except under `is defined` and `default(..)`.
+//! `rewrite` has replaced its operators with ones that follow the [comparison rule](crate::comparison) for text and
+//! numbers. An undefined name is an error, except with `is defined` and `default(..)`.
 
 mod absent;
 mod budget;
@@ -10,8 +10,6 @@ mod budget;
 mod budget_tests;
 mod columnar;
 mod convert;
-#[cfg(test)]
-mod everyday_tests;
 #[cfg(test)]
 mod fuzz_tests;
 mod guard;
@@ -24,6 +22,8 @@ mod program;
 mod rewrite;
 mod sorting;
 mod template;
+#[cfg(test)]
+mod usage_tests;
 
 use std::{
     fmt,
@@ -33,7 +33,7 @@ use std::{
 use minijinja::{Environment, Expression, UndefinedBehavior, value::Value as Jinja};
 
 pub use self::{
-    absent::{Absent, Names, absent_name},
+    absent::{AbsentName, Names, absent_name},
     budget::MemoryCeiling,
     columnar::ColumnExpr,
     convert::{from_jinja, to_jinja},
@@ -43,25 +43,25 @@ pub use self::{
 };
 use self::{
     convert::{EntryView, MapView},
-    program::Program,
+    program::LazyProgram,
 };
 use crate::{Error, ErrorKind, MAX_DEPTH, Map, Result, Text, Value};
 
-/// Instructions that one evaluation may take. A filter counts as one; its work is bounded by [`MAX_STEPS`].
+/// The maximum number of instructions in one evaluation. A filter counts as one; [`MAX_STEPS`] bounds its work.
 pub const FUEL: u64 = 100_000;
 
-/// Steps over values that one evaluation may take: about one for each item that a filter or operator visits. Large inputs
-/// raise the limit in proportion to their size.
+/// The maximum number of steps in one evaluation: about one for each item that a filter or operator visits. Large
+/// inputs raise the limit in proportion to their size.
 pub const MAX_STEPS: u64 = 50_000_000;
 
-/// The bytes that the values made by one evaluation may take at a time. Large inputs raise the limit in proportion to their
-/// size, up to the [`MemoryCeiling`].
+/// The maximum memory, in bytes, for the live values that one evaluation creates. Large inputs raise the limit in
+/// proportion to their size, up to the [`MemoryCeiling`].
 pub const MAX_MEMORY: u64 = 128 << 20;
 
-/// The longest text that one filter may make, in bytes.
+/// The maximum length of a string that one filter produces, in bytes.
 pub const MAX_TEXT: usize = 16 << 20;
 
-/// The length that a source may have, in bytes.
+/// The maximum length of an expression, in bytes.
 pub const MAX_SOURCE: usize = 4096;
 
 static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
@@ -72,28 +72,28 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     environment
 });
 
-/// How many operators one expression may have.
+/// The maximum number of operators in one expression.
 pub const MAX_OPERATORS: usize = 500;
 
-/// Refuses a source with more than `most` operators: a parser may go one level deeper for each.
+/// Rejects a source with more than `max` operators, because a parser may recurse once per operator.
 ///
 /// # Errors
 /// Kind `Limit`, code `expression.operators`.
-pub fn check_operators(source: &str, most: usize) -> Result<()> {
-    let count = limits::operators(source);
-    if count <= most {
+pub fn check_operators(source: &str, max: usize) -> Result<()> {
+    let count = limits::count_operators(source);
+    if count <= max {
         return Ok(());
     }
-    let message = format!("there are {count} operators, {most} are allowed");
+    let message = format!("there are {count} operators, {max} are allowed");
     Err(Error::new(ErrorKind::Limit, "expression.operators", message).with_retry(crate::Retry::Never))
 }
 
 /// A compiled expression.
 pub struct Expr {
     source: Text,
-    /// The names of one that only looks something up, such as `item.price`.
+    /// The path segments if the expression is a plain lookup, such as `item.price`.
     path: Option<Box<[Text]>>,
-    program: Program<Expression<'static, 'static>>,
+    program: LazyProgram<Expression<'static, 'static>>,
 }
 
 impl Expr {
@@ -111,12 +111,13 @@ impl Expr {
         }
         check_operators(source, MAX_OPERATORS)?;
         nesting::check(source, true)?;
-        let compile = |source| Program::new(source, |source| ENVIRONMENT.compile_expression_owned(source));
+        let compile =
+            |source| LazyProgram::new(source, |source| ENVIRONMENT.compile_expression_owned(source));
         let program = rewrite::expression(source).and_then(compile).map_err(|error| {
             let detail = error.detail().unwrap_or("not an expression").to_owned();
             Error::invalid("expression.syntax", format!("`{source}`: {detail}"))
         })?;
-        Ok(Self { source: source.into(), path: path::of(source), program })
+        Ok(Self { source: source.into(), path: path::parse(source), program })
     }
 
     /// The source text.
@@ -125,33 +126,34 @@ impl Expr {
         &self.source
     }
 
-    /// The value of the expression where the names of `variables` are known.
+    /// Evaluates the expression with `variables` in scope.
     ///
     /// # Errors
     /// Kind `Limit`, code `expression.fuel`, if it takes more than [`FUEL`] instructions; `expression.steps`,
-    /// `expression.memory`, `expression.text` or `value.depth` beyond the other limits; kind `Invalid`, code
-    /// `expression.eval`, for an unknown name or operands that do not fit.
+    /// `expression.memory`, `expression.text` or `value.depth` beyond the other limits. Kind `Invalid`, code
+    /// `expression.eval`, for an undefined name or incompatible operands.
     pub fn eval(&self, variables: impl Into<Arc<Map>>) -> Result<Value> {
         let variables = variables.into();
-        if let Some(found) =
+        if let Some(value) =
             self.path.as_ref().and_then(|path| path::find(|name| variables.get_cloned(name), path))
         {
-            return self.checked(found);
+            return self.check_depth(value);
         }
         let view = Arc::new(MapView(Arc::clone(&variables)));
         self.run(Jinja::from_dyn_object(Arc::clone(&view)), &*view, Value::Map(variables))
     }
 
-    /// The value of the expression for one item: its entries are known by their names, and the item itself as `name`.
+    /// Evaluates the expression for one item. Its entries are in scope under their keys, and the item itself under
+    /// `name`.
     ///
     /// # Errors
     /// As [`Expr::eval`].
     pub fn eval_item(&self, name: &'static str, item: &Value) -> Result<Value> {
         let view = EntryView { name, value: item.clone() };
-        if let Some(found) =
+        if let Some(value) =
             self.path.as_ref().and_then(|path| path::find(|name| view.get_cloned(name), path))
         {
-            return self.checked(found);
+            return self.check_depth(value);
         }
         let view = Arc::new(view);
         self.run(Jinja::from_dyn_object(Arc::clone(&view)), &*view, item.clone())
@@ -164,17 +166,17 @@ impl Expr {
             inputs,
             || {
                 let result = self.program.compiled().and_then(|compiled| compiled.eval(variables));
-                let result = result.map_err(|error| self.error(&error, names))?;
-                let value = from_jinja(&result).ok_or_else(|| self.without_value(names))?;
-                guard::walk_data(&value, MAX_DEPTH).map_err(|error| self.error(&error, names))?;
+                let result = result.map_err(|error| self.convert_error(&error, names))?;
+                let value = from_jinja(&result).ok_or_else(|| self.undefined_error(names))?;
+                guard::walk_data(&value, MAX_DEPTH).map_err(|error| self.convert_error(&error, names))?;
                 Ok(value)
             },
         )
     }
 
-    /// Refuses what is nested too deep: what holds what was there may be deeper than anything that was, turn after turn
-    /// in a cycle, without end.
-    fn checked(&self, value: Value) -> Result<Value> {
+    /// Rejects a value that is nested too deeply. A result can wrap its input, so the depth could grow with every
+    /// iteration of a cycle.
+    fn check_depth(&self, value: Value) -> Result<Value> {
         if value.is_deeper(MAX_DEPTH) {
             let message = format!("`{}` is nested more than {MAX_DEPTH} levels deep", self.source);
             return Err(Error::new(ErrorKind::Limit, "value.depth", message).with_retry(crate::Retry::Never));
@@ -182,7 +184,7 @@ impl Expr {
         Ok(value)
     }
 
-    /// Whether the expression holds: true, non-zero, non-empty.
+    /// Whether the result is truthy: true, non-zero or non-empty.
     ///
     /// # Errors
     /// As [`Expr::eval`].
@@ -190,26 +192,26 @@ impl Expr {
         self.eval(variables).map(|value| value.is_truthy())
     }
 
-    fn error(&self, error: &minijinja::Error, names: &dyn Names) -> Error {
-        if error.kind() == minijinja::ErrorKind::OutOfFuel {
+    fn convert_error(&self, convert_error: &minijinja::Error, names: &dyn Names) -> Error {
+        if convert_error.kind() == minijinja::ErrorKind::OutOfFuel {
             let message = format!("`{}` takes more than {FUEL} steps", self.source);
             return Error::new(ErrorKind::Limit, "expression.fuel", message).with_retry(crate::Retry::Never);
         }
-        let detail = error.detail().map_or_else(|| error.kind().to_string(), str::to_owned);
-        if error.kind() == minijinja::ErrorKind::UndefinedError || detail.contains("undefined") {
-            return self.without_value(names);
+        let detail = convert_error.detail().map_or_else(|| convert_error.kind().to_string(), str::to_owned);
+        if convert_error.kind() == minijinja::ErrorKind::UndefinedError || detail.contains("undefined") {
+            return self.undefined_error(names);
         }
         Error::invalid("expression.eval", format!("`{}`: {detail}", self.source))
     }
 
-    /// The error where something is not defined: it names the absent name.
-    fn without_value(&self, names: &dyn Names) -> Error {
+    /// Builds the error for an undefined value, with the missing name if it can be determined.
+    fn undefined_error(&self, names: &dyn Names) -> Error {
         let error = |detail: String| Error::invalid("expression.eval", format!("`{}`{detail}", self.source));
         let used = self.program.compiled().map(|compiled| compiled.undeclared_variables(false));
         match absent_name(used.unwrap_or_default(), &self.source, names) {
             Some(absent) => error(format!(": there is no `{}`", absent.name)).with_hint(absent.hint()),
             None => error(" has no value".to_owned())
-                .with_hint("a part of it is missing: `x.y is defined` tells, `x.y|default(0)` replaces it"),
+                .with_hint("a part of it is missing: test for it with `x.y is defined`, or replace it with `x.y|default(0)`"),
         }
     }
 }
@@ -230,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn python_like_conditions_hold() {
+    fn python_like_conditions_evaluate_to_true() {
         let variables = map(value!({"error": 0.001, "iteration": 3, "done": true, "rows": [{"v": 5}]}));
         for source in [
             "error < 0.01 and iteration > 2",
@@ -244,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn arithmetic_gives_values() {
+    fn arithmetic_returns_values() {
         let variables = map(value!({"xs": [1, 2], "n": 7}));
         assert_eq!(Expr::compile("n * 2 + 0.5").unwrap().eval(variables.clone()).unwrap(), value!(14.5));
         assert_eq!(
@@ -254,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn text_and_numbers_follow_the_rule() {
+    fn text_and_numbers_follow_the_comparison_rule() {
         let row = value!({"qty": "100", "min": "20", "price": "9.50", "zip": "01067", "name": "Ada", "none": null, "xs": ["9", 10]});
         for (source, expected) in [
             ("qty > 20", value!(true)),
@@ -285,13 +287,13 @@ mod tests {
             ("zip", value!("01067")),
             ("none|default(1, true) if none is none else 2", value!(1)),
         ] {
-            let found = Expr::compile(source).unwrap().eval(map(row.clone()));
-            assert_eq!(found.unwrap(), expected, "{source}");
+            let actual = Expr::compile(source).unwrap().eval(map(row.clone()));
+            assert_eq!(actual.unwrap(), expected, "{source}");
         }
     }
 
     #[test]
-    fn arithmetic_names_a_value_that_is_no_number() {
+    fn arithmetic_error_names_the_non_numeric_value() {
         let row = value!({"price": "n/a", "net": "9.50", "tax": "1.80", "none": null});
         let error = |source: &str| {
             Expr::compile(source).unwrap().eval(map(row.clone())).unwrap_err().message().to_owned()
@@ -303,14 +305,14 @@ mod tests {
     }
 
     #[test]
-    fn maps_keep_the_order_of_their_keys() {
-        let made =
+    fn maps_preserve_key_order() {
+        let result =
             Expr::compile("{'name': 'Ada', 'age': 36, 'born': 1815}").unwrap().eval(Map::new()).unwrap();
-        assert_eq!(made.to_json().unwrap(), r#"{"name":"Ada","age":36,"born":1815}"#);
+        assert_eq!(result.to_json().unwrap(), r#"{"name":"Ada","age":36,"born":1815}"#);
     }
 
     #[test]
-    fn an_absent_name_is_an_error_that_names_the_nearest_one() {
+    fn undefined_name_error_suggests_the_nearest_name() {
         let row = value!({"price": 5, "a": {}});
         let eval = |source: &str| Expr::compile(source).unwrap().eval(map(row.clone()));
         for source in [
@@ -353,14 +355,14 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn operators_agree_with_the_rule(a in "-?[0-9]{1,3}(\\.[0-9])?|[a-c1-3]{0,3}", n in -50_i64..50, x in -9.0_f64..9.0) {
+        fn operators_agree_with_the_comparison_rule(a in "-?[0-9]{1,3}(\\.[0-9])?|[a-c1-3]{0,3}", n in -50_i64..50, x in -9.0_f64..9.0) {
             use crate::comparison::Comparison;
-            let (values, by) = ([Value::from(a.as_str()), value!(n), value!(x), value!("7")], Comparison::default());
+            let (values, comparison) = ([Value::from(a.as_str()), value!(n), value!(x), value!("7")], Comparison::default());
             for (a, b) in values.iter().flat_map(|a| values.iter().map(move |b| (a, b))) {
                 let names = map(value!({"a": (a.clone()), "b": (b.clone())}));
                 let holds = |source: &str| Expr::compile(source).unwrap().holds(names.clone()).unwrap();
-                let order = by.order(a, b);
-                proptest::prop_assert_eq!(holds("a == b"), by.equal(a, b));
+                let order = comparison.order(a, b);
+                proptest::prop_assert_eq!(holds("a == b"), comparison.equal(a, b));
                 proptest::prop_assert_eq!(holds("a < b"), order.is_some_and(std::cmp::Ordering::is_lt));
                 proptest::prop_assert_eq!(holds("a >= b"), order.is_some_and(std::cmp::Ordering::is_ge));
             }
@@ -368,14 +370,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_only_looked_up_is_what_the_engine_finds_and_keeps_its_form() {
+    fn plain_lookup_matches_the_engine_and_preserves_the_type() {
         let bytes = Value::bytes(vec![1, 2]);
         let variables = map(value!({"a": {"b": {"c": null}, "items": [1]}, "raw": (bytes.clone())}));
         for source in ["a", "a.b", "a.b.c", "a.items"] {
             let plain = Expr::compile(source).unwrap().eval(variables.clone()).unwrap();
-            // What is in parentheses goes to the engine.
-            let found = Expr::compile(&format!("({source})")).unwrap().eval(variables.clone()).unwrap();
-            assert_eq!(plain, found, "{source}");
+            // Parentheses force evaluation by the engine.
+            let evaluated = Expr::compile(&format!("({source})")).unwrap().eval(variables.clone()).unwrap();
+            assert_eq!(plain, evaluated, "{source}");
         }
         assert_eq!(Expr::compile("raw").unwrap().eval(variables.clone()).unwrap(), bytes);
         for source in ["a.x", "a.b.c.d", "x", "x.y"] {
@@ -393,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn much_work_runs_out_of_fuel_and_much_text_is_refused() {
+    fn long_expression_evaluates_and_oversized_source_is_rejected() {
         let variables = map(value!({"xs": (Value::list(vec![value!(1); 10_000]))}));
         let source = "1 if 7 in xs else ".repeat(3) + "xs|map('string')|list|length";
         assert!(Expr::compile(&source).unwrap().eval(variables).is_ok());

@@ -1,4 +1,4 @@
-//! Refuses a source that would nest too deep, before it is parsed.
+//! Rejects a source that would nest too deeply, before it is parsed.
 //!
 //! The engine's parser bounds brackets and blocks, but not chains such as `a[0][0][0]`, `- - - a` or `elif`. Each link is
 //! one more level of recursion when the tree is built, compiled and dropped.
@@ -10,18 +10,18 @@ use minijinja::{
 
 use crate::{Error, ErrorKind, Result, Retry};
 
-/// The most levels that operators, brackets and `elif` branches may add up to.
+/// The maximum combined depth of operators, brackets and `elif` branches.
 const MAX_LEVELS: usize = 600;
-/// The most brackets that may be open at a time.
+/// The maximum number of brackets that are open at once.
 const MAX_BRACKETS: usize = 100;
-/// The most `{% .. %}` tags. The rewriter copies the known names at each block.
+/// The maximum number of `{% .. %}` tags. The rewriter copies the assigned names at each block.
 const MAX_BLOCK_TAGS: usize = 3000;
-/// The longest name, in bytes. A name is hashed whenever it is used.
-pub(super) const MAX_NAME: usize = 256;
+/// The maximum length of a name. A name is hashed on every use.
+pub(super) const MAX_NAME_BYTES: usize = 256;
 
-/// What stands in one pair of brackets.
+/// The nesting depth within one pair of brackets.
 #[derive(Default)]
-struct Bracket {
+struct BracketDepth {
     /// The operators of the current item, and the levels of the deepest bracket in it.
     operators: usize,
     inner: usize,
@@ -29,18 +29,19 @@ struct Bracket {
     deepest: usize,
 }
 
-impl Bracket {
+impl BracketDepth {
     fn levels(&self) -> usize {
         self.deepest.max(self.operators + self.inner)
     }
 }
 
-/// Checks an expression or a template. Syntax errors are left to the parser, which stops where the tokens do.
+/// Checks an expression or a template. Syntax errors are left to the parser, which stops at the same point as the
+/// tokenizer.
 ///
 /// # Errors
 /// Kind `Limit`, code `expression.nesting`.
 pub(super) fn check(source: &str, is_expression: bool) -> Result<()> {
-    let (mut open, mut current) = (Vec::new(), Bracket::default());
+    let (mut open, mut current) = (Vec::new(), BracketDepth::default());
     // The `elif` branches of each open `if`.
     let (mut branches, mut tags, mut starts_tag) = (Vec::<usize>::new(), 0, false);
     for (token, _) in tokenize(source, is_expression, SyntaxConfig::default()).map_while(Result::ok) {
@@ -49,9 +50,11 @@ pub(super) fn check(source: &str, is_expression: bool) -> Result<()> {
             Token::BlockStart | Token::VariableStart => {
                 tags += usize::from(starts_tag);
                 open.clear();
-                current = Bracket::default();
+                current = BracketDepth::default();
             }
-            Token::Ident(name) if name.len() > MAX_NAME => return refuse("bytes in a name", MAX_NAME),
+            Token::Ident(name) if name.len() > MAX_NAME_BYTES => {
+                return nesting_error("bytes in a name", MAX_NAME_BYTES);
+            }
             Token::Ident("if") if is_keyword => branches.push(0),
             Token::Ident("elif") if is_keyword => {
                 branches.last_mut().into_iter().for_each(|count| *count += 1);
@@ -66,7 +69,7 @@ pub(super) fn check(source: &str, is_expression: bool) -> Result<()> {
                 current = open.pop().unwrap_or_default();
                 current.inner = current.inner.max(levels);
             }
-            Token::Comma => current = Bracket { deepest: current.levels(), ..Bracket::default() },
+            Token::Comma => current = BracketDepth { deepest: current.levels(), ..BracketDepth::default() },
             Token::Ident("not" | "and" | "or" | "in" | "is" | "if")
             | Token::Plus
             | Token::Minus
@@ -78,25 +81,25 @@ pub(super) fn check(source: &str, is_expression: bool) -> Result<()> {
             | Token::Dot
             | Token::Tilde
             | Token::Pipe => current.operators += 1,
-            // The rewriter turns a chain of comparisons into one of `and`.
+            // The rewriter turns a chain of comparisons into a chain of `and`.
             Token::Eq | Token::Ne | Token::Lt | Token::Lte | Token::Gt | Token::Gte => current.operators += 1,
             _ => continue,
         }
         if open.len() > MAX_BRACKETS || branches.len() > MAX_LEVELS {
-            return refuse("nested brackets or blocks", MAX_BRACKETS);
+            return nesting_error("nested brackets or blocks", MAX_BRACKETS);
         }
         if tags > MAX_BLOCK_TAGS {
-            return refuse("`{% %}` tags", MAX_BLOCK_TAGS);
+            return nesting_error("`{% %}` tags", MAX_BLOCK_TAGS);
         }
-        let around: usize = open.iter().map(|bracket: &Bracket| bracket.operators).sum();
-        if around + current.levels() + branches.iter().sum::<usize>() > MAX_LEVELS {
-            return refuse("operators, brackets and `elif` branches in one chain", MAX_LEVELS);
+        let enclosing: usize = open.iter().map(|bracket: &BracketDepth| bracket.operators).sum();
+        if enclosing + current.levels() + branches.iter().sum::<usize>() > MAX_LEVELS {
+            return nesting_error("operators, brackets and `elif` branches in one chain", MAX_LEVELS);
         }
     }
     Ok(())
 }
 
-fn refuse(what: &str, most: usize) -> Result<()> {
-    let message = format!("there are more than {most} {what}");
+fn nesting_error(subject: &str, max: usize) -> Result<()> {
+    let message = format!("there are more than {max} {subject}");
     Err(Error::new(ErrorKind::Limit, "expression.nesting", message).with_retry(Retry::Never))
 }

@@ -1,6 +1,6 @@
-//! Operators, tests and filters that compare or compute, by the rule for text and numbers.
+//! Comparison and arithmetic operators, tests and filters that follow the comparison rule for text and numbers.
 //!
-//! [`rewrite`](super::rewrite) calls those whose names begin with `_` in place of the engine's operators.
+//! [`rewrite`](super::rewrite) replaces the engine's operators with calls to those whose names start with `_`.
 
 use std::{cmp::Ordering, sync::LazyLock};
 
@@ -12,25 +12,25 @@ use minijinja::{
 use super::{
     budget,
     convert::from_jinja,
-    guard::{self, within},
+    guard::{self, check_text_len},
 };
 use crate::value::{
-    comparison::{shown, text_order},
+    comparison::{display_value, text_order},
     number::Number,
 };
 
-/// Puts them into `environment`.
+/// Registers the filters and tests in `environment`.
 pub(super) fn install(environment: &mut Environment<'_>) {
-    environment.add_filter("_num", number_of);
+    environment.add_filter("_num", coerce_number);
     environment.add_filter("_add", add);
-    environment.add_filter("_joined", joined);
+    environment.add_filter("_joined", join_texts);
     environment.add_filter("_times", times);
-    environment.add_filter("_plus", |a: Value, b: Value| plus(&number_of(a)?, &number_of(b)?));
-    environment.add_filter("_product", |a: Value, b: Value| product(&number_of(a)?, &number_of(b)?));
+    environment.add_filter("_plus", |a: Value, b: Value| plus(&coerce_number(a)?, &coerce_number(b)?));
+    environment.add_filter("_product", |a: Value, b: Value| product(&coerce_number(a)?, &coerce_number(b)?));
     environment.add_filter("_repeat", product);
     environment.add_filter("_chain", chain);
-    for (names, test) in TESTS {
-        let strict = move |a: &Value, b: &Value| defined(a, b).and_then(|()| test(a, b));
+    for (names, test) in COMPARISON_TESTS {
+        let strict = move |a: &Value, b: &Value| require_defined(a, b).and_then(|()| test(a, b));
         environment.add_test(names[0], strict);
         for name in &names[1..] {
             environment.add_test(*name, test);
@@ -40,10 +40,11 @@ pub(super) fn install(environment: &mut Environment<'_>) {
     environment.add_test("even", |value: &Value| remainder(value, 2) == Some(0));
 }
 
-type Test = fn(&Value, &Value) -> Result<bool, Error>;
+type ComparisonTest = fn(&Value, &Value) -> Result<bool, Error>;
 
-/// The comparisons: first the name for the operator, which fails for what is not defined, then those of Jinja2.
-const TESTS: [(&[&str], Test); 8] = [
+/// The comparisons. The first name is for the operator, which fails on undefined operands; the others are the Jinja2
+/// names.
+const COMPARISON_TESTS: [(&[&str], ComparisonTest); 8] = [
     (&["_eq", "eq", "equalto", "=="], |a, b| guard::compare(a, b).map(|()| equal(a, b))),
     (&["_ne", "ne", "!="], |a, b| guard::compare(a, b).map(|()| !equal(a, b))),
     (&["_lt", "lt", "lessthan", "<"], |a, b| ordered(a, b, Ordering::is_lt)),
@@ -54,18 +55,18 @@ const TESTS: [(&[&str], Test); 8] = [
     (&["_not_in"], |a, b| contains(a, b).map(|found| !found)),
 ];
 
-/// Whether `a` and `b` have an order, and it is the `wanted` one.
-fn ordered(a: &Value, b: &Value, wanted: fn(Ordering) -> bool) -> Result<bool, Error> {
+/// Whether `a` and `b` are comparable and their order satisfies `predicate`.
+fn ordered(a: &Value, b: &Value, predicate: fn(Ordering) -> bool) -> Result<bool, Error> {
     guard::walk(a)?;
     guard::walk(b)?;
-    Ok(order(a, b).is_some_and(wanted))
+    Ok(order(a, b).is_some_and(predicate))
 }
 
-fn defined(a: &Value, b: &Value) -> Result<(), Error> {
+fn require_defined(a: &Value, b: &Value) -> Result<(), Error> {
     if a.is_undefined() || b.is_undefined() { Err(ErrorKind::UndefinedError.into()) } else { Ok(()) }
 }
 
-/// The number that `value` is or holds as text.
+/// Returns `value` as a number, parsing it if it is text.
 pub(super) fn number(value: &Value) -> Option<Number> {
     match value.kind() {
         ValueKind::Number if value.is_integer() => i128::try_from(value.clone()).ok().map(Number::Int),
@@ -82,7 +83,7 @@ fn to_value(number: Number) -> Value {
     }
 }
 
-/// Whether `a == b`. What is neither text nor a number is equal as the engine sees it.
+/// Whether `a == b`. Values other than text and numbers use the engine's equality.
 fn equal(a: &Value, b: &Value) -> bool {
     match (a.kind(), b.kind()) {
         (ValueKind::String, ValueKind::Number) | (ValueKind::Number, ValueKind::String) => {
@@ -93,7 +94,7 @@ fn equal(a: &Value, b: &Value) -> bool {
     }
 }
 
-/// The order of `a` and `b`, if there is one between them. Truth values count as 0 and 1, as in Jinja2.
+/// Returns the order of `a` and `b`, if they are comparable. Booleans count as 0 and 1, as in Jinja2.
 pub(super) fn order(a: &Value, b: &Value) -> Option<Ordering> {
     match (a.kind(), b.kind()) {
         (ValueKind::String, ValueKind::String) => Some(text_order(a.as_str()?, b.as_str()?)),
@@ -103,12 +104,12 @@ pub(super) fn order(a: &Value, b: &Value) -> Option<Ordering> {
         (ValueKind::Bool | ValueKind::Number, ValueKind::Bool | ValueKind::Number) => a.partial_cmp(b),
         (ValueKind::None | ValueKind::Undefined, _) => None,
         (ValueKind::Seq, ValueKind::Seq) => list_order(a, b),
-        (one, other) if one == other => a.partial_cmp(b),
+        (left, right) if left == right => a.partial_cmp(b),
         _ => None,
     }
 }
 
-/// The order of two lists: that of their first items that differ, else that of their lengths.
+/// Orders two lists by their first differing items, then by length.
 fn list_order(a: &Value, b: &Value) -> Option<Ordering> {
     for (a, b) in a.try_iter().ok()?.zip(b.try_iter().ok()?) {
         match order(&a, &b) {
@@ -120,45 +121,47 @@ fn list_order(a: &Value, b: &Value) -> Option<Ordering> {
     Some(a.len().cmp(&b.len()))
 }
 
-/// Whether `part` is in `whole`: an item of a list, a key of a map, a part of text.
-fn contains(part: &Value, whole: &Value) -> Result<bool, Error> {
-    match whole.kind() {
+/// Whether `needle` is in `haystack`, as a list item, a map key or a substring.
+fn contains(needle: &Value, haystack: &Value) -> Result<bool, Error> {
+    match haystack.kind() {
         ValueKind::Undefined => Ok(false),
         ValueKind::String => {
-            guard::scan(whole)?;
-            let whole = whole.as_str().unwrap_or_default();
-            match part.as_str() {
-                Some(text) => guard::scan(part).map(|()| whole.contains(text)),
-                None => Ok(whole.contains(&guard::printed(part)?)),
+            guard::scan(haystack)?;
+            let haystack = haystack.as_str().unwrap_or_default();
+            match needle.as_str() {
+                Some(text) => guard::scan(needle).map(|()| haystack.contains(text)),
+                None => Ok(haystack.contains(&guard::to_bounded_string(needle)?)),
             }
         }
         ValueKind::Map => {
-            guard::walk(part).map(|()| whole.get_item(part).is_ok_and(|found| !found.is_undefined()))
+            guard::walk(needle).map(|()| haystack.get_item(needle).is_ok_and(|found| !found.is_undefined()))
         }
         ValueKind::Seq | ValueKind::Iterable => {
-            for item in whole.try_iter()?.checked() {
+            for item in haystack.try_iter()?.checked() {
                 let item = item?;
                 budget::spend(1)?;
-                guard::compare(part, &item)?;
-                if equal(part, &item) {
+                guard::compare(needle, &item)?;
+                if equal(needle, &item) {
                     return Ok(true);
                 }
             }
             Ok(false)
         }
-        kind => Err(refused(format!("`in` wants a list, map or text on its right side, not {kind}"))),
+        kind => {
+            Err(invalid_operation(format!("`in` needs a list, map or text on its right side, not {kind}")))
+        }
     }
 }
 
-/// The operand of an operator for numbers; what is no text is left to the operator.
-fn number_of(value: Value) -> Result<Value, Error> {
+/// Converts a text operand to a number. Other values pass through to the operator.
+fn coerce_number(value: Value) -> Result<Value, Error> {
     match value.kind() {
         ValueKind::String => number(&value).map(to_value).ok_or_else(|| not_a_number(&value)),
         _ => Ok(value),
     }
 }
 
-/// `a + b` of two values of the data.
+/// `a + b` where both operands come from input data.
 fn add(a: Value, b: Value) -> Result<Value, Error> {
     match (a.kind(), b.kind()) {
         (ValueKind::String, ValueKind::String) => {
@@ -167,19 +170,19 @@ fn add(a: Value, b: Value) -> Result<Value, Error> {
                 let message = format!(
                     "`{left}` + `{right}` are texts that hold numbers: write `a|float + b|float` to add them, `a ~ b` to join them"
                 );
-                return Err(refused(message));
+                return Err(invalid_operation(message));
             }
             concat(left, right)
         }
-        _ => plus(&number_of(a)?, &number_of(b)?),
+        _ => plus(&coerce_number(a)?, &coerce_number(b)?),
     }
 }
 
-/// `a + b + c` with written text among them: texts are joined, even if they hold numbers.
-#[expect(clippy::needless_pass_by_value, reason = "the engine hands arguments over by value")]
-fn joined(first: Value, rest: minijinja::value::Rest<Value>) -> Result<Value, Error> {
+/// `a + b + c` where an operand is literal text. Strings are concatenated, even if they are numeric.
+#[expect(clippy::needless_pass_by_value, reason = "the engine passes arguments by value")]
+fn join_texts(first: Value, rest: minijinja::value::Rest<Value>) -> Result<Value, Error> {
     rest.iter().try_fold(first, |sum, part| {
-        defined(&sum, part)?;
+        require_defined(&sum, part)?;
         match (sum.as_str(), part.as_str()) {
             (Some(sum), Some(part)) => concat(sum, part),
             _ => plus(&sum, part),
@@ -188,11 +191,11 @@ fn joined(first: Value, rest: minijinja::value::Rest<Value>) -> Result<Value, Er
 }
 
 fn concat(a: &str, b: &str) -> Result<Value, Error> {
-    within(a.len().saturating_add(b.len()))?;
-    guard::joined_text(&[a, b])
+    check_text_len(a.len().saturating_add(b.len()))?;
+    guard::concat_texts(&[a, b])
 }
 
-/// The sum of two numbers, texts or lists. The engine adds truth values and words the errors.
+/// Adds two numbers, strings or lists. The engine handles booleans and produces the error messages.
 fn plus(a: &Value, b: &Value) -> Result<Value, Error> {
     if !(a.is_number() && b.is_number()) {
         return match (a.kind(), b.kind()) {
@@ -200,52 +203,54 @@ fn plus(a: &Value, b: &Value) -> Result<Value, Error> {
             (ValueKind::String, ValueKind::String) => {
                 concat(a.as_str().unwrap_or_default(), b.as_str().unwrap_or_default())
             }
-            _ => by_engine(&PLUS, a, b),
+            _ => eval_with_engine(&PLUS, a, b),
         };
     }
     match (number(a), number(b)) {
         (Some(Number::Int(a)), Some(Number::Int(b))) => {
-            let sum = a.checked_add(b).ok_or_else(|| refused(format!("{a} + {b} is too large")))?;
+            let sum = a.checked_add(b).ok_or_else(|| invalid_operation(format!("{a} + {b} is too large")))?;
             Ok(to_value(Number::Int(sum)))
         }
         _ => Ok(Value::from(f64::try_from(a.clone())? + f64::try_from(b.clone())?)),
     }
 }
 
-/// `a * b` where only the values tell what is meant: text that holds no number is repeated, all else multiplied.
+/// `a * b` where the meaning depends on the values: non-numeric text is repeated, everything else is multiplied.
 fn times(a: &Value, b: &Value) -> Result<Value, Error> {
-    defined(a, b)?;
+    require_defined(a, b)?;
     for (text, count) in [(a, b), (b, a)] {
         if let (Some(_), None, Some(Number::Int(count))) = (text.as_str(), number(text), number(count)) {
             return product(text, &to_value(Number::Int(count)));
         }
     }
-    product(&number_of(a.clone())?, &number_of(b.clone())?)
+    product(&coerce_number(a.clone())?, &coerce_number(b.clone())?)
 }
 
-/// The product of two numbers, or a text or list repeated. The engine multiplies truth values and words the errors.
+/// Multiplies two numbers, or repeats a string or list. The engine handles booleans and produces the error messages.
 fn product(a: &Value, b: &Value) -> Result<Value, Error> {
     if a.is_number() && b.is_number() {
         return match (number(a), number(b)) {
             (Some(Number::Int(x)), Some(Number::Int(y))) => match x.checked_mul(y) {
                 Some(product) => Ok(to_value(Number::Int(product))),
-                None => by_engine(&TIMES, a, b),
+                None => eval_with_engine(&TIMES, a, b),
             },
             (Some(x), Some(y)) => Ok(Value::from(as_float(x) * as_float(y))),
-            _ => by_engine(&TIMES, a, b),
+            _ => eval_with_engine(&TIMES, a, b),
         };
     }
-    for (whole, count) in [(a, b), (b, a)] {
-        match (whole.as_str(), count.as_usize()) {
+    for (operand, count) in [(a, b), (b, a)] {
+        match (operand.as_str(), count.as_usize()) {
             (Some(text), Some(count)) => {
-                within(text.len().saturating_mul(count))?;
+                check_text_len(text.len().saturating_mul(count))?;
                 return guard::admit(text.repeat(count).into());
             }
-            (None, Some(count)) if whole.kind() == ValueKind::Seq => return guard::repeated(whole, count),
+            (None, Some(count)) if operand.kind() == ValueKind::Seq => {
+                return guard::repeated(operand, count);
+            }
             _ => {}
         }
     }
-    by_engine(&TIMES, a, b)
+    eval_with_engine(&TIMES, a, b)
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a product with a double is a double")]
@@ -257,29 +262,31 @@ fn as_float(number: Number) -> f64 {
 }
 
 /// An operator of the engine, as an expression of `a` and `b`.
-type Operator = LazyLock<Option<Expression<'static, 'static>>>;
+type EngineOperator = LazyLock<Option<Expression<'static, 'static>>>;
 
-static PLAIN: LazyLock<Environment<'static>> = LazyLock::new(Environment::empty);
-static PLUS: Operator = LazyLock::new(|| PLAIN.compile_expression("a + b").ok());
-static TIMES: Operator = LazyLock::new(|| PLAIN.compile_expression("a * b").ok());
+static PLAIN_ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(Environment::empty);
+static PLUS: EngineOperator = LazyLock::new(|| PLAIN_ENVIRONMENT.compile_expression("a + b").ok());
+static TIMES: EngineOperator = LazyLock::new(|| PLAIN_ENVIRONMENT.compile_expression("a * b").ok());
 
-fn by_engine(operator: &Operator, a: &Value, b: &Value) -> Result<Value, Error> {
-    let operator = operator.as_ref().ok_or_else(|| refused("the operator is not known".to_owned()))?;
+fn eval_with_engine(operator: &EngineOperator, a: &Value, b: &Value) -> Result<Value, Error> {
+    let operator = operator
+        .as_ref()
+        .ok_or_else(|| invalid_operation("internal: the built-in operator is unavailable".to_owned()))?;
     budget::spend(32)?;
     operator.eval(minijinja::context!(a, b))
 }
 
-/// `a < b < c`, with the comparisons as the names of tests between the operands.
-#[expect(clippy::needless_pass_by_value, reason = "the engine hands arguments over by value")]
+/// `a < b < c`, with the test name of each comparison between its operands.
+#[expect(clippy::needless_pass_by_value, reason = "the engine passes arguments by value")]
 fn chain(first: Value, rest: minijinja::value::Rest<Value>) -> Result<bool, Error> {
     let mut left = first;
     for pair in rest.chunks_exact(2) {
         let name = pair[0].as_str().unwrap_or_default();
-        let (_, test) = TESTS
+        let (_, test) = COMPARISON_TESTS
             .iter()
             .find(|(names, _)| names[0] == name)
-            .ok_or_else(|| refused(format!("unknown comparison {name}")))?;
-        defined(&left, &pair[1])?;
+            .ok_or_else(|| invalid_operation(format!("unknown comparison {name}")))?;
+        require_defined(&left, &pair[1])?;
         if !test(&left, &pair[1])? {
             return Ok(false);
         }
@@ -288,39 +295,39 @@ fn chain(first: Value, rest: minijinja::value::Rest<Value>) -> Result<bool, Erro
     Ok(true)
 }
 
-fn remainder(value: &Value, by: i128) -> Option<i128> {
+fn remainder(value: &Value, divisor: i128) -> Option<i128> {
     match number(value)? {
-        Number::Int(n) => Some(n.rem_euclid(by)),
+        Number::Int(n) => Some(n.rem_euclid(divisor)),
         Number::Float(_) => None,
     }
 }
 
-/// The items of a list, each of which must be defined.
+/// Returns the items of a list, each of which must be defined.
 pub(super) fn items(list: &Value) -> Result<Vec<Value>, Error> {
     if list.is_undefined() {
         return Err(ErrorKind::UndefinedError.into());
     }
     let items: ValueIter = list.try_iter()?;
-    items.checked().map(|item| item.and_then(there)).collect()
+    items.checked().map(|item| item.and_then(defined_item)).collect()
 }
 
-fn there(item: Value) -> Result<Value, Error> {
+fn defined_item(item: Value) -> Result<Value, Error> {
     if item.is_undefined() { Err(ErrorKind::UndefinedError.into()) } else { Ok(item) }
 }
 
-/// What stands under `path` in `item`, such as `address.0.city`; not defined if nothing does.
-pub(super) fn part(item: &Value, path: &str) -> Value {
-    path.split('.').fold(item.clone(), |whole, name| {
-        let found = match name.parse::<usize>() {
-            Ok(index) => whole.get_item_by_index(index),
-            Err(_) => whole.get_attr(name),
+/// Returns the value under `path` in `item`, such as `address.0.city`, or undefined if there is none.
+pub(super) fn lookup_path(item: &Value, path: &str) -> Value {
+    path.split('.').fold(item.clone(), |parent, name| {
+        let child = match name.parse::<usize>() {
+            Ok(index) => parent.get_item_by_index(index),
+            Err(_) => parent.get_attr(name),
         };
-        found.unwrap_or_default()
+        child.unwrap_or_default()
     })
 }
 
-/// The sum of the items, or of an attribute that items may lack.
-#[expect(clippy::needless_pass_by_value, reason = "the engine hands arguments over by value")]
+/// Sums the items, or an attribute that some items may lack.
+#[expect(clippy::needless_pass_by_value, reason = "the engine passes arguments by value")]
 pub(super) fn sum(
     list: &Value,
     attribute: Option<&str>,
@@ -333,32 +340,33 @@ pub(super) fn sum(
     options.assert_all_used()?;
     let mut items = items(list)?;
     if let Some(name) = attribute {
-        let all = items.len();
-        items = items.iter().map(|item| part(item, name)).filter(|part| !part.is_undefined()).collect();
-        if items.is_empty() && all > 0 {
-            return Err(refused(format!("no item has a field `{name}`")));
+        let total = items.len();
+        items =
+            items.iter().map(|item| lookup_path(item, name)).filter(|part| !part.is_undefined()).collect();
+        if items.is_empty() && total > 0 {
+            return Err(invalid_operation(format!("no item has a field `{name}`")));
         }
     }
     items.into_iter().try_fold(start.unwrap_or_else(|| Value::from(0)), |sum, item| {
         if sum.is_number() && item.is_none() {
-            return Err(refused("null is not a number".to_owned()));
+            return Err(invalid_operation("null is not a number".to_owned()));
         }
         match (sum.kind(), item.kind()) {
             (ValueKind::String, _) => {
-                guard::joined_text(&[sum.as_str().unwrap_or_default(), &guard::printed(&item)?])
+                guard::concat_texts(&[sum.as_str().unwrap_or_default(), &guard::to_bounded_string(&item)?])
             }
-            _ => plus(&sum, &number_of(item)?),
+            _ => plus(&sum, &coerce_number(item)?),
         }
     })
 }
 
 fn not_a_number(value: &Value) -> Error {
-    refused(format!(
+    invalid_operation(format!(
         "{} is not a number",
-        from_jinja(value).map_or_else(|| value.to_string(), |value| shown(&value))
+        from_jinja(value).map_or_else(|| value.to_string(), |value| display_value(&value))
     ))
 }
 
-pub(super) fn refused(message: String) -> Error {
+pub(super) fn invalid_operation(message: String) -> Error {
     Error::new(ErrorKind::InvalidOperation, message)
 }

@@ -1,4 +1,4 @@
-//! Filters that write values for other programs or cut lists into parts, with a bound on what they make.
+//! Bounded filters that encode values for other programs or split lists into parts.
 
 use std::io::{self, Write};
 
@@ -11,13 +11,13 @@ use serde_json::ser::{CharEscape, Formatter, PrettyFormatter, Serializer};
 
 use super::{
     budget,
-    guard::{self, within},
-    limits::MAX_RANGE,
-    operators::{items, refused},
+    guard::{self, check_text_len},
+    limits::MAX_RANGE_LEN,
+    operators::{invalid_operation, items},
 };
 
-/// The value as JSON, whose text is also safe in HTML, as in Jinja2: `<` is written as `\u003c`.
-#[expect(clippy::needless_pass_by_value, reason = "the engine hands arguments over by value")]
+/// Encodes the value as JSON that is also safe in HTML, as in Jinja2: `<` is written as `\u003c`.
+#[expect(clippy::needless_pass_by_value, reason = "the engine passes arguments by value")]
 pub(super) fn tojson(value: &Value, indent: Option<Value>, options: Kwargs) -> Result<Value, Error> {
     let indent = indent.map_or_else(|| options.get::<Option<Value>>("indent"), |indent| Ok(Some(indent)))?;
     options.assert_all_used()?;
@@ -29,27 +29,31 @@ pub(super) fn tojson(value: &Value, indent: Option<Value>, options: Kwargs) -> R
         Some(indent) if indent.is_true() => Some(2),
         _ => None,
     };
-    within(width.unwrap_or(0))?;
-    budget::spend(width.unwrap_or(0) / budget::COPIED_PER_STEP)?;
-    let mut text = Bounded(Vec::new());
+    check_text_len(width.unwrap_or(0))?;
+    budget::spend(width.unwrap_or(0) / budget::COPY_BYTES_PER_STEP)?;
+    let mut text = BoundedJsonWriter(Vec::new());
     let written = match width {
         Some(width) => {
             let spaces = " ".repeat(width);
-            let formatter = HtmlSafe(PrettyFormatter::with_indent(spaces.as_bytes()));
+            let formatter = HtmlSafeFormatter(PrettyFormatter::with_indent(spaces.as_bytes()));
             value.serialize(&mut Serializer::with_formatter(&mut text, formatter))
         }
-        None => value.serialize(&mut Serializer::with_formatter(&mut text, HtmlSafe(Spaced))),
+        None => {
+            value.serialize(&mut Serializer::with_formatter(&mut text, HtmlSafeFormatter(SpacedFormatter)))
+        }
     };
-    written.map_err(|error| refused(error.to_string()))?;
-    String::from_utf8(text.0).map(Value::from_safe_string).map_err(|error| refused(error.to_string()))
+    written.map_err(|error| invalid_operation(error.to_string()))?;
+    String::from_utf8(text.0)
+        .map(Value::from_safe_string)
+        .map_err(|error| invalid_operation(error.to_string()))
 }
 
-/// Bytes that may not grow beyond [`MAX_TEXT`](super::MAX_TEXT).
-struct Bounded(Vec<u8>);
+/// A buffer that cannot grow beyond [`MAX_TEXT`](super::MAX_TEXT).
+struct BoundedJsonWriter(Vec<u8>);
 
-impl Write for Bounded {
+impl Write for BoundedJsonWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        within(self.0.len() + bytes.len())
+        check_text_len(self.0.len() + bytes.len())
             .and_then(|()| budget::spend(1))
             .map_err(|error| io::Error::other(error.detail().unwrap_or_default().to_owned()))?;
         self.0.extend_from_slice(bytes);
@@ -61,10 +65,10 @@ impl Write for Bounded {
     }
 }
 
-/// JSON in one line, with a space behind each comma and colon.
-struct Spaced;
+/// Formats JSON on one line, with a space after each comma and colon.
+struct SpacedFormatter;
 
-impl Formatter for Spaced {
+impl Formatter for SpacedFormatter {
     fn begin_array_value<W: ?Sized + Write>(&mut self, writer: &mut W, first: bool) -> io::Result<()> {
         if first { Ok(()) } else { writer.write_all(b", ") }
     }
@@ -78,16 +82,16 @@ impl Formatter for Spaced {
     }
 }
 
-/// Writes signs that mean something in HTML as escapes.
-struct HtmlSafe<F>(F);
+/// Escapes the characters that are special in HTML.
+struct HtmlSafeFormatter<F>(F);
 
-impl<F: Formatter> Formatter for HtmlSafe<F> {
+impl<F: Formatter> Formatter for HtmlSafeFormatter<F> {
     fn write_string_fragment<W: ?Sized + Write>(&mut self, writer: &mut W, fragment: &str) -> io::Result<()> {
         for part in fragment.split_inclusive(['<', '>', '&', '\'']) {
             match part.as_bytes().split_last() {
-                Some((sign @ (b'<' | b'>' | b'&' | b'\''), before)) => {
+                Some((byte @ (b'<' | b'>' | b'&' | b'\''), before)) => {
                     writer.write_all(before)?;
-                    write!(writer, "\\u{sign:04x}")?;
+                    write!(writer, "\\u{byte:04x}")?;
                 }
                 _ => writer.write_all(part.as_bytes())?,
             }
@@ -136,52 +140,52 @@ impl<F: Formatter> Formatter for HtmlSafe<F> {
     }
 }
 
-/// Text for a URL, or the query string of a map.
+/// Percent-encodes text, or encodes a map as a query string.
 pub(super) fn urlencode(value: &Value) -> Result<String, Error> {
     if value.is_undefined() {
         return Err(minijinja::ErrorKind::UndefinedError.into());
     }
-    // Each byte becomes three at most.
-    within(value.as_str().map_or(0, str::len).saturating_mul(3))?;
+    // Each byte expands to at most three.
+    check_text_len(value.as_str().map_or(0, str::len).saturating_mul(3))?;
     let text = filters::urlencode(value)?;
-    within(text.len())?;
+    check_text_len(text.len())?;
     Ok(text)
 }
 
-/// Text with `%s`, `%d`, `%.2f` and so on filled in, as Python does it.
+/// Substitutes `%s`, `%d`, `%.2f` and similar specifiers, as Python does.
 pub(super) fn format(
     state: &mut State<'_, '_>,
     text: &Value,
     values: Rest<minijinja::value::ValueOrKwargs>,
 ) -> Result<Value, Error> {
     let pattern = text.as_str().unwrap_or_default();
-    let numbers = pattern.split(|sign: char| !sign.is_ascii_digit()).filter(|digits| !digits.is_empty());
-    // A width may be any number, and each makes that much text.
+    let numbers = pattern.split(|c: char| !c.is_ascii_digit()).filter(|digits| !digits.is_empty());
+    // Any number in the pattern may be a width, which produces that many bytes.
     let widths = numbers.map(|digits| digits.parse::<usize>().unwrap_or(usize::MAX));
-    within(widths.fold(0, usize::saturating_add))?;
+    check_text_len(widths.fold(0, usize::saturating_add))?;
     if pattern.split('%').skip(1).filter_map(precision).any(|digits| digits > MAX_PRECISION) {
-        return Err(refused(format!("a format has a precision of {MAX_PRECISION} at most")));
+        return Err(invalid_operation(format!("the precision of a format must be at most {MAX_PRECISION}")));
     }
-    let made = filters::format(state, text, values)?;
-    within(made.as_str().map_or(0, str::len))?;
-    Ok(made)
+    let formatted = filters::format(state, text, values)?;
+    check_text_len(formatted.as_str().map_or(0, str::len))?;
+    Ok(formatted)
 }
 
-/// The highest precision of a format. Above it the engine panics for integers.
+/// The maximum precision of a format. Above it, the engine panics for integers.
 const MAX_PRECISION: usize = 65_535;
 
-/// The precision in what follows a `%`, such as the 2 of `(price)08.2f`.
+/// Parses the precision from the specifier after a `%`, such as the 2 of `(price)08.2f`.
 fn precision(format: &str) -> Option<usize> {
     let unnamed = if format.starts_with('(') { format.split_once(')')?.1 } else { format };
-    let is_flag = |sign: char| sign.is_ascii_digit() || "#-+ ".contains(sign);
+    let is_flag = |c: char| c.is_ascii_digit() || "#-+ ".contains(c);
     let digits = unnamed.trim_start_matches(is_flag).strip_prefix('.')?;
-    digits.split(|sign: char| !sign.is_ascii_digit()).next()?.parse().ok()
+    digits.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
 }
 
-/// The items in lists of `count`, the last one filled up with `filler` if that is given.
-#[expect(clippy::needless_pass_by_value, reason = "the engine hands arguments over by value")]
+/// Splits the items into lists of `count` items. The last list is padded with `filler`, if there is one.
+#[expect(clippy::needless_pass_by_value, reason = "the engine passes arguments by value")]
 pub(super) fn batch(list: &Value, count: usize, filler: Option<Value>) -> Result<Value, Error> {
-    let count = parts(count)?;
+    let count = check_count(count)?;
     let mut lists = Vec::new();
     for part in items(list)?.chunks(count) {
         let mut part = part.to_vec();
@@ -193,22 +197,22 @@ pub(super) fn batch(list: &Value, count: usize, filler: Option<Value>) -> Result
     Ok(lists.into())
 }
 
-/// The items in `count` lists of nearly the same length.
+/// Splits the items into `count` lists of nearly equal length.
 pub(super) fn slice(
     state: &State<'_, '_>,
     list: Value,
     count: usize,
     filler: Option<Value>,
 ) -> Result<Value, Error> {
-    let lists = filters::slice(state, list, parts(count)?, filler)?;
+    let lists = filters::slice(state, list, check_count(count)?, filler)?;
     lists.try_iter()?.map(guard::admit).collect::<Result<Vec<_>, _>>().map(Value::from)
 }
 
-fn parts(count: usize) -> Result<usize, Error> {
-    if (1..=MAX_RANGE).contains(&count) {
+fn check_count(count: usize) -> Result<usize, Error> {
+    if (1..=MAX_RANGE_LEN).contains(&count) {
         return Ok(count);
     }
-    Err(refused(format!("the number of parts or items must be 1 to {MAX_RANGE}, not {count}")))
+    Err(invalid_operation(format!("the number of parts or items must be 1 to {MAX_RANGE_LEN}, not {count}")))
 }
 
 #[cfg(test)]
@@ -220,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_written_for_other_programs() {
+    fn filters_encode_and_split_values() {
         for (source, expected) in [
             (
                 "{'b': 'say \"hi\"\\n', 'a': [1, 2.5, none]}|tojson",
@@ -239,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn what_they_make_is_bounded() {
+    fn filter_output_is_bounded() {
         for source in [
             "'%99999999d'|format(1)",
             "'%.99999999f'|format(1.5)",

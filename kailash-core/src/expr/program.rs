@@ -1,7 +1,7 @@
-//! Compiled code that stays in memory only if it runs often.
+//! Compiled programs, which are cached only if they run often.
 //!
-//! minijinja reserves 9 KB for each program, however short, and cannot release them. Compiling a short source takes a few
-//! microseconds, so one that runs seldom is compiled for each use.
+//! minijinja reserves 9 KB for each program, however short, and cannot release them. Compiling a short source takes a
+//! few microseconds, so a rarely used program is recompiled on each use.
 
 use std::{
     ops::Deref,
@@ -12,30 +12,30 @@ use std::{
 use minijinja::Error;
 
 /// Longer sources are always cached: they cost more to compile, and the parser needs more stack for them.
-const MAX_SHORT_SOURCE: usize = 512;
+const MAX_UNCACHED_SOURCE_BYTES: usize = 512;
 
-/// A program is cached once it has this many uses within [`WINDOW`].
-const FREQUENT_USES: u32 = 16;
-const WINDOW: Duration = Duration::from_secs(1);
+/// A program is cached once it has this many uses within [`USAGE_WINDOW`].
+const MIN_USES_TO_CACHE: u32 = 16;
+const USAGE_WINDOW: Duration = Duration::from_secs(1);
 
-/// A source that is known to compile.
-pub(super) struct Program<T> {
+/// A source that has been verified to compile.
+pub(super) struct LazyProgram<T> {
     source: Box<str>,
     compile: fn(String) -> Result<T, Error>,
-    /// The start of the current window, and the uses since.
+    /// The start of the current window, and the number of uses since then.
     recent: Mutex<(Instant, u32)>,
     cached: OnceLock<Box<T>>,
 }
 
 /// The code of a program, for one use.
-pub(super) enum Compiled<'p, T> {
+pub(super) enum CompiledProgram<'p, T> {
     Cached(&'p T),
     Temporary(T),
 }
 
-impl<T> Program<T> {
+impl<T> LazyProgram<T> {
     pub(super) fn new(source: String, compile: fn(String) -> Result<T, Error>) -> Result<Self, Error> {
-        let (source, cached) = if source.len() > MAX_SHORT_SOURCE {
+        let (source, cached) = if source.len() > MAX_UNCACHED_SOURCE_BYTES {
             (Box::default(), OnceLock::from(Box::new(compile(source)?)))
         } else {
             let copy = source.as_str().into();
@@ -45,22 +45,22 @@ impl<T> Program<T> {
         Ok(Self { source, compile, recent: Mutex::new((Instant::now(), 0)), cached })
     }
 
-    pub(super) fn compiled(&self) -> Result<Compiled<'_, T>, Error> {
+    pub(super) fn compiled(&self) -> Result<CompiledProgram<'_, T>, Error> {
         if let Some(cached) = self.cached.get() {
-            return Ok(Compiled::Cached(cached));
+            return Ok(CompiledProgram::Cached(cached));
         }
         let compiled = (self.compile)(self.source.to_string())?;
-        Ok(if self.count_use(Instant::now()) >= FREQUENT_USES {
-            Compiled::Cached(self.cached.get_or_init(|| Box::new(compiled)))
+        Ok(if self.count_use(Instant::now()) >= MIN_USES_TO_CACHE {
+            CompiledProgram::Cached(self.cached.get_or_init(|| Box::new(compiled)))
         } else {
-            Compiled::Temporary(compiled)
+            CompiledProgram::Temporary(compiled)
         })
     }
 
-    /// Returns the uses of the current window, this one included.
+    /// Records a use, and returns the number of uses in the current window.
     fn count_use(&self, now: Instant) -> u32 {
         let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
-        if now.saturating_duration_since(recent.0) > WINDOW {
+        if now.saturating_duration_since(recent.0) > USAGE_WINDOW {
             *recent = (now, 0);
         }
         recent.1 += 1;
@@ -68,7 +68,7 @@ impl<T> Program<T> {
     }
 }
 
-impl<T> Deref for Compiled<'_, T> {
+impl<T> Deref for CompiledProgram<'_, T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -83,26 +83,26 @@ impl<T> Deref for Compiled<'_, T> {
 mod tests {
     use super::*;
 
-    fn is_cached(program: &Program<String>) -> bool {
-        matches!(program.compiled().unwrap(), Compiled::Cached(_))
+    fn is_cached(program: &LazyProgram<String>) -> bool {
+        matches!(program.compiled().unwrap(), CompiledProgram::Cached(_))
     }
 
     #[test]
     fn a_short_program_is_cached_only_after_frequent_use() {
-        let program = Program::new("a + 1".into(), Ok).unwrap();
+        let program = LazyProgram::new("a + 1".into(), Ok).unwrap();
         assert!(!is_cached(&program));
         assert!((0..10_000).any(|_| is_cached(&program)));
         assert_eq!(*program.compiled().unwrap(), "a + 1");
     }
 
     #[test]
-    fn uses_that_are_far_apart_do_not_add_up() {
-        let (program, start) = (Program::new("a".into(), Ok).unwrap(), Instant::now());
-        assert!((1..100).all(|n| program.count_use(start + 2 * n * WINDOW) == 1));
+    fn infrequent_uses_do_not_accumulate() {
+        let (program, start) = (LazyProgram::new("a".into(), Ok).unwrap(), Instant::now());
+        assert!((1..100).all(|n| program.count_use(start + 2 * n * USAGE_WINDOW) == 1));
     }
 
     #[test]
-    fn a_long_program_is_cached_at_once() {
-        assert!(is_cached(&Program::new("a".repeat(MAX_SHORT_SOURCE + 1), Ok).unwrap()));
+    fn a_long_program_is_cached_immediately() {
+        assert!(is_cached(&LazyProgram::new("a".repeat(MAX_UNCACHED_SOURCE_BYTES + 1), Ok).unwrap()));
     }
 }

@@ -1,5 +1,5 @@
-//! Filters that put values in order, by the rule for text and numbers: `sort`, `min`, `max`, `unique`, `dictsort`,
-//! `groupby`.
+//! The filters `sort`, `min`, `max`, `unique`, `dictsort` and `groupby`, which follow the comparison rule for text and
+//! numbers.
 
 use std::{cmp::Ordering, fmt, sync::Arc};
 
@@ -10,32 +10,33 @@ use minijinja::{
 
 use super::{
     budget, guard,
-    operators::{items, number, part, refused},
+    operators::{invalid_operation, items, lookup_path, number},
 };
 use crate::value::number::Number;
 
-/// The steps of one key, for the comparisons that it takes part in.
+/// The steps charged per key, for the comparisons that involve it.
 const STEPS_PER_KEY: usize = 8;
 
-/// A value as sorting sees it: truth values, numbers (also in text), text, lists, other values, null, what is not defined.
-struct Key {
+/// A sort key. The order of kinds is: booleans, numbers (including numeric text), text, lists, other values, null,
+/// undefined.
+struct FilterSortKey {
     rank: u8,
     number: Option<Number>,
     text: String,
     /// The keys of the items of a list.
-    parts: Vec<Self>,
+    item_keys: Vec<Self>,
     value: Value,
 }
 
-impl Key {
-    /// The key of `value`; of text without its case, unless that counts.
+impl FilterSortKey {
+    /// Creates the key of `value`. Text is lowercased unless `case_sensitive` is set.
     fn new(value: Value, case_sensitive: bool) -> Self {
         if Self::charge(&value).is_err() {
             return Self {
                 rank: 6,
                 number: None,
                 text: String::new(),
-                parts: Vec::new(),
+                item_keys: Vec::new(),
                 value: Value::UNDEFINED,
             };
         }
@@ -54,7 +55,7 @@ impl Key {
             Some(text) if rank == 2 => text.to_ascii_lowercase(),
             _ => String::new(),
         };
-        let parts = match rank {
+        let item_keys = match rank {
             3 => value
                 .try_iter()
                 .into_iter()
@@ -64,7 +65,7 @@ impl Key {
                 .collect(),
             _ => Vec::new(),
         };
-        Self { rank, number, text, parts, value }
+        Self { rank, number, text, item_keys, value }
     }
 
     fn charge(value: &Value) -> Result<(), Error> {
@@ -72,7 +73,7 @@ impl Key {
         budget::spend(STEPS_PER_KEY + length / 16)?;
         budget::scratch(size_of::<Self>() + length)?;
         if value.kind() == ValueKind::Map {
-            // The engine compares maps, in each of the comparisons.
+            // The engine traverses a map in each comparison.
             (0..STEPS_PER_KEY).try_for_each(|_| guard::walk(value))?;
         }
         Ok(())
@@ -82,14 +83,14 @@ impl Key {
         self.rank.cmp(&other.rank).then_with(|| match (self.number, other.number) {
             (Some(a), Some(b)) => a.total_order(b),
             _ if self.rank == 2 => self.text.cmp(&other.text),
-            _ if self.rank == 3 => {
-                order(&self.parts, &other.parts).then(self.parts.len().cmp(&other.parts.len()))
-            }
+            _ if self.rank == 3 => order(&self.item_keys, &other.item_keys)
+                .then(self.item_keys.len().cmp(&other.item_keys.len())),
             _ => self.value.cmp(&other.value),
         })
     }
 
-    /// Whether two keys that sort alike are also equal: `"01"` and `"1"` are not, though each equals the number 1.
+    /// Whether two keys that tie in the sort order are also equal. `"01"` and `"1"` are not, though each equals the
+    /// number 1.
     fn is_equal(&self, other: &Self) -> bool {
         if budget::spend(1).and_then(|()| guard::compare(&self.value, &other.value)).is_err() {
             return true;
@@ -102,26 +103,26 @@ impl Key {
     }
 }
 
-/// What to sort by: the value itself, or attributes of it with commas between them.
-fn keys(item: &Value, attribute: Option<&str>, case_sensitive: bool) -> Vec<Key> {
-    let Some(attribute) = attribute else { return vec![Key::new(item.clone(), case_sensitive)] };
+/// Returns the sort keys of `item`: the item itself, or its comma-separated attributes.
+fn keys(item: &Value, attribute: Option<&str>, case_sensitive: bool) -> Vec<FilterSortKey> {
+    let Some(attribute) = attribute else { return vec![FilterSortKey::new(item.clone(), case_sensitive)] };
     let names = attribute.split(',').map(str::trim).filter(|name| !name.is_empty());
     names
         .take_while(|_| !budget::is_exceeded())
-        .map(|name| Key::new(part(item, name), case_sensitive))
+        .map(|name| FilterSortKey::new(lookup_path(item, name), case_sensitive))
         .collect()
 }
 
-fn order(a: &[Key], b: &[Key]) -> Ordering {
+fn order(a: &[FilterSortKey], b: &[FilterSortKey]) -> Ordering {
     a.iter().zip(b).map(|(a, b)| a.order(b)).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
 }
 
-/// Options that all of these filters take.
+/// Reads a boolean option, which defaults to false.
 fn flag(options: &Kwargs, name: &str) -> Result<bool, Error> {
     options.get::<Option<bool>>(name).map(Option::unwrap_or_default)
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "the engine hands options over by value")]
+#[expect(clippy::needless_pass_by_value, reason = "the engine passes options by value")]
 pub(super) fn sort(list: &Value, options: Kwargs) -> Result<Value, Error> {
     let (case_sensitive, reverse) = (flag(&options, "case_sensitive")?, flag(&options, "reverse")?);
     let attribute = options.get::<Option<&str>>("attribute")?;
@@ -131,7 +132,7 @@ pub(super) fn sort(list: &Value, options: Kwargs) -> Result<Value, Error> {
     Ok(sorted.into())
 }
 
-fn sorted(mut keyed: Vec<(Vec<Key>, Value)>, reverse: bool) -> Vec<Value> {
+fn sorted(mut keyed: Vec<(Vec<FilterSortKey>, Value)>, reverse: bool) -> Vec<Value> {
     if budget::is_exceeded() {
         return Vec::new();
     }
@@ -139,10 +140,10 @@ fn sorted(mut keyed: Vec<(Vec<Key>, Value)>, reverse: bool) -> Vec<Value> {
     keyed.into_iter().map(|(_, item)| item).collect()
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "the engine hands options over by value")]
+#[expect(clippy::needless_pass_by_value, reason = "the engine passes options by value")]
 pub(super) fn dictsort(map: &Value, options: Kwargs) -> Result<Value, Error> {
     if map.kind() != ValueKind::Map {
-        return Err(refused(format!("dictsort wants a map, not {}", map.kind())));
+        return Err(invalid_operation(format!("dictsort needs a map, not {}", map.kind())));
     }
     let by_value = options.get::<Option<&str>>("by")? == Some("value");
     let (case_sensitive, reverse) = (flag(&options, "case_sensitive")?, flag(&options, "reverse")?);
@@ -150,23 +151,24 @@ pub(super) fn dictsort(map: &Value, options: Kwargs) -> Result<Value, Error> {
     let mut keyed = Vec::new();
     for key in items(map)? {
         let value = map.get_item(&key)?;
-        let by = if by_value { value.clone() } else { key.clone() };
-        keyed.push((vec![Key::new(by, case_sensitive)], Value::from(vec![key, value])));
+        let sort_value = if by_value { value.clone() } else { key.clone() };
+        keyed.push((vec![FilterSortKey::new(sort_value, case_sensitive)], Value::from(vec![key, value])));
     }
     Ok(sorted(keyed, reverse).into())
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "the engine hands options over by value")]
+#[expect(clippy::needless_pass_by_value, reason = "the engine passes options by value")]
 pub(super) fn min(list: &Value, options: Kwargs) -> Result<Value, Error> {
     extreme(list, &options, Ordering::is_lt)
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "the engine hands options over by value")]
+#[expect(clippy::needless_pass_by_value, reason = "the engine passes options by value")]
 pub(super) fn max(list: &Value, options: Kwargs) -> Result<Value, Error> {
     extreme(list, &options, Ordering::is_ge)
 }
 
-/// The first least or the last greatest item; not defined without items. Items without a value count only if no item has one.
+/// Returns the first minimum or the last maximum, or undefined for an empty list. Items without a value count only if
+/// no item has one.
 fn extreme(list: &Value, options: &Kwargs, better: fn(Ordering) -> bool) -> Result<Value, Error> {
     let (attribute, case_sensitive) =
         (options.get::<Option<&str>>("attribute")?, flag(options, "case_sensitive")?);
@@ -174,7 +176,7 @@ fn extreme(list: &Value, options: &Kwargs, better: fn(Ordering) -> bool) -> Resu
     let items = items(list)?.into_iter().map(|item| (keys(&item, attribute, case_sensitive), item));
     let (present, absent): (Vec<_>, Vec<_>) =
         items.partition(|(keys, _)| keys.iter().any(|key| !key.value.is_none() && !key.value.is_undefined()));
-    let mut best: Option<(Vec<Key>, Value)> = None;
+    let mut best: Option<(Vec<FilterSortKey>, Value)> = None;
     for (key, item) in if present.is_empty() { absent } else { present } {
         if best.as_ref().is_none_or(|(best, _)| better(order(&key, best))) {
             best = Some((key, item));
@@ -183,27 +185,28 @@ fn extreme(list: &Value, options: &Kwargs, better: fn(Ordering) -> bool) -> Resu
     Ok(best.map(|(_, item)| item).unwrap_or_default())
 }
 
-/// The positions of equal keys: groups in the order of their keys, positions in ascending order.
-fn groups(keys: &[Key]) -> Vec<Vec<usize>> {
+/// Groups the positions of equal keys. Groups are in key order, and positions in ascending order.
+fn groups(keys: &[FilterSortKey]) -> Vec<Vec<usize>> {
     if budget::is_exceeded() {
         return Vec::new();
     }
     let mut positions: Vec<usize> = (0..keys.len()).collect();
     positions.sort_by(|a, b| keys[*a].order(&keys[*b]));
     let mut groups = Vec::new();
-    for alike in positions.chunk_by(|a, b| keys[*a].order(&keys[*b]).is_eq()) {
-        // Each group has the key that new members must equal: text, once the group has any.
-        let mut split: Vec<(&Key, Vec<usize>)> = Vec::new();
-        for at in alike {
-            let key = &keys[*at];
-            match split.iter_mut().find(|(known, _)| known.is_equal(key)) {
-                Some((known, members)) => {
+    for tied in positions.chunk_by(|a, b| keys[*a].order(&keys[*b]).is_eq()) {
+        // Each group has a representative key that new members must equal. It is a text key once the group contains
+        // one.
+        let mut split: Vec<(&FilterSortKey, Vec<usize>)> = Vec::new();
+        for index in tied {
+            let key = &keys[*index];
+            match split.iter_mut().find(|(representative, _)| representative.is_equal(key)) {
+                Some((representative, members)) => {
                     if key.value.as_str().is_some() {
-                        *known = key;
+                        *representative = key;
                     }
-                    members.push(*at);
+                    members.push(*index);
                 }
-                None => split.push((key, vec![*at])),
+                None => split.push((key, vec![*index])),
             }
         }
         groups.extend(split.into_iter().map(|(_, members)| members));
@@ -211,56 +214,61 @@ fn groups(keys: &[Key]) -> Vec<Vec<usize>> {
     groups
 }
 
-/// The key by which `value` is grouped; of text in lower case, unless case counts.
-fn group_key(value: Value, case_sensitive: bool) -> Key {
+/// Returns the key by which `value` is grouped. Text is lowercased unless `case_sensitive` is set.
+fn group_key(value: Value, case_sensitive: bool) -> FilterSortKey {
     match value.as_str() {
-        Some(text) if !case_sensitive && !budget::is_exceeded() => Key::new(text.to_lowercase().into(), true),
-        _ => Key::new(value, true),
+        Some(text) if !case_sensitive && !budget::is_exceeded() => {
+            FilterSortKey::new(text.to_lowercase().into(), true)
+        }
+        _ => FilterSortKey::new(value, true),
     }
 }
 
-/// The first of each set of equal items, in the order of the list.
-#[expect(clippy::needless_pass_by_value, reason = "the engine hands options over by value")]
+/// Returns the first of each set of equal items, in list order.
+#[expect(clippy::needless_pass_by_value, reason = "the engine passes options by value")]
 pub(super) fn unique(list: &Value, options: Kwargs) -> Result<Value, Error> {
     let (attribute, case_sensitive) =
         (options.get::<Option<&str>>("attribute")?, flag(&options, "case_sensitive")?);
     options.assert_all_used()?;
     let items = items(list)?;
-    let compared = |item: &Value| attribute.map_or_else(|| item.clone(), |name| part(item, name));
-    let keys: Vec<Key> = items.iter().map(|item| group_key(compared(item), case_sensitive)).collect();
+    let compared = |item: &Value| attribute.map_or_else(|| item.clone(), |name| lookup_path(item, name));
+    let keys: Vec<FilterSortKey> =
+        items.iter().map(|item| group_key(compared(item), case_sensitive)).collect();
     let mut firsts: Vec<usize> = groups(&keys).iter().map(|members| members[0]).collect();
     firsts.sort_unstable();
-    Ok(firsts.into_iter().map(|at| items[at].clone()).collect::<Vec<_>>().into())
+    Ok(firsts.into_iter().map(|index| items[index].clone()).collect::<Vec<_>>().into())
 }
 
-/// The items grouped by an attribute, in the order of its values.
-#[expect(clippy::needless_pass_by_value, reason = "the engine hands options over by value")]
+/// Groups the items by an attribute, in the order of its values.
+#[expect(clippy::needless_pass_by_value, reason = "the engine passes options by value")]
 pub(super) fn groupby(list: &Value, attribute: Option<&str>, options: Kwargs) -> Result<Value, Error> {
     let attribute = attribute.map_or_else(|| options.get::<&str>("attribute"), Ok)?;
     let default = options.get::<Option<Value>>("default")?.unwrap_or_default();
     let case_sensitive = flag(&options, "case_sensitive")?;
     options.assert_all_used()?;
     let items = items(list)?;
-    let grouper = |item: &Value| match part(item, attribute) {
-        found if found.is_undefined() => default.clone(),
-        found => found,
+    let grouper = |item: &Value| match lookup_path(item, attribute) {
+        value if value.is_undefined() => default.clone(),
+        value => value,
     };
-    let keys: Vec<Key> = items.iter().map(|item| group_key(grouper(item), case_sensitive)).collect();
+    let keys: Vec<FilterSortKey> =
+        items.iter().map(|item| group_key(grouper(item), case_sensitive)).collect();
     let group = |members: Vec<usize>| {
-        let list: Vec<Value> = members.iter().map(|at| items[*at].clone()).collect();
-        guard::list(list).map(|list| Value::from_object(Group { grouper: grouper(&items[members[0]]), list }))
+        let list: Vec<Value> = members.iter().map(|index| items[*index].clone()).collect();
+        guard::list(list)
+            .map(|list| Value::from_object(GroupByEntry { grouper: grouper(&items[members[0]]), list }))
     };
     groups(&keys).into_iter().map(group).collect::<Result<Vec<_>, _>>().map(Value::from)
 }
 
 /// One group of `groupby`: a pair whose parts also have the names `grouper` and `list`, as in Jinja2.
 #[derive(Debug)]
-pub(super) struct Group {
+pub(super) struct GroupByEntry {
     grouper: Value,
     list: Value,
 }
 
-impl Object for Group {
+impl Object for GroupByEntry {
     fn repr(self: &Arc<Self>) -> ObjectRepr {
         ObjectRepr::Seq
     }

@@ -1,4 +1,4 @@
-//! Jinja2 templates, with a bound on their work.
+//! Jinja2 templates with resource limits.
 
 use std::{
     fmt,
@@ -9,21 +9,21 @@ use std::{
 use minijinja::{Environment, UndefinedBehavior};
 
 use super::{
-    Absent, absent_name, budget, check_operators, confine, guard, nesting, program::Program, rewrite,
+    AbsentName, absent_name, budget, check_operators, confine, guard, nesting, program::LazyProgram, rewrite,
     to_jinja,
 };
 use crate::{Error, ErrorKind, Map, Result, Retry, Value};
 
-/// The longest template, in bytes.
-const MAX_SOURCE: usize = 1 << 20;
-/// How many operators the tags of a template may have together.
+/// The maximum length of a template.
+const MAX_TEMPLATE_BYTES: usize = 1 << 20;
+/// The maximum total number of operators in the tags of a template.
 const MAX_OPERATORS: usize = 3000;
-/// Instructions that filling a template once may take.
+/// The maximum number of instructions in one rendering.
 const FUEL: u64 = 1_000_000;
-/// The name of the one template in its environment.
-const NAME: &str = "template";
+/// The name of the only template in its environment.
+const TEMPLATE_NAME: &str = "template";
 
-/// The environment that each template starts with a copy of. The copies share the filters.
+/// The base environment, which each template clones. The clones share the filters.
 static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     let mut environment = Environment::empty();
     environment.set_fuel(Some(FUEL));
@@ -32,8 +32,8 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     environment
 });
 
-/// A compiled template. It escapes nothing, and a name that is absent is an error.
-pub struct Template(Program<Environment<'static>>);
+/// A compiled template. It does not escape its output, and an undefined name is an error.
+pub struct Template(LazyProgram<Environment<'static>>);
 
 impl Template {
     /// Compiles `source`.
@@ -42,13 +42,14 @@ impl Template {
     /// Kind `Invalid`, code `template.syntax`; kind `Limit`, code `template.length`, `expression.operators` or
     /// `expression.nesting`.
     pub fn compile(source: &str) -> Result<Self> {
-        if source.len() > MAX_SOURCE {
-            let message = format!("the template has {} bytes, {MAX_SOURCE} are allowed", source.len());
+        if source.len() > MAX_TEMPLATE_BYTES {
+            let message =
+                format!("the template has {} bytes, {MAX_TEMPLATE_BYTES} are allowed", source.len());
             return Err(Error::new(ErrorKind::Limit, "template.length", message).with_retry(Retry::Never));
         }
-        check_operators(&tags(source), MAX_OPERATORS)?;
+        check_operators(&tag_contents(source), MAX_OPERATORS)?;
         nesting::check(source, false)?;
-        let program = rewrite::template(source).and_then(|source| Program::new(source, environment_with));
+        let program = rewrite::template(source).and_then(|source| LazyProgram::new(source, environment_with));
         let program = program.map_err(|error| {
             let detail = error.detail().unwrap_or("not a template");
             let message = match error.line() {
@@ -60,31 +61,32 @@ impl Template {
         Ok(Self(program))
     }
 
-    /// The text of the template where the names of `variables` are known.
+    /// Renders the template with `variables` in scope.
     ///
     /// # Errors
-    /// Kind `Limit`, code `template.fuel`, `template.steps`, `template.memory`, `template.text` or `value.depth`; kind
-    /// `Invalid`, code `template.eval`, for an unknown name or operands that do not fit.
+    /// Kind `Limit`, code `template.fuel`, `template.steps`, `template.memory`, `template.text` or `value.depth`. Kind
+    /// `Invalid`, code `template.eval`, for an undefined name or incompatible operands.
     pub fn render(&self, variables: impl Into<Arc<Map>>) -> Result<String> {
         let names = variables.into();
         let variables = Value::Map(Arc::clone(&names));
-        let environment = self.0.compiled().map_err(|error| failure(&error))?;
-        let template = environment.get_template(NAME).map_err(|error| failure(&error))?;
+        let environment = self.0.compiled().map_err(|error| convert_error(&error))?;
+        let template = environment.get_template(TEMPLATE_NAME).map_err(|error| convert_error(&error))?;
         budget::evaluate(
             "template",
             || "the template".to_owned(),
             variables.clone(),
             || {
-                let mut text = Bounded(Vec::new());
+                let mut text = BoundedOutput(Vec::new());
                 template.render_captured_to(to_jinja(&variables), &mut text).map_err(|error| {
                     let absent =
                         || absent_name(template.undeclared_variables(false), template.source(), &*names);
                     match is_undefined(&error).then(absent).flatten() {
-                        Some(absent) => named(&failure(&error), &absent),
-                        None => failure(&error),
+                        Some(absent) => with_absent_name(&convert_error(&error), &absent),
+                        None => convert_error(&error),
                     }
                 })?;
-                String::from_utf8(text.0).map_err(|_| Error::internal("a template gave no text"))
+                String::from_utf8(text.0)
+                    .map_err(|_| Error::internal("the template output is not valid UTF-8"))
             },
         )
     }
@@ -98,16 +100,17 @@ impl fmt::Debug for Template {
 
 fn environment_with(template: String) -> Result<Environment<'static>, minijinja::Error> {
     let mut environment = ENVIRONMENT.clone();
-    environment.add_template_owned(NAME, template)?;
+    environment.add_template_owned(TEMPLATE_NAME, template)?;
     Ok(environment)
 }
 
-/// What stands in the tags of a template, `{{ this }}` and `{% this %}`: from each opening to the last closing before
-/// the next.
-fn tags(template: &str) -> String {
-    let opened = |pair: &[u8]| pair == b"{{" || pair == b"{%";
+/// Returns the contents of the tags `{{ this }}` and `{% this %}`. Each spans from an opening delimiter to the last
+/// closing one before the next tag.
+fn tag_contents(template: &str) -> String {
+    let is_opening = |pair: &[u8]| pair == b"{{" || pair == b"{%";
     let pairs = template.as_bytes().windows(2).enumerate();
-    let mut openings: Vec<usize> = pairs.filter(|(_, pair)| opened(pair)).map(|(at, _)| at).collect();
+    let mut openings: Vec<usize> =
+        pairs.filter(|(_, pair)| is_opening(pair)).map(|(offset, _)| offset).collect();
     openings.push(template.len());
     let tag = |ends: &[usize]| {
         let text = &template[ends[0]..ends[1]];
@@ -117,12 +120,12 @@ fn tags(template: &str) -> String {
     openings.windows(2).map(tag).collect::<Vec<_>>().join(" ")
 }
 
-/// Text that may not grow beyond [`MAX_TEXT`](super::MAX_TEXT).
-struct Bounded(Vec<u8>);
+/// An output buffer that cannot grow beyond [`MAX_TEXT`](super::MAX_TEXT).
+struct BoundedOutput(Vec<u8>);
 
-impl Write for Bounded {
+impl Write for BoundedOutput {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        guard::within(self.0.len() + bytes.len()).map_err(io::Error::other)?;
+        guard::check_text_len(self.0.len() + bytes.len()).map_err(io::Error::other)?;
         self.0.extend_from_slice(bytes);
         Ok(bytes.len())
     }
@@ -132,38 +135,37 @@ impl Write for Bounded {
     }
 }
 
-/// Whether something that has no value was used.
+/// Whether the error was caused by an undefined value.
 fn is_undefined(error: &minijinja::Error) -> bool {
     error.kind() == minijinja::ErrorKind::UndefinedError
         || error.detail().is_some_and(|detail| detail.contains("undefined"))
 }
 
-/// `failure` with the name that has no value.
-fn named(failure: &Error, absent: &Absent) -> Error {
+/// Builds an error that names the undefined name, at the location of `failure`.
+fn with_absent_name(failure: &Error, absent: &AbsentName) -> Error {
     let message = format!("there is no `{}`", absent.name);
-    let named = Error::invalid("template.eval", message).with_hint(absent.hint());
+    let error = Error::invalid("template.eval", message).with_hint(absent.hint());
     match failure.place() {
-        Some(place) => named.at(place),
-        None => named,
+        Some(location) => error.at(location),
+        None => error,
     }
 }
 
-fn failure(error: &minijinja::Error) -> Error {
-    let described = if error.kind() == minijinja::ErrorKind::OutOfFuel {
+fn convert_error(error: &minijinja::Error) -> Error {
+    let converted = if error.kind() == minijinja::ErrorKind::OutOfFuel {
         Error::new(ErrorKind::Limit, "template.fuel", format!("the template takes more than {FUEL} steps"))
             .with_retry(Retry::Never)
     } else {
         let detail = error.detail().map_or_else(|| error.kind().to_string(), str::to_owned);
-        let described = Error::invalid("template.eval", detail);
+        let converted = Error::invalid("template.eval", detail);
         match error.kind() {
-            minijinja::ErrorKind::UndefinedError => {
-                described.with_hint("connect or give every name of the template, or use the filter `default`")
-            }
-            _ => described,
+            minijinja::ErrorKind::UndefinedError => converted
+                .with_hint("connect or set every name that the template uses, or use the filter `default`"),
+            _ => converted,
         }
     };
     match error.line() {
-        Some(line) => described.at(format!("template line {line}")),
-        None => described,
+        Some(line) => converted.at(format!("template line {line}")),
+        None => converted,
     }
 }

@@ -1,11 +1,11 @@
-//! Connections, in the spelling of any dialect.
+//! Reads and writes connections in any dialect.
 
 use super::{
-    ends::{self, Given, Ids, Side},
-    findings::{At, Findings},
-    form::{CYCLE, Form},
-    level::{self, Out, Rest},
-    raw::{Fields, Parts, Raw},
+    dialects::{CYCLE_FIELDS, DialectSpec},
+    endpoints::{self, EndpointFields, EndpointSide, NodeIds},
+    extra::{self, LevelWriter, PreservedFields},
+    issue_collector::{DocumentLocation, IssueCollector},
+    raw::{RawEntry, RawFields, RawSection},
     schema::CycleForm,
     typed,
 };
@@ -17,131 +17,147 @@ use crate::{
 
 /// Reads all connections; `nodes` are those of the document.
 pub(super) fn read(
-    connections: Parts,
-    form: &Form,
+    connections: RawSection,
+    spec: &DialectSpec,
     nodes: &[NodeDraft],
-    findings: &mut Findings,
+    issues: &mut IssueCollector,
 ) -> Vec<ConnectionDraft> {
     let connections = match connections {
-        Parts::List(connections) => connections,
-        Parts::Map(_) => {
-            findings.shape(At::Top, "connections", "a list", &Map::new().into());
+        RawSection::List(connections) => connections,
+        RawSection::Map(_) => {
+            issues.wrong_shape(DocumentLocation::Top, "connections", "a list", &Map::new().into());
             return Vec::new();
         }
-        Parts::Other(other) => {
-            findings.shape(At::Top, "connections", "a list", &other);
+        RawSection::Other(other) => {
+            issues.wrong_shape(DocumentLocation::Top, "connections", "a list", &other);
             return Vec::new();
         }
     };
-    let ids = Ids::new(nodes);
+    let ids = NodeIds::new(nodes);
     let mut drafts: Vec<ConnectionDraft> = Vec::with_capacity(connections.len());
     for (index, connection) in connections.into_iter().enumerate() {
-        let at = At::Connection(index);
-        let read = match connection {
-            Raw::Fields(fields) if form.strict => read_own(fields, drafts.last(), at, form, &ids, findings),
-            Raw::Fields(fields) => Ok(read_flat(fields, at, form, &ids, findings)),
-            Raw::Other(other) => {
-                findings.shape(at, "", "a map", &other);
+        let at = DocumentLocation::Connection(index);
+        let result = match connection {
+            RawEntry::Fields(fields) if spec.strict => {
+                read_native(fields, drafts.last(), at, spec, &ids, issues)
+            }
+            RawEntry::Fields(fields) => Ok(read_sdk(fields, at, spec, &ids, issues)),
+            RawEntry::Other(other) => {
+                issues.wrong_shape(at, "", "a map", &other);
                 continue;
             }
         };
-        match read {
+        match result {
             Ok(draft) => drafts.push(draft),
-            Err(error) => findings.push(at, "", crate::validate::Issue::from_error(&error)),
+            Err(error) => issues.push(at, "", crate::validate::Issue::from_error(&error)),
         }
     }
     drafts
 }
 
-fn read_own(
-    fields: Fields,
-    before: Option<&ConnectionDraft>,
-    at: At<'_>,
-    form: &Form,
-    ids: &Ids<'_>,
-    findings: &mut Findings,
+fn read_native(
+    fields: RawFields,
+    previous: Option<&ConnectionDraft>,
+    at: DocumentLocation<'_>,
+    spec: &DialectSpec,
+    ids: &NodeIds<'_>,
+    issues: &mut IssueCollector,
 ) -> Result<ConnectionDraft> {
     let mut draft = ConnectionDraft::default();
-    let mut rest = Rest::default();
+    let mut preserved = PreservedFields::default();
     let (mut from, mut to, mut extra) = (None, None, None);
     for (field, value) in fields {
         match &*field {
             "from" => from = Some(value),
             "to" => to = Some(value),
-            "cycle" => draft.cycle = read_cycle_map(value, at, &mut rest, findings),
-            "stream" => draft.stream = read_stream(value, at, &mut rest, findings),
+            "cycle" => draft.cycle = read_cycle_map(value, at, &mut preserved, issues),
+            "stream" => draft.stream = read_stream(value, at, &mut preserved, issues),
             "extra" => extra = Some(value),
-            _ => rest.unknown((field, value), at, form, form.connection, findings),
+            _ => preserved.add_unknown((field, value), at, spec, spec.connection_fields, issues),
         }
     }
-    let (output, input) = before.map(|before| (&before.output, &before.input)).unzip();
-    let none = Text::default();
-    (draft.from, draft.output) =
-        ends::read_own(from, Side::From, output.unwrap_or(&none), at, &mut rest, findings);
-    (draft.to, draft.input) = ends::read_own(to, Side::To, input.unwrap_or(&none), at, &mut rest, findings);
-    let names = rest.own(extra, at, None, form.connection, findings);
-    draft.extra = rest.into_extra();
+    let (output, input) = previous.map(|previous| (&previous.output, &previous.input)).unzip();
+    let empty = Text::default();
+    (draft.from, draft.output) = endpoints::read_native(
+        from,
+        EndpointSide::From,
+        output.unwrap_or(&empty),
+        at,
+        &mut preserved,
+        issues,
+    );
+    (draft.to, draft.input) =
+        endpoints::read_native(to, EndpointSide::To, input.unwrap_or(&empty), at, &mut preserved, issues);
+    let names = preserved.add_extra(extra, at, None, spec.connection_fields, issues);
+    draft.extra = preserved.into_extra();
     if !names.is_empty() {
-        level::misplaced(&names, write_one(&draft, form, ids), at, findings)?;
+        extra::check_misplaced(&names, write_connection(&draft, spec, ids), at, issues)?;
     }
     Ok(draft)
 }
 
-fn read_flat(
-    fields: Fields,
-    at: At<'_>,
-    form: &Form,
-    ids: &Ids<'_>,
-    findings: &mut Findings,
+fn read_sdk(
+    fields: RawFields,
+    at: DocumentLocation<'_>,
+    spec: &DialectSpec,
+    ids: &NodeIds<'_>,
+    issues: &mut IssueCollector,
 ) -> ConnectionDraft {
     let mut draft = ConnectionDraft::default();
-    let mut rest = Rest::default();
-    let (mut from, mut to) = (Given::default(), Given::default());
+    let mut preserved = PreservedFields::default();
+    let (mut from, mut to) = (EndpointFields::default(), EndpointFields::default());
     let mut cycle = None;
-    let mut beside: [Option<Value>; CYCLE.len()] = Default::default();
+    let mut cycle_fields: [Option<Value>; CYCLE_FIELDS.len()] = Default::default();
     for (field, value) in fields {
         match &*field {
-            name if name == form.ends[0] => from.node = Some(value),
-            name if name == form.ends[1] => from.port = Some(value),
-            name if name == form.ends[2] => to.node = Some(value),
-            name if name == form.ends[3] => to.port = Some(value),
-            "from" if form.is_builder() => from.short = Some(value),
-            "to" if form.is_builder() => to.short = Some(value),
+            name if name == spec.endpoint_fields[0] => from.node = Some(value),
+            name if name == spec.endpoint_fields[1] => from.port = Some(value),
+            name if name == spec.endpoint_fields[2] => to.node = Some(value),
+            name if name == spec.endpoint_fields[3] => to.port = Some(value),
+            "from" if spec.is_builder() => from.shorthand = Some(value),
+            "to" if spec.is_builder() => to.shorthand = Some(value),
             "cycle" => cycle = Some(value),
-            "stream" => draft.stream = read_stream(value, at, &mut rest, findings),
-            name => match CYCLE.iter().position(|field| *field == name) {
-                Some(index) => beside[index] = Some(value),
-                None => rest.unknown((field, value), at, form, form.connection, findings),
+            "stream" => draft.stream = read_stream(value, at, &mut preserved, issues),
+            name => match CYCLE_FIELDS.iter().position(|field| *field == name) {
+                Some(index) => cycle_fields[index] = Some(value),
+                None => preserved.add_unknown((field, value), at, spec, spec.connection_fields, issues),
             },
         }
     }
-    (draft.from, draft.output) = ends::read_parts(from, Side::From, (form, ids), at, &mut rest, findings);
-    (draft.to, draft.input) = ends::read_parts(to, Side::To, (form, ids), at, &mut rest, findings);
-    draft.cycle = read_cycle_beside(cycle, beside, at, &mut rest, findings);
-    draft.extra = rest.into_extra();
+    (draft.from, draft.output) =
+        endpoints::read_sdk(from, EndpointSide::From, (spec, ids), at, &mut preserved, issues);
+    (draft.to, draft.input) =
+        endpoints::read_sdk(to, EndpointSide::To, (spec, ids), at, &mut preserved, issues);
+    draft.cycle = read_inline_cycle(cycle, cycle_fields, at, &mut preserved, issues);
+    draft.extra = preserved.into_extra();
     draft
 }
 
-/// Reads how items flow: `true`, a quality of service, or a map of both it and the capacity.
-fn read_stream(value: Value, at: At<'_>, rest: &mut Rest, findings: &mut Findings) -> Option<Link> {
+/// Reads the `stream` field: `true`, a quality of service, or a map with a quality of service and a capacity.
+fn read_stream(
+    value: Value,
+    at: DocumentLocation<'_>,
+    preserved: &mut PreservedFields,
+    issues: &mut IssueCollector,
+) -> Option<Link> {
     let link = match &value {
         Value::Bool(false) | Value::Null => None,
         Value::Bool(true) => Some(Link::default()),
-        Value::Str(_) => Some(typed::data::<Qos>(&value, at, "stream", findings)?.into()),
-        Value::Map(_) => Some(typed::data::<Link>(&value, at, "stream", findings)?),
+        Value::Str(_) => Some(typed::deserialize::<Qos>(&value, at, "stream", issues)?.into()),
+        Value::Map(_) => Some(typed::deserialize::<Link>(&value, at, "stream", issues)?),
         other => {
-            findings.shape(at, "stream", "true, a quality of service or a map", other);
+            issues.wrong_shape(at, "stream", "true, a quality of service or a map", other);
             return None;
         }
     };
-    if link.map(stream).as_ref() != Some(&value) {
-        rest.spelt("stream", value);
+    if link.map(encode_stream).as_ref() != Some(&value) {
+        preserved.record("stream", value);
     }
     link
 }
 
-/// A link as it is written.
-fn stream(link: Link) -> Value {
+/// Returns the canonical form of a link.
+fn encode_stream(link: Link) -> Value {
     match link {
         Link { qos: Qos::Reliable, capacity: None } => true.into(),
         Link { qos, capacity: None } => crate::to_value(&qos).unwrap_or_default(),
@@ -149,33 +165,40 @@ fn stream(link: Link) -> Value {
     }
 }
 
-/// What `spelt` says of a link, if it says anything.
-fn stream_meaning(spelt: &Value) -> Option<Option<Link>> {
-    match spelt {
+/// Decodes a `stream` field. Returns `None` if it is invalid.
+fn decode_stream(original: &Value) -> Option<Option<Link>> {
+    match original {
         Value::Bool(false) | Value::Null => Some(None),
         Value::Bool(true) => Some(Some(Link::default())),
-        Value::Str(_) => typed::meaning::<Qos>(spelt).map(|qos| qos.map(Link::from)),
-        _ => typed::meaning(spelt),
+        Value::Str(_) => typed::decode::<Qos>(original).map(|qos| qos.map(Link::from)),
+        _ => typed::decode(original),
     }
 }
 
-/// Reads a cycle that is a map of its own.
-fn read_cycle_map(value: Value, at: At<'_>, rest: &mut Rest, findings: &mut Findings) -> Option<CycleDraft> {
+/// Reads a cycle that is written as a nested map.
+fn read_cycle_map(
+    value: Value,
+    at: DocumentLocation<'_>,
+    preserved: &mut PreservedFields,
+    issues: &mut IssueCollector,
+) -> Option<CycleDraft> {
     let cycle = match &value {
         Value::Null => None,
-        map @ Value::Map(_) => Some(CycleDraft::from(typed::data::<CycleForm>(map, at, "cycle", findings)?)),
+        map @ Value::Map(_) => {
+            Some(CycleDraft::from(typed::deserialize::<CycleForm>(map, at, "cycle", issues)?))
+        }
         other => {
-            findings.shape(at, "cycle", "a map", other);
+            issues.wrong_shape(at, "cycle", "a map", other);
             return None;
         }
     };
-    if cycle.as_ref().map(cycle_map).as_ref() != Some(&value) {
-        rest.spelt("cycle", value);
+    if cycle.as_ref().map(encode_cycle).as_ref() != Some(&value) {
+        preserved.record("cycle", value);
     }
     cycle
 }
 
-fn cycle_map(cycle: &CycleDraft) -> Value {
+fn encode_cycle(cycle: &CycleDraft) -> Value {
     let texts = [
         ("until", &cycle.convergence),
         ("while", &cycle.condition),
@@ -189,47 +212,49 @@ fn cycle_map(cycle: &CycleDraft) -> Value {
         .into()
 }
 
-/// Reads a cycle whose fields stand beside the connection's ends.
-fn read_cycle_beside(
+/// Reads a cycle whose fields are written directly on the connection.
+fn read_inline_cycle(
     flag: Option<Value>,
-    beside: [Option<Value>; CYCLE.len()],
-    at: At<'_>,
-    rest: &mut Rest,
-    findings: &mut Findings,
+    cycle_fields: [Option<Value>; CYCLE_FIELDS.len()],
+    at: DocumentLocation<'_>,
+    preserved: &mut PreservedFields,
+    issues: &mut IssueCollector,
 ) -> Option<CycleDraft> {
-    let given = CYCLE.into_iter().zip(beside);
+    let entries = CYCLE_FIELDS.into_iter().zip(cycle_fields);
     match flag {
         Some(Value::Bool(true)) => {}
         other => {
             match other {
                 None => {}
-                Some(flag @ (Value::Bool(_) | Value::Null)) => rest.spelt("cycle", flag),
-                Some(flag) => findings.shape(at, "cycle", "true or false", &flag),
+                Some(flag @ (Value::Bool(_) | Value::Null)) => preserved.record("cycle", flag),
+                Some(flag) => issues.wrong_shape(at, "cycle", "true or false", &flag),
             }
-            given.filter_map(|(field, value)| Some((field, value?))).for_each(|(f, v)| rest.spelt(f, v));
+            entries
+                .filter_map(|(field, value)| Some((field, value?)))
+                .for_each(|(f, v)| preserved.record(f, v));
             return None;
         }
     }
     let mut cycle = CycleDraft::default();
-    for (field, value) in given {
+    for (field, value) in entries {
         let text = match (field, value) {
             ("max_iterations", None) => {
-                rest.mark("-max_iterations");
+                preserved.mark("-max_iterations");
                 continue;
             }
             (_, None) => continue,
             (_, Some(Value::Null)) => {
-                rest.spelt(field, Value::Null);
+                preserved.record(field, Value::Null);
                 continue;
             }
             ("max_iterations", Some(value)) => {
-                match value.as_u64().and_then(|turns| u32::try_from(turns).ok()) {
-                    Some(turns) => cycle.max_iterations = turns,
-                    None => findings.shape(at, field, "a whole number below 2^32", &value),
+                match value.as_u64().and_then(|iterations| u32::try_from(iterations).ok()) {
+                    Some(iterations) => cycle.max_iterations = iterations,
+                    None => issues.wrong_shape(at, field, "a whole number below 2^32", &value),
                 }
                 continue;
             }
-            (_, Some(value)) => typed::text(value, at, field, findings),
+            (_, Some(value)) => typed::text(value, at, field, issues),
         };
         match field {
             "convergence_check" => cycle.convergence = text,
@@ -242,48 +267,56 @@ fn read_cycle_beside(
 }
 
 /// Writes all connections.
-pub(super) fn write(connections: &[ConnectionDraft], form: &Form, nodes: &[NodeDraft]) -> Result<Value> {
-    let ids = Ids::new(nodes);
-    let numbered = connections.iter().enumerate().filter(|(_, one)| form.strict || !is_added(&one.extra));
+pub(super) fn write(
+    connections: &[ConnectionDraft],
+    spec: &DialectSpec,
+    nodes: &[NodeDraft],
+) -> Result<Value> {
+    let ids = NodeIds::new(nodes);
+    let numbered =
+        connections.iter().enumerate().filter(|(_, connection)| spec.strict || !is_added(&connection.extra));
     let written = numbered.map(|(index, connection)| {
-        write_one(connection, form, &ids).map_err(|error| error.at(format!("connections[{index}]")))
+        write_connection(connection, spec, &ids).map_err(|error| error.at(format!("connections[{index}]")))
     });
     written.collect::<Result<Vec<_>>>().map(Value::list)
 }
 
-fn write_one(connection: &ConnectionDraft, form: &Form, ids: &Ids<'_>) -> Result<Value> {
-    let mut out = Out::new(&connection.extra);
-    ends::write(&mut out, Side::From, (&connection.from, &connection.output), form, ids);
+fn write_connection(connection: &ConnectionDraft, spec: &DialectSpec, ids: &NodeIds<'_>) -> Result<Value> {
+    let mut out = LevelWriter::new(&connection.extra);
+    endpoints::write(&mut out, EndpointSide::From, (&connection.from, &connection.output), spec, ids);
     let input =
-        if form.strict { connection.input.clone() } else { sdk_input(&connection.input, &connection.extra) };
-    ends::write(&mut out, Side::To, (&connection.to, &input), form, ids);
+        if spec.strict { connection.input.clone() } else { sdk_input(&connection.input, &connection.extra) };
+    endpoints::write(&mut out, EndpointSide::To, (&connection.to, &input), spec, ids);
     let cycle = connection.cycle.as_ref();
-    if form.strict {
-        let means = |spelt: &Value| typed::meaning::<CycleForm>(spelt).map(|c| c.map(CycleDraft::from));
-        let same = |spelt: &Value| means(spelt).is_some_and(|spelt| spelt.as_ref() == cycle);
-        out.field("cycle", cycle.map(cycle_map), false, same);
+    if spec.strict {
+        let decode = |original: &Value| typed::decode::<CycleForm>(original).map(|c| c.map(CycleDraft::from));
+        let is_equivalent =
+            |original: &Value| decode(original).is_some_and(|original| original.as_ref() == cycle);
+        out.field("cycle", cycle.map(encode_cycle), false, is_equivalent);
     } else {
-        write_cycle_beside(&mut out, cycle);
+        write_inline_cycle(&mut out, cycle);
     }
     let link = connection.stream;
-    out.field("stream", link.map(stream), false, |spelt| stream_meaning(spelt) == Some(link));
-    out.finish(form, form.connection)
+    out.field("stream", link.map(encode_stream), false, |original| decode_stream(original) == Some(link));
+    out.finish(spec, spec.connection_fields)
 }
 
-fn write_cycle_beside(out: &mut Out<'_>, cycle: Option<&CycleDraft>) {
-    let no = |spelt: &Value| spelt.is_null() || spelt.as_bool() == Some(false);
-    out.field("cycle", cycle.map(|_| true.into()), false, |spelt| cycle.is_none() && no(spelt));
+fn write_inline_cycle(out: &mut LevelWriter<'_>, cycle: Option<&CycleDraft>) {
+    let is_off = |original: &Value| original.is_null() || original.as_bool() == Some(false);
+    out.field("cycle", cycle.map(|_| true.into()), false, |original| cycle.is_none() && is_off(original));
     let Some(cycle) = cycle else {
-        for field in CYCLE {
+        for field in CYCLE_FIELDS {
             out.field(field, None, true, |_| true);
         }
         return;
     };
-    let usual = cycle.max_iterations == CycleDraft::default().max_iterations;
-    let turns = Some(cycle.max_iterations.into());
-    out.field("max_iterations", turns, usual, |spelt| usual && spelt.is_null());
+    let is_default = cycle.max_iterations == CycleDraft::default().max_iterations;
+    let iterations = Some(cycle.max_iterations.into());
+    out.field("max_iterations", iterations, is_default, |original| is_default && original.is_null());
     let texts = [&cycle.convergence, &cycle.condition, &cycle.id, &cycle.parent];
-    for (field, text) in CYCLE.into_iter().skip(1).zip(texts) {
-        out.field(field, text.clone().map(Value::from), false, |spelt| text.is_none() && spelt.is_null());
+    for (field, text) in CYCLE_FIELDS.into_iter().skip(1).zip(texts) {
+        out.field(field, text.clone().map(Value::from), false, |original| {
+            text.is_none() && original.is_null()
+        });
     }
 }

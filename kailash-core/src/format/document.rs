@@ -1,13 +1,13 @@
-//! The document level: detection of the dialect, the whole in and out.
+//! Reads and writes the top level of a document, and detects its dialect.
 
 use super::{
     FORMAT, MAX_CONNECTIONS, MAX_NODES, connections,
-    findings::{At, Findings},
-    form::Form,
+    dialects::DialectSpec,
+    extra::{self, LevelWriter, PreservedFields},
     inputs,
-    level::{self, Out, Rest},
+    issue_collector::{DocumentLocation, IssueCollector},
     nodes,
-    raw::{Parts, RawDocument},
+    raw::{RawDocument, RawSection},
     typed,
 };
 use crate::{
@@ -16,44 +16,44 @@ use crate::{
     workflow::{Dialect, Document},
 };
 
-/// What Kailash's own form says beside the workflow.
-const NOTES: [&str; 3] = ["description", "version", "author"];
-/// The field with the name that an export falls back on.
+/// The descriptive fields of the native dialect, which do not affect the workflow.
+const DESCRIPTIVE_FIELDS: [&str; 3] = ["description", "version", "author"];
+/// The field that provides the name of an export without `name`.
 const WORKFLOW_ID: &str = "workflow_id";
 
-/// The document that `value` is, in whichever dialect it is written: with a field `format` in Kailash's own, with
-/// `node_type` in its nodes as the Kailash SDK for Python exports it, else as its builder takes it.
+/// Parses `value` as a document and detects its dialect. A `format` field marks the native dialect, and `node_type` in
+/// the nodes marks an export of the Kailash SDK for Python. Anything else is in the SDK's builder dialect.
 ///
 /// # Errors
-/// Every problem found.
+/// Returns all issues found.
 pub fn document_of(value: &Value) -> Result<Document, Issues> {
     document_of_raw(value.clone().into())
 }
 
-/// The document that `raw` is.
+/// Converts `raw` into a document.
 pub(super) fn document_of_raw(raw: RawDocument) -> Result<Document, Issues> {
-    let mut findings = Findings::default();
+    let mut issues = IssueCollector::default();
     if let Some(other) = &raw.other {
-        findings.shape(At::Top, "", "a map", other);
-        return findings.finish(Document::default());
+        issues.wrong_shape(DocumentLocation::Top, "", "a map", other);
+        return issues.finish(Document::default());
     }
-    let form = Form::of(raw.dialect());
-    let mut document = Document { dialect: form.dialect, ..Document::default() };
-    let result = read_fields(raw, form, &mut document, &mut findings);
+    let spec = DialectSpec::for_dialect(raw.dialect());
+    let mut document = Document { dialect: spec.dialect, ..Document::default() };
+    let result = read_fields(raw, spec, &mut document, &mut issues);
     if let Err(error) = result {
-        findings.push(At::Top, "", Issue::from_error(&error));
+        issues.push(DocumentLocation::Top, "", Issue::from_error(&error));
     }
-    findings.finish(document)
+    issues.finish(document)
 }
 
 fn read_fields(
     raw: RawDocument,
-    form: &Form,
+    spec: &DialectSpec,
     document: &mut Document,
-    findings: &mut Findings,
+    issues: &mut IssueCollector,
 ) -> Result<()> {
-    let at = At::Top;
-    let mut rest = Rest::default();
+    let at = DocumentLocation::Top;
+    let mut preserved = PreservedFields::default();
     let (mut format, mut name, mut extra) = (None, None, None);
     for (field, value) in raw.fields {
         match &*field {
@@ -61,167 +61,181 @@ fn read_fields(
             "name" => name = Some(value),
             "parameters" => {
                 if typed::is_empty(&value) {
-                    rest.spelt(field, value.clone());
+                    preserved.record(field, value.clone());
                 }
-                document.parameters = typed::map(value, at, "parameters", findings);
+                document.parameters = typed::map(value, at, "parameters", issues);
             }
-            inputs::INPUTS if form.strict => {
-                document.inputs = inputs::read(&value, findings);
-                let usual = document.inputs.as_deref().map(inputs::write).transpose()?;
-                if usual.as_ref() != Some(&value) {
-                    rest.spelt(field, value);
+            inputs::INPUTS if spec.strict => {
+                document.inputs = inputs::read(&value, issues);
+                let canonical = document.inputs.as_deref().map(inputs::write).transpose()?;
+                if canonical.as_ref() != Some(&value) {
+                    preserved.record(field, value);
                 }
             }
-            inputs::INPUTS => inputs::refuse(findings),
-            "on_failure" | "timeout_ms" if value.is_null() => rest.spelt(field, value),
+            inputs::INPUTS => inputs::reject_unversioned(issues),
+            "on_failure" | "timeout_ms" if value.is_null() => preserved.record(field, value),
             "on_failure" if value.as_str().is_some() => {
-                document.on_failure = typed::data(&value, at, "on_failure", findings);
+                document.on_failure = typed::deserialize(&value, at, "on_failure", issues);
             }
-            "on_failure" => findings.shape(at, "on_failure", "text", &value),
-            "timeout_ms" => document.timeout_ms = typed::whole(&value, at, "timeout_ms", findings),
-            name if form.strict && (NOTES.contains(&name) || name == "metadata") => {
-                let (wanted, fits) = match name {
+            "on_failure" => issues.wrong_shape(at, "on_failure", "text", &value),
+            "timeout_ms" => document.timeout_ms = typed::unsigned(&value, at, "timeout_ms", issues),
+            name if spec.strict && (DESCRIPTIVE_FIELDS.contains(&name) || name == "metadata") => {
+                let (expected, is_valid) = match name {
                     "metadata" => ("a map", value.as_map().is_some()),
                     _ => ("text", value.as_str().is_some()),
                 };
-                if !fits && !value.is_null() {
-                    findings.shape(at, name, wanted, &value);
+                if !is_valid && !value.is_null() {
+                    issues.wrong_shape(at, name, expected, &value);
                 }
-                rest.spelt(field, value);
+                preserved.record(field, value);
             }
-            "extra" if form.strict => extra = Some(value),
-            _ => rest.unknown((field, value), at, form, form.top, findings),
+            "extra" if spec.strict => extra = Some(value),
+            _ => preserved.add_unknown((field, value), at, spec, spec.document_fields, issues),
         }
     }
     if let Some(format) = format {
-        read_format(format, document, &mut rest, findings);
+        read_format(format, document, &mut preserved, issues);
     }
-    document.name = read_name(name, form, &mut rest, findings);
+    document.name = read_name(name, spec, &mut preserved, issues);
     match raw.nodes {
-        None | Some(Parts::Other(Value::Null)) => findings.missing(at, "nodes"),
-        Some(nodes) if within(&nodes, "nodes", MAX_NODES, findings) => {
-            nodes::read(nodes, form, document, findings);
+        None | Some(RawSection::Other(Value::Null)) => issues.missing_field(at, "nodes"),
+        Some(nodes) if check_count(&nodes, "nodes", MAX_NODES, issues) => {
+            nodes::read(nodes, spec, document, issues);
         }
         Some(_) => {}
     }
     match raw.connections {
-        None if form.full => rest.mark("-connections"),
+        None if spec.writes_defaults => preserved.mark("-connections"),
         None => {}
-        Some(Parts::Other(Value::Null)) => rest.spelt("connections", Value::Null),
+        Some(RawSection::Other(Value::Null)) => preserved.record("connections", Value::Null),
         Some(connections) => {
-            if matches!(&connections, Parts::List(list) if list.is_empty()) && !form.full {
-                rest.spelt("connections", Value::list(Vec::new()));
+            if matches!(&connections, RawSection::List(list) if list.is_empty()) && !spec.writes_defaults {
+                preserved.record("connections", Value::list(Vec::new()));
             }
-            if within(&connections, "connections", MAX_CONNECTIONS, findings) {
-                document.connections = connections::read(connections, form, &document.nodes, findings);
+            if check_count(&connections, "connections", MAX_CONNECTIONS, issues) {
+                document.connections = connections::read(connections, spec, &document.nodes, issues);
             }
         }
     }
-    let names = rest.own(extra, at, None, form.top, findings);
-    document.extra = rest.into_extra();
-    if !names.is_empty() && findings.is_empty() {
-        level::misplaced(&names, write(document, Dialect::Own), at, findings)?;
+    let names = preserved.add_extra(extra, at, None, spec.document_fields, issues);
+    document.extra = preserved.into_extra();
+    if !names.is_empty() && issues.is_empty() {
+        extra::check_misplaced(&names, write(document, Dialect::Own), at, issues)?;
     }
     Ok(())
 }
 
-fn read_format(value: Value, document: &Document, rest: &mut Rest, findings: &mut Findings) {
+fn read_format(
+    value: Value,
+    document: &Document,
+    preserved: &mut PreservedFields,
+    issues: &mut IssueCollector,
+) {
     let Value::Str(text) = &value else {
-        findings.shape(At::Top, "format", "text such as \"1.0\", in quotes", &value);
+        issues.wrong_shape(DocumentLocation::Top, "format", "text such as \"1.0\", in quotes", &value);
         return;
     };
     match text.parse().and_then(|version| FORMAT.check(version).map(|()| version)) {
-        Ok(_) if **text == *inputs::format_of(document).to_string() => {}
+        Ok(_) if **text == *inputs::required_format(document).to_string() => {}
         Ok(version) => {
-            inputs::check_format(version, document, findings);
-            rest.spelt("format", value);
+            inputs::check_format(version, document, issues);
+            preserved.record("format", value);
         }
-        Err(error) => findings.push(At::Top, "format", Issue::from_error(&error)),
+        Err(error) => issues.push(DocumentLocation::Top, "format", Issue::from_error(&error)),
     }
 }
 
-fn read_name(given: Option<Value>, form: &Form, rest: &mut Rest, findings: &mut Findings) -> Text {
-    match given {
-        Some(Value::Str(name)) if !name.is_empty() || form.full => return name,
-        Some(empty @ (Value::Null | Value::Str(_))) => rest.spelt("name", empty),
-        Some(other) => findings.shape(At::Top, "name", "text", &other),
-        None if form.full => rest.mark("-name"),
+fn read_name(
+    value: Option<Value>,
+    spec: &DialectSpec,
+    preserved: &mut PreservedFields,
+    issues: &mut IssueCollector,
+) -> Text {
+    match value {
+        Some(Value::Str(name)) if !name.is_empty() || spec.writes_defaults => return name,
+        Some(empty @ (Value::Null | Value::Str(_))) => preserved.record("name", empty),
+        Some(other) => issues.wrong_shape(DocumentLocation::Top, "name", "text", &other),
+        None if spec.writes_defaults => preserved.mark("-name"),
         None => {}
     }
-    fallback_name(form, &rest.extra)
+    fallback_name(spec, &preserved.extra)
 }
 
-/// The name of a document that gives none.
-fn fallback_name(form: &Form, extra: &Map) -> Text {
-    let id = extra.get(WORKFLOW_ID).and_then(Value::as_str).filter(|_| form.full);
+/// Returns the name of a document that has no `name`.
+fn fallback_name(spec: &DialectSpec, extra: &Map) -> Text {
+    let id = extra.get(WORKFLOW_ID).and_then(Value::as_str).filter(|_| spec.writes_defaults);
     id.unwrap_or_default().into()
 }
 
-/// Whether a list or map is within its bound, else it is noted.
-fn within(parts: &Parts, field: &str, most: usize, findings: &mut Findings) -> bool {
-    let count = parts.len();
-    if count > most {
-        let message = format!("a document may have {most} {field} at most, this one has {count}");
-        findings.add(At::Top, field, "document.limit", message);
+/// Checks that a list or map has at most `max` entries, and reports an issue otherwise.
+fn check_count(section: &RawSection, field: &str, max: usize, issues: &mut IssueCollector) -> bool {
+    let count = section.len();
+    if count > max {
+        let message = format!("a document may have {max} {field} at most, this one has {count}");
+        issues.add(DocumentLocation::Top, field, "document.limit", message);
     }
-    count <= most
+    count <= max
 }
 
-/// The value that `document` is in `dialect`. In the dialect it came from, that is the value it was read from; in
-/// another it means the same, and keeps of `extra` what that dialect can hold.
+/// Converts `document` to a value in `dialect`. In its original dialect, the result is the value that it was read from.
+/// In another dialect, the result is equivalent and retains the parts of `extra` that the dialect can hold.
 ///
 /// # Errors
-/// Kind `Invalid`: code `node.id.duplicate` where nodes stand in a map by id, code `document.tag` for a map that
-/// would be read as bytes, code `document.format` for `inputs` in another dialect than Kailash's own.
+/// Kind `Invalid`: code `node.id.duplicate` for a duplicate id in a map of nodes, code `document.tag` for a map that
+/// would be read as bytes, code `document.format` for `inputs` in a dialect other than the native one.
 pub fn write(document: &Document, dialect: Dialect) -> Result<Value> {
-    let form = Form::of(dialect);
-    let mut out = Out::new(&document.extra);
-    if form.strict {
-        let needed = inputs::format_of(document);
+    let spec = DialectSpec::for_dialect(dialect);
+    let mut out = LevelWriter::new(&document.extra);
+    if spec.strict {
+        let needed = inputs::required_format(document);
         let readable = |version: FormatVersion| FORMAT.check(version).is_ok() && version >= needed;
-        let version = |spelt: &Value| spelt.as_str().and_then(|text| text.parse().ok());
-        out.field("format", Some(needed.to_string().into()), false, |spelt| {
-            version(spelt).is_some_and(readable)
+        let version = |original: &Value| original.as_str().and_then(|text| text.parse().ok());
+        out.field("format", Some(needed.to_string().into()), false, |original| {
+            version(original).is_some_and(readable)
         });
     } else if document.inputs.is_some() {
-        return Err(inputs::unwritable());
+        return Err(inputs::unsupported_dialect());
     } else {
-        out.note(WORKFLOW_ID, |_| true);
+        out.preserved_field(WORKFLOW_ID, |_| true);
     }
-    write_name(&mut out, document, form);
-    for note in NOTES {
-        out.note(note, |value| !form.strict || value.as_str().is_some());
+    write_name(&mut out, document, spec);
+    for field in DESCRIPTIVE_FIELDS {
+        out.preserved_field(field, |value| !spec.strict || value.as_str().is_some());
     }
-    out.note("metadata", |value| !form.strict || value.as_map().is_some());
+    out.preserved_field("metadata", |value| !spec.strict || value.as_map().is_some());
     let no_parameters = document.parameters.is_empty();
-    let parameters = if no_parameters { None } else { Some(level::plain(document.parameters.clone())?) };
-    out.field("parameters", parameters, false, |spelt| no_parameters && typed::is_empty(spelt));
+    let parameters =
+        if no_parameters { None } else { Some(extra::untagged_map(document.parameters.clone())?) };
+    out.field("parameters", parameters, false, |original| no_parameters && typed::is_empty(original));
     let declared = document.inputs.as_ref();
-    let usual = declared.map(|declared| inputs::write(declared)).transpose()?;
-    out.field(inputs::INPUTS, usual, false, |spelt| {
-        declared.is_some() && inputs::meaning(spelt).as_ref() == declared
+    let canonical = declared.map(|declared| inputs::write(declared)).transpose()?;
+    out.field(inputs::INPUTS, canonical, false, |original| {
+        declared.is_some() && inputs::decode(original).as_ref() == declared
     });
     let on_failure = document.on_failure.as_ref();
-    out.field("on_failure", on_failure.map(to_value).transpose()?, false, |spelt| {
-        (spelt.is_null() || spelt.as_str().is_some())
-            && typed::meaning(spelt).is_some_and(|policy| policy.as_ref() == on_failure)
+    out.field("on_failure", on_failure.map(to_value).transpose()?, false, |original| {
+        (original.is_null() || original.as_str().is_some())
+            && typed::decode(original).is_some_and(|policy| policy.as_ref() == on_failure)
     });
     let timeout = document.timeout_ms;
-    out.field("timeout_ms", timeout.map(Value::from), false, |spelt| timeout.is_none() && spelt.is_null());
-    out.put("nodes", nodes::write(document, form)?);
-    let none = document.connections.is_empty();
-    let usual = connections::write(&document.connections, form, &document.nodes)?;
-    let usual = (form.full || !none).then_some(usual);
-    out.field("connections", usual, none, |spelt| {
-        none && (spelt.is_null() || spelt.as_list().is_some_and(<[Value]>::is_empty))
+    out.field("timeout_ms", timeout.map(Value::from), false, |original| {
+        timeout.is_none() && original.is_null()
     });
-    out.finish(form, form.top)
+    out.insert("nodes", nodes::write(document, spec)?);
+    let is_empty = document.connections.is_empty();
+    let canonical = connections::write(&document.connections, spec, &document.nodes)?;
+    let canonical = (spec.writes_defaults || !is_empty).then_some(canonical);
+    out.field("connections", canonical, is_empty, |original| {
+        is_empty && (original.is_null() || original.as_list().is_some_and(<[Value]>::is_empty))
+    });
+    out.finish(spec, spec.document_fields)
 }
 
-fn write_name(out: &mut Out<'_>, document: &Document, form: &Form) {
+fn write_name(out: &mut LevelWriter<'_>, document: &Document, spec: &DialectSpec) {
     let name = &document.name;
-    let fallback = *name == fallback_name(form, &document.extra);
-    let empty = |spelt: &Value| spelt.is_null() || (!form.full && spelt.as_str() == Some(""));
-    let usual = (form.full || !name.is_empty()).then(|| name.clone().into());
-    out.field("name", usual, fallback, |spelt| fallback && empty(spelt));
+    let fallback = *name == fallback_name(spec, &document.extra);
+    let empty =
+        |original: &Value| original.is_null() || (!spec.writes_defaults && original.as_str() == Some(""));
+    let canonical = (spec.writes_defaults || !name.is_empty()).then(|| name.clone().into());
+    out.field("name", canonical, fallback, |original| fallback && empty(original));
 }

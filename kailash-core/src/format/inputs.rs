@@ -1,11 +1,11 @@
-//! The inputs that a document declares for callers, in and out. Only Kailash's own form has them, from version 1.1 on.
+//! Reads and writes the inputs that a document declares for callers. Only the native format has them, since version
+//! 1.1.
 
 use schemars::JsonSchema;
 
 use super::{
-    FORMAT,
-    findings::{At, Findings},
-    level,
+    FORMAT, extra,
+    issue_collector::{DocumentLocation, IssueCollector},
 };
 use crate::{
     Error, FormatVersion, Map, Result, Text, Value, nearest,
@@ -13,10 +13,10 @@ use crate::{
     workflow::{Document, InputDraft, InputType},
 };
 
-/// The first version of Kailash's own form that has `inputs`.
-const SINCE: FormatVersion = FormatVersion::new(1, 1);
+/// The first version of the native format that has `inputs`.
+const MIN_INPUTS_FORMAT: FormatVersion = FormatVersion::new(1, 1);
 
-/// The field of a document.
+/// The name of the document field.
 pub(super) const INPUTS: &str = "inputs";
 
 const FIELDS: [&str; 6] = ["type", "required", "default", "description", "enum", "to"];
@@ -26,133 +26,135 @@ const FIELDS: [&str; 6] = ["type", "required", "default", "description", "enum",
 #[schemars(deny_unknown_fields)]
 #[expect(dead_code, reason = "only its schema is used")]
 pub(super) struct InputForm {
-    /// What it takes; any value if it is not given.
+    /// The accepted type; any value by default.
     #[schemars(rename = "type")]
     kind: Option<InputType>,
-    /// Whether every run needs a value.
+    /// Whether every run must provide a value.
     required: Option<bool>,
-    /// The value of runs that give none.
+    /// The value for runs that provide none.
     default: Option<serde_json::Value>,
-    /// What it means, for people.
+    /// A human-readable description.
     description: Option<String>,
-    /// The only values that it takes.
+    /// The allowed values.
     #[schemars(rename = "enum")]
     one_of: Option<Vec<serde_json::Value>>,
-    /// The input that gets the value, `node.input`, or a list of several.
-    to: Targets,
+    /// The node input that receives the value, as `node.input`, or a list of them.
+    to: TargetListForm,
 }
 
-/// One input, or several.
+/// One node input, or a list of them.
 #[derive(JsonSchema)]
 #[schemars(untagged)]
 #[expect(dead_code, reason = "only its schema is used")]
-enum Targets {
-    One(Target),
-    Several(Vec<Target>),
+#[schemars(rename = "Targets")]
+enum TargetListForm {
+    One(TargetForm),
+    Several(Vec<TargetForm>),
 }
 
 /// An input of a node.
 #[derive(JsonSchema)]
 #[schemars(untagged)]
 #[expect(dead_code, reason = "only its schema is used")]
-enum Target {
+#[schemars(rename = "Target")]
+enum TargetForm {
     /// `node.input`.
     Text(String),
     /// For ids with dots.
     Parts { node: String, input: String },
 }
 
-/// The version of Kailash's own form that `document` needs.
-pub(super) fn format_of(document: &Document) -> FormatVersion {
-    if document.inputs.is_some() { SINCE } else { FORMAT }
+/// Returns the version of the native format that `document` needs.
+pub(super) fn required_format(document: &Document) -> FormatVersion {
+    if document.inputs.is_some() { MIN_INPUTS_FORMAT } else { FORMAT }
 }
 
-/// Refuses inputs in a form without a version: an older reader would run the document as if they were not there.
-pub(super) fn refuse(findings: &mut Findings) {
+/// Rejects inputs in a dialect without a version: an older reader would run the document and ignore them.
+pub(super) fn reject_unversioned(issues: &mut IssueCollector) {
     let issue = Issue::error("document.format", "`inputs` needs the field `format`");
-    let hint = "write the document in Kailash's own form with `format: \"1.1\"`, or remove `inputs`";
-    findings.push(At::Top, INPUTS, issue.hint(hint));
+    let hint = "write the document in the native format with `format: \"1.1\"`, or remove `inputs`";
+    issues.push(DocumentLocation::Top, INPUTS, issue.hint(hint));
 }
 
-/// The error of a form that cannot hold inputs: without them, callers could set more than the author allows.
-pub(super) fn unwritable() -> Error {
-    Error::invalid("document.format", "only Kailash's own form can hold `inputs`")
+/// The error for a dialect that cannot hold inputs. Dropping them would let callers set more than the author allows.
+pub(super) fn unsupported_dialect() -> Error {
+    Error::invalid("document.format", "only the native format can hold `inputs`")
         .at(INPUTS)
         .with_hint("convert `--to own`, or remove `inputs` first")
 }
 
-/// Refuses inputs in an older version.
-pub(super) fn check_format(version: FormatVersion, document: &Document, findings: &mut Findings) {
-    let needed = format_of(document);
+/// Rejects inputs if the declared format version is too old for them.
+pub(super) fn check_format(version: FormatVersion, document: &Document, issues: &mut IssueCollector) {
+    let needed = required_format(document);
     if version < needed {
         let message = format!("`inputs` needs format {needed}, and the document has {version}");
         let issue = Issue::error("document.format", message);
-        findings.push(At::Top, "format", issue.hint(format!("write `format: \"{needed}\"`")));
+        issues.push(DocumentLocation::Top, "format", issue.hint(format!("write `format: \"{needed}\"`")));
     }
 }
 
 /// Reads all inputs.
-pub(super) fn read(value: &Value, findings: &mut Findings) -> Option<Vec<InputDraft>> {
+pub(super) fn read(value: &Value, issues: &mut IssueCollector) -> Option<Vec<InputDraft>> {
     let Some(inputs) = value.as_map() else {
-        findings.shape(At::Top, INPUTS, "a map of inputs by name (`{}` for none)", value);
+        issues.wrong_shape(DocumentLocation::Top, INPUTS, "a map of inputs by name (`{}` for none)", value);
         return None;
     };
-    Some(inputs.iter().map(|(name, input)| read_one(name, input, findings)).collect())
+    Some(inputs.iter().map(|(name, input)| read_input(name, input, issues)).collect())
 }
 
-/// What a spelling of inputs means; `None` if it means nothing.
-pub(super) fn meaning(spelt: &Value) -> Option<Vec<InputDraft>> {
-    let mut findings = Findings::default();
-    read(spelt, &mut findings).filter(|_| findings.is_empty())
+/// Decodes an `inputs` field. Returns `None` if it is invalid.
+pub(super) fn decode(value: &Value) -> Option<Vec<InputDraft>> {
+    let mut issues = IssueCollector::default();
+    read(value, &mut issues).filter(|_| issues.is_empty())
 }
 
-fn read_one(name: &Text, value: &Value, findings: &mut Findings) -> InputDraft {
+fn read_input(name: &Text, value: &Value, issues: &mut IssueCollector) -> InputDraft {
     let mut draft = InputDraft { name: name.clone(), ..InputDraft::default() };
-    let mut wrong = |field: &str, issue: Issue| {
-        let place = if field.is_empty() { name.to_string() } else { format!("{name}.{field}") };
-        findings.push(At::Top, INPUTS, issue.at(place));
+    let mut report = |field: &str, issue: Issue| {
+        let path = if field.is_empty() { name.to_string() } else { format!("{name}.{field}") };
+        issues.push(DocumentLocation::Top, INPUTS, issue.at(path));
     };
-    let shape = |field: &str, wanted: &str, got: &Value| {
-        Issue::error("document.shape", format!("`{field}` must be {wanted}, not {}", got.kind()))
+    let shape = |field: &str, expected: &str, actual: &Value| {
+        Issue::error("document.shape", format!("`{field}` must be {expected}, not {}", actual.kind()))
     };
     let Some(fields) = value.as_map() else {
-        wrong("", shape(name, "a map such as `{ type: string, to: node.input }`", value));
+        report("", shape(name, "a map such as `{ type: string, to: node.input }`", value));
         return draft;
     };
     for (field, value) in fields {
         match (field.as_str(), value) {
             ("type" | "required" | "default" | "description" | "enum", Value::Null) => {}
-            ("type", value) => match value.as_str().and_then(type_named) {
+            ("type", value) => match value.as_str().and_then(parse_type) {
                 Some(kind) => draft.kind = kind,
-                None => wrong("type", unknown_type(value)),
+                None => report("type", unknown_type(value)),
             },
             ("required", Value::Bool(required)) => draft.required = *required,
-            ("required", other) => wrong("required", shape("required", "true or false", other)),
+            ("required", other) => report("required", shape("required", "true or false", other)),
             ("default", value) => draft.default = Some(value.clone()),
             ("description", Value::Str(text)) => draft.description = Some(text.clone()),
-            ("description", other) => wrong("description", shape("description", "text", other)),
+            ("description", other) => report("description", shape("description", "text", other)),
             ("enum", value) => match value.as_list() {
                 Some([]) => {
-                    wrong("enum", Issue::error("document.shape", "`enum` is empty: no value would do"));
+                    report("enum", Issue::error("document.shape", "`enum` is empty, so no value is allowed"));
                 }
                 Some(values) => draft.one_of = values.to_vec(),
-                None => wrong("enum", shape("enum", "a list of values", value)),
+                None => report("enum", shape("enum", "a list of values", value)),
             },
-            ("to", value) => match targets(value) {
+            ("to", value) => match parse_targets(value) {
                 Some(to) => draft.to = to,
                 None => {
-                    let message = "`to` must be `node.input` or a list of such";
+                    let message = "`to` must be `node.input` or a list of such targets";
                     let issue = Issue::error("input.target.form", message);
-                    wrong("to", issue.hint("write `{ node: ID, input: NAME }` for an id with dots"));
+                    report("to", issue.hint("write `{ node: ID, input: NAME }` for an id with dots"));
                 }
             },
             (unknown, _) => {
                 let issue = Issue::error("document.field.unknown", format!("unknown field `{unknown}`"));
-                wrong(
+                report(
                     unknown,
                     match nearest(unknown, FIELDS) {
-                        Some(near) => issue.hint(format!("did you mean `{near}`?")),
-                        None => issue.hint(format!("known are: {}", FIELDS.join(", "))),
+                        Some(suggestion) => issue.hint(format!("did you mean `{suggestion}`?")),
+                        None => issue.hint(format!("valid fields are: {}", FIELDS.join(", "))),
                     },
                 );
             }
@@ -160,20 +162,20 @@ fn read_one(name: &Text, value: &Value, findings: &mut Findings) -> InputDraft {
     }
     if !fields.contains_key("to") {
         let issue = Issue::error("document.field.missing", format!("`to` of input `{name}` is missing"));
-        wrong("", issue.hint("name the input that gets the value: `to: node.input`"));
+        report("", issue.hint("name the input that receives the value: `to: node.input`"));
     }
     draft
 }
 
-fn type_named(name: &str) -> Option<InputType> {
+fn parse_type(name: &str) -> Option<InputType> {
     InputType::ALL.into_iter().find(|kind| kind.as_str() == name)
 }
 
 fn unknown_type(value: &Value) -> Issue {
     let names = InputType::ALL.map(InputType::as_str);
-    let given = value.as_str().map_or_else(|| value.kind().to_string(), |name| format!("`{name}`"));
-    let issue = Issue::error("input.type", format!("there is no type {given}"));
-    let near = value.as_str().and_then(|name| match name {
+    let name_text = value.as_str().map_or_else(|| value.kind().to_string(), |name| format!("`{name}`"));
+    let issue = Issue::error("input.type", format!("there is no type {name_text}"));
+    let suggestion = value.as_str().and_then(|name| match name {
         "text" | "str" => Some("string"),
         "int" => Some("integer"),
         "float" => Some("number"),
@@ -182,20 +184,20 @@ fn unknown_type(value: &Value) -> Issue {
         "map" | "dict" => Some("object"),
         _ => nearest(name, names),
     });
-    match near {
-        Some(near) => issue.hint(format!("did you mean `{near}`?")),
+    match suggestion {
+        Some(suggestion) => issue.hint(format!("did you mean `{suggestion}`?")),
         None => issue.hint(format!("the types are: {}", names.join(", "))),
     }
 }
 
-fn targets(value: &Value) -> Option<Vec<(Text, Text)>> {
+fn parse_targets(value: &Value) -> Option<Vec<(Text, Text)>> {
     match value.as_list() {
-        Some(several) => several.iter().map(target).collect(),
-        None => target(value).map(|one| vec![one]),
+        Some(items) => items.iter().map(parse_target).collect(),
+        None => parse_target(value).map(|parsed| vec![parsed]),
     }
 }
 
-fn target(value: &Value) -> Option<(Text, Text)> {
+fn parse_target(value: &Value) -> Option<(Text, Text)> {
     let (node, input) = match value {
         Value::Str(text) => text.split_once('.').map(|(node, input)| (node.into(), input.into()))?,
         Value::Map(parts) if parts.len() == 2 => match (parts.get("node")?, parts.get("input")?) {
@@ -209,11 +211,11 @@ fn target(value: &Value) -> Option<(Text, Text)> {
 
 /// Writes all inputs.
 pub(super) fn write(inputs: &[InputDraft]) -> Result<Value> {
-    let written = inputs.iter().map(|input| Ok((input.name.clone(), write_one(input)?)));
-    level::plain(written.collect::<Result<Map>>()?)
+    let written = inputs.iter().map(|input| Ok((input.name.clone(), write_input(input)?)));
+    extra::untagged_map(written.collect::<Result<Map>>()?)
 }
 
-fn write_one(input: &InputDraft) -> Result<Value> {
+fn write_input(input: &InputDraft) -> Result<Value> {
     let mut fields = Map::new();
     if input.kind != InputType::Any {
         fields.insert("type", input.kind.as_str());
@@ -245,5 +247,5 @@ fn write_one(input: &InputDraft) -> Result<Value> {
     let mut to: Vec<Value> = to.collect();
     let to = if to.len() == 1 { to.remove(0) } else { Value::list(to) };
     fields.insert("to", to);
-    level::plain(fields)
+    extra::untagged_map(fields)
 }

@@ -1,32 +1,34 @@
-//! Documents: workflows as JSON or YAML text, in Kailash's own form and in two forms of the Kailash SDK for Python.
+//! Reads and writes workflow documents as JSON or YAML, in the native dialect and two dialects of the Kailash SDK for
+//! Python.
 //!
 //! ```text
 //! text ──read──> Value ──document_of──> Document ──validate──> Workflow
 //! text <─to_text─ Value <────write───── Document
 //! ```
 //!
-//! Nothing is lost on the way: what a reader knows becomes a typed field of the [`Document`](crate::workflow::Document),
-//! everything else stays in the `extra` map of its level. A field spelt in another way than a writer would (`null`, a
-//! default written out, half a policy) is kept as it was spelt under its own name in `extra`, and written back so as
-//! long as it still means the same. Writing a document in the dialect it came from gives the same value again.
+//! The round trip is lossless. A recognized field becomes a typed field of the [`Document`](crate::workflow::Document);
+//! everything else stays in the `extra` map of its level. A field in a non-canonical form (`null`, an explicit default,
+//! a partial policy) is also preserved verbatim under its name in `extra`. The writer emits that form again as long as
+//! it is still equivalent. Writing a document in its original dialect therefore yields the original value.
 //!
-//! Names that begin with `$` are Kailash's: in `extra` they carry what a form says beside its fields.
+//! Names that start with `$` are reserved: in `extra` they hold the metadata of a dialect that is not part of any
+//! field.
 
 mod connections;
+mod dialects;
 mod document;
-mod ends;
-mod findings;
-mod form;
+mod endpoints;
+mod extra;
 mod inputs;
-mod level;
+mod issue_collector;
 mod locate;
 mod nodes;
 #[cfg(feature = "yaml")]
 mod python_tags;
 mod raw;
-mod raw_read;
+mod raw_de;
+mod redaction;
 mod schema;
-mod secret;
 mod text;
 mod typed;
 #[cfg(feature = "yaml")]
@@ -41,5 +43,5 @@ pub use yaml_digits::keep_digits;
 
 use crate::FormatVersion;
 
-/// The version of Kailash's own form that this release writes, unless a document needs a later one: `inputs` needs 1.1.
+/// The version of the native format that this release writes, unless a document needs a later one: `inputs` needs 1.1.
 pub const FORMAT: FormatVersion = FormatVersion::new(1, 0);

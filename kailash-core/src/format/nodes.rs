@@ -1,19 +1,19 @@
-//! Nodes, in the spelling of any dialect.
+//! Reads and writes nodes in any dialect.
 
 use std::borrow::Cow;
 
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
-    findings::{At, Findings},
-    form::Form,
-    level::{self, HIDDEN, Out, Rest},
-    raw::{Parts, Raw},
-    secret, typed,
+    dialects::DialectSpec,
+    extra::{self, HIDDEN_CONFIG, LevelWriter, PreservedFields},
+    issue_collector::{DocumentLocation, IssueCollector},
+    raw::{RawEntry, RawSection},
+    redaction, typed,
 };
 use crate::{
     Error, Map, Result, Text, Value,
-    import::{sdk_form, sdk_type},
+    import::{restore_sdk_config, sdk_type},
     to_value,
     workflow::{Document, NodeDraft},
 };
@@ -22,121 +22,134 @@ use crate::{
 const PARAMETERS: &str = "parameters";
 
 /// Reads all nodes.
-pub(super) fn read(nodes: Parts, form: &Form, document: &mut Document, findings: &mut Findings) {
+pub(super) fn read(
+    nodes: RawSection,
+    spec: &DialectSpec,
+    document: &mut Document,
+    issues: &mut IssueCollector,
+) {
     document.nodes.reserve_exact(nodes.len());
-    let mut read = |at: At<'_>, key: Option<&Text>, node| match read_one(node, at, key, form, findings) {
-        Ok(node) => document.nodes.extend(node),
-        Err(error) => findings.push(at, "", crate::validate::Issue::from_error(&error)),
-    };
+    let mut read =
+        |at: DocumentLocation<'_>, key: Option<&Text>, node| match read_node(node, at, key, spec, issues) {
+            Ok(node) => document.nodes.extend(node),
+            Err(error) => issues.push(at, "", crate::validate::Issue::from_error(&error)),
+        };
     match nodes {
-        Parts::Map(nodes) => {
+        RawSection::Map(nodes) => {
             for (id, node) in nodes {
-                read(At::Node(&id), Some(&id), node);
+                read(DocumentLocation::Node(&id), Some(&id), node);
             }
         }
-        Parts::List(nodes) => {
+        RawSection::List(nodes) => {
             for (index, node) in nodes.into_iter().enumerate() {
-                read(At::NodeIndex(index), None, node);
+                read(DocumentLocation::NodeIndex(index), None, node);
             }
             document.nodes_as_list = true;
         }
-        Parts::Other(other) => findings.shape(At::Top, "nodes", "a map by id or a list", &other),
+        RawSection::Other(other) => {
+            issues.wrong_shape(DocumentLocation::Top, "nodes", "a map by id or a list", &other)
+        }
     }
 }
 
-/// Reads a node; `key` is its id if it stands in a map.
-fn read_one(
-    node: Raw,
-    at: At<'_>,
+/// Reads a node; `key` is its id if the nodes are a map.
+fn read_node(
+    node: RawEntry,
+    at: DocumentLocation<'_>,
     key: Option<&Text>,
-    form: &Form,
-    findings: &mut Findings,
+    spec: &DialectSpec,
+    issues: &mut IssueCollector,
 ) -> Result<Option<NodeDraft>> {
     let fields = match node {
-        Raw::Fields(fields) => fields,
-        Raw::Other(other) => {
-            findings.shape(at, "", "a map", &other);
+        RawEntry::Fields(fields) => fields,
+        RawEntry::Other(other) => {
+            issues.wrong_shape(at, "", "a map", &other);
             return Ok(None);
         }
     };
     let mut draft = NodeDraft { id: key.cloned().unwrap_or_default(), ..NodeDraft::default() };
-    let mut rest = Rest::default();
+    let mut preserved = PreservedFields::default();
     let (mut id, mut type_name, mut config, mut parameters, mut extra) = (None, None, None, None, None);
     for (field, value) in fields {
         match &*field {
-            name if name == form.id => id = Some(value),
-            name if name == form.type_name => type_name = Some(value),
+            name if name == spec.id_field => id = Some(value),
+            name if name == spec.type_field => type_name = Some(value),
             "config" => config = Some(value),
-            PARAMETERS if form.is_builder() => parameters = Some(value),
-            "retry" => draft.options.retry = option("retry", value, at, &mut rest, findings),
-            "breaker" => draft.options.breaker = option("breaker", value, at, &mut rest, findings),
-            "flow" => draft.options.flow = option("flow", value, at, &mut rest, findings),
-            "timeout_ms" if value.is_null() => rest.spelt(field, value),
-            "timeout_ms" => draft.options.timeout_ms = typed::whole(&value, at, "timeout_ms", findings),
+            PARAMETERS if spec.is_builder() => parameters = Some(value),
+            "retry" => draft.options.retry = read_policy("retry", value, at, &mut preserved, issues),
+            "breaker" => draft.options.breaker = read_policy("breaker", value, at, &mut preserved, issues),
+            "flow" => draft.options.flow = read_policy("flow", value, at, &mut preserved, issues),
+            "timeout_ms" if value.is_null() => preserved.record(field, value),
+            "timeout_ms" => draft.options.timeout_ms = typed::unsigned(&value, at, "timeout_ms", issues),
             "queue" | "capability" | "priority" if value.is_null() => {
-                rest.spelt(field, value);
+                preserved.record(field, value);
             }
-            "queue" => draft.options.queue = asked(value, at, "queue", findings),
-            "capability" => draft.options.capability = asked(value, at, "capability", findings),
+            "queue" => draft.options.queue = read_string(value, at, "queue", issues),
+            "capability" => draft.options.capability = read_string(value, at, "capability", issues),
             "priority" if value.as_str().is_some() => {
-                draft.options.priority = typed::data(&value, at, "priority", findings);
+                draft.options.priority = typed::deserialize(&value, at, "priority", issues);
             }
-            "priority" => findings.shape(at, "priority", "text", &value),
-            "position" if form.strict => {
+            "priority" => issues.wrong_shape(at, "priority", "text", &value),
+            "position" if spec.strict => {
                 if !value.is_null() && !typed::is_position(&value) {
-                    findings.shape(at, "position", "a list of two numbers", &value);
+                    issues.wrong_shape(at, "position", "a list of two numbers", &value);
                 }
-                rest.spelt(field, value);
+                preserved.record(field, value);
             }
-            "extra" if form.strict => extra = Some(value),
-            _ => rest.unknown((field, value), at, form, form.node, findings),
+            "extra" if spec.strict => extra = Some(value),
+            _ => preserved.add_unknown((field, value), at, spec, spec.node_fields, issues),
         }
     }
-    read_id(&mut draft, id, key, form, at, &mut rest, findings);
+    read_id(&mut draft, id, key, spec, at, &mut preserved, issues);
     match type_name {
-        Some(value) => draft.type_name = typed::text(value, at, form.type_name, findings).unwrap_or_default(),
-        None => findings.missing(at, form.type_name),
+        Some(value) => draft.type_name = typed::text(value, at, spec.type_field, issues).unwrap_or_default(),
+        None => issues.missing_field(at, spec.type_field),
     }
-    draft.config = read_config(config, parameters, form, at, &mut rest, findings);
-    if form.is_export() {
-        hide(&mut draft, &mut rest);
+    draft.config = read_config(config, parameters, spec, at, &mut preserved, issues);
+    if spec.is_export() {
+        extract_hidden_config(&mut draft, &mut preserved);
     }
-    secret::check(&draft.config, at, findings);
-    let names = rest.own(extra, at, Some(&draft.id), form.node, findings);
-    draft.extra = rest.into_extra();
+    redaction::check(&draft.config, at, issues);
+    let names = preserved.add_extra(extra, at, Some(&draft.id), spec.node_fields, issues);
+    draft.extra = preserved.into_extra();
     if !names.is_empty() {
-        level::misplaced(&names, write_one(&draft, key.is_none(), form), at, findings)?;
+        extra::check_misplaced(&names, write_node(&draft, key.is_none(), spec), at, issues)?;
     }
     Ok(Some(draft))
 }
 
-/// A text that a node asks for: a queue, a capability.
-fn asked(value: Value, at: At<'_>, field: &str, findings: &mut Findings) -> Option<String> {
-    typed::text(value, at, field, findings).map(|name| name.to_string())
+/// Reads a string option of a node, such as its queue or capability.
+fn read_string(
+    value: Value,
+    at: DocumentLocation<'_>,
+    field: &str,
+    issues: &mut IssueCollector,
+) -> Option<String> {
+    typed::text(value, at, field, issues).map(|name| name.to_string())
 }
 
 fn read_id(
     draft: &mut NodeDraft,
-    given: Option<Value>,
+    value: Option<Value>,
     key: Option<&Text>,
-    form: &Form,
-    at: At<'_>,
-    rest: &mut Rest,
-    findings: &mut Findings,
+    spec: &DialectSpec,
+    at: DocumentLocation<'_>,
+    preserved: &mut PreservedFields,
+    issues: &mut IssueCollector,
 ) {
-    match (given, key) {
-        (None, None) => findings.missing(at, form.id),
-        (None, Some(_)) if form.id_in_map => rest.mark(&format!("-{}", form.id)),
+    match (value, key) {
+        (None, None) => issues.missing_field(at, spec.id_field),
+        (None, Some(_)) if spec.id_in_map => preserved.mark(&format!("-{}", spec.id_field)),
         (None, Some(_)) => {}
-        (Some(id), None) => draft.id = typed::text(id, at, form.id, findings).unwrap_or_default(),
-        (Some(Value::Null), Some(_)) => rest.spelt(form.id, Value::Null),
+        (Some(id), None) => draft.id = typed::text(id, at, spec.id_field, issues).unwrap_or_default(),
+        (Some(Value::Null), Some(_)) => preserved.record(spec.id_field, Value::Null),
         (Some(id), Some(key)) => match id.as_str() {
-            Some(same) if same == key.as_str() && form.id_in_map => {}
-            Some(same) if same == key.as_str() => rest.spelt(form.id, id),
+            Some(text) if text == key.as_str() && spec.id_in_map => {}
+            Some(text) if text == key.as_str() => preserved.record(spec.id_field, id),
             _ => {
-                let given = id.as_str().map_or_else(|| id.kind().to_string(), |id| format!("`{id}`"));
-                let message = format!("`{}` is {given}, but the node stands under `{key}`", form.id);
-                findings.add(at, form.id, "node.id.mismatch", message);
+                let actual = id.as_str().map_or_else(|| id.kind().to_string(), |id| format!("`{id}`"));
+                let message = format!("`{}` is {actual}, but the key of the node is `{key}`", spec.id_field);
+                issues.add(at, spec.id_field, "node.id.mismatch", message);
             }
         },
     }
@@ -145,81 +158,81 @@ fn read_id(
 fn read_config(
     config: Option<Value>,
     parameters: Option<Value>,
-    form: &Form,
-    at: At<'_>,
-    rest: &mut Rest,
-    findings: &mut Findings,
+    spec: &DialectSpec,
+    at: DocumentLocation<'_>,
+    preserved: &mut PreservedFields,
+    issues: &mut IssueCollector,
 ) -> Map {
-    let given = |value: &Option<Value>| value.as_ref().is_some_and(|value| !value.is_null());
-    if given(&config) && given(&parameters) {
-        findings.add(at, PARAMETERS, "document.field.twice", "give `config` or `parameters`, not both");
+    let is_set = |value: &Option<Value>| value.as_ref().is_some_and(|value| !value.is_null());
+    if is_set(&config) && is_set(&parameters) {
+        issues.add(at, PARAMETERS, "document.field.twice", "set either `config` or `parameters`, not both");
     }
-    let use_parameters = given(&parameters) || (config.is_none() && parameters.is_some());
+    let use_parameters = is_set(&parameters) || (config.is_none() && parameters.is_some());
     let (field, chosen, other, other_field) = if use_parameters {
-        rest.mark(PARAMETERS);
+        preserved.mark(PARAMETERS);
         (PARAMETERS, parameters, config, "config")
     } else {
         ("config", config, parameters, PARAMETERS)
     };
     if let Some(other) = other {
-        rest.spelt(other_field, other);
+        preserved.record(other_field, other);
     }
     match chosen {
         None => {
-            if form.full {
-                rest.mark("-config");
+            if spec.writes_defaults {
+                preserved.mark("-config");
             }
             Map::new()
         }
         Some(value) => {
-            if value.is_null() || (typed::is_empty(&value) && !form.full) {
-                rest.spelt(field, value.clone());
+            if value.is_null() || (typed::is_empty(&value) && !spec.writes_defaults) {
+                preserved.record(field, value.clone());
             }
-            typed::map(value, at, field, findings)
+            typed::map(value, at, field, issues)
         }
     }
 }
 
-/// Moves what an export adds to a config out of it.
-fn hide(draft: &mut NodeDraft, rest: &mut Rest) {
-    if !draft.config.iter().any(|(name, value)| level::is_hidden(name, value, &draft.id)) {
+/// Moves the entries that an export adds out of the config.
+fn extract_hidden_config(draft: &mut NodeDraft, preserved: &mut PreservedFields) {
+    if !draft.config.iter().any(|(name, value)| extra::is_hidden(name, value, &draft.id)) {
         return;
     }
     let mut hidden = Map::new();
     draft.config.retain(|name, value| {
-        let hide = level::is_hidden(name, value, &draft.id);
-        if hide {
+        let is_hidden = extra::is_hidden(name, value, &draft.id);
+        if is_hidden {
             hidden.insert(name.clone(), std::mem::take(value));
         }
-        !hide
+        !is_hidden
     });
-    rest.spelt(HIDDEN, hidden.into());
+    preserved.record(HIDDEN_CONFIG, hidden.into());
 }
 
-/// A policy; null is none.
-fn option<T: DeserializeOwned + Serialize>(
+/// Reads a policy; null means no policy.
+fn read_policy<T: DeserializeOwned + Serialize>(
     field: &'static str,
     value: Value,
-    at: At<'_>,
-    rest: &mut Rest,
-    findings: &mut Findings,
+    at: DocumentLocation<'_>,
+    preserved: &mut PreservedFields,
+    issues: &mut IssueCollector,
 ) -> Option<T> {
-    let policy = if value.is_null() { None } else { Some(typed::data(&value, at, field, findings)?) };
-    if usual(policy.as_ref()).ok().flatten().as_ref() != Some(&value) {
-        rest.spelt(field, value);
+    let policy = if value.is_null() { None } else { Some(typed::deserialize(&value, at, field, issues)?) };
+    if encode_policy(policy.as_ref()).ok().flatten().as_ref() != Some(&value) {
+        preserved.record(field, value);
     }
     policy
 }
 
-fn usual<T: Serialize>(policy: Option<&T>) -> Result<Option<Value>> {
+fn encode_policy<T: Serialize>(policy: Option<&T>) -> Result<Option<Value>> {
     policy.map(to_value).transpose()
 }
 
 /// Writes all nodes.
-pub(super) fn write(document: &Document, form: &Form) -> Result<Value> {
-    let as_list = document.nodes_as_list && !form.is_export();
+pub(super) fn write(document: &Document, spec: &DialectSpec) -> Result<Value> {
+    let as_list = document.nodes_as_list && !spec.is_export();
     let write = |node: &NodeDraft| {
-        write_one(node, as_list, form).map_err(|error| error.at(format!("nodes.{}", node.id)))
+        write_node(node, as_list, spec).map_err(|error| error.at(format!("nodes.{}", node.id)))
     };
     if as_list {
         return document.nodes.iter().map(write).collect::<Result<Vec<_>>>().map(Value::list);
@@ -227,46 +240,53 @@ pub(super) fn write(document: &Document, form: &Form) -> Result<Value> {
     let mut nodes = Map::with_capacity(document.nodes.len());
     for node in &document.nodes {
         if nodes.insert(node.id.clone(), write(node)?).is_some() {
-            let message = format!("two nodes are called `{}`; a map by id holds one of them", node.id);
+            let message =
+                format!("two nodes have the id `{}`, so they cannot be written as a map by id", node.id);
             return Err(Error::invalid("node.id.duplicate", message));
         }
     }
-    level::plain(nodes)
+    extra::untagged_map(nodes)
 }
 
-fn write_one(node: &NodeDraft, as_list: bool, form: &Form) -> Result<Value> {
-    let mut out = Out::new(&node.extra);
+fn write_node(node: &NodeDraft, as_list: bool, spec: &DialectSpec) -> Result<Value> {
+    let mut out = LevelWriter::new(&node.extra);
     if as_list {
-        out.put(form.id, node.id.clone());
+        out.insert(spec.id_field, node.id.clone());
     } else {
-        let usual = form.id_in_map.then(|| node.id.clone().into());
-        out.field(form.id, usual, true, |spelt| spelt.is_null() || spelt.as_str() == Some(&node.id));
+        let canonical = spec.id_in_map.then(|| node.id.clone().into());
+        out.field(spec.id_field, canonical, true, |original| {
+            original.is_null() || original.as_str() == Some(&node.id)
+        });
     }
-    let type_name = if form.strict { node.type_name.clone() } else { sdk_type(node) };
-    out.put(form.type_name, type_name);
-    write_config(&mut out, node, form)?;
+    let type_name = if spec.strict { node.type_name.clone() } else { sdk_type(node) };
+    out.insert(spec.type_field, type_name);
+    write_config(&mut out, node, spec)?;
     let options = &node.options;
-    let same = |spelt: &Value| typed::meaning(spelt).is_some_and(|retry| retry == options.retry);
-    out.field("retry", usual(options.retry.as_ref())?, false, same);
-    let same = |spelt: &Value| typed::meaning(spelt).is_some_and(|breaker| breaker == options.breaker);
-    out.field("breaker", usual(options.breaker.as_ref())?, false, same);
-    let none = options.timeout_ms.is_none();
-    out.field("timeout_ms", options.timeout_ms.map(Value::from), false, |spelt| none && spelt.is_null());
-    for (field, asked) in [("queue", &options.queue), ("capability", &options.capability)] {
-        let none = asked.is_none();
-        out.field(field, asked.clone().map(Value::from), false, |spelt| none && spelt.is_null());
+    let is_equivalent =
+        |original: &Value| typed::decode(original).is_some_and(|retry| retry == options.retry);
+    out.field("retry", encode_policy(options.retry.as_ref())?, false, is_equivalent);
+    let is_equivalent =
+        |original: &Value| typed::decode(original).is_some_and(|breaker| breaker == options.breaker);
+    out.field("breaker", encode_policy(options.breaker.as_ref())?, false, is_equivalent);
+    let is_unset = options.timeout_ms.is_none();
+    out.field("timeout_ms", options.timeout_ms.map(Value::from), false, |original| {
+        is_unset && original.is_null()
+    });
+    for (field, name) in [("queue", &options.queue), ("capability", &options.capability)] {
+        let is_unset = name.is_none();
+        out.field(field, name.clone().map(Value::from), false, |original| is_unset && original.is_null());
     }
-    let (urgent, none) =
+    let (priority_value, is_unset) =
         (options.priority.map(|priority| priority.as_str().into()), options.priority.is_none());
-    out.field("priority", urgent, false, |spelt| none && spelt.is_null());
-    let same = |spelt: &Value| typed::meaning(spelt).is_some_and(|flow| flow == options.flow);
-    out.field("flow", usual(options.flow.as_ref())?, false, same);
-    if form.strict {
-        out.note("position", typed::is_position);
+    out.field("priority", priority_value, false, |original| is_unset && original.is_null());
+    let is_equivalent = |original: &Value| typed::decode(original).is_some_and(|flow| flow == options.flow);
+    out.field("flow", encode_policy(options.flow.as_ref())?, false, is_equivalent);
+    if spec.strict {
+        out.preserved_field("position", typed::is_position);
     }
-    let mut written = out.finish(form, form.node)?;
-    if form.is_builder() && !as_list && written.get("node_type").is_some() {
-        // A node with `node_type` in a map would be taken for an export.
+    let mut written = out.finish(spec, spec.node_fields)?;
+    if spec.is_builder() && !as_list && written.get("node_type").is_some() {
+        // A node with `node_type` in a map would make the document look like an export.
         let mut fields = written.into_map().unwrap_or_default();
         fields.remove("node_type");
         written = fields.into();
@@ -274,9 +294,9 @@ fn write_one(node: &NodeDraft, as_list: bool, form: &Form) -> Result<Value> {
     Ok(written)
 }
 
-fn write_config(out: &mut Out<'_>, node: &NodeDraft, form: &Form) -> Result<()> {
-    let hidden = node.extra.get(HIDDEN).and_then(Value::as_map).filter(|_| form.is_export());
-    let config = if form.strict { Cow::Borrowed(&node.config) } else { sdk_form(node) };
+fn write_config(out: &mut LevelWriter<'_>, node: &NodeDraft, spec: &DialectSpec) -> Result<()> {
+    let hidden = node.extra.get(HIDDEN_CONFIG).and_then(Value::as_map).filter(|_| spec.is_export());
+    let config = if spec.strict { Cow::Borrowed(&node.config) } else { restore_sdk_config(node) };
     let config = match hidden {
         None => config.into_owned(),
         Some(hidden) => {
@@ -285,11 +305,11 @@ fn write_config(out: &mut Out<'_>, node: &NodeDraft, form: &Form) -> Result<()> 
         }
     };
     let empty = config.is_empty();
-    let renamed = form.is_builder() && out.has_mark(|mark| mark == PARAMETERS);
+    let renamed = spec.is_builder() && out.has_mark(|mark| mark == PARAMETERS);
     let (field, other) = if renamed { (PARAMETERS, "config") } else { ("config", PARAMETERS) };
-    let usual = if form.full || !empty { Some(level::plain(config)?) } else { None };
-    out.field(field, usual, empty, |spelt| empty && typed::is_empty(spelt));
-    if form.is_builder() {
+    let canonical = if spec.writes_defaults || !empty { Some(extra::untagged_map(config)?) } else { None };
+    out.field(field, canonical, empty, |original| empty && typed::is_empty(original));
+    if spec.is_builder() {
         out.field(other, None, true, Value::is_null);
     }
     Ok(())

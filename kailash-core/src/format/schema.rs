@@ -1,4 +1,4 @@
-//! Kailash's own form as types, for its JSON Schema.
+//! The types from which the JSON Schema of the native format is generated.
 
 use std::collections::BTreeMap;
 
@@ -12,125 +12,132 @@ use crate::{
     workflow::{CycleDraft, Link, Qos},
 };
 
-type Json = serde_json::Value;
-type Open = BTreeMap<String, Json>;
+type JsonValue = serde_json::Value;
+type JsonObject = BTreeMap<String, JsonValue>;
 
-/// The JSON Schema (draft 2020-12) of Kailash's own form.
+/// Returns the JSON Schema (draft 2020-12) of the native format.
 #[must_use]
-pub fn schema() -> Json {
-    SchemaGenerator::new(SchemaSettings::draft2020_12()).into_root_schema_for::<Workflow>().to_value()
+pub fn schema() -> JsonValue {
+    SchemaGenerator::new(SchemaSettings::draft2020_12()).into_root_schema_for::<WorkflowForm>().to_value()
 }
 
-/// A workflow of Kailash.
+/// A Kailash workflow.
 #[derive(JsonSchema)]
 #[schemars(deny_unknown_fields)]
 #[expect(
     dead_code,
-    reason = "only its schema is used; documents are read by hand, to find every problem at once"
+    reason = "only its schema is used; a custom reader parses documents, to report all issues at once"
 )]
-struct Workflow {
-    /// The version of this form, `major.minor` in quotes.
+#[schemars(rename = "Workflow")]
+struct WorkflowForm {
+    /// The format version, as `major.minor` in quotes.
     #[schemars(regex(pattern = r"^[0-9]+\.[0-9]+$"))]
     format: String,
     /// The workflow's name.
     name: Option<String>,
-    /// What it is for.
+    /// A description of the workflow.
     description: Option<String>,
-    /// The author's own version of it.
+    /// The author's version of the workflow.
     version: Option<String>,
-    /// Who wrote it.
+    /// The author of the workflow.
     author: Option<String>,
-    /// Anything that tools keep beside it.
-    metadata: Option<Open>,
+    /// Arbitrary data for tools.
+    metadata: Option<JsonObject>,
     /// Default run parameters: `{node: {name: value}}`, or `{name: value}` for every node that declares the name.
-    parameters: Option<Open>,
-    /// What callers of a host may set, by name; everything if it is not given, nothing for `{}`. Needs format 1.1.
+    parameters: Option<JsonObject>,
+    /// The inputs that callers of a host may set, by name. If absent, callers may set any input; `{}` allows none.
+    /// Needs format 1.1.
     inputs: Option<BTreeMap<String, InputForm>>,
-    /// What a failed node means for the rest of a run.
+    /// The effect of a failed node on the rest of a run.
     on_failure: Option<FailurePolicy>,
-    /// The longest time for a run, in milliseconds.
+    /// The timeout of a run, in milliseconds.
     timeout_ms: Option<u64>,
     /// The nodes: a map by id, or a list.
-    nodes: Nodes,
-    /// What leads where.
-    connections: Option<Vec<Connection>>,
-    /// Fields of other forms, kept for the way back.
+    nodes: NodeListForm,
+    /// The connections between the nodes.
+    connections: Option<Vec<ConnectionForm>>,
+    /// Fields of other dialects, preserved for converting back.
     #[schemars(default)]
-    extra: Open,
+    extra: JsonObject,
 }
 
 /// Nodes by id, or as a list.
 #[derive(JsonSchema)]
 #[schemars(untagged)]
 #[expect(dead_code, reason = "only its schema is used")]
-enum Nodes {
+#[schemars(rename = "Nodes")]
+enum NodeListForm {
     /// By id, in order.
-    Map(BTreeMap<String, Node>),
+    Map(BTreeMap<String, NodeForm>),
     /// In order, each with its `id`.
-    List(Vec<Node>),
+    List(Vec<NodeForm>),
 }
 
 /// A node.
 #[derive(JsonSchema)]
 #[schemars(deny_unknown_fields)]
 #[expect(dead_code, reason = "only its schema is used")]
-struct Node {
-    /// The id, where nodes are a list.
+#[schemars(rename = "Node")]
+struct NodeForm {
+    /// The id of the node, if the nodes are a list.
     id: Option<String>,
-    /// The name of its type, such as `CSVReader`.
+    /// The name of the node type, such as `CSVReader`.
     #[schemars(rename = "type")]
     type_name: String,
-    /// Its parameters.
-    config: Option<Open>,
-    /// Try again when it fails.
+    /// The parameters of the node.
+    config: Option<JsonObject>,
+    /// The retry policy for failed attempts.
     retry: Option<RetryPolicy>,
-    /// Stop calling it while it keeps failing.
+    /// The circuit breaker, which stops calling the node while it keeps failing.
     breaker: Option<BreakerPolicy>,
-    /// The longest time for one attempt, in milliseconds.
+    /// The timeout of one attempt, in milliseconds.
     timeout_ms: Option<u64>,
-    /// The queue whose workers run it, where runs are spread over workers; other runtimes ignore it.
+    /// The queue whose workers run the node in a distributed run; other runtimes ignore it.
     queue: Option<String>,
-    /// What a worker must have to run it, such as `gpu`, where runs are spread over workers; other runtimes ignore it.
+    /// The capability that a worker needs to run the node in a distributed run, such as `gpu`; other runtimes ignore
+    /// it.
     capability: Option<String>,
-    /// How urgent it is where tasks wait for workers; that of the run if it is not given. Other runtimes ignore it.
+    /// The priority of the node's tasks in a distributed run; that of the run by default. Other runtimes ignore it.
     priority: Option<Priority>,
-    /// How it works in a flow; runs ignore it.
+    /// The options of the node in a flow; runs ignore them.
     flow: Option<FlowOptions>,
-    /// Where it stands on a canvas: `[x, y]`.
+    /// The position on a canvas: `[x, y]`.
     position: Option<[f64; 2]>,
-    /// Fields of other forms, kept for the way back.
+    /// Fields of other dialects, preserved for converting back.
     #[schemars(default)]
-    extra: Open,
+    extra: JsonObject,
 }
 
 /// A connection.
 #[derive(JsonSchema)]
 #[schemars(deny_unknown_fields)]
 #[expect(dead_code, reason = "only its schema is used")]
-struct Connection {
-    /// The output it leaves, `node.output`, with a dot path into it: `read.data.rows.0`.
-    from: From,
-    /// The input it enters: `node.input`.
-    to: To,
-    /// Makes it lead back: its end is run again with what its start gave.
+#[schemars(rename = "Connection")]
+struct ConnectionForm {
+    /// The source output, `node.output`, optionally with a dot path into its value: `read.data.rows.0`.
+    from: SourceForm,
+    /// The target input: `node.input`.
+    to: DestinationForm,
+    /// Makes this the back edge of a cycle: the target runs again with the output of the source.
     cycle: Option<CycleForm>,
-    /// Makes items flow over it, one after the other, instead of one value.
-    stream: Option<Stream>,
-    /// Fields of other forms, kept for the way back.
+    /// Streams items over the connection one by one, instead of passing one value.
+    stream: Option<StreamForm>,
+    /// Fields of other dialects, preserved for converting back.
     #[schemars(default)]
-    extra: Open,
+    extra: JsonObject,
 }
 
-/// How items flow.
+/// The delivery mode of a stream connection.
 #[derive(JsonSchema)]
 #[schemars(untagged)]
 #[expect(dead_code, reason = "only its schema is used")]
-enum Stream {
-    /// All of them, or no stream at all.
+#[schemars(rename = "Stream")]
+enum StreamForm {
+    /// `true` for reliable delivery of all items, `false` for no stream.
     Plain(bool),
     /// A quality of service.
     Qos(Qos),
-    /// The same with a capacity.
+    /// A quality of service with a capacity.
     Link(Link),
 }
 
@@ -138,21 +145,23 @@ enum Stream {
 #[derive(JsonSchema)]
 #[schemars(untagged)]
 #[expect(dead_code, reason = "only its schema is used")]
-enum From {
+#[schemars(rename = "From")]
+enum SourceForm {
     /// `node.output`.
     Text(String),
     /// For ids with dots.
-    Parts(Output),
+    Parts(OutputRefForm),
 }
 
 /// An output of a node whose id has dots.
 #[derive(JsonSchema)]
 #[schemars(deny_unknown_fields)]
 #[expect(dead_code, reason = "only its schema is used")]
-struct Output {
+#[schemars(rename = "Output")]
+struct OutputRefForm {
     /// The node's id.
     node: String,
-    /// The output, with a dot path into it.
+    /// The output, optionally with a dot path into its value.
     output: String,
 }
 
@@ -160,38 +169,40 @@ struct Output {
 #[derive(JsonSchema)]
 #[schemars(untagged)]
 #[expect(dead_code, reason = "only its schema is used")]
-enum To {
+#[schemars(rename = "To")]
+enum DestinationForm {
     /// `node.input`.
     Text(String),
     /// For ids with dots.
-    Parts(Input),
+    Parts(InputRefForm),
 }
 
 /// An input of a node whose id has dots.
 #[derive(JsonSchema)]
 #[schemars(deny_unknown_fields)]
 #[expect(dead_code, reason = "only its schema is used")]
-struct Input {
+#[schemars(rename = "Input")]
+struct InputRefForm {
     /// The node's id.
     node: String,
     /// The input.
     input: String,
 }
 
-/// What makes a cycle of a connection.
+/// The settings of a connection that closes a cycle.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct CycleForm {
-    /// The most turns it may take.
+    /// The maximum number of iterations.
     max_iterations: u32,
-    /// The expression that ends it when it holds, such as `error < 0.01`.
+    /// An expression that ends the cycle when it is true, such as `error < 0.01`.
     until: Option<Text>,
-    /// The expression that ends it when it no longer holds.
+    /// An expression that ends the cycle when it is false.
     #[serde(rename = "while")]
     condition: Option<Text>,
     /// Connections with the same id close the same cycle.
     id: Option<Text>,
-    /// The id of the cycle around it.
+    /// The id of the enclosing cycle.
     parent: Option<Text>,
 }
 
@@ -202,7 +213,7 @@ impl Default for CycleForm {
     }
 }
 
-impl std::convert::From<CycleForm> for CycleDraft {
+impl From<CycleForm> for CycleDraft {
     fn from(form: CycleForm) -> Self {
         let CycleForm { max_iterations, until: convergence, condition, id, parent } = form;
         Self { max_iterations, convergence, condition, id, parent }
@@ -212,9 +223,9 @@ impl std::convert::From<CycleForm> for CycleDraft {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{format::form::Form, workflow::Dialect};
+    use crate::{format::dialects::DialectSpec, workflow::Dialect};
 
-    fn properties(part: &Json) -> Vec<&str> {
+    fn properties(part: &JsonValue) -> Vec<&str> {
         let mut names: Vec<_> = part["properties"].as_object().unwrap().keys().map(String::as_str).collect();
         names.sort_unstable();
         names
@@ -227,10 +238,10 @@ mod tests {
     }
 
     #[test]
-    fn the_schema_and_the_reader_know_the_same_fields() {
-        let (schema, form) = (schema(), Form::of(Dialect::Own));
-        assert_eq!(properties(&schema), sorted(form.top));
-        assert_eq!(properties(&schema["$defs"]["Node"]), sorted(form.node));
-        assert_eq!(properties(&schema["$defs"]["Connection"]), sorted(form.connection));
+    fn schema_and_reader_have_the_same_fields() {
+        let (schema, spec) = (schema(), DialectSpec::for_dialect(Dialect::Own));
+        assert_eq!(properties(&schema), sorted(spec.document_fields));
+        assert_eq!(properties(&schema["$defs"]["Node"]), sorted(spec.node_fields));
+        assert_eq!(properties(&schema["$defs"]["Connection"]), sorted(spec.connection_fields));
     }
 }

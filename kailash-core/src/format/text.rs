@@ -1,4 +1,4 @@
-//! Text in and out: JSON and YAML, with bounds on what a text may ask for.
+//! Parses and prints documents as JSON or YAML text, with limits on size and nesting.
 
 use std::path::Path;
 
@@ -15,32 +15,32 @@ use crate::{
     workflow::{Dialect, Document},
 };
 
-/// The longest text that is read, in bytes.
+/// The maximum length of a document, in bytes.
 pub const MAX_TEXT: usize = 64 << 20;
-/// The most nodes that a document may have.
+/// The maximum number of nodes in a document.
 pub const MAX_NODES: usize = 1_000_000;
-/// The most connections that a document may have.
+/// The maximum number of connections in a document.
 pub const MAX_CONNECTIONS: usize = 4_000_000;
 
-/// The deepest nesting of a YAML text: half of JSON's, for its parser needs much more stack.
+/// The maximum nesting depth of YAML. It is half that of JSON, because the YAML parser needs much more stack.
 #[cfg(feature = "yaml")]
-const MAX_DEPTH: usize = 64;
+const MAX_YAML_DEPTH: usize = 64;
 
-/// The most that anchors and aliases of a YAML text may stand for together, in scalars, maps and lists.
+/// The maximum total expansion of the anchors and aliases of a YAML text, in scalars, maps and lists.
 #[cfg(feature = "yaml")]
-const MAX_REPLAYED: usize = 100_000;
+const MAX_ALIAS_EVENTS: usize = 100_000;
 
-/// How a document is written down.
+/// The syntax of a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Syntax {
     /// JSON (RFC 8259).
     Json,
-    /// YAML 1.2: `yes` and `on` are text there.
+    /// YAML 1.2, in which `yes` and `on` are strings.
     Yaml,
 }
 
 impl Syntax {
-    /// The syntax that a file's name tells: YAML for `.yaml` and `.yml`, else JSON.
+    /// Infers the syntax from a file name: YAML for `.yaml` and `.yml`, otherwise JSON.
     #[must_use]
     pub fn of_path(path: &Path) -> Self {
         match path.extension().and_then(|extension| extension.to_str()) {
@@ -53,7 +53,8 @@ impl Syntax {
 /// Reads a document in any dialect.
 ///
 /// # Errors
-/// Every problem found; only the first where the text is not JSON or YAML at all, with `line 2 column 5` as its place.
+/// Returns all issues found. If the text is not valid JSON or YAML, returns only the first, with a location such as
+/// `line 2 column 5`.
 pub fn read(text: &str, syntax: Syntax) -> Result<Document, Issues> {
     if text.len() > MAX_TEXT {
         let message = format!("a document may have {MAX_TEXT} bytes at most, this one has {}", text.len());
@@ -69,25 +70,25 @@ pub fn read(text: &str, syntax: Syntax) -> Result<Document, Issues> {
     document_of_raw(raw.map_err(|issue| Issues(vec![issue]))?)
 }
 
-/// `document` as text in `dialect`: JSON or YAML, indented by two.
+/// Prints `document` in `dialect` as JSON or YAML, indented by two spaces.
 ///
 /// # Errors
 /// As [`write()`]; kind `Invalid` if a number is NaN or infinite, and if YAML would be nested more than 64 levels deep.
 pub fn to_text(document: &Document, dialect: Dialect, syntax: Syntax) -> Result<String> {
     let value = write(document, dialect)?;
     let mut text = match syntax {
-        Syntax::Json => serde_json::to_string_pretty(&value).map_err(|error| unwritable(&error))?,
+        Syntax::Json => serde_json::to_string_pretty(&value).map_err(|error| write_error(&error))?,
         #[cfg(not(feature = "yaml"))]
         Syntax::Yaml => return Err(no_yaml()),
         #[cfg(feature = "yaml")]
-        Syntax::Yaml if value.is_deeper(MAX_DEPTH) => {
-            let message = format!("YAML may be nested {MAX_DEPTH} levels deep at most");
+        Syntax::Yaml if value.is_deeper(MAX_YAML_DEPTH) => {
+            let message = format!("YAML may be nested {MAX_YAML_DEPTH} levels deep at most");
             return Err(Error::invalid("document.limit", message).with_hint("write JSON"));
         }
         #[cfg(feature = "yaml")]
         Syntax::Yaml => {
             let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
-            serde_saphyr::to_string_with_options(&value, options).map_err(|error| unwritable(&error))?
+            serde_saphyr::to_string_with_options(&value, options).map_err(|error| write_error(&error))?
         }
     };
     if !text.ends_with('\n') {
@@ -98,11 +99,11 @@ pub fn to_text(document: &Document, dialect: Dialect, syntax: Syntax) -> Result<
 
 #[cfg(not(feature = "yaml"))]
 fn no_yaml() -> Error {
-    Error::invalid("document.yaml", "this build reads and writes no YAML")
+    Error::invalid("document.yaml", "this build has no support for YAML")
         .with_hint("use JSON, or the feature `yaml`")
 }
 
-fn unwritable(error: &impl ToString) -> Error {
+fn write_error(error: &impl ToString) -> Error {
     Error::invalid("document.write", error.to_string())
 }
 
@@ -110,18 +111,18 @@ fn unwritable(error: &impl ToString) -> Error {
 fn from_yaml(text: &str) -> Result<RawDocument, YamlError> {
     let options = serde_saphyr::options! {
         budget: serde_saphyr::budget! {
-            max_depth: MAX_DEPTH,
+            max_depth: MAX_YAML_DEPTH,
             max_events: MAX_TEXT,
             max_nodes: MAX_TEXT,
-            max_recorded_anchor_events: MAX_REPLAYED,
+            max_recorded_anchor_events: MAX_ALIAS_EVENTS,
         },
-        alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MAX_REPLAYED },
+        alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MAX_ALIAS_EVENTS },
         strict_booleans: true,
         reject_unsupported_tags: true,
         with_snippet: false,
     };
     let text = super::keep_digits(text);
-    serde_saphyr::from_str_with_options(&super::python_tags::without_tuples(&text), options)
+    serde_saphyr::from_str_with_options(&super::python_tags::strip_tuple_tags(&text), options)
 }
 
 fn json_issue(error: &serde_json::Error) -> Issue {
@@ -146,13 +147,15 @@ fn yaml_issue(error: &YamlError) -> Issue {
     let limit = |message: &str| Issue::error("document.limit", message);
     let issue = match cause {
         YamlError::Budget { .. } => limit("the YAML text is too large or too deep")
-            .hint(format!("nest at most {MAX_DEPTH} levels, and keep what aliases stand for small")),
+            .hint(format!("nest at most {MAX_YAML_DEPTH} levels, and keep aliased values small")),
         YamlError::AliasReplayLimitExceeded { .. }
         | YamlError::AliasExpansionLimitExceeded { .. }
-        | YamlError::AliasReplayStackDepthExceeded { .. } => limit("aliases stand for too much"),
+        | YamlError::AliasReplayStackDepthExceeded { .. } => {
+            limit("the YAML aliases expand to too much data")
+        }
         YamlError::MultipleDocuments { .. } => {
             Issue::error("document.several", "the text holds several YAML documents")
-                .hint("keep one workflow in a file")
+                .hint("use one file per workflow")
         }
         YamlError::DuplicateMappingKey { key, .. } => {
             let key = key.as_deref().unwrap_or_default();
@@ -161,7 +164,9 @@ fn yaml_issue(error: &YamlError) -> Issue {
         other => Issue::error("document.syntax", UserMessageFormatter.format_message(other)),
     };
     match error.location() {
-        Some(at) if at.line() > 0 => issue.at(format!("line {} column {}", at.line(), at.column())),
+        Some(location) if location.line() > 0 => {
+            issue.at(format!("line {} column {}", location.line(), location.column()))
+        }
         _ => issue,
     }
 }

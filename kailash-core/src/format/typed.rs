@@ -1,51 +1,61 @@
-//! Reading single fields, with their problems noted.
+//! Reads individual typed fields and reports their issues.
 
 use serde::de::DeserializeOwned;
 
-use super::findings::{At, Findings};
+use super::issue_collector::{DocumentLocation, IssueCollector};
 use crate::{Map, Text, Value, from_value, nearest, validate::Issue};
 
-/// Text; anything else is noted.
-pub(super) fn text(value: Value, at: At<'_>, field: &str, findings: &mut Findings) -> Option<Text> {
+/// Reads a string, and reports any other value.
+pub(super) fn text(
+    value: Value,
+    at: DocumentLocation<'_>,
+    field: &str,
+    issues: &mut IssueCollector,
+) -> Option<Text> {
     match value {
         Value::Str(text) => Some(text),
         other => {
-            findings.shape(at, field, "text", &other);
+            issues.wrong_shape(at, field, "text", &other);
             None
         }
     }
 }
 
-/// A whole number from 0; anything else is noted.
-pub(super) fn whole(value: &Value, at: At<'_>, field: &str, findings: &mut Findings) -> Option<u64> {
+/// Reads a non-negative integer, and reports any other value.
+pub(super) fn unsigned(
+    value: &Value,
+    at: DocumentLocation<'_>,
+    field: &str,
+    issues: &mut IssueCollector,
+) -> Option<u64> {
     let number = value.as_u64();
     if number.is_none() {
-        findings.shape(at, field, "a whole number from 0", value);
+        issues.wrong_shape(at, field, "a whole number from 0", value);
     }
     number
 }
 
-/// A map, and nothing for null; anything else is noted.
-pub(super) fn map(value: Value, at: At<'_>, field: &str, findings: &mut Findings) -> Map {
+/// Reads a map, treating null as empty, and reports any other value.
+pub(super) fn map(value: Value, at: DocumentLocation<'_>, field: &str, issues: &mut IssueCollector) -> Map {
     match value.into_map() {
         Ok(map) => map,
         Err(Value::Null) => Map::new(),
         Err(other) => {
-            findings.shape(at, field, "a map", &other);
+            issues.wrong_shape(at, field, "a map", &other);
             Map::new()
         }
     }
 }
 
-/// Data of a typed struct; what does not fit is noted.
-pub(super) fn data<T: DeserializeOwned>(
+/// Deserializes a typed value, and reports a mismatch.
+pub(super) fn deserialize<T: DeserializeOwned>(
     value: &Value,
-    at: At<'_>,
+    at: DocumentLocation<'_>,
     field: &str,
-    findings: &mut Findings,
+    issues: &mut IssueCollector,
 ) -> Option<T> {
     if matches!(value, Value::List(_)) {
-        findings.shape(at, field, "a map", value);
+        issues.wrong_shape(at, field, "a map", value);
         return None;
     }
     let error = match from_value(value) {
@@ -58,27 +68,27 @@ pub(super) fn data<T: DeserializeOwned>(
         (true, Some(unknown)) => {
             let issue = Issue::error("document.field.unknown", format!("unknown field `{unknown}`"));
             match nearest(unknown, quoted) {
-                Some(near) => issue.hint(format!("did you mean `{near}`?")),
+                Some(suggestion) => issue.hint(format!("did you mean `{suggestion}`?")),
                 None => issue,
             }
         }
         _ if message.starts_with("missing field") => Issue::error("document.field.missing", message),
         _ => Issue::error("document.shape", message),
     };
-    findings.push(
+    issues.push(
         at,
         field,
         match error.place() {
-            Some(place) => issue.at(place),
+            Some(location) => issue.at(location),
             None => issue,
         },
     );
     None
 }
 
-/// What a spelling of an optional struct means; `None` if it means nothing.
-pub(super) fn meaning<T: DeserializeOwned>(spelt: &Value) -> Option<Option<T>> {
-    if spelt.as_list().is_some() { None } else { from_value(spelt).ok() }
+/// Decodes an optional struct. Returns `None` if `value` is invalid.
+pub(super) fn decode<T: DeserializeOwned>(value: &Value) -> Option<Option<T>> {
+    if value.as_list().is_some() { None } else { from_value(value).ok() }
 }
 
 /// Whether `value` is null or an empty map.
@@ -86,7 +96,7 @@ pub(super) fn is_empty(value: &Value) -> bool {
     value.is_null() || value.as_map().is_some_and(Map::is_empty)
 }
 
-/// Whether `value` is a place on a canvas: `[x, y]`.
+/// Whether `value` is a position on a canvas: `[x, y]`.
 pub(super) fn is_position(value: &Value) -> bool {
     value.as_list().is_some_and(|items| items.len() == 2 && items.iter().all(|item| item.as_f64().is_some()))
 }

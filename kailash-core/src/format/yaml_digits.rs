@@ -1,4 +1,4 @@
-//! Codes in YAML that look like numbers, such as the postal code 01067, stay text.
+//! Keeps codes in YAML that look like numbers, such as the postal code 01067, as text.
 //!
 //! YAML 1.1 reads 01067 as 567 (octal), YAML 1.2 as 1067; an id with more digits than 64 bits hold loses the last ones.
 
@@ -6,15 +6,15 @@ use std::borrow::Cow;
 
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle};
 
-/// `text` with quotes around plain numbers that would lose digits.
+/// Returns `text` with quotes around the plain numbers that would lose digits.
 #[must_use]
 pub fn keep_digits(text: &str) -> Cow<'_, str> {
-    let mut runs = text.split(|sign: char| !sign.is_ascii_digit());
+    let mut runs = text.split(|c: char| !c.is_ascii_digit());
     if !runs.any(loses_digits) {
         return text.into();
     }
     let mut quoted = String::with_capacity(text.len() + 16);
-    let mut done = 0;
+    let mut copied = 0;
     for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
         let Event::Scalar(scalar, ScalarStyle::Plain, _, None) = &event else { continue };
         let digits = scalar.strip_prefix(['-', '+']).unwrap_or(scalar);
@@ -23,19 +23,19 @@ pub fn keep_digits(text: &str) -> Cow<'_, str> {
             continue;
         };
         let end = start + scalar.len();
-        if start < done || text.get(start..end) != Some(scalar) {
+        if start < copied || text.get(start..end) != Some(scalar) {
             continue;
         }
-        for part in [&text[done..start], "\"", scalar, "\""] {
+        for part in [&text[copied..start], "\"", scalar, "\""] {
             quoted.push_str(part);
         }
-        done = end;
+        copied = end;
     }
-    quoted.push_str(&text[done..]);
+    quoted.push_str(&text[copied..]);
     quoted.into()
 }
 
-/// Whether a number made of `digits` would not be written the same again.
+/// Whether `digits` would change if parsed as a number and printed again.
 fn loses_digits(digits: &str) -> bool {
     digits.len() > 1 && digits.starts_with('0') || digits.len() > 18 && digits.parse::<u64>().is_err()
 }
@@ -46,7 +46,7 @@ mod tests {
     use crate::{Value, value};
 
     #[test]
-    fn codes_stay_text_and_numbers_numbers() {
+    fn codes_stay_text_and_numbers_stay_numbers() {
         let read = |text: &str| serde_saphyr::from_str::<Value>(&keep_digits(text)).unwrap();
         let codes = "plz: 01067\nids: [1234567890123456789012, -007, '08', \"09\"]\nn: 10 # 01\n";
         let expected =

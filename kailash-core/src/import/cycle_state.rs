@@ -1,4 +1,4 @@
-//! State that a node of the SDK keeps between the turns of a cycle: here it travels over a connection of the cycle.
+//! Adds cycle connections for the state that an SDK node keeps between iterations.
 
 use std::collections::{HashMap, HashSet};
 
@@ -8,7 +8,7 @@ use crate::{
     workflow::{ConnectionDraft, CycleDraft, Document},
 };
 
-/// Leads the state of each of `nodes` back to itself, in the cycle that it stands in.
+/// Connects the state output of each of `nodes` back to its input, within the cycle that contains the node.
 pub(super) fn connect(document: &mut Document, nodes: &[(Text, &'static str)]) {
     let added: Vec<ConnectionDraft> =
         nodes.iter().filter_map(|(node, port)| state_connection(document, node, port)).collect();
@@ -18,8 +18,8 @@ pub(super) fn connect(document: &mut Document, nodes: &[(Text, &'static str)]) {
 fn state_connection(document: &Document, node: &Text, port: &str) -> Option<ConnectionDraft> {
     let closing = document.connections.iter().find(|connection| {
         connection.cycle.is_some()
-            && leads(document, &connection.to, node)
-            && leads(document, node, &connection.from)
+            && is_reachable(document, &connection.to, node)
+            && is_reachable(document, node, &connection.from)
     })?;
     let id = closing.cycle.as_ref().and_then(|cycle| cycle.id.clone());
     let id = id.unwrap_or_else(|| format!("{}->{}", closing.from, closing.to).into());
@@ -29,25 +29,25 @@ fn state_connection(document: &Document, node: &Text, port: &str) -> Option<Conn
         to: node.clone(),
         input: port.into(),
         cycle: Some(CycleDraft { id: Some(id), ..CycleDraft::default() }),
-        extra: node_record::added(),
+        extra: node_record::added_connection_extra(),
         ..ConnectionDraft::default()
     })
 }
 
-/// Whether connections lead from `start` to `end` without closing a cycle.
-fn leads(document: &Document, start: &Text, end: &Text) -> bool {
-    let mut after: HashMap<&Text, Vec<&Text>> = HashMap::new();
+/// Whether `end` is reachable from `start` without following a connection that closes a cycle.
+fn is_reachable(document: &Document, start: &Text, end: &Text) -> bool {
+    let mut successors: HashMap<&Text, Vec<&Text>> = HashMap::new();
     for connection in document.connections.iter().filter(|connection| connection.cycle.is_none()) {
-        after.entry(&connection.from).or_default().push(&connection.to);
+        successors.entry(&connection.from).or_default().push(&connection.to);
     }
     let mut seen: HashSet<&Text> = HashSet::new();
-    let mut left = vec![start];
-    while let Some(node) = left.pop() {
+    let mut stack = vec![start];
+    while let Some(node) = stack.pop() {
         if node == end {
             return true;
         }
         if seen.insert(node) {
-            left.extend(after.get(node).into_iter().flatten().copied());
+            stack.extend(successors.get(node).into_iter().flatten().copied());
         }
     }
     false

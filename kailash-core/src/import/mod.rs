@@ -1,11 +1,11 @@
-//! Import of documents of the Kailash SDK for Python: their nodes become nodes of Kailash with explicit options.
+//! Imports documents of the Kailash SDK for Python by translating their nodes into native nodes with explicit options.
 //!
 //! ```text
-//! document (export, builder) ──translate──> the same document in Kailash's own terms ──validate──> Workflow
+//! document (export, builder) ──translate──> equivalent document with native nodes ──validate──> Workflow
 //! ```
 //!
-//! [`translate`] runs before a document is validated. Documents in Kailash's own form (with `format`) are not
-//! translated: their defaults are Kailash's. A node type states beside its config how the SDK configures it:
+//! [`translate`] runs before a document is validated. Native documents (with `format`) are not translated and use
+//! Kailash's defaults. A node type declares, next to its config, how the SDK configures it:
 //!
 //! ```
 //! use kailash_core::import::SdkNode;
@@ -18,11 +18,11 @@
 //! #   fn build(&self, _: &BuildContext<'_>) -> Result<Body> { Ok(Body::inline(|_, _| Ok(Outputs::one(1).into()))) }
 //!     fn sdk(_type_name: &str) -> SdkNode {
 //!         SdkNode::new()
-//!             // the SDK's key or input, and ours
+//!             // the SDK's name of a key or input, and the native name
 //!             .rename("auth_token", "token")
-//!             // accepted at the SDK's default; another value is refused with the reason
+//!             // accepted at the SDK's default; any other value is rejected with the reason
 //!             .only("log_requests", false, "the host's log filter decides what is logged")
-//!             // keys that change no result, whatever their value
+//!             // keys that never affect the result
 //!             .without_effect(&["log_level"])
 //!             // options that make the node behave as in the SDK, unless the document sets them
 //!             .set("raise_for_status", true)
@@ -30,15 +30,16 @@
 //! }
 //! ```
 //!
-//! What depends on other values goes into [`SdkNode::rewrite`], which can also make the node one of another type. A key that none of this names stays as it is, so that
-//! the type itself accepts or refuses it. If the SDK has several types where Kailash has one (`AsyncMergeNode`), the
-//! others are aliases in the spec, and `type_name` tells them apart.
+//! Rules that depend on other values belong in [`SdkNode::rewrite`], which can also change the type of the node. A key
+//! that no rule names is unchanged, so the type itself accepts or rejects it. If several SDK types map to one native
+//! type (`AsyncMergeNode`), the others are aliases in the spec, and `type_name` distinguishes them.
 //!
-//! The SDK ignores a connection to an input that a node does not have, but runs the node behind it. Such a connection to a
-//! node that acts on the world, or reads it, is kept for its order. [`SdkNode::primary`] names the input that takes it instead.
+//! The SDK ignores a connection to an input that a node does not have, but still runs the node after the source. If the
+//! node has side effects or reads external state, such a connection is retained as an ordering constraint.
+//! [`SdkNode::primary`] names an input that receives the value instead.
 //!
-//! What translation changed is recorded in the `extra` of the node, under `$sdk`. [`write`](crate::format::write) uses
-//! this record to restore what the SDK wrote.
+//! Translation records its changes in the `extra` of the node, under `$sdk`. [`write`](crate::format::write) uses this
+//! record to restore the SDK's original.
 
 mod cycle_state;
 mod inputs;
@@ -57,5 +58,5 @@ pub use sdk_node::SdkNode;
 pub use translate::translate;
 
 pub(crate) use node_record::{
-    RECORD, is_added, is_record, is_sequential, sdk_form, sdk_input, sdk_type, sets_order,
+    SDK_RECORD, is_added, is_record, is_sequential, restore_sdk_config, sdk_input, sdk_type, sets_order,
 };

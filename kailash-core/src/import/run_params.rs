@@ -1,25 +1,25 @@
-//! Run parameters under the names that the SDK uses.
+//! Translates run parameters from the SDK's names to the native ones.
 
 use std::borrow::Cow;
 
 use super::node_record::sdk_type;
 use crate::{Value, Workflow, workflow::Params};
 
-/// What a run parameter of the SDK means for one node.
-enum Meaning {
+/// How an SDK run parameter maps to one node.
+enum ParamMapping {
     /// The node has an input of this name.
     Same,
-    /// The input has another name here.
+    /// The input has a different native name.
     Renamed(&'static str),
-    /// The value changes no result.
+    /// The value does not affect the result.
     Dropped,
     /// The SDK's node has no such parameter, or its value has no counterpart.
     Unknown,
 }
 
 impl Workflow {
-    /// `params` under the names that the inputs have after import, without the values that change no result. Only a
-    /// document of the Kailash SDK for Python changes them, and a second call changes nothing.
+    /// Returns `params` under the names that the inputs have after import, without the values that do not affect the
+    /// result. It changes parameters only for a document of the Kailash SDK for Python, and is idempotent.
     #[must_use]
     pub fn translate_params<'p>(&self, params: &'p Params) -> Cow<'p, Params> {
         if !self.document().is_translated() || params.is_empty() {
@@ -27,18 +27,21 @@ impl Workflow {
         }
         let mut translated = Params::new();
         for (name, value) in params.everywhere() {
-            if self.input(name).is_some() || self.spread(name, value, params, &mut translated) {
+            if self.input(name).is_some() || self.translate_global_param(name, value, params, &mut translated)
+            {
                 translated.set_everywhere(name.clone(), value.clone());
             }
         }
         for (id, inputs) in params.nodes() {
             let node = self.position(id);
             for (name, value) in inputs {
-                match node.map_or(Meaning::Unknown, |node| self.meaning(node, name, value)) {
-                    Meaning::Renamed(ours) if inputs.contains_key(ours) => {}
-                    Meaning::Renamed(ours) => translated.set(id.clone(), ours, value.clone()),
-                    Meaning::Dropped => {}
-                    Meaning::Same | Meaning::Unknown => {
+                match node.map_or(ParamMapping::Unknown, |node| self.map_param(node, name, value)) {
+                    ParamMapping::Renamed(native_name) if inputs.contains_key(native_name) => {}
+                    ParamMapping::Renamed(native_name) => {
+                        translated.set(id.clone(), native_name, value.clone())
+                    }
+                    ParamMapping::Dropped => {}
+                    ParamMapping::Same | ParamMapping::Unknown => {
                         translated.set(id.clone(), name.clone(), value.clone());
                     }
                 }
@@ -47,39 +50,47 @@ impl Workflow {
         Cow::Owned(translated)
     }
 
-    /// Gives a parameter for all nodes to the inputs that have another name here. Returns whether it also stays under its
-    /// own name: for the nodes that take it, or to be reported as unknown.
-    fn spread(&self, name: &str, value: &Value, given: &Params, translated: &mut Params) -> bool {
-        let (mut taken, mut used) = (false, false);
-        for (at, node) in self.nodes().iter().enumerate() {
-            match self.meaning(at, name, value) {
-                Meaning::Same => taken = true,
-                Meaning::Renamed(ours) => {
-                    used = true;
-                    // The SDK's name is a second name of the input: a value under the first one has priority.
-                    let is_connected =
-                        self.edges().iter().any(|edge| edge.to == at && node.inputs[edge.input] == ours);
-                    if !is_connected && !given.everywhere().contains_key(ours) {
-                        translated.set(node.id.clone(), ours, value.clone());
+    /// Applies a parameter for all nodes to the inputs that have a different native name. Returns whether it also stays
+    /// under its original name, for the nodes that accept it or to be reported as unknown.
+    fn translate_global_param(
+        &self,
+        name: &str,
+        value: &Value,
+        params: &Params,
+        translated: &mut Params,
+    ) -> bool {
+        let (mut is_accepted, mut is_translated) = (false, false);
+        for (index, node) in self.nodes().iter().enumerate() {
+            match self.map_param(index, name, value) {
+                ParamMapping::Same => is_accepted = true,
+                ParamMapping::Renamed(native_name) => {
+                    is_translated = true;
+                    // The SDK's name is an alias of the input: a value under the native name takes precedence.
+                    let is_connected = self
+                        .edges()
+                        .iter()
+                        .any(|edge| edge.to == index && node.inputs[edge.input] == native_name);
+                    if !is_connected && !params.everywhere().contains_key(native_name) {
+                        translated.set(node.id.clone(), native_name, value.clone());
                     }
                 }
-                Meaning::Dropped => used = true,
-                Meaning::Unknown => {}
+                ParamMapping::Dropped => is_translated = true,
+                ParamMapping::Unknown => {}
             }
         }
-        taken || !used
+        is_accepted || !is_translated
     }
 
-    fn meaning(&self, at: usize, name: &str, value: &Value) -> Meaning {
-        let node = &self.nodes()[at];
+    fn map_param(&self, index: usize, name: &str, value: &Value) -> ParamMapping {
+        let node = &self.nodes()[index];
         if node.takes(name) {
-            return Meaning::Same;
+            return ParamMapping::Same;
         }
-        let sdk = node.registered.sdk_node(&sdk_type(&self.document().nodes[at]));
+        let sdk = node.registered.sdk_node(&sdk_type(&self.document().nodes[index]));
         match sdk.input(name) {
-            Some(ours) => Meaning::Renamed(ours),
-            None if sdk.drops(name, value) => Meaning::Dropped,
-            None => Meaning::Unknown,
+            Some(native_name) => ParamMapping::Renamed(native_name),
+            None if sdk.drops(name, value) => ParamMapping::Dropped,
+            None => ParamMapping::Unknown,
         }
     }
 }

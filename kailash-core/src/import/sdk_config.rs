@@ -1,20 +1,20 @@
-//! The config of one node while it is translated.
+//! The config of one node during translation.
 
 use crate::{Map, Registry, Text, Value, validate::Issue};
 
-/// The config of a node of the SDK on its way to one of ours.
+/// The config of an SDK node while it is translated into a native config.
 pub struct SdkConfig<'a> {
     type_name: &'a str,
     config: &'a mut Map,
     registry: &'a Registry,
     connected: &'a [(bool, Text)],
-    /// What the translation found out beside the config.
-    pub(super) found: Found,
+    /// The results of translation other than the config.
+    pub(super) result: NodeTranslation,
 }
 
-/// What is known of a node after its translation.
+/// The issues and graph changes that result from translating a node.
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(super) struct NodeTranslation {
     pub(super) issues: Vec<Issue>,
     pub(super) type_name: Option<Text>,
     pub(super) shares_context: bool,
@@ -28,7 +28,7 @@ impl<'a> SdkConfig<'a> {
         registry: &'a Registry,
         connected: &'a [(bool, Text)],
     ) -> Self {
-        Self { type_name, config, registry, connected, found: Found::default() }
+        Self { type_name, config, registry, connected, result: NodeTranslation::default() }
     }
 
     /// The SDK's name of the type.
@@ -37,7 +37,7 @@ impl<'a> SdkConfig<'a> {
         self.type_name
     }
 
-    /// The node types, for configs that hold other nodes.
+    /// The registry of node types, for configs that contain other nodes.
     #[must_use]
     pub fn registry(&self) -> &Registry {
         self.registry
@@ -55,7 +55,7 @@ impl<'a> SdkConfig<'a> {
         self.config.keys().cloned().collect()
     }
 
-    /// Takes the value under `key` out; null counts as absent.
+    /// Removes and returns the value under `key`; null counts as absent.
     pub fn take(&mut self, key: &str) -> Option<Value> {
         self.config.remove(key).filter(|value| !value.is_null())
     }
@@ -65,48 +65,48 @@ impl<'a> SdkConfig<'a> {
         self.config.insert(key, value);
     }
 
-    /// Reports that the value under `key` has no counterpart here.
+    /// Reports an error: the value under `key` has no native counterpart.
     pub fn refuse(&mut self, key: &str, message: impl Into<String>) {
-        self.found.issues.push(Issue::error("config.unsupported", message).at(key).in_config());
+        self.result.issues.push(Issue::error("config.unsupported", message).at(key).in_config());
     }
 
-    /// Reports something that the author should know.
+    /// Reports a warning about `key`.
     pub fn warn(&mut self, key: &str, message: impl Into<String>) {
-        self.found.issues.push(Issue::warning("config.unsupported", message).at(key).in_config());
+        self.result.issues.push(Issue::warning("config.unsupported", message).at(key).in_config());
     }
 
-    /// Whether a connection leaves the node's output `name`, or a value in it.
+    /// Whether a connection reads the node's output `name`, or a value in it.
     #[must_use]
     pub fn has_output(&self, name: &str) -> bool {
         self.outputs().any(|output| output == name)
     }
 
-    /// The outputs that connections leave.
+    /// The outputs that connections read.
     pub fn outputs(&self) -> impl Iterator<Item = &str> {
-        let outputs = self.connected.iter().filter(|(leaves, _)| *leaves);
+        let outputs = self.connected.iter().filter(|(is_output, _)| *is_output);
         outputs.map(|(_, output)| output.split('.').next().unwrap_or_default())
     }
 
-    /// Whether a connection enters the node's input `name`.
+    /// Whether a connection feeds the node's input `name`.
     #[must_use]
     pub fn has_input(&self, name: &str) -> bool {
-        self.connected.iter().any(|(leaves, input)| !leaves && input == name)
+        self.connected.iter().any(|(is_output, input)| !is_output && input == name)
     }
 
-    /// The node becomes one of the type `type_name`.
+    /// Changes the type of the node to `type_name`.
     pub fn set_type(&mut self, type_name: &str) {
-        self.found.type_name = Some(type_name.into());
+        self.result.type_name = Some(type_name.into());
     }
 
-    /// The node hands its output `_context` on to the nodes after it that share the context too: each gets it as an input
-    /// `_context_` with the id of this node.
+    /// Passes the node's output `_context` to the downstream nodes that also share the context. Each receives it in an
+    /// input named `_context_` followed by the id of this node.
     pub fn share_context(&mut self) {
-        self.found.shares_context = true;
+        self.result.shares_context = true;
     }
 
-    /// In a cycle, the output `port` of a turn is the input of the same name of the next one: the SDK keeps such a state
-    /// in the node.
+    /// In a cycle, feeds the output `port` of one iteration to the input of the same name in the next. The SDK keeps
+    /// such state in the node.
     pub fn keep_state(&mut self, port: &'static str) {
-        self.found.state = Some(port);
+        self.result.state = Some(port);
     }
 }

@@ -1,4 +1,4 @@
-//! What a node type states about its counterpart in the SDK.
+//! The rules that map a node type of the SDK to a native one.
 
 use super::SdkConfig;
 use crate::{Text, Value};
@@ -15,7 +15,7 @@ pub struct SdkNode {
     primary: Option<&'static str>,
 }
 
-/// A key that is accepted with some values only.
+/// A key that is accepted only with certain values.
 #[derive(Clone, Debug)]
 struct FixedKey {
     key: &'static str,
@@ -24,21 +24,21 @@ struct FixedKey {
 }
 
 impl SdkNode {
-    /// The SDK's keys and defaults are the same as ours.
+    /// Creates rules for a type whose keys and defaults are the same as in the SDK.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The key or input `key` of the SDK is called `name` here.
+    /// Maps the SDK's key or input `key` to the native name `name`.
     #[must_use]
     pub fn rename(mut self, key: &'static str, name: &'static str) -> Self {
         self.renamed.push((key, name));
         self
     }
 
-    /// `key` is accepted with the value `default` and dropped; any other value is refused for this `reason`, which
-    /// completes "`key` cannot be `value`: ".
+    /// Accepts and drops `key` if its value is `default`. Any other value is rejected with `reason`, which completes
+    /// "`key` cannot be `value`: ".
     #[must_use]
     pub fn only(self, key: &'static str, default: impl Into<Value>, reason: &'static str) -> Self {
         self.only_of(key, [default.into()], reason)
@@ -56,35 +56,35 @@ impl SdkNode {
         self
     }
 
-    /// These keys change no result, whatever their value: they are dropped.
+    /// Drops `keys`, which never affect the result.
     #[must_use]
     pub fn without_effect(mut self, keys: &[&'static str]) -> Self {
         self.without_effect.extend(keys);
         self
     }
 
-    /// The SDK ignores these keys, although its documentation names them: they are dropped with a warning.
+    /// Drops `keys` with a warning. The SDK documents these keys but ignores them.
     #[must_use]
     pub fn ignored(mut self, keys: &[&'static str]) -> Self {
         self.ignored.extend(keys);
         self
     }
 
-    /// Import sets `option` to `value` unless the document sets it.
+    /// Sets `option` to `value` on import, unless the document sets it.
     #[must_use]
     pub fn set(mut self, option: &'static str, value: impl Into<Value>) -> Self {
         self.options.push((option, value.into()));
         self
     }
 
-    /// Import calls `rewrite` first, for what depends on several keys or on the form of a value.
+    /// Calls `rewrite` before the other rules, for changes that depend on several keys or on the form of a value.
     #[must_use]
     pub fn rewrite(mut self, rewrite: fn(&mut SdkConfig<'_>)) -> Self {
         self.rewrite = Some(rewrite);
         self
     }
 
-    /// The SDK gives `input` what arrives under a name that it does not declare.
+    /// Names the input that receives values connected to an undeclared input, as in the SDK.
     #[must_use]
     pub fn primary(mut self, input: &'static str) -> Self {
         self.primary = Some(input);
@@ -100,18 +100,18 @@ impl SdkNode {
         self.fixed.iter().any(|fixed| fixed.key == key)
     }
 
-    /// Whether `value` under `key` changes no result.
+    /// Whether `value` under `key` does not affect the result.
     pub(super) fn drops(&self, key: &str, value: &Value) -> bool {
         self.without_effect.contains(&key)
             || self.fixed.iter().any(|fixed| fixed.key == key && fixed.accepted.contains(value))
     }
 
-    /// What input `name` of the SDK is called here.
+    /// Returns the native name of the SDK's input `name`.
     pub(super) fn input(&self, name: &str) -> Option<&'static str> {
-        self.renamed.iter().find(|(key, _)| *key == name).map(|(_, ours)| *ours)
+        self.renamed.iter().find(|(key, _)| *key == name).map(|(_, native_name)| *native_name)
     }
 
-    /// Changes a config of the SDK into one of ours.
+    /// Translates an SDK config into a native one.
     pub(super) fn apply(&self, config: &mut SdkConfig<'_>) {
         if let Some(rewrite) = self.rewrite {
             rewrite(config);
@@ -119,7 +119,7 @@ impl SdkNode {
         for (key, name) in &self.renamed {
             match config.take(key) {
                 Some(_) if config.get(name).is_some() => {
-                    config.refuse(key, format!("`{key}` and `{name}` mean the same: give one of them"));
+                    config.refuse(key, format!("`{key}` and `{name}` mean the same: set only one of them"));
                 }
                 Some(value) => config.set(name, value),
                 None => {}
@@ -129,7 +129,7 @@ impl SdkNode {
             if let Some(value) = config.take(key)
                 && !accepted.contains(&value)
             {
-                let message = format!("`{key}` cannot be {}: {reason}", short(&value));
+                let message = format!("`{key}` cannot be {}: {reason}", describe_value(&value));
                 config.refuse(key, message);
             }
         }
@@ -149,11 +149,11 @@ impl SdkNode {
     }
 }
 
-/// `value` as text for a message.
-fn short(value: &Value) -> Text {
-    const LONGEST: usize = 60;
+/// Formats `value` for a message.
+fn describe_value(value: &Value) -> Text {
+    const MAX_SHOWN_BYTES: usize = 60;
     match value.to_json() {
-        Ok(text) if text.len() <= LONGEST => format!("`{text}`").into(),
+        Ok(text) if text.len() <= MAX_SHOWN_BYTES => format!("`{text}`").into(),
         _ => value.kind().to_string().into(),
     }
 }

@@ -1,4 +1,4 @@
-//! The context that nodes of the SDK share within a run: here it travels over connections, so that it survives a crash.
+//! Passes the context that SDK nodes share within a run over connections, so that it survives a crash.
 //!
 //! ```text
 //! SDK   a ──> x ──> b      a and b read and change one map
@@ -14,27 +14,27 @@ use crate::{
     workflow::{ConnectionDraft, Document},
 };
 
-/// Connects each of the nodes `sharing` with the nearest ones before it.
+/// Connects each node in `sharing` to its nearest upstream nodes that also share the context.
 pub(super) fn connect(document: &mut Document, sharing: &HashSet<Text>) {
     if sharing.len() < 2 {
         return;
     }
-    let mut before: HashMap<&Text, Vec<&Text>> = HashMap::new();
+    let mut predecessors: HashMap<&Text, Vec<&Text>> = HashMap::new();
     for connection in document.connections.iter().filter(|connection| connection.cycle.is_none()) {
-        before.entry(&connection.to).or_default().push(&connection.from);
+        predecessors.entry(&connection.to).or_default().push(&connection.from);
     }
     let mut added = Vec::new();
     for node in document.nodes.iter().map(|node| &node.id).filter(|id| sharing.contains(*id)) {
         let mut seen: HashSet<&Text> = HashSet::new();
-        let mut left: Vec<&Text> = before.get(node).cloned().unwrap_or_default();
-        while let Some(earlier) = left.pop() {
-            if !seen.insert(earlier) {
+        let mut stack: Vec<&Text> = predecessors.get(node).cloned().unwrap_or_default();
+        while let Some(upstream) = stack.pop() {
+            if !seen.insert(upstream) {
                 continue;
             }
-            if sharing.contains(earlier) {
-                added.push(context_connection(earlier, node));
+            if sharing.contains(upstream) {
+                added.push(context_connection(upstream, node));
             } else {
-                left.extend(before.get(earlier).into_iter().flatten());
+                stack.extend(predecessors.get(upstream).into_iter().flatten());
             }
         }
     }
@@ -47,7 +47,7 @@ fn context_connection(from: &Text, to: &Text) -> ConnectionDraft {
         output: "_context".into(),
         to: to.clone(),
         input: format!("_context_{from}").into(),
-        extra: node_record::added(),
+        extra: node_record::added_connection_extra(),
         ..ConnectionDraft::default()
     }
 }

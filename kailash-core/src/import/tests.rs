@@ -1,4 +1,4 @@
-//! Translation and its way back, with a node type that uses every rule.
+//! Tests of translation and of restoring the SDK's form, with a node type that uses every rule.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -15,7 +15,7 @@ use crate::{
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[expect(dead_code, reason = "only the names matter")]
-struct Request {
+struct RequestNode {
     #[serde(default)]
     raise_for_status: bool,
     #[serde(default)]
@@ -24,12 +24,12 @@ struct Request {
     inner: Option<String>,
 }
 
-impl NodeType for Request {
+impl NodeType for RequestNode {
     fn spec() -> Spec {
         let token = Input::optional("token", Kind::Any, "The token.");
         Spec::new("Request", "http", "Sends a request.")
             .inputs([token])
-            .outputs([Output::new("output", Kind::Any, "The answer.")])
+            .outputs([Output::new("output", Kind::Any, "The response.")])
             .effect(Effect::Effectful)
             .aliases(&["AsyncRequest"])
     }
@@ -53,14 +53,14 @@ impl NodeType for Request {
     }
 }
 
-/// A type that the SDK uses for what is a request here.
+/// An SDK type that translates to the native request node.
 #[derive(Deserialize, JsonSchema)]
 #[expect(dead_code, reason = "only the name matters")]
-struct Other {
+struct RetypedNode {
     seconds: f64,
 }
 
-impl NodeType for Other {
+impl NodeType for RetypedNode {
     fn spec() -> Spec {
         Spec::new("Other", "test", "")
     }
@@ -76,8 +76,8 @@ impl NodeType for Other {
 
 fn registry() -> Registry {
     let mut registry = Registry::new();
-    registry.register::<Request>().unwrap();
-    registry.register::<Other>().unwrap();
+    registry.register::<RequestNode>().unwrap();
+    registry.register::<RetypedNode>().unwrap();
     registry
 }
 
@@ -98,7 +98,7 @@ fn translated(value: &Value) -> (Document, Vec<crate::validate::Issue>) {
 }
 
 #[test]
-fn options_are_explicit_and_the_way_back_has_none() {
+fn translation_adds_explicit_options_and_writing_back_removes_them() {
     let source = builder(value!({
         "name": "b", "timeout_ms": 1500, "log_requests": false, "log_level": "INFO", "_x": 1, "tags": null,
     }));
@@ -107,9 +107,9 @@ fn options_are_explicit_and_the_way_back_has_none() {
     let expected = value!({"seconds": 1.5, "raise_for_status": true, "inner": "async"});
     assert_eq!(Value::from(document.nodes[1].config.clone()), expected);
     assert_eq!(document.connections[0].input, "token");
-    let own = write(&document, Dialect::Own).unwrap();
-    let again = document_of(&own).unwrap();
-    for document in [document, again] {
+    let native = write(&document, Dialect::Own).unwrap();
+    let reloaded = document_of(&native).unwrap();
+    for document in [document, reloaded] {
         assert_eq!(write(&document, Dialect::Builder).unwrap(), source);
     }
 }
@@ -118,8 +118,8 @@ fn options_are_explicit_and_the_way_back_has_none() {
 fn changes_after_the_translation_are_written_back() {
     let (mut document, _) = translated(&builder(value!({"timeout_ms": 1500})));
     document.nodes[1].config.insert("raise_for_status", false);
-    let back = write(&document, Dialect::Builder).unwrap();
-    let config = back.get("nodes").unwrap().as_list().unwrap()[1].get("config").unwrap().clone();
+    let written = write(&document, Dialect::Builder).unwrap();
+    let config = written.get("nodes").unwrap().as_list().unwrap()[1].get("config").unwrap().clone();
     assert_eq!(config, value!({"timeout_ms": 1500, "raise_for_status": false}));
 }
 
@@ -133,22 +133,22 @@ fn parameters_of_older_exports_are_found_inside_config() {
 }
 
 #[test]
-fn a_value_without_a_counterpart_is_refused_once_with_its_reason() {
+fn unsupported_value_is_rejected_once_with_its_reason() {
     let source = builder(value!({"log_requests": true, "odd": 1, "token": "t", "auth_token": "u"}));
     let issues = WorkflowBuilder::from(document_of(&source).unwrap()).build(&registry()).unwrap_err();
-    let found: Vec<_> =
+    let actual: Vec<_> =
         issues.errors().map(|issue| (issue.code.as_str(), issue.place.as_deref().unwrap())).collect();
     let expected = [
         ("config.unsupported", "nodes[1].config.auth_token"),
         ("config.unsupported", "nodes[1].config.log_requests"),
         ("config.unknown", "nodes[1].config.odd"),
     ];
-    assert_eq!(found, expected, "{issues}");
+    assert_eq!(actual, expected, "{issues}");
     assert_eq!(issues.0[1].message, "`log_requests` cannot be `true`: the host decides what is logged");
 }
 
 #[test]
-fn a_connection_to_an_input_that_no_node_has_sets_the_order() {
+fn connection_to_an_undeclared_input_only_sets_the_order() {
     let source = |input: &str| {
         value!({
             "nodes": [{"id": "a", "type": "Request"}, {"id": "b", "type": "Request"}],
@@ -158,50 +158,50 @@ fn a_connection_to_an_input_that_no_node_has_sets_the_order() {
     let workflow = WorkflowBuilder::from(document_of(&source("after")).unwrap()).build(&registry()).unwrap();
     let warnings: Vec<_> = workflow.warnings().iter().map(|issue| issue.code.as_str()).collect();
     assert_eq!(warnings, ["connection.order"]);
-    let own = write(workflow.document(), Dialect::Own).unwrap();
-    let again = WorkflowBuilder::from(document_of(&own).unwrap()).build(&registry()).unwrap();
+    let native = write(workflow.document(), Dialect::Own).unwrap();
+    let reloaded = WorkflowBuilder::from(document_of(&native).unwrap()).build(&registry()).unwrap();
     assert_eq!(
-        write(again.document(), Dialect::Builder).unwrap().get("connections"),
+        write(reloaded.document(), Dialect::Builder).unwrap().get("connections"),
         source("after").get("connections")
     );
-    // A key of which only some values are accepted would change what the node does.
+    // A key that accepts only certain values would change the behavior of the node.
     let issues =
         WorkflowBuilder::from(document_of(&source("log_requests")).unwrap()).build(&registry()).unwrap_err();
     assert_eq!(issues.errors().next().unwrap().code, "connection.input.unknown");
 }
 
 #[test]
-fn a_node_can_become_one_of_another_type() {
+fn translation_can_change_the_node_type() {
     let source =
         value!({"nodes": [{"id": "a", "type": "OtherNode", "config": {"seconds": 1}}], "connections": []});
     let (document, issues) = translated(&source);
     assert_eq!((issues, document.nodes[0].type_name.as_str()), (Vec::new(), "Request"));
-    let own = write(&document, Dialect::Own).unwrap();
-    for document in [document, document_of(&own).unwrap()] {
+    let native = write(&document, Dialect::Own).unwrap();
+    for document in [document, document_of(&native).unwrap()] {
         assert_eq!(write(&document, Dialect::Builder).unwrap(), source);
     }
 }
 
 #[test]
-fn run_parameters_get_the_names_of_the_inputs() {
+fn run_parameters_are_translated_to_native_names() {
     let workflow =
         WorkflowBuilder::from(document_of(&builder(value!({}))).unwrap()).build(&registry()).unwrap();
-    let params = |given: Value| workflow.params(given.into_map().unwrap());
+    let params = |values: Value| workflow.params(values.into_map().unwrap());
     let token = Params::new().with("a", "token", "t");
     // The input of `b` is connected: only a parameter for this node replaces the connection.
     assert_eq!(params(value!({"auth_token": "t", "log_level": "INFO"})), token);
     assert_eq!(params(value!({"a": {"auth_token": "t", "log_requests": false}})), token);
     assert_eq!(params(value!({"b": {"auth_token": "t"}})), Params::new().with("b", "token", "t"));
     assert_eq!(*workflow.translate_params(&token), token);
-    let refused = Params::new().with("a", "log_requests", true);
-    assert_eq!(*workflow.translate_params(&refused), refused);
+    let unsupported = Params::new().with("a", "log_requests", true);
+    assert_eq!(*workflow.translate_params(&unsupported), unsupported);
 }
 
 #[test]
-fn own_documents_keep_their_defaults() {
-    let own = value!({"format": "1.0", "nodes": {"a": {"type": "Request", "config": {"seconds": 1}}}});
-    let (document, issues) = translated(&own);
-    assert_eq!((document, issues), (document_of(&own).unwrap(), Vec::new()));
+fn native_documents_are_not_translated() {
+    let native = value!({"format": "1.0", "nodes": {"a": {"type": "Request", "config": {"seconds": 1}}}});
+    let (document, issues) = translated(&native);
+    assert_eq!((document, issues), (document_of(&native).unwrap(), Vec::new()));
 }
 
 #[test]
@@ -217,9 +217,9 @@ fn a_built_workflow_holds_the_translated_document() {
 /// A node with a state and a shared context, whose inputs are declared.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Counter {}
+struct CounterNode {}
 
-impl NodeType for Counter {
+impl NodeType for CounterNode {
     fn spec() -> Spec {
         let inputs =
             ["value", "_state", "_context_a"].map(|name| Input::optional(name, Kind::Any, "A value."));
@@ -259,30 +259,30 @@ fn chain(last: &str, cycle: bool) -> Value {
 
 fn connections(source: &Value) -> (Vec<String>, Vec<crate::validate::Issue>, Document) {
     let mut registry = registry();
-    registry.register::<Counter>().unwrap();
+    registry.register::<CounterNode>().unwrap();
     let mut document = document_of(source).unwrap();
     let issues = translate(&mut document, &registry);
-    let ends = document.connections.iter();
-    let ends = ends.map(|c| format!("{}.{} -> {}.{}", c.from, c.output, c.to, c.input));
-    (ends.collect(), issues, document)
+    let edges = document.connections.iter();
+    let edges = edges.map(|c| format!("{}.{} -> {}.{}", c.from, c.output, c.to, c.input));
+    (edges.collect(), issues, document)
 }
 
 #[test]
-fn the_primary_input_takes_what_no_other_does() {
+fn primary_input_receives_an_undeclared_connection() {
     for (last, expected) in [("Counter", "b.after"), ("Main", "b.value")] {
-        let (ends, issues, document) = connections(&chain(last, true));
-        assert_eq!((ends[1].as_str(), issues), (format!("x.output -> {expected}").as_str(), Vec::new()));
+        let (edges, issues, document) = connections(&chain(last, true));
+        assert_eq!((edges[1].as_str(), issues), (format!("x.output -> {expected}").as_str(), Vec::new()));
         assert_eq!(write(&document, Dialect::Builder).unwrap(), chain(last, true));
     }
 }
 
 #[test]
-fn state_and_context_travel_over_connections() {
-    let (ends, _, document) = connections(&chain("Counter", true));
+fn state_and_context_are_passed_over_connections() {
+    let (edges, _, document) = connections(&chain("Counter", true));
     let expected = ["a._context -> b._context_a", "a._state -> a._state", "b._state -> b._state"];
-    assert_eq!(ends[3..], expected);
+    assert_eq!(edges[3..], expected);
     assert_eq!(document.connections[4].cycle.as_ref().unwrap().id.as_deref(), Some("b->a"));
-    let own = write(&document, Dialect::Own).unwrap();
-    let again = document_of(&own).unwrap();
-    assert_eq!(write(&again, Dialect::Builder).unwrap(), chain("Counter", true));
+    let native = write(&document, Dialect::Own).unwrap();
+    let reloaded = document_of(&native).unwrap();
+    assert_eq!(write(&reloaded, Dialect::Builder).unwrap(), chain("Counter", true));
 }

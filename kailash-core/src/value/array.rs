@@ -33,13 +33,13 @@ macro_rules! each {
 }
 
 impl Numbers {
-    /// How many numbers there are.
+    /// The number of elements.
     #[must_use]
     pub fn len(&self) -> usize {
         each!(self, data => data.len())
     }
 
-    /// Whether there is none.
+    /// Whether there are no elements.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -64,7 +64,7 @@ impl Numbers {
         each!(self, data => data.iter().flat_map(|n| n.to_le_bytes()).collect())
     }
 
-    /// Reads elements of `dtype` from little-endian bytes; `None` for an unknown type or a torn element.
+    /// Reads elements of `dtype` from little-endian bytes. Returns `None` for an unknown type or an incomplete element.
     #[must_use]
     pub fn from_le_bytes(dtype: &str, bytes: &[u8]) -> Option<Self> {
         fn read<T, const N: usize>(bytes: &[u8], from: fn([u8; N]) -> T) -> Option<Box<[T]>> {
@@ -104,7 +104,7 @@ impl Array {
         Self { numbers, shape }
     }
 
-    /// An array of the given shape; `None` if the shape's product is not the count of numbers.
+    /// Creates an array with `shape`. Returns `None` if the product of the shape differs from the number of elements.
     #[must_use]
     pub fn with_shape(numbers: Numbers, shape: Vec<usize>) -> Option<Self> {
         let product = shape.iter().try_fold(1_usize, |product, n| product.checked_mul(*n))?;
@@ -123,13 +123,13 @@ impl Array {
         &self.shape
     }
 
-    /// How many numbers there are in all.
+    /// The total number of elements.
     #[must_use]
     pub fn len(&self) -> usize {
         self.numbers.len()
     }
 
-    /// Whether there is none.
+    /// Whether there are no elements.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.numbers.is_empty()
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn little_endian_bytes_round_trip_and_a_torn_element_is_refused() {
+    fn little_endian_bytes_round_trip_and_an_incomplete_element_is_rejected() {
         let numbers = Numbers::I16(vec![1, -2, 300].into());
         assert_eq!(Numbers::from_le_bytes("i16", &numbers.to_le_bytes()), Some(numbers));
         assert_eq!(Numbers::from_le_bytes("i16", &[1, 2, 3]), None);

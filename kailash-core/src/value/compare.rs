@@ -1,6 +1,6 @@
-//! Equality and order of values of one kind: numbers compare by value whatever their type.
+//! `PartialEq` and `PartialOrd` for values of the same kind. Numbers compare by value, regardless of their type.
 //!
-//! Text is never a number here. Data of users follows the rule of [`comparison`](super::comparison).
+//! Text is never a number here. User data follows the rule of [`comparison`](super::comparison).
 
 use std::cmp::Ordering;
 
@@ -16,13 +16,13 @@ impl PartialEq for Value {
             (Self::Array(a), Self::Array(b)) => a == b,
             (Self::List(a), Self::List(b)) => a == b,
             (Self::Map(a), Self::Map(b)) => a == b,
-            _ => numbers(self, other) == Some(Ordering::Equal),
+            _ => compare_numbers(self, other) == Some(Ordering::Equal),
         }
     }
 }
 
 impl PartialOrd for Value {
-    /// Order of two numbers, texts, truth values, byte strings, or lists of such; `None` across kinds.
+    /// Orders two numbers, strings, booleans, byte strings, or lists of these. Returns `None` for different kinds.
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         match (self, other) {
             (Self::Null, Self::Null) => Some(Ordering::Equal),
@@ -30,17 +30,17 @@ impl PartialOrd for Value {
             (Self::Str(a), Self::Str(b)) => Some(a.cmp(b)),
             (Self::Bytes(a), Self::Bytes(b)) => Some(a.cmp(b)),
             (Self::List(a), Self::List(b)) => a.partial_cmp(b),
-            _ => numbers(self, other),
+            _ => compare_numbers(self, other),
         }
     }
 }
 
 #[inline]
-fn numbers(a: &Value, b: &Value) -> Option<Ordering> {
+fn compare_numbers(a: &Value, b: &Value) -> Option<Ordering> {
     match (a, b) {
         (Value::Int(a), Value::Int(b)) => Some(a.cmp(b)),
         (Value::Float(a), Value::Float(b)) => a.partial_cmp(b),
-        _ => Number::typed(a)?.order(Number::typed(b)?),
+        _ => Number::from_value(a)?.order(Number::from_value(b)?),
     }
 }
 
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_do_not_compare_across() {
+    fn different_kinds_do_not_compare() {
         assert_ne!(value!(1), value!(true));
         assert!(value!("a").partial_cmp(&value!(1)).is_none());
     }

@@ -1,17 +1,17 @@
-//! The rule for text and numbers, which every node, expression and threshold follows.
+//! The comparison rule for text and numbers, which every node, expression and threshold follows.
 //!
-//! Files and databases often deliver numbers as text. Such text counts as a number where it meets one, and is never
-//! rewritten.
+//! Files and databases often deliver numbers as text. Such text counts as a number when it is combined with one, and is
+//! never rewritten.
 //!
 //! | | |
 //! |---|---|
-//! | text that holds a number | digits with an optional sign, point and exponent, and white space around them |
-//! | a number and text | compare by value: `"21.5" > 20`, `"10.0" == 10`; text without a number equals none and has no order with one |
-//! | two texts | are equal if they are the same text; `<` and `>` go by value if both hold numbers, else by code points |
-//! | sorting | truth values, numbers (also in text) by value, other text by code points, bytes, lists, maps, null |
-//! | arithmetic | takes numbers, also in text, and fails for anything else |
+//! | numeric text | digits with an optional sign, point and exponent, and optional surrounding whitespace |
+//! | a number and text | compare by value: `"21.5" > 20`, `"10.0" == 10`; non-numeric text is unequal to and unordered with any number |
+//! | two strings | are equal if they are identical; `<` and `>` compare by value if both are numeric, otherwise by code points |
+//! | sorting | booleans, numbers and numeric text by value, other text by code points, bytes, lists, maps, null |
+//! | arithmetic | accepts numbers and numeric text, and fails for anything else |
 //!
-//! Integers compare exactly, however many digits they have; a double and an integer do, too.
+//! Integers compare exactly, regardless of their number of digits. So do a double and an integer.
 
 use std::cmp::Ordering;
 
@@ -26,10 +26,10 @@ use crate::{Error, Result};
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Comparison {
-    /// Text that holds a number compares by value with numbers, and with other such text.
+    /// Numeric text compares by value with numbers and with other numeric text.
     #[default]
     Number,
-    /// Text compares with text alone, by code points, as in Python.
+    /// Text compares only with text, by code points, as in Python.
     Text,
 }
 
@@ -41,15 +41,15 @@ impl Comparison {
             (Value::Str(a), Value::Str(b)) => a == b,
             (Value::Str(text), number) | (number, Value::Str(text)) => {
                 self == Self::Number
-                    && Number::typed(number).is_some_and(|number| {
-                        Number::parse(text).and_then(|held| held.order(number)) == Some(Ordering::Equal)
+                    && Number::from_value(number).is_some_and(|number| {
+                        Number::parse(text).and_then(|parsed| parsed.order(number)) == Some(Ordering::Equal)
                     })
             }
             _ => a == b,
         }
     }
 
-    /// How `a` and `b` are ordered; `None` if there is no order between them, as between `"n/a"` and 10, or null and
+    /// Returns the order of `a` and `b`, or `None` if they are not comparable, such as `"n/a"` and 10, or null and
     /// anything.
     #[must_use]
     pub fn order(self, a: &Value, b: &Value) -> Option<Ordering> {
@@ -80,15 +80,15 @@ impl Comparison {
 
     fn number(self, value: &Value) -> Option<Number> {
         match self {
-            Self::Number => Number::of(value),
-            Self::Text => Number::typed(value),
+            Self::Number => Number::coerce(value),
+            Self::Text => Number::from_value(value),
         }
     }
 }
 
-/// The order of two texts: by value if both hold numbers, else by code points, so that `"2022-03-01" < "2024"`.
+/// Orders two strings by value if both are numeric, otherwise by code points, so that `"2022-03-01" < "2024"`.
 ///
-/// Sorting cannot use it: `"10" < "1a" < "9"`, but `"9" < "10"`.
+/// This order is not transitive, so sorting cannot use it: `"10" < "1a" < "9"`, but `"9" < "10"`.
 pub(crate) fn text_order(a: &str, b: &str) -> Ordering {
     match (Number::parse(a), Number::parse(b)) {
         (Some(a), Some(b)) => a.total_order(b),
@@ -96,10 +96,10 @@ pub(crate) fn text_order(a: &str, b: &str) -> Ordering {
     }
 }
 
-/// A value as sorting sees it. The order is total: it has no cycles, whatever the values are.
+/// A sort key for a value. The order is total for all values.
 ///
-/// `truth values < numbers < text < bytes < lists < maps and arrays < null`. Where [`Comparison::order`] knows an order it is
-/// the same, except that all text with a number comes before text without one.
+/// `booleans < numbers < text < bytes < lists < maps and arrays < null`. It agrees with [`Comparison::order`] wherever
+/// that is defined, except that all numeric text precedes non-numeric text.
 #[derive(Clone, Debug)]
 pub struct SortKey<'a> {
     comparison: Comparison,
@@ -129,16 +129,16 @@ impl<'a> SortKey<'a> {
 
 impl Ord for SortKey<'_> {
     fn cmp(&self, other: &Self) -> Ordering {
-        let within = || match (self.number, other.number, self.value, other.value) {
+        let same_rank_order = || match (self.number, other.number, self.value, other.value) {
             (Some(a), Some(b), ..) => a.total_order(b),
             (_, _, Value::List(a), Value::List(b)) => {
                 let key = |value| SortKey::new(self.comparison, value);
-                let unequal = a.iter().zip(b.iter()).map(|(a, b)| key(a).cmp(&key(b)));
-                unequal.into_iter().find(|order| order.is_ne()).unwrap_or_else(|| a.len().cmp(&b.len()))
+                let orders = a.iter().zip(b.iter()).map(|(a, b)| key(a).cmp(&key(b)));
+                orders.into_iter().find(|order| order.is_ne()).unwrap_or_else(|| a.len().cmp(&b.len()))
             }
             (_, _, a, b) => a.partial_cmp(b).unwrap_or(Ordering::Equal),
         };
-        self.rank.cmp(&other.rank).then_with(within)
+        self.rank.cmp(&other.rank).then_with(same_rank_order)
     }
 }
 
@@ -156,7 +156,7 @@ impl PartialEq for SortKey<'_> {
 
 impl Eq for SortKey<'_> {}
 
-/// The number that `value` is or holds as text; integers beyond 64 bits become doubles.
+/// Returns `value` as a number, parsing it if it is text. Integers beyond 64 bits become doubles.
 #[must_use]
 pub fn as_number(value: &Value) -> Option<Value> {
     match value {
@@ -166,18 +166,18 @@ pub fn as_number(value: &Value) -> Option<Value> {
     }
 }
 
-/// The number that `text` holds, as [`as_number`] sees it.
+/// Parses `text` as a number, as [`as_number`] does.
 #[must_use]
 pub fn parse_number(text: &str) -> Option<Value> {
     Number::parse(text).map(Number::into_value)
 }
 
-/// The number that `text` holds, if no character is lost by storing it as one: zip codes, phone numbers, codes such as
-/// `1E5` and ids with more digits than a number keeps are `None`.
+/// Parses `text` as a number if that loses no character. Returns `None` for zip codes, phone numbers, codes such as
+/// `1E5`, and ids with more digits than a number can hold.
 #[must_use]
 pub fn plain_number(text: &str) -> Option<Value> {
-    /// The significant decimal digits that every double keeps.
-    const DIGITS: usize = 15;
+    /// The significant decimal digits that every double preserves.
+    const MAX_DIGITS: usize = 15;
     let digits = text.strip_prefix('-').unwrap_or(text);
     let leading_zero = digits.len() > 1 && digits.starts_with('0') && !digits.starts_with("0.");
     let simple = digits.starts_with(|c: char| c.is_ascii_digit())
@@ -187,35 +187,36 @@ pub fn plain_number(text: &str) -> Option<Value> {
         return None;
     }
     match Number::parse(text)?.into_value() {
-        Value::Float(_) if digits.len() > DIGITS + 1 || !digits.contains('.') => None,
+        Value::Float(_) if digits.len() > MAX_DIGITS + 1 || !digits.contains('.') => None,
         number => Some(number),
     }
 }
 
-/// What a value is as a key by which rows are found: numbers are their shortest text, so that `7`, `7.0` and `"7"` are one
-/// key, and `"007"` is another.
+/// Returns the key by which rows with this value are looked up. Numbers use their shortest text, so `7`, `7.0` and
+/// `"7"` are the same key, and `"007"` is a different one.
 ///
 /// # Errors
-/// Kind `Invalid` for what JSON cannot hold.
+/// Kind `Invalid` for a value that JSON cannot represent.
 pub fn key_text(value: &Value) -> Result<String> {
     match value {
-        // Quotes tell the text `null` from null.
+        // Quotes distinguish the text `null` from null.
         Value::Str(text) if plain_number(text).is_none() => Value::Str(text.clone()).to_json(),
         Value::Str(text) => Ok(text.to_string()),
         _ => value.as_i64().map_or_else(|| value.to_json(), |n| Ok(n.to_string())),
     }
 }
 
-/// The error for a value that arithmetic cannot take, with the value in it.
+/// Returns the error for a non-numeric operand, with the value in its message.
 #[must_use]
 pub fn not_a_number(code: &'static str, value: &Value) -> Error {
-    Error::invalid(code, format!("{} is not a number", shown(value)))
+    Error::invalid(code, format!("{} is not a number", display_value(value)))
 }
 
-/// A value in a message: text and numbers as they are, cut after 40 characters, else the kind.
+/// Formats a value for a message: text and numbers verbatim, truncated after 40 characters, and other values by their
+/// kind.
 #[must_use]
-pub fn shown(value: &Value) -> String {
-    const MOST: usize = 40;
+pub fn display_value(value: &Value) -> String {
+    const MAX_CHARS: usize = 40;
     let text = match value {
         Value::Null => return "null".to_owned(),
         Value::Str(text) => text.to_string(),
@@ -224,7 +225,7 @@ pub fn shown(value: &Value) -> String {
         }
         other => return format!("a value of kind {}", other.kind()),
     };
-    match text.char_indices().nth(MOST) {
+    match text.char_indices().nth(MAX_CHARS) {
         Some((end, _)) => format!("`{}…`", &text[..end]),
         None => format!("`{text}`"),
     }
@@ -240,11 +241,14 @@ mod tests {
     const NUMBER: Comparison = Comparison::Number;
 
     #[test]
-    fn text_that_holds_a_number_compares_with_numbers_by_value() {
+    fn numeric_text_compares_with_numbers_by_value() {
         assert!(NUMBER.equal(&value!("10.0"), &value!(10)));
         assert_eq!(NUMBER.order(&value!("21.5"), &value!(20)), Some(Ordering::Greater));
         assert_eq!(NUMBER.order(&value!("100"), &value!("20")), Some(Ordering::Greater));
-        assert!(!NUMBER.equal(&value!("1.0"), &value!("1")), "two texts are equal if they are the same");
+        assert!(
+            !NUMBER.equal(&value!("1.0"), &value!("1")),
+            "two strings are equal only if they are identical"
+        );
         assert_eq!(NUMBER.order(&value!("2022-03-01"), &value!("2024")), Some(Ordering::Less));
         assert_eq!(NUMBER.order(&value!("2024"), &value!("2022-03-01")), Some(Ordering::Greater));
         assert_eq!(NUMBER.order(&value!("n/a"), &value!(10)), None);
@@ -253,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn text_comparison_knows_no_numbers_in_text() {
+    fn text_comparison_does_not_parse_numbers() {
         let text = Comparison::Text;
         assert!(!text.equal(&value!("10"), &value!(10)));
         assert_eq!(text.order(&value!("100"), &value!("20")), Some(Ordering::Less));
@@ -270,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_follow_one_another_when_sorted() {
+    fn sorting_orders_values_by_kind() {
         let mut values = [
             value!(null),
             value!({}),
@@ -287,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn only_text_that_a_number_can_replace_is_plain() {
+    fn plain_number_accepts_only_lossless_text() {
         for (text, number) in
             [("7", value!(7)), ("-10.50", value!(-10.5)), ("0", value!(0)), ("0.25", value!(0.25))]
         {
@@ -344,11 +348,13 @@ mod tests {
         leaf.prop_recursive(2, 8, 3, |inner| prop::collection::vec(inner, 0..3).prop_map(Value::list))
     }
 
-    /// Whether two texts, perhaps in lists, are compared of which only one holds a number: sorting puts that one first.
-    fn one_holds_a_number(a: &Value, b: &Value) -> bool {
+    /// Whether exactly one of two compared strings, possibly inside lists, is numeric. Sorting puts that one first.
+    fn only_one_is_numeric(a: &Value, b: &Value) -> bool {
         match (a, b) {
             (Value::Str(a), Value::Str(b)) => Number::parse(a).is_some() != Number::parse(b).is_some(),
-            (Value::List(a), Value::List(b)) => a.iter().zip(b.iter()).any(|(a, b)| one_holds_a_number(a, b)),
+            (Value::List(a), Value::List(b)) => {
+                a.iter().zip(b.iter()).any(|(a, b)| only_one_is_numeric(a, b))
+            }
             _ => false,
         }
     }
@@ -370,7 +376,7 @@ mod tests {
 
         #[test]
         fn sorting_agrees_with_comparison(by in comparison(), a in any_value(), b in any_value()) {
-            let numbers_first = by == Comparison::Number && one_holds_a_number(&a, &b);
+            let numbers_first = by == Comparison::Number && only_one_is_numeric(&a, &b);
             if let Some(order) = by.order(&a, &b).filter(|_| !numbers_first) {
                 prop_assert_eq!(order, SortKey::new(by, &a).cmp(&SortKey::new(by, &b)));
             }
@@ -389,11 +395,11 @@ mod tests {
         fn plain_numbers_lose_no_digit(text in "-?[0-9]{1,20}(\\.[0-9]{0,17})?(E[0-9])?") {
             if let Some(number) = plain_number(&text) {
                 let printed = number.to_json().unwrap();
-                let bare = |text: &str| match text.split_once('.') {
+                let normalize = |text: &str| match text.split_once('.') {
                     Some(_) => text.trim_end_matches('0').trim_end_matches('.').replace("-0", "0"),
                     None => text.replace("-0", "0"),
                 };
-                prop_assert_eq!(bare(&printed), bare(&text));
+                prop_assert_eq!(normalize(&printed), normalize(&text));
             }
         }
     }

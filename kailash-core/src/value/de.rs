@@ -1,4 +1,4 @@
-//! Reading typed Rust data from a value: how a node's config struct is filled.
+//! Deserializes typed Rust data, such as the config struct of a node, from a value.
 
 use serde::{
     Deserialize, Deserializer,
@@ -12,10 +12,10 @@ use serde::{
 use super::{Map, Text, Value};
 use crate::{Error, Result};
 
-/// Reads a `T` from `value`, sharing nothing with it.
+/// Deserializes a `T` from `value`, without borrowing from it.
 ///
 /// # Errors
-/// Kind `Invalid`, code `value.type`, with the path of the field that does not fit as its place.
+/// Kind `Invalid`, code `value.type`, with the path of the mismatched field as its location.
 pub fn from_value<T: DeserializeOwned>(value: &Value) -> Result<T> {
     serde_path_to_error::deserialize(value).map_err(|error| {
         let path = error.path().to_string();
@@ -24,7 +24,7 @@ pub fn from_value<T: DeserializeOwned>(value: &Value) -> Result<T> {
     })
 }
 
-/// What serde says when data does not fit.
+/// The serde error for data that does not match the target type.
 #[derive(Debug)]
 pub struct Mismatch(String);
 
@@ -56,7 +56,7 @@ impl<'de> Deserializer<'de> for &'de Value {
             Value::Bytes(bytes) => visitor.visit_borrowed_bytes(bytes),
             Value::Array(array) => {
                 let count = array.len();
-                let items = (0..count).filter_map(|i| array.numbers().get(i)).map(Owned);
+                let items = (0..count).filter_map(|i| array.numbers().get(i)).map(ArrayElement);
                 visitor.visit_seq(SeqDeserializer::new(items))
             }
             Value::List(items) => visitor.visit_seq(SeqDeserializer::new(items.iter())),
@@ -86,9 +86,9 @@ impl<'de> Deserializer<'de> for &'de Value {
         visitor: V,
     ) -> Result<V::Value, Mismatch> {
         match self {
-            Value::Str(name) => visitor.visit_enum(Variant { name, content: None }),
+            Value::Str(name) => visitor.visit_enum(EnumVariant { name, content: None }),
             Value::Map(map) if map.len() == 1 => match map.entry_at(0) {
-                Some((name, content)) => visitor.visit_enum(Variant { name, content: Some(content) }),
+                Some((name, content)) => visitor.visit_enum(EnumVariant { name, content: Some(content) }),
                 None => Err(de::Error::custom("an empty map names no variant")),
             },
             other => Err(de::Error::custom(format!("expected the name of a variant, got {}", other.kind()))),
@@ -122,10 +122,10 @@ impl<'de> IntoDeserializer<'de, Mismatch> for &'de Value {
     }
 }
 
-/// An element of a numeric array, made on the way.
-struct Owned(Value);
+/// An element of a numeric array, converted to a value on demand.
+struct ArrayElement(Value);
 
-impl<'de> IntoDeserializer<'de, Mismatch> for Owned {
+impl<'de> IntoDeserializer<'de, Mismatch> for ArrayElement {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {
@@ -133,7 +133,7 @@ impl<'de> IntoDeserializer<'de, Mismatch> for Owned {
     }
 }
 
-impl<'de> Deserializer<'de> for Owned {
+impl<'de> Deserializer<'de> for ArrayElement {
     type Error = Mismatch;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
@@ -149,12 +149,12 @@ impl<'de> Deserializer<'de> for Owned {
     }
 }
 
-struct Variant<'de> {
+struct EnumVariant<'de> {
     name: &'de Text,
     content: Option<&'de Value>,
 }
 
-impl<'de> EnumAccess<'de> for Variant<'de> {
+impl<'de> EnumAccess<'de> for EnumVariant<'de> {
     type Error = Mismatch;
     type Variant = Self;
 
@@ -163,7 +163,7 @@ impl<'de> EnumAccess<'de> for Variant<'de> {
     }
 }
 
-impl<'de> VariantAccess<'de> for Variant<'de> {
+impl<'de> VariantAccess<'de> for EnumVariant<'de> {
     type Error = Mismatch;
 
     fn unit_variant(self) -> Result<(), Mismatch> {
@@ -197,16 +197,16 @@ mod tests {
 
     #[derive(Debug, PartialEq, Deserialize)]
     #[serde(deny_unknown_fields, rename_all = "snake_case")]
-    struct Config {
+    struct TestConfig {
         name: String,
         #[serde(default)]
         limit: Option<u32>,
-        mode: Mode,
+        mode: TestMode,
     }
 
     #[derive(Debug, PartialEq, Deserialize)]
     #[serde(rename_all = "snake_case")]
-    enum Mode {
+    enum TestMode {
         Fast,
         Slow { factor: f64 },
     }
@@ -214,19 +214,19 @@ mod tests {
     #[test]
     fn a_struct_with_variants_is_read() {
         let v = value!({"name": "a", "mode": {"slow": {"factor": 2}}});
-        let config = Config { name: "a".into(), limit: None, mode: Mode::Slow { factor: 2.0 } };
-        assert_eq!(from_value::<Config>(&v).unwrap(), config);
+        let config = TestConfig { name: "a".into(), limit: None, mode: TestMode::Slow { factor: 2.0 } };
+        assert_eq!(from_value::<TestConfig>(&v).unwrap(), config);
     }
 
     #[test]
     fn a_mismatch_names_the_path() {
         let v = value!({"name": "a", "mode": {"slow": {"factor": "x"}}});
-        assert_eq!(from_value::<Config>(&v).unwrap_err().place(), Some("mode.slow.factor"));
+        assert_eq!(from_value::<TestConfig>(&v).unwrap_err().place(), Some("mode.slow.factor"));
     }
 
     #[test]
-    fn an_unknown_field_is_refused() {
+    fn an_unknown_field_is_rejected() {
         let v = value!({"name": "a", "mode": "fast", "speed": 1});
-        assert!(from_value::<Config>(&v).unwrap_err().message().contains("unknown field `speed`"));
+        assert!(from_value::<TestConfig>(&v).unwrap_err().message().contains("unknown field `speed`"));
     }
 }

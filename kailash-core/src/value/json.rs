@@ -1,5 +1,6 @@
-//! JSON in and out: ordered maps, bytes and arrays as tagged base64. Binary formats of serde get raw bytes, and NaN. A key
-//! that stands twice is refused, except in data of others.
+//! JSON encoding of values, with ordered maps, and bytes and arrays as tagged base64.
+//!
+//! Binary serde formats get raw bytes and may contain NaN. A duplicate key is rejected, except in external data.
 //!
 //! ```text
 //! {"$bytes": "aGVsbG8="}
@@ -24,10 +25,10 @@ pub const BYTES_TAG: &str = "$bytes";
 pub const ARRAY_TAG: &str = "$array";
 
 impl Value {
-    /// Reads one JSON text. A duplicate key, trailing text and nesting beyond [`MAX_DEPTH`] are refused.
+    /// Parses one JSON text. Rejects a duplicate key, trailing text and nesting beyond [`MAX_DEPTH`].
     ///
     /// # Errors
-    /// Kind `Invalid` with line and column as its place.
+    /// Kind `Invalid`, with the line and column as its location.
     pub fn from_json(text: &str) -> Result<Self> {
         serde_json::from_str(text).map_err(|error| json_error(&error))
     }
@@ -35,27 +36,27 @@ impl Value {
     /// Like [`Value::from_json`], from UTF-8 bytes.
     ///
     /// # Errors
-    /// Kind `Invalid` with line and column as its place, also where the bytes are not UTF-8.
+    /// Kind `Invalid`, with the line and column as its location; also if the bytes are not UTF-8.
     pub fn from_json_slice(bytes: &[u8]) -> Result<Self> {
         serde_json::from_slice(bytes).map_err(|error| json_error(&error))
     }
 
-    /// Reads JSON that others wrote: answers of services, files, messages, columns of databases. Of a key that stands twice
-    /// the last value counts, as in most readers (RFC 8259, 4). Text in UTF-16 and a byte order mark are read, too. An
-    /// integer that does not fit 64 bits becomes text, so that it keeps its digits.
+    /// Parses external JSON: service responses, files, messages and database columns. For a duplicate key the last
+    /// value wins, as in most parsers (RFC 8259, 4). UTF-16 and a byte order mark are accepted. An integer that does
+    /// not fit 64 bits becomes text, which preserves its digits.
     ///
     /// # Errors
-    /// Kind `Invalid` with line and column as its place.
+    /// Kind `Invalid`, with the line and column as its location.
     pub fn from_external_json(bytes: &[u8]) -> Result<Self> {
-        let text = utf_8(bytes)?;
+        let text = decode_to_utf8(bytes)?;
         let read = |text: &[u8]| {
             let mut deserializer = serde_json::Deserializer::from_slice(text);
-            let seed = ValueSeed { readable: true, duplicates: Duplicates::KeepLast };
+            let seed = ValueSeed { human_readable: true, duplicates: DuplicateKeys::KeepLast };
             let value =
                 seed.deserialize(&mut deserializer).and_then(|value| deserializer.end().map(|()| value));
             value.map_err(|error| json_error(&error))
         };
-        // The original is read first, so that errors name places in it.
+        // Parse the original first, so that error locations refer to it.
         let value = read(&text)?;
         super::long_integers::quote(&text).map_or(Ok(value), |quoted| read(&quoted))
     }
@@ -69,9 +70,9 @@ impl Value {
     }
 }
 
-/// The UTF-8 text of a JSON document. It begins with a sign of ASCII, so that the first two bytes tell UTF-16 also where no
-/// byte order mark does.
-fn utf_8(bytes: &[u8]) -> Result<Cow<'_, [u8]>> {
+/// Converts a JSON document to UTF-8. JSON starts with an ASCII character, so the first two bytes identify UTF-16 even
+/// without a byte order mark.
+fn decode_to_utf8(bytes: &[u8]) -> Result<Cow<'_, [u8]>> {
     type ToUnit = fn([u8; 2]) -> u16;
     let (units, unit): (&[u8], ToUnit) = match bytes {
         [0xef, 0xbb, 0xbf, rest @ ..] => return Ok(rest.into()),
@@ -85,21 +86,21 @@ fn utf_8(bytes: &[u8]) -> Result<Cow<'_, [u8]>> {
     let text: Result<String, _> = char::decode_utf16(pairs.iter().map(|pair| unit(*pair))).collect();
     match text {
         Ok(text) if odd.is_empty() => Ok(text.into_bytes().into()),
-        _ => Err(Error::invalid("json.syntax", "the text is neither UTF-8 nor whole UTF-16")),
+        _ => Err(Error::invalid("json.syntax", "the text is neither UTF-8 nor valid UTF-16")),
     }
 }
 
 fn json_error(error: &serde_json::Error) -> Error {
     let text = error.to_string();
     let message = text.split(" at line ").next().unwrap_or(&text).to_owned();
-    let limit = message.contains("recursion limit");
-    let kind_error = Error::invalid(if limit { "json.depth" } else { "json.syntax" }, message);
-    let kind_error =
-        if limit { kind_error.with_hint(format!("nest at most {MAX_DEPTH} levels")) } else { kind_error };
+    let is_too_deep = message.contains("recursion limit");
+    let converted = Error::invalid(if is_too_deep { "json.depth" } else { "json.syntax" }, message);
+    let converted =
+        if is_too_deep { converted.with_hint(format!("nest at most {MAX_DEPTH} levels")) } else { converted };
     if error.line() > 0 {
-        kind_error.at(format!("line {} column {}", error.line(), error.column()))
+        converted.at(format!("line {} column {}", error.line(), error.column()))
     } else {
-        kind_error
+        converted
     }
 }
 
@@ -113,7 +114,7 @@ impl Serialize for Value {
             Self::Float(x) if x.is_finite() || !serializer.is_human_readable() => {
                 serializer.serialize_f64(*x)
             }
-            Self::Float(x) => Err(S::Error::custom(format!("{x} has no form in JSON"))),
+            Self::Float(x) => Err(S::Error::custom(format!("{x} cannot be represented in JSON"))),
             Self::Str(text) => serializer.serialize_str(text),
             Self::Bytes(bytes) if !serializer.is_human_readable() => serializer.serialize_bytes(bytes),
             Self::Bytes(bytes) => {
@@ -145,11 +146,11 @@ impl Serialize for Map {
 
 impl Serialize for Array {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let readable = serializer.is_human_readable();
+        let human_readable = serializer.is_human_readable();
         let mut parts = serializer.serialize_struct("Array", 3)?;
         parts.serialize_field("dtype", self.numbers().dtype())?;
         parts.serialize_field("shape", self.shape())?;
-        if readable {
+        if human_readable {
             parts.serialize_field("data", &BASE64.encode(self.numbers().to_le_bytes()))?;
         } else {
             parts.serialize_field("data", &Value::bytes(self.numbers().to_le_bytes()))?;
@@ -160,8 +161,8 @@ impl Serialize for Array {
 
 impl<'de> Deserialize<'de> for Value {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let readable = deserializer.is_human_readable();
-        ValueSeed { readable, duplicates: Duplicates::Refuse }.deserialize(deserializer)
+        let human_readable = deserializer.is_human_readable();
+        ValueSeed { human_readable, duplicates: DuplicateKeys::Reject }.deserialize(deserializer)
     }
 }
 
@@ -179,24 +180,25 @@ impl<'de> Deserialize<'de> for Map {
                 read_map(entries, self.0)
             }
         }
-        let readable = deserializer.is_human_readable();
-        deserializer.deserialize_map(MapVisitor(ValueSeed { readable, duplicates: Duplicates::Refuse }))
+        let human_readable = deserializer.is_human_readable();
+        deserializer
+            .deserialize_map(MapVisitor(ValueSeed { human_readable, duplicates: DuplicateKeys::Reject }))
     }
 }
 
-/// What becomes of a key that stands twice in a map.
+/// The policy for a duplicate key in a map.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Duplicates {
-    Refuse,
+enum DuplicateKeys {
+    Reject,
     KeepLast,
 }
 
-/// How a value and all values in it are read.
+/// The options for deserializing a value and its contents.
 #[derive(Clone, Copy)]
 struct ValueSeed {
-    /// Whether the format is a text such as JSON, which has no form for NaN.
-    readable: bool,
-    duplicates: Duplicates,
+    /// Whether the format is textual, such as JSON, which cannot represent NaN.
+    human_readable: bool,
+    duplicates: DuplicateKeys,
 }
 
 impl<'de> DeserializeSeed<'de> for ValueSeed {
@@ -210,7 +212,7 @@ impl<'de> DeserializeSeed<'de> for ValueSeed {
 fn read_map<'de, A: MapAccess<'de>>(mut entries: A, seed: ValueSeed) -> Result<Map, A::Error> {
     let mut map = Map::with_capacity(entries.size_hint().unwrap_or(0).min(1024));
     while let Some(key) = entries.next_key::<Text>()? {
-        if seed.duplicates == Duplicates::Refuse && map.contains_key(&key) {
+        if seed.duplicates == DuplicateKeys::Reject && map.contains_key(&key) {
             return Err(de::Error::custom(format!("duplicate key `{key}`")));
         }
         let value = entries.next_value_seed(seed)?;
@@ -253,10 +255,10 @@ impl<'de> Visitor<'de> for ValueVisitor {
     }
 
     fn visit_f64<E: de::Error>(self, v: f64) -> Result<Value, E> {
-        if v.is_finite() || !self.0.readable {
+        if v.is_finite() || !self.0.human_readable {
             Ok(Value::Float(v))
         } else {
-            Err(E::custom(format!("{v} is not a number of JSON")))
+            Err(E::custom(format!("{v} is not a valid JSON number")))
         }
     }
 
@@ -288,19 +290,19 @@ impl<'de> Visitor<'de> for ValueVisitor {
         };
         match untagged {
             Ok(Some(untagged)) => Ok(untagged),
-            // Others may have a key of this name that means something else.
-            Err(wrong) if self.0.duplicates == Duplicates::Refuse => Err(de::Error::custom(wrong)),
+            // External data may use a key of this name for another purpose.
+            Err(error) if self.0.duplicates == DuplicateKeys::Reject => Err(de::Error::custom(error)),
             _ => Ok(map.into()),
         }
     }
 }
 
-/// The bytes or array that a tagged map stands for; `None` for another key.
+/// Decodes the bytes or array of a tagged map. Returns `None` for any other key.
 fn untag(key: &str, value: &Value) -> Result<Option<Value>, String> {
     let decode = |data: &Value| match data {
         Value::Str(text) => BASE64.decode(text.as_str()).map_err(|error| format!("`{key}`: {error}")),
         Value::Bytes(bytes) => Ok(bytes.to_vec()),
-        _ => Err(format!("`{key}` wants base64 text")),
+        _ => Err(format!("`{key}` must be base64 text")),
     };
     match key {
         BYTES_TAG => decode(value).map(|bytes| Some(Value::bytes(bytes))),

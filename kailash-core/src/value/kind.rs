@@ -1,4 +1,4 @@
-//! Kinds of values: what a port declares that it takes or gives.
+//! The kinds of values that a port declares it accepts or emits.
 
 use std::fmt;
 
@@ -10,12 +10,12 @@ use super::{Value, comparison::as_number};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// Every value.
+    /// Any value.
     #[default]
     Any,
     /// Only null.
     Null,
-    /// A truth value.
+    /// A boolean.
     Bool,
     /// An integer.
     Int,
@@ -51,18 +51,19 @@ impl Kind {
         }
     }
 
-    /// Whether a value of kind `given` may go where `self` is wanted; `Any` on either side leaves it to the run.
+    /// Whether a value of kind `actual` is allowed where `self` is expected. `Any` on either side defers the check to
+    /// run time.
     #[inline]
     #[must_use]
-    pub fn accepts_kind(self, given: Kind) -> bool {
-        self == given
+    pub fn accepts_kind(self, actual: Kind) -> bool {
+        self == actual
             || matches!(
-                (self, given),
+                (self, actual),
                 (Self::Any, _) | (_, Self::Any) | (Self::Number, Self::Int) | (Self::List, Self::Array)
             )
     }
 
-    /// Whether `value` may go where `self` is wanted. A float without fraction is an integer, and text that holds a number
+    /// Whether `value` is allowed where `self` is expected. A float without a fraction is an integer, and numeric text
     /// is a [`Kind::Number`].
     #[inline]
     #[must_use]

@@ -1,4 +1,4 @@
-//! The ordered map of a value: keys keep the order in which they came.
+//! The insertion-ordered map of a value.
 
 use std::fmt;
 
@@ -10,10 +10,10 @@ use super::{
 };
 use crate::columns::{Cell, Columns};
 
-/// Up to so many keys, comparing them all is about as fast as hashing one.
-const MAX_SMALL: usize = 16;
+/// Up to this many keys, a linear search is about as fast as hashing.
+const MAX_SMALL_ENTRIES: usize = 16;
 
-/// Text keys to values, in insertion order. Two maps are equal whatever their order.
+/// A map from text keys to values, in insertion order. Equality ignores the order.
 #[derive(Clone)]
 pub struct Map(Entries);
 
@@ -21,7 +21,7 @@ pub struct Map(Entries);
 enum Entries {
     Small(Vec<(Text, Value)>),
     Large(Box<IndexMap<Text, Value>>),
-    /// A row of a batch. Its first change copies it.
+    /// A row of a batch, which is copied on the first write.
     Row(Columns, u32),
 }
 
@@ -32,11 +32,11 @@ impl Map {
         Self(Entries::Small(Vec::new()))
     }
 
-    /// An empty map with room for `n` entries.
+    /// An empty map with capacity for `n` entries.
     #[must_use]
     pub fn with_capacity(n: usize) -> Self {
         match n {
-            ..=MAX_SMALL => Self(Entries::Small(Vec::with_capacity(n))),
+            ..=MAX_SMALL_ENTRIES => Self(Entries::Small(Vec::with_capacity(n))),
             _ => Self(Entries::Large(Box::new(IndexMap::with_capacity(n)))),
         }
     }
@@ -51,7 +51,7 @@ impl Map {
         }
     }
 
-    /// Whether there is no entry.
+    /// Whether the map has no entries.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -63,8 +63,8 @@ impl Map {
         self.entry_at(self.position(key)?).map(|(_, value)| value)
     }
 
-    /// A clone of the value under `key`. For a [shared row](Columns::shared_rows) this and [`Map::cell`] are cheaper than
-    /// [`Map::get`], which has to convert the column to values and keep them.
+    /// Returns a clone of the value under `key`. For a [shared row](Columns::shared_rows), this and [`Map::cell`] are
+    /// cheaper than [`Map::get`], which must convert the column to values and cache them.
     #[must_use]
     pub fn get_cloned(&self, key: &str) -> Option<Value> {
         match &self.0 {
@@ -82,7 +82,7 @@ impl Map {
         }
     }
 
-    /// The value under `key`, to change it.
+    /// A mutable reference to the value under `key`.
     pub fn get_mut(&mut self, key: &str) -> Option<&mut Value> {
         let position = self.position(key)?;
         self.copy_row();
@@ -93,13 +93,13 @@ impl Map {
         }
     }
 
-    /// Whether `key` is there.
+    /// Whether `key` is present.
     #[must_use]
     pub fn contains_key(&self, key: &str) -> bool {
         self.position(key).is_some()
     }
 
-    /// Sets `key` and returns what it had; a new key goes to the end.
+    /// Sets `key` and returns its previous value. A new key is appended.
     pub fn insert(&mut self, key: impl Into<Text>, value: impl Into<Value>) -> Option<Value> {
         self.set(key.into(), value.into())
     }
@@ -107,10 +107,10 @@ impl Map {
     fn set(&mut self, key: Text, value: Value) -> Option<Value> {
         match &mut self.0 {
             Entries::Small(entries) => {
-                if let Some((_, known)) = entries.iter_mut().find(|(known, _)| *known == key) {
-                    return Some(std::mem::replace(known, value));
+                if let Some((_, existing)) = entries.iter_mut().find(|(existing, _)| *existing == key) {
+                    return Some(std::mem::replace(existing, value));
                 }
-                if entries.len() < MAX_SMALL {
+                if entries.len() < MAX_SMALL_ENTRIES {
                     entries.push((key, value));
                 } else {
                     self.0 = Entries::Large(Box::new(entries.drain(..).chain([(key, value)]).collect()));
@@ -125,7 +125,7 @@ impl Map {
         }
     }
 
-    /// Takes `key` out; the entries behind it keep their order.
+    /// Removes `key`, preserving the order of the other entries.
     pub fn remove(&mut self, key: &str) -> Option<Value> {
         let position = self.position(key)?;
         self.copy_row();
@@ -151,7 +151,7 @@ impl Map {
         Iter::new(self).map(|(_, value)| value)
     }
 
-    /// Keeps the entries for which `keep` holds.
+    /// Retains the entries for which `keep` returns true.
     pub fn retain(&mut self, mut keep: impl FnMut(&Text, &mut Value) -> bool) {
         self.copy_row();
         match &mut self.0 {
@@ -175,7 +175,7 @@ impl Map {
     /// The position of `key`.
     pub(crate) fn position(&self, key: &str) -> Option<usize> {
         match &self.0 {
-            Entries::Small(entries) => entries.iter().position(|(known, _)| known == key),
+            Entries::Small(entries) => entries.iter().position(|(existing, _)| existing == key),
             Entries::Large(entries) => entries.get_index_of(key),
             Entries::Row(columns, _) => columns.names().position(key),
         }
@@ -183,11 +183,11 @@ impl Map {
 
     /// A map that reads row `row` of `columns`.
     #[inline]
-    pub(crate) fn of_row(columns: Columns, row: u32) -> Self {
+    pub(crate) fn from_row(columns: Columns, row: u32) -> Self {
         Self(Entries::Row(columns, row))
     }
 
-    /// The batch and the row that the map reads, if it does.
+    /// The batch and the row index, if the map is a shared row.
     #[inline]
     pub(crate) fn as_row(&self) -> Option<(&Columns, u32)> {
         match &self.0 {
@@ -196,7 +196,7 @@ impl Map {
         }
     }
 
-    /// The same keys with other `values`, one for each. No key is compared or hashed.
+    /// Returns a map with the same keys and new `values`, one per key. No key is compared or hashed.
     pub(crate) fn with_values(&self, values: impl Iterator<Item = Value>) -> Self {
         match &self.0 {
             Entries::Small(entries) => {
@@ -211,7 +211,7 @@ impl Map {
         }
     }
 
-    /// Gives a row of a batch its own entries, so that they can be changed.
+    /// Copies a shared row into its own entries, so that they can be modified.
     fn copy_row(&mut self) {
         if let Entries::Row(columns, row) = &self.0 {
             *self = columns.row(*row);

@@ -4,10 +4,10 @@ use std::{iter::FusedIterator, ops::Range};
 
 use super::{Map, Text, Value};
 
-/// The entries of a map, moved out of it.
+/// An owning iterator over the entries of a map.
 pub(super) type IntoIter = std::vec::IntoIter<(Text, Value)>;
 
-/// The entries of a map, in order.
+/// An iterator over the entries of a map, in order.
 #[derive(Clone, Debug)]
 pub struct Iter<'a> {
     map: &'a Map,

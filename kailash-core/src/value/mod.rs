@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Value ── Null | Bool | Int | UInt | Float
-//!       ├─ Str   ─> up to 15 bytes in place, more of them shared
+//!       ├─ Str   ─> up to 15 bytes inline, longer strings shared
 //!       ├─ Bytes ─> a reference-counted buffer, sliced without copying
 //!       ├─ Array ─> one typed buffer of numbers and a shape
 //!       ├─ List  ─> Arc<Vec<Value>>
@@ -37,25 +37,25 @@ pub use ser::to_value;
 pub use size::{DEFAULT_MAX_VALUE_BYTES, Size, SizeCache, memory_of};
 pub use text::Text;
 
-/// How many lists and maps may stand in each other: what JSON texts may have, and less than any stack is deep.
+/// The maximum nesting depth of lists and maps. It equals the limit for JSON text and fits any stack.
 pub const MAX_DEPTH: usize = 127;
 
-/// A list of values, shared.
+/// A shared list of values.
 pub type List = Arc<Vec<Value>>;
 
-/// One datum on a connection. Cloning never copies what it holds.
+/// A value on a connection. Cloning never copies its contents.
 #[derive(Clone, Default)]
 pub enum Value {
-    /// Nothing: JSON `null`.
+    /// JSON `null`.
     #[default]
     Null,
-    /// A truth value.
+    /// A boolean.
     Bool(bool),
     /// An integer that fits `i64`.
     Int(i64),
     /// An integer above `i64::MAX`; smaller ones are always [`Value::Int`].
     UInt(u64),
-    /// A finite double. NaN and infinities may occur in memory and are refused in JSON.
+    /// A finite double. NaN and infinities may occur in memory, but are rejected in JSON.
     Float(f64),
     /// Text.
     Str(Text),
@@ -99,10 +99,12 @@ impl Value {
         }
     }
 
-    /// Whether more than `most` lists and maps stand in each other. Looks at every value inside.
+    /// Whether lists and maps are nested more than `max_depth` levels deep. Visits every nested value.
     #[must_use]
-    pub fn is_deeper(&self, most: usize) -> bool {
-        let Some(inner) = most.checked_sub(1) else { return matches!(self, Self::List(_) | Self::Map(_)) };
+    pub fn is_deeper(&self, max_depth: usize) -> bool {
+        let Some(inner) = max_depth.checked_sub(1) else {
+            return matches!(self, Self::List(_) | Self::Map(_));
+        };
         match self {
             Self::List(items) => items.iter().any(|item| item.is_deeper(inner)),
             Self::Map(map) => map.values().any(|item| item.is_deeper(inner)),
@@ -117,7 +119,7 @@ impl Value {
         matches!(self, Self::Null)
     }
 
-    /// The truth value, if this is one.
+    /// The boolean, if this is one.
     #[must_use]
     pub fn as_bool(&self) -> Option<bool> {
         match self {
@@ -126,7 +128,7 @@ impl Value {
         }
     }
 
-    /// The integer, if this is one (a float with no fraction is) and it fits `i64`.
+    /// The integer, if this is one and fits `i64`. A float without a fraction counts as an integer.
     #[inline]
     #[must_use]
     pub fn as_i64(&self) -> Option<i64> {
@@ -149,7 +151,7 @@ impl Value {
 
     /// The number as a double, if this is a number; integers above 2^53 lose digits.
     #[must_use]
-    #[expect(clippy::cast_precision_loss, reason = "a double is what was asked for")]
+    #[expect(clippy::cast_precision_loss, reason = "the caller requests a double")]
     pub fn as_f64(&self) -> Option<f64> {
         match self {
             Self::Int(n) => Some(*n as f64),
@@ -210,7 +212,7 @@ impl Value {
         self.as_map().and_then(|map| map.get(key))
     }
 
-    /// Truth as Python sees it: empty, zero and null are false.
+    /// Python truthiness: empty, zero and null are false.
     #[must_use]
     pub fn is_truthy(&self) -> bool {
         match self {
@@ -227,10 +229,10 @@ impl Value {
         }
     }
 
-    /// The items of a list, moved out if nobody else holds them, else cloned one by one (O(1) each).
+    /// Returns the items of a list. They are moved out if the list is not shared, otherwise cloned (O(1) each).
     ///
     /// # Errors
-    /// Gives the value back if it is not a list.
+    /// Returns the value unchanged if it is not a list.
     pub fn into_list(self) -> Result<Vec<Value>, Value> {
         match self {
             Self::List(items) => Ok(Arc::unwrap_or_clone(items)),
@@ -238,10 +240,10 @@ impl Value {
         }
     }
 
-    /// The map, moved out if nobody else holds it, else cloned entry by entry (O(1) each).
+    /// Returns the map. It is moved out if it is not shared, otherwise cloned (O(1) per entry).
     ///
     /// # Errors
-    /// Gives the value back if it is not a map.
+    /// Returns the value unchanged if it is not a map.
     pub fn into_map(self) -> Result<Map, Value> {
         match self {
             Self::Map(map) => Ok(Arc::unwrap_or_clone(map)),
@@ -310,7 +312,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_is_three_words_and_so_is_an_optional_one() {
+    fn value_and_optional_value_are_three_words() {
         assert_eq!(size_of::<Value>(), 24);
         assert_eq!(size_of::<Option<Value>>(), 24);
     }
@@ -323,13 +325,13 @@ mod tests {
     }
 
     #[test]
-    fn integers_above_i64_are_kept_exactly() {
+    fn integers_above_i64_are_exact() {
         assert_eq!(Value::from(u64::MAX).as_u64(), Some(u64::MAX));
         assert!(matches!(Value::from(5_u64), Value::Int(5)));
     }
 
     #[test]
-    fn the_macro_reads_like_json() {
+    fn value_macro_accepts_json_syntax() {
         let v = value!({"a": [1, 2.5, null], "b": {"c": true}});
         assert_eq!(v.get("a").and_then(|a| a.as_list()).map(<[Value]>::len), Some(3));
         assert_eq!(v.get("b").and_then(|b| b.get("c")).and_then(Value::as_bool), Some(true));

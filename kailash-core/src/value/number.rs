@@ -1,4 +1,4 @@
-//! Numbers by their exact value, whether data holds them as numbers or as text.
+//! Exact numeric values, parsed from numbers or from numeric text.
 
 use std::cmp::Ordering;
 
@@ -13,18 +13,18 @@ pub(crate) enum Number {
 }
 
 impl Number {
-    /// The number that `value` is or holds as text.
+    /// Returns `value` as a number, parsing it if it is text.
     #[inline]
-    pub(crate) fn of(value: &Value) -> Option<Self> {
+    pub(crate) fn coerce(value: &Value) -> Option<Self> {
         match value {
             Value::Str(text) => Self::parse(text),
-            _ => Self::typed(value),
+            _ => Self::from_value(value),
         }
     }
 
-    /// The number that `value` is; text is none.
+    /// Returns `value` as a number, without parsing text.
     #[inline]
-    pub(crate) fn typed(value: &Value) -> Option<Self> {
+    pub(crate) fn from_value(value: &Value) -> Option<Self> {
         match value {
             Value::Int(n) => Some(Self::Int((*n).into())),
             Value::UInt(n) => Some(Self::Int((*n).into())),
@@ -33,21 +33,21 @@ impl Number {
         }
     }
 
-    /// The number that `text` holds: digits with an optional sign, point and exponent, and white space around them.
+    /// Parses digits with an optional sign, point and exponent, and optional surrounding whitespace.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         match Decimal::parse(text) {
             Some(Decimal { number: Cell::Int(n), .. }) => Some(Self::Int(n.into())),
             Some(Decimal { number: Cell::Float(x), point: Some(b'.'), .. }) => Some(Self::Float(x)),
-            _ => Self::parse_any_spelling(text),
+            _ => Self::parse_general(text),
         }
     }
 
-    fn parse_any_spelling(text: &str) -> Option<Self> {
+    fn parse_general(text: &str) -> Option<Self> {
         let text = text.trim();
-        // `inf`, `nan` and the like are words, not data.
-        let starts =
+        // `inf`, `nan` and similar words do not count as numbers.
+        let starts_like_number =
             text.bytes().next().is_some_and(|b| b.is_ascii_digit() || matches!(b, b'+' | b'-' | b'.'));
-        if !starts {
+        if !starts_like_number {
             return None;
         }
         if let Ok(integer) = text.parse::<i64>() {
@@ -62,7 +62,7 @@ impl Number {
         text.parse::<f64>().ok().filter(|number| number.is_finite()).map(Self::Float)
     }
 
-    /// The value; an integer beyond 64 bits becomes a double.
+    /// Converts the number to a value. An integer beyond 64 bits becomes a double.
     pub(crate) fn into_value(self) -> Value {
         match self {
             Self::Int(n) => match (i64::try_from(n), u64::try_from(n)) {
@@ -74,33 +74,33 @@ impl Number {
         }
     }
 
-    /// The order by exact value; none with NaN.
+    /// Orders by exact value. Returns `None` if either number is NaN.
     #[inline]
     pub(crate) fn order(self, other: Self) -> Option<Ordering> {
         match (self, other) {
             (Self::Int(a), Self::Int(b)) => Some(a.cmp(&b)),
             (Self::Float(a), Self::Float(b)) => a.partial_cmp(&b),
-            (Self::Float(a), Self::Int(b)) => float_to_integer(a, b),
-            (Self::Int(a), Self::Float(b)) => float_to_integer(b, a).map(Ordering::reverse),
+            (Self::Float(a), Self::Int(b)) => compare_float_to_int(a, b),
+            (Self::Int(a), Self::Float(b)) => compare_float_to_int(b, a).map(Ordering::reverse),
         }
     }
 
-    /// As [`Number::order`], with NaN behind every number.
+    /// As [`Number::order`], with NaN after every number.
     pub(crate) fn total_order(self, other: Self) -> Ordering {
         let is_nan = |number| matches!(number, Self::Float(x) if x.is_nan());
         self.order(other).unwrap_or_else(|| is_nan(self).cmp(&is_nan(other)))
     }
 }
 
-#[expect(clippy::cast_precision_loss, reason = "a double is what is wanted")]
+#[expect(clippy::cast_precision_loss, reason = "the caller requests a double")]
 fn to_f64(n: i128) -> f64 {
     n as f64
 }
 
-/// Compared exactly: by way of doubles, neighbours above 2^53 would be equal to one and unequal to each other.
-fn float_to_integer(x: f64, n: i128) -> Option<Ordering> {
+/// Compares exactly. Converted to doubles, distinct integers above 2^53 could both equal the same double.
+fn compare_float_to_int(x: f64, n: i128) -> Option<Ordering> {
     /// 2^127, the first integer that is too large for 128 bits.
-    const END: f64 = 170_141_183_460_469_231_731_687_303_715_884_105_728.0;
+    const I128_LIMIT: f64 = 170_141_183_460_469_231_731_687_303_715_884_105_728.0;
     // Up to 2^53 a double holds the integer exactly.
     if n.unsigned_abs() <= 1 << 53 {
         return x.partial_cmp(&(n as i64 as f64));
@@ -108,10 +108,10 @@ fn float_to_integer(x: f64, n: i128) -> Option<Ordering> {
     if x.is_nan() {
         return None;
     }
-    if x >= END {
+    if x >= I128_LIMIT {
         return Some(Ordering::Greater);
     }
-    if x < -END {
+    if x < -I128_LIMIT {
         return Some(Ordering::Less);
     }
     #[expect(clippy::cast_possible_truncation, reason = "the range is checked before the cast")]

@@ -13,26 +13,27 @@ impl Path {
         Self(segments.into_iter().map(Text::from).collect())
     }
 
-    /// Reads a path as documents have it: names with dots between them. A name that has dots itself may stand in brackets
+    /// Parses a path of dot-separated names, as used in documents. A name that contains dots may be written in brackets
     /// and quotes, as in expressions: `content['a.b'].c`.
     #[must_use]
     pub fn parse(text: &str) -> Self {
         let mut segments = Vec::new();
         let mut rest = text;
         loop {
-            let (name, behind) = match quoted(rest) {
-                Some(found) => found,
+            let (name, after) = match split_quoted(rest) {
+                Some(split) => split,
                 None => {
-                    let brackets = rest.match_indices('[').map(|(at, _)| at);
-                    let bracket = brackets.into_iter().find(|at| quoted(&rest[*at..]).is_some());
+                    let brackets = rest.match_indices('[').map(|(offset, _)| offset);
+                    let bracket =
+                        brackets.into_iter().find(|offset| split_quoted(&rest[*offset..]).is_some());
                     rest.split_at(rest.find('.').into_iter().chain(bracket).min().unwrap_or(rest.len()))
                 }
             };
             segments.push(Text::from(name));
-            rest = match behind.strip_prefix('.') {
-                Some(behind) => behind,
-                None if behind.is_empty() => return Self(segments.into()),
-                None => behind,
+            rest = match after.strip_prefix('.') {
+                Some(after) => after,
+                None if after.is_empty() => return Self(segments.into()),
+                None => after,
             };
         }
     }
@@ -42,53 +43,53 @@ impl Path {
         self.0.iter()
     }
 
-    /// The first key, and the path behind it.
+    /// Returns the first key and the rest of the path.
     #[must_use]
     pub fn split_first(&self) -> Option<(&Text, Self)> {
         self.0.split_first().map(|(first, rest)| (first, Self(rest.into())))
     }
 
-    /// Whether the path leads nowhere: the value itself.
+    /// Whether the path has no segments, and so refers to the value itself.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The value at the end of the path. A segment is a map key, or a position in a list or array. Where that leads
-    /// nowhere, several segments may be one key that has dots: `@odata.nextLink`.
+    /// Returns the value at the end of the path. A segment is a map key, or a position in a list or array. If that
+    /// lookup fails, several segments may match one key that contains dots: `@odata.nextLink`.
     ///
     /// # Errors
-    /// The segment at which the path ended.
+    /// Returns the segment that was not found.
     pub fn resolve(&self, value: &Value) -> Result<Value, &Text> {
         walk(value, &self.0)
     }
 }
 
-/// The name in brackets and quotes that `text` begins with, and what is behind it.
-fn quoted(text: &str) -> Option<(&str, &str)> {
+/// Splits off the name in brackets and quotes that `text` starts with, and returns it with the remainder.
+fn split_quoted(text: &str) -> Option<(&str, &str)> {
     let inner = text.strip_prefix('[')?;
     ["'", "\""].into_iter().find_map(|quote| {
-        let (name, behind) = inner.strip_prefix(quote)?.split_once(quote)?;
-        let behind = behind.strip_prefix(']')?;
-        // What follows must be another segment, or else the brackets are part of a name.
-        (behind.is_empty() || behind.starts_with(['.', '['])).then_some((name, behind))
+        let (name, after) = inner.strip_prefix(quote)?.split_once(quote)?;
+        let after = after.strip_prefix(']')?;
+        // Another segment or the end must follow; otherwise the brackets are part of a name.
+        (after.is_empty() || after.starts_with(['.', '['])).then_some((name, after))
     })
 }
 
 fn walk<'p>(value: &Value, segments: &'p [Text]) -> Result<Value, &'p Text> {
     let Some((first, rest)) = segments.split_first() else { return Ok(value.clone()) };
     let missing = match step(value, first).map(|inner| walk(&inner, rest)) {
-        Some(Ok(found)) => return Ok(found),
+        Some(Ok(resolved)) => return Ok(resolved),
         Some(Err(missing)) => missing,
         None => first,
     };
     if let Value::Map(map) = value {
         let mut name = first.to_string();
-        for (at, segment) in rest.iter().enumerate() {
+        for (index, segment) in rest.iter().enumerate() {
             name.push('.');
             name.push_str(segment);
-            if let Some(Ok(found)) = map.get(&name).map(|inner| walk(inner, &rest[at + 1..])) {
-                return Ok(found);
+            if let Some(Ok(resolved)) = map.get(&name).map(|inner| walk(inner, &rest[index + 1..])) {
+                return Ok(resolved);
             }
         }
     }
@@ -127,13 +128,13 @@ mod tests {
     use crate::value;
 
     #[test]
-    fn a_path_goes_through_maps_and_lists() {
+    fn path_resolves_through_maps_and_lists() {
         let v = value!({"rows": [{"name": "a"}, {"name": "b"}]});
         assert_eq!(Path::new(["rows", "1", "name"]).resolve(&v), Ok(value!("b")));
     }
 
     #[test]
-    fn a_name_with_dots_stands_in_brackets_and_quotes() {
+    fn name_with_dots_is_written_in_brackets_and_quotes() {
         let segments = |text| Path::parse(text).segments().map(Text::to_string).collect::<Vec<_>>();
         assert_eq!(segments("rows.0.name"), ["rows", "0", "name"]);
         assert_eq!(segments("content['@odata.nextLink']"), ["content", "@odata.nextLink"]);
@@ -148,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_with_dots_is_found_where_no_other_way_leads() {
+    fn key_with_dots_is_matched_as_a_fallback() {
         let v = value!({"@odata.nextLink": "u", "a": {"b": 1, "x.y": {"z": 2}}, "a.b": 3, "a.c": 4});
         for (path, expected) in [
             ("@odata.nextLink", value!("u")),
@@ -163,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_that_ends_early_names_the_missing_segment() {
+    fn unresolved_path_names_the_missing_segment() {
         let v = value!({"rows": []});
         assert_eq!(Path::new(["rows", "0"]).resolve(&v).map_err(Text::as_str), Err("0"));
     }

@@ -1,14 +1,15 @@
-//! Values from typed Rust data and from `serde_json`.
+//! Converts typed Rust data and `serde_json` values to values.
 
 use serde::Serialize;
 
 use super::{Map, Text, Value};
 use crate::{Error, Result};
 
-/// The value of serializable data. It goes through `serde_json::Value`: for small results, not for bulk data.
+/// Converts serializable data to a value. It goes through `serde_json::Value`, so it suits small results, not bulk
+/// data.
 ///
 /// # Errors
-/// Kind `Invalid` where the data has no form in JSON (a map with keys that are not text, NaN).
+/// Kind `Invalid` if JSON cannot represent the data, such as a map with keys that are not text.
 pub fn to_value<T: Serialize + ?Sized>(data: &T) -> Result<Value> {
     serde_json::to_value(data)
         .map(Value::from)
@@ -37,7 +38,7 @@ impl From<serde_json::Value> for Value {
     }
 }
 
-/// JSON text, with bytes and arrays by their size: for tests and logs, not for data.
+/// Prints JSON text, with only the size of bytes and arrays. Intended for tests and logs, not for data.
 impl std::fmt::Debug for Value {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
@@ -57,7 +58,7 @@ mod tests {
     use crate::{Array, value};
 
     #[test]
-    fn bytes_and_arrays_survive_json() {
+    fn bytes_and_arrays_round_trip_through_json() {
         let array =
             Array::with_shape(crate::Numbers::F32(vec![1.0, 2.0, 3.0, 4.0].into()), vec![2, 2]).unwrap();
         let v = value!({"frame": (Value::bytes(vec![1_u8, 2, 255])), "tensor": array});
@@ -70,13 +71,13 @@ mod tests {
     }
 
     #[test]
-    fn nan_and_infinities_are_refused_in_json() {
+    fn nan_and_infinities_are_rejected_in_json() {
         assert!(value!([(f64::NAN)]).to_json().is_err());
         assert!(value!([(f64::INFINITY)]).to_json().is_err());
     }
 
     #[test]
-    fn a_duplicate_key_and_too_deep_a_text_are_refused_with_their_place() {
+    fn duplicate_key_and_excessive_depth_are_rejected_with_their_location() {
         let error = Value::from_json("{\"a\": 1,\n \"a\": 2}").unwrap_err();
         assert_eq!((error.message(), error.place()), ("duplicate key `a`", Some("line 2 column 4")));
         let error = Value::from_json(&"[".repeat(4000)).unwrap_err();
@@ -96,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_tag_is_refused() {
+    fn malformed_tag_is_rejected() {
         assert!(Value::from_json(r#"{"$bytes": "???"}"#).is_err());
         assert!(Value::from_json(r#"{"$array": {"dtype": "f64", "data": "AAA="}}"#).is_err());
         assert!(Value::from_json(r#"{"$array": {"dtype": "u8", "shape": [3], "data": "AAA="}}"#).is_err());

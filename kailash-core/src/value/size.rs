@@ -1,7 +1,7 @@
-//! How much memory values take: the one measure behind the limits of runs, cycles and streams.
+//! Estimates the memory of values, for the limits of runs, cycles and streams.
 //!
-//! Values share what they hold, so there are two figures. [`Size`] counts a shared part wherever it occurs, as a journal
-//! or a JSON answer writes it. [`memory_of`] counts it once, as the process holds it.
+//! Values share their contents, so there are two measures. [`Size`] counts a shared part once per occurrence, as a
+//! journal or a JSON response writes it. [`memory_of`] counts it once, as the process holds it.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -11,55 +11,56 @@ use std::{
 use super::{Map, Numbers, Value};
 use crate::{Error, ErrorKind, Retry};
 
-/// The memory that the values of one run may take unless its settings say otherwise: 16 GiB.
+/// The default memory limit for the values of one run: 16 GiB.
 pub const DEFAULT_MAX_VALUE_BYTES: u64 = 16 << 30;
 
-/// The bytes of a value itself, without what it points to.
-const SLOT: u64 = size_of::<Value>() as u64;
-/// The longest text that needs no allocation.
-const INLINE_TEXT: usize = 15;
-/// Rows share their keys, so only the bytes of a key beyond these count.
-const SHARED_KEY: usize = 64;
-/// The shortest text or buffer that is recognised when it occurs again.
-const LARGE_BUFFER: u64 = 256;
-/// How many values a list or map needs for a place in a [`SizeCache`]: as the measured value, and as a part of it.
-const CACHED_WHOLE: u64 = 32;
-const CACHED_PART: u64 = 1024;
+/// The size of a value itself, excluding its heap data.
+const SLOT_BYTES: u64 = size_of::<Value>() as u64;
+/// The longest string that needs no allocation.
+const MAX_INLINE_TEXT_BYTES: usize = 15;
+/// Rows share their keys, so only the bytes of a key beyond this length count.
+const SHARED_KEY_BYTES: usize = 64;
+/// The minimum size of a string or buffer for which sharing is detected.
+const LARGE_BUFFER_BYTES: u64 = 256;
+/// The minimum number of values in a list or map that a [`SizeCache`] stores: for the measured value, and for a nested
+/// one.
+const MIN_CACHED_ROOT_VALUES: u64 = 32;
+const MIN_CACHED_NESTED_VALUES: u64 = 1024;
 
-/// The size of a value with every shared part counted wherever it occurs.
+/// The size of a value, counting every shared part once per occurrence.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Size {
     /// The estimated bytes.
     pub bytes: u64,
-    /// The number of values, the measured one included.
+    /// The number of values, including the measured one.
     pub values: u64,
-    /// How many lists and maps are nested in each other.
+    /// The nesting depth of lists and maps.
     pub depth: usize,
 }
 
 impl Size {
-    /// The deepest nesting that is measured. A deeper value reports one level more.
+    /// The maximum depth that is measured. A deeper value reports one level more.
     pub const MAX_DEPTH: usize = 512;
 
-    /// The size of `value`. Measuring stops soon after `max_bytes`, which bounds its time.
+    /// Measures `value`. Measuring stops soon after `max_bytes`, which bounds its time.
     #[must_use]
     pub fn of(value: &Value, max_bytes: u64) -> Self {
-        Walk { max_bytes, bytes: 0, values: 0, reused: 0, cache: None }.measure(value)
+        SizeVisitor { max_bytes, bytes: 0, values: 0, reused: 0, cache: None }.measure(value)
     }
 
-    /// The bytes of a map with the keys of `map` and only null in it.
+    /// Returns the bytes of a map that has the keys of `map` and only null values.
     pub(crate) fn of_nulls(map: &Map) -> u64 {
-        SLOT + map_bytes(map) + SLOT * map.len() as u64
+        SLOT_BYTES + map_bytes(map) + SLOT_BYTES * map.len() as u64
     }
 
-    /// The bytes that a text of `length` points to.
+    /// Returns the heap bytes of a string of `length` bytes.
     #[inline]
     pub(crate) fn of_text(length: usize) -> u64 {
-        if length > INLINE_TEXT { 16 + length as u64 } else { 0 }
+        if length > MAX_INLINE_TEXT_BYTES { 16 + length as u64 } else { 0 }
     }
 
-    /// The error of a run whose values exceed `max_bytes`; `subject` names them, such as "the joined rows".
+    /// Returns the error for a run whose values exceed `max_bytes`. `subject` names them, such as "the joined rows".
     #[must_use]
     pub fn exceeded(subject: &str, max_bytes: u64) -> Error {
         let limit = match max_bytes % (1 << 20) {
@@ -74,46 +75,46 @@ impl Size {
     }
 }
 
-/// The sizes of large lists and maps that were measured before, so that passing one on costs no second walk.
+/// Caches the sizes of large lists and maps, so that passing one to the next node needs no second traversal.
 #[derive(Debug, Default)]
 pub struct SizeCache {
-    entries: HashMap<usize, (Anchor, Size)>,
-    /// The number of entries at which those of dropped values are removed.
+    entries: HashMap<usize, (CacheAnchor, Size)>,
+    /// The number of entries at which the entries of dropped values are evicted.
     prune_at: usize,
 }
 
-/// Keeps the address of a list or map from being used again, but not its contents alive.
+/// A weak reference that prevents reuse of the address of a list or map, without keeping its contents alive.
 #[derive(Debug)]
-enum Anchor {
+enum CacheAnchor {
     List(Weak<Vec<Value>>),
     Map(Weak<Map>),
 }
 
 impl SizeCache {
-    /// The size of `value` as [`Size::of`] gives it, and how many of its bytes were not measured before.
+    /// Returns the size of `value`, as [`Size::of`] does, and how many of its bytes were not measured before.
     pub fn measure(&mut self, value: &Value, max_bytes: u64) -> (Size, u64) {
-        let mut walk = Walk { max_bytes, bytes: 0, values: 0, reused: 0, cache: Some(self) };
-        let size = walk.measure(value);
-        (size, size.bytes.saturating_sub(walk.reused))
+        let mut visitor = SizeVisitor { max_bytes, bytes: 0, values: 0, reused: 0, cache: Some(self) };
+        let size = visitor.measure(value);
+        (size, size.bytes.saturating_sub(visitor.reused))
     }
 
-    /// Forgets the size of `value`, so that it counts as new the next time.
+    /// Evicts the size of `value`, so that it counts as new the next time.
     pub fn forget(&mut self, value: &Value) {
-        if let Some(address) = anchored(value) {
+        if let Some(address) = anchored_address(value) {
             self.entries.remove(&address);
         }
     }
 
     fn insert(&mut self, value: &Value, size: Size) {
         let (address, anchor) = match value {
-            Value::List(items) => (Arc::as_ptr(items).addr(), Anchor::List(Arc::downgrade(items))),
-            Value::Map(map) => (Arc::as_ptr(map).addr(), Anchor::Map(Arc::downgrade(map))),
+            Value::List(items) => (Arc::as_ptr(items).addr(), CacheAnchor::List(Arc::downgrade(items))),
+            Value::Map(map) => (Arc::as_ptr(map).addr(), CacheAnchor::Map(Arc::downgrade(map))),
             _ => return,
         };
         if self.entries.len() >= self.prune_at {
             self.entries.retain(|_, (anchor, _)| match anchor {
-                Anchor::List(list) => list.strong_count() > 0,
-                Anchor::Map(map) => map.strong_count() > 0,
+                CacheAnchor::List(list) => list.strong_count() > 0,
+                CacheAnchor::Map(map) => map.strong_count() > 0,
             });
             self.prune_at = (2 * self.entries.len()).max(64);
         }
@@ -121,8 +122,8 @@ impl SizeCache {
     }
 }
 
-/// The address of a list or map that may be in a cache. Most are not, and need no lookup.
-fn anchored(value: &Value) -> Option<usize> {
+/// Returns the address of a list or map that may be in a cache. Most are not, and need no lookup.
+fn anchored_address(value: &Value) -> Option<usize> {
     match value {
         Value::List(items) if Arc::weak_count(items) > 0 => Some(Arc::as_ptr(items).addr()),
         Value::Map(map) if Arc::weak_count(map) > 0 => Some(Arc::as_ptr(map).addr()),
@@ -130,7 +131,7 @@ fn anchored(value: &Value) -> Option<usize> {
     }
 }
 
-struct Walk<'c> {
+struct SizeVisitor<'c> {
     max_bytes: u64,
     bytes: u64,
     values: u64,
@@ -139,26 +140,26 @@ struct Walk<'c> {
     cache: Option<&'c mut SizeCache>,
 }
 
-impl Walk<'_> {
+impl SizeVisitor<'_> {
     fn measure(&mut self, value: &Value) -> Size {
         let depth = self.visit(value, 0);
         Size { bytes: self.bytes, values: self.values, depth }
     }
 
-    /// Adds `value`, which stands in `level` lists and maps, and returns its depth.
+    /// Adds `value`, which is nested in `level` lists and maps, and returns its depth.
     #[inline]
     fn visit(&mut self, value: &Value, level: usize) -> usize {
         match value {
-            Value::List(items) => self.nested(value, items.iter(), level),
+            Value::List(items) => self.visit_container(value, items.iter(), level),
             Value::Map(map) => match map.as_row().and_then(|(columns, row)| columns.flat_row_bytes(row)) {
                 Some(bytes) => {
                     self.add(bytes, 1 + map.len() as u64);
                     1
                 }
-                None => self.nested(value, map.values(), level),
+                None => self.visit_container(value, map.values(), level),
             },
             _ => {
-                self.add(SLOT + own_bytes(value), 1);
+                self.add(SLOT_BYTES + own_bytes(value), 1);
                 0
             }
         }
@@ -170,8 +171,13 @@ impl Walk<'_> {
         self.values = self.values.saturating_add(values);
     }
 
-    fn nested<'v>(&mut self, value: &Value, parts: impl Iterator<Item = &'v Value>, level: usize) -> usize {
-        let cached = self.cache.as_ref().and_then(|cache| cache.entries.get(&anchored(value)?));
+    fn visit_container<'v>(
+        &mut self,
+        value: &Value,
+        parts: impl Iterator<Item = &'v Value>,
+        level: usize,
+    ) -> usize {
+        let cached = self.cache.as_ref().and_then(|cache| cache.entries.get(&anchored_address(value)?));
         if let Some(&(_, size)) = cached {
             self.add(size.bytes, size.values);
             self.reused = self.reused.saturating_add(size.bytes);
@@ -181,7 +187,7 @@ impl Walk<'_> {
             return 1;
         }
         let (bytes, values) = (self.bytes, self.values);
-        self.add(SLOT + own_bytes(value), 1);
+        self.add(SLOT_BYTES + own_bytes(value), 1);
         let mut depth = 1;
         for part in parts {
             if self.bytes <= self.max_bytes {
@@ -192,7 +198,7 @@ impl Walk<'_> {
             }
         }
         let size = Size { bytes: self.bytes - bytes, values: self.values - values, depth };
-        if size.values >= if level == 0 { CACHED_WHOLE } else { CACHED_PART }
+        if size.values >= if level == 0 { MIN_CACHED_ROOT_VALUES } else { MIN_CACHED_NESTED_VALUES }
             && let Some(cache) = &mut self.cache
         {
             cache.insert(value, size);
@@ -201,7 +207,7 @@ impl Walk<'_> {
     }
 }
 
-/// The bytes that `value` points to, without the values in it.
+/// Returns the heap bytes of `value`, excluding the values in it.
 #[inline]
 fn own_bytes(value: &Value) -> u64 {
     let bytes = match value {
@@ -223,13 +229,13 @@ fn own_bytes(value: &Value) -> u64 {
     bytes as u64
 }
 
-/// The bytes of a map without its values, in its largest form: an entry has a key, a hash and a place in the index.
+/// Returns the bytes of a map without its values, assuming its largest form: a key, a hash and an index slot per entry.
 fn map_bytes(map: &Map) -> u64 {
-    88 + map.keys().map(|key| 32 + key.len().saturating_sub(SHARED_KEY) as u64).sum::<u64>()
+    88 + map.keys().map(|key| 32 + key.len().saturating_sub(SHARED_KEY_BYTES) as u64).sum::<u64>()
 }
 
-/// What `value` adds to the memory if it is a flat row of a batch. A batch counts as its rows, or as its columns where that
-/// is more; `credits` holds for each batch what its columns have counted beyond its rows so far.
+/// Returns the memory that `value` adds if it is a flat row of a batch. A batch counts as the larger of its rows and
+/// its columns. For each batch, `credits` holds the bytes of its columns that its rows have not yet used up.
 fn shared_row_bytes(value: &Value, credits: &mut HashMap<usize, u64>) -> Option<u64> {
     let (columns, row) = value.as_map()?.as_row()?;
     let (bytes, mut batch) = (columns.flat_row_bytes(row)?, 0);
@@ -242,8 +248,7 @@ fn shared_row_bytes(value: &Value, credits: &mut HashMap<usize, u64>) -> Option<
     Some(batch + bytes - covered)
 }
 
-/// The estimated bytes that `values` hold together, with every shared part counted once. Counting stops soon after
-/// `max_bytes`.
+/// Estimates the total bytes of `values`, counting every shared part once. Counting stops soon after `max_bytes`.
 pub fn memory_of<'v>(values: impl IntoIterator<Item = &'v Value>, max_bytes: u64) -> u64 {
     let (mut seen, mut pending, mut total) = (HashSet::new(), Vec::new(), 0_u64);
     let mut credits = HashMap::new();
@@ -251,18 +256,18 @@ pub fn memory_of<'v>(values: impl IntoIterator<Item = &'v Value>, max_bytes: u64
         let shared = match value {
             Value::List(items) => (Arc::strong_count(items) > 1).then(|| (Arc::as_ptr(items).addr(), 0)),
             Value::Map(map) => (Arc::strong_count(map) > 1).then(|| (Arc::as_ptr(map).addr(), 0)),
-            _ if own_bytes(value) < LARGE_BUFFER => None,
+            _ if own_bytes(value) < LARGE_BUFFER_BYTES => None,
             Value::Str(text) => Some((text.as_ptr().addr(), text.len())),
             Value::Bytes(bytes) => Some((bytes.as_ptr().addr(), bytes.len())),
             Value::Array(array) => Some((Arc::as_ptr(array).addr(), 0)),
             _ => None,
         };
-        if shared.is_some_and(|place| !seen.insert(place)) {
-            total += SLOT;
+        if shared.is_some_and(|identity| !seen.insert(identity)) {
+            total += SLOT_BYTES;
         } else if let Some(bytes) = shared_row_bytes(value, &mut credits) {
             total += bytes;
         } else {
-            total += SLOT + own_bytes(value);
+            total += SLOT_BYTES + own_bytes(value);
             if matches!(value, Value::List(_) | Value::Map(_)) {
                 pending.push(value);
             }
@@ -274,9 +279,9 @@ pub fn memory_of<'v>(values: impl IntoIterator<Item = &'v Value>, max_bytes: u64
         while let Some(value) = pending.pop() {
             let entries = value.as_map().into_iter().flat_map(Map::values);
             for part in value.as_list().unwrap_or_default().iter().chain(entries) {
-                let so_far = count(part, &mut pending);
-                if so_far > max_bytes {
-                    return so_far;
+                let running_total = count(part, &mut pending);
+                if running_total > max_bytes {
+                    return running_total;
                 }
             }
         }
@@ -294,14 +299,14 @@ mod tests {
     }
 
     #[test]
-    fn both_figures_agree_without_sharing() {
+    fn size_and_memory_agree_without_sharing() {
         let value = value!({"a": [1, ("x".repeat(1000)), {"b": null}], "raw": (Value::bytes(vec![0; 500]))});
         let size = Size::of(&value, u64::MAX);
         assert_eq!((size.bytes, size.values, size.depth), (memory_of([&value], u64::MAX), 7, 3));
     }
 
     #[test]
-    fn a_shared_part_counts_once_in_memory_and_everywhere_in_size() {
+    fn shared_part_counts_once_in_memory_and_per_occurrence_in_size() {
         let value = doubled(50);
         assert!(memory_of([&value, &value], u64::MAX) < 10_000);
         assert!((1001..2000).contains(&Size::of(&value, 1000).bytes), "measuring stops at the limit");
@@ -316,11 +321,11 @@ mod tests {
         if let Value::List(items) = &mut list {
             Arc::make_mut(items).push(value!(2));
         }
-        assert_eq!(cache.measure(&list, u64::MAX).1, size.bytes + SLOT);
+        assert_eq!(cache.measure(&list, u64::MAX).1, size.bytes + SLOT_BYTES);
     }
 
     #[test]
-    fn measuring_stops_at_the_deepest_level() {
+    fn measuring_stops_at_the_maximum_depth() {
         let nested = |levels| (0..levels).fold(value!(1), |inner, _| Value::list(vec![inner]));
         let depths = [512, 513, 900].map(|levels| Size::of(&nested(levels), u64::MAX).depth);
         assert_eq!(depths, [512, 513, 513]);

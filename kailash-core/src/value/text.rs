@@ -5,7 +5,7 @@ use std::{borrow::Borrow, fmt, ops::Deref};
 use ecow::EcoString;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Immutable text, O(1) to clone: up to 15 bytes in place, more of them shared.
+/// Immutable text that is O(1) to clone: up to 15 bytes are stored inline, and longer strings are shared.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Text(EcoString);
 

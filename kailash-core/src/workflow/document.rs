@@ -126,7 +126,7 @@ impl Document {
     /// Whether it was translated from a document of the Kailash SDK for Python.
     #[must_use]
     pub fn is_translated(&self) -> bool {
-        self.extra.contains_key(crate::import::RECORD)
+        self.extra.contains_key(crate::import::SDK_RECORD)
     }
 
     /// Whether its nodes with side effects run one at a time, in the order of the Kailash SDK for Python.

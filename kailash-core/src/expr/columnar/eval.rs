@@ -1,36 +1,36 @@
-//! The translated expression and its value for one row. `None` always means: ask the engine.
+//! Evaluates a translated expression for one row. `None` always means that the row falls back to the engine.
 
 use std::cmp::Ordering;
 
 use crate::{
     Value,
     columns::{Cell, Column, Decimal},
-    expr::budget::LARGE_TEXT,
+    expr::budget::LARGE_TEXT_BYTES,
     value::{comparison::text_order, number::Number},
 };
 
-/// Up to here integers are exact as doubles. The engine's operators differ in how they treat larger ones.
-const MAX_EXACT: u64 = 1 << 53;
+/// Integers up to this value are exact as doubles. The engine's operators differ in how they treat larger ones.
+const MAX_EXACT_INT: u64 = 1 << 53;
 
 #[derive(Debug)]
-pub(super) enum Node {
+pub(super) enum ExprNode {
     Constant(Value),
     /// A column, by its position among the fields of the expression.
     Field(usize),
-    Unary(Unary, Box<Node>),
-    Binary(Binary, Box<[Node; 2]>),
-    And(Box<[Node; 2]>),
-    Or(Box<[Node; 2]>),
+    Unary(UnaryOperator, Box<ExprNode>),
+    Binary(BinaryOperator, Box<[ExprNode; 2]>),
+    And(Box<[ExprNode; 2]>),
+    Or(Box<[ExprNode; 2]>),
     /// All comparisons of a chain such as `a < b < c`.
-    All(Vec<Node>),
-    /// Whether the value equals one of the others.
-    In(Box<Node>, Vec<Node>),
+    All(Vec<ExprNode>),
+    /// Whether the value equals an item of the list.
+    In(Box<ExprNode>, Vec<ExprNode>),
     /// The condition and both branches.
-    If(Box<[Node; 3]>),
+    If(Box<[ExprNode; 3]>),
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Unary {
+pub(super) enum UnaryOperator {
     Not,
     Negate,
     Float,
@@ -41,18 +41,18 @@ pub(super) enum Unary {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Binary {
+pub(super) enum BinaryOperator {
     Equal,
     NotEqual,
     Ordered(fn(Ordering) -> bool),
     InText,
     StartsWith,
     EndsWith,
-    Arithmetic(Arithmetic),
+    Arithmetic(ArithmeticOperator),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Arithmetic {
+pub(super) enum ArithmeticOperator {
     Add,
     Subtract,
     Multiply,
@@ -61,14 +61,14 @@ pub(super) enum Arithmetic {
     Remainder,
 }
 
-impl Node {
+impl ExprNode {
     #[inline]
     pub(super) fn eval<'a>(&'a self, fields: &[&'a Column], row: u32) -> Option<Cell<'a>> {
         match self {
             Self::Constant(value) => Some(Cell::from(value)),
             Self::Field(field) => match fields[*field].cell(row) {
                 // These count against the budget of an evaluation.
-                Cell::Text(text) if text.len() >= LARGE_TEXT => None,
+                Cell::Text(text) if text.len() >= LARGE_TEXT_BYTES => None,
                 Cell::Other(_) => None,
                 cell => Some(cell),
             },
@@ -90,7 +90,7 @@ impl Node {
                 let left = eval(&operands[0])?;
                 if left.is_truthy() { Some(left) } else { eval(&operands[1]) }
             }
-            // No short circuit: the engine may evaluate every operand of a chain, and fail with a later one.
+            // No short circuit: the engine may evaluate every operand of a chain, and fail on a later one.
             Self::All(parts) => {
                 parts.iter().try_fold(true, |all, part| Some(eval(part)?.is_truthy() && all)).map(Cell::Bool)
             }
@@ -105,7 +105,7 @@ impl Node {
     }
 }
 
-impl Unary {
+impl UnaryOperator {
     fn apply(self, cell: Cell<'_>) -> Option<Cell<'static>> {
         Some(match (self, cell) {
             (Self::Not, _) => Cell::Bool(!cell.is_truthy()),
@@ -116,9 +116,9 @@ impl Unary {
                 Number::Float(x) => Cell::Float(-x),
             },
             (Self::Float, Cell::Text(text)) => Cell::Float(text.parse().ok()?),
-            (Self::Float, _) => Cell::Float(exact(number(cell)?)?),
+            (Self::Float, _) => Cell::Float(exact_f64(number(cell)?)?),
             (Self::Int, Cell::Int(n)) => Cell::Int(n),
-            (Self::Int, Cell::Float(x)) if x.abs() < MAX_EXACT as f64 => Cell::Int(x as i64),
+            (Self::Int, Cell::Float(x)) if x.abs() < MAX_EXACT_INT as f64 => Cell::Int(x as i64),
             (Self::Int, Cell::Text(text)) => Decimal::parse(text).filter(|n| n.point.is_none())?.number,
             (Self::Length, Cell::Text(text)) => Cell::Int(i64::try_from(text.chars().count()).ok()?),
             (Self::Int | Self::Length, _) => return None,
@@ -126,7 +126,7 @@ impl Unary {
     }
 }
 
-impl Binary {
+impl BinaryOperator {
     #[inline]
     fn apply(self, a: Cell<'_>, b: Cell<'_>) -> Option<Cell<'static>> {
         Some(Cell::Bool(match (self, a, b) {
@@ -134,19 +134,19 @@ impl Binary {
             (Self::Equal, ..) => equal(a, b)?,
             (Self::NotEqual, ..) => !equal(a, b)?,
             (Self::Ordered(_), Cell::Bool(_), _) | (Self::Ordered(_), _, Cell::Bool(_)) => return None,
-            (Self::Ordered(wanted), Cell::Text(a), Cell::Text(b)) => wanted(text_order(a, b)),
-            (Self::Ordered(wanted), ..) => numeric_order(a, b).is_some_and(wanted),
-            (Self::InText, Cell::Text(part), Cell::Text(whole)) => whole.contains(part),
-            (Self::StartsWith, Cell::Text(whole), Cell::Text(part)) => whole.starts_with(part),
-            (Self::EndsWith, Cell::Text(whole), Cell::Text(part)) => whole.ends_with(part),
+            (Self::Ordered(predicate), Cell::Text(a), Cell::Text(b)) => predicate(text_order(a, b)),
+            (Self::Ordered(predicate), ..) => numeric_order(a, b).is_some_and(predicate),
+            (Self::InText, Cell::Text(part), Cell::Text(text)) => text.contains(part),
+            (Self::StartsWith, Cell::Text(text), Cell::Text(part)) => text.starts_with(part),
+            (Self::EndsWith, Cell::Text(text), Cell::Text(part)) => text.ends_with(part),
             (Self::InText | Self::StartsWith | Self::EndsWith, ..) => return None,
         }))
     }
 }
 
-impl Arithmetic {
+impl ArithmeticOperator {
     fn apply(self, a: Cell<'_>, b: Cell<'_>) -> Option<Cell<'static>> {
-        // Two texts are joined, or refused.
+        // The engine concatenates or rejects two strings.
         if let (Self::Add, Cell::Text(_), Cell::Text(_)) = (self, a, b) {
             return None;
         }
@@ -163,7 +163,7 @@ impl Arithmetic {
                 }))
             }
             (a, b) => {
-                let (a, b) = (exact(a)?, exact(b)?);
+                let (a, b) = (exact_f64(a)?, exact_f64(b)?);
                 Some(Cell::Float(match self {
                     Self::Add => a + b,
                     Self::Subtract => a - b,
@@ -185,11 +185,11 @@ fn equal(a: Cell<'_>, b: Cell<'_>) -> Option<bool> {
         (Cell::Null, Cell::Null) => true,
         (Cell::Null, _) | (_, Cell::Null) => false,
         (Cell::Text(_), _) | (_, Cell::Text(_)) => numeric_order(a, b) == Some(Ordering::Equal),
-        _ => exact(number(a)?)? == exact(number(b)?)?,
+        _ => exact_f64(number(a)?)? == exact_f64(number(b)?)?,
     })
 }
 
-/// The order of two cells if both are numbers or hold one.
+/// Returns the order of two cells if both are numbers or numeric text.
 #[inline]
 fn numeric_order(a: Cell<'_>, b: Cell<'_>) -> Option<Ordering> {
     number(a)?.order(number(b)?)
@@ -206,9 +206,9 @@ fn number(cell: Cell<'_>) -> Option<Number> {
 }
 
 #[inline]
-fn exact(number: Number) -> Option<f64> {
+fn exact_f64(number: Number) -> Option<f64> {
     match number {
-        Number::Int(n) => (n.unsigned_abs() <= MAX_EXACT.into()).then_some(n as i64 as f64),
+        Number::Int(n) => (n.unsigned_abs() <= MAX_EXACT_INT.into()).then_some(n as i64 as f64),
         Number::Float(x) => Some(x),
     }
 }

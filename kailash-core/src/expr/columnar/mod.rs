@@ -1,7 +1,7 @@
-//! Common expressions, evaluated over columns without the engine.
+//! Evaluates common expressions directly over columns, without the engine.
 //!
-//! Only a subset of the language is translated, and a row is only answered where the engine is known to give the same
-//! value. All other rows, which include all that fail, are left to the engine.
+//! Only a subset of the language is translated. A row is evaluated here only if the engine is guaranteed to return the
+//! same value. All other rows, including all that fail, fall back to the engine.
 
 mod eval;
 #[cfg(test)]
@@ -10,7 +10,7 @@ mod translate;
 
 use std::sync::Arc;
 
-use self::eval::Node;
+use self::eval::ExprNode;
 use super::Expr;
 use crate::{
     Text,
@@ -22,43 +22,48 @@ use crate::{
 pub struct ColumnExpr {
     /// The names of the columns that it reads.
     fields: Vec<Text>,
-    root: Root,
+    root: ExprRoot,
 }
 
 #[derive(Debug)]
-enum Root {
-    Scalar(Node),
+enum ExprRoot {
+    Scalar(ExprNode),
     /// A map with constant keys, such as `{'id': id, 'total': price * qty}`.
-    Record(Vec<(Text, Node)>),
+    Record(Vec<(Text, ExprNode)>),
 }
 
 impl ColumnExpr {
-    /// The counterpart of [`Expr::eval_item`] with `item` as the name of the row; `None` if `expr` is outside the subset.
+    /// Translates `expr` into the counterpart of [`Expr::eval_item`], with `item` as the name of the row. Returns
+    /// `None` if `expr` is outside the subset.
     #[must_use]
     pub fn new(expr: &Expr, item: &str) -> Option<Self> {
         translate::expression(expr.source(), item)
     }
 
-    /// The value for each of `rows`, or `None` for a row that is left to the engine.
+    /// Returns the value for each of `rows`, or `None` for a row that must fall back to the engine.
     ///
     /// # Panics
     /// If the batch lacks one of the rows.
     #[must_use]
     pub fn cells<'a>(&'a self, columns: &'a Columns, rows: &[u32]) -> Vec<Option<Cell<'a>>> {
         match (&self.root, self.bind(columns)) {
-            (Root::Scalar(node), Some(fields)) => rows.iter().map(|row| node.eval(&fields, *row)).collect(),
+            (ExprRoot::Scalar(node), Some(fields)) => {
+                rows.iter().map(|row| node.eval(&fields, *row)).collect()
+            }
             _ => vec![None; rows.len()],
         }
     }
 
-    /// The maps that the expression makes of all rows, as a batch. `None` if it makes no maps, or if any row is left to the
-    /// engine.
+    /// Evaluates a map expression for all rows, and returns the maps as a batch. Returns `None` if the expression is
+    /// not a map, or if any row must fall back to the engine.
     #[must_use]
     pub fn records(&self, columns: &Columns) -> Option<Columns> {
-        let Root::Record(entries) = &self.root else { return None };
+        let ExprRoot::Record(entries) = &self.root else { return None };
         let (fields, rows) = (self.bind(columns)?, columns.all_rows());
-        let column = |node: &Node| match node {
-            Node::Field(field) if fields[*field].is_flat() => columns.column(&self.fields[*field]).cloned(),
+        let column = |node: &ExprNode| match node {
+            ExprNode::Field(field) if fields[*field].is_flat() => {
+                columns.column(&self.fields[*field]).cloned()
+            }
             _ => {
                 let cells: Option<Vec<Cell<'_>>> = rows.iter().map(|row| node.eval(&fields, *row)).collect();
                 Some(Arc::new(Column::new(&cells?)))

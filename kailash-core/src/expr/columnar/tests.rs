@@ -1,11 +1,11 @@
-//! Every answer over columns is that of the engine.
+//! Tests that columnar evaluation always matches the engine.
 
 use proptest::{prelude::*, sample::select, test_runner::RngSeed};
 
 use super::*;
 use crate::{Value, value};
 
-/// Every pair of awkward values as `a` and `b`.
+/// Every pair of edge-case values, as columns `a` and `b`.
 fn pairs() -> Columns {
     let values = value!([
         null,
@@ -50,16 +50,16 @@ fn pairs() -> Columns {
     Columns::new(named.into()).unwrap()
 }
 
-/// Compares the given rows with the engine, and returns how many were answered.
-fn answered(source: &str, columns: &Columns, rows: &[u32]) -> usize {
+/// Compares the results for `rows` with the engine, and returns how many rows were evaluated without fallback.
+fn check_against_engine(source: &str, columns: &Columns, rows: &[u32]) -> usize {
     let expr = Expr::compile(source).unwrap();
-    let Some(fast) = ColumnExpr::new(&expr, "item") else { return 0 };
-    let cells = fast.cells(columns, rows);
+    let Some(columnar) = ColumnExpr::new(&expr, "item") else { return 0 };
+    let cells = columnar.cells(columns, rows);
     for (row, cell) in rows.iter().zip(&cells) {
         let Some(cell) = cell else { continue };
         let item = Value::from(columns.row(*row));
         let expected = expr.eval_item("item", &item).unwrap_or_else(|error| panic!("{item:?}: {error}"));
-        // As text, so that 1 differs from 1.0, and NaN equals NaN.
+        // Compare as text, so that 1 differs from 1.0 and NaN equals NaN.
         assert_eq!(format!("{cell:?}"), format!("{:?}", Cell::from(&expected)), "`{source}` of {item:?}");
     }
     cells.iter().flatten().count()
@@ -87,7 +87,7 @@ fn any_source() -> impl Strategy<Value = String> {
 }
 
 #[test]
-fn each_operator_answers_as_the_engine_for_every_pair_of_values() {
+fn each_operator_matches_the_engine_for_every_pair_of_values() {
     let columns = pairs();
     let others = [
         "-a",
@@ -105,7 +105,10 @@ fn each_operator_answers_as_the_engine_for_every_pair_of_values() {
         "a if b else 'x'",
     ];
     for source in OPERATORS.map(|op| format!("a {op} b")).iter().map(String::as_str).chain(others) {
-        assert!(answered(source, &columns, &columns.all_rows()) > 30, "`{source}` is left to the engine");
+        assert!(
+            check_against_engine(source, &columns, &columns.all_rows()) > 30,
+            "`{source}` falls back to the engine"
+        );
     }
 }
 
@@ -113,10 +116,10 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(20), cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn random_expressions_answer_as_the_engine(source in any_source(), first in 0_usize..17) {
+    fn random_expressions_match_the_engine(source in any_source(), first in 0_usize..17) {
         let columns = pairs();
         let rows: Vec<u32> = columns.all_rows().into_iter().skip(first).step_by(17).collect();
-        answered(&source, &columns, &rows);
+        check_against_engine(&source, &columns, &rows);
     }
 }
 
@@ -127,9 +130,9 @@ fn a_map_of_fields_shares_their_columns() {
         Columns::new(vec![("a".into(), column(value!(["2", "x"]))), ("b".into(), column(value!([3, 4])))]);
     let columns = columns.unwrap();
     let records = |source| ColumnExpr::new(&Expr::compile(source).unwrap(), "item")?.records(&columns);
-    let made = records("{'twice': b * 2, 'name': item.a}").unwrap();
-    assert_eq!(Value::from(made.row(1)).to_json().unwrap(), r#"{"twice":8,"name":"x"}"#);
-    assert!(Arc::ptr_eq(made.column("name").unwrap(), columns.column("a").unwrap()));
+    let batch = records("{'twice': b * 2, 'name': item.a}").unwrap();
+    assert_eq!(Value::from(batch.row(1)).to_json().unwrap(), r#"{"twice":8,"name":"x"}"#);
+    assert!(Arc::ptr_eq(batch.column("name").unwrap(), columns.column("a").unwrap()));
     for source in ["{'n': a * 2}", "{'n': c}", "{'n': a, 'n': b}", "{a: b}", "{}", "b"] {
         assert!(records(source).is_none(), "{source}");
     }

@@ -1,4 +1,5 @@
-//! From the engine's syntax tree to [`Node`]s. `None` always means: outside the subset.
+//! Translates the engine's syntax tree to [`ExprNode`]s. `None` always means that the expression is outside the
+//! supported subset.
 
 use std::cmp::Ordering;
 
@@ -11,33 +12,34 @@ use minijinja::{
 };
 
 use super::{
-    ColumnExpr, Root,
-    eval::{Arithmetic, Binary, Node, Unary},
+    ColumnExpr, ExprRoot,
+    eval::{ArithmeticOperator, BinaryOperator, ExprNode, UnaryOperator},
 };
-use crate::{Text, Value, expr::budget::LARGE_TEXT};
+use crate::{Text, Value, expr::budget::LARGE_TEXT_BYTES};
 
 /// Bounds the recursion of an evaluation.
 const MAX_DEPTH: usize = 64;
-/// The operands of a chain are translated twice, so nested chains could double the nodes again and again.
+/// The operands of a chain are translated twice, so nested chains could grow the node count exponentially.
 const MAX_NODES: usize = 4096;
 
 pub(super) fn expression(source: &str, item: &str) -> Option<ColumnExpr> {
-    let mut translator = Translator { item, fields: Vec::new(), depth: 0, nodes: 0 };
+    let mut translator = ColumnTranslator { item, fields: Vec::new(), depth: 0, nodes: 0 };
     let root = match &parse_expr(source).ok()? {
         Expr::Map(map) => {
-            let mut entries: Vec<(Text, Node)> = Vec::new();
+            let mut entries: Vec<(Text, ExprNode)> = Vec::new();
             for (key, value) in map.keys.iter().zip(&map.values) {
-                let key = written_text(key).filter(|key| entries.iter().all(|(known, _)| known != key))?;
+                let key =
+                    string_literal(key).filter(|key| entries.iter().all(|(existing, _)| existing != key))?;
                 entries.push((key.into(), translator.node(value)?));
             }
-            Root::Record(entries)
+            ExprRoot::Record(entries)
         }
-        other => Root::Scalar(translator.node(other)?),
+        other => ExprRoot::Scalar(translator.node(other)?),
     };
     Some(ColumnExpr { fields: translator.fields, root })
 }
 
-struct Translator<'a> {
+struct ColumnTranslator<'a> {
     /// The name of the row as a whole.
     item: &'a str,
     fields: Vec<Text>,
@@ -45,8 +47,8 @@ struct Translator<'a> {
     nodes: usize,
 }
 
-impl Translator<'_> {
-    fn node(&mut self, expr: &Expr<'_>) -> Option<Node> {
+impl ColumnTranslator<'_> {
+    fn node(&mut self, expr: &Expr<'_>) -> Option<ExprNode> {
         if self.depth == MAX_DEPTH || self.nodes == MAX_NODES {
             return None;
         }
@@ -57,15 +59,15 @@ impl Translator<'_> {
         node
     }
 
-    fn translate(&mut self, expr: &Expr<'_>) -> Option<Node> {
+    fn translate(&mut self, expr: &Expr<'_>) -> Option<ExprNode> {
         Some(match expr {
-            Expr::Const(constant) => Node::Constant(scalar(&constant.value)?),
+            Expr::Const(constant) => ExprNode::Constant(scalar(&constant.value)?),
             Expr::Var(var) if var.id != self.item => self.field(var.id),
             Expr::GetAttr(get) if self.is_item(&get.expr) => self.field(get.name),
-            Expr::GetItem(get) if self.is_item(&get.expr) => self.field(written_text(&get.subscript_expr)?),
+            Expr::GetItem(get) if self.is_item(&get.expr) => self.field(string_literal(&get.subscript_expr)?),
             Expr::UnaryOp(op) => match op.op {
-                UnaryOpKind::Not => unary(Unary::Not, self.node(&op.expr)?),
-                UnaryOpKind::Neg => unary(Unary::Negate, self.operand(&op.expr)?),
+                UnaryOpKind::Not => unary(UnaryOperator::Not, self.node(&op.expr)?),
+                UnaryOpKind::Neg => unary(UnaryOperator::Negate, self.operand(&op.expr)?),
             },
             Expr::BinOp(op) => self.binary(op.op, &op.left, &op.right)?,
             Expr::Compare(chain) => {
@@ -74,33 +76,41 @@ impl Translator<'_> {
                     parts.push(self.comparison(op.op, left, &op.expr)?);
                     left = &op.expr;
                 }
-                Node::All(parts)
+                ExprNode::All(parts)
             }
             Expr::IfExpr(choice) => {
                 let otherwise = self.node(choice.false_expr.as_ref()?)?;
-                Node::If(Box::new([self.node(&choice.test_expr)?, self.node(&choice.true_expr)?, otherwise]))
+                ExprNode::If(Box::new([
+                    self.node(&choice.test_expr)?,
+                    self.node(&choice.true_expr)?,
+                    otherwise,
+                ]))
             }
             Expr::Filter(filter) if filter.args.is_empty() => {
                 let op = match filter.name {
-                    "float" => Unary::Float,
-                    "int" => Unary::Int,
-                    "length" => Unary::Length,
+                    "float" => UnaryOperator::Float,
+                    "int" => UnaryOperator::Int,
+                    "length" => UnaryOperator::Length,
                     _ => return None,
                 };
                 unary(op, self.node(filter.expr.as_ref()?)?)
             }
             Expr::Test(test) => match (test.name, &test.args[..]) {
-                ("none", []) => unary(Unary::IsNone, self.node(&test.expr)?),
-                ("defined", []) => unary(Unary::IsDefined, self.node(&test.expr)?),
-                ("startingwith", [CallArg::Pos(part)]) => self.both(Binary::StartsWith, &test.expr, part)?,
-                ("endingwith", [CallArg::Pos(part)]) => self.both(Binary::EndsWith, &test.expr, part)?,
+                ("none", []) => unary(UnaryOperator::IsNone, self.node(&test.expr)?),
+                ("defined", []) => unary(UnaryOperator::IsDefined, self.node(&test.expr)?),
+                ("startingwith", [CallArg::Pos(part)]) => {
+                    self.binary_node(BinaryOperator::StartsWith, &test.expr, part)?
+                }
+                ("endingwith", [CallArg::Pos(part)]) => {
+                    self.binary_node(BinaryOperator::EndsWith, &test.expr, part)?
+                }
                 _ => return None,
             },
             _ => return None,
         })
     }
 
-    fn binary(&mut self, op: BinOpKind, left: &Expr<'_>, right: &Expr<'_>) -> Option<Node> {
+    fn binary(&mut self, op: BinOpKind, left: &Expr<'_>, right: &Expr<'_>) -> Option<ExprNode> {
         let op = match op {
             BinOpKind::Eq => return self.comparison(CompareOpKind::Eq, left, right),
             BinOpKind::Ne => return self.comparison(CompareOpKind::Ne, left, right),
@@ -109,72 +119,79 @@ impl Translator<'_> {
             BinOpKind::Gt => return self.comparison(CompareOpKind::Gt, left, right),
             BinOpKind::Gte => return self.comparison(CompareOpKind::Gte, left, right),
             BinOpKind::In => return self.comparison(CompareOpKind::In, left, right),
-            BinOpKind::ScAnd => return Some(Node::And(Box::new([self.node(left)?, self.node(right)?]))),
-            BinOpKind::ScOr => return Some(Node::Or(Box::new([self.node(left)?, self.node(right)?]))),
-            BinOpKind::Add => Arithmetic::Add,
-            BinOpKind::Sub => Arithmetic::Subtract,
-            BinOpKind::Mul => Arithmetic::Multiply,
-            BinOpKind::Div => Arithmetic::Divide,
-            BinOpKind::FloorDiv => Arithmetic::FloorDivide,
-            BinOpKind::Rem => Arithmetic::Remainder,
+            BinOpKind::ScAnd => return Some(ExprNode::And(Box::new([self.node(left)?, self.node(right)?]))),
+            BinOpKind::ScOr => return Some(ExprNode::Or(Box::new([self.node(left)?, self.node(right)?]))),
+            BinOpKind::Add => ArithmeticOperator::Add,
+            BinOpKind::Sub => ArithmeticOperator::Subtract,
+            BinOpKind::Mul => ArithmeticOperator::Multiply,
+            BinOpKind::Div => ArithmeticOperator::Divide,
+            BinOpKind::FloorDiv => ArithmeticOperator::FloorDivide,
+            BinOpKind::Rem => ArithmeticOperator::Remainder,
             BinOpKind::Pow | BinOpKind::Concat => return None,
         };
-        Some(Node::Binary(Binary::Arithmetic(op), Box::new([self.operand(left)?, self.operand(right)?])))
+        Some(ExprNode::Binary(
+            BinaryOperator::Arithmetic(op),
+            Box::new([self.operand(left)?, self.operand(right)?]),
+        ))
     }
 
-    fn comparison(&mut self, op: CompareOpKind, left: &Expr<'_>, right: &Expr<'_>) -> Option<Node> {
+    fn comparison(&mut self, op: CompareOpKind, left: &Expr<'_>, right: &Expr<'_>) -> Option<ExprNode> {
         let op = match op {
-            CompareOpKind::Eq => Binary::Equal,
-            CompareOpKind::Ne => Binary::NotEqual,
-            CompareOpKind::Lt => Binary::Ordered(Ordering::is_lt),
-            CompareOpKind::Lte => Binary::Ordered(Ordering::is_le),
-            CompareOpKind::Gt => Binary::Ordered(Ordering::is_gt),
-            CompareOpKind::Gte => Binary::Ordered(Ordering::is_ge),
-            CompareOpKind::In => return self.within(left, right),
-            CompareOpKind::NotIn => return Some(unary(Unary::Not, self.within(left, right)?)),
+            CompareOpKind::Eq => BinaryOperator::Equal,
+            CompareOpKind::Ne => BinaryOperator::NotEqual,
+            CompareOpKind::Lt => BinaryOperator::Ordered(Ordering::is_lt),
+            CompareOpKind::Lte => BinaryOperator::Ordered(Ordering::is_le),
+            CompareOpKind::Gt => BinaryOperator::Ordered(Ordering::is_gt),
+            CompareOpKind::Gte => BinaryOperator::Ordered(Ordering::is_ge),
+            CompareOpKind::In => return self.membership(left, right),
+            CompareOpKind::NotIn => return Some(unary(UnaryOperator::Not, self.membership(left, right)?)),
         };
-        self.both(op, left, right)
+        self.binary_node(op, left, right)
     }
 
-    fn within(&mut self, part: &Expr<'_>, whole: &Expr<'_>) -> Option<Node> {
-        let items = match whole {
+    fn membership(&mut self, needle: &Expr<'_>, haystack: &Expr<'_>) -> Option<ExprNode> {
+        let items = match haystack {
             Expr::List(list) => &list.items,
             Expr::Tuple(tuple) => &tuple.items,
-            _ => return self.both(Binary::InText, part, whole),
+            _ => return self.binary_node(BinaryOperator::InText, needle, haystack),
         };
         let items = items.iter().map(|item| self.node(item)).collect::<Option<_>>()?;
-        Some(Node::In(Box::new(self.node(part)?), items))
+        Some(ExprNode::In(Box::new(self.node(needle)?), items))
     }
 
-    fn both(&mut self, op: Binary, left: &Expr<'_>, right: &Expr<'_>) -> Option<Node> {
-        Some(Node::Binary(op, Box::new([self.node(left)?, self.node(right)?])))
+    fn binary_node(&mut self, op: BinaryOperator, left: &Expr<'_>, right: &Expr<'_>) -> Option<ExprNode> {
+        Some(ExprNode::Binary(op, Box::new([self.node(left)?, self.node(right)?])))
     }
 
-    /// An operand of arithmetic. Text that the expression writes is joined or repeated, so nothing that may be such text.
-    fn operand(&mut self, expr: &Expr<'_>) -> Option<Node> {
-        let may_be_written = |node: &Node| {
-            matches!(node, Node::Constant(Value::Str(_)) | Node::And(_) | Node::Or(_) | Node::If(_))
+    /// Translates an arithmetic operand. Literal text is concatenated or repeated, so any operand that may be literal
+    /// text is unsupported.
+    fn operand(&mut self, expr: &Expr<'_>) -> Option<ExprNode> {
+        let may_be_literal = |node: &ExprNode| {
+            matches!(
+                node,
+                ExprNode::Constant(Value::Str(_)) | ExprNode::And(_) | ExprNode::Or(_) | ExprNode::If(_)
+            )
         };
-        self.node(expr).filter(|node| !may_be_written(node))
+        self.node(expr).filter(|node| !may_be_literal(node))
     }
 
     fn is_item(&self, expr: &Expr<'_>) -> bool {
         matches!(expr, Expr::Var(var) if var.id == self.item)
     }
 
-    fn field(&mut self, name: &str) -> Node {
-        Node::Field(self.fields.iter().position(|field| field == name).unwrap_or_else(|| {
+    fn field(&mut self, name: &str) -> ExprNode {
+        ExprNode::Field(self.fields.iter().position(|field| field == name).unwrap_or_else(|| {
             self.fields.push(name.into());
             self.fields.len() - 1
         }))
     }
 }
 
-fn unary(op: Unary, operand: Node) -> Node {
-    Node::Unary(op, Box::new(operand))
+fn unary(op: UnaryOperator, operand: ExprNode) -> ExprNode {
+    ExprNode::Unary(op, Box::new(operand))
 }
 
-fn written_text<'e>(expr: &'e Expr<'_>) -> Option<&'e str> {
+fn string_literal<'e>(expr: &'e Expr<'_>) -> Option<&'e str> {
     match expr {
         Expr::Const(constant) => constant.value.as_str(),
         _ => None,
@@ -187,7 +204,7 @@ fn scalar(value: &minijinja::Value) -> Option<Value> {
         ValueKind::Bool => Value::Bool(value.is_true()),
         ValueKind::Number if value.is_integer() => Value::Int(i64::try_from(value.clone()).ok()?),
         ValueKind::Number => Value::Float(f64::try_from(value.clone()).ok()?),
-        ValueKind::String => Value::from(value.as_str().filter(|text| text.len() < LARGE_TEXT)?),
+        ValueKind::String => Value::from(value.as_str().filter(|text| text.len() < LARGE_TEXT_BYTES)?),
         _ => return None,
     })
 }

@@ -1,4 +1,4 @@
-//! The list of allowed filters, tests and functions, with what each call costs.
+//! The allowlist of filters, tests and functions, with the cost of each call.
 
 use minijinja::{
     Environment, Error, State, Value, filters, functions, tests,
@@ -6,34 +6,34 @@ use minijinja::{
 };
 
 use super::{
-    SCANNED_PER_STEP, byte_length,
-    made::{ITEM, Shape, admit, made_bytes},
-    printed, scan, syntax,
+    SCAN_BYTES_PER_STEP, byte_length,
+    collections::{ITEM_BYTES, ValueFootprint, admit, tracked_bytes},
+    scan, syntax, to_bounded_string,
 };
 use crate::expr::{
-    budget::{self, COPIED_PER_STEP, Scratch},
+    budget::{self, COPY_BYTES_PER_STEP, ScratchScope},
     limits,
-    operators::{self, refused},
+    operators::{self, invalid_operation},
     output, sorting,
 };
 
 /// The bytes of text that a filter converts in one step.
-const CONVERTED_PER_STEP: usize = 4;
-/// The most entries that a namespace starts with. The engine copies its names whenever it asks for its length.
-const MAX_NAMESPACE: usize = 1000;
+const CONVERT_BYTES_PER_STEP: usize = 4;
+/// The maximum number of initial entries in a namespace. The engine copies the names whenever it needs the length.
+const MAX_NAMESPACE_ENTRIES: usize = 1000;
 
-/// How the cost of a call follows from its arguments. It is charged before the call, and the result after it.
+/// The cost model of a call. The arguments are charged before the call, and the result after it.
 #[derive(Clone, Copy)]
-enum Cost {
-    /// Reads its texts once, and returns a small value or a part of an argument.
+enum CallCost {
+    /// Reads its text arguments once, and returns a small value or a part of an argument.
     Scan,
-    /// Converts its arguments to text, and makes text of about this many times their length.
+    /// Converts its arguments to text, and produces about this many times their length.
     Text(usize),
     /// Visits the items of its first argument. This many further arguments name an attribute, test or filter.
     Items(usize),
     /// Visits the items of all its arguments.
     AllItems,
-    /// Has a function of its own.
+    /// Is charged by a dedicated function.
     Custom(fn(&[Value]) -> Result<(), Error>),
 }
 
@@ -43,36 +43,36 @@ macro_rules! table {
     };
 }
 
-/// Adds them to `environment`.
+/// Registers the allowed filters, tests and functions in `environment`.
 pub(super) fn install(environment: &mut Environment<'_>) {
     for (names, cost, filter) in table! {
-        Cost::Scan => {
+        CallCost::Scan => {
             "length" | "count": filters::length, "int": filters::int, "float": filters::float,
             "first": filters::first, "last": filters::last,
         }
-        Cost::Text(3) => {
+        CallCost::Text(3) => {
             "lower": filters::lower, "upper": filters::upper, "title": filters::title,
             "capitalize": filters::capitalize, "safe": filters::safe, "string": filters::string,
             "urlencode": output::urlencode, "replace": limits::replace, "indent": limits::indent,
         }
-        Cost::Text(8) => { "escape" | "e": filters::escape }
-        Cost::Items(0) => {
+        CallCost::Text(8) => { "escape" | "e": filters::escape }
+        CallCost::Items(0) => {
             "list": filters::list, "items": filters::items, "batch": output::batch, "slice": output::slice,
             "sum": operators::sum, "sort": sorting::sort, "dictsort": sorting::dictsort,
             "unique": sorting::unique, "groupby": sorting::groupby, "min": sorting::min, "max": sorting::max,
         }
-        Cost::Items(1) => { "select": filters::select, "reject": filters::reject, "map": filters::map }
-        Cost::Items(2) => { "selectattr": filters::selectattr, "rejectattr": filters::rejectattr }
-        Cost::AllItems => { "chain": filters::chain, "zip": filters::zip }
-        Cost::Custom(join) => { "join": limits::join }
-        Cost::Custom(reverse) => { "reverse": filters::reverse }
-        Cost::Custom(trim) => { "trim": filters::trim }
-        Cost::Custom(split) => { "split": filters::split }
-        Cost::Custom(lines) => { "lines": filters::lines }
-        Cost::Custom(format) => { "format": output::format }
-        Cost::Custom(round) => { "round": filters::round }
-        // It stops by itself when its text is too long.
-        Cost::Custom(|_| Ok(())) => { "tojson": output::tojson }
+        CallCost::Items(1) => { "select": filters::select, "reject": filters::reject, "map": filters::map }
+        CallCost::Items(2) => { "selectattr": filters::selectattr, "rejectattr": filters::rejectattr }
+        CallCost::AllItems => { "chain": filters::chain, "zip": filters::zip }
+        CallCost::Custom(charge_join) => { "join": limits::join }
+        CallCost::Custom(charge_reverse) => { "reverse": filters::reverse }
+        CallCost::Custom(charge_trim) => { "trim": filters::trim }
+        CallCost::Custom(charge_split) => { "split": filters::split }
+        CallCost::Custom(charge_lines) => { "lines": filters::lines }
+        CallCost::Custom(charge_format) => { "format": output::format }
+        CallCost::Custom(charge_round) => { "round": filters::round }
+        // This filter checks its own output length.
+        CallCost::Custom(|_| Ok(())) => { "tojson": output::tojson }
     } {
         for name in names {
             let filter = filter.clone();
@@ -82,9 +82,9 @@ pub(super) fn install(environment: &mut Environment<'_>) {
         }
     }
     for (names, cost, test) in table! {
-        Cost::Scan => { "iterable": tests::is_iterable, "sameas": tests::is_sameas }
-        Cost::Scan => { "filter": tests::is_filter, "test": tests::is_test }
-        Cost::Text(0) => {
+        CallCost::Scan => { "iterable": tests::is_iterable, "sameas": tests::is_sameas }
+        CallCost::Scan => { "filter": tests::is_filter, "test": tests::is_test }
+        CallCost::Text(0) => {
             "startingwith": tests::is_startingwith, "endingwith": tests::is_endingwith,
             "lower": tests::is_lower, "upper": tests::is_upper,
         }
@@ -94,8 +94,8 @@ pub(super) fn install(environment: &mut Environment<'_>) {
         });
     }
     for (names, cost, function) in table! {
-        Cost::AllItems => { "dict": functions::dict, "namespace": namespace }
-        Cost::Custom(|_| Ok(())) => { "range": limits::range }
+        CallCost::AllItems => { "dict": functions::dict, "namespace": namespace }
+        CallCost::Custom(|_| Ok(())) => { "range": limits::range }
     } {
         environment.add_function(names[0], move |state: &mut State<'_, '_>, args: Rest<ValueOrKwargs>| {
             call(cost, &function, state, &args.into_values())
@@ -104,7 +104,7 @@ pub(super) fn install(environment: &mut Environment<'_>) {
     install_constant(environment);
 }
 
-/// Adds those whose time does not depend on their arguments, and `attr`, which is an index.
+/// Registers the constant-time filters and tests, and `attr`, which is an index operation.
 fn install_constant(environment: &mut Environment<'_>) {
     environment.add_filter("default", filters::default);
     environment.add_filter("d", filters::default);
@@ -131,137 +131,143 @@ fn install_constant(environment: &mut Environment<'_>) {
     for (name, test) in kinds {
         environment.add_test(name, move |value: &Value| test(value));
     }
-    environment.add_test("divisibleby", |value: &Value, by: &Value| match i128::try_from(by.clone()) {
-        Ok(0) => Err(refused("cannot divide by zero".to_owned())),
-        // The least integer divided by -1 would overflow.
-        Ok(-1) => Ok(tests::is_divisibleby(value, &Value::from(1))),
-        _ => Ok(tests::is_divisibleby(value, by)),
+    environment.add_test("divisibleby", |value: &Value, divisor: &Value| {
+        match i128::try_from(divisor.clone()) {
+            Ok(0) => Err(invalid_operation("cannot divide by zero".to_owned())),
+            // The minimum integer divided by -1 would overflow.
+            Ok(-1) => Ok(tests::is_divisibleby(value, &Value::from(1))),
+            _ => Ok(tests::is_divisibleby(value, divisor)),
+        }
     });
 }
 
-fn call(cost: Cost, function: &Value, state: &mut State<'_, '_>, args: &[Value]) -> Result<Value, Error> {
-    let frame = Scratch::open();
+fn call(cost: CallCost, function: &Value, state: &mut State<'_, '_>, args: &[Value]) -> Result<Value, Error> {
+    let frame = ScratchScope::enter();
     if frame.is_too_deep() {
-        return Err(refused("too many filters call each other".to_owned()));
+        return Err(invalid_operation("filter calls are nested too deeply".to_owned()));
     }
     budget::spend(2 + args.len())?;
     match cost {
-        Cost::Scan => {
+        CallCost::Scan => {
             args.iter().try_for_each(scan)?;
             return function.call(state, args);
         }
-        Cost::Text(growth) => text(args, growth).map(drop),
-        Cost::Items(names) => items(args, names),
-        Cost::AllItems => all_items(args),
-        Cost::Custom(charge) => charge(args),
+        CallCost::Text(growth) => charge_text(args, growth).map(drop),
+        CallCost::Items(names) => charge_items(args, names),
+        CallCost::AllItems => charge_all_items(args),
+        CallCost::Custom(charge) => charge(args),
     }?;
     let result = function.call(state, args)?;
     let is_nested = frame.is_nested();
     drop(frame);
     let length = byte_length(&result);
-    budget::spend(length / SCANNED_PER_STEP)?;
-    if is_nested && length < budget::LARGE_TEXT {
+    budget::spend(length / SCAN_BYTES_PER_STEP)?;
+    if is_nested && length < budget::LARGE_TEXT_BYTES {
         // The calling filter collects such results, and its list is charged only when it is complete.
         budget::scratch(length)?;
     }
     admit(result)
 }
 
-/// The length of `value` as text. A list or map is printed once for that, which stops if it is too long.
+/// Returns the length of `value` as text. A list or map is formatted once to measure it, which fails if it is too long.
 fn text_length(value: &Value) -> Result<usize, Error> {
-    if value.as_object().is_some() { printed(value).map(|text| text.len()) } else { Ok(byte_length(value)) }
+    if value.as_object().is_some() {
+        to_bounded_string(value).map(|text| text.len())
+    } else {
+        Ok(byte_length(value))
+    }
 }
 
 /// Charges converting `args`, and returns their length.
-fn text(args: &[Value], growth: usize) -> Result<usize, Error> {
+fn charge_text(args: &[Value], growth: usize) -> Result<usize, Error> {
     let length = args.iter().map(text_length).sum::<Result<usize, _>>()?;
-    budget::spend(length / CONVERTED_PER_STEP)?;
+    budget::spend(length / CONVERT_BYTES_PER_STEP)?;
     budget::scratch(length.saturating_mul(growth)).map(|()| length)
 }
 
 /// Charges visiting and collecting the items of `value`, with `steps` for each.
-fn visit(value: &Value, steps: usize) -> Result<(), Error> {
+fn charge_visit(value: &Value, steps: usize) -> Result<(), Error> {
     let count = value.as_object().and_then(|object| object.enumerator_len()).unwrap_or(byte_length(value));
-    budget::spend(count.saturating_mul(steps).saturating_add(made_bytes(value) / COPIED_PER_STEP))?;
-    budget::scratch(count.saturating_mul(3 * ITEM))
+    budget::spend(count.saturating_mul(steps).saturating_add(tracked_bytes(value) / COPY_BYTES_PER_STEP))?;
+    budget::scratch(count.saturating_mul(3 * ITEM_BYTES))
 }
 
-fn items(args: &[Value], names: usize) -> Result<(), Error> {
+fn charge_items(args: &[Value], names: usize) -> Result<(), Error> {
     let Some((list, others)) = args.split_first() else { return Ok(()) };
-    // Each item is looked up by these texts, and gets its own copy of the arguments.
-    let mut read = 0_usize;
-    for (at, argument) in others.iter().enumerate() {
-        read += if argument.is_kwargs() {
+    // These strings are looked up in each item, and the arguments are copied for each item.
+    let mut bytes_read = 0_usize;
+    for (index, argument) in others.iter().enumerate() {
+        bytes_read += if argument.is_kwargs() {
             text_length(&argument.get_attr("attribute")?)?
-        } else if at < names {
+        } else if index < names {
             text_length(argument)?
         } else {
             byte_length(argument)
         };
     }
-    visit(list, 1 + others.len() / 2 + read / 16)
+    charge_visit(list, 1 + others.len() / 2 + bytes_read / 16)
 }
 
-fn all_items(args: &[Value]) -> Result<(), Error> {
+fn charge_all_items(args: &[Value]) -> Result<(), Error> {
     // Each key of chained maps is looked up in all of them.
     let maps = args.iter().filter(|argument| argument.kind() == ValueKind::Map).count();
-    args.iter().try_for_each(|argument| visit(argument, 2 + maps))
+    args.iter().try_for_each(|argument| charge_visit(argument, 2 + maps))
 }
 
 /// The separator is charged with the result.
-fn join(args: &[Value]) -> Result<(), Error> {
+fn charge_join(args: &[Value]) -> Result<(), Error> {
     let options = args.iter().skip(1).filter(|argument| argument.is_kwargs());
-    items(&args.iter().take(1).chain(options).cloned().collect::<Vec<_>>(), 0)
+    charge_items(&args.iter().take(1).chain(options).cloned().collect::<Vec<_>>(), 0)
 }
 
-fn reverse(args: &[Value]) -> Result<(), Error> {
+fn charge_reverse(args: &[Value]) -> Result<(), Error> {
     if args.iter().any(|argument| argument.as_object().is_some()) {
-        items(args, 0)
+        charge_items(args, 0)
     } else {
-        text(args, 2).map(drop)
+        charge_text(args, 2).map(drop)
     }
 }
 
-/// Each character at the ends is compared with each of the second argument.
-fn trim(args: &[Value]) -> Result<(), Error> {
-    let length = text(args, 3)?;
-    let signs = args.get(1).map_or(Ok(0), text_length)?;
-    budget::spend(length.saturating_mul(signs) / COPIED_PER_STEP)
+/// Each character at either end is compared with each character of the second argument.
+fn charge_trim(args: &[Value]) -> Result<(), Error> {
+    let length = charge_text(args, 3)?;
+    let chars_len = args.get(1).map_or(Ok(0), text_length)?;
+    budget::spend(length.saturating_mul(chars_len) / COPY_BYTES_PER_STEP)
 }
 
-fn split(args: &[Value]) -> Result<(), Error> {
-    text(args, 2)?;
-    let whole = args.first().and_then(Value::as_str).unwrap_or_default();
+fn charge_split(args: &[Value]) -> Result<(), Error> {
+    charge_text(args, 2)?;
+    let input = args.first().and_then(Value::as_str).unwrap_or_default();
     let count = match args.get(1).and_then(Value::as_str) {
-        Some(separator) => whole.matches(separator).count(),
-        None => whole.split_whitespace().count(),
+        Some(separator) => input.matches(separator).count(),
+        None => input.split_whitespace().count(),
     };
-    let most = args.get(2).and_then(Value::as_usize).unwrap_or(usize::MAX);
-    pieces(count.min(most), args)
+    let max_splits = args.get(2).and_then(Value::as_usize).unwrap_or(usize::MAX);
+    charge_pieces(count.min(max_splits), args)
 }
 
-fn lines(args: &[Value]) -> Result<(), Error> {
-    text(args, 2)?;
-    pieces(args.first().and_then(Value::as_str).unwrap_or_default().lines().count(), args)
+fn charge_lines(args: &[Value]) -> Result<(), Error> {
+    charge_text(args, 2)?;
+    charge_pieces(args.first().and_then(Value::as_str).unwrap_or_default().lines().count(), args)
 }
 
-fn pieces(count: usize, args: &[Value]) -> Result<(), Error> {
-    // Bytes that are no valid text are converted first, so their pieces were not counted.
-    let raw = args.first().filter(|whole| whole.kind() == ValueKind::Bytes).map_or(0, byte_length);
-    budget::scratch(count.max(raw).saturating_mul(ITEM))
+fn charge_pieces(count: usize, args: &[Value]) -> Result<(), Error> {
+    // Bytes that are not valid text are converted first, so their pieces were not counted.
+    let raw = args.first().filter(|input| input.kind() == ValueKind::Bytes).map_or(0, byte_length);
+    budget::scratch(count.max(raw).saturating_mul(ITEM_BYTES))
 }
 
 /// A pattern can name one argument many times, as in `%(name)s`.
-fn format(args: &[Value]) -> Result<(), Error> {
-    let length = text(args, 3)?;
+fn charge_format(args: &[Value]) -> Result<(), Error> {
+    let length = charge_text(args, 3)?;
     let pattern = args.first().and_then(Value::as_str).unwrap_or_default();
     budget::spend(pattern.matches('%').count().saturating_mul(8))?;
     let values = length.saturating_sub(pattern.len());
-    budget::afford(pattern.matches("%(").count().saturating_mul(values))
+    budget::ensure_capacity(pattern.matches("%(").count().saturating_mul(values))
 }
 
 /// The engine rounds by printing digits, more than a thousand for a negative or high precision.
-fn round(args: &[Value]) -> Result<(), Error> {
+fn charge_round(args: &[Value]) -> Result<(), Error> {
     let precision = match args.get(1) {
         Some(options) if options.is_kwargs() => options.get_attr("precision")?.as_i64(),
         other => other.and_then(Value::as_i64),
@@ -271,10 +277,10 @@ fn round(args: &[Value]) -> Result<(), Error> {
 
 fn namespace(defaults: Option<ValueOrKwargs>) -> Result<Value, Error> {
     let namespace = functions::namespace(defaults)?;
-    if namespace.len().unwrap_or(0) > MAX_NAMESPACE {
-        return Err(refused(format!("a namespace has {MAX_NAMESPACE} entries at most")));
+    if namespace.len().unwrap_or(0) > MAX_NAMESPACE_ENTRIES {
+        return Err(invalid_operation(format!("a namespace has {MAX_NAMESPACE_ENTRIES} entries at most")));
     }
     // The engine does not report when it drops a namespace.
-    budget::hold(Shape::of_contents(&namespace)?.checked()?.uncharged)?;
+    budget::hold(ValueFootprint::of_contents(&namespace)?.check_limits()?.uncharged)?;
     Ok(namespace)
 }

@@ -1,28 +1,30 @@
-//! Everything that the engine may call, each with its charge to the [budget](super::budget).
+//! The filters, tests and functions that the engine may call, each charged to the [budget](super::budget).
 //!
 //! Three rules bound an evaluation:
-//! 1. The environment starts empty, and `builtins` lists what is added. A new filter of the engine is not available.
+//! 1. The environment starts empty, and `builtins` is the allowlist. A filter that a later engine version adds is not
+//!    available.
 //! 2. [`rewrite`](super::rewrite) replaces each operator whose cost depends on its operands with a filter of `syntax`.
-//! 3. Each list or map that an evaluation makes passes `made`, which bounds its size and depth. None is lazy.
+//! 3. Each list or map that an evaluation creates passes through `collections`, which bounds its size and depth. None
+//!    is lazy.
 
 mod builtins;
-mod made;
+mod collections;
 mod syntax;
 
 use std::fmt::{self, Write};
 
 use minijinja::{Environment, Error, Value, value::ValueKind};
 
-pub(super) use self::made::{admit, concatenated, list, repeated};
+pub(super) use self::collections::{admit, concatenated, list, repeated};
 use super::{
     MAX_TEXT,
-    budget::{self, Limit},
-    convert::viewed,
+    budget::{self, BudgetLimit},
+    convert::unwrap_view,
 };
 use crate::MAX_DEPTH;
 
 /// The bytes of text that are searched, compared or hashed in one step.
-const SCANNED_PER_STEP: usize = 32;
+const SCAN_BYTES_PER_STEP: usize = 32;
 
 /// Adds the allowed filters, tests and functions to `environment`.
 pub(super) fn install(environment: &mut Environment<'_>) {
@@ -39,7 +41,7 @@ fn byte_length(value: &Value) -> usize {
 /// Charges reading `value` once, if it is text.
 #[inline]
 pub(super) fn scan(value: &Value) -> Result<(), Error> {
-    match byte_length(value) / SCANNED_PER_STEP {
+    match byte_length(value) / SCAN_BYTES_PER_STEP {
         0 => Ok(()),
         steps => budget::spend(steps),
     }
@@ -52,7 +54,7 @@ pub(super) fn walk(value: &Value) -> Result<(), Error> {
 }
 
 fn walk_object(value: &Value) -> Result<(), Error> {
-    if let Some(data) = viewed(value) {
+    if let Some(data) = unwrap_view(value) {
         return walk_data(&data, MAX_DEPTH);
     }
     let is_map = value.kind() == ValueKind::Map;
@@ -69,7 +71,7 @@ fn walk_object(value: &Value) -> Result<(), Error> {
 
 /// Charges visiting everything in `data`, which may have `levels` of lists and maps.
 pub(super) fn walk_data(data: &crate::Value, levels: usize) -> Result<(), Error> {
-    let inner = || levels.checked_sub(1).ok_or_else(|| budget::exceed(Limit::Depth));
+    let inner = || levels.checked_sub(1).ok_or_else(|| budget::exceed(BudgetLimit::Depth));
     match data {
         crate::Value::List(items) => {
             let levels = inner()?;
@@ -86,42 +88,44 @@ pub(super) fn walk_data(data: &crate::Value, levels: usize) -> Result<(), Error>
     }
 }
 
-/// Charges `a == b`, which visits no more than the smaller of the two holds.
+/// Charges `a == b`, which visits at most the contents of the smaller operand.
 #[inline]
 pub(super) fn compare(a: &Value, b: &Value) -> Result<(), Error> {
     match (a.as_object(), b.as_object()) {
-        (Some(one), Some(other)) => walk(if one.enumerator_len() <= other.enumerator_len() { a } else { b }),
+        (Some(left), Some(right)) => {
+            walk(if left.enumerator_len() <= right.enumerator_len() { a } else { b })
+        }
         _ => scan(if byte_length(a) <= byte_length(b) { a } else { b }),
     }
 }
 
-/// Refuses a text of more than [`MAX_TEXT`] bytes.
-pub(super) fn within(length: usize) -> Result<(), Error> {
-    if length <= MAX_TEXT { Ok(()) } else { Err(budget::exceed(Limit::Text(MAX_TEXT as u64))) }
+/// Rejects a string of more than [`MAX_TEXT`] bytes.
+pub(super) fn check_text_len(length: usize) -> Result<(), Error> {
+    if length <= MAX_TEXT { Ok(()) } else { Err(budget::exceed(BudgetLimit::Text(MAX_TEXT as u64))) }
 }
 
-/// `value` as the engine prints it, in [`MAX_TEXT`] bytes at most.
-pub(super) fn printed(value: &Value) -> Result<String, Error> {
-    struct Bounded(String);
-    impl Write for Bounded {
+/// Formats `value` as the engine does, in at most [`MAX_TEXT`] bytes.
+pub(super) fn to_bounded_string(value: &Value) -> Result<String, Error> {
+    struct BoundedString(String);
+    impl Write for BoundedString {
         fn write_str(&mut self, text: &str) -> fmt::Result {
-            within(self.0.len() + text.len()).map_err(|_| fmt::Error)?;
-            budget::spend(1 + text.len() / SCANNED_PER_STEP).map_err(|_| fmt::Error)?;
+            check_text_len(self.0.len() + text.len()).map_err(|_| fmt::Error)?;
+            budget::spend(1 + text.len() / SCAN_BYTES_PER_STEP).map_err(|_| fmt::Error)?;
             self.0.push_str(text);
             Ok(())
         }
     }
-    let mut text = Bounded(String::new());
-    write!(text, "{value}").map_err(|_| budget::exceed(Limit::Text(MAX_TEXT as u64)))?;
+    let mut text = BoundedString(String::new());
+    write!(text, "{value}").map_err(|_| budget::exceed(BudgetLimit::Text(MAX_TEXT as u64)))?;
     Ok(text.0)
 }
 
-/// The texts `parts` as one.
-pub(super) fn joined_text(parts: &[&str]) -> Result<Value, Error> {
+/// Concatenates `parts`.
+pub(super) fn concat_texts(parts: &[&str]) -> Result<Value, Error> {
     let length: usize = parts.iter().map(|part| part.len()).sum();
-    if length >= budget::LARGE_TEXT {
+    if length >= budget::LARGE_TEXT_BYTES {
         // The engine copies the text once more.
-        budget::afford(2 * length)?;
+        budget::ensure_capacity(2 * length)?;
     }
     admit(parts.concat().into())
 }

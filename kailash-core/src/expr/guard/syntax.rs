@@ -1,4 +1,4 @@
-//! The filters that stand in for `~`, indices, slices, literals and assignments, and the formatter for `{{ .. }}`.
+//! The filters that replace `~`, indexing, slices, literals and assignments, and the formatter for `{{ .. }}`.
 
 use minijinja::{
     AutoEscape, Environment, Error, ErrorKind, Output, State, Value, escape_formatter, filters,
@@ -7,22 +7,22 @@ use minijinja::{
 
 use super::{
     byte_length,
-    made::{ITEM, Shape, admit, list_like},
-    printed, scan, walk,
+    collections::{ITEM_BYTES, ValueFootprint, admit, list_like},
+    scan, to_bounded_string, walk,
 };
-use crate::expr::{budget, operators::refused};
+use crate::expr::{budget, operators::invalid_operation};
 
-/// Adds them to `environment`.
+/// Registers the filters and the formatter in `environment`.
 pub(super) fn install(environment: &mut Environment<'_>) {
     environment.add_filter("_concat", concat);
     environment.add_filter("_item", item);
     environment.add_filter("_slice", slice);
     environment.add_filter("_made", admit);
     environment.add_filter("_key", |key: Value| walk(&key).map(|()| key));
-    environment.add_filter("_stored", |value: Value| Shape::of(&value).map(|_| value));
+    environment.add_filter("_stored", |value: Value| ValueFootprint::of(&value).map(|_| value));
     environment.add_filter("_spread", spread);
     environment.add_filter("_cycled", |items: Value| match items.len() {
-        Some(0) | None => Err(refused("`loop.cycle` needs at least one item".to_owned())),
+        Some(0) | None => Err(invalid_operation("`loop.cycle` needs at least one item".to_owned())),
         Some(_) => Ok(items),
     });
     environment.add_filter("_wrote", |bytes: usize| budget::write(bytes).map(|()| ""));
@@ -33,101 +33,105 @@ pub(super) fn install(environment: &mut Environment<'_>) {
 fn concat(state: &State<'_, '_>, parts: &[Value]) -> Result<Value, Error> {
     let length: usize = parts.iter().map(byte_length).sum();
     // The engine copies the text once more.
-    if length >= budget::LARGE_TEXT {
-        budget::afford(2 * length)?;
+    if length >= budget::LARGE_TEXT_BYTES {
+        budget::ensure_capacity(2 * length)?;
     }
     let mut joined = String::with_capacity(length);
     for part in parts {
         match part.as_str() {
             Some(text) => joined.push_str(text),
-            // The engine decides: `'a' if false` is empty text, an absent name is an error.
+            // Defer to the engine: `'a' if false` is empty text, and an undefined name is an error.
             None if part.is_undefined() => drop(filters::string(state, part)?),
             None => {
-                joined.push_str(&printed(part)?);
-                budget::afford(2 * joined.len())?;
+                joined.push_str(&to_bounded_string(part)?);
+                budget::ensure_capacity(2 * joined.len())?;
             }
         }
     }
     admit(joined.into())
 }
 
-/// `whole[key]`. An index into text counts characters, and a key is hashed.
-pub(super) fn item(whole: &Value, key: &Value) -> Result<Value, Error> {
-    scan(whole)?;
+/// `container[key]`. An index into text counts characters, and a key is hashed.
+pub(super) fn item(container: &Value, key: &Value) -> Result<Value, Error> {
+    scan(container)?;
     walk(key)?;
-    whole.get_item(key)
+    container.get_item(key)
 }
 
-/// `whole[start:stop:step]`, as in Python.
-fn slice(whole: &Value, start: &Value, stop: &Value, step: &Value) -> Result<Value, Error> {
+/// `container[start:stop:step]`, as in Python.
+fn slice(container: &Value, start: &Value, stop: &Value, step: &Value) -> Result<Value, Error> {
     let bound = |bound: &Value| (!bound.is_none()).then(|| i64::try_from(bound.clone())).transpose();
     let (start, stop, step) = (bound(start)?, bound(stop)?, bound(step)?.unwrap_or(1));
     if step == 0 {
-        return Err(refused("cannot slice by step size of 0".to_owned()));
+        return Err(invalid_operation("cannot slice by step size of 0".to_owned()));
     }
-    let length = whole.len().unwrap_or(0);
+    let length = container.len().unwrap_or(0);
     let (first, count) = span(length, start, stop, step);
     let stride = usize::try_from(step.unsigned_abs()).unwrap_or(usize::MAX);
-    let positions = (0..count).map(|at| if step > 0 { first + at * stride } else { first - at * stride });
-    match whole.kind() {
+    let positions =
+        (0..count).map(|index| if step > 0 { first + index * stride } else { first - index * stride });
+    match container.kind() {
         ValueKind::Undefined => Err(ErrorKind::UndefinedError.into()),
         ValueKind::None => Ok(Vec::<Value>::new().into()),
         ValueKind::String => {
-            scan(whole)?;
+            scan(container)?;
             budget::spend(count.saturating_mul(stride).min(length) / 8)?;
-            budget::afford(count.saturating_mul(2))?;
-            let signs = whole.as_str().unwrap_or_default().chars();
+            budget::ensure_capacity(count.saturating_mul(2))?;
+            let chars = container.as_str().unwrap_or_default().chars();
             let text: String = if step > 0 {
-                signs.skip(first).step_by(stride).take(count).collect()
+                chars.skip(first).step_by(stride).take(count).collect()
             } else {
                 budget::spend(length / 8)?;
-                signs.rev().skip(length.saturating_sub(first + 1)).step_by(stride).take(count).collect()
+                chars.rev().skip(length.saturating_sub(first + 1)).step_by(stride).take(count).collect()
             };
             admit(text.into())
         }
         ValueKind::Bytes => {
             budget::spend(count / 8)?;
-            let bytes = whole.as_bytes().unwrap_or_default();
-            admit(Value::from_bytes(positions.filter_map(|at| bytes.get(at).copied()).collect()))
+            let bytes = container.as_bytes().unwrap_or_default();
+            admit(Value::from_bytes(positions.filter_map(|index| bytes.get(index).copied()).collect()))
         }
         ValueKind::Seq => {
-            budget::afford(count.saturating_mul(ITEM))?;
-            list_like(whole, positions.map(|at| whole.get_item_by_index(at)).collect::<Result<_, _>>()?)
+            budget::ensure_capacity(count.saturating_mul(ITEM_BYTES))?;
+            list_like(
+                container,
+                positions.map(|index| container.get_item_by_index(index)).collect::<Result<_, _>>()?,
+            )
         }
-        kind => Err(refused(format!("value of type {kind} cannot be sliced"))),
+        kind => Err(invalid_operation(format!("value of type {kind} cannot be sliced"))),
     }
 }
 
-/// The first position and the number of positions that a slice takes of `length` items. `step` is not 0.
+/// Returns the first position and the length of a slice of `length` items. `step` is not 0.
 fn span(length: usize, start: Option<i64>, stop: Option<i64>, step: i64) -> (usize, usize) {
     let (length, step) = (i128::try_from(length).unwrap_or(0), i128::from(step));
     let (low, high) = if step > 0 { (0, length) } else { (-1, length - 1) };
-    let place = |at: i64| (i128::from(at) + if at < 0 { length } else { 0 }).clamp(low, high);
+    let clamp_index = |index: i64| (i128::from(index) + if index < 0 { length } else { 0 }).clamp(low, high);
     let (from, to) = if step > 0 { (low, high) } else { (high, low) };
-    let (first, end) = (start.map_or(from, place), stop.map_or(to, place));
+    let (first, end) = (start.map_or(from, clamp_index), stop.map_or(to, clamp_index));
     let count = ((end - first) * step.signum() + step.abs() - 1) / step.abs();
     (usize::try_from(first).unwrap_or(0), usize::try_from(count).unwrap_or(0))
 }
 
-/// The operand of `*` or `**` in a call, whose items the engine copies to its stack.
+/// Charges the operand of `*` or `**` in a call, whose items the engine copies to its stack.
 fn spread(arguments: Value) -> Result<Value, Error> {
     walk(&arguments)?;
     let count = arguments.len().unwrap_or(0);
     budget::spend(count)?;
-    // The engine does not report when the call is over. Short lists are bounded by its fuel.
-    budget::hold(count.saturating_sub(8).saturating_mul(4 * ITEM))?;
+    // The engine does not report when the call returns. Its fuel bounds short lists.
+    budget::hold(count.saturating_sub(8).saturating_mul(4 * ITEM_BYTES))?;
     Ok(arguments)
 }
 
-/// Writes `{{ value }}`. The text may go to a `set` block, which has no bound of its own.
+/// Writes `{{ value }}`. The output may be captured by a `set` block, which is otherwise unbounded.
 fn emit(out: &mut Output<'_>, state: &mut State<'_, '_>, value: &Value) -> Result<(), Error> {
     if value.as_object().is_some() {
-        return emit(out, state, &printed(value)?.into());
+        return emit(out, state, &to_bounded_string(value)?.into());
     }
     let mut length = byte_length(value).max(8);
     if !matches!(state.auto_escape(), AutoEscape::None) && !value.is_safe() {
-        let signs = value.as_bytes().unwrap_or_default().iter();
-        length += 5 * signs.filter(|sign| b"<>&\"'/".contains(sign)).count();
+        let bytes = value.as_bytes().unwrap_or_default().iter();
+        length += 5 * bytes.filter(|byte| b"<>&\"'/".contains(byte)).count();
     }
     budget::write(length)?;
     escape_formatter(out, state, value)

@@ -1,4 +1,4 @@
-//! Syntax whose cost depends on its operands, written as calls of the filters in `guard`.
+//! Rewrites syntax whose cost depends on its operands into calls of the filters in `guard`.
 //!
 //! ```text
 //! a ~ xs[i]     ->     a|_concat(xs|_item(i))
@@ -6,16 +6,21 @@
 
 use minijinja::machinery::ast::{BinOpKind, Call, CallArg, Expr, Slice};
 
-use super::{Printer, level};
-use crate::expr::nesting::MAX_NAME;
+use super::{SourcePrinter, precedence};
+use crate::expr::nesting::MAX_NAME_BYTES;
 
-/// The longest text between tags that is not charged. The engine's fuel bounds how often it is written.
-const FREE_TEXT: usize = 32;
+/// The maximum length of text between tags that is not charged. The engine's fuel bounds how often it is written.
+const MAX_UNCHARGED_TEXT_BYTES: usize = 32;
 
 /// Whether looking up `key` takes constant time, in a map and in text.
 pub(super) fn is_cheap_key(key: &Expr<'_>) -> bool {
     let Expr::Const(constant) = key else { return false };
-    constant.value.as_str().map(str::len).or_else(|| constant.value.as_usize()).is_some_and(|n| n <= MAX_NAME)
+    constant
+        .value
+        .as_str()
+        .map(str::len)
+        .or_else(|| constant.value.as_usize())
+        .is_some_and(|n| n <= MAX_NAME_BYTES)
 }
 
 /// Whether `literal` has only constants, so that the engine builds it once.
@@ -37,7 +42,7 @@ pub(super) fn is_attribute(target: &Expr<'_>) -> bool {
     }
 }
 
-impl Printer {
+impl SourcePrinter {
     /// Writes `left ~ right` and the chain of `~` before it as one call.
     pub(super) fn concat(&mut self, left: &Expr<'_>, right: &Expr<'_>) {
         let (mut first, mut others) = (left, vec![right]);
@@ -47,64 +52,64 @@ impl Printer {
             others.push(&op.right);
             first = &op.left;
         }
-        self.call("", first, "_concat(");
+        self.filter_call("", first, "_concat(");
         for other in others.into_iter().rev() {
-            self.expr(other, level::IF);
+            self.expr(other, precedence::IF);
             self.push(", ");
         }
         self.push(")");
     }
 
-    /// Writes `left * right`, of which one is written text.
+    /// Writes `left * right`, where one operand is literal text.
     pub(super) fn repeat(&mut self, left: &Expr<'_>, right: &Expr<'_>) {
-        self.operand(left, level::FILTERED);
+        self.operand(left, precedence::FILTERED);
         self.push("|_repeat(");
-        self.operand(right, level::IF);
+        self.operand(right, precedence::IF);
         self.push(")");
     }
 
     pub(super) fn slice(&mut self, slice: &Slice<'_>) {
-        self.call("", &slice.expr, "_slice(");
+        self.filter_call("", &slice.expr, "_slice(");
         for (bound, end) in [(&slice.start, ", "), (&slice.stop, ", "), (&slice.step, ")")] {
             match bound {
-                Some(bound) => self.expr(bound, level::IF),
+                Some(bound) => self.expr(bound, precedence::IF),
                 None => self.push("none"),
             }
             self.push(end);
         }
     }
 
-    /// Writes a list, tuple or map. Only a template can nest one in the next, again and again.
+    /// Writes a list, tuple or map. Only a template can nest them repeatedly, so only there is the result charged.
     pub(super) fn literal(&mut self, literal: &Expr<'_>) {
         match literal {
-            Expr::List(list) => self.listed("[", &list.items, "]"),
+            Expr::List(list) => self.list("[", &list.items, "]"),
             Expr::Tuple(tuple) => {
-                self.listed("(", &tuple.items, if tuple.items.len() == 1 { ",)" } else { ")" });
+                self.list("(", &tuple.items, if tuple.items.len() == 1 { ",)" } else { ")" });
             }
             Expr::Map(map) => {
                 self.push("{");
                 for (key, value) in map.keys.iter().zip(&map.values) {
                     if is_cheap_key(key) {
-                        self.expr(key, level::IF);
+                        self.expr(key, precedence::IF);
                     } else {
-                        self.call("", key, "_key()");
+                        self.filter_call("", key, "_key()");
                     }
                     self.push(": ");
-                    self.expr(value, level::IF);
+                    self.expr(value, precedence::IF);
                     self.push(", ");
                 }
                 self.push("}");
             }
-            other => return self.bare(other),
+            other => return self.unparenthesized(other),
         }
         if self.origins.is_template() && !is_constant(literal) {
             self.push("|_made()");
         }
     }
 
-    /// Writes a call. The method `loop.changed` stores its arguments and compares them with the next.
+    /// Writes a call. The method `loop.changed` stores its arguments and compares them with those of the next call.
     pub(super) fn invocation(&mut self, call: &Call<'_>) {
-        self.expr(&call.expr, level::PRIMARY);
+        self.expr(&call.expr, precedence::PRIMARY);
         let method = match &call.expr {
             Expr::GetAttr(method) => method.name,
             _ => "",
@@ -130,17 +135,17 @@ impl Printer {
         if arguments.is_empty() && filter == "_cycled()" {
             self.push("[]|_cycled()");
         }
-        for (at, argument) in arguments.iter().enumerate() {
-            self.push(if at == 0 { "" } else { ", " });
+        for (index, argument) in arguments.iter().enumerate() {
+            self.push(if index == 0 { "" } else { ", " });
             match argument {
-                CallArg::PosSplat(expr) => self.call("*", expr, "_spread()"),
-                CallArg::KwargSplat(expr) => self.call("**", expr, "_spread()"),
+                CallArg::PosSplat(expr) => self.filter_call("*", expr, "_spread()"),
+                CallArg::KwargSplat(expr) => self.filter_call("**", expr, "_spread()"),
                 CallArg::Pos(expr) | CallArg::Kwarg(_, expr) => {
                     if let CallArg::Kwarg(name, _) = argument {
                         self.push(name);
                         self.push("=");
                     }
-                    self.expr(expr, if filter.is_empty() { level::IF } else { level::FILTERED });
+                    self.expr(expr, if filter.is_empty() { precedence::IF } else { precedence::FILTERED });
                 }
             }
             if !filter.is_empty() {
@@ -151,9 +156,9 @@ impl Printer {
         self.push(")");
     }
 
-    /// Charges `text` between tags if it may be collected in memory.
+    /// Charges `text` between tags if it may be captured in memory.
     pub(super) fn charge_text(&mut self, text: &str) {
-        if self.captures > 0 && text.len() > FREE_TEXT {
+        if self.captures > 0 && text.len() > MAX_UNCHARGED_TEXT_BYTES {
             self.push(&format!("{{{{ {}|_wrote() }}}}", text.len()));
         }
     }

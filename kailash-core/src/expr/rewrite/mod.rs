@@ -1,14 +1,15 @@
-//! Expressions in the syntax of Jinja2 again, with calls where the engine would compare or compute by its own rules.
+//! Rewrites Jinja2 source so that comparisons and arithmetic call Kailash's filters and tests instead of the engine's
+//! operators.
 //!
 //! ```text
 //! price * 1.19 > limit     ->     price|_product(1.19) is _gt(limit)
 //! ```
-//! The engine takes texts for texts, also where they hold numbers. Its operators cannot be replaced, its tests and filters can.
-//! Operators whose cost depends on their operands become calls, too: see `bounded`.
+//! The engine treats text as text, even if it is numeric. Its operators cannot be replaced, but its tests and filters
+//! can. Operators whose cost depends on their operands also become calls: see `bounded`.
 
 mod bounded;
-mod level;
 mod origin;
+mod precedence;
 mod template;
 
 use std::fmt::Write;
@@ -22,64 +23,64 @@ use minijinja::{
     value::ValueKind,
 };
 
-use self::origin::{Origin, Origins};
+use self::origin::{OperandOrigin, OriginCache};
 pub use self::template::template;
 
-/// The expression `source` by the rule for text and numbers.
+/// Rewrites the expression `source` to follow the comparison rule for text and numbers.
 ///
 /// # Errors
-/// What is no expression.
+/// Fails if `source` is not a valid expression.
 pub(super) fn expression(source: &str) -> Result<String, minijinja::Error> {
     let parsed = parse_expr(source)?;
-    let mut printer = Printer::default();
-    printer.expr(&parsed, level::IF);
+    let mut printer = SourcePrinter::default();
+    printer.expr(&parsed, precedence::IF);
     Ok(printer.out)
 }
 
-/// Writes parsed text, each part on the line that it had.
-struct Printer {
+/// Prints a syntax tree as source, with each part on its original line.
+struct SourcePrinter {
     out: String,
     line: usize,
-    origins: Origins,
-    /// How many blocks around the current statement may collect their text in memory.
+    origins: OriginCache,
+    /// The number of enclosing blocks that may capture their output in memory.
     captures: usize,
 }
 
-impl Default for Printer {
+impl Default for SourcePrinter {
     fn default() -> Self {
-        Self { out: String::new(), line: 1, origins: Origins::default(), captures: 0 }
+        Self { out: String::new(), line: 1, origins: OriginCache::default(), captures: 0 }
     }
 }
 
-impl Printer {
+impl SourcePrinter {
     fn push(&mut self, text: &str) {
         self.out.push_str(text);
     }
 
-    /// Goes on to line `line` of the source, so that errors name it.
-    fn reach(&mut self, line: u16) {
+    /// Advances to line `line` of the source, so that errors report the original line.
+    fn advance_to_line(&mut self, line: u16) {
         for _ in self.line..usize::from(line) {
             self.out.push('\n');
             self.line += 1;
         }
     }
 
-    /// Writes `expr` where it must bind at least as tightly as `least`.
-    fn expr(&mut self, expr: &Expr<'_>, least: u8) {
-        let open = level::of(expr, &mut self.origins) < least;
-        if open {
+    /// Writes `expr`, in parentheses if its precedence is lower than `min_precedence`.
+    fn expr(&mut self, expr: &Expr<'_>, min_precedence: u8) {
+        let needs_parens = precedence::of(expr, &mut self.origins) < min_precedence;
+        if needs_parens {
             self.push("(");
         }
-        self.bare(expr);
-        if open {
+        self.unparenthesized(expr);
+        if needs_parens {
             self.push(")");
         }
     }
 
-    fn bare(&mut self, expr: &Expr<'_>) {
+    fn unparenthesized(&mut self, expr: &Expr<'_>) {
         match expr {
             Expr::Var(var) => {
-                self.reach(var.span().start_line);
+                self.advance_to_line(var.span().start_line);
                 self.push(var.id);
             }
             Expr::Const(constant) => self.constant(&constant.value),
@@ -87,82 +88,83 @@ impl Printer {
             Expr::UnaryOp(op) => match op.op {
                 UnaryOpKind::Not => {
                     self.push("not ");
-                    self.expr(&op.expr, level::NOT);
+                    self.expr(&op.expr, precedence::NOT);
                 }
                 UnaryOpKind::Neg => {
                     self.push("-");
-                    let is_settled = self.origins.of(&op.expr) == Origin::Settled;
+                    let is_not_text = self.origins.of(&op.expr) == OperandOrigin::NonText;
                     match &op.expr {
                         inner @ (Expr::UnaryOp(_) | Expr::Const(_))
-                            if is_settled && level::of(inner, &mut self.origins) == level::FILTERED =>
+                            if is_not_text
+                                && precedence::of(inner, &mut self.origins) == precedence::FILTERED =>
                         {
-                            self.bare(inner);
+                            self.unparenthesized(inner);
                         }
-                        inner if is_settled => self.expr(inner, level::PRIMARY),
-                        inner => self.call("(", inner, "_num())"),
+                        inner if is_not_text => self.expr(inner, precedence::PRIMARY),
+                        inner => self.filter_call("(", inner, "_num())"),
                     }
                 }
             },
             Expr::BinOp(op) => match (op.op, self.origins.of(expr)) {
-                (BinOpKind::Add, Origin::Written) => self.joined(expr),
-                (BinOpKind::Add, Origin::Data) => self.called(&op.left, "_add(", &op.right),
-                (BinOpKind::Mul, Origin::Data) => self.called(&op.left, "_times(", &op.right),
+                (BinOpKind::Add, OperandOrigin::Literal) => self.text_sum(expr),
+                (BinOpKind::Add, OperandOrigin::Data) => self.binary_filter(&op.left, "_add(", &op.right),
+                (BinOpKind::Mul, OperandOrigin::Data) => self.binary_filter(&op.left, "_times(", &op.right),
                 (BinOpKind::Add, _) if !self.origins.is_number(expr) => {
-                    self.called(&op.left, "_plus(", &op.right);
+                    self.binary_filter(&op.left, "_plus(", &op.right);
                 }
-                (BinOpKind::Mul, Origin::Written) => self.repeat(&op.left, &op.right),
+                (BinOpKind::Mul, OperandOrigin::Literal) => self.repeat(&op.left, &op.right),
                 (BinOpKind::Mul, _) if !self.origins.is_number(expr) => {
-                    self.called(&op.left, "_product(", &op.right);
+                    self.binary_filter(&op.left, "_product(", &op.right);
                 }
                 _ => self.binary(op.op, &op.left, &op.right),
             },
             Expr::Compare(compare) => self.chain(compare),
             Expr::IfExpr(choice) => {
-                self.expr(&choice.true_expr, level::OR);
+                self.expr(&choice.true_expr, precedence::OR);
                 self.push(" if ");
-                self.expr(&choice.test_expr, level::OR);
+                self.expr(&choice.test_expr, precedence::OR);
                 if let Some(other) = &choice.false_expr {
                     self.push(" else ");
-                    self.expr(other, level::IF);
+                    self.expr(other, precedence::IF);
                 }
             }
             Expr::Filter(filter) => {
                 if let Some(expr) = &filter.expr {
-                    self.expr(expr, level::FILTERED);
+                    self.expr(expr, precedence::FILTERED);
                     self.push(if ["abs", "round"].contains(&filter.name) { "|_num()|" } else { "|" });
                 }
-                self.reach(filter.span().start_line);
+                self.advance_to_line(filter.span().start_line);
                 self.push(filter.name);
                 self.arguments(&filter.args);
             }
             Expr::Test(test) => {
-                self.expr(&test.expr, level::FILTERED);
+                self.expr(&test.expr, precedence::FILTERED);
                 self.push(" is ");
                 self.push(test.name);
                 self.arguments(&test.args);
             }
             Expr::GetAttr(attribute) => {
-                self.expr(&attribute.expr, level::PRIMARY);
+                self.expr(&attribute.expr, precedence::PRIMARY);
                 self.push(".");
                 self.push(attribute.name);
             }
             Expr::GetItem(item) if bounded::is_cheap_key(&item.subscript_expr) => {
-                self.expr(&item.expr, level::PRIMARY);
+                self.expr(&item.expr, precedence::PRIMARY);
                 self.push("[");
-                self.expr(&item.subscript_expr, level::IF);
+                self.expr(&item.subscript_expr, precedence::IF);
                 self.push("]");
             }
-            Expr::GetItem(item) => self.called(&item.expr, "_item(", &item.subscript_expr),
+            Expr::GetItem(item) => self.binary_filter(&item.expr, "_item(", &item.subscript_expr),
             Expr::Call(call) => self.invocation(call),
             Expr::List(_) | Expr::Tuple(_) | Expr::Map(_) => self.literal(expr),
         }
     }
 
-    fn listed(&mut self, open: &str, items: &[Expr<'_>], close: &str) {
+    fn list(&mut self, open: &str, items: &[Expr<'_>], close: &str) {
         self.push(open);
-        for (at, item) in items.iter().enumerate() {
-            self.push(if at == 0 { "" } else { ", " });
-            self.expr(item, level::IF);
+        for (index, item) in items.iter().enumerate() {
+            self.push(if index == 0 { "" } else { ", " });
+            self.expr(item, precedence::IF);
         }
         self.push(close);
     }
@@ -171,32 +173,32 @@ impl Printer {
         match value.kind() {
             ValueKind::String => {
                 self.push("\"");
-                for sign in value.as_str().unwrap_or_default().chars() {
-                    match sign {
+                for c in value.as_str().unwrap_or_default().chars() {
+                    match c {
                         '"' => self.push("\\\""),
                         '\\' => self.push("\\\\"),
                         '\n' => self.push("\\n"),
                         '\r' => self.push("\\r"),
-                        sign => self.out.push(sign),
+                        c => self.out.push(c),
                     }
                 }
                 self.push("\"");
             }
             ValueKind::Number if !value.is_integer() => {
-                // Without an exponent: every digit is read back.
+                // Print without an exponent, so that every digit is parsed back.
                 let number = f64::try_from(value.clone()).unwrap_or_default();
                 let text = if number.is_finite() { number.to_string() } else { "1.0e999".to_owned() };
                 self.push(&text);
                 self.push(if text.contains('.') { "" } else { ".0" });
             }
             ValueKind::None => self.push("none"),
-            // Writing to text cannot fail.
+            // Writing to a `String` cannot fail.
             _ => write!(self.out, "{value}").unwrap_or_default(),
         }
     }
 
     fn binary(&mut self, op: BinOpKind, left: &Expr<'_>, right: &Expr<'_>) {
-        let (sign, own) = match op {
+        let (symbol, precedence) = match op {
             BinOpKind::Eq => return self.test(left, "_eq", right),
             BinOpKind::Ne => return self.test(left, "_ne", right),
             BinOpKind::Lt => return self.test(left, "_lt", right),
@@ -204,24 +206,25 @@ impl Printer {
             BinOpKind::Gt => return self.test(left, "_gt", right),
             BinOpKind::Gte => return self.test(left, "_ge", right),
             BinOpKind::In => return self.test(left, "_in", right),
-            BinOpKind::ScAnd => (" and ", level::AND),
-            BinOpKind::ScOr => (" or ", level::OR),
+            BinOpKind::ScAnd => (" and ", precedence::AND),
+            BinOpKind::ScOr => (" or ", precedence::OR),
             BinOpKind::Concat => return self.concat(left, right),
-            BinOpKind::Add => return self.computed(left, " + ", right, level::SUM),
-            BinOpKind::Sub => return self.computed(left, " - ", right, level::SUM),
-            BinOpKind::Mul => return self.computed(left, " * ", right, level::PRODUCT),
-            BinOpKind::Div => return self.computed(left, " / ", right, level::PRODUCT),
-            BinOpKind::FloorDiv => return self.computed(left, " // ", right, level::PRODUCT),
-            BinOpKind::Rem => return self.computed(left, " % ", right, level::PRODUCT),
-            BinOpKind::Pow => return self.computed(left, " ** ", right, level::POWER),
+            BinOpKind::Add => return self.arithmetic(left, " + ", right, precedence::SUM),
+            BinOpKind::Sub => return self.arithmetic(left, " - ", right, precedence::SUM),
+            BinOpKind::Mul => return self.arithmetic(left, " * ", right, precedence::PRODUCT),
+            BinOpKind::Div => return self.arithmetic(left, " / ", right, precedence::PRODUCT),
+            BinOpKind::FloorDiv => return self.arithmetic(left, " // ", right, precedence::PRODUCT),
+            BinOpKind::Rem => return self.arithmetic(left, " % ", right, precedence::PRODUCT),
+            BinOpKind::Pow => return self.arithmetic(left, " ** ", right, precedence::POWER),
         };
-        self.expr(left, own);
-        self.push(sign);
-        self.expr(right, own + 1);
+        self.expr(left, precedence);
+        self.push(symbol);
+        self.expr(right, precedence + 1);
     }
 
-    /// Writes a sum of texts. Written text anywhere in `year + month + '-01'` makes text of the whole chain.
-    fn joined(&mut self, chain: &Expr<'_>) {
+    /// Writes a sum of strings. Literal text anywhere in `year + month + '-01'` turns the whole chain into a
+    /// concatenation.
+    fn text_sum(&mut self, chain: &Expr<'_>) {
         let (mut first, mut others) = (chain, Vec::new());
         while let Expr::BinOp(op) = first {
             if !matches!(op.op, BinOpKind::Add) {
@@ -230,79 +233,79 @@ impl Printer {
             others.push(&op.right);
             first = &op.left;
         }
-        self.call("", first, "_joined(");
+        self.filter_call("", first, "_joined(");
         for other in others.into_iter().rev() {
-            self.expr(other, level::IF);
+            self.expr(other, precedence::IF);
             self.push(", ");
         }
         self.push(")");
     }
 
     /// Writes `left|filter(right)`.
-    fn called(&mut self, left: &Expr<'_>, filter: &str, right: &Expr<'_>) {
-        self.call("", left, filter);
-        self.expr(right, level::IF);
+    fn binary_filter(&mut self, left: &Expr<'_>, filter: &str, right: &Expr<'_>) {
+        self.filter_call("", left, filter);
+        self.expr(right, precedence::IF);
         self.push(")");
     }
 
     /// Writes `left is name(right)`.
     fn test(&mut self, left: &Expr<'_>, name: &str, right: &Expr<'_>) {
-        self.expr(left, level::FILTERED);
+        self.expr(left, precedence::FILTERED);
         self.push(" is ");
         self.push(name);
         self.push("(");
-        self.expr(right, level::IF);
+        self.expr(right, precedence::IF);
         self.push(")");
     }
 
-    /// Writes `expr|filter` behind `open`.
-    fn call(&mut self, open: &str, expr: &Expr<'_>, filter: &str) {
+    /// Writes `open`, then `expr|filter`.
+    fn filter_call(&mut self, open: &str, expr: &Expr<'_>, filter: &str) {
         self.push(open);
-        self.expr(expr, level::FILTERED);
+        self.expr(expr, precedence::FILTERED);
         self.push("|");
         self.push(filter);
     }
 
-    /// Writes an operator for numbers.
-    fn computed(&mut self, left: &Expr<'_>, sign: &str, right: &Expr<'_>, own: u8) {
-        self.operand(left, own);
-        self.push(sign);
-        self.operand(right, own + 1);
+    /// Writes an arithmetic operator.
+    fn arithmetic(&mut self, left: &Expr<'_>, symbol: &str, right: &Expr<'_>, precedence: u8) {
+        self.operand(left, precedence);
+        self.push(symbol);
+        self.operand(right, precedence + 1);
     }
 
-    fn operand(&mut self, expr: &Expr<'_>, least: u8) {
+    fn operand(&mut self, expr: &Expr<'_>, min_precedence: u8) {
         match self.origins.of(expr) {
-            Origin::Settled | Origin::Written => self.expr(expr, least),
-            Origin::Data | Origin::PartlyWritten => self.call("", expr, "_num()"),
+            OperandOrigin::NonText | OperandOrigin::Literal => self.expr(expr, min_precedence),
+            OperandOrigin::Data | OperandOrigin::MaybeLiteral => self.filter_call("", expr, "_num()"),
         }
     }
 
     /// Writes `a < b < c`, which the engine would compare by its own rules.
     fn chain(&mut self, compare: &Compare<'_>) {
-        if !level::is_joined(compare) {
-            // Each operand once, since a large one in the middle could double again and again.
-            self.call("", &compare.expr, "_chain(");
+        if !precedence::is_joined(compare) {
+            // Write each operand once: a large operand in the middle could otherwise grow exponentially.
+            self.filter_call("", &compare.expr, "_chain(");
             for op in &compare.ops {
                 self.push("\"");
-                self.push(test_of(op.op));
+                self.push(test_name(op.op));
                 self.push("\", ");
-                self.expr(&op.expr, level::IF);
+                self.expr(&op.expr, precedence::IF);
                 self.push(", ");
             }
             return self.push(")");
         }
         let mut left = &compare.expr;
-        for (at, op) in compare.ops.iter().enumerate() {
-            self.push(if at == 0 { "" } else { " and " });
+        for (index, op) in compare.ops.iter().enumerate() {
+            self.push(if index == 0 { "" } else { " and " });
             let negated = matches!(op.op, CompareOpKind::NotIn);
             self.push(if negated { "not " } else { "" });
-            self.test(left, if negated { "_in" } else { test_of(op.op) }, &op.expr);
+            self.test(left, if negated { "_in" } else { test_name(op.op) }, &op.expr);
             left = &op.expr;
         }
     }
 }
 
-fn test_of(op: CompareOpKind) -> &'static str {
+fn test_name(op: CompareOpKind) -> &'static str {
     match op {
         CompareOpKind::Eq => "_eq",
         CompareOpKind::Ne => "_ne",

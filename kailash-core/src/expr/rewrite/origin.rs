@@ -1,4 +1,4 @@
-//! Where operands come from: text that the expression writes stays text, text of the data may be a number.
+//! Infers the origin of operands: literal text stays text, while text from input data may be a number.
 
 use std::collections::HashMap;
 
@@ -7,37 +7,38 @@ use minijinja::{
     value::ValueKind,
 };
 
-/// Where the value of an expression comes from, as far as the expression tells.
+/// The origin of the value of an expression, as far as it can be inferred from the syntax.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Origin {
-    /// Text that the author writes: joined and repeated as in Jinja2, even if it holds digits.
-    Written,
-    /// Text that is written in one branch of a condition only, or formatted from data: text, unless it meets a number.
-    PartlyWritten,
-    /// No text of the data, so that nothing is left to convert.
-    Settled,
-    /// The data, in which text may hold a number.
+pub(super) enum OperandOrigin {
+    /// Text that the author wrote. It is concatenated and repeated as in Jinja2, even if it consists of digits.
+    Literal,
+    /// Text that is literal in only one branch of a condition, or is formatted from data. It is text unless combined
+    /// with a number.
+    MaybeLiteral,
+    /// Not text from input data, so no conversion is needed.
+    NonText,
+    /// Input data, whose text may be numeric.
     Data,
 }
 
-/// What the template has set, by name.
-pub(super) type Names = HashMap<String, Origin>;
+/// The origins of the variables that the template has set, by name.
+pub(super) type VariableOrigins = HashMap<String, OperandOrigin>;
 
-/// The origins of the parts of one expression or template. Each is found once: a chain of operators asks for those of
-/// all its parts at every operator.
+/// The origins of the parts of one expression or template. They are cached, because each operator of a chain queries
+/// all of its parts.
 #[derive(Default)]
-pub(super) struct Origins {
-    found: HashMap<*const (), Origin>,
+pub(super) struct OriginCache {
+    by_node: HashMap<*const (), OperandOrigin>,
     numbers: HashMap<*const (), bool>,
-    /// The names that the template has set so far.
-    names: Names,
-    /// Templates make text, so that `*` repeats text of the data there. Elsewhere `n/a * 2` is a fault in the data.
+    /// The variables that the template has set so far.
+    names: VariableOrigins,
+    /// Templates produce text, so there `*` repeats text from input data. In an expression, `n/a * 2` is a data error.
     repeats_data: bool,
 }
 
-impl Origins {
-    /// Those of a template.
-    pub(super) fn of_template() -> Self {
+impl OriginCache {
+    /// Creates the cache for a template.
+    pub(super) fn for_template() -> Self {
         Self { repeats_data: true, ..Self::default() }
     }
 
@@ -46,11 +47,12 @@ impl Origins {
         self.repeats_data
     }
 
-    /// Whether `expr` is a number or an error, whatever the variables hold. Limits rely on this, so names never count.
+    /// Whether `expr` yields a number or an error, regardless of the variables. The limits rely on this, so names never
+    /// qualify.
     pub(super) fn is_number(&mut self, expr: &Expr<'_>) -> bool {
-        let place = std::ptr::from_ref(expr).cast::<()>();
-        if let Some(known) = self.numbers.get(&place) {
-            return *known;
+        let address = std::ptr::from_ref(expr).cast::<()>();
+        if let Some(cached) = self.numbers.get(&address) {
+            return *cached;
         }
         let is_number = match expr {
             Expr::Const(constant) => constant.value.is_number(),
@@ -70,105 +72,106 @@ impl Origins {
             },
             _ => false,
         };
-        self.numbers.insert(place, is_number);
+        self.numbers.insert(address, is_number);
         is_number
     }
 
-    /// Notes that `name` has a new value.
-    pub(super) fn assign(&mut self, name: &str, origin: Origin) {
+    /// Records that `name` has a new value.
+    pub(super) fn assign(&mut self, name: &str, origin: OperandOrigin) {
         self.names.insert(name.to_owned(), origin);
     }
 
-    /// The names as they are now, to go back to at the end of a loop or branch.
-    pub(super) fn names(&self) -> Names {
+    /// Returns a snapshot of the variables, to restore at the end of a loop or branch.
+    pub(super) fn names(&self) -> VariableOrigins {
         self.names.clone()
     }
 
-    /// Goes back to `names` and gives those that were there.
-    pub(super) fn replace_names(&mut self, names: Names) -> Names {
+    /// Restores `names` and returns the previous variables.
+    pub(super) fn replace_names(&mut self, names: VariableOrigins) -> VariableOrigins {
         std::mem::replace(&mut self.names, names)
     }
 
-    /// The origin of `expr`, which must live as long as `self` is asked.
-    pub(super) fn of(&mut self, expr: &Expr<'_>) -> Origin {
-        let place = std::ptr::from_ref(expr).cast::<()>();
-        if let Some(origin) = self.found.get(&place) {
+    /// Returns the origin of `expr`. The cache is keyed by address, so `expr` must stay alive while `self` is in use.
+    pub(super) fn of(&mut self, expr: &Expr<'_>) -> OperandOrigin {
+        let address = std::ptr::from_ref(expr).cast::<()>();
+        if let Some(origin) = self.by_node.get(&address) {
             return *origin;
         }
-        let origin = self.find(expr);
-        self.found.insert(place, origin);
+        let origin = self.infer(expr);
+        self.by_node.insert(address, origin);
         origin
     }
 
-    fn find(&mut self, expr: &Expr<'_>) -> Origin {
+    fn infer(&mut self, expr: &Expr<'_>) -> OperandOrigin {
         match expr {
-            Expr::Const(constant) if constant.value.kind() == ValueKind::String => Origin::Written,
-            Expr::Const(_) | Expr::List(_) | Expr::Map(_) | Expr::Tuple(_) => Origin::Settled,
-            Expr::Test(_) | Expr::Compare(_) | Expr::UnaryOp(_) => Origin::Settled,
-            Expr::Var(var) => self.names.get(var.id).copied().unwrap_or(Origin::Data),
+            Expr::Const(constant) if constant.value.kind() == ValueKind::String => OperandOrigin::Literal,
+            Expr::Const(_) | Expr::List(_) | Expr::Map(_) | Expr::Tuple(_) => OperandOrigin::NonText,
+            Expr::Test(_) | Expr::Compare(_) | Expr::UnaryOp(_) => OperandOrigin::NonText,
+            Expr::Var(var) => self.names.get(var.id).copied().unwrap_or(OperandOrigin::Data),
             Expr::Filter(filter) => match filter.name {
-                "string" => Origin::Written,
-                "format" | "join" => Origin::PartlyWritten,
-                "abs" | "count" | "float" | "int" | "length" | "round" => Origin::Settled,
-                _ => Origin::Data,
+                "string" => OperandOrigin::Literal,
+                "format" | "join" => OperandOrigin::MaybeLiteral,
+                "abs" | "count" | "float" | "int" | "length" | "round" => OperandOrigin::NonText,
+                _ => OperandOrigin::Data,
             },
             Expr::IfExpr(choice) => {
-                let one = self.of(&choice.true_expr);
-                let other = choice.false_expr.as_ref().map_or(one, |other| self.of(other));
-                either(one, other)
+                let then_origin = self.of(&choice.true_expr);
+                let else_origin =
+                    choice.false_expr.as_ref().map_or(then_origin, |else_origin| self.of(else_origin));
+                either(then_origin, else_origin)
             }
             Expr::BinOp(op) => match op.op {
-                BinOpKind::ScAnd | BinOpKind::ScOr => Origin::Data,
-                BinOpKind::Concat => Origin::Written,
+                BinOpKind::ScAnd | BinOpKind::ScOr => OperandOrigin::Data,
+                BinOpKind::Concat => OperandOrigin::Literal,
                 BinOpKind::Add => sum(self.of(&op.left), self.of(&op.right)),
                 BinOpKind::Mul => self.product(&op.left, &op.right),
-                _ => Origin::Settled,
+                _ => OperandOrigin::NonText,
             },
-            _ => Origin::Data,
+            _ => OperandOrigin::Data,
         }
     }
 
-    /// The origin of a product; `Data` if only the values tell whether it is a number or repeated text.
-    fn product(&mut self, left: &Expr<'_>, right: &Expr<'_>) -> Origin {
+    /// Returns the origin of a product; `Data` if the values decide between a number and repeated text.
+    fn product(&mut self, left: &Expr<'_>, right: &Expr<'_>) -> OperandOrigin {
         let factors = [self.of(left), self.of(right)];
-        if factors.contains(&Origin::Written) {
-            return Origin::Written;
+        if factors.contains(&OperandOrigin::Literal) {
+            return OperandOrigin::Literal;
         }
-        let is_open =
-            factors.contains(&Origin::PartlyWritten) || self.repeats_data && factors.contains(&Origin::Data);
-        if is_open { Origin::Data } else { Origin::Settled }
+        let is_ambiguous = factors.contains(&OperandOrigin::MaybeLiteral)
+            || self.repeats_data && factors.contains(&OperandOrigin::Data);
+        if is_ambiguous { OperandOrigin::Data } else { OperandOrigin::NonText }
     }
 }
 
-/// The origin of what is the one or the other.
-fn either(one: Origin, other: Origin) -> Origin {
-    let is_written = |origin| matches!(origin, Origin::Written | Origin::PartlyWritten);
-    if one == other {
-        one
-    } else if is_written(one) || is_written(other) {
-        Origin::PartlyWritten
+/// Returns the origin of a value that comes from either `a` or `b`.
+fn either(a: OperandOrigin, b: OperandOrigin) -> OperandOrigin {
+    let is_literal = |origin| matches!(origin, OperandOrigin::Literal | OperandOrigin::MaybeLiteral);
+    if a == b {
+        a
+    } else if is_literal(a) || is_literal(b) {
+        OperandOrigin::MaybeLiteral
     } else {
-        Origin::Data
+        OperandOrigin::Data
     }
 }
 
-/// The names behind two branches, of which one was taken.
-pub(super) fn merged(one: &Names, other: &Names) -> Names {
-    let origin = |names: &Names, name| names.get(name).copied().unwrap_or(Origin::Data);
-    let all = one.keys().chain(other.keys());
-    all.map(|name| (name.clone(), either(origin(one, name), origin(other, name)))).collect()
+/// Merges the variables of two branches, either of which may have run.
+pub(super) fn merge_branches(a: &VariableOrigins, b: &VariableOrigins) -> VariableOrigins {
+    let origin = |names: &VariableOrigins, name| names.get(name).copied().unwrap_or(OperandOrigin::Data);
+    let all = a.keys().chain(b.keys());
+    all.map(|name| (name.clone(), either(origin(a, name), origin(b, name)))).collect()
 }
 
-/// The origin of a sum; `Data` if only the values tell whether it is a number or joined text.
-fn sum(left: Origin, right: Origin) -> Origin {
+/// Returns the origin of a sum; `Data` if the values decide between a number and concatenated text.
+fn sum(left: OperandOrigin, right: OperandOrigin) -> OperandOrigin {
     let parts = [left, right];
-    if parts.contains(&Origin::Written) {
-        Origin::Written
-    } else if parts.contains(&Origin::Settled) {
-        Origin::Settled
-    } else if parts.contains(&Origin::PartlyWritten) {
-        Origin::Written
+    if parts.contains(&OperandOrigin::Literal) {
+        OperandOrigin::Literal
+    } else if parts.contains(&OperandOrigin::NonText) {
+        OperandOrigin::NonText
+    } else if parts.contains(&OperandOrigin::MaybeLiteral) {
+        OperandOrigin::Literal
     } else {
-        Origin::Data
+        OperandOrigin::Data
     }
 }

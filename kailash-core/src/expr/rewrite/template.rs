@@ -1,4 +1,4 @@
-//! Templates, statement by statement, with rewritten expressions.
+//! Rewrites the expressions of a template, statement by statement.
 
 use minijinja::machinery::{
     ast::{Expr, Stmt},
@@ -6,19 +6,20 @@ use minijinja::machinery::{
 };
 
 use super::{
-    Printer, bounded, level,
-    origin::{Origin, Origins, merged},
+    SourcePrinter, bounded,
+    origin::{OperandOrigin, OriginCache, merge_branches},
+    precedence,
 };
 
-/// The template `source` by the rule for text and numbers. Every line stays where it is.
+/// Rewrites the template `source` to follow the comparison rule for text and numbers. Line numbers are preserved.
 ///
 /// # Errors
-/// What is no template.
+/// Fails if `source` is not a valid template.
 pub fn template(source: &str) -> Result<String, minijinja::Error> {
     let parsed = parse(source, "template", minijinja::syntax::SyntaxConfig::default())?;
-    let mut printer = Printer { origins: Origins::of_template(), ..Printer::default() };
+    let mut printer = SourcePrinter { origins: OriginCache::for_template(), ..SourcePrinter::default() };
     printer.statement(&parsed);
-    // The engine leaves out one line end at the end, which it did already.
+    // The engine strips one trailing newline on every parse, and has already stripped one here.
     match printer.out.as_bytes().last() {
         Some(b'\n') => printer.push("\n"),
         Some(b'\r') => printer.push("\r\n"),
@@ -27,14 +28,14 @@ pub fn template(source: &str) -> Result<String, minijinja::Error> {
     Ok(printer.out)
 }
 
-impl Printer {
+impl SourcePrinter {
     fn statements(&mut self, statements: &[Stmt<'_>]) {
         for statement in statements {
             self.statement(statement);
         }
     }
 
-    /// Writes the body of a block whose text is collected in memory.
+    /// Writes the body of a block whose output is captured in memory.
     fn captured(&mut self, statements: &[Stmt<'_>]) {
         self.captures += 1;
         self.statements(statements);
@@ -46,23 +47,23 @@ impl Printer {
             Stmt::Template(template) => self.statements(&template.children),
             Stmt::EmitExpr(emit) => {
                 self.push("{{ ");
-                self.reach(emit.span().start_line);
-                self.expr(&emit.expr, level::IF);
+                self.advance_to_line(emit.span().start_line);
+                self.expr(&emit.expr, precedence::IF);
                 self.push(" }}");
             }
             Stmt::EmitRaw(raw) => self.raw(raw.raw),
             Stmt::ForLoop(for_loop) => {
                 let outside = self.origins.names();
-                self.open("for ", for_loop.span().start_line);
+                self.open_tag("for ", for_loop.span().start_line);
                 self.target(&for_loop.target);
                 self.push(" in ");
-                self.expr(&for_loop.iter, level::OR);
+                self.expr(&for_loop.iter, precedence::OR);
                 if let Some(filter) = &for_loop.filter_expr {
                     self.push(" if ");
-                    self.expr(filter, level::IF);
+                    self.expr(filter, precedence::IF);
                 }
                 self.push(if for_loop.recursive { " recursive %}" } else { " %}" });
-                // `loop(..)` in an expression collects the text of the inner loop.
+                // `loop(..)` in an expression captures the output of the inner loop.
                 self.captures += usize::from(for_loop.recursive);
                 self.statements(&for_loop.body);
                 if !for_loop.else_body.is_empty() {
@@ -77,16 +78,16 @@ impl Printer {
                 let mut condition = condition;
                 let before = self.origins.names();
                 let mut branches = Vec::new();
-                self.open("if ", condition.span().start_line);
+                self.open_tag("if ", condition.span().start_line);
                 loop {
-                    self.expr(&condition.expr, level::OR);
+                    self.expr(&condition.expr, precedence::OR);
                     self.push(" %}");
                     self.statements(&condition.true_body);
                     branches.push(self.origins.replace_names(before.clone()));
                     match &condition.false_body[..] {
                         [] => break,
                         [Stmt::IfCond(next)] => {
-                            self.open("elif ", next.span().start_line);
+                            self.open_tag("elif ", next.span().start_line);
                             condition = next;
                         }
                         other => {
@@ -98,16 +99,18 @@ impl Printer {
                 }
                 self.push("{% endif %}");
                 let last = self.origins.names();
-                self.origins.replace_names(branches.iter().fold(last, |one, other| merged(&one, other)));
+                self.origins.replace_names(
+                    branches.iter().fold(last, |merged_names, branch| merge_branches(&merged_names, branch)),
+                );
             }
             Stmt::WithBlock(with) => {
                 let outside = self.origins.names();
-                self.open("with ", with.span().start_line);
-                for (at, (target, value)) in with.assignments.iter().enumerate() {
-                    self.push(if at == 0 { "" } else { ", " });
+                self.open_tag("with ", with.span().start_line);
+                for (index, (target, value)) in with.assignments.iter().enumerate() {
+                    self.push(if index == 0 { "" } else { ", " });
                     self.target(target);
                     self.push(" = ");
-                    self.expr(value, level::IF);
+                    self.expr(value, precedence::IF);
                 }
                 self.push(" %}");
                 self.statements(&with.body);
@@ -115,17 +118,17 @@ impl Printer {
                 self.origins.replace_names(outside);
             }
             Stmt::Set(set) => {
-                self.open("set ", set.span().start_line);
+                self.open_tag("set ", set.span().start_line);
                 match &set.target {
-                    // The old value may stand in the expression.
-                    name @ Expr::Var(_) => self.expr(name, level::IF),
+                    // The expression may refer to the old value.
+                    name @ Expr::Var(_) => self.expr(name, precedence::IF),
                     other => self.target(other),
                 }
                 self.push(" = ");
                 if bounded::is_attribute(&set.target) {
-                    self.call("", &set.expr, "_stored()");
+                    self.filter_call("", &set.expr, "_stored()");
                 } else {
-                    self.expr(&set.expr, level::IF);
+                    self.expr(&set.expr, precedence::IF);
                 }
                 if let Expr::Var(name) = &set.target {
                     let origin = self.origins.of(&set.expr);
@@ -134,11 +137,11 @@ impl Printer {
                 self.push(" %}");
             }
             Stmt::SetBlock(set) => {
-                self.open("set ", set.span().start_line);
+                self.open_tag("set ", set.span().start_line);
                 self.target(&set.target);
                 if let Some(filter) = &set.filter {
                     self.push(" | ");
-                    self.expr(filter, level::IF);
+                    self.expr(filter, precedence::IF);
                     self.push(if bounded::is_attribute(&set.target) { "|_stored()" } else { "" });
                 }
                 self.push(" %}");
@@ -146,39 +149,39 @@ impl Printer {
                 self.push("{% endset %}");
             }
             Stmt::AutoEscape(escape) => {
-                self.open("autoescape ", escape.span().start_line);
-                self.expr(&escape.enabled, level::IF);
+                self.open_tag("autoescape ", escape.span().start_line);
+                self.expr(&escape.enabled, precedence::IF);
                 self.push(" %}");
                 self.statements(&escape.body);
                 self.push("{% endautoescape %}");
             }
             Stmt::FilterBlock(block) => {
-                self.open("filter ", block.span().start_line);
-                self.expr(&block.filter, level::IF);
+                self.open_tag("filter ", block.span().start_line);
+                self.expr(&block.filter, precedence::IF);
                 self.push(" %}");
                 self.captured(&block.body);
                 self.push("{% endfilter %}");
             }
             Stmt::Do(call) => {
-                self.open("do ", call.span().start_line);
+                self.open_tag("do ", call.span().start_line);
                 self.invocation(&call.call);
                 self.push(" %}");
             }
         }
     }
 
-    fn open(&mut self, keyword: &str, line: u16) {
+    fn open_tag(&mut self, keyword: &str, line: u16) {
         self.push("{% ");
-        self.reach(line);
+        self.advance_to_line(line);
         self.push(keyword);
     }
 
-    /// What is assigned to: a name, an attribute of a namespace, or several in parentheses.
+    /// Writes an assignment target: a name, an attribute of a namespace, or several in parentheses.
     fn target(&mut self, target: &Expr<'_>) {
         match target {
             Expr::List(list) => {
-                for (at, item) in list.items.iter().enumerate() {
-                    self.push(if at == 0 { "" } else { ", " });
+                for (index, item) in list.items.iter().enumerate() {
+                    self.push(if index == 0 { "" } else { ", " });
                     let nested = matches!(item, Expr::List(_));
                     self.push(if nested { "(" } else { "" });
                     self.target(item);
@@ -189,14 +192,14 @@ impl Printer {
             }
             other => {
                 if let Expr::Var(name) = other {
-                    self.origins.assign(name.id, Origin::Data);
+                    self.origins.assign(name.id, OperandOrigin::Data);
                 }
-                self.expr(other, level::IF);
+                self.expr(other, precedence::IF);
             }
         }
     }
 
-    /// Text between tags, which stays text also if it looks like a tag.
+    /// Writes text between tags, escaped if it could be parsed as a tag.
     fn raw(&mut self, text: &str) {
         self.charge_text(text);
         self.line += text.matches('\n').count();
@@ -216,7 +219,7 @@ mod tests {
     use super::template;
 
     #[test]
-    fn statements_come_back_as_they_were() {
+    fn statements_round_trip_unchanged() {
         for source in [
             "a\n{{ x }}\n\n{% if a %}1{% elif b %}2{% else %}3{% endif %}",
             "{% for k, v in xs if v recursive %}{{ loop(v) }}{% else %}-{% endfor %}",
@@ -228,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn every_part_stays_on_its_line() {
+    fn line_numbers_are_preserved() {
         let lines = |source: &str| template(source).unwrap();
         assert_eq!(lines("{#\n\n#}{{ x }}"), "{{ \n\nx }}");
         assert_eq!(lines("a\n\n"), "a\n\n");

@@ -1,36 +1,36 @@
-//! The tokens of a JSON text, tolerant of what is wrong between them.
+//! A JSON tokenizer that tolerates syntax errors between tokens.
 
 use std::borrow::Cow;
 
 use super::{
     Position,
-    walk::{Token, Tokens},
+    walk::{TokenCursor, TokenKind},
 };
 
 /// A cursor over a JSON text.
 #[derive(Clone)]
-pub(super) struct Json<'t> {
+pub(super) struct JsonCursor<'t> {
     text: &'t str,
-    at: usize,
+    offset: usize,
     scalar: &'t str,
 }
 
-impl<'t> Json<'t> {
-    /// At the beginning of `text`.
+impl<'t> JsonCursor<'t> {
+    /// Creates a cursor at the start of `text`.
     pub(super) fn new(text: &'t str) -> Self {
-        Self { text, at: 0, scalar: "" }
+        Self { text, offset: 0, scalar: "" }
     }
 
-    /// The length of the scalar at the beginning of `bytes`.
+    /// Returns the length of the scalar at the start of `bytes`.
     fn scalar_len(bytes: &[u8]) -> usize {
         if bytes.first() != Some(&b'"') {
             let end = bytes.iter().position(|byte| b",:{}[]\" \t\r\n".contains(byte));
             return end.unwrap_or(bytes.len());
         }
-        let mut at = 1;
-        while let Some(byte) = bytes.get(at) {
-            at += match byte {
-                b'"' => return at + 1,
+        let mut index = 1;
+        while let Some(byte) = bytes.get(index) {
+            index += match byte {
+                b'"' => return index + 1,
                 b'\\' => 2,
                 _ => 1,
             };
@@ -39,27 +39,27 @@ impl<'t> Json<'t> {
     }
 }
 
-impl Tokens for Json<'_> {
-    type Spot = usize;
+impl TokenCursor for JsonCursor<'_> {
+    type Location = usize;
 
-    fn next(&mut self) -> Option<(Token, usize)> {
+    fn next(&mut self) -> Option<(TokenKind, usize)> {
         let bytes = self.text.as_bytes();
-        while matches!(bytes.get(self.at)?, b' ' | b'\t' | b'\r' | b'\n' | b',' | b':') {
-            self.at += 1;
+        while matches!(bytes.get(self.offset)?, b' ' | b'\t' | b'\r' | b'\n' | b',' | b':') {
+            self.offset += 1;
         }
-        let spot = self.at;
-        let (token, len) = match bytes[spot] {
-            b'{' => (Token::Map, 1),
-            b'[' => (Token::List, 1),
-            b'}' | b']' => (Token::End, 1),
+        let start = self.offset;
+        let (token, len) = match bytes[start] {
+            b'{' => (TokenKind::Map, 1),
+            b'[' => (TokenKind::List, 1),
+            b'}' | b']' => (TokenKind::End, 1),
             _ => {
-                let len = Self::scalar_len(&bytes[spot..]);
-                self.scalar = self.text.get(spot..spot + len).unwrap_or_default();
-                (Token::Scalar, len)
+                let len = Self::scalar_len(&bytes[start..]);
+                self.scalar = self.text.get(start..start + len).unwrap_or_default();
+                (TokenKind::Scalar, len)
             }
         };
-        self.at += len;
-        Some((token, spot))
+        self.offset += len;
+        Some((token, start))
     }
 
     fn key(&self) -> Cow<'_, str> {
@@ -71,9 +71,9 @@ impl Tokens for Json<'_> {
     }
 }
 
-/// The line and column of byte `spot`.
-pub(super) fn position(text: &str, spot: usize) -> Position {
-    let before = text.get(..spot).unwrap_or(text);
+/// Returns the line and column of the byte at `offset`.
+pub(super) fn position(text: &str, offset: usize) -> Position {
+    let before = text.get(..offset).unwrap_or(text);
     let line_start = before.rfind('\n').map_or(0, |newline| newline + 1);
     let line = 1 + before.bytes().filter(|byte| *byte == b'\n').count();
     Position { line, column: 1 + before[line_start..].chars().count() }

@@ -1,7 +1,7 @@
-//! Where a place such as `nodes.read.config.file_path` stands in the text of a document.
+//! Finds the line and column of a path such as `nodes.read.config.file_path` in the text of a document.
 //!
-//! The text is scanned, not parsed: JSON by a small tolerant scanner, YAML by the events of its parser, both without
-//! building a tree. Each search reads the text once up to the place; it is for messages, not for loops over data.
+//! No tree is built: JSON is read by a small tolerant scanner, YAML from the events of its parser. Each search scans
+//! the text once up to the path, so it suits error messages but not loops over data.
 
 mod json;
 mod walk;
@@ -15,33 +15,37 @@ use super::Syntax;
 /// A position in a text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Position {
-    /// The line, from 1.
+    /// The line, starting at 1.
     pub line: usize,
-    /// The character in the line, from 1.
+    /// The character within the line, starting at 1.
     pub column: usize,
 }
 
-/// Finds `place` in `text`: the key of a field, or the item of a list. Where the last of the place does not exist, the
-/// longest part of it that does is found; a place of the form `line 2 column 5` is itself. Node ids and keys may contain
-/// dots: the longest key that fits is taken. In YAML, what stands behind an alias is found at the alias.
+/// Finds `path` in `text`: the key of a field, or the item of a list. If the full path does not exist, its longest
+/// existing prefix is found. A path of the form `line 2 column 5` is returned as that position.
 ///
-/// `None` if `text` cannot be read that far, or has nothing of the place.
+/// Node ids and keys may contain dots; the longest matching key wins. In YAML, a value inside an alias is located at
+/// the alias.
+///
+/// Returns `None` if `text` cannot be read that far, or contains no part of the path.
 #[must_use]
-pub fn locate(text: &str, syntax: Syntax, place: &str) -> Option<Position> {
-    if let Some(position) = literal(place) {
+pub fn locate(text: &str, syntax: Syntax, path: &str) -> Option<Position> {
+    if let Some(position) = parse_position(path) {
         return Some(position);
     }
     match syntax {
-        Syntax::Json => walk::find(json::Json::new(text), place).map(|spot| json::position(text, spot)),
+        Syntax::Json => {
+            walk::find(json::JsonCursor::new(text), path).map(|offset| json::position(text, offset))
+        }
         #[cfg(not(feature = "yaml"))]
         Syntax::Yaml => None,
         #[cfg(feature = "yaml")]
-        Syntax::Yaml => walk::find(yaml::Yaml::new(&yaml::tokens(text)), place),
+        Syntax::Yaml => walk::find(yaml::YamlCursor::new(&yaml::tokens(text)), path),
     }
 }
 
-/// The position that `line 2 column 5` is.
-fn literal(place: &str) -> Option<Position> {
-    let (line, column) = place.strip_prefix("line ")?.split_once(" column ")?;
+/// Parses a position of the form `line 2 column 5`.
+fn parse_position(path: &str) -> Option<Position> {
+    let (line, column) = path.strip_prefix("line ")?.split_once(" column ")?;
     Some(Position { line: line.parse().ok()?, column: column.parse().ok()? })
 }

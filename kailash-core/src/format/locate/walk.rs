@@ -1,73 +1,76 @@
-//! The walk down a place, over the tokens of any syntax.
+//! Follows a path through the tokens of a JSON or YAML text.
 
 use std::borrow::Cow;
 
-/// What a token is.
+/// The kind of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Token {
-    /// A map begins.
+pub(super) enum TokenKind {
+    /// The start of a map.
     Map,
-    /// A list begins.
+    /// The start of a list.
     List,
-    /// A map or list ends.
+    /// The end of a map or list.
     End,
     /// A key, or a value that is neither map nor list.
     Scalar,
 }
 
-/// A cursor over the tokens of a text. A map is its begin, keys and values by turns, and its end.
-pub(super) trait Tokens: Clone {
-    /// Where a token stands.
-    type Spot: Copy;
+/// A cursor over the tokens of a text. A map consists of its start token, alternating keys and values, and an end
+/// token.
+pub(super) trait TokenCursor: Clone {
+    /// The location of a token.
+    type Location: Copy;
 
-    /// The next token and where it stands.
-    fn next(&mut self) -> Option<(Token, Self::Spot)>;
+    /// Returns the next token and its location.
+    fn next(&mut self) -> Option<(TokenKind, Self::Location)>;
 
-    /// The text of the scalar given last, as a key.
+    /// Returns the text of the most recent scalar, as a key.
     fn key(&self) -> Cow<'_, str>;
 }
 
-/// Other names that a field has in other dialects.
+/// The names that fields have in other dialects.
 const ALIASES: [(&str, &str); 2] = [("type", "node_type"), ("config", "parameters")];
 
-/// Where `place` stands, or the longest part of it that does.
-pub(super) fn find<T: Tokens>(mut tokens: T, place: &str) -> Option<T::Spot> {
-    let mut rest = place;
+/// Returns the location of `path`, or of its longest existing prefix.
+pub(super) fn find<T: TokenCursor>(mut tokens: T, path: &str) -> Option<T::Location> {
+    let mut rest = path;
     let mut found = None;
     while !rest.is_empty() {
         let step = match tokens.next()?.0 {
-            Token::Map => member(&mut tokens, rest.strip_prefix('.').unwrap_or(rest)),
-            Token::List => item(&mut tokens, rest),
-            Token::Scalar | Token::End => None,
+            TokenKind::Map => find_member(&mut tokens, rest.strip_prefix('.').unwrap_or(rest)),
+            TokenKind::List => find_item(&mut tokens, rest),
+            TokenKind::Scalar | TokenKind::End => None,
         };
-        let Some((spot, cursor, left)) = step else { break };
-        (found, tokens, rest) = (Some(spot), cursor, left);
+        let Some((location, cursor, remaining)) = step else { break };
+        (found, tokens, rest) = (Some(location), cursor, remaining);
     }
     found
 }
 
-type Step<'p, T> = Option<(<T as Tokens>::Spot, T, &'p str)>;
+type PathStep<'p, T> = Option<(<T as TokenCursor>::Location, T, &'p str)>;
 
-/// The member of a map whose key is the longest that `rest` begins with.
-fn member<'p, T: Tokens>(tokens: &mut T, rest: &'p str) -> Step<'p, T> {
-    let mut best: Step<'p, T> = None;
-    let mut alias: Step<'p, T> = None;
-    while let Some((token, spot)) = tokens.next() {
+/// Finds the map member whose key is the longest prefix of `rest`.
+fn find_member<'p, T: TokenCursor>(tokens: &mut T, rest: &'p str) -> PathStep<'p, T> {
+    let mut best: PathStep<'p, T> = None;
+    let mut alias: PathStep<'p, T> = None;
+    while let Some((token, location)) = tokens.next() {
         match token {
-            Token::End => break,
-            Token::Scalar => {
+            TokenKind::End => break,
+            TokenKind::Scalar => {
                 let key = tokens.key();
-                if let Some(left) = after(rest, &key)
-                    && best.as_ref().is_none_or(|(_, _, shorter)| left.len() < shorter.len())
+                if let Some(remaining) = strip_key(rest, &key)
+                    && best
+                        .as_ref()
+                        .is_none_or(|(_, _, best_remaining)| remaining.len() < best_remaining.len())
                 {
-                    best = Some((spot, tokens.clone(), left));
+                    best = Some((location, tokens.clone(), remaining));
                 } else if let Some((name, _)) = ALIASES.iter().find(|(_, alias)| *alias == key)
-                    && let Some(left) = after(rest, name)
+                    && let Some(remaining) = strip_key(rest, name)
                 {
-                    alias = Some((spot, tokens.clone(), left));
+                    alias = Some((location, tokens.clone(), remaining));
                 }
             }
-            Token::Map | Token::List => skip(tokens, token),
+            TokenKind::Map | TokenKind::List => skip(tokens, token),
         }
         let Some((value, _)) = tokens.next() else { break };
         skip(tokens, value);
@@ -75,15 +78,15 @@ fn member<'p, T: Tokens>(tokens: &mut T, rest: &'p str) -> Step<'p, T> {
     best.or(alias)
 }
 
-/// What is left of `rest` behind `key`.
-fn after<'p>(rest: &'p str, key: &str) -> Option<&'p str> {
-    let left = rest.strip_prefix(key)?;
-    (left.is_empty() || left.starts_with(['.', '['])).then_some(left)
+/// Returns the remainder of `rest` after `key`.
+fn strip_key<'p>(rest: &'p str, key: &str) -> Option<&'p str> {
+    let remaining = rest.strip_prefix(key)?;
+    (remaining.is_empty() || remaining.starts_with(['.', '['])).then_some(remaining)
 }
 
-/// The item of a list that `rest` begins with, as `[2]` or `.2`.
-fn item<'p, T: Tokens>(tokens: &mut T, rest: &'p str) -> Step<'p, T> {
-    let (index, left) = match rest.strip_prefix('[') {
+/// Finds the list item that `rest` starts with, as `[2]` or `.2`.
+fn find_item<'p, T: TokenCursor>(tokens: &mut T, rest: &'p str) -> PathStep<'p, T> {
+    let (index, remaining) = match rest.strip_prefix('[') {
         Some(inner) => inner.split_once(']')?,
         None => {
             let inner = rest.strip_prefix('.')?;
@@ -92,26 +95,26 @@ fn item<'p, T: Tokens>(tokens: &mut T, rest: &'p str) -> Step<'p, T> {
     };
     for _ in 0..index.parse::<usize>().ok()? {
         let (token, _) = tokens.next()?;
-        if token == Token::End {
+        if token == TokenKind::End {
             return None;
         }
         skip(tokens, token);
     }
     let cursor = tokens.clone();
     match tokens.next()? {
-        (Token::End, _) => None,
-        (_, spot) => Some((spot, cursor, left)),
+        (TokenKind::End, _) => None,
+        (_, location) => Some((location, cursor, remaining)),
     }
 }
 
-/// Moves behind the value that `first` begins.
-fn skip<T: Tokens>(tokens: &mut T, first: Token) {
-    let mut depth = usize::from(matches!(first, Token::Map | Token::List));
+/// Skips the value that starts with `first`.
+fn skip<T: TokenCursor>(tokens: &mut T, first: TokenKind) {
+    let mut depth = usize::from(matches!(first, TokenKind::Map | TokenKind::List));
     while depth > 0 {
         match tokens.next() {
-            Some((Token::Map | Token::List, _)) => depth += 1,
-            Some((Token::End, _)) => depth -= 1,
-            Some((Token::Scalar, _)) => {}
+            Some((TokenKind::Map | TokenKind::List, _)) => depth += 1,
+            Some((TokenKind::End, _)) => depth -= 1,
+            Some((TokenKind::Scalar, _)) => {}
             None => return,
         }
     }

@@ -1,4 +1,4 @@
-//! The tokens of a YAML text, from the events of its parser.
+//! A YAML tokenizer built on the events of the parser.
 
 use std::borrow::Cow;
 
@@ -6,22 +6,22 @@ use serde_saphyr::granit_parser::{Event, Parser};
 
 use super::{
     Position,
-    walk::{Token, Tokens},
+    walk::{TokenCursor, TokenKind},
 };
 
-/// A token with its scalar's text and where it stands.
-pub(super) type Located<'t> = (Token, Cow<'t, str>, Position);
+/// A token with its scalar text and its position.
+pub(super) type LocatedToken<'t> = (TokenKind, Cow<'t, str>, Position);
 
-/// The tokens of `text`, as far as it can be parsed. An alias counts as a scalar.
-pub(super) fn tokens(text: &str) -> Vec<Located<'_>> {
+/// Returns the tokens of `text`, as far as it can be parsed. An alias counts as a scalar.
+pub(super) fn tokens(text: &str) -> Vec<LocatedToken<'_>> {
     let located = |event| {
         let (event, span) = event;
         let token = match event {
-            Event::MappingStart(..) => (Token::Map, "".into()),
-            Event::SequenceStart(..) => (Token::List, "".into()),
-            Event::MappingEnd | Event::SequenceEnd => (Token::End, "".into()),
-            Event::Scalar(text, ..) => (Token::Scalar, text),
-            Event::Alias(_) | Event::UnresolvedAlias(_) => (Token::Scalar, "".into()),
+            Event::MappingStart(..) => (TokenKind::Map, "".into()),
+            Event::SequenceStart(..) => (TokenKind::List, "".into()),
+            Event::MappingEnd | Event::SequenceEnd => (TokenKind::End, "".into()),
+            Event::Scalar(text, ..) => (TokenKind::Scalar, text),
+            Event::Alias(_) | Event::UnresolvedAlias(_) => (TokenKind::Scalar, "".into()),
             _ => return None,
         };
         let span: serde_saphyr::granit_parser::Span = span;
@@ -31,24 +31,24 @@ pub(super) fn tokens(text: &str) -> Vec<Located<'_>> {
     Parser::new_from_str(text).map_while(Result::ok).filter_map(located).collect()
 }
 
-/// A cursor over such tokens.
+/// A cursor over YAML tokens.
 #[derive(Clone)]
-pub(super) struct Yaml<'t> {
-    tokens: &'t [Located<'t>],
+pub(super) struct YamlCursor<'t> {
+    tokens: &'t [LocatedToken<'t>],
     scalar: &'t str,
 }
 
-impl<'t> Yaml<'t> {
-    /// At the beginning of `tokens`.
-    pub(super) fn new(tokens: &'t [Located<'t>]) -> Self {
+impl<'t> YamlCursor<'t> {
+    /// Creates a cursor at the start of `tokens`.
+    pub(super) fn new(tokens: &'t [LocatedToken<'t>]) -> Self {
         Self { tokens, scalar: "" }
     }
 }
 
-impl Tokens for Yaml<'_> {
-    type Spot = Position;
+impl TokenCursor for YamlCursor<'_> {
+    type Location = Position;
 
-    fn next(&mut self) -> Option<(Token, Position)> {
+    fn next(&mut self) -> Option<(TokenKind, Position)> {
         let ((token, text, position), rest) = self.tokens.split_first()?;
         (self.tokens, self.scalar) = (rest, text);
         Some((*token, *position))

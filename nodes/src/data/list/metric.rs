@@ -7,7 +7,7 @@ use std::fmt;
 
 use kailash_core::{
     Error, Result, Text, Value,
-    comparison::{Comparison, SortKey, as_number, plain_number, shown},
+    comparison::{Comparison, SortKey, as_number, display_value, plain_number},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::MapAccess};
@@ -188,7 +188,7 @@ impl Tally {
 
 fn number(field: &Field, value: &Value) -> Result<Value> {
     as_number(value).ok_or_else(|| {
-        let message = format!("field `{}` is {}, not a number", field.name(), shown(value));
+        let message = format!("field `{}` is {}, not a number", field.name(), display_value(value));
         Error::invalid("aggregate.number", message)
             .with_hint("filter such items out first, or use count, min, max, first or last")
     })

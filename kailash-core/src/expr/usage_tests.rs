@@ -1,4 +1,4 @@
-//! Expressions and templates that people write every day, over rows as a CSV file gives them.
+//! Tests of typical expressions and templates, over rows as they are read from a CSV file.
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,7 @@ fn eval(source: &str) -> Result<Value, String> {
     result.map_err(|error| error.to_string())
 }
 
-fn fill(template: &str) -> Result<String, String> {
+fn render(template: &str) -> Result<String, String> {
     let mut environment = Environment::new();
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
     confine(&mut environment);
@@ -30,7 +30,7 @@ fn fill(template: &str) -> Result<String, String> {
 }
 
 #[test]
-fn everyday_expressions_give_what_people_expect() {
+fn typical_expressions_return_the_expected_values() {
     for (source, expected) in [
         // Names and codes.
         ("first + ' ' + last", value!("Ada Lovelace")),
@@ -59,7 +59,7 @@ fn everyday_expressions_give_what_people_expect() {
         ("(qty if qty else '0') + 1", value!(4)),
         ("price|float + qty|float", value!(12.5)),
         ("items|length > 0 and items|length + 1 == 3", value!(true)),
-        // Lists in which something is missing.
+        // Lists with missing values.
         ("readings|max", value!(3)),
         ("readings|min", value!(1)),
         ("[none, none]|max", value!(null)),
@@ -72,7 +72,7 @@ fn everyday_expressions_give_what_people_expect() {
 }
 
 #[test]
-fn everyday_templates_give_what_people_expect() {
+fn typical_templates_render_the_expected_text() {
     for (source, expected) in [
         ("{% set bar = '#' %}{{ bar * 3 }}", "###"),
         ("{% set pad = '0' %}{{ pad * 3 + code }}", "00042"),
@@ -91,23 +91,28 @@ fn everyday_templates_give_what_people_expect() {
         ("{{ '%.1f'|format(done / all * 100) }}%", "37.5%"),
         ("{{ 'Dear ' + first + ' ' + last }},", "Dear Ada Lovelace,"),
     ] {
-        assert_eq!(fill(source), Ok(expected.to_owned()), "{source}");
+        assert_eq!(render(source), Ok(expected.to_owned()), "{source}");
     }
-    assert!(fill("{{ mark * 90000000 }}").unwrap_err().contains("more than 16777216 bytes"));
-    assert!(fill("{{ mark * 1.5 }}").unwrap_err().contains("`#` is not a number"));
+    assert!(render("{{ mark * 90000000 }}").unwrap_err().contains("more than 16777216 bytes"));
+    assert!(render("{{ mark * 1.5 }}").unwrap_err().contains("`#` is not a number"));
 }
 
 #[test]
-fn groups_unique_items_and_lists_follow_the_rule_for_text_and_numbers() {
+fn groupby_unique_and_list_order_follow_the_comparison_rule() {
     let groups = |values: &str, options: &str| {
         let rows: Vec<String> = values.split(' ').map(|value| format!("{{'k': {value}}}")).collect();
         let each = "{{ key }}:{{ list|length }} {% endfor %}";
-        fill(&format!("{{% for key, list in [{}]|groupby('k'{options}) %}}{each}", rows.join(", "))).unwrap()
+        render(&format!("{{% for key, list in [{}]|groupby('k'{options}) %}}{each}", rows.join(", ")))
+            .unwrap()
     };
     assert_eq!(groups("'10' '9' 'b' '100' 'A' '9' 'a'", ""), "9:2 10:1 100:1 A:2 b:1 ");
     assert_eq!(groups("'a' 'A'", ", case_sensitive=true"), "A:1 a:1 ");
-    assert_eq!(groups("10 '9' '10.0'", ""), "9:1 10:2 ", "a number equals text that holds it");
-    assert_eq!(groups("'01067' '1067' '01067'", ""), "01067:2 1067:1 ", "codes stay apart");
+    assert_eq!(groups("10 '9' '10.0'", ""), "9:1 10:2 ", "a number equals its text form");
+    assert_eq!(
+        groups("'01067' '1067' '01067'", ""),
+        "01067:2 1067:1 ",
+        "codes with leading zeros stay distinct"
+    );
     for (source, expected) in [
         ("(rows|groupby('p'))[1].grouper", value!("10")),
         ("(rows|groupby(attribute='p'))[0].list", value!([{"p": "9"}])),
@@ -123,10 +128,10 @@ fn groups_unique_items_and_lists_follow_the_rule_for_text_and_numbers() {
 }
 
 #[test]
-fn joined_text_has_a_bound() {
+fn joined_text_is_bounded() {
     let long = value!({"a": ("x".repeat(super::MAX_TEXT / 2))}).into_map().unwrap();
-    let refused = Expr::compile("a + a + '!'").unwrap().eval(long).unwrap_err();
-    assert!(refused.message().contains("more than 16777216 bytes"), "{refused}");
+    let error = Expr::compile("a + a + '!'").unwrap().eval(long).unwrap_err();
+    assert!(error.message().contains("more than 16777216 bytes"), "{error}");
     assert_eq!(eval(&("code + ".repeat(499) + "'!'")), Ok(Value::from("42".repeat(499) + "!")));
     assert!(eval("first + ' ' + lost").unwrap_err().contains("there is no `lost`"));
 }
@@ -135,13 +140,13 @@ fn joined_text_has_a_bound() {
 fn long_chains_compile_quickly() {
     for part in ["a + ", "a * ", "a|float + ", "'-' + ", "a - "] {
         let source = part.repeat(499) + "a";
-        let took = || {
+        let measure = || {
             let start = Instant::now();
             rewrite::expression(&source).unwrap();
             start.elapsed()
         };
-        // The shortest of several: other work on the machine does not count.
-        let shortest = (0..5).map(|_| took()).min().unwrap();
+        // Use the fastest of several runs, to exclude other load on the machine.
+        let shortest = (0..5).map(|_| measure()).min().unwrap();
         assert!(shortest < Duration::from_millis(100), "`{part}`: {shortest:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! Reading the outer levels of a document from a text of any syntax.
+//! Deserializes the outer levels of a document from JSON or YAML.
 
 use std::fmt;
 
@@ -8,11 +8,11 @@ use serde::{
     de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor},
 };
 
-use super::raw::{Fields, Name, Parts, Raw, RawDocument};
+use super::raw::{FieldName, RawDocument, RawEntry, RawFields, RawSection};
 use crate::{ARRAY_TAG, BYTES_TAG, Text, Value};
 
-/// The fields that nodes have in some dialect, those of most nodes first.
-const NODE: &[&str] = &[
+/// The node fields of all dialects, most common first.
+const NODE_FIELDS: &[&str] = &[
     "type",
     "config",
     "node_id",
@@ -30,8 +30,8 @@ const NODE: &[&str] = &[
     "extra",
 ];
 
-/// The fields that connections have in some dialect, those of most connections first.
-const CONNECTION: &[&str] = &[
+/// The connection fields of all dialects, most common first.
+const CONNECTION_FIELDS: &[&str] = &[
     "from",
     "to",
     "source_node",
@@ -56,15 +56,15 @@ const CONNECTION: &[&str] = &[
 
 impl<'de> Deserialize<'de> for RawDocument {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(DocumentReader)
+        deserializer.deserialize_any(DocumentVisitor)
     }
 }
 
-/// What is read where something else than a map was expected.
+/// Visitor methods for scalars that appear where a map is expected.
 macro_rules! otherwise {
     () => {
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("a value of JSON")
+            f.write_str("a JSON value")
         }
 
         fn visit_unit<E>(self) -> Result<Self::Value, E> {
@@ -105,9 +105,9 @@ macro_rules! list_otherwise {
     };
 }
 
-struct DocumentReader;
+struct DocumentVisitor;
 
-impl<'de> Visitor<'de> for DocumentReader {
+impl<'de> Visitor<'de> for DocumentVisitor {
     type Value = RawDocument;
 
     otherwise!();
@@ -116,119 +116,120 @@ impl<'de> Visitor<'de> for DocumentReader {
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<RawDocument, A::Error> {
         let mut document = RawDocument::default();
         while let Some(name) = entries.next_key::<Text>()? {
-            let parts = match name.as_str() {
-                "nodes" => (&mut document.nodes, NODE),
-                "connections" => (&mut document.connections, CONNECTION),
+            let section = match name.as_str() {
+                "nodes" => (&mut document.nodes, NODE_FIELDS),
+                "connections" => (&mut document.connections, CONNECTION_FIELDS),
                 _ => {
                     if document.fields.has(&name) {
                         return Err(duplicate(&name));
                     }
-                    document.fields.add(Name::Other(name), entries.next_value()?);
+                    document.fields.add(FieldName::Owned(name), entries.next_value()?);
                     continue;
                 }
             };
-            if parts.0.is_some() {
+            if section.0.is_some() {
                 return Err(duplicate(&name));
             }
-            *parts.0 = Some(entries.next_value_seed(PartsReader(parts.1))?);
+            *section.0 = Some(entries.next_value_seed(SectionVisitor(section.1))?);
         }
         Ok(document)
     }
 }
 
-/// Reads nodes or connections, whose known fields are these.
+/// Reads nodes or connections, with these recognized field names.
 #[derive(Clone, Copy)]
-struct PartsReader(&'static [&'static str]);
+struct SectionVisitor(&'static [&'static str]);
 
-impl<'de> DeserializeSeed<'de> for PartsReader {
-    type Value = Parts;
+impl<'de> DeserializeSeed<'de> for SectionVisitor {
+    type Value = RawSection;
 
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Parts, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<RawSection, D::Error> {
         deserializer.deserialize_any(self)
     }
 }
 
-impl<'de> Visitor<'de> for PartsReader {
-    type Value = Parts;
+impl<'de> Visitor<'de> for SectionVisitor {
+    type Value = RawSection;
 
     otherwise!();
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Parts, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<RawSection, A::Error> {
         let mut list = Vec::new();
-        while let Some(item) = items.next_element_seed(PartReader(self.0))? {
+        while let Some(item) = items.next_element_seed(EntryVisitor(self.0))? {
             list.push(item);
         }
-        Ok(Parts::List(list))
+        Ok(RawSection::List(list))
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Parts, A::Error> {
-        let mut parts = IndexMap::new();
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<RawSection, A::Error> {
+        let mut by_id = IndexMap::new();
         while let Some(id) = entries.next_key::<Text>()? {
-            let entry = match parts.entry(id) {
+            let entry = match by_id.entry(id) {
                 indexmap::map::Entry::Vacant(entry) => entry,
                 indexmap::map::Entry::Occupied(entry) => return Err(duplicate(entry.key())),
             };
-            entry.insert(entries.next_value_seed(PartReader(self.0))?);
+            entry.insert(entries.next_value_seed(EntryVisitor(self.0))?);
         }
-        match parts.first() {
-            Some((id, _)) if parts.len() == 1 && [BYTES_TAG, ARRAY_TAG].contains(&id.as_str()) => {
-                Err(de::Error::custom(format!("`{id}` alone in a map is not a node")))
+        match by_id.first() {
+            Some((id, _)) if by_id.len() == 1 && [BYTES_TAG, ARRAY_TAG].contains(&id.as_str()) => {
+                Err(de::Error::custom(format!("a map whose only key is `{id}` is not a node")))
             }
-            _ => Ok(Parts::Map(parts)),
+            _ => Ok(RawSection::Map(by_id)),
         }
     }
 }
 
-/// Reads a node or connection, whose known fields are these.
-struct PartReader(&'static [&'static str]);
+/// Reads a node or a connection, with these recognized field names.
+struct EntryVisitor(&'static [&'static str]);
 
-impl<'de> DeserializeSeed<'de> for PartReader {
-    type Value = Raw;
+impl<'de> DeserializeSeed<'de> for EntryVisitor {
+    type Value = RawEntry;
 
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Raw, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<RawEntry, D::Error> {
         deserializer.deserialize_any(self)
     }
 }
 
-impl<'de> Visitor<'de> for PartReader {
-    type Value = Raw;
+impl<'de> Visitor<'de> for EntryVisitor {
+    type Value = RawEntry;
 
     otherwise!();
     list_otherwise!();
 
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Raw, A::Error> {
-        let mut fields = Fields::default();
-        while let Some(name) = entries.next_key_seed(NameReader(self.0))? {
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<RawEntry, A::Error> {
+        let mut fields = RawFields::default();
+        while let Some(name) = entries.next_key_seed(FieldNameVisitor(self.0))? {
             if fields.has(&name) {
                 return Err(duplicate(&name));
             }
             fields.add(name, entries.next_value()?);
         }
-        Ok(Raw::Fields(fields))
+        Ok(RawEntry::Fields(fields))
     }
 }
 
-/// Reads the name of a field, without allocating a known one.
-struct NameReader(&'static [&'static str]);
+/// Reads the name of a field, without allocating if it is recognized.
+struct FieldNameVisitor(&'static [&'static str]);
 
-impl<'de> DeserializeSeed<'de> for NameReader {
-    type Value = Name;
+impl<'de> DeserializeSeed<'de> for FieldNameVisitor {
+    type Value = FieldName;
 
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Name, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<FieldName, D::Error> {
         deserializer.deserialize_str(self)
     }
 }
 
-impl Visitor<'_> for NameReader {
-    type Value = Name;
+impl Visitor<'_> for FieldNameVisitor {
+    type Value = FieldName;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the name of a field")
     }
 
-    fn visit_str<E>(self, name: &str) -> Result<Name, E> {
-        let known = self.0.iter().find(|known| **known == name);
-        Ok(known.map_or_else(|| Name::Other(name.into()), |known| Name::Known(known)))
+    fn visit_str<E>(self, name: &str) -> Result<FieldName, E> {
+        let static_name = self.0.iter().find(|static_name| **static_name == name);
+        Ok(static_name
+            .map_or_else(|| FieldName::Owned(name.into()), |static_name| FieldName::Static(static_name)))
     }
 }
 

@@ -1,4 +1,4 @@
-//! How tightly the parts of an expression bind, from loose to tight, as the engine reads them.
+//! Operator precedence in the engine's grammar, from lowest to highest.
 
 use minijinja::{
     machinery::ast::{BinOpKind, Compare, Expr, UnaryOpKind},
@@ -7,7 +7,7 @@ use minijinja::{
 
 use super::{
     bounded,
-    origin::{Origin, Origins},
+    origin::{OperandOrigin, OriginCache},
 };
 
 pub(super) const IF: u8 = 0;
@@ -19,11 +19,11 @@ pub(super) const PRODUCT: u8 = 6;
 pub(super) const POWER: u8 = 7;
 /// A filter, a test or a sign.
 pub(super) const FILTERED: u8 = 8;
-/// What an attribute, an index or a call may follow.
+/// An expression that an attribute, an index or a call may follow.
 pub(super) const PRIMARY: u8 = 9;
 
-/// How tightly `expr` binds as it is written.
-pub(super) fn of(expr: &Expr<'_>, origins: &mut Origins) -> u8 {
+/// Returns the precedence of `expr` after rewriting.
+pub(super) fn of(expr: &Expr<'_>, origins: &mut OriginCache) -> u8 {
     match expr {
         Expr::IfExpr(_) => IF,
         Expr::UnaryOp(op) => match op.op {
@@ -43,9 +43,11 @@ pub(super) fn of(expr: &Expr<'_>, origins: &mut Origins) -> u8 {
             BinOpKind::Sub => SUM,
             BinOpKind::Div | BinOpKind::FloorDiv | BinOpKind::Rem => PRODUCT,
             BinOpKind::Pow => POWER,
-            // A filter is called for text, and where only the values tell what is meant.
-            BinOpKind::Add if origins.of(expr) == Origin::Settled && origins.is_number(expr) => SUM,
-            BinOpKind::Mul if origins.of(expr) == Origin::Settled && origins.is_number(expr) => PRODUCT,
+            // The operator becomes a filter call for text, and where its meaning depends on the values.
+            BinOpKind::Add if origins.of(expr) == OperandOrigin::NonText && origins.is_number(expr) => SUM,
+            BinOpKind::Mul if origins.of(expr) == OperandOrigin::NonText && origins.is_number(expr) => {
+                PRODUCT
+            }
             _ => FILTERED,
         },
         Expr::Filter(_) | Expr::Test(_) | Expr::Slice(_) => FILTERED,
@@ -60,7 +62,7 @@ pub(super) fn of(expr: &Expr<'_>, origins: &mut Origins) -> u8 {
     }
 }
 
-/// Whether a chain is written as comparisons joined by `and`: its operands in the middle only look something up.
+/// Whether a chain is written as comparisons joined by `and`, which requires its middle operands to be plain lookups.
 pub(super) fn is_joined(compare: &Compare<'_>) -> bool {
     let middle = compare.ops.len().saturating_sub(1);
     compare.ops.iter().take(middle).all(|op| is_lookup(&op.expr))
