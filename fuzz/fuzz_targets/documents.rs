@@ -1,5 +1,5 @@
-//! Documents from arbitrary text: reading and validating against the catalog never panic, and what was read survives
-//! every form.
+//! Fuzzes workflow documents: parsing and validation never panic, and a parsed document round-trips through every
+//! dialect.
 
 #![no_main]
 
@@ -14,13 +14,13 @@ use libfuzzer_sys::fuzz_target;
 
 static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
     let mut registry = Registry::new();
-    kailash_nodes::register_all(&mut registry).expect("an empty registry takes the catalog");
+    kailash_nodes::register_all(&mut registry).expect("the catalog registers in an empty registry");
     registry
 });
 
 fn check(text: &str, syntax: Syntax) {
     match read(text, syntax) {
-        Ok(document) => survives(text, syntax, document),
+        Ok(document) => assert_round_trips(text, syntax, document),
         Err(issues) => {
             for place in issues.0.iter().filter_map(|issue| issue.place.as_deref()) {
                 std::hint::black_box(locate(text, syntax, place));
@@ -29,33 +29,33 @@ fn check(text: &str, syntax: Syntax) {
     }
 }
 
-fn survives(text: &str, syntax: Syntax, document: Document) {
+fn assert_round_trips(text: &str, syntax: Syntax, document: Document) {
     let dialect = document.dialect;
-    let written = write(&document, dialect).expect("what was read can be written as it was");
+    let written = write(&document, dialect).expect("a parsed document can be written in its original dialect");
     if syntax == Syntax::Json {
-        assert_eq!(Value::from_json(text).ok().as_ref(), Some(&written), "nothing is lost");
+        assert_eq!(Value::from_json(text).ok().as_ref(), Some(&written), "writing loses no data");
     }
-    assert_eq!(document_of(&written).as_ref(), Ok(&document), "the same is read again");
+    assert_eq!(document_of(&written).as_ref(), Ok(&document), "the written value parses to the same document");
     for output in [Syntax::Json, Syntax::Yaml] {
         let text = match to_text(&document, dialect, output) {
             Ok(text) => text,
             Err(error) if error.code() == "document.limit" => continue,
-            Err(error) => panic!("it has a text: {error}"),
+            Err(error) => panic!("cannot serialize the document: {error}"),
         };
         match read(&text, output) {
-            Ok(again) => assert_eq!(again, document, "the text says the same:\n{text}"),
-            Err(issues) => panic!("the text is read again: {issues}\n{text}"),
+            Ok(reparsed) => assert_eq!(reparsed, document, "the text parses to the same document:\n{text}"),
+            Err(issues) => panic!("cannot parse the written text: {issues}\n{text}"),
         }
     }
     for other in [Dialect::Own, Dialect::Export, Dialect::Builder] {
         let Ok(value) = write(&document, other) else { continue };
-        let again = document_of(&value).expect("what was written is read");
+        let reparsed = document_of(&value).expect("the written document parses");
         if other == Dialect::Own {
-            let back = write(&again, dialect).expect("it can be written as it was");
-            assert_eq!(back, written, "our own form loses nothing");
+            let restored = write(&reparsed, dialect).expect("the document can be written in its original dialect");
+            assert_eq!(restored, written, "the native dialect loses no data");
         }
-        assert_eq!(again.nodes.len(), document.nodes.len());
-        assert_eq!(again.connections.len(), document.connections.len());
+        assert_eq!(reparsed.nodes.len(), document.nodes.len());
+        assert_eq!(reparsed.connections.len(), document.connections.len());
     }
     if let Err(issues) = WorkflowBuilder::from(document).build(&REGISTRY) {
         for place in issues.0.iter().filter_map(|issue| issue.place.as_deref()) {

@@ -1,10 +1,10 @@
-//! The one error of Kailash: what went wrong, where, and whether trying again can help.
+//! The error type of Kailash: kind, code, location and retry advice.
 //!
 //! ```text
-//! kind   what a caller can do about it   -> HTTP status, exit code
-//! code   stable, for programs            "input.missing"
-//! place  stable, for people              node `r`, parameter `file_path`
-//! retry  never | now | after a while
+//! kind   class of the failure            -> HTTP status, exit code
+//! code   stable identifier               "input.missing"
+//! place  human-readable location         node `r`, parameter `file_path`
+//! retry  never | now | after a delay
 //! ```
 
 use std::{borrow::Cow, error::Error as StdError, fmt, sync::Arc, time::Duration};
@@ -14,34 +14,34 @@ use serde::{Deserialize, Serialize};
 /// `Result` with Kailash's [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// The class of a failure; every other status (HTTP, process exit) derives from it.
+/// The class of a failure. HTTP statuses and process exit codes derive from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ErrorKind {
-    /// The document, parameter or value is wrong; the same request fails again.
+    /// The document, parameter or value is invalid. Repeating the request fails again.
     Invalid,
-    /// Something named does not exist: a file, a node type, a key.
+    /// A named resource does not exist, such as a file, a node type or a key.
     Missing,
-    /// A permission, credential or sandbox forbids it.
+    /// A permission, credential or sandbox forbids the operation.
     Denied,
-    /// A peer, service or device cannot be reached at present.
+    /// A peer, service or device is temporarily unreachable.
     Unavailable,
-    /// A time limit passed.
+    /// A timeout expired.
     Timeout,
-    /// Somebody asked to stop.
+    /// The operation was cancelled.
     Cancelled,
-    /// A bound on size, depth, count or rate was reached.
+    /// A limit on size, depth, count or rate was reached.
     Limit,
-    /// Another writer or an earlier request with the same key disagrees.
+    /// The operation conflicts with another writer, or with an earlier request that has the same key.
     Conflict,
-    /// A node's own code failed.
+    /// The code of a node failed.
     Node,
-    /// A defect of Kailash itself.
+    /// A bug in Kailash.
     Internal,
 }
 
 impl ErrorKind {
-    /// The stable lower-case name, as in documents and events.
+    /// Returns the stable lower-case name that documents and events use.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -58,7 +58,7 @@ impl ErrorKind {
         }
     }
 
-    /// The HTTP status code (RFC 9110; 499 is the customary "client closed request").
+    /// Returns the HTTP status code (RFC 9110; 499 is the customary "client closed request").
     #[must_use]
     pub const fn http_status(self) -> u16 {
         match self {
@@ -74,7 +74,7 @@ impl ErrorKind {
         }
     }
 
-    /// The retry advice that fits the kind when the code that failed gives none.
+    /// Returns the retry advice for errors of this kind that do not set their own.
     #[must_use]
     pub const fn default_retry(self) -> Retry {
         match self {
@@ -91,19 +91,19 @@ impl fmt::Display for ErrorKind {
     }
 }
 
-/// Whether the same work may succeed if it is tried again.
+/// Whether a failed operation may succeed on retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retry {
-    /// Trying again gives the same failure.
+    /// A retry fails in the same way.
     Never,
-    /// It may succeed at once.
+    /// An immediate retry may succeed.
     Now,
-    /// It may succeed after the given time; zero leaves the wait to the retry policy.
+    /// A retry may succeed after this delay. With zero, the retry policy chooses the delay.
     After(Duration),
 }
 
 impl Retry {
-    /// The stable name: `never`, `now` or `after`.
+    /// Returns the stable name: `never`, `now` or `after`.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -114,12 +114,12 @@ impl Retry {
     }
 }
 
-/// What went wrong, where, and whether trying again can help. One pointer wide.
+/// An error with a kind, a stable code, a location and retry advice. It has the size of one pointer.
 #[derive(Clone)]
-pub struct Error(Box<Inner>);
+pub struct Error(Box<ErrorInner>);
 
 #[derive(Clone)]
-struct Inner {
+struct ErrorInner {
     kind: ErrorKind,
     code: Cow<'static, str>,
     message: String,
@@ -130,10 +130,10 @@ struct Inner {
 }
 
 impl Error {
-    /// An error of `kind` with a stable `code` and a message in lower case.
+    /// Creates an error of `kind` with a stable `code` and a lower-case message.
     #[must_use]
     pub fn new(kind: ErrorKind, code: impl Into<Cow<'static, str>>, message: impl Into<String>) -> Self {
-        Self(Box::new(Inner {
+        Self(Box::new(ErrorInner {
             kind,
             code: code.into(),
             message: crate::secrets::mask_urls(message.into()),
@@ -144,31 +144,32 @@ impl Error {
         }))
     }
 
-    /// A wrong document, parameter or value.
+    /// Creates an error for an invalid document, parameter or value.
     #[must_use]
     pub fn invalid(code: &'static str, message: impl Into<String>) -> Self {
         Self::new(ErrorKind::Invalid, code, message)
     }
 
-    /// Something named that does not exist.
+    /// Creates an error for a named resource that does not exist.
     #[must_use]
     pub fn missing(code: &'static str, message: impl Into<String>) -> Self {
         Self::new(ErrorKind::Missing, code, message)
     }
 
-    /// A failure of a node's own code.
+    /// Creates an error for a failure in the code of a node.
     #[must_use]
     pub fn node(code: &'static str, message: impl Into<String>) -> Self {
         Self::new(ErrorKind::Node, code, message)
     }
 
-    /// A defect of Kailash itself.
+    /// Creates an error for a bug in Kailash.
     #[must_use]
     pub fn internal(message: impl Into<String>) -> Self {
         Self::new(ErrorKind::Internal, "internal", message)
     }
 
-    /// Code of a node panicked with `panic`: the same call would again.
+    /// Creates an error from the `panic` payload of a node. It is not retryable, because the same call would panic
+    /// again.
     #[must_use]
     pub fn panicked(panic: &(dyn std::any::Any + Send)) -> Self {
         let text = panic.downcast_ref::<&str>().copied();
@@ -177,7 +178,7 @@ impl Error {
         Self::node("node.panic", message).with_retry(Retry::Never)
     }
 
-    /// The failure of an operation on the file or directory `path`.
+    /// Creates an error for a failed operation on the file or directory `path`.
     #[must_use]
     pub fn io(path: &std::path::Path, source: std::io::Error) -> Self {
         use std::io::ErrorKind as Io;
@@ -193,65 +194,65 @@ impl Error {
         Self::new(kind, code, format!("{}: {source}", path.display())).with_source(source)
     }
 
-    /// The same error with other retry advice.
+    /// Replaces the retry advice.
     #[must_use]
     pub fn with_retry(mut self, retry: Retry) -> Self {
         self.0.retry = retry;
         self
     }
 
-    /// The same error with the place it concerns, for people: `config.file_path`, `line 3`.
+    /// Sets the human-readable location of the error, such as `config.file_path` or `line 3`.
     #[must_use]
     pub fn at(mut self, place: impl Into<String>) -> Self {
         self.0.place = Some(crate::secrets::mask_urls(place.into()));
         self
     }
 
-    /// The same error with advice on what to change.
+    /// Sets a hint on how to fix the error.
     #[must_use]
     pub fn with_hint(mut self, hint: impl Into<String>) -> Self {
         self.0.hint = Some(hint.into());
         self
     }
 
-    /// The same error with the error beneath it.
+    /// Sets the underlying cause.
     #[must_use]
     pub fn with_source(mut self, source: impl StdError + Send + Sync + 'static) -> Self {
         self.0.source = Some(Arc::new(source));
         self
     }
 
-    /// The class of the failure.
+    /// Returns the class of the failure.
     #[must_use]
     pub fn kind(&self) -> ErrorKind {
         self.0.kind
     }
 
-    /// The stable code, for programs.
+    /// Returns the stable, machine-readable code.
     #[must_use]
     pub fn code(&self) -> &str {
         &self.0.code
     }
 
-    /// The message without place and hint.
+    /// Returns the message, without location and hint.
     #[must_use]
     pub fn message(&self) -> &str {
         &self.0.message
     }
 
-    /// Whether trying again can help.
+    /// Returns whether a retry may succeed.
     #[must_use]
     pub fn retry(&self) -> Retry {
         self.0.retry
     }
 
-    /// The place the error concerns.
+    /// Returns the location of the error.
     #[must_use]
     pub fn place(&self) -> Option<&str> {
         self.0.place.as_deref()
     }
 
-    /// Advice on what to change.
+    /// Returns the hint on how to fix the error.
     #[must_use]
     pub fn hint(&self) -> Option<&str> {
         self.0.hint.as_deref()
@@ -291,7 +292,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_prints_its_place_before_its_message() {
+    fn display_prints_location_before_message() {
         let error = Error::invalid("value.kind", "expected a list").at("config.data").with_hint("use [..]");
         assert_eq!(error.to_string(), "config.data: expected a list");
         assert_eq!(error.hint(), Some("use [..]"));
@@ -299,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_file_is_of_kind_missing() {
+    fn missing_file_has_kind_missing() {
         let error = Error::io("no/file".as_ref(), std::io::ErrorKind::NotFound.into());
         assert_eq!((error.kind(), error.code()), (ErrorKind::Missing, "io.not_found"));
     }

@@ -1,172 +1,172 @@
-//! What happens in a run, told to whoever listens. Values are never part of an event.
+//! Events that a run emits to its listeners. Events never contain the values of nodes.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{ErrorKind, RunId, Text, exec::Timestamp};
 
-/// The version of the event shape; readers ignore types and data they do not know.
+/// The version of the event format. Readers ignore unknown event types and fields.
 pub const EVENT_VERSION: u32 = 1;
 
-/// One thing that happened in a run.
+/// An event of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Event {
-    /// [`EVENT_VERSION`].
+    /// The format version, [`EVENT_VERSION`].
     pub v: u32,
-    /// The run.
+    /// The id of the run.
     pub run: RunId,
-    /// The position in the run, dense from 0, also behind a time in which the run was put aside. Where its process
-    /// ended without a word, numbers are left out: none is used twice.
+    /// The sequence number within the run. Numbers start at 0 and stay consecutive across a suspension. After a crash,
+    /// some numbers are skipped, so that none is used twice.
     pub seq: u64,
     /// The wall-clock time, RFC 3339 in JSON.
     pub at: Timestamp,
-    /// The unit, as [`crate::UnitId`] prints; absent for events of the run itself.
+    /// The unit, formatted as a [`crate::UnitId`]. Absent for events of the run itself.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub unit: Option<Text>,
-    /// The attempt at the unit, from 1.
+    /// The attempt number of the unit, starting at 1.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub attempt: Option<u32>,
-    /// What happened.
+    /// The type of the event and its data.
     #[serde(flatten)]
-    pub what: What,
+    pub what: EventKind,
 }
 
-/// The types of events. Types are only ever added.
+/// The type of an event and its data. Later releases may add types, but never remove any.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type", content = "data")]
 #[non_exhaustive]
-pub enum What {
-    /// The run began.
+pub enum EventKind {
+    /// The run started.
     #[serde(rename = "run.started")]
     RunStarted {
         /// The workflow's name.
         workflow: Text,
-        /// How many nodes it has.
+        /// The number of nodes in the workflow.
         nodes: usize,
     },
-    /// The run goes on, after it was put aside or its process ended.
+    /// The run resumed after a suspension or after its process exited.
     #[serde(rename = "run.resumed")]
     RunResumed {
         /// The workflow's name.
         workflow: Text,
-        /// How many nodes it has.
+        /// The number of nodes in the workflow.
         nodes: usize,
     },
     /// The run ended.
     #[serde(rename = "run.finished")]
     RunFinished {
-        /// How it ended.
+        /// The final status.
         status: RunStatus,
-        /// Wall time in milliseconds since the run began, with every time in which it was put aside.
+        /// The wall-clock time since the run started, in milliseconds, including suspensions.
         duration_ms: f64,
     },
-    /// Nothing is left to do but wait: the run was put aside until a time or a signal comes.
+    /// The run has no runnable work and is suspended until a deadline or a signal.
     #[serde(rename = "run.suspended")]
     RunSuspended {
-        /// When it goes on at the latest.
+        /// The latest time at which the run resumes.
         #[serde(skip_serializing_if = "Option::is_none", default)]
         until: Option<Timestamp>,
-        /// The signals that it waits for.
+        /// The signals that the run waits for.
         signals: Vec<Text>,
     },
-    /// A node began an attempt.
+    /// A node started an attempt.
     #[serde(rename = "node.started")]
     NodeStarted,
-    /// A node gave its outputs.
+    /// A node returned its outputs.
     #[serde(rename = "node.finished")]
     NodeFinished {
-        /// Wall time of the attempt in milliseconds.
+        /// The wall-clock duration of the attempt, in milliseconds.
         duration_ms: f64,
     },
-    /// A node failed and nothing is left to try.
+    /// A node failed and will not be retried.
     #[serde(rename = "node.failed")]
     NodeFailed {
         /// The class of the failure.
         kind: ErrorKind,
-        /// Its stable code.
+        /// The stable error code.
         code: Text,
-        /// Its message.
+        /// The error message.
         message: String,
     },
-    /// A node failed and will be tried again.
+    /// A node failed and will be retried.
     #[serde(rename = "node.retrying")]
     NodeRetrying {
-        /// The message of the failure.
+        /// The error message.
         message: String,
-        /// The wait before the next attempt, in milliseconds.
+        /// The delay before the next attempt, in milliseconds.
         delay_ms: f64,
     },
-    /// A node was not run because no branch led to it or something before it failed.
+    /// A node was skipped because its branch was not taken or an upstream node failed.
     #[serde(rename = "node.skipped")]
     NodeSkipped,
-    /// A node waits for time or a signal; it costs no task meanwhile.
+    /// A node is suspended until a deadline or a signal. It uses no task while suspended.
     #[serde(rename = "node.suspended")]
     NodeSuspended {
-        /// When it is woken at the latest.
+        /// The latest time at which the node resumes.
         #[serde(skip_serializing_if = "Option::is_none", default)]
         until: Option<Timestamp>,
-        /// The signal that wakes it.
+        /// The signal that resumes the node.
         #[serde(skip_serializing_if = "Option::is_none", default)]
         signal: Option<Text>,
     },
-    /// What a node waited for has come.
+    /// A suspended node resumed.
     #[serde(rename = "node.woken")]
     NodeWoken {
-        /// Whether a signal came, and not the time.
+        /// True if a signal resumed the node, false if its deadline did.
         signal: bool,
     },
-    /// A turn of a cycle ended.
+    /// An iteration of a cycle ended.
     #[serde(rename = "cycle.turned")]
     CycleTurned {
-        /// The turn, from 0.
+        /// The iteration, starting at 0.
         iteration: u32,
-        /// Whether the convergence check held.
+        /// Whether the convergence check passed.
         converged: bool,
     },
-    /// What a node says about its own progress.
+    /// A node reported its progress.
     #[serde(rename = "node.progress")]
     NodeProgress {
-        /// What is being done.
+        /// A description of the current work.
         message: String,
-        /// How much is done.
+        /// The amount of completed work.
         done: u64,
-        /// How much there is, where known.
+        /// The total amount of work, if known.
         #[serde(skip_serializing_if = "Option::is_none", default)]
         total: Option<u64>,
     },
-    /// The listener was too slow and missed this many events.
+    /// The listener was too slow and missed events.
     #[serde(rename = "lagged")]
     Lagged {
-        /// How many.
+        /// The number of missed events.
         missed: u64,
     },
 }
 
-/// How a run stands or ended.
+/// The status of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RunStatus {
-    /// It has not begun: others are before it.
+    /// The run is queued behind other runs and has not started.
     Pending,
-    /// Under way.
+    /// The run is in progress.
     Running,
-    /// It waits for a time or a signal.
+    /// The run waits for a deadline or a signal.
     Suspended,
-    /// Every node that had to run did, and none failed.
+    /// All required nodes ran, and none failed.
     Completed,
-    /// A node failed, a limit passed, or the run could not go on.
+    /// A node failed, a limit was exceeded, or the run could not continue.
     Failed,
-    /// Somebody asked it to stop.
+    /// The run was cancelled.
     Cancelled,
 }
 
 impl RunStatus {
-    /// Whether nothing more will happen.
+    /// Returns whether the status is final.
     #[must_use]
     pub const fn is_end(self) -> bool {
         matches!(self, Self::Completed | Self::Failed | Self::Cancelled)
     }
 
-    /// The stable lower-case name.
+    /// Returns the stable lower-case name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -1,4 +1,4 @@
-//! Who did what: runs, units of work and the keys derived from them.
+//! Identifiers of runs and units, and the idempotency keys derived from them.
 
 use std::{
     fmt,
@@ -18,50 +18,52 @@ use crate::{
     exec::{Clock, SystemClock},
 };
 
-/// One execution of one workflow: a UUID version 7 (RFC 9562), so that ids sort by start time.
+/// The id of one execution of a workflow. It is a version 7 UUID (RFC 9562), so ids sort by start time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct RunId(Uuid);
 
 impl RunId {
-    /// A new id.
+    /// Generates a new id.
     #[must_use]
     pub fn generate() -> Self {
-        let (millis, bytes) = next();
+        let (millis, bytes) = next_id_parts();
         Self(uuid::Builder::from_unix_timestamp_millis(millis, &bytes).into_uuid())
     }
 
-    /// The id with the given 128 bits, for replays and tests.
+    /// Creates the id with the given 128 bits, for replays and tests.
     #[must_use]
     pub const fn from_u128(bits: u128) -> Self {
         Self(Uuid::from_u128(bits))
     }
 
-    /// The 16 bytes of the id, big-endian.
+    /// Returns the 16 bytes of the id, big-endian.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8; 16] {
         self.0.as_bytes()
     }
 }
 
-/// How many ids there can be in a millisecond, as a power of two.
-const COUNTED: u32 = 18;
+/// The width of the counter that orders the ids of one millisecond.
+const COUNTER_BITS: u32 = 18;
 
-/// The milliseconds of the next id and what follows them: a counter, so that ids of one process are in their order, and
-/// bytes that nobody can guess: the same under SipHash with a key that the operating system gave this process once.
-/// Asking it for every run would cost more than the rest of a small one.
-fn next() -> (u64, [u8; 10]) {
+/// Returns the millisecond timestamp of the next id and the ten bytes that follow it.
+///
+/// The bytes start with a counter, which keeps the ids of one process in order. The rest is unpredictable: a SipHash of
+/// timestamp and counter, with a key that the operating system provides once per process. Requesting randomness for
+/// every run would cost more than the rest of a small run.
+fn next_id_parts() -> (u64, [u8; 10]) {
     static KEY: LazyLock<RandomState> = LazyLock::new(RandomState::new);
     static LAST: AtomicU64 = AtomicU64::new(0);
-    let now = u64::try_from(SystemClock::default().now().unix_millis()).unwrap_or_default() << COUNTED;
-    let after = |last: u64| now.max(last + 1);
-    let last = LAST.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(after(last)));
-    let next = after(last.unwrap_or_else(|last| last));
-    let count = next % (1 << COUNTED);
-    // The version and the variant take the upper four bits of the first byte and the upper two of the third.
+    let now = u64::try_from(SystemClock::default().now().unix_millis()).unwrap_or_default() << COUNTER_BITS;
+    let successor = |last: u64| now.max(last + 1);
+    let last = LAST.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(successor(last)));
+    let next = successor(last.unwrap_or_else(|last| last));
+    let count = next % (1 << COUNTER_BITS);
+    // The UUID version uses the upper four bits of the first byte, and the variant the upper two of the third.
     let [high, low] = u16::to_be_bytes(u16::try_from(count >> 6).unwrap_or_default());
     let [a, b, c, d, e, f, g, _] = KEY.hash_one(next).to_le_bytes();
-    (next >> COUNTED, [high, low, u8::try_from(count & 63).unwrap_or_default(), a, b, c, d, e, f, g])
+    (next >> COUNTER_BITS, [high, low, u8::try_from(count & 63).unwrap_or_default(), a, b, c, d, e, f, g])
 }
 
 impl fmt::Display for RunId {
@@ -86,15 +88,15 @@ impl FromStr for RunId {
     }
 }
 
-/// One step down from a run to a unit: a node, and which turn and item of its scope.
+/// One segment of a unit's path: a node, with the iteration and item of its scope.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Step {
     /// The node's id in its workflow.
     pub node: Text,
-    /// The turn of the cycle that the node stands in, from 0.
+    /// The iteration of the enclosing cycle, starting at 0.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub iteration: u32,
-    /// The position of the item in the foreach that the node stands in, from 0.
+    /// The index of the item in the enclosing foreach, starting at 0.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub item: u32,
 }
@@ -104,17 +106,17 @@ fn is_zero(n: &u32) -> bool {
     *n == 0
 }
 
-/// One unit of work: (run, node path, iteration, item). A result commits once per unit.
+/// The id of a unit of work: run, node path, iteration and item. Each unit commits its result once.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct UnitId {
-    /// The run.
+    /// The id of the run.
     pub run: RunId,
-    /// The way from the workflow to the node, outermost first; more than one step inside nested scopes.
+    /// The path from the workflow to the node, outermost step first. It has several steps inside nested scopes.
     pub path: Vec<Step>,
 }
 
 impl UnitId {
-    /// A key that is the same for every attempt at this unit: 128 bits of BLAKE3 in hex.
+    /// Returns a key that is the same for every attempt of this unit: 128 bits of a BLAKE3 hash, in hex.
     #[must_use]
     pub fn idempotency_key(&self) -> String {
         let mut hasher = blake3::Hasher::new();
@@ -130,7 +132,7 @@ impl UnitId {
 }
 
 impl fmt::Display for UnitId {
-    /// The path as `outer[2]/inner#1`: `[i]` is an item, `#n` an iteration; zeros are left out.
+    /// Formats the path as `outer[2]/inner#1`, where `[i]` is an item and `#n` an iteration. Zeros are omitted.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (i, step) in self.path.iter().enumerate() {
             if i > 0 {
@@ -158,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_stable_and_differs_between_units() {
+    fn idempotency_key_is_stable_and_differs_between_units() {
         assert_eq!(unit("a", 1).idempotency_key(), unit("a", 1).idempotency_key());
         assert_ne!(unit("a", 1).idempotency_key(), unit("a", 2).idempotency_key());
         assert_ne!(unit("a", 1).idempotency_key(), unit("b", 1).idempotency_key());
@@ -166,12 +168,12 @@ mod tests {
     }
 
     #[test]
-    fn a_unit_prints_as_its_path() {
+    fn unit_id_displays_as_its_path() {
         assert_eq!(unit("inc", 4).to_string(), "inc#4");
     }
 
     #[test]
-    fn ids_are_of_version_7_in_order_and_of_this_moment() {
+    fn run_ids_are_ordered_v7_uuids_with_current_time() {
         let before = Uuid::now_v7();
         let ids: Vec<RunId> = (0..10_000).map(|_| RunId::generate()).collect();
         assert!(ids.is_sorted_by(|a, b| a < b));
@@ -181,11 +183,11 @@ mod tests {
         assert!(last.as_u128() >> 80 <= Uuid::now_v7().as_u128() >> 80);
         let tails: std::collections::BTreeSet<_> =
             ids.iter().map(|id| id.0.as_u128() as u64 & ((1 << 56) - 1)).collect();
-        assert_eq!(tails.len(), ids.len(), "what cannot be guessed differs");
+        assert_eq!(tails.len(), ids.len(), "the unpredictable bits differ between ids");
     }
 
     #[test]
-    fn a_run_id_reads_back_what_it_printed() {
+    fn run_id_round_trips_through_text() {
         let id = RunId::generate();
         assert_eq!(id.to_string().parse::<RunId>().unwrap(), id);
         assert_eq!("x".parse::<RunId>().unwrap_err().code(), "run.id");

@@ -1,6 +1,6 @@
-//! The core of Kailash: values, the contract of nodes, workflows, documents, and the ports and policies of runs.
+//! The core of Kailash: values, the node contract, workflows, documents, and the interfaces and policies that runs use.
 //!
-//! Nothing here knows an async runtime or a network.
+//! This crate depends on no async runtime and does no network I/O.
 //!
 //! ```text
 //! document ──format──> WorkflowBuilder ──validate──> Workflow ──(kailash-runtime)──> plan, run
@@ -35,7 +35,7 @@ pub use event::{Event, RunStatus};
 pub use id::{RunId, Step, UnitId};
 pub use registry::{NodeConfig, NodeGuard, RegisteredType, Registry, nearest};
 pub use services::{Services, ServicesBuilder};
-pub use trace::{AnswerSpan, TraceParent};
+pub use trace::{ResponseSpan, TraceParent};
 pub use value::{
     ARRAY_TAG, Array, BYTES_TAG, DEFAULT_MAX_VALUE_BYTES, Kind, List, MAX_DEPTH, Map, Numbers, Path, Size,
     SizeCache, Text, Value, comparison, from_value, memory_of, to_value,

@@ -1,8 +1,8 @@
-//! Paths as text and back, also those that are not UTF-8.
+//! Lossless conversion between paths and text, including paths that are not UTF-8.
 //!
-//! A byte that is not part of a UTF-8 character becomes the private-use character U+10FE00 plus its value. Only bytes from
-//! 0x80 on are written so: an escape never stands for `/`, `.` or NUL. In a name that has such a character itself, each of
-//! its four bytes is escaped.
+//! A byte that is not part of a UTF-8 character is escaped as the private-use character U+10FE00 plus its value. Only
+//! bytes from 0x80 up are escaped, so an escape never represents `/`, `.` or NUL. If a name contains such a character
+//! itself, each of its four bytes is escaped.
 //!
 //! The module also serves as `#[serde(with = "path_text")]` for a [`PathBuf`].
 
@@ -15,20 +15,20 @@ use std::{
 
 use serde::{Deserialize, Deserializer, Serializer};
 
-const ESCAPES: u32 = 0x10_fe00;
+const ESCAPE_BASE: u32 = 0x10_fe00;
 
-/// The byte that `character` stands for, if it is an escape.
+/// Returns the byte that `character` represents, if it is an escape.
 fn escaped_byte(character: char) -> Option<u8> {
-    u8::try_from(u32::from(character).checked_sub(ESCAPES)?).ok().filter(|byte| !byte.is_ascii())
+    u8::try_from(u32::from(character).checked_sub(ESCAPE_BASE)?).ok().filter(|byte| !byte.is_ascii())
 }
 
-/// The text that [`decode`] turns into `path` again.
+/// Encodes `path` as text. [`decode`] is the inverse.
 pub fn encode(path: &(impl AsRef<OsStr> + ?Sized)) -> Cow<'_, str> {
     let path = path.as_ref();
     if let Some(text) = path.to_str().filter(|text| text.chars().all(|c| escaped_byte(c).is_none())) {
         return text.into();
     }
-    let escape = |byte: u8| char::from_u32(ESCAPES + u32::from(byte));
+    let escape = |byte: u8| char::from_u32(ESCAPE_BASE + u32::from(byte));
     let mut text = String::new();
     for chunk in path.as_encoded_bytes().utf8_chunks() {
         for character in chunk.valid().chars() {
@@ -42,7 +42,7 @@ pub fn encode(path: &(impl AsRef<OsStr> + ?Sized)) -> Cow<'_, str> {
     text.into()
 }
 
-/// The path that `text` stands for.
+/// Decodes a path from `text`.
 #[must_use]
 pub fn decode(text: &str) -> PathBuf {
     let mut bytes = Vec::with_capacity(text.len());
@@ -58,7 +58,7 @@ pub fn decode(text: &str) -> PathBuf {
 /// Serializes a path as its text.
 ///
 /// # Errors
-/// Those of `serializer`.
+/// Returns the errors of `serializer`.
 pub fn serialize<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&encode(path))
 }
@@ -66,7 +66,7 @@ pub fn serialize<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::
 /// Deserializes a path from its text.
 ///
 /// # Errors
-/// A value that is not text.
+/// Fails if the value is not a string.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<PathBuf, D::Error> {
     String::deserialize(deserializer).map(|text| decode(&text))
 }
@@ -80,7 +80,7 @@ pub mod optional {
     /// Serializes the path as its text.
     ///
     /// # Errors
-    /// Those of `serializer`.
+    /// Returns the errors of `serializer`.
     pub fn serialize<S: Serializer>(path: &Option<PathBuf>, serializer: S) -> Result<S::Ok, S::Error> {
         path.as_ref().map(super::encode).serialize(serializer)
     }
@@ -88,7 +88,7 @@ pub mod optional {
     /// Deserializes the path from its text.
     ///
     /// # Errors
-    /// A value that is neither text nor null.
+    /// Fails if the value is neither a string nor null.
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<PathBuf>, D::Error> {
         Ok(Option::<String>::deserialize(deserializer)?.as_deref().map(super::decode))
     }
@@ -103,7 +103,7 @@ pub mod list {
     /// Serializes each path as its text.
     ///
     /// # Errors
-    /// Those of `serializer`.
+    /// Returns the errors of `serializer`.
     pub fn serialize<S: Serializer>(paths: &[PathBuf], serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(paths.iter().map(super::encode))
     }
@@ -111,7 +111,7 @@ pub mod list {
     /// Deserializes each path from its text.
     ///
     /// # Errors
-    /// A value that is not a list of texts.
+    /// Fails if the value is not a list of strings.
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<PathBuf>, D::Error> {
         Ok(Vec::<String>::deserialize(deserializer)?.iter().map(|text| super::decode(text)).collect())
     }
@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_name_survives_the_round_trip_and_utf_8_is_unchanged() {
+    fn names_round_trip_and_utf8_is_unchanged() {
         assert_eq!(encode("in/Größe \u{fffd}.csv"), "in/Größe \u{fffd}.csv");
         let names: [&[u8]; 4] = [b"caf\xe9.csv", b"\xff\xfe/\x80", b"cut \xe2\x82", "\u{10fee9}".as_bytes()];
         for name in names.map(|name| OsString::from_vec(name.to_vec())) {
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn no_escape_stands_for_a_separator_a_dot_or_nul() {
+    fn escapes_never_decode_to_separator_dot_or_nul() {
         let text = "\u{10fe2e}\u{10fe2e}\u{10fe2f}\u{10fe00}";
         assert_eq!(decode(text), Path::new(text));
     }

@@ -1,7 +1,7 @@
-//! Literal secrets in documents and messages: how they are recognised and masked.
+//! Detection and masking of literal secrets in documents and messages.
 //!
 //! A secret is the password of a URL, a query parameter such as `api_key`, or the value of a header such as
-//! `Authorization`. References (`env:NAME`, `file:PATH`) and placeholders of templates are no secrets.
+//! `Authorization`. References (`env:NAME`, `file:PATH`) and template placeholders are not secrets.
 
 use std::ops::Range;
 
@@ -9,11 +9,11 @@ use serde_json::Value as Json;
 
 use crate::{Map, Value};
 
-/// What stands in the place of a secret.
+/// The text that replaces a secret.
 pub const MASK: &str = "***";
 
-/// Keys that hold a secret wherever they stand.
-const KEYS: [&str; 7] = [
+/// Keys whose value is a secret in any map.
+const SECRET_KEYS: [&str; 7] = [
     "authorization",
     "proxy-authorization",
     "cookie",
@@ -22,8 +22,8 @@ const KEYS: [&str; 7] = [
     "auth_password",
     "password",
 ];
-/// How the names of secret headers and parameters end.
-const ENDINGS: [&str; 10] = [
+/// Suffixes of the names of secret headers and parameters.
+const SECRET_SUFFIXES: [&str; 10] = [
     "authorization",
     "cookie",
     "api-key",
@@ -35,31 +35,33 @@ const ENDINGS: [&str; 10] = [
     "password",
     "passwd",
 ];
-/// How the names of tokens begin that only mark a page of results.
-const PAGING: [&str; 3] = ["page", "next", "continuation"];
-/// How the names of maps end whose keys are headers or parameters.
-const COLLECTIONS: [&str; 4] = ["headers", "params", "parameters", "default"];
-/// How the names of maps end whose values name inputs, outputs or types.
-const NAMINGS: [&str; 3] = ["mapping", "inputs", "types"];
+/// Prefixes of the names of pagination tokens, which are not secret.
+const PAGING_PREFIXES: [&str; 3] = ["page", "next", "continuation"];
+/// Suffixes of the names of maps whose keys are headers or parameters.
+const PARAMETER_MAP_SUFFIXES: [&str; 4] = ["headers", "params", "parameters", "default"];
+/// Suffixes of the names of maps whose values name inputs, outputs or types.
+const NAME_MAP_SUFFIXES: [&str; 3] = ["mapping", "inputs", "types"];
 
-/// Whether a header or parameter called `name` carries a secret.
+/// Returns whether the header or parameter `name` holds a secret.
 #[must_use]
 pub fn is_secret_name(name: &str) -> bool {
-    ENDINGS.iter().any(|ending| ends_with(name, ending))
-        && !PAGING.iter().any(|start| name.get(..start.len()).is_some_and(|s| s.eq_ignore_ascii_case(start)))
+    SECRET_SUFFIXES.iter().any(|suffix| ends_with(name, suffix))
+        && !PAGING_PREFIXES
+            .iter()
+            .any(|start| name.get(..start.len()).is_some_and(|s| s.eq_ignore_ascii_case(start)))
 }
 
-fn ends_with(name: &str, ending: &str) -> bool {
-    let start = name.len().checked_sub(ending.len());
-    start.and_then(|start| name.get(start..)).is_some_and(|end| end.eq_ignore_ascii_case(ending))
+fn ends_with(name: &str, suffix: &str) -> bool {
+    let start = name.len().checked_sub(suffix.len());
+    start.and_then(|start| name.get(start..)).is_some_and(|end| end.eq_ignore_ascii_case(suffix))
 }
 
-/// Whether the text under `key`, in a map that stands under `parent`, is a secret as a whole.
+/// Returns whether the whole `text` is a secret, given its `key` and the key `parent` of the enclosing map.
 fn is_secret_entry(parent: &str, key: &str, text: &str) -> bool {
-    let is_named_so = KEYS.iter().any(|known| key.eq_ignore_ascii_case(known))
+    let has_secret_name = SECRET_KEYS.iter().any(|secret_key| key.eq_ignore_ascii_case(secret_key))
         || (key == "default" && is_secret_name(parent))
-        || (is_secret_name(key) && COLLECTIONS.iter().any(|ending| ends_with(parent, ending)));
-    is_named_so && is_literal(text) && !NAMINGS.iter().any(|ending| ends_with(parent, ending))
+        || (is_secret_name(key) && PARAMETER_MAP_SUFFIXES.iter().any(|suffix| ends_with(parent, suffix)));
+    has_secret_name && is_literal(text) && !NAME_MAP_SUFFIXES.iter().any(|suffix| ends_with(parent, suffix))
 }
 
 fn is_literal(text: &str) -> bool {
@@ -71,9 +73,9 @@ fn is_literal(text: &str) -> bool {
         || (text.starts_with('{') && text.ends_with('}')))
 }
 
-/// Where the URLs in `text` have passwords and secret query parameters, in order.
-fn in_urls(text: &str) -> Vec<Range<usize>> {
-    let (mut found, mut from) = (Vec::new(), 0);
+/// Returns the ranges of the passwords and secret query parameters of the URLs in `text`, in order.
+fn url_secret_ranges(text: &str) -> Vec<Range<usize>> {
+    let (mut ranges, mut from) = (Vec::new(), 0);
     while let Some(scheme) = text[from..].find("://") {
         let start = from + scheme + 3;
         // Another URL may follow without a space: in a list, or as a parameter.
@@ -85,25 +87,25 @@ fn in_urls(text: &str) -> Vec<Range<usize>> {
         if let Some((user, _)) = authority.rsplit_once('@')
             && let Some(colon) = user.find(':')
         {
-            found.push(start + colon + 1..start + user.len());
+            ranges.push(start + colon + 1..start + user.len());
         }
         if let Some((before, query)) = url.split_once(['?', '&']) {
-            let mut at = start + before.len() + 1;
+            let mut offset = start + before.len() + 1;
             for pair in query.split('&') {
                 if let Some((name, value)) = pair.split_once('=').filter(|(name, _)| is_secret_name(name)) {
-                    let value_start = at + name.len() + 1;
-                    found.push(value_start..value_start + value.trim_end_matches(['\'', ',', ')']).len());
+                    let value_start = offset + name.len() + 1;
+                    ranges.push(value_start..value_start + value.trim_end_matches(['\'', ',', ')']).len());
                 }
-                at += pair.len() + 1;
+                offset += pair.len() + 1;
             }
         }
         from = start + url.len();
     }
-    found.retain(|range| is_literal(&text[range.clone()]));
-    found
+    ranges.retain(|range| is_literal(&text[range.clone()]));
+    ranges
 }
 
-fn masked(text: &str, secrets: &[Range<usize>]) -> String {
+fn mask_ranges(text: &str, secrets: &[Range<usize>]) -> String {
     let (mut result, mut from) = (String::with_capacity(text.len()), 0);
     for secret in secrets {
         result.extend([&text[from..secret.start], MASK]);
@@ -112,14 +114,14 @@ fn masked(text: &str, secrets: &[Range<usize>]) -> String {
     result + &text[from..]
 }
 
-/// `text` without the secrets of the URLs in it.
+/// Masks the secrets of all URLs in `text`.
 #[must_use]
 pub fn mask_urls(text: String) -> String {
-    let secrets = in_urls(&text);
-    if secrets.is_empty() { text } else { masked(&text, &secrets) }
+    let secrets = url_secret_ranges(&text);
+    if secrets.is_empty() { text } else { mask_ranges(&text, &secrets) }
 }
 
-/// A line of JSON or YAML without the secrets of its URLs and the values of its secret keys.
+/// Masks the URL secrets and the values of secret keys in a line of JSON or YAML.
 #[must_use]
 pub fn mask_line(line: &str) -> String {
     let line = mask_urls(line.to_owned());
@@ -136,10 +138,10 @@ pub fn mask_line(line: &str) -> String {
             }
         }
     }
-    masked(&line, &secrets)
+    mask_ranges(&line, &secrets)
 }
 
-/// The content of the scalar that follows position `from`; empty where a map follows.
+/// Returns the range of the content of the scalar after offset `from`. The range is empty if a map follows.
 fn scalar_at(line: &str, from: usize) -> Range<usize> {
     let rest = line[from..].trim_start_matches([' ', '\t', '[']);
     let start = line.len() - rest.len();
@@ -161,7 +163,7 @@ fn scalar_at(line: &str, from: usize) -> Range<usize> {
     }
 }
 
-/// Masks the secrets in a document, a part of one, or a schema with defaults.
+/// Masks the secrets in a document, a part of a document, or a schema with defaults.
 pub fn mask_json(json: &mut Json) {
     mask_under("", "", json);
 }
@@ -176,41 +178,41 @@ fn mask_under(parent: &str, key: &str, json: &mut Json) {
     }
 }
 
-/// A secret that stands in a document.
+/// A secret that is written literally in a document.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LiteralSecret {
-    /// The way to it: `headers.Authorization`, `targets[0].url`.
+    /// The path of the secret, such as `headers.Authorization` or `targets[0].url`.
     pub path: String,
-    /// Whether it is [`MASK`]: the document is a copy of a masked one.
+    /// Whether the secret is [`MASK`], which means that the document was copied from a masked one.
     pub is_mask: bool,
 }
 
-/// The secrets in `map`, which stands under the key `name`: those that [`mask_json`] would mask.
+/// Returns the secrets that [`mask_json`] would mask in `map`, whose own key is `name`.
 #[must_use]
 pub fn find(name: &str, map: &Map) -> Vec<LiteralSecret> {
-    let mut found = Vec::new();
+    let mut secrets = Vec::new();
     for (key, value) in map {
-        found.extend(find_under(name, key, value).into_iter().map(|secret| secret.below(key)));
+        secrets.extend(find_under(name, key, value).into_iter().map(|secret| secret.with_prefix(key)));
     }
-    found
+    secrets
 }
 
-/// The secrets in `value`, which stands under `key` in a map under `parent`.
+/// Returns the secrets in `value`, given its `key` and the key `parent` of the enclosing map.
 pub(crate) fn find_under(parent: &str, key: &str, value: &Value) -> Vec<LiteralSecret> {
-    let here = |secret: &str| LiteralSecret { path: String::new(), is_mask: secret == MASK };
+    let literal = |secret: &str| LiteralSecret { path: String::new(), is_mask: secret == MASK };
     match value {
-        Value::Str(text) if is_secret_entry(parent, key, text) => vec![here(text)],
+        Value::Str(text) if is_secret_entry(parent, key, text) => vec![literal(text)],
         Value::Str(text) => {
-            let secrets = in_urls(text).into_iter().map(|range| here(&text[range]));
+            let secrets = url_secret_ranges(text).into_iter().map(|range| literal(&text[range]));
             secrets.max_by_key(|secret| secret.is_mask).into_iter().collect()
         }
         Value::List(items) => {
-            let within = |(index, item)| {
+            let in_item = |(index, item)| {
                 let secrets = find_under(parent, key, item).into_iter();
-                secrets.map(move |secret| secret.below(&format!("[{index}]")))
+                secrets.map(move |secret| secret.with_prefix(&format!("[{index}]")))
             };
-            items.iter().enumerate().flat_map(within).collect()
+            items.iter().enumerate().flat_map(in_item).collect()
         }
         Value::Map(map) => find(key, map),
         _ => Vec::new(),
@@ -218,7 +220,7 @@ pub(crate) fn find_under(parent: &str, key: &str, value: &Value) -> Vec<LiteralS
 }
 
 impl LiteralSecret {
-    pub(crate) fn below(self, step: &str) -> Self {
+    pub(crate) fn with_prefix(self, step: &str) -> Self {
         let dot = if self.path.is_empty() || self.path.starts_with('[') { "" } else { "." };
         Self { path: format!("{step}{dot}{}", self.path), ..self }
     }
@@ -232,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls_lose_passwords_and_secret_parameters() {
+    fn mask_urls_masks_passwords_and_secret_parameters() {
         for (text, expected) in [
             ("see `https://u:p@ss@h/a`", "see `https://u:***@h/a`"),
             ("redis://:pw@h:1,redis://:pw@g", "redis://:***@h:1,redis://:***@g"),
@@ -246,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_lose_the_values_of_secret_keys() {
+    fn mask_line_masks_values_of_secret_keys() {
         for (line, expected) in [
             ("  Authorization: Bearer a,b", "  Authorization: ***"),
             (r#"{"X-Api-Key": "a\"b", "Accept": "c"}"#, r#"{"X-Api-Key": "***", "Accept": "c"}"#),
@@ -258,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_masked_is_found_as_a_mask() {
+    fn find_reports_masked_secrets_as_masks() {
         let mut config = json!({
             "headers": {"Accept": "a", "X-Auth-Token": ["t"]}, "password": "env:P",
             "targets": [{"url": "http://u:p@h"}], "token": "a variable",
@@ -276,7 +278,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn masking_takes_any_text(text in r#"(://|token|[:@?&=/ "'\\{\[,}aé])*"#) {
+        fn mask_line_accepts_any_text(text in r#"(://|token|[:@?&=/ "'\\{\[,}aé])*"#) {
             let masked = mask_line(&text);
             prop_assert!(masked == text || masked.contains(MASK));
         }

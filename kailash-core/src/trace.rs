@@ -1,23 +1,23 @@
-//! Spans that others know: W3C Trace Context, `traceparent`.
+//! W3C Trace Context: the `traceparent` header and the spans of incoming requests.
 
 use std::fmt;
 
 use crate::ErrorKind;
 
-/// A span of somebody else that what is done here belongs to: a trace, and the span in it.
+/// The remote parent span of local work: a trace id and a span id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TraceParent {
-    /// The 16 bytes of the trace's id, not all zero.
+    /// The 16-byte trace id. Never zero.
     pub trace: u128,
-    /// The 8 bytes of the span's id, not all zero.
+    /// The 8-byte span id. Never zero.
     pub span: u64,
-    /// Whether the trace is recorded there.
+    /// Whether the caller records the trace.
     pub sampled: bool,
 }
 
 impl TraceParent {
-    /// Reads a `traceparent` header: `00-<32 hex>-<16 hex>-<2 hex>`, in later versions with something behind. What is
-    /// not one is none, as the specification wants it.
+    /// Parses a `traceparent` header: `00-<32 hex>-<16 hex>-<2 hex>`. Later versions may append fields. Returns `None`
+    /// for an invalid header, which the specification requires to be ignored.
     #[must_use]
     pub fn parse(header: &str) -> Option<Self> {
         let mut parts = header.trim().split('-');
@@ -28,8 +28,8 @@ impl TraceParent {
         };
         let (version, trace, span, flags) = (hex(2)?, hex(32)?, hex(16)?, hex(2)?);
         let span = u64::try_from(span).ok()?;
-        let whole = version != 0 || parts.next().is_none();
-        (version != 0xff && whole && trace != 0 && span != 0).then_some(Self {
+        let is_complete = version != 0 || parts.next().is_none();
+        (version != 0xff && is_complete && trace != 0 && span != 0).then_some(Self {
             trace,
             span,
             sampled: flags & 1 == 1,
@@ -38,18 +38,19 @@ impl TraceParent {
 }
 
 impl fmt::Display for TraceParent {
-    /// The header that says so.
+    /// Formats the value of a `traceparent` header.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "00-{:032x}-{:016x}-{:02x}", self.trace, self.span, u8::from(self.sampled))
     }
 }
 
-/// The span of what is done here for a span elsewhere. If it is dropped before its end, nobody waited for the answer any more.
-pub trait AnswerSpan: Send + Sync {
-    /// What others call it: the parent of what the answer needs of them.
+/// The local span that handles a remote request. Dropping it before it ends means that the caller stopped waiting for
+/// the response.
+pub trait ResponseSpan: Send + Sync {
+    /// Returns the id of this span, the parent of any request that is sent to produce the response.
     fn name(&self) -> TraceParent;
 
-    /// The answer is there: what it came to, and the kind and code of its failure.
+    /// Ends the span with the outcome of the response and, on failure, the error kind and code.
     fn end(self: Box<Self>, outcome: &'static str, failure: Option<(ErrorKind, &str)>);
 }
 
@@ -60,7 +61,7 @@ mod tests {
     const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 
     #[test]
-    fn a_header_names_a_trace_a_span_and_whether_it_is_recorded() {
+    fn header_contains_trace_span_and_sampled_flag() {
         let header = format!("00-{TRACE}-00f067aa0ba902b7-01");
         let parent = TraceParent::parse(&header).unwrap();
         assert_eq!(parent.to_string(), header);
@@ -73,14 +74,14 @@ mod tests {
     }
 
     #[test]
-    fn a_later_version_may_say_more_and_the_first_may_not() {
+    fn only_later_versions_may_have_extra_fields() {
         assert!(TraceParent::parse(&format!("01-{TRACE}-00f067aa0ba902b7-01-more")).is_some());
         assert_eq!(TraceParent::parse(&format!("00-{TRACE}-00f067aa0ba902b7-01-more")), None);
         assert_eq!(TraceParent::parse(&format!("ff-{TRACE}-00f067aa0ba902b7-01")), None);
     }
 
     #[test]
-    fn what_is_no_header_is_none() {
+    fn invalid_header_parses_to_none() {
         let zeros = "0".repeat(32);
         for header in [
             "",

@@ -1,4 +1,4 @@
-//! Format versions: what every document, journal, frame and task carries.
+//! Format versions of documents, journals, frames and tasks.
 
 use std::{fmt, str::FromStr};
 
@@ -6,23 +6,23 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{Error, Result};
 
-/// A format version `major.minor`. Readers refuse a newer major; see `guides/formats.md`.
+/// A format version, `major.minor`. Readers reject a newer major version; see `guides/formats.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FormatVersion {
-    /// Changes when old readers can no longer read.
+    /// Incremented when older readers can no longer read the format.
     pub major: u16,
-    /// Changes when something is added.
+    /// Incremented for backward-compatible additions.
     pub minor: u16,
 }
 
 impl FormatVersion {
-    /// The version `major.minor`.
+    /// Creates the version `major.minor`.
     #[must_use]
     pub const fn new(major: u16, minor: u16) -> Self {
         Self { major, minor }
     }
 
-    /// Whether a reader of version `self` can read data that was stored as `written`. Stored data is never too old.
+    /// Checks that a reader of version `self` can read stored data of version `written`. Stored data is never too old.
     ///
     /// # Errors
     /// Code `format.newer`.
@@ -34,7 +34,8 @@ impl FormatVersion {
         Ok(())
     }
 
-    /// Whether a process of version `self` can read a message of `written`: one of its own major or the one before.
+    /// Checks that a process of version `self` can read a message of version `written`. The message must have the same
+    /// major version or the previous one.
     ///
     /// # Errors
     /// Code `format.newer` or `format.too_old`.
@@ -85,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stored_data_is_never_too_old_and_a_newer_major_is_refused() {
+    fn check_accepts_old_data_and_rejects_newer_major() {
         let reader = FormatVersion::new(3, 1);
         for (major, minor) in [(0, 0), (1, 0), (2, 9), (3, 7)] {
             reader.check(FormatVersion::new(major, minor)).unwrap();
@@ -94,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_may_be_one_major_behind() {
+    fn check_message_accepts_previous_major() {
         let check = |major| FormatVersion::new(3, 1).check_message(FormatVersion::new(major, 7));
         assert!(check(2).is_ok() && check(3).is_ok());
         assert_eq!(check(4).unwrap_err().code(), "format.newer");

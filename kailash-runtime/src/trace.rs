@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use kailash_core::{AnswerSpan, TraceParent, UnitId, node::Context};
+use kailash_core::{ResponseSpan, TraceParent, UnitId, node::Context};
 
 /// Makes spans for whoever collects them. Is asked on the way: it must not wait for anything.
 pub trait Tracer: Debug + Send + Sync {
@@ -10,7 +10,7 @@ pub trait Tracer: Debug + Send + Sync {
     fn span_of(&self, cx: &Context) -> Option<TraceParent>;
 
     /// A worker begins a body on behalf of the span `parent`: the span of that, if anybody wants it.
-    fn begins(&self, work: &Work<'_>, parent: TraceParent) -> Option<Box<dyn AnswerSpan>>;
+    fn begins(&self, work: &Work<'_>, parent: TraceParent) -> Option<Box<dyn ResponseSpan>>;
 }
 
 /// What a worker does for a driver elsewhere.

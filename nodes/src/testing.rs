@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kailash_core::{
     RunId, Step, UnitId,
-    event::What,
+    event::EventKind,
     exec::{Clock, SystemClock},
     node::{Context, RunScope, UnitKey},
 };
@@ -88,7 +88,7 @@ impl RunScope for Lone {
         &self.clock
     }
 
-    fn emit(&self, _: UnitKey, _: u32, _: What) {}
+    fn emit(&self, _: UnitKey, _: u32, _: EventKind) {}
 
     fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>) {
         drop(std::thread::spawn(job));

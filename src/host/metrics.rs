@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kailash_core::{Error, Event, Result, RunStatus, Text, event::What};
+use kailash_core::{Error, Event, Result, RunStatus, Text, event::EventKind};
 use kailash_nodes::ops::NodeMetrics;
 use kailash_runtime::Hook;
 use prometheus_client::{
@@ -135,13 +135,13 @@ impl Metrics {
             (count("finished"), count("failed"), count("retried"), count("skipped"));
         let seconds = this.0.node_seconds.clone();
         Arc::new(move |event: &Event| match &event.what {
-            What::NodeFinished { duration_ms } => {
+            EventKind::NodeFinished { duration_ms } => {
                 finished.inc();
                 seconds.observe(duration_ms / 1e3);
             }
-            What::NodeFailed { .. } => drop(failed.inc()),
-            What::NodeRetrying { .. } => drop(retried.inc()),
-            What::NodeSkipped => drop(skipped.inc()),
+            EventKind::NodeFailed { .. } => drop(failed.inc()),
+            EventKind::NodeRetrying { .. } => drop(retried.inc()),
+            EventKind::NodeSkipped => drop(skipped.inc()),
             _ => {}
         })
     }

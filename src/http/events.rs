@@ -14,7 +14,7 @@ use axum::{
     },
 };
 use futures_util::{Stream, StreamExt, stream};
-use kailash_core::{Error, Event, RunId, event::What, node::BoxFuture};
+use kailash_core::{Error, Event, RunId, event::EventKind, node::BoxFuture};
 use serde::Deserialize;
 use tokio::{
     sync::broadcast::{self, error::RecvError},
@@ -85,9 +85,9 @@ impl Subscription {
 
 /// Messages may quote values.
 fn without_messages(mut event: Arc<Event>) -> Arc<Event> {
-    if let What::NodeFailed { message, .. }
-    | What::NodeRetrying { message, .. }
-    | What::NodeProgress { message, .. } = &mut Arc::make_mut(&mut event).what
+    if let EventKind::NodeFailed { message, .. }
+    | EventKind::NodeRetrying { message, .. }
+    | EventKind::NodeProgress { message, .. } = &mut Arc::make_mut(&mut event).what
     {
         HIDDEN.clone_into(message);
     }
@@ -171,7 +171,7 @@ fn sent(event: &Event) -> Sent {
     let sent = Sent::default().event(name.unwrap_or_else(|| "event".into()));
     // What was missed has no place of its own: clients keep the last one.
     let sent = match event.what {
-        What::Lagged { .. } => sent,
+        EventKind::Lagged { .. } => sent,
         _ => sent.id(event.seq.to_string()),
     };
     sent.json_data(event).unwrap_or_else(|error| Sent::default().comment(error.to_string()))
@@ -209,7 +209,7 @@ enum Next {
 }
 
 fn is_last(event: &Event) -> bool {
-    matches!(event.what, What::RunFinished { .. } | What::RunSuspended { .. })
+    matches!(event.what, EventKind::RunFinished { .. } | EventKind::RunSuspended { .. })
 }
 
 /// `GET /ws`

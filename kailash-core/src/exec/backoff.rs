@@ -1,4 +1,4 @@
-//! Retry and backoff, decided once for everything that retries.
+//! The retry policy that all components share: attempts, backoff and jitter.
 
 use std::time::Duration;
 
@@ -7,44 +7,44 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Error, ErrorKind, Result, Retry};
 
-/// How waits grow from attempt to attempt.
+/// How the delay grows between attempts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Backoff {
-    /// Always the first delay.
+    /// The delay stays constant.
     Fixed,
-    /// Doubled each time.
+    /// The delay doubles after each attempt.
     #[default]
     Exponential,
 }
 
-/// How much of a wait is left to chance, so that many clients don't retry at once
-/// (M. Brooker, "Exponential Backoff and Jitter", AWS Architecture Blog, 2015).
+/// How much of a delay is randomized, so that many clients do not retry at once (M. Brooker, "Exponential Backoff and
+/// Jitter", AWS Architecture Blog, 2015).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Jitter {
-    /// None of it.
+    /// No randomization.
     None,
-    /// Anything between half the wait and the whole.
+    /// A random delay between half and the full delay.
     #[default]
     Equal,
-    /// Anything between zero and the whole wait.
+    /// A random delay between zero and the full delay.
     Full,
 }
 
-/// When and how often to try again.
+/// When and how often to retry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RetryPolicy {
-    /// Attempts in all, the first included.
+    /// Maximum number of attempts, including the first.
     pub max_attempts: u32,
-    /// The wait before the second attempt, in milliseconds.
+    /// Delay before the second attempt, in milliseconds.
     pub delay_ms: u64,
-    /// The longest wait, in milliseconds.
+    /// Maximum delay, in milliseconds.
     pub max_delay_ms: u64,
-    /// How waits grow.
+    /// How the delay grows between attempts.
     pub backoff: Backoff,
-    /// How much of a wait is left to chance.
+    /// How much of a delay is randomized.
     pub jitter: Jitter,
 }
 
@@ -61,10 +61,10 @@ impl Default for RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// Checks the numbers.
+    /// Validates the policy.
     ///
     /// # Errors
-    /// Kind `Invalid` for no attempts at all or more than 1,000.
+    /// Kind `Invalid` if `max_attempts` is 0 or greater than 1,000.
     pub fn validate(&self) -> Result<()> {
         if (1..=1000).contains(&self.max_attempts) {
             return Ok(());
@@ -73,15 +73,16 @@ impl RetryPolicy {
         Err(Error::invalid("retry.max_attempts", message))
     }
 
-    /// The wait before the next attempt after `attempt` (from 1) failed with `error`; `None` gives up, also where the
-    /// error asks for a longer wait than is allowed.
-    /// `random` is uniform in [0, 1).
+    /// Returns the delay before the next attempt, after `attempt` (starting at 1) failed with `error`. `random` is
+    /// uniform in [0, 1).
+    ///
+    /// `None` means no retry. That includes errors that request a longer delay than the policy allows.
     #[must_use]
     pub fn next_delay(&self, attempt: u32, error: &Error, random: f64) -> Option<Duration> {
         if attempt >= self.max_attempts || error.kind() == ErrorKind::Cancelled {
             return None;
         }
-        let asked = match error.retry() {
+        let requested = match error.retry() {
             Retry::Never => return None,
             Retry::Now => Duration::ZERO,
             Retry::After(wait) if wait > Duration::from_millis(self.max_delay_ms) => return None,
@@ -91,13 +92,13 @@ impl RetryPolicy {
             Backoff::Fixed => 0,
             Backoff::Exponential => (attempt - 1).min(32),
         };
-        let longest = self.delay_ms.saturating_mul(1_u64 << doublings).min(self.max_delay_ms);
-        let part = match self.jitter {
+        let delay_ms = self.delay_ms.saturating_mul(1_u64 << doublings).min(self.max_delay_ms);
+        let factor = match self.jitter {
             Jitter::None => 1.0,
             Jitter::Equal => 0.5 + random / 2.0,
             Jitter::Full => random,
         };
-        Some(Duration::from_millis(longest).mul_f64(part).max(asked))
+        Some(Duration::from_millis(delay_ms).mul_f64(factor).max(requested))
     }
 }
 
@@ -112,15 +113,15 @@ mod tests {
     }
 
     #[test]
-    fn waits_double_up_to_the_longest() {
+    fn delay_doubles_up_to_the_maximum() {
         let policy =
             RetryPolicy { max_attempts: 10, max_delay_ms: 500, jitter: Jitter::None, ..Default::default() };
-        let waits: Vec<_> = (1..=4).filter_map(|n| policy.next_delay(n, &failure(), 0.0)).collect();
-        assert_eq!(waits, [100, 200, 400, 500].map(Duration::from_millis));
+        let delays: Vec<_> = (1..=4).filter_map(|n| policy.next_delay(n, &failure(), 0.0)).collect();
+        assert_eq!(delays, [100, 200, 400, 500].map(Duration::from_millis));
     }
 
     #[test]
-    fn what_cannot_succeed_is_not_tried_again() {
+    fn permanent_error_and_last_attempt_are_not_retried() {
         let policy = RetryPolicy::default();
         assert_eq!(policy.next_delay(1, &Error::invalid("x", "wrong"), 0.5), None);
         assert_eq!(policy.next_delay(3, &failure(), 0.5), None);
@@ -128,17 +129,17 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_wait_is_never_longer_than_allowed_nor_shorter_than_asked(
+        fn delay_is_between_requested_and_maximum(
             attempt in 1_u32..100,
             random in 0.0..1.0_f64,
-            asked in 0_u64..60_000,
+            requested in 0_u64..60_000,
         ) {
             let policy = RetryPolicy { max_attempts: 1000, ..Default::default() };
-            let asked = Duration::from_millis(asked);
-            let longest = Duration::from_millis(policy.max_delay_ms);
-            match policy.next_delay(attempt, &failure().with_retry(Retry::After(asked)), random) {
-                Some(wait) => prop_assert!((asked..=longest).contains(&wait)),
-                None => prop_assert!(asked > longest),
+            let requested = Duration::from_millis(requested);
+            let max_delay = Duration::from_millis(policy.max_delay_ms);
+            match policy.next_delay(attempt, &failure().with_retry(Retry::After(requested)), random) {
+                Some(wait) => prop_assert!((requested..=max_delay).contains(&wait)),
+                None => prop_assert!(requested > max_delay),
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The blob port: payloads too large to travel inside messages.
+//! The blob store interface, for payloads that are too large to embed in messages.
 
 use std::{collections::HashMap, sync::Mutex};
 
@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use super::run_log::lock;
 use crate::{Error, Result, Text};
 
-/// The name of a blob: its content's hash, so that the same content is kept once.
+/// A content-addressed reference to a blob. Identical content is stored once.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct BlobRef {
-    /// BLAKE3 of the content, 64 hex digits.
+    /// The BLAKE3 hash of the content, as 64 hex digits.
     pub hash: Text,
     /// The length in bytes.
     pub len: u64,
@@ -21,7 +21,7 @@ pub struct BlobRef {
 }
 
 impl BlobRef {
-    /// The reference of `content`.
+    /// Computes the reference of `content`.
     #[must_use]
     pub fn of(content: &[u8], media: &str) -> Self {
         let hash = blake3::hash(content).to_hex().as_str().into();
@@ -29,34 +29,34 @@ impl BlobRef {
     }
 }
 
-/// Keeps payloads over 256 KiB until the retention of whoever holds them ends.
+/// Stores payloads over 256 KiB until all their holders release them.
 #[async_trait]
 pub trait BlobStore: Send + Sync {
-    /// Keeps `content` for `holder` (a run or a link) and names it.
+    /// Stores `content` for `holder` (a run or a link) and returns its reference.
     ///
     /// # Errors
-    /// Failing storage.
+    /// A storage failure.
     async fn put(&self, holder: &str, content: Bytes, media: &str) -> Result<BlobRef>;
 
-    /// The content of `blob`, checked against its hash.
+    /// Returns the content of `blob` after verifying its hash.
     ///
     /// # Errors
-    /// Kind `Missing`, code `blob.missing`; kind `Internal` if the content no longer has its hash.
+    /// Kind `Missing`, code `blob.missing`. Kind `Internal` if the content does not match its hash.
     async fn get(&self, blob: &BlobRef) -> Result<Bytes>;
 
-    /// Ends the retention of `holder`: what no one else holds is forgotten.
+    /// Releases all blobs of `holder` and deletes those that have no other holder.
     ///
     /// # Errors
-    /// Failing storage.
+    /// A storage failure.
     async fn release(&self, holder: &str) -> Result<()>;
 }
 
-/// A blob store in memory.
+/// An in-memory blob store.
 #[derive(Debug, Default)]
-pub struct MemoryBlobStore(Mutex<HashMap<Text, Held>>);
+pub struct MemoryBlobStore(Mutex<HashMap<Text, StoredBlob>>);
 
 #[derive(Debug)]
-struct Held {
+struct StoredBlob {
     content: Bytes,
     holders: Vec<String>,
 }
@@ -66,24 +66,26 @@ impl BlobStore for MemoryBlobStore {
     async fn put(&self, holder: &str, content: Bytes, media: &str) -> Result<BlobRef> {
         let blob = BlobRef::of(&content, media);
         let mut blobs = lock(&self.0);
-        let held = blobs.entry(blob.hash.clone()).or_insert_with(|| Held { content, holders: Vec::new() });
-        if !held.holders.iter().any(|h| h == holder) {
-            held.holders.push(holder.to_owned());
+        let stored =
+            blobs.entry(blob.hash.clone()).or_insert_with(|| StoredBlob { content, holders: Vec::new() });
+        if !stored.holders.iter().any(|h| h == holder) {
+            stored.holders.push(holder.to_owned());
         }
         Ok(blob)
     }
 
     async fn get(&self, blob: &BlobRef) -> Result<Bytes> {
         let blobs = lock(&self.0);
-        let held = blobs.get(&blob.hash);
-        held.map(|held| held.content.clone())
+        let stored = blobs.get(&blob.hash);
+        stored
+            .map(|stored| stored.content.clone())
             .ok_or_else(|| Error::missing("blob.missing", format!("no blob {}", blob.hash)))
     }
 
     async fn release(&self, holder: &str) -> Result<()> {
-        lock(&self.0).retain(|_, held| {
-            held.holders.retain(|h| h != holder);
-            !held.holders.is_empty()
+        lock(&self.0).retain(|_, stored| {
+            stored.holders.retain(|h| h != holder);
+            !stored.holders.is_empty()
         });
         Ok(())
     }

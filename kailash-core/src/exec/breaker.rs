@@ -1,4 +1,4 @@
-//! The circuit breaker (M. Nygard, "Release It!", 2007): stop calling what keeps failing, try again later.
+//! A circuit breaker (M. Nygard, "Release It!", 2007), which pauses calls to a callee that keeps failing.
 //!
 //! ```text
 //! closed ──failures in a row──> open ──after a pause──> half open ──success──> closed
@@ -15,11 +15,11 @@ use super::Monotonic;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BreakerPolicy {
-    /// Failures in a row that open it.
+    /// Number of consecutive failures that open the breaker.
     pub failure_threshold: u32,
-    /// How long it stays open, in milliseconds.
+    /// Time for which the breaker stays open, in milliseconds.
     pub open_ms: u64,
-    /// Trials that may be under way at a time while half open.
+    /// Maximum number of concurrent trial calls while the breaker is half open.
     pub half_open_trials: u32,
 }
 
@@ -29,60 +29,61 @@ impl Default for BreakerPolicy {
     }
 }
 
-/// Where a breaker stands.
+/// The state of a circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BreakerState {
-    /// Calls pass; so many failed in a row.
+    /// Calls are admitted.
     Closed {
-        /// Failures in a row.
+        /// The number of consecutive failures.
         failures: u32,
     },
-    /// Calls are refused.
+    /// Calls are rejected.
     Open {
-        /// When it may be tried again.
+        /// The time at which trial calls may start.
         until: Monotonic,
     },
-    /// So many trials are under way.
+    /// A limited number of trial calls is admitted.
     HalfOpen {
-        /// Trials under way.
+        /// The number of trial calls in flight.
         trials: u32,
     },
 }
 
-/// One breaker. Pure: the time comes in with each call.
+/// A circuit breaker. It reads no clock: the caller passes the current time.
 #[derive(Clone, Debug)]
 pub struct Breaker {
     policy: BreakerPolicy,
     state: BreakerState,
-    /// How often it opened: what was admitted before says nothing afterwards.
+    /// How often the breaker has opened. Results of calls from an earlier generation are ignored.
     generation: u64,
 }
 
-/// A call that a breaker let through, to be handed back with how it ended.
+/// A call that a breaker admitted. Pass it back to the breaker when the call ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[must_use = "hand it to `record` or `forget`"]
+#[must_use = "pass it to `record` or `forget`"]
 pub struct Admitted(u64);
 
 impl Breaker {
-    /// A closed breaker.
+    /// Creates a closed breaker.
     #[must_use]
     pub fn new(policy: BreakerPolicy) -> Self {
         Self { policy, state: BreakerState::Closed { failures: 0 }, generation: 0 }
     }
 
-    /// Where it stands.
+    /// Returns the current state.
     #[must_use]
     pub fn state(&self) -> BreakerState {
         self.state
     }
 
-    /// Whether it is as good as new: closed, and nothing failed since the last success.
+    /// Returns whether the breaker is closed and no call has failed since the last success.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.state == BreakerState::Closed { failures: 0 }
     }
 
-    /// Lets a call out now, or not; [`Breaker::record`] or [`Breaker::forget`] must follow.
+    /// Admits a call, or returns `None` to reject it. Follow an admitted call with [`Breaker::record`] or
+    /// [`Breaker::forget`].
     pub fn admit(&mut self, now: Monotonic) -> Option<Admitted> {
         match &mut self.state {
             BreakerState::Closed { .. } => {}
@@ -94,7 +95,7 @@ impl Breaker {
         Some(Admitted(self.generation))
     }
 
-    /// Notes how an admitted call ended. A call from before it opened says nothing about the callee now.
+    /// Records the result of an admitted call. Ignores calls that were admitted before the breaker last opened.
     pub fn record(&mut self, call: Admitted, success: bool, now: Monotonic) {
         if call.0 != self.generation {
             return;
@@ -112,7 +113,7 @@ impl Breaker {
         };
     }
 
-    /// Notes that an admitted call was given up and says nothing about the callee.
+    /// Records that an admitted call was abandoned. It counts as neither a success nor a failure.
     pub fn forget(&mut self, call: Admitted) {
         if let BreakerState::HalfOpen { trials } = &mut self.state
             && call.0 == self.generation
@@ -130,8 +131,8 @@ mod tests {
         Monotonic::from_nanos(ms * 1_000_000)
     }
 
-    /// A breaker that opened at 0 for 100 ms, and a call that it let through before.
-    fn opened() -> (Breaker, Admitted) {
+    /// Returns a breaker that opened at time 0 for 100 ms, and a call that it admitted before that.
+    fn open_breaker() -> (Breaker, Admitted) {
         let policy = BreakerPolicy { failure_threshold: 2, open_ms: 100, half_open_trials: 1 };
         let mut breaker = Breaker::new(policy);
         let early = breaker.admit(at(0)).unwrap();
@@ -143,14 +144,14 @@ mod tests {
     }
 
     #[test]
-    fn it_opens_after_failures_in_a_row_and_refuses() {
-        let (mut breaker, _) = opened();
+    fn breaker_opens_after_consecutive_failures() {
+        let (mut breaker, _) = open_breaker();
         assert_eq!(breaker.admit(at(99)), None);
     }
 
     #[test]
-    fn after_the_pause_one_trial_decides() {
-        let (mut breaker, _) = opened();
+    fn successful_trial_closes_the_breaker() {
+        let (mut breaker, _) = open_breaker();
         let trial = breaker.admit(at(100)).unwrap();
         assert_eq!(breaker.admit(at(100)), None, "a second trial must wait for the first");
         breaker.record(trial, true, at(101));
@@ -159,8 +160,8 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_trial_opens_it_again() {
-        let (mut breaker, _) = opened();
+    fn failed_trial_reopens_the_breaker() {
+        let (mut breaker, _) = open_breaker();
         let trial = breaker.admit(at(100)).unwrap();
         breaker.record(trial, false, at(110));
         assert_eq!(breaker.admit(at(209)), None);
@@ -168,29 +169,29 @@ mod tests {
     }
 
     #[test]
-    fn a_call_from_before_it_opened_says_nothing_while_it_is_open() {
-        let (mut breaker, early) = opened();
+    fn stale_call_is_ignored_while_open() {
+        let (mut breaker, early) = open_breaker();
         breaker.record(early, true, at(1));
-        assert_eq!(breaker.admit(at(99)), None, "a late success closes nothing");
+        assert_eq!(breaker.admit(at(99)), None, "a late success does not close the breaker");
     }
 
     #[test]
-    fn a_call_from_before_it_opened_says_nothing_during_a_trial() {
+    fn stale_call_is_ignored_during_a_trial() {
         for success in [true, false] {
-            let (mut breaker, early) = opened();
+            let (mut breaker, early) = open_breaker();
             let trial = breaker.admit(at(100)).unwrap();
             breaker.record(early, success, at(101));
             assert_eq!(breaker.state(), BreakerState::HalfOpen { trials: 1 });
             breaker.forget(early);
-            assert_eq!(breaker.admit(at(102)), None, "it frees no trial");
+            assert_eq!(breaker.admit(at(102)), None, "a stale call frees no trial slot");
             breaker.record(trial, true, at(103));
             assert!(breaker.is_idle());
         }
     }
 
     #[test]
-    fn a_trial_given_up_makes_room_for_another() {
-        let (mut breaker, _) = opened();
+    fn abandoned_trial_frees_its_slot() {
+        let (mut breaker, _) = open_breaker();
         let trial = breaker.admit(at(100)).unwrap();
         breaker.forget(trial);
         assert!(breaker.admit(at(101)).is_some());

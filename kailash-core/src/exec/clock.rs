@@ -1,4 +1,4 @@
-//! Time from outside, so that every decision can be replayed.
+//! The clock interface. Time is injected so that every decision can be replayed.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -7,25 +7,27 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-/// A point in wall-clock time, RFC 3339 in JSON. For people and records, never for deciding how long something took.
+/// A point in wall-clock time, RFC 3339 in JSON. Use it for display and records, never to measure durations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Timestamp(jiff::Timestamp);
 
 impl Timestamp {
-    /// The point `millis` milliseconds after 1970-01-01T00:00:00Z; the latest one possible if that is too far.
+    /// Creates the timestamp `millis` milliseconds after 1970-01-01T00:00:00Z, or the maximum timestamp if that is out
+    /// of range.
     #[must_use]
     pub fn from_unix_millis(millis: i64) -> Self {
         Self(jiff::Timestamp::from_millisecond(millis).unwrap_or(jiff::Timestamp::MAX))
     }
 
-    /// The point `micros` microseconds after 1970-01-01T00:00:00Z; the latest one possible if that is too far.
+    /// Creates the timestamp `micros` microseconds after 1970-01-01T00:00:00Z, or the maximum timestamp if that is out
+    /// of range.
     #[must_use]
     pub fn from_unix_micros(micros: i64) -> Self {
         Self(jiff::Timestamp::from_microsecond(micros).unwrap_or(jiff::Timestamp::MAX))
     }
 
-    /// The point `duration` later; the latest one possible if that is too far.
+    /// Adds `duration`, saturating at the maximum timestamp.
     #[must_use]
     pub fn after(self, duration: Duration) -> Self {
         let later =
@@ -33,19 +35,19 @@ impl Timestamp {
         Self(later.unwrap_or(jiff::Timestamp::MAX))
     }
 
-    /// The time from `earlier` to this, zero if that is later.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
     #[must_use]
     pub fn saturating_since(self, earlier: Self) -> Duration {
         Duration::try_from(self.0.duration_since(earlier.0)).unwrap_or_default()
     }
 
-    /// Microseconds since 1970-01-01T00:00:00Z.
+    /// Returns the microseconds since 1970-01-01T00:00:00Z.
     #[must_use]
     pub fn unix_micros(self) -> i64 {
         self.0.as_microsecond()
     }
 
-    /// Milliseconds since 1970-01-01T00:00:00Z.
+    /// Returns the milliseconds since 1970-01-01T00:00:00Z.
     #[must_use]
     pub fn unix_millis(self) -> i64 {
         self.0.as_millisecond()
@@ -58,24 +60,24 @@ impl std::fmt::Display for Timestamp {
     }
 }
 
-/// A point in monotonic time: nanoseconds since the clock began. Only differences mean something.
+/// A point in monotonic time, in nanoseconds since the clock started. Only differences are meaningful.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Monotonic(u64);
 
 impl Monotonic {
-    /// The point `nanos` nanoseconds after the clock began.
+    /// Creates the point `nanos` nanoseconds after the clock started.
     #[must_use]
     pub const fn from_nanos(nanos: u64) -> Self {
         Self(nanos)
     }
 
-    /// The time from `earlier` to this, zero if that is later.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
     #[must_use]
     pub const fn saturating_since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 
-    /// This point moved on by `duration`.
+    /// Adds `duration`, saturating on overflow.
     #[must_use]
     pub fn after(self, duration: Duration) -> Self {
         Self(self.0.saturating_add(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)))
@@ -84,13 +86,13 @@ impl Monotonic {
 
 /// A source of time.
 pub trait Clock: Send + Sync {
-    /// The wall-clock time.
+    /// Returns the wall-clock time.
     fn now(&self) -> Timestamp;
-    /// The monotonic time; never goes back.
+    /// Returns the monotonic time, which never decreases.
     fn monotonic(&self) -> Monotonic;
 }
 
-/// The machine's clock.
+/// The system clock.
 #[derive(Debug)]
 pub struct SystemClock(Instant);
 
@@ -110,12 +112,12 @@ impl Clock for SystemClock {
     }
 }
 
-/// A clock that stands still until it is moved, for replays and tests.
+/// A clock that only advances explicitly, for replays and tests.
 #[derive(Debug, Default)]
 pub struct ManualClock(AtomicU64);
 
 impl ManualClock {
-    /// Moves the clock on.
+    /// Advances the clock.
     pub fn advance(&self, by: Duration) {
         self.0.fetch_add(u64::try_from(by.as_nanos()).unwrap_or(u64::MAX), Ordering::SeqCst);
     }

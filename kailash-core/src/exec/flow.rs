@@ -1,37 +1,38 @@
-//! How a node works in a flow, beyond what it does.
+//! Per-node options for flows: replicas, joins, error handling and deduplication.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{Error, Result};
 
-/// The most replicas that a node has.
+/// The maximum number of replicas of a node.
 const MAX_REPLICAS: u32 = 64;
 
-/// How a node works in a flow. Runs ignore it.
+/// Options of a node in a flow. Runs ignore them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct FlowOptions {
-    /// How many replicas of it work side by side, 1 to 64; each item goes to one of them.
+    /// Number of replicas that work in parallel, 1 to 64. Each item is routed to one replica.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicas: Option<u32>,
-    /// What of an item decides which replica takes it, as a dot path: items in which it is the same go to the same one.
+    /// Dot path of the partition key. Items with the same key are routed to the same replica.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub partition_by: Option<String>,
-    /// Whether replicas send on what they make in the order in which they took it.
+    /// Whether replicas emit their results in the order in which they received the items.
     #[serde(skip_serializing_if = "is_default")]
     pub in_order: bool,
-    /// Which items belong together if links lead to several inputs.
+    /// How items are matched when links lead to several inputs.
     #[serde(skip_serializing_if = "is_default")]
     pub join: Join,
-    /// What becomes of the flow when the node fails with an item.
+    /// What happens when the node fails on an item.
     #[serde(skip_serializing_if = "is_default")]
     pub on_error: OnError,
-    /// Leaves out items that came before, among the last 65,536: `true` those with the same number, a dot path those in which it is the
-    /// same.
+    /// Drops duplicates among the last 65,536 items. `true` compares item ids; a dot path compares the value at that
+    /// path.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub distinct: Option<Distinct>,
-    /// Whether items say from here on when the node took them: `trace` of their metadata has the microseconds since they were made.
+    /// Whether items record, from this node on, when they were received. The metadata key `trace` holds the
+    /// microseconds since the item was created.
     #[serde(skip_serializing_if = "is_default")]
     pub trace: bool,
 }
@@ -40,57 +41,59 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// Which items of several inputs a node is called with.
+/// How a node matches the items of several inputs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Join {
-    /// Those that came of the same item.
+    /// Matches items that derive from the same source item.
     #[default]
     Origin,
-    /// Each item that arrives, and the newest ones of the other inputs.
+    /// Matches each arriving item with the latest item of every other input.
     Latest,
 }
 
-/// What becomes of a flow when a node fails with an item, and trying again does not help.
+/// What happens when a node of a flow fails on an item and retries do not help.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OnError {
-    /// The item is left out and counted, unless the workflow ends with its first failure.
+    /// The item is dropped and counted, unless the workflow stops at its first failure.
     #[default]
     Continue,
-    /// The same, and the item leaves the output `error` with what went wrong.
+    /// Like `continue`, and the item is also emitted on the output `error`, together with the error.
     Output,
-    /// The flow ends.
+    /// The flow stops.
     Stop,
 }
 
-/// What tells one item from another.
+/// The key by which items are deduplicated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged)]
 pub enum Distinct {
-    /// Its number, if this is true; nothing otherwise.
+    /// The item id if true; no deduplication if false.
     Number(bool),
-    /// Something in it, as a dot path.
+    /// The value at this dot path.
     Key(String),
 }
 
 impl FlowOptions {
-    /// Checks that they can be had together.
+    /// Validates the combination of options.
     ///
     /// # Errors
     /// Kind `Invalid`.
     pub fn validate(&self) -> Result<()> {
         if self.replicas.is_some_and(|count| !(1..=MAX_REPLICAS).contains(&count)) {
-            let message = format!("a node has 1 to {MAX_REPLICAS} replicas");
+            let message = format!("replicas must be from 1 to {MAX_REPLICAS}");
             return Err(Error::invalid("replicas.count", message));
         }
-        let several = [("partition_by", self.partition_by.is_some()), ("in_order", self.in_order)];
-        if let Some((option, _)) = several.iter().find(|(_, is_set)| *is_set && self.replicas.is_none()) {
-            let message = format!("{option} is for several replicas, and there is one only");
+        let replica_options = [("partition_by", self.partition_by.is_some()), ("in_order", self.in_order)];
+        if let Some((option, _)) =
+            replica_options.iter().find(|(_, is_set)| *is_set && self.replicas.is_none())
+        {
+            let message = format!("{option} requires several replicas, but `replicas` is not set");
             return Err(Error::invalid("replicas.none", message).with_hint("add `replicas: 4`"));
         }
         if self.partition_by.is_some() && self.in_order {
-            let message = "replicas with a partition key keep the order of each key, not that of all items";
+            let message = "in_order cannot be combined with partition_by, which preserves order only per key";
             return Err(Error::invalid("replicas.order", message));
         }
         Ok(())
@@ -102,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_for_several_replicas_needs_them() {
+    fn replica_options_require_replicas() {
         let code = |options: FlowOptions| options.validate().err().map(|error| error.code().to_owned());
         let (none, in_order) = (FlowOptions::default(), true);
         assert_eq!(code(none.clone()), None);

@@ -1,5 +1,5 @@
-//! The lease port: one holder at a time, told apart from its predecessors by a fencing token
-//! (C. Gray and D. Cheriton, "Leases", SOSP 1989).
+//! The lease interface: one holder per key at a time, identified by a fencing token (C. Gray and D. Cheriton, "Leases",
+//! SOSP 1989).
 
 use std::{
     collections::HashMap,
@@ -13,16 +13,17 @@ use serde::{Deserialize, Serialize};
 use super::{Clock, Monotonic, run_log::lock};
 use crate::{Error, ErrorKind, Result, Text};
 
-/// A number that grows with every grant of a key; whoever is written to refuses smaller ones than it has seen.
+/// A fencing token, which increases with every grant of a key. A resource rejects writes with a lower token than it has
+/// seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Token(pub u64);
 
-/// A lease that was granted.
+/// A granted lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grant {
-    /// The key.
+    /// The leased key.
     pub key: Text,
-    /// Who holds it.
+    /// The holder of the lease.
     pub holder: Text,
     /// The fencing token.
     pub token: Token,
@@ -31,53 +32,54 @@ pub struct Grant {
 /// Grants leases.
 #[async_trait]
 pub trait Lease: Send + Sync {
-    /// Takes `key` for `holder` for the time `ttl`.
+    /// Acquires `key` for `holder` for the duration `ttl`.
     ///
     /// # Errors
-    /// Kind `Conflict`, code `lease.held`, while somebody holds it: the same holder too, who renews instead.
+    /// Kind `Conflict`, code `lease.held`, while the key is held. This also applies to the current holder, which must
+    /// renew instead.
     async fn acquire(&self, key: &str, holder: &str, ttl: Duration) -> Result<Grant>;
 
     /// Extends a grant to `ttl` from now.
     ///
     /// # Errors
-    /// Kind `Conflict`, code `lease.lost`, if it expired or was released, even if nobody has taken it since.
+    /// Kind `Conflict`, code `lease.lost`, if the grant expired or was released, even if the key is still free.
     async fn renew(&self, grant: &Grant, ttl: Duration) -> Result<()>;
 
-    /// Gives the key back; a lost grant is no error.
+    /// Releases a grant. Releasing a lost grant is not an error.
     ///
     /// # Errors
-    /// Failing storage or network.
+    /// A storage or network failure.
     async fn release(&self, grant: &Grant) -> Result<()>;
 
-    /// The grant in force for `key`.
+    /// Returns the active grant of `key`.
     ///
     /// # Errors
-    /// Failing storage or network.
+    /// A storage or network failure.
     async fn holder(&self, key: &str) -> Result<Option<Grant>>;
 }
 
-/// Leases within one process.
+/// In-memory leases, for use within one process.
 pub struct MemoryLease {
     clock: Arc<dyn Clock>,
-    table: Mutex<Table>,
+    table: Mutex<LeaseTable>,
 }
 
 #[derive(Default)]
-struct Table {
-    last: u64,
-    held: HashMap<Text, (Grant, Monotonic)>,
+struct LeaseTable {
+    last_token: u64,
+    grants: HashMap<Text, (Grant, Monotonic)>,
 }
 
 impl MemoryLease {
-    /// An empty table that reads the time from `clock`.
+    /// Creates an empty lease table that reads the time from `clock`.
     #[must_use]
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         Self { clock, table: Mutex::default() }
     }
 
-    fn in_force<'t>(&self, table: &'t mut Table, key: &str) -> Option<&'t mut (Grant, Monotonic)> {
+    fn active_grant<'t>(&self, table: &'t mut LeaseTable, key: &str) -> Option<&'t mut (Grant, Monotonic)> {
         let now = self.clock.monotonic();
-        table.held.get_mut(key).filter(|(_, until)| now < *until)
+        table.grants.get_mut(key).filter(|(_, expires_at)| now < *expires_at)
     }
 }
 
@@ -85,23 +87,23 @@ impl MemoryLease {
 impl Lease for MemoryLease {
     async fn acquire(&self, key: &str, holder: &str, ttl: Duration) -> Result<Grant> {
         let mut table = lock(&self.table);
-        if let Some((grant, _)) = self.in_force(&mut table, key) {
+        if let Some((grant, _)) = self.active_grant(&mut table, key) {
             let message = format!("`{key}` is held by `{}`", grant.holder);
             return Err(
                 Error::new(ErrorKind::Conflict, "lease.held", message).with_retry(crate::Retry::After(ttl))
             );
         }
-        table.last += 1;
-        let grant = Grant { key: key.into(), holder: holder.into(), token: Token(table.last) };
-        table.held.insert(key.into(), (grant.clone(), self.clock.monotonic().after(ttl)));
+        table.last_token += 1;
+        let grant = Grant { key: key.into(), holder: holder.into(), token: Token(table.last_token) };
+        table.grants.insert(key.into(), (grant.clone(), self.clock.monotonic().after(ttl)));
         Ok(grant)
     }
 
     async fn renew(&self, grant: &Grant, ttl: Duration) -> Result<()> {
         let mut table = lock(&self.table);
-        match self.in_force(&mut table, &grant.key) {
-            Some((held, until)) if held.token == grant.token => {
-                *until = self.clock.monotonic().after(ttl);
+        match self.active_grant(&mut table, &grant.key) {
+            Some((current, expires_at)) if current.token == grant.token => {
+                *expires_at = self.clock.monotonic().after(ttl);
                 Ok(())
             }
             _ => Err(Error::new(
@@ -114,14 +116,14 @@ impl Lease for MemoryLease {
 
     async fn release(&self, grant: &Grant) -> Result<()> {
         let mut table = lock(&self.table);
-        if table.held.get(&grant.key).is_some_and(|(held, _)| held.token == grant.token) {
-            table.held.remove(&grant.key);
+        if table.grants.get(&grant.key).is_some_and(|(current, _)| current.token == grant.token) {
+            table.grants.remove(&grant.key);
         }
         Ok(())
     }
 
     async fn holder(&self, key: &str) -> Result<Option<Grant>> {
         let mut table = lock(&self.table);
-        Ok(self.in_force(&mut table, key).map(|(grant, _)| grant.clone()))
+        Ok(self.active_grant(&mut table, key).map(|(grant, _)| grant.clone()))
     }
 }

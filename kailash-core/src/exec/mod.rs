@@ -1,4 +1,5 @@
-//! What runs need from outside (ports) and decide by rule (policies).
+//! Interfaces that runs depend on (clock, journal, blobs, leases) and execution policies (retry, circuit breaker,
+//! priority).
 
 mod backoff;
 mod blob;
@@ -17,5 +18,5 @@ pub use clock::{Clock, ManualClock, Monotonic, SystemClock, Timestamp};
 pub use flow::{Distinct, FlowOptions, Join, OnError};
 pub use lease::{Grant, Lease, MemoryLease, Token};
 pub use options::{FailurePolicy, NodeOptions, capability_queue, check_queue};
-pub use priority::{Priority, Turns};
+pub use priority::{Priority, PriorityScheduler};
 pub use run_log::{Entry, MemoryRunLog, RunLog, TAKEN_OVER, check_record};

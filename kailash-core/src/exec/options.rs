@@ -1,4 +1,4 @@
-//! How a node is run, beyond what it does.
+//! Execution options of a node, and the failure policy of a run.
 
 use std::time::Duration;
 
@@ -8,56 +8,57 @@ use serde::{Deserialize, Serialize};
 use super::{BreakerPolicy, FlowOptions, Priority, RetryPolicy};
 use crate::{Error, Result};
 
-/// How one node is run. Everything is off unless given.
+/// Execution options of a node. All are off by default.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeOptions {
-    /// Try again when it fails.
+    /// Retry policy for failed attempts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retry: Option<RetryPolicy>,
-    /// Stop calling it while it keeps failing; the breaker is shared by all runs of a runtime.
+    /// Circuit breaker that pauses calls while the node keeps failing. All runs of a runtime share the breaker.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub breaker: Option<BreakerPolicy>,
-    /// The longest time for one attempt, in milliseconds.
+    /// Timeout of one attempt, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
-    /// The queue whose workers run it, where runs are spread over workers; other runtimes ignore it.
+    /// Queue whose workers run the node. Only the distributed runtime uses it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queue: Option<String>,
-    /// What a worker must have to run it, such as `gpu`, where runs are spread over workers; other runtimes ignore it.
+    /// Capability that a worker needs to run the node, such as `gpu`. Only the distributed runtime uses it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub capability: Option<String>,
-    /// How urgent it is where tasks wait for workers; that of the run if it is not given. Other runtimes ignore it.
+    /// Priority of the node's tasks in worker queues; defaults to the priority of the run. Only the distributed runtime
+    /// uses it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priority: Option<Priority>,
-    /// How it works in a flow. Runs ignore it.
+    /// Options of the node in a flow. Runs ignore them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub flow: Option<FlowOptions>,
 }
 
 impl NodeOptions {
-    /// Whether everything is off.
+    /// Returns whether no option is set.
     #[must_use]
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
 
-    /// The queue that its tasks go to, if it asks for one.
+    /// Returns the queue for the node's tasks, if the node sets a queue or a capability.
     #[must_use]
-    pub fn asked_queue(&self) -> Option<String> {
+    pub fn requested_queue(&self) -> Option<String> {
         self.queue.clone().or_else(|| self.capability.as_deref().map(capability_queue))
     }
 
-    /// The longest time for one attempt.
+    /// Returns the timeout of one attempt.
     #[must_use]
     pub fn timeout(&self) -> Option<Duration> {
         self.timeout_ms.map(Duration::from_millis)
     }
 
-    /// Checks the numbers.
+    /// Validates the options.
     ///
     /// # Errors
-    /// Kind `Invalid` for a policy that cannot work.
+    /// Kind `Invalid` if an option is out of range or conflicts with another.
     pub fn validate(&self) -> Result<()> {
         if let Some(retry) = &self.retry {
             retry.validate()?;
@@ -66,7 +67,8 @@ impl NodeOptions {
             return Err(Error::invalid("timeout.zero", "timeout_ms is 0: the node could never run"));
         }
         if self.queue.is_some() && self.capability.is_some() {
-            let message = "a node asks for a queue or for a capability, which is a queue of its own";
+            let message =
+                "a node cannot set both queue and capability, because each capability has its own queue";
             return Err(Error::invalid("queue.two", message));
         }
         if let Some(flow) = &self.flow {
@@ -82,7 +84,7 @@ impl NodeOptions {
     }
 }
 
-/// The queue of the tasks that need a capability: workers that have it serve it.
+/// Returns the name of the queue for tasks that need `capability`. Workers with that capability serve it.
 #[must_use]
 pub fn capability_queue(capability: &str) -> String {
     format!("@{capability}")
@@ -93,24 +95,25 @@ pub fn capability_queue(capability: &str) -> String {
 /// # Errors
 /// Kind `Invalid`, code `queue.name`.
 pub fn check_queue(name: &str) -> Result<()> {
-    let good = |sign: char| sign.is_ascii_alphanumeric() || matches!(sign, '-' | '_' | '.');
-    if (1..=64).contains(&name.len()) && name.chars().all(good) {
+    let is_allowed =
+        |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '_' | '.');
+    if (1..=64).contains(&name.len()) && name.chars().all(is_allowed) {
         return Ok(());
     }
-    let message = "the name of a queue or capability has 1 to 64 letters, digits, `-`, `_` and `.`";
+    let message = "a queue or capability name must consist of 1 to 64 letters, digits, `-`, `_` and `.`";
     Err(Error::invalid("queue.name", message))
 }
 
-/// What a failed node means for the rest of the run. The run is `failed` in every case.
+/// How a failed node affects the rest of the run. The run ends as `failed` in every case.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FailurePolicy {
-    /// Nothing more is started, and what is under way is given up.
+    /// No more nodes start, and running nodes are cancelled.
     #[default]
     FailFast,
-    /// What depends on it is skipped; everything else runs.
+    /// Nodes that depend on the failed node are skipped. All others run.
     SkipDependents,
-    /// What depends on it runs too wherever its required inputs are there; the failed node's outputs are absent.
+    /// Dependent nodes also run if their required inputs are present. The outputs of the failed node are absent.
     Continue,
 }
 
@@ -119,14 +122,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_capability_is_a_queue_of_its_own_and_a_node_asks_for_one_of_both() {
+    fn capability_maps_to_a_queue_and_excludes_queue_option() {
         let options = |queue: Option<&str>, capability: Option<&str>| NodeOptions {
             queue: queue.map(Into::into),
             capability: capability.map(Into::into),
             ..NodeOptions::default()
         };
-        assert_eq!(options(None, Some("gpu")).asked_queue().as_deref(), Some("@gpu"));
-        assert_eq!(options(Some("images"), None).asked_queue().as_deref(), Some("images"));
+        assert_eq!(options(None, Some("gpu")).requested_queue().as_deref(), Some("@gpu"));
+        assert_eq!(options(Some("images"), None).requested_queue().as_deref(), Some("images"));
         let code = |options: NodeOptions| options.validate().err().map(|error| error.code().to_owned());
         assert_eq!(code(options(Some("images"), None)), None);
         assert_eq!(code(options(Some("images"), Some("gpu"))).as_deref(), Some("queue.two"));

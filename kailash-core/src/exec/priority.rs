@@ -1,36 +1,36 @@
-//! What goes first where many wait: by priority, and still everybody in the end.
+//! Priorities, and a priority scheduler that prevents starvation.
 
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How urgent something is.
+/// The priority of a run or task.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Priority {
-    /// Before everything else.
+    /// Runs before all other work.
     High,
-    /// As most.
+    /// The default priority.
     #[default]
     Normal,
-    /// When there is time.
+    /// Runs after other work.
     Low,
 }
 
 impl Priority {
-    /// All of them, the most urgent first.
+    /// All priorities, highest first.
     pub const ALL: [Self; 3] = [Self::High, Self::Normal, Self::Low];
 
-    /// The one that is called so in documents.
+    /// Parses a priority from its name in documents.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|priority| priority.as_str() == name)
     }
 
-    /// The name as in documents.
+    /// Returns the name that documents use.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -47,44 +47,46 @@ impl fmt::Display for Priority {
     }
 }
 
-/// Whose turn it is: the most urgent go first, and behind ten that were let pass one goes that is less urgent. So whatever
-/// comes, those of a lower priority move on, at a tenth of the pace of what passes them.
+/// Chooses the priority to dispatch next. The highest priority goes first, but after ten dispatches one waiting task of
+/// a lower priority follows. Lower priorities therefore never starve: they advance at a tenth of the rate of the tasks
+/// that overtake them.
 #[derive(Clone, Debug, Default)]
-pub struct Turns {
-    /// How many of higher priorities each has let pass.
-    passed: [usize; 3],
+pub struct PriorityScheduler {
+    /// For each priority, the number of higher-priority tasks that overtook it.
+    overtaken: [usize; 3],
 }
 
-impl Turns {
-    /// How many are let pass for one that goes.
-    pub const PATIENCE: usize = 10;
+impl PriorityScheduler {
+    /// The number of higher-priority tasks that are dispatched per waiting lower-priority task.
+    pub const STARVATION_LIMIT: usize = 10;
 
-    /// How many of a priority are to go before anything more urgent does.
+    /// Returns how many tasks of `priority` must be dispatched before any task of a higher priority.
     #[must_use]
     pub const fn due(&self, priority: Priority) -> usize {
-        self.passed[priority as usize] / Self::PATIENCE
+        self.overtaken[priority as usize] / Self::STARVATION_LIMIT
     }
 
-    /// The priority that goes next, of those in which somebody waits. It is for the caller to note that it [went](Self::went).
+    /// Returns the priority to dispatch next, among those with waiting tasks. The caller must then call
+    /// [`Self::record_dispatched`].
     #[must_use]
-    pub fn next(&self, waits: impl Fn(Priority) -> bool) -> Option<Priority> {
-        let mut waiting = Priority::ALL.into_iter().filter(|priority| waits(*priority));
+    pub fn next(&self, has_waiting: impl Fn(Priority) -> bool) -> Option<Priority> {
+        let mut waiting = Priority::ALL.into_iter().filter(|priority| has_waiting(*priority));
         let first = waiting.next()?;
         Some(waiting.find(|priority| self.due(*priority) > 0).unwrap_or(first))
     }
 
-    /// Notes that so many of a priority went.
-    pub fn went(&mut self, priority: Priority, count: usize) {
-        let own = &mut self.passed[priority as usize];
-        *own = own.saturating_sub(count.saturating_mul(Self::PATIENCE));
-        for passed in &mut self.passed[priority as usize + 1..] {
-            *passed = passed.saturating_add(count);
+    /// Records that `count` tasks of `priority` were dispatched.
+    pub fn record_dispatched(&mut self, priority: Priority, count: usize) {
+        let own = &mut self.overtaken[priority as usize];
+        *own = own.saturating_sub(count.saturating_mul(Self::STARVATION_LIMIT));
+        for overtaken in &mut self.overtaken[priority as usize + 1..] {
+            *overtaken = overtaken.saturating_add(count);
         }
     }
 
-    /// Notes that nobody of a priority waits: whoever comes next has let nobody pass.
-    pub fn none_waits(&mut self, priority: Priority) {
-        self.passed[priority as usize] = 0;
+    /// Records that no task of `priority` is waiting, which resets its count of overtaking tasks.
+    pub fn record_empty(&mut self, priority: Priority) {
+        self.overtaken[priority as usize] = 0;
     }
 }
 
@@ -92,40 +94,44 @@ impl Turns {
 mod tests {
     use super::*;
 
-    /// Who goes, one after the other, where `waits` wait all the time.
-    fn order(waits: &[Priority], count: usize) -> Vec<Priority> {
-        let mut turns = Turns::default();
+    /// Returns the dispatch order when the `backlogged` priorities always have waiting tasks.
+    fn order(backlogged: &[Priority], count: usize) -> Vec<Priority> {
+        let mut scheduler = PriorityScheduler::default();
         let next = |_| {
-            let next = turns.next(|priority| waits.contains(&priority)).unwrap();
-            turns.went(next, 1);
+            let next = scheduler.next(|priority| backlogged.contains(&priority)).unwrap();
+            scheduler.record_dispatched(next, 1);
             next
         };
         (0..count).map(next).collect()
     }
 
     #[test]
-    fn the_most_urgent_go_first_and_nobody_waits_for_ever() {
+    fn highest_priority_goes_first_without_starvation() {
         use Priority::{High, Low, Normal};
         assert_eq!(order(&[Low, High], 10), [High; 10]);
-        let long = order(&[High, Normal, Low], 1200);
-        let count = |wanted| long.iter().filter(|went| **went == wanted).count();
+        let dispatched = order(&[High, Normal, Low], 1200);
+        let count = |expected| dispatched.iter().filter(|priority| **priority == expected).count();
         assert!(
             count(High) > 900 && count(Normal) >= 90 && count(Low) >= 90,
             "{:?}",
             [High, Normal, Low].map(count)
         );
-        let longest = long.split(|went| *went == Low).map(<[Priority]>::len).max().unwrap();
-        assert!(longest <= 2 * Turns::PATIENCE, "{longest} went before one that waited");
+        let longest_wait =
+            dispatched.split(|priority| *priority == Low).map(<[Priority]>::len).max().unwrap();
+        assert!(
+            longest_wait <= 2 * PriorityScheduler::STARVATION_LIMIT,
+            "{longest_wait} tasks overtook a waiting task"
+        );
     }
 
     #[test]
-    fn batches_owe_as_much_as_those_who_go_one_by_one() {
-        let mut turns = Turns::default();
-        turns.went(Priority::High, 1000);
-        assert_eq!(turns.due(Priority::Low), 100);
-        turns.went(Priority::Low, 60);
-        assert_eq!(turns.due(Priority::Low), 40);
-        turns.none_waits(Priority::Low);
-        assert_eq!(turns.due(Priority::Low), 0, "who was not there has waited for nothing");
+    fn batch_counts_like_single_dispatches() {
+        let mut scheduler = PriorityScheduler::default();
+        scheduler.record_dispatched(Priority::High, 1000);
+        assert_eq!(scheduler.due(Priority::Low), 100);
+        scheduler.record_dispatched(Priority::Low, 60);
+        assert_eq!(scheduler.due(Priority::Low), 40);
+        scheduler.record_empty(Priority::Low);
+        assert_eq!(scheduler.due(Priority::Low), 0, "an empty priority accumulates no credit");
     }
 }

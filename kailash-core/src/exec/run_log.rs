@@ -1,4 +1,4 @@
-//! The journal port: what a run has done, kept so that a crash loses none of it.
+//! The run log interface, which stores the journals of runs so that they survive a crash.
 
 use std::{collections::BTreeMap, sync::Mutex};
 
@@ -7,70 +7,71 @@ use bytes::Bytes;
 
 use crate::{Error, ErrorKind, Result, RunId};
 
-/// One record of a run's journal: an opaque body and its position in the run, dense from 0.
+/// A record of a run's journal: an opaque body and its sequence number. Numbers are consecutive from 0.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The position in the run.
+    /// The sequence number within the run.
     pub seq: u64,
-    /// The record, at most 1 MiB; larger payloads are blobs.
+    /// The record, at most 1 MiB. Larger payloads are stored as blobs.
     pub body: Bytes,
 }
 
-/// Keeps the journals of runs. When `append` returns, the record survives whatever the implementation promises to
-/// survive; records of one run are never reordered, lost from the middle or changed.
+/// Stores the journals of runs. When `append` returns, the records are as durable as the implementation guarantees. The
+/// records of a run are never reordered, changed or lost from the middle.
 #[async_trait]
 pub trait RunLog: Send + Sync {
-    /// Appends records to `run`; the first must have position `expected`, the length of the run so far.
+    /// Appends records to `run`. `expected` is the current length of the journal, and so the sequence number of the
+    /// first record.
     ///
     /// # Errors
-    /// Kind `Conflict`, code `run_log.position`, if another writer was faster, or [`TAKEN_OVER`], if the run is another's now;
-    /// kind `Limit` for a record over 1 MiB.
+    /// Kind `Conflict`: code `run_log.position` if another writer appended first, or [`TAKEN_OVER`] if the run has a
+    /// new owner. Kind `Limit` for a record over 1 MiB.
     async fn append(&self, run: RunId, expected: u64, records: Vec<Bytes>) -> Result<()>;
 
-    /// The records of `run` from position `from` on, at most `limit`; none for an unknown run.
+    /// Returns up to `limit` records of `run`, starting at sequence number `from`. An unknown run has no records.
     ///
     /// # Errors
-    /// Damage in storage.
+    /// Corrupt storage.
     async fn read(&self, run: RunId, from: u64, limit: usize) -> Result<Vec<Entry>>;
 
-    /// The last record of `run`; none for an unknown run.
+    /// Returns the last record of `run`, or `None` for an unknown run.
     ///
     /// # Errors
-    /// Damage in storage.
+    /// Corrupt storage.
     async fn last(&self, run: RunId) -> Result<Option<Entry>>;
 
-    /// The runs after `after`, in order of their ids, at most `limit`.
+    /// Returns up to `limit` run ids greater than `after`, in ascending order.
     ///
     /// # Errors
-    /// Damage in storage.
+    /// Corrupt storage.
     async fn runs(&self, after: Option<RunId>, limit: usize) -> Result<Vec<RunId>>;
 
-    /// Forgets a run; an unknown one is no error.
+    /// Deletes the journal of a run. An unknown run is not an error.
     ///
     /// # Errors
-    /// Failing storage.
+    /// A storage failure.
     async fn prune(&self, run: RunId) -> Result<()>;
 }
 
-/// The size a record may have, in bytes.
-const MAX_RECORD: usize = 1 << 20;
+/// The maximum size of a record.
+const MAX_RECORD_BYTES: usize = 1 << 20;
 
-/// The code of the error, of kind `Conflict`, by which a log refuses a writer whose run somebody else drives now.
+/// The error code, of kind `Conflict`, with which a log rejects a writer whose run now has another driver.
 pub const TAKEN_OVER: &str = "run.elsewhere";
 
-/// Refuses records that are too long, as every log must.
+/// Rejects records over the size limit. Every implementation must call it.
 ///
 /// # Errors
 /// Kind `Limit`, code `run_log.record`.
 pub fn check_record(records: &[Bytes]) -> Result<()> {
-    if records.iter().all(|record| record.len() <= MAX_RECORD) {
+    if records.iter().all(|record| record.len() <= MAX_RECORD_BYTES) {
         return Ok(());
     }
-    let error = Error::new(ErrorKind::Limit, "run_log.record", "a record may have 1 MiB at most");
+    let error = Error::new(ErrorKind::Limit, "run_log.record", "a record exceeds the limit of 1 MiB");
     Err(error.with_retry(crate::Retry::Never))
 }
 
-/// A run log in memory: survives nothing but is exact about everything else.
+/// An in-memory run log. It is not durable, but meets the rest of the contract.
 #[derive(Debug, Default)]
 pub struct MemoryRunLog(Mutex<BTreeMap<RunId, Vec<Bytes>>>);
 
@@ -112,7 +113,7 @@ impl RunLog for MemoryRunLog {
     }
 }
 
-/// Locks `mutex`; a panic elsewhere does not make plain data unusable.
+/// Locks `mutex`, ignoring poisoning: a panic elsewhere does not invalidate plain data.
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }

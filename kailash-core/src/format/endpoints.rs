@@ -15,7 +15,7 @@ use super::{
     issue_collector::{DocumentLocation, IssueCollector},
     typed,
 };
-use crate::{Map, Text, Value, validate::MAX_ID, workflow::NodeDraft};
+use crate::{Map, Text, Value, validate::MAX_ID_BYTES, workflow::NodeDraft};
 
 /// An endpoint: a node and a port.
 pub(super) type Endpoint = (Text, Text);
@@ -75,7 +75,7 @@ fn parse_shorthand(endpoint: &str, side: EndpointSide, ids: &NodeIds<'_>) -> End
         return (endpoint.into(), side.port().1.into());
     }
     // No id is longer than `MAX_ID`, which bounds the number of lookups per endpoint.
-    let mut dots = endpoint.rmatch_indices('.').map(|(dot, _)| dot).filter(|dot| *dot <= MAX_ID);
+    let mut dots = endpoint.rmatch_indices('.').map(|(dot, _)| dot).filter(|dot| *dot <= MAX_ID_BYTES);
     let dot = dots
         .find(|dot| ids.contains(&endpoint[..*dot]))
         .or_else(|| endpoint.find('.'))

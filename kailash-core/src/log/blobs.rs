@@ -1,8 +1,8 @@
-//! Blobs in a folder: each content once, held by hard links.
+//! A blob store in a folder. Each content is stored once and reference-counted by hard links.
 //!
 //! ```text
-//! content/HASH               the bytes, written beside and renamed: whole or not there
-//! holders/HOLDER/HASH        a link for each holder: the last one to go takes the content with it
+//! content/HASH               the bytes, written to a temporary file and renamed atomically
+//! holders/HOLDER/HASH        one hard link per holder; removing the last one deletes the content
 //! ```
 
 use std::{
@@ -17,111 +17,121 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::disk::{PRIVATE, private_folder};
+use super::disk::{PRIVATE_FILE_MODE, create_private_folder};
 use crate::{
     Error, Result,
     exec::{BlobRef, BlobStore},
 };
 
-/// What the name of a content ends with while it is written.
-const UNFINISHED: &str = "new";
+/// The extension of a content file while it is being written.
+const TEMP_EXTENSION: &str = "new";
 
-/// Keeps blobs in a folder that belongs to one process at a time; what was put survives the power going off.
+/// Stores blobs in a folder that one process uses at a time. Stored blobs survive a power loss.
 ///
-/// Every call blocks for as long as the disk takes.
+/// Every call blocks on disk I/O.
 pub struct FolderBlobStore {
     root: PathBuf,
-    /// Locked while links are added or removed. Caches the bytes of all contents, once [`FolderBlobStore::size`] has counted them.
-    changing: Mutex<Option<u64>>,
+    /// Locked while links are added or removed. Caches the total size of all contents once [`FolderBlobStore::size`]
+    /// has computed it.
+    cached_size: Mutex<Option<u64>>,
 }
 
 impl FolderBlobStore {
-    /// Blobs in the folder `root`, which is made if it is missing.
+    /// Opens the store in the folder `root`, creating the folder if necessary.
     ///
     /// # Errors
-    /// The folder cannot be made.
+    /// The folder cannot be created.
     pub fn open(root: impl Into<PathBuf>) -> Result<Self> {
-        let store = Self { root: root.into(), changing: Mutex::default() };
+        let store = Self { root: root.into(), cached_size: Mutex::default() };
         for part in ["content", "holders"] {
             let folder = store.root.join(part);
-            private_folder(&folder).map_err(|error| Error::io(&folder, error))?;
+            create_private_folder(&folder).map_err(|error| Error::io(&folder, error))?;
         }
         Ok(store)
     }
 
-    /// Lets go of every holder but `holders`, and of what was never written to its end: whoever held the rest is gone, and
-    /// nothing else would free it. Returns how many there were.
+    /// Releases all holders except `holders` and removes partially written files. The other holders no longer exist, so
+    /// nothing else would free their blobs. Returns the number of released holders.
     ///
     /// # Errors
-    /// Failing storage.
+    /// A storage failure.
     pub fn keep_only<'h>(&self, holders: impl IntoIterator<Item = &'h str>) -> Result<usize> {
         let mut size = self.lock();
         *size = None;
-        let failed = |error| Error::io(&self.root, error);
-        for file in names(&self.root.join("content")).map_err(failed)? {
-            if file.extension().is_some_and(|end| end == UNFINISHED) {
-                fs::remove_file(file).map_err(failed)?;
+        let io_error = |error| Error::io(&self.root, error);
+        for file in list_paths(&self.root.join("content")).map_err(io_error)? {
+            if file.extension().is_some_and(|extension| extension == TEMP_EXTENSION) {
+                fs::remove_file(file).map_err(io_error)?;
             }
         }
-        let held = names(&self.root.join("holders")).map_err(failed)?;
-        if held.is_empty() {
+        let holder_folders = list_paths(&self.root.join("holders")).map_err(io_error)?;
+        if holder_folders.is_empty() {
             return Ok(0);
         }
-        let kept: HashSet<PathBuf> = holders.into_iter().map(|holder| self.holder(holder)).collect();
-        let gone = held.into_iter().filter(|holder| !kept.contains(holder));
-        gone.map(|holder| self.let_go(&holder, &mut size).map_err(failed))
+        let retained: HashSet<PathBuf> = holders.into_iter().map(|holder| self.holder(holder)).collect();
+        let stale = holder_folders.into_iter().filter(|holder| !retained.contains(holder));
+        stale
+            .map(|holder| self.release_holder(&holder, &mut size).map_err(io_error))
             .map(|freed| freed.map(|()| 1))
             .sum()
     }
 
-    /// The bytes of all blobs. The first call reads the folder.
+    /// Returns the total size of all blobs in bytes. The first call scans the folder.
     ///
     /// # Errors
-    /// Failing storage.
+    /// A storage failure.
     pub fn size(&self) -> Result<u64> {
         let mut size = self.lock();
         let bytes = size.map_or_else(|| folder_size(&self.root.join("content")), Ok);
         Ok(*size.insert(bytes.map_err(|error| Error::io(&self.root, error))?))
     }
 
-    /// The bytes of the blobs of `holder`, those that it shares included; 0 if they cannot be read.
+    /// Returns the size in bytes of the blobs of `holder`, including shared ones, or 0 if they cannot be read.
     #[must_use]
     pub fn size_of(&self, holder: &str) -> u64 {
         folder_size(&self.holder(holder)).unwrap_or(0)
     }
 
-    /// Blobs in the folder `root`, to be read: nothing is made.
+    /// Opens the store in the folder `root` for reading, without creating anything.
     #[must_use]
     pub fn to_read(root: impl Into<PathBuf>) -> Self {
-        Self { root: root.into(), changing: Mutex::default() }
+        Self { root: root.into(), cached_size: Mutex::default() }
     }
 
     fn content(&self, hash: &str) -> PathBuf {
         self.root.join("content").join(hash)
     }
 
-    /// The folder of `holder`, whose name may be any text.
+    /// Returns the folder of `holder`, whose name may be any text.
     fn holder(&self, holder: &str) -> PathBuf {
         self.root.join("holders").join(blake3::hash(holder.as_bytes()).to_hex().as_str())
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<u64>> {
-        self.changing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cached_size.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn keep(&self, holder: &Path, hash: &str, content: &[u8], size: &mut Option<u64>) -> io::Result<()> {
+    fn store_blob(
+        &self,
+        holder: &Path,
+        hash: &str,
+        content: &[u8],
+        size: &mut Option<u64>,
+    ) -> io::Result<()> {
         let target = self.content(hash);
         if !target.exists() {
-            let beside = target.with_extension(UNFINISHED);
-            if let Err(error) = write(&beside, content).and_then(|()| fs::rename(&beside, &target)) {
-                // On a disk that is full it would take room from what follows.
-                drop(fs::remove_file(&beside));
+            let temp_path = target.with_extension(TEMP_EXTENSION);
+            if let Err(error) =
+                write_synced(&temp_path, content).and_then(|()| fs::rename(&temp_path, &target))
+            {
+                // On a full disk, the partial file would use space that later writes need.
+                drop(fs::remove_file(&temp_path));
                 return Err(error);
             }
             *size = size.map(|size| size + content.len() as u64);
             sync_folder(&self.root.join("content"))?;
         }
-        private_folder(holder)?;
+        create_private_folder(holder)?;
         match fs::hard_link(&target, holder.join(hash)) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
             Err(error) => Err(error),
@@ -129,32 +139,32 @@ impl FolderBlobStore {
         }
     }
 
-    fn let_go(&self, holder: &Path, size: &mut Option<u64>) -> io::Result<()> {
-        let held = match fs::read_dir(holder) {
+    fn release_holder(&self, holder: &Path, size: &mut Option<u64>) -> io::Result<()> {
+        let links = match fs::read_dir(holder) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
             other => other?,
         };
-        for entry in held {
+        for entry in links {
             let entry = entry?;
             let content = self.root.join("content").join(entry.file_name());
             fs::remove_file(entry.path())?;
-            if let Some(unheld) = fs::metadata(&content).ok().filter(|content| content.nlink() == 1) {
+            if let Some(orphan) = fs::metadata(&content).ok().filter(|content| content.nlink() == 1) {
                 fs::remove_file(&content)?;
-                *size = size.map(|size| size.saturating_sub(unheld.len()));
+                *size = size.map(|size| size.saturating_sub(orphan.len()));
             }
         }
         fs::remove_dir(holder)
     }
 }
 
-fn write(file: &Path, content: &[u8]) -> io::Result<()> {
+fn write_synced(file: &Path, content: &[u8]) -> io::Result<()> {
     let mut options = OpenOptions::new();
-    let mut file = options.create(true).write(true).truncate(true).mode(PRIVATE).open(file)?;
+    let mut file = options.create(true).write(true).truncate(true).mode(PRIVATE_FILE_MODE).open(file)?;
     file.write_all(content)?;
     file.sync_all()
 }
 
-fn names(folder: &Path) -> io::Result<Vec<PathBuf>> {
+fn list_paths(folder: &Path) -> io::Result<Vec<PathBuf>> {
     fs::read_dir(folder)?.map(|entry| entry.map(|entry| entry.path())).collect()
 }
 
@@ -171,13 +181,13 @@ impl BlobStore for FolderBlobStore {
     async fn put(&self, holder: &str, content: Bytes, media: &str) -> Result<BlobRef> {
         let blob = BlobRef::of(&content, media);
         let holder = self.holder(holder);
-        let stored = self.keep(&holder, &blob.hash, &content, &mut self.lock());
+        let stored = self.store_blob(&holder, &blob.hash, &content, &mut self.lock());
         stored.map_err(|error| Error::io(&self.root, error))?;
         Ok(blob)
     }
 
     async fn get(&self, blob: &BlobRef) -> Result<Bytes> {
-        // The name comes from a record: it must not lead elsewhere.
+        // The hash comes from a record: validate it to prevent path traversal.
         let missing = || Error::missing("blob.missing", format!("no blob {}", blob.hash));
         if blob.hash.len() != 64 || !blob.hash.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return Err(missing());
@@ -188,13 +198,16 @@ impl BlobStore for FolderBlobStore {
             other => other.map_err(|error| Error::io(&path, error))?,
         };
         if BlobRef::of(&content, &blob.media) != *blob {
-            return Err(Error::internal(format!("blob {} no longer has its content", blob.hash)));
+            return Err(Error::internal(format!(
+                "the content of blob {} does not match its hash",
+                blob.hash
+            )));
         }
         Ok(content.into())
     }
 
     async fn release(&self, holder: &str) -> Result<()> {
         let holder = self.holder(holder);
-        self.let_go(&holder, &mut self.lock()).map_err(|error| Error::io(&holder, error))
+        self.release_holder(&holder, &mut self.lock()).map_err(|error| Error::io(&holder, error))
     }
 }

@@ -1,4 +1,4 @@
-//! The disk port: files of one folder, and when what was written survives.
+//! The disk interface of the log, with its durability guarantees, and its implementation for a folder.
 
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
@@ -11,41 +11,42 @@ use std::{
 use super::Runner;
 use crate::{Error, ErrorKind as Kind, Result, Retry};
 
-/// Who may do what with a file: its owner reads and writes.
-pub(super) const PRIVATE: u32 = 0o600;
+/// The file mode that lets only the owner read and write.
+pub(super) const PRIVATE_FILE_MODE: u32 = 0o600;
 
-/// Makes a folder, if it is missing, that only its owner may enter.
-pub(super) fn private_folder(path: &Path) -> io::Result<()> {
+/// Creates a folder that only its owner can access, unless it exists.
+pub(super) fn create_private_folder(path: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
 /// The files of one folder.
 pub trait Disk: Send + Sync {
-    /// The names of the files, in no order.
+    /// Returns the names of the files, in any order.
     ///
     /// # Errors
     /// The folder cannot be read.
     fn list(&self) -> io::Result<Vec<String>>;
 
-    /// Makes an empty file. Its name survives when the file was synced for the first time.
+    /// Creates an empty file. Its name is durable once the file has been synced.
     ///
     /// # Errors
-    /// It exists, or cannot be made.
+    /// The file exists or cannot be created.
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
 
-    /// Opens a file that exists.
+    /// Opens an existing file.
     ///
     /// # Errors
-    /// It does not exist, or cannot be opened.
+    /// The file does not exist or cannot be opened.
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
 
-    /// Removes a file for good; one that does not exist is no error.
+    /// Removes a file durably. A missing file is not an error.
     ///
     /// # Errors
-    /// It cannot be removed.
+    /// The file cannot be removed.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// Who does the writing of logs on this disk. None, as by default: each log has a thread of its own for it.
+    /// Returns the runner that executes the writes of logs on this disk. With `None`, the default, each log spawns a
+    /// writer thread.
     fn runner(&self) -> Option<Runner> {
         None
     }
@@ -73,66 +74,72 @@ impl<D: Disk + ?Sized> Disk for Arc<D> {
     }
 }
 
-/// A file that is written from its beginning to its end, by one writer.
+/// A file that a single writer writes sequentially.
 pub trait DiskFile: Send + Sync {
-    /// The length in bytes.
+    /// Returns the length in bytes.
     ///
     /// # Errors
-    /// Failing storage.
+    /// A storage failure.
     fn size(&self) -> io::Result<u64>;
 
-    /// Writes `bytes` at `offset`, which is not behind the end. After an error any part of them may be there.
+    /// Writes `bytes` at `offset`, which is not past the end. After an error, any part of the bytes may have been
+    /// written.
     ///
     /// # Errors
-    /// Failing or full storage.
+    /// A storage failure or a full disk.
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
     /// Reads `length` bytes at `offset`.
     ///
     /// # Errors
-    /// Kind `UnexpectedEof` if there are fewer.
+    /// Kind `UnexpectedEof` if fewer bytes are available.
     fn read(&self, offset: u64, length: usize) -> io::Result<Vec<u8>>;
 
-    /// Cuts the file at `size`.
+    /// Truncates the file to `size`.
     ///
     /// # Errors
-    /// Failing storage.
+    /// A storage failure.
     fn cut(&self, size: u64) -> io::Result<()>;
 
-    /// Returns when everything written so far, and the file's name, survive the power going off.
+    /// Blocks until all earlier writes and the name of the file are durable.
     ///
     /// # Errors
-    /// Failing storage: what was not synced before may be lost, and syncing again proves nothing.
+    /// A storage failure. Unsynced data may then be lost, even if a later sync succeeds.
     fn sync(&self) -> io::Result<()>;
 }
 
-/// A folder of the file system, locked for this process while it is in use. What is made in it only its owner may read:
-/// journals hold whatever flows through workflows.
+/// A folder of the file system, locked by this process while in use. Only the owner can read the files created in it,
+/// because journals contain workflow data.
 pub struct Folder {
     path: PathBuf,
     _lock: File,
 }
 
 impl Folder {
-    /// Opens `path`, which is made if it is missing.
+    /// Opens and locks `path`, creating the folder if necessary.
     ///
     /// # Errors
-    /// Kind `Conflict`, code `log.locked`, while another process uses it; kind `Unavailable` or `Denied` if it cannot
-    /// be made or opened.
+    /// Kind `Conflict`, code `log.locked`, while another process uses the folder. Kind `Unavailable` or `Denied` if it
+    /// cannot be created or opened.
     pub fn open(path: impl Into<PathBuf>) -> Result<Self> {
         let path = path.into();
-        let wrong = |error: io::Error| disk_error(&error, &format!("the folder {}", path.display()));
-        private_folder(&path).map_err(wrong)?;
+        let open_error = |error: io::Error| disk_error(&error, &format!("the folder {}", path.display()));
+        create_private_folder(&path).map_err(open_error)?;
         let mut lock = OpenOptions::new();
-        let lock = lock.create(true).append(true).mode(PRIVATE).open(path.join("lock")).map_err(wrong)?;
+        let lock = lock
+            .create(true)
+            .append(true)
+            .mode(PRIVATE_FILE_MODE)
+            .open(path.join("lock"))
+            .map_err(open_error)?;
         match lock.try_lock() {
             Ok(()) => Ok(Self { path, _lock: lock }),
-            Err(TryLockError::WouldBlock) => Err(in_use(&path)),
-            Err(TryLockError::Error(error)) => Err(wrong(error)),
+            Err(TryLockError::WouldBlock) => Err(locked_error(&path)),
+            Err(TryLockError::Error(error)) => Err(open_error(error)),
         }
     }
 
-    /// Where it is.
+    /// Returns the path of the folder.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
@@ -143,7 +150,7 @@ impl Disk for Folder {
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in fs::read_dir(&self.path)? {
-            // Nobody but us names files here; a name that is no text is none of ours.
+            // All of our file names are UTF-8, so other names are skipped.
             names.extend(entry?.file_name().into_string());
         }
         Ok(names)
@@ -151,8 +158,13 @@ impl Disk for Folder {
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let mut file = OpenOptions::new();
-        let file = file.read(true).write(true).create_new(true).mode(PRIVATE).open(self.path.join(name))?;
-        // The name survives from here on: no later than the first sync, as promised.
+        let file = file
+            .read(true)
+            .write(true)
+            .create_new(true)
+            .mode(PRIVATE_FILE_MODE)
+            .open(self.path.join(name))?;
+        // Syncing the folder makes the name durable now, before the first sync of the file.
         File::open(&self.path)?.sync_all()?;
         Ok(Box::new(file))
     }
@@ -194,22 +206,25 @@ impl DiskFile for File {
     }
 }
 
-/// Another process holds the folder's lock.
-pub(super) fn in_use(path: &Path) -> Error {
+/// Returns the error for a folder that another process has locked.
+pub(super) fn locked_error(path: &Path) -> Error {
     let message = format!("{} is in use by another process", path.display());
-    Error::new(Kind::Conflict, "log.locked", message)
-        .with_hint("one process at a time keeps a journal: stop the other, or use another folder")
+    Error::new(Kind::Conflict, "log.locked", message).with_hint(
+        "only one process can use a journal at a time: stop the other process, or use another folder",
+    )
 }
 
-/// What a failure of the disk means: kind `Unavailable` with code `log.full` while there is no room, `Denied` with
-/// `log.denied`, else `Unavailable` with `log.io`. `what` was being done.
+/// Converts an I/O error that occurred during `operation`.
+///
+/// A full disk becomes `log.full` (kind `Unavailable`), and a missing permission `log.denied` (kind `Denied`). Any
+/// other error becomes `log.io` (kind `Unavailable`).
 #[must_use]
-pub fn disk_error(error: &io::Error, what: &str) -> Error {
-    let message = format!("{what}: {error}");
+pub fn disk_error(error: &io::Error, operation: &str) -> Error {
+    let message = format!("{operation}: {error}");
     match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
             Error::new(Kind::Unavailable, "log.full", message)
-                .with_hint("free some space: the log goes on by itself")
+                .with_hint("free some disk space; the log resumes automatically")
         }
         ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {
             Error::new(Kind::Denied, "log.denied", message).with_retry(Retry::Never)

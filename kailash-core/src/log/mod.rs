@@ -1,22 +1,22 @@
-//! One log for everything that must survive: run journals, links, the Raft log, outboxes.
+//! A segmented write-ahead log, used for run journals, durable links, the Raft log and outboxes.
 //!
 //! ```text
-//! append ──queue──> writer thread: encode all that waits, write, one fdatasync, answer all     (group commit)
+//! append ──queue──> writer thread: encode queued records, write, one fdatasync, acknowledge     (group commit)
 //!                                       │
-//!            00000000000000000000.log   00000000000000000417.log   ...        (segments, by their first index)
+//!            00000000000000000000.log   00000000000000000417.log   ...        (segments, named by first index)
 //! ```
-//! Records are opaque and numbered densely from 0. What was answered survives the power going off. On opening, a torn
-//! tail is cut; damage anywhere else is refused, because records behind it were promised. [`Salvage`] reads what such
-//! damage has left.
+//! Records are opaque and numbered consecutively from 0. Acknowledged records survive a power loss. Opening a log
+//! truncates a torn tail. Any other damage is an error, because the records after it were acknowledged. [`Salvage`]
+//! reads the remaining records of a damaged log.
 
 mod blobs;
 mod disk;
-mod open;
 mod queue;
 mod read_only;
 mod record;
+mod recovery;
+mod run_log;
 mod runner;
-mod runs;
 mod salvage;
 mod segment;
 mod segment_log;
@@ -28,7 +28,7 @@ mod tests;
 pub use blobs::FolderBlobStore;
 pub use disk::{Disk, DiskFile, Folder, disk_error};
 pub use read_only::ReadOnlyFolder;
+pub use run_log::SegmentRunLog;
 pub use runner::{Runner, Work};
-pub use runs::SegmentRunLog;
-pub use salvage::{Damage, Doubt, FoundRun, Salvage};
+pub use salvage::{Damage, FoundRun, Salvage, Uncertainty};
 pub use segment_log::{Appended, LogSettings, SegmentLog};

@@ -1,4 +1,4 @@
-//! What waits for the writer.
+//! The job queue of the log's writer.
 
 use std::{
     collections::VecDeque,
@@ -10,158 +10,165 @@ use bytes::Bytes;
 
 use crate::{Error, ErrorKind, Result, Retry};
 
-/// How many bytes may wait before one more append is refused.
-const MAX_WAITING: usize = 64 << 20;
+/// The number of queued bytes above which further jobs are rejected.
+const MAX_QUEUED_BYTES: usize = 64 << 20;
 
-/// Told by the writer: the index of the first record, or why there is none.
-pub(super) type Answer = Box<dyn FnOnce(Result<u64>) + Send>;
+/// Called by the writer with the result of a job: for an append, the index of the first record.
+pub(super) type JobCallback = Box<dyn FnOnce(Result<u64>) + Send>;
 
-/// Work for the writer.
-pub(super) enum Job {
+/// A job for the writer.
+pub(super) enum WriterJob {
     Append {
         records: Vec<Bytes>,
-        answer: Answer,
+        callback: JobCallback,
     },
-    /// Forget the records from this index on.
+    /// Deletes the records from this index on.
     Truncate {
         from: u64,
-        answer: Answer,
+        callback: JobCallback,
     },
-    /// Forget whole segments before this index.
+    /// Deletes the segments that end before this index.
     Purge {
         to: u64,
-        answer: Answer,
+        callback: JobCallback,
     },
-    /// Forget everything and begin again at this index.
+    /// Deletes all records and restarts at this index.
     Restart {
         next: u64,
-        answer: Answer,
+        callback: JobCallback,
     },
 }
 
 #[derive(Default)]
-struct Waiting {
-    jobs: VecDeque<Job>,
+struct QueueState {
+    jobs: VecDeque<WriterJob>,
     bytes: usize,
     closed: bool,
-    /// How many jobs the writer waits for.
-    wanted: usize,
+    /// The number of queued jobs at which the writer is woken.
+    wake_threshold: usize,
 }
 
-impl Waiting {
-    fn take(&mut self, most: usize) -> VecDeque<Job> {
-        let mut taken = VecDeque::new();
+impl QueueState {
+    fn take(&mut self, max_bytes: usize) -> VecDeque<WriterJob> {
+        let mut batch = VecDeque::new();
         let mut bytes = 0;
-        while let Some(job) = self.jobs.pop_front_if(|job| bytes == 0 || bytes + size(job) <= most) {
-            bytes += size(&job);
-            taken.push_back(job);
+        while let Some(job) = self.jobs.pop_front_if(|job| bytes == 0 || bytes + job_bytes(job) <= max_bytes)
+        {
+            bytes += job_bytes(&job);
+            batch.push_back(job);
         }
         self.bytes -= bytes;
-        taken
+        batch
     }
 }
 
-/// Jobs in order, from any thread to the writer's.
+/// A FIFO queue of jobs, from any thread to the writer.
 #[derive(Default)]
-pub(super) struct Queue {
-    waiting: Mutex<Waiting>,
-    filled: Condvar,
+pub(super) struct JobQueue {
+    state: Mutex<QueueState>,
+    job_added: Condvar,
 }
 
-impl Queue {
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+impl JobQueue {
+    fn lock(&self) -> MutexGuard<'_, QueueState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Puts a job behind the others.
+    /// Appends a job to the queue.
     ///
     /// # Errors
-    /// Kind `Limit`, code `log.busy`, while too much waits; the job's answer is dropped unheard.
-    pub(super) fn push(&self, job: Job) -> Result<()> {
-        let mut waiting = self.lock();
-        let bytes = size(&job);
-        if waiting.bytes > MAX_WAITING {
-            let message = format!("{} bytes wait to be written", waiting.bytes);
+    /// Kind `Limit`, code `log.busy`, while the queue is full. The job's callback is then dropped without being called.
+    pub(super) fn push(&self, job: WriterJob) -> Result<()> {
+        let mut state = self.lock();
+        let bytes = job_bytes(&job);
+        if state.bytes > MAX_QUEUED_BYTES {
+            let message = format!("the log's write queue is full ({} bytes)", state.bytes);
             return Err(Error::new(ErrorKind::Limit, "log.busy", message)
                 .with_retry(Retry::After(Duration::from_millis(100))));
         }
-        waiting.bytes += bytes;
-        waiting.jobs.push_back(job);
-        let enough = waiting.jobs.len() >= waiting.wanted;
-        drop(waiting);
-        if enough {
-            self.filled.notify_one();
+        state.bytes += bytes;
+        state.jobs.push_back(job);
+        let should_wake = state.jobs.len() >= state.wake_threshold;
+        drop(state);
+        if should_wake {
+            self.job_added.notify_one();
         }
         Ok(())
     }
 
-    /// Waits for jobs and takes those from the front that fit together into `most` bytes, at least one. Once there is
-    /// one it waits for no longer than `patience` until there are `expected`. None when the queue is closed and empty.
-    pub(super) fn take(&self, most: usize, expected: usize, patience: Duration) -> Option<VecDeque<Job>> {
-        let mut waiting = self.lock();
-        while waiting.jobs.is_empty() && !waiting.closed {
-            waiting.wanted = 1;
-            waiting = self.filled.wait(waiting).unwrap_or_else(PoisonError::into_inner);
+    /// Waits for a job, then up to `max_delay` until `expected` jobs are queued. Removes the first jobs that fit into
+    /// `max_bytes`, and at least one. Returns `None` when the queue is closed and empty.
+    pub(super) fn take(
+        &self,
+        max_bytes: usize,
+        expected: usize,
+        max_delay: Duration,
+    ) -> Option<VecDeque<WriterJob>> {
+        let mut state = self.lock();
+        while state.jobs.is_empty() && !state.closed {
+            state.wake_threshold = 1;
+            state = self.job_added.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
-        let until = Instant::now() + patience;
-        while waiting.jobs.len() < expected && !waiting.closed {
-            let left = until.saturating_duration_since(Instant::now());
-            if left.is_zero() {
+        let deadline = Instant::now() + max_delay;
+        while state.jobs.len() < expected && !state.closed {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            if remaining.is_zero() {
                 break;
             }
-            waiting.wanted = expected;
-            waiting = self.filled.wait_timeout(waiting, left).unwrap_or_else(PoisonError::into_inner).0;
+            state.wake_threshold = expected;
+            state = self.job_added.wait_timeout(state, remaining).unwrap_or_else(PoisonError::into_inner).0;
         }
-        if waiting.jobs.is_empty() { None } else { Some(waiting.take(most)) }
+        if state.jobs.is_empty() { None } else { Some(state.take(max_bytes)) }
     }
 
-    /// Takes jobs from the front that fit together into `most` bytes, at least one if there is one.
-    pub(super) fn take_now(&self, most: usize) -> VecDeque<Job> {
-        self.lock().take(most)
+    /// Removes the first jobs that fit into `max_bytes`, without waiting. Returns at least one unless the queue is
+    /// empty.
+    pub(super) fn try_take(&self, max_bytes: usize) -> VecDeque<WriterJob> {
+        self.lock().take(max_bytes)
     }
 
-    /// As [`take_purges`], of what waits here.
-    pub(super) fn take_purges(&self) -> Vec<(u64, Answer)> {
-        let mut waiting = self.lock();
-        let taken = take_purges(&mut waiting.jobs).0;
-        waiting.bytes -= taken.len();
-        taken
+    /// Applies [`take_purges`] to the queued jobs.
+    pub(super) fn take_purges(&self) -> Vec<(u64, JobCallback)> {
+        let mut state = self.lock();
+        let purges = take_purges(&mut state.jobs).0;
+        state.bytes -= purges.len();
+        purges
     }
 
-    /// Waits for `time`, or until the queue is closed; whether it is still open.
-    pub(super) fn pause(&self, time: Duration) -> bool {
-        let waiting = self.lock();
-        let open = self.filled.wait_timeout_while(waiting, time, |waiting| !waiting.closed);
+    /// Sleeps for `delay` or until the queue is closed. Returns whether it is still open.
+    pub(super) fn pause(&self, delay: Duration) -> bool {
+        let state = self.lock();
+        let open = self.job_added.wait_timeout_while(state, delay, |state| !state.closed);
         !open.unwrap_or_else(PoisonError::into_inner).0.closed
     }
 
-    /// Lets the writer end when it has done what waits.
+    /// Closes the queue. The writer exits after it has processed the queued jobs.
     pub(super) fn close(&self) {
         self.lock().closed = true;
-        self.filled.notify_one();
+        self.job_added.notify_one();
     }
 }
 
-/// Takes the purges out of `jobs` that may be done before the appends ahead of them, and tells whether those were all: behind a
-/// truncation, indices mean something else.
-pub(super) fn take_purges(jobs: &mut VecDeque<Job>) -> (Vec<(u64, Answer)>, bool) {
-    let is_turn = |job: &Job| matches!(job, Job::Truncate { .. } | Job::Restart { .. });
-    let until = jobs.iter().position(is_turn);
-    let behind = jobs.split_off(until.unwrap_or(jobs.len()));
+/// Removes the purges from `jobs` that may overtake the appends ahead of them. It stops at a truncation or restart,
+/// which changes the meaning of indices. Also returns whether it reached the end of `jobs`.
+pub(super) fn take_purges(jobs: &mut VecDeque<WriterJob>) -> (Vec<(u64, JobCallback)>, bool) {
+    let is_barrier = |job: &WriterJob| matches!(job, WriterJob::Truncate { .. } | WriterJob::Restart { .. });
+    let barrier = jobs.iter().position(is_barrier);
+    let rest = jobs.split_off(barrier.unwrap_or(jobs.len()));
     let mut purges = Vec::new();
     for job in std::mem::take(jobs) {
         match job {
-            Job::Purge { to, answer } => purges.push((to, answer)),
+            WriterJob::Purge { to, callback } => purges.push((to, callback)),
             other => jobs.push_back(other),
         }
     }
-    jobs.extend(behind);
-    (purges, until.is_none())
+    jobs.extend(rest);
+    (purges, barrier.is_none())
 }
 
-fn size(job: &Job) -> usize {
+fn job_bytes(job: &WriterJob) -> usize {
     match job {
-        Job::Append { records, .. } => records.iter().map(Bytes::len).sum::<usize>().max(1),
-        Job::Truncate { .. } | Job::Purge { .. } | Job::Restart { .. } => 1,
+        WriterJob::Append { records, .. } => records.iter().map(Bytes::len).sum::<usize>().max(1),
+        WriterJob::Truncate { .. } | WriterJob::Purge { .. } | WriterJob::Restart { .. } => 1,
     }
 }

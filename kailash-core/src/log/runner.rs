@@ -1,4 +1,4 @@
-//! Writing without a thread: whoever simulates a disk says when it is done.
+//! Writing without a thread: a simulated disk schedules the writer's work itself.
 
 use std::{
     sync::{
@@ -8,49 +8,49 @@ use std::{
     time::Duration,
 };
 
-use super::writer::{ROOM, Writer};
+use super::writer::{DISK_FULL_RETRY, LogWriter};
 
-/// A share of a log's writing.
+/// A step of a log's writer.
 pub type Work = Box<dyn FnOnce() + Send>;
 
-/// Does the writing of logs in place of threads: is handed a share of work and how long to wait at least before it is
-/// done, once. It may be done at once if that is no time at all; while it waits, more gathers that is written with it.
+/// Executes the writes of logs in place of writer threads. It receives a minimum delay and a step, which it must run
+/// once. With a zero delay, it may run the step immediately. Jobs that are queued during the delay join the same write.
 pub type Runner = Arc<dyn Fn(Duration, Work) + Send + Sync>;
 
-/// A writer whose work is handed to a runner.
-pub(super) struct Handed {
-    writer: Mutex<Writer>,
+/// A writer whose steps a runner executes.
+pub(super) struct ScheduledWriter {
+    writer: Mutex<LogWriter>,
     runner: Runner,
-    /// Whether the runner has work that it did not begin.
-    waits: AtomicBool,
+    /// Whether the runner holds a step that has not started.
+    is_scheduled: AtomicBool,
 }
 
-impl Handed {
-    pub(super) fn new(writer: Writer, runner: Runner) -> Arc<Self> {
-        Arc::new(Self { writer: Mutex::new(writer), runner, waits: AtomicBool::new(false) })
+impl ScheduledWriter {
+    pub(super) fn new(writer: LogWriter, runner: Runner) -> Arc<Self> {
+        Arc::new(Self { writer: Mutex::new(writer), runner, is_scheduled: AtomicBool::new(false) })
     }
 
-    /// Lets what waits be written.
+    /// Schedules a write of the queued jobs.
     pub(super) fn wake(self: &Arc<Self>) {
-        self.hand_over(Duration::ZERO);
+        self.schedule(Duration::ZERO);
     }
 
-    fn hand_over(self: &Arc<Self>, after: Duration) {
-        if !self.waits.swap(true, Ordering::SeqCst) {
-            let handed = Arc::clone(self);
-            (self.runner)(after, Box::new(move || handed.work()));
+    fn schedule(self: &Arc<Self>, delay: Duration) {
+        if !self.is_scheduled.swap(true, Ordering::SeqCst) {
+            let writer = Arc::clone(self);
+            (self.runner)(delay, Box::new(move || writer.run_step()));
         }
     }
 
-    fn work(self: &Arc<Self>) {
-        self.waits.store(false, Ordering::SeqCst);
-        let is_full = self.writer.lock().unwrap_or_else(PoisonError::into_inner).work_off();
+    fn run_step(self: &Arc<Self>) {
+        self.is_scheduled.store(false, Ordering::SeqCst);
+        let is_full = self.writer.lock().unwrap_or_else(PoisonError::into_inner).drain();
         if is_full {
-            self.hand_over(ROOM);
+            self.schedule(DISK_FULL_RETRY);
         }
     }
 
-    /// Writes what waits, whatever the runner does.
+    /// Writes the queued jobs now, without waiting for the runner.
     pub(super) fn finish(&self) {
         self.writer.lock().unwrap_or_else(PoisonError::into_inner).finish();
     }
@@ -70,7 +70,7 @@ mod tests {
         testing::SimulatedDisk,
     };
 
-    const SMALL: LogSettings = LogSettings {
+    const SMALL_SEGMENTS: LogSettings = LogSettings {
         segment_bytes: 300,
         wait_for_room: false,
         patience: Duration::ZERO,
@@ -81,71 +81,72 @@ mod tests {
         vec![n; 50].into()
     }
 
-    /// Work that a runner was handed, with the time to wait before it.
-    type Held = Arc<Mutex<VecDeque<(Duration, Work)>>>;
+    /// The steps that a runner received, each with its delay.
+    type PendingWork = Arc<Mutex<VecDeque<(Duration, Work)>>>;
 
-    /// A log whose work is held back until `step` is called, and a disk.
-    fn held_back(settings: LogSettings) -> (SimulatedDisk, SegmentLog, Held) {
-        let (disk, held) = (SimulatedDisk::default(), Held::default());
+    /// Returns a disk and a log whose writer only runs when `step` is called.
+    fn log_with_manual_runner(settings: LogSettings) -> (SimulatedDisk, SegmentLog, PendingWork) {
+        let (disk, pending) = (SimulatedDisk::default(), PendingWork::default());
         let runner: Runner = Arc::new({
-            let held = held.clone();
-            move |after, work| held.lock().unwrap().push_back((after, work))
+            let pending = pending.clone();
+            move |delay, work| pending.lock().unwrap().push_back((delay, work))
         });
         disk.set_runner(Some(runner));
         let log = SegmentLog::open(disk.clone(), settings).unwrap();
-        (disk, log, held)
+        (disk, log, pending)
     }
 
-    /// Does what was held back; how long it had to wait.
-    fn step(held: &Held) -> Duration {
-        let (after, work) = held.lock().unwrap().pop_front().expect("work was handed over");
+    /// Runs the next pending step and returns its delay.
+    fn step(pending: &PendingWork) -> Duration {
+        let (delay, work) = pending.lock().unwrap().pop_front().expect("a step is scheduled");
         work();
-        after
+        delay
     }
 
     #[test]
-    fn without_a_thread_a_log_is_written_when_its_runner_says_so() {
-        let (disk, log, held) = held_back(SMALL);
-        let waiting: Vec<_> = (0..3).map(|n| log.append(vec![body(n)]).unwrap()).collect();
-        let cut = log.truncate(2).unwrap();
+    fn log_writes_only_when_the_runner_runs_a_step() {
+        let (disk, log, pending) = log_with_manual_runner(SMALL_SEGMENTS);
+        let appends: Vec<_> = (0..3).map(|n| log.append(vec![body(n)]).unwrap()).collect();
+        let truncation = log.truncate(2).unwrap();
         assert_eq!(
-            (log.next(), held.lock().unwrap().len(), disk.syncs()),
+            (log.next(), pending.lock().unwrap().len(), disk.syncs()),
             (0, 1, 0),
-            "nothing is done before"
+            "nothing is written before the first step"
         );
-        assert!(step(&held).is_zero());
-        assert_eq!(waiting.into_iter().map(block_on).collect::<Result<Vec<_>>>().unwrap(), [0, 1, 2]);
+        assert!(step(&pending).is_zero());
+        assert_eq!(appends.into_iter().map(block_on).collect::<Result<Vec<_>>>().unwrap(), [0, 1, 2]);
         assert_eq!(
-            (block_on(cut).unwrap(), log.next(), disk.syncs()),
+            (block_on(truncation).unwrap(), log.next(), disk.syncs()),
             (2, 2, 2),
-            "one for all, one for the cut"
+            "one sync for all appends, one for the truncation"
         );
         drop(log.append(vec![body(2)]).unwrap());
         drop(log);
         assert_eq!(
-            SegmentLog::open(disk.after_power_loss(0), SMALL).unwrap().next(),
+            SegmentLog::open(disk.after_power_loss(0), SMALL_SEGMENTS).unwrap().next(),
             3,
-            "what waits is written at the end"
+            "queued records are written on drop"
         );
     }
 
     #[test]
-    fn without_a_thread_a_full_disk_is_tried_again_after_a_while() {
-        let (disk, log, held) = held_back(LogSettings { wait_for_room: true, ..SMALL });
+    fn runner_retries_a_full_disk_after_a_delay() {
+        let (disk, log, pending) =
+            log_with_manual_runner(LogSettings { wait_for_room: true, ..SMALL_SEGMENTS });
         disk.set_capacity(Some(60));
         let first = log.append(vec![body(0)]).unwrap();
-        step(&held);
-        assert!(log.waits_for_room());
+        step(&pending);
+        assert!(log.is_blocked_on_full_disk());
         let second = log.append(vec![body(1)]).unwrap();
-        assert!(!step(&held).is_zero(), "not at once");
-        assert!(log.waits_for_room() && held.lock().unwrap().len() == 1);
+        assert!(!step(&pending).is_zero(), "the retry is delayed");
+        assert!(log.is_blocked_on_full_disk() && pending.lock().unwrap().len() == 1);
         disk.set_capacity(None);
-        step(&held);
+        step(&pending);
         assert_eq!((block_on(first).unwrap(), block_on(second).unwrap()), (0, 1));
-        assert!(!log.waits_for_room() && held.lock().unwrap().is_empty());
+        assert!(!log.is_blocked_on_full_disk() && pending.lock().unwrap().is_empty());
         disk.set_capacity(Some(0));
-        let refused = log.append(vec![vec![2; 500].into()]).unwrap();
+        let rejected = log.append(vec![vec![2; 500].into()]).unwrap();
         drop(log);
-        assert_eq!(block_on(refused).unwrap_err().code(), "log.full", "nobody waits at the end");
+        assert_eq!(block_on(rejected).unwrap_err().code(), "log.full", "drop does not wait for disk space");
     }
 }

@@ -1,100 +1,100 @@
-//! A segment: one file with the records from one index on.
+//! The on-disk format of a segment: one file with consecutive records.
 //!
 //! ```text
 //! │ KLSG │ major │ minor │ group │ first index │ crc │ 0 │ record record record ...
 //! 0      4       6       8       16            24    28  32
 //! ```
-//! The checksums of the records begin with that of the header, so that bytes of another segment are no records here.
-//! Behind the last record of the last segment there may be zeros: room for more.
+//! The checksum of the header seeds the checksums of the records, so bytes from another segment are never valid here.
+//! The last segment may end with preallocated zeros.
 
 use std::{io, sync::Arc};
 
 use super::{
     disk::DiskFile,
-    record::{self, Found},
+    record::{self, RecordView},
 };
 use crate::{Error, ErrorKind, FormatVersion, Result, Retry};
 
-/// The version of segment files.
+/// The format version of segment files.
 const FORMAT: FormatVersion = FormatVersion::new(1, 0);
 const MAGIC: &[u8; 4] = b"KLSG";
 
-/// Where the records begin.
-pub(super) const START: usize = 32;
+/// The offset of the first record.
+pub(super) const RECORDS_OFFSET: usize = 32;
 
-/// A segment with the places of its records.
+/// A segment file and the offsets of its records.
 pub(super) struct Segment {
     pub(super) first: u64,
     pub(super) salt: u32,
     pub(super) file: Arc<dyn DiskFile>,
-    /// Where each record ends.
+    /// The end offset of each record.
     ends: Vec<u32>,
-    /// How long the file is: behind the last record it holds zeros.
-    room: u64,
+    /// The length of the file, including the preallocated zeros after the last record.
+    file_len: u64,
 }
 
 impl Segment {
-    /// A segment whose file ends with the last of its records.
+    /// Creates a segment whose file ends with its last record.
     pub(super) fn new(first: u64, salt: u32, file: Arc<dyn DiskFile>, ends: Vec<u32>) -> Self {
-        let mut segment = Self { first, salt, file, ends, room: 0 };
-        segment.room = segment.size();
+        let mut segment = Self { first, salt, file, ends, file_len: 0 };
+        segment.file_len = segment.size();
         segment
     }
 
-    /// The index behind its last record.
+    /// Returns the index after the last record.
     pub(super) fn next(&self) -> u64 {
         self.first + self.ends.len() as u64
     }
 
-    /// The length of its file.
-    pub(super) fn room(&self) -> u64 {
-        self.room
+    /// Returns the length of the file.
+    pub(super) fn file_len(&self) -> u64 {
+        self.file_len
     }
 
-    /// Its length in bytes.
+    /// Returns the size of the header and the records, in bytes.
     pub(super) fn size(&self) -> u64 {
-        u64::from(self.ends.last().copied().unwrap_or(START as u32))
+        u64::from(self.ends.last().copied().unwrap_or(RECORDS_OFFSET as u32))
     }
 
-    /// Takes in records that were written behind its end, by their lengths, and how long the file is now.
-    pub(super) fn grow(&mut self, sizes: impl Iterator<Item = usize>, room: u64) {
+    /// Registers appended records by their `sizes`, and the new length of the file.
+    pub(super) fn grow(&mut self, sizes: impl Iterator<Item = usize>, file_len: u64) {
         let mut end = self.size();
         for size in sizes {
             end += size as u64;
             self.ends.push(u32::try_from(end).unwrap_or(u32::MAX));
         }
-        self.room = room;
+        self.file_len = file_len;
     }
 
-    /// Forgets the records from `index` on, where the file was cut.
+    /// Removes the records from `index` on, after the file was truncated there.
     pub(super) fn shrink(&mut self, index: u64) {
         let keep = index.saturating_sub(self.first);
         self.ends.truncate(usize::try_from(keep).unwrap_or(usize::MAX));
-        self.room = self.size();
+        self.file_len = self.size();
     }
 
-    /// Where record `index` lies: offset and length.
-    pub(super) fn place(&self, index: u64) -> Option<(u64, usize)> {
-        let at = usize::try_from(index.checked_sub(self.first)?).ok()?;
-        let end = *self.ends.get(at)?;
-        let start = at.checked_sub(1).map_or(START as u32, |before| self.ends[before]);
+    /// Returns the offset and length of record `index`.
+    pub(super) fn locate(&self, index: u64) -> Option<(u64, usize)> {
+        let position = usize::try_from(index.checked_sub(self.first)?).ok()?;
+        let end = *self.ends.get(position)?;
+        let start = position.checked_sub(1).map_or(RECORDS_OFFSET as u32, |previous| self.ends[previous]);
         Some((u64::from(start), (end - start) as usize))
     }
 }
 
-/// The file's name.
-pub(super) fn name(first: u64) -> String {
+/// Returns the file name of the segment that starts at index `first`.
+pub(super) fn segment_name(first: u64) -> String {
     format!("{first:020}.log")
 }
 
-/// The first index that a file's name tells; none for other files.
-pub(super) fn first_of(name: &str) -> Option<u64> {
+/// Parses the first index from the file name of a segment. Returns `None` for other files.
+pub(super) fn parse_segment_name(name: &str) -> Option<u64> {
     name.strip_suffix(".log").filter(|digits| digits.len() == 20)?.parse().ok()
 }
 
-/// The header of a segment, and what the checksums of its records begin with.
-pub(super) fn header(first: u64) -> ([u8; START], u32) {
-    let mut bytes = [0; START];
+/// Encodes the header of a segment. Also returns the salt for the checksums of its records.
+pub(super) fn encode_header(first: u64) -> ([u8; RECORDS_OFFSET], u32) {
+    let mut bytes = [0; RECORDS_OFFSET];
     bytes[..4].copy_from_slice(MAGIC);
     bytes[4..6].copy_from_slice(&FORMAT.major.to_le_bytes());
     bytes[6..8].copy_from_slice(&FORMAT.minor.to_le_bytes());
@@ -104,63 +104,63 @@ pub(super) fn header(first: u64) -> ([u8; START], u32) {
     (bytes, salt)
 }
 
-/// What a header says: the first index and the salt. None if it is not whole and sound.
+/// Parses the first index and the salt from a header. Returns `None` if the header is incomplete or invalid.
 ///
 /// # Errors
-/// Code `format.newer` for a segment of a later version.
+/// Code `format.newer` for a segment of a newer version.
 pub(super) fn read_header(bytes: &[u8]) -> Result<Option<(u64, u32)>> {
-    let sound = || {
-        let salt = u32::from_le_bytes(*bytes.get(24..START)?.first_chunk()?);
-        let rest = bytes.get(28..START)? == [0; 4];
-        (rest && bytes.starts_with(MAGIC) && crc32fast::hash(&bytes[..24]) == salt).then_some(salt)
+    let verify = || {
+        let salt = u32::from_le_bytes(*bytes.get(24..RECORDS_OFFSET)?.first_chunk()?);
+        let is_padding_zero = bytes.get(28..RECORDS_OFFSET)? == [0; 4];
+        (is_padding_zero && bytes.starts_with(MAGIC) && crc32fast::hash(&bytes[..24]) == salt).then_some(salt)
     };
-    let Some(salt) = sound() else { return Ok(None) };
-    let number = |at: usize| bytes[at..].first_chunk().map_or(0, |two| u16::from_le_bytes(*two));
+    let Some(salt) = verify() else { return Ok(None) };
+    let number = |offset: usize| bytes[offset..].first_chunk().map_or(0, |two| u16::from_le_bytes(*two));
     FORMAT.check(FormatVersion::new(number(4), number(6)))?;
     Ok(bytes[16..].first_chunk().map(|eight| (u64::from_le_bytes(*eight), salt)))
 }
 
-/// The records of a segment's bytes: where each of the sound ones ends, and whether all bytes belong to one.
-pub(super) fn scan(bytes: &[u8], first: u64, salt: u32) -> (Vec<u32>, Tail) {
+/// Scans the bytes of a segment. Returns the end offset of each valid record, and how the segment ends.
+pub(super) fn scan(bytes: &[u8], first: u64, salt: u32) -> (Vec<u32>, SegmentTail) {
     let mut ends = Vec::new();
-    let mut at = START;
+    let mut offset = RECORDS_OFFSET;
     for index in first.. {
-        if at >= bytes.len() {
-            return (ends, Tail::Whole);
+        if offset >= bytes.len() {
+            return (ends, SegmentTail::Clean);
         }
-        match record::decode(&bytes[at..], salt) {
-            Some(found) if found.index == index => {
-                at += found.size();
-                ends.push(u32::try_from(at).unwrap_or(u32::MAX));
+        match record::decode(&bytes[offset..], salt) {
+            Some(record) if record.index == index => {
+                offset += record.size();
+                ends.push(u32::try_from(offset).unwrap_or(u32::MAX));
             }
-            _ => return (ends, tail(&bytes[at..], index, salt)),
+            _ => return (ends, classify_tail(&bytes[offset..], index, salt)),
         }
     }
-    (ends, Tail::Whole)
+    (ends, SegmentTail::Clean)
 }
 
 /// How a segment ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Tail {
-    /// With its last record.
-    Whole,
-    /// With a write that was never answered.
+pub(super) enum SegmentTail {
+    /// The file ends with its last record.
+    Clean,
+    /// The file ends with a write that was never acknowledged.
     Torn,
-    /// With bytes that were promised and are wrong: a sound record of this index lies behind them.
+    /// Acknowledged bytes are damaged: the valid record with this index follows them.
     Damaged(u64),
 }
 
-/// Tells a torn write from damage: behind what is wrong no later write can have begun.
-pub(super) fn tail(bytes: &[u8], missing: u64, salt: u32) -> Tail {
-    let behind = (1..bytes.len()).find_map(|at| {
-        let room = (bytes.len() / record::HEADER) as u64;
-        let later = |found: &Found<'_>| {
-            found.write > missing && found.index >= found.write && found.index - missing <= room
+/// Distinguishes a torn write from damage. No later write can follow a torn one.
+pub(super) fn classify_tail(bytes: &[u8], missing: u64, salt: u32) -> SegmentTail {
+    let later_record = (1..bytes.len()).find_map(|offset| {
+        let max_records = (bytes.len() / record::HEADER_BYTES) as u64;
+        let is_later_write = |record: &RecordView<'_>| {
+            record.write > missing && record.index >= record.write && record.index - missing <= max_records
         };
-        record::peek(&bytes[at..]).filter(later)?;
-        record::decode(&bytes[at..], salt)
+        record::peek(&bytes[offset..]).filter(is_later_write)?;
+        record::decode(&bytes[offset..], salt)
     });
-    behind.map_or(Tail::Torn, |found| Tail::Damaged(found.index))
+    later_record.map_or(SegmentTail::Torn, |record| SegmentTail::Damaged(record.index))
 }
 
 /// Reads a whole file.
@@ -169,15 +169,15 @@ pub(super) fn read_all(file: &dyn DiskFile) -> io::Result<Vec<u8>> {
     file.read(0, size)
 }
 
-/// What was promised and is not there.
-pub(super) fn damaged(name: &str, what: impl std::fmt::Display) -> Error {
-    lost(format!("segment {name}: {what}"))
+/// Returns the error for damage in segment `name`.
+pub(super) fn damaged(name: &str, reason: impl std::fmt::Display) -> Error {
+    data_loss_error(format!("segment {name}: {reason}"))
 }
 
-/// Records that were promised are not there.
-pub(super) fn lost(message: String) -> Error {
+/// Returns the error for acknowledged records that are missing.
+pub(super) fn data_loss_error(message: String) -> Error {
     Error::new(ErrorKind::Internal, "log.damaged", message).with_retry(Retry::Never).with_hint(
-        "records that were promised are lost: `kailash runs salvage --journal FOLDER --to NEW_FOLDER` saves the others; \
-         or restore the folder from a copy, or move it away to begin a new one",
+        "acknowledged records are lost: `kailash runs salvage --journal FOLDER --to NEW_FOLDER` recovers the rest; \
+         or restore the folder from a backup, or move it away to start a new log",
     )
 }

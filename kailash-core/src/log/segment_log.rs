@@ -1,4 +1,4 @@
-//! The log as its users see it.
+//! The public API of the log: [`SegmentLog`] and its settings.
 
 use std::{
     collections::VecDeque,
@@ -15,27 +15,28 @@ use futures_channel::oneshot;
 
 use super::{
     disk::{Disk, disk_error},
-    open::open,
-    queue::{Answer, Job, Queue},
+    queue::{JobCallback, JobQueue, WriterJob},
     record,
-    runner::Handed,
-    segment::{START, Segment, damaged, name},
-    writer::Writer,
+    recovery::recover,
+    runner::ScheduledWriter,
+    segment::{RECORDS_OFFSET, Segment, damaged, segment_name},
+    writer::LogWriter,
 };
 use crate::{Error, Result};
 
-/// How a log is kept.
+/// Settings of a [`SegmentLog`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSettings {
-    /// The length in bytes from which on a segment takes no more; space is freed by whole segments.
+    /// The size in bytes at which a new segment is started. Space is freed by whole segments.
     pub segment_bytes: u64,
-    /// Whether the writer waits while the disk is full and then goes on, instead of refusing what it cannot write.
+    /// Whether writes block while the disk is full and resume when space is free. If false, they fail.
     pub wait_for_room: bool,
-    /// How long the writer may wait for as many appends as it wrote together last. It suits many writers who are answered
-    /// together and come back together; one who writes on at once has nothing of it.
+    /// The group commit delay: how long the writer may wait for as many appends as its last batch had. This helps when
+    /// many concurrent callers append again after each acknowledgement. It does not help a caller that appends without
+    /// waiting.
     pub patience: Duration,
-    /// Whether nothing more is written once an append was refused: for who appends without waiting, and whose records mean
-    /// nothing without those before them.
+    /// Whether the log rejects all writes after one append has failed. Use it if you append without waiting and each
+    /// record depends on the previous ones.
     pub without_gaps: bool,
 }
 
@@ -51,7 +52,7 @@ impl Default for LogSettings {
 }
 
 impl LogSettings {
-    /// Checks the numbers.
+    /// Validates the settings.
     ///
     /// # Errors
     /// Kind `Invalid`, code `log.settings`.
@@ -63,217 +64,230 @@ impl LogSettings {
     }
 }
 
-pub(super) struct State {
+pub(super) struct LogState {
     pub(super) segments: VecDeque<Segment>,
     pub(super) base: u64,
-    /// Why nothing can be written any more.
+    /// The error that makes the log reject all writes.
     pub(super) broken: Option<Error>,
-    /// Whether the writer waits for room on the disk.
-    pub(super) waits_for_room: bool,
+    /// Whether the writer is waiting for free disk space.
+    pub(super) is_blocked: bool,
 }
 
-pub(super) struct Shared {
+pub(super) struct SharedLog {
     pub(super) disk: Box<dyn Disk>,
     pub(super) settings: LogSettings,
-    pub(super) queue: Queue,
-    state: Mutex<State>,
+    pub(super) queue: JobQueue,
+    state: Mutex<LogState>,
 }
 
-impl Shared {
-    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+impl SharedLog {
+    pub(super) fn lock(&self) -> MutexGuard<'_, LogState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The index that the next record gets.
+    /// Returns the index of the next record.
     pub(super) fn next(&self) -> u64 {
         let state = self.lock();
         state.segments.back().map_or(state.base, Segment::next)
     }
 }
 
-/// A log of records with a writer thread of its own, unless its disk has a [`Runner`](super::Runner). Dropping it writes
-/// what waits and ends the thread.
+/// A durable log of records. It has a writer thread, unless its disk provides a [`Runner`](super::Runner). Dropping the
+/// log writes the queued records and stops the thread.
 pub struct SegmentLog {
-    shared: Arc<Shared>,
-    writing: Writing,
+    shared: Arc<SharedLog>,
+    writer: WriterHandle,
 }
 
-/// Who writes.
-enum Writing {
+/// The writer of a log: on its own thread, or scheduled by a runner.
+enum WriterHandle {
     Thread(Option<JoinHandle<()>>),
-    Handed(Arc<Handed>),
+    Scheduled(Arc<ScheduledWriter>),
 }
 
 impl SegmentLog {
-    /// Opens the log on `disk`; a torn tail is cut.
+    /// Opens the log on `disk` and truncates a torn tail.
     ///
     /// # Errors
-    /// Code `log.damaged` for records that were promised and are not there, `format.newer` for segments of a later
-    /// version, else failing storage.
+    /// Code `log.damaged` if acknowledged records are missing, code `format.newer` for segments of a newer version, or
+    /// a storage failure.
     pub fn open(disk: impl Disk + 'static, settings: LogSettings) -> Result<Self> {
         settings.validate()?;
-        let opened = open(&disk)?;
-        let state = Mutex::new(State {
-            segments: opened.segments,
-            base: opened.base,
+        let recovered = recover(&disk)?;
+        let state = Mutex::new(LogState {
+            segments: recovered.segments,
+            base: recovered.base,
             broken: None,
-            waits_for_room: false,
+            is_blocked: false,
         });
         let runner = disk.runner();
-        let shared = Arc::new(Shared { disk: Box::new(disk), settings, queue: Queue::default(), state });
-        let writer = Writer::new(Arc::clone(&shared));
+        let shared =
+            Arc::new(SharedLog { disk: Box::new(disk), settings, queue: JobQueue::default(), state });
+        let writer = LogWriter::new(Arc::clone(&shared));
         if let Some(runner) = runner {
-            return Ok(Self { shared, writing: Writing::Handed(Handed::new(writer, runner)) });
+            return Ok(Self {
+                shared,
+                writer: WriterHandle::Scheduled(ScheduledWriter::new(writer, runner)),
+            });
         }
         let thread = thread::Builder::new().name("kailash-log".into()).spawn(move || writer.run());
-        let writer = thread.map_err(|error| disk_error(&error, "a thread for the log"))?;
-        Ok(Self { shared, writing: Writing::Thread(Some(writer)) })
+        let handle = thread.map_err(|error| disk_error(&error, "spawning the log's writer thread"))?;
+        Ok(Self { shared, writer: WriterHandle::Thread(Some(handle)) })
     }
 
-    /// Appends records behind each other. The future gives the index of the first when all of them are durable; dropping
-    /// it leaves them on their way. If the power goes off before, the first of them may survive without the others.
+    /// Appends `records` consecutively. The future resolves to the index of the first record when all are durable.
+    /// Dropping it does not cancel the append. After a power loss during the append, only a prefix of the records may
+    /// survive.
     ///
     /// # Errors
-    /// Kind `Limit` for a record over 16 MiB (`log.record`) and while too much waits (`log.busy`). The future fails
-    /// with `log.full` while the disk is full, and with `log.broken` once it failed otherwise.
+    /// Kind `Limit` for a record over 16 MiB (`log.record`) and while the queue is full (`log.busy`). The future fails
+    /// with `log.full` while the disk is full, and with `log.broken` after any other disk failure.
     pub fn append(&self, records: Vec<Bytes>) -> Result<Appended> {
-        records.iter().try_for_each(|body| record::check(body))?;
-        self.job(|answer| Job::Append { records, answer })
+        records.iter().try_for_each(|body| record::check_size(body))?;
+        self.job(|callback| WriterJob::Append { records, callback })
     }
 
-    /// [`SegmentLog::append`] that tells `answer`, where the writing is done: it must not block.
+    /// Like [`SegmentLog::append`], but passes the result to `callback`. The callback runs on the writer and must not
+    /// block.
     ///
     /// # Errors
-    /// As [`SegmentLog::append`]; `answer` is not called then.
-    pub fn append_with(&self, records: Vec<Bytes>, answer: Answer) -> Result<()> {
-        records.iter().try_for_each(|body| record::check(body))?;
-        self.push(Job::Append { records, answer })
+    /// The errors of [`SegmentLog::append`]. `callback` is then not called.
+    pub fn append_with(&self, records: Vec<Bytes>, callback: JobCallback) -> Result<()> {
+        records.iter().try_for_each(|body| record::check_size(body))?;
+        self.push(WriterJob::Append { records, callback })
     }
 
-    /// Forgets the records from `from` on. The future gives the index of the next record when that is durable.
+    /// Deletes the records from index `from` on. The future resolves to the index of the next record when the deletion
+    /// is durable.
     ///
     /// # Errors
-    /// As [`SegmentLog::append`].
+    /// The errors of [`SegmentLog::append`].
     pub fn truncate(&self, from: u64) -> Result<Appended> {
-        self.job(|answer| Job::Truncate { from, answer })
+        self.job(|callback| WriterJob::Truncate { from, callback })
     }
 
-    /// Frees the segments that hold only records before `to`. The future gives the first index that is left.
+    /// Deletes the segments that contain only records before `to`. The future resolves to the first remaining index.
     ///
     /// # Errors
-    /// As [`SegmentLog::append`].
+    /// The errors of [`SegmentLog::append`].
     pub fn purge(&self, to: u64) -> Result<Appended> {
-        self.job(|answer| Job::Purge { to, answer })
+        self.job(|callback| WriterJob::Purge { to, callback })
     }
 
-    /// Forgets all records: the next one gets the index `next`. The future gives `next` when that is durable; if the
-    /// power goes off before, what is left are records without a gap, or none.
+    /// Deletes all records and restarts at index `next`. The future resolves to `next` when the change is durable.
+    /// After a power loss before that, the log has consecutive records or none.
     ///
     /// # Errors
-    /// As [`SegmentLog::append`].
+    /// The errors of [`SegmentLog::append`].
     pub fn restart(&self, next: u64) -> Result<Appended> {
-        self.job(|answer| Job::Restart { next, answer })
+        self.job(|callback| WriterJob::Restart { next, callback })
     }
 
-    fn job(&self, job: impl FnOnce(Answer) -> Job) -> Result<Appended> {
+    fn job(&self, job: impl FnOnce(JobCallback) -> WriterJob) -> Result<Appended> {
         let (sender, receiver) = oneshot::channel();
-        // The receiver is gone only if nobody wants to know.
+        // Sending only fails if the caller dropped the future.
         self.push(job(Box::new(move |result| drop(sender.send(result)))))?;
         Ok(Appended(receiver))
     }
 
-    fn push(&self, job: Job) -> Result<()> {
+    fn push(&self, job: WriterJob) -> Result<()> {
         self.shared.queue.push(job)?;
-        if let Writing::Handed(handed) = &self.writing {
-            handed.wake();
+        if let WriterHandle::Scheduled(scheduled) = &self.writer {
+            scheduled.wake();
         }
         Ok(())
     }
 
-    /// Why the log takes nothing more until it is opened again, if a write failed so that nobody knows what is on the
-    /// disk.
+    /// Returns the error of a write that left the disk in an unknown state, if there was one. The log then rejects
+    /// writes until it is reopened.
     #[must_use]
     pub fn broken(&self) -> Option<Error> {
         self.shared.lock().broken.clone()
     }
 
-    /// Whether the writer waits for room on the disk, as [`LogSettings::wait_for_room`] lets it.
+    /// Returns whether the writer is waiting for free disk space; see [`LogSettings::wait_for_room`].
     #[must_use]
-    pub fn waits_for_room(&self) -> bool {
-        self.shared.lock().waits_for_room
+    pub fn is_blocked_on_full_disk(&self) -> bool {
+        self.shared.lock().is_blocked
     }
 
-    /// The index of the first record that is kept; that of the next one if there is none.
+    /// Returns the index of the first stored record, or the next index if the log is empty.
     #[must_use]
     pub fn first(&self) -> u64 {
         let state = self.shared.lock();
         state.segments.front().map_or(state.base, |segment| segment.first)
     }
 
-    /// The index that the next record gets. All before it are durable.
+    /// Returns the index of the next record. All earlier records are durable.
     #[must_use]
     pub fn next(&self) -> u64 {
         self.shared.next()
     }
 
-    /// The first index that would be left by [`SegmentLog::purge`] with `to`.
+    /// Returns the first index that would remain after [`SegmentLog::purge`] with `to`.
     #[must_use]
     pub fn left_by_purge(&self, to: u64) -> u64 {
         let state = self.shared.lock();
         let segments = &state.segments;
-        let gone =
+        let purged =
             segments.partition_point(|segment| segment.next() <= to).min(segments.len().saturating_sub(1));
-        segments.get(gone).map_or(state.base, |segment| segment.first)
+        segments.get(purged).map_or(state.base, |segment| segment.first)
     }
 
-    /// The first index and the length in bytes of each segment, oldest first.
+    /// Returns the first index and the size in bytes of each segment, oldest first.
     #[must_use]
     pub fn segments(&self) -> Vec<(u64, u64)> {
         self.shared.lock().segments.iter().map(|segment| (segment.first, segment.size())).collect()
     }
 
-    /// Record `index`; none if it is not kept.
+    /// Reads record `index`. Returns `None` if the log does not contain it.
     ///
     /// # Errors
-    /// Code `log.damaged` if it no longer has its checksum; failing storage.
+    /// Code `log.damaged` for a checksum mismatch, or a storage failure.
     pub fn read(&self, index: u64) -> Result<Option<Bytes>> {
         let (file, salt, first, (offset, length)) = {
             let state = self.shared.lock();
-            let at = state.segments.partition_point(|segment| segment.first <= index);
-            let Some(segment) = at.checked_sub(1).map(|at| &state.segments[at]) else { return Ok(None) };
-            let Some(place) = segment.place(index) else { return Ok(None) };
-            (Arc::clone(&segment.file), segment.salt, segment.first, place)
+            let position = state.segments.partition_point(|segment| segment.first <= index);
+            let Some(segment) = position.checked_sub(1).map(|position| &state.segments[position]) else {
+                return Ok(None);
+            };
+            let Some(location) = segment.locate(index) else { return Ok(None) };
+            (Arc::clone(&segment.file), segment.salt, segment.first, location)
         };
         let bytes = file.read(offset, length).map_err(|error| disk_error(&error, "reading the log"))?;
         match record::decode(&bytes, salt) {
-            Some(found) if found.index == index => Ok(Some(Bytes::from(bytes).slice(record::HEADER..))),
-            _ => Err(damaged(&name(first), format!("record {index} at byte {offset} is wrong"))),
+            Some(record) if record.index == index => {
+                Ok(Some(Bytes::from(bytes).slice(record::HEADER_BYTES..)))
+            }
+            _ => Err(damaged(&segment_name(first), format!("record {index} at byte {offset} is damaged"))),
         }
     }
 }
 
 impl SegmentLog {
-    /// Hands every record from `from` to `to` to `look`, with its index. Reads segment by segment.
+    /// Calls `visit` with the index and body of every record in `from..to`. Reads one segment at a time.
     ///
     /// # Errors
-    /// Those of `look`; code `log.damaged` for a record that no longer has its checksum; failing storage.
-    pub fn scan(&self, from: u64, to: u64, mut look: impl FnMut(u64, &[u8]) -> Result<()>) -> Result<()> {
+    /// The errors of `visit`, code `log.damaged` for a checksum mismatch, or a storage failure.
+    pub fn scan(&self, from: u64, to: u64, mut visit: impl FnMut(u64, &[u8]) -> Result<()>) -> Result<()> {
         let segments: Vec<_> = {
             let state = self.shared.lock();
-            let wanted = state.segments.iter().filter(|segment| segment.next() > from && segment.first < to);
-            wanted.map(|s| (Arc::clone(&s.file), s.salt, s.first, s.next(), s.size())).collect()
+            let overlapping =
+                state.segments.iter().filter(|segment| segment.next() > from && segment.first < to);
+            overlapping.map(|s| (Arc::clone(&s.file), s.salt, s.first, s.next(), s.size())).collect()
         };
         for (file, salt, first, next, size) in segments {
             let size = usize::try_from(size).unwrap_or(usize::MAX);
             let bytes = file.read(0, size).map_err(|error| disk_error(&error, "reading the log"))?;
-            let mut at = START;
+            let mut offset = RECORDS_OFFSET;
             for index in first..next.min(to) {
-                let found = record::decode(&bytes[at..], salt).filter(|found| found.index == index);
-                let wrong = || damaged(&name(first), format!("record {index} at byte {at} is wrong"));
-                let found = found.ok_or_else(wrong)?;
-                at += found.size();
+                let record = record::decode(&bytes[offset..], salt).filter(|record| record.index == index);
+                let damage_error =
+                    || damaged(&segment_name(first), format!("record {index} at byte {offset} is damaged"));
+                let record = record.ok_or_else(damage_error)?;
+                offset += record.size();
                 if index >= from {
-                    look(index, found.body)?;
+                    visit(index, record.body)?;
                 }
             }
         }
@@ -284,22 +298,22 @@ impl SegmentLog {
 impl Drop for SegmentLog {
     fn drop(&mut self) {
         self.shared.queue.close();
-        match &mut self.writing {
-            // One that panicked has dropped its answers: whoever waited was told.
-            Writing::Thread(thread) => drop(thread.take().map(JoinHandle::join)),
-            Writing::Handed(handed) => handed.finish(),
+        match &mut self.writer {
+            // A writer that panicked has dropped its callbacks, which already failed all pending futures.
+            WriterHandle::Thread(thread) => drop(thread.take().map(JoinHandle::join)),
+            WriterHandle::Scheduled(scheduled) => scheduled.finish(),
         }
     }
 }
 
-/// The end of an append, truncation or purge.
+/// The future of an append, truncation, purge or restart.
 pub struct Appended(oneshot::Receiver<Result<u64>>);
 
 impl Future for Appended {
     type Output = Result<u64>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<u64>> {
-        let gone = |_| Err(Error::internal("the writer of the log ended"));
-        Pin::new(&mut self.0).poll(cx).map(|answer| answer.unwrap_or_else(gone))
+        let writer_stopped = |_| Err(Error::internal("the log's writer has stopped"));
+        Pin::new(&mut self.0).poll(cx).map(|result| result.unwrap_or_else(writer_stopped))
     }
 }

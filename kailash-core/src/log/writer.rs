@@ -1,4 +1,4 @@
-//! The one who writes: takes what waits, writes it in one piece, syncs once, answers all.
+//! The log's writer: batches queued appends into one write and one sync, then acknowledges them (group commit).
 
 use std::{
     collections::VecDeque,
@@ -10,304 +10,312 @@ use bytes::Bytes;
 
 use super::{
     disk::{DiskFile, disk_error},
-    queue::{Answer, Job, take_purges},
+    queue::{JobCallback, WriterJob, take_purges},
     record,
-    segment::{self, Segment, name},
-    segment_log::Shared,
+    segment::{self, Segment, segment_name},
+    segment_log::SharedLog,
 };
 use crate::{Error, ErrorKind, Result, Retry};
 
-/// The most that is written before it is synced, in bytes.
-const MAX_WRITE: usize = 4 << 20;
+/// The maximum number of bytes written between two syncs.
+const MAX_BATCH_BYTES: usize = 4 << 20;
 
-/// How much room a segment is given ahead of its records: as much as they take, between these.
-const ROOM_AHEAD: (u64, u64) = (16 << 10, 1 << 20);
+/// The bounds of the space that a segment preallocates. Within them, it preallocates as much as its records use.
+const PREALLOCATION_RANGE: (u64, u64) = (16 << 10, 1 << 20);
 
-/// What room is made of.
+/// The bytes that fill preallocated space.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
-/// The writer's own state.
-pub(super) struct Writer {
-    shared: Arc<Shared>,
+/// The state of the writer.
+pub(super) struct LogWriter {
+    shared: Arc<SharedLog>,
     buffer: Vec<u8>,
-    /// How many jobs were done together last, and how long that took: whoever was answered together often comes back
-    /// together, and is worth waiting for as long as another sync would take.
-    last: (usize, Duration),
-    /// What waits for room on the disk, of a writer without a thread.
-    left: VecDeque<Job>,
+    /// The job count and duration of the last batch. Callers that were acknowledged together often append together
+    /// again, so waiting for them is worth up to the duration of one sync.
+    last_batch: (usize, Duration),
+    /// The jobs that wait for free disk space, if the writer has no thread.
+    blocked: VecDeque<WriterJob>,
 }
 
-/// How long until a full disk is tried again.
-pub(super) const ROOM: Duration = Duration::from_millis(100);
+/// The delay before a write to a full disk is retried.
+pub(super) const DISK_FULL_RETRY: Duration = Duration::from_millis(100);
 
-/// Records and who is told when they are durable.
-type Append = (Vec<Bytes>, Answer);
+/// The records of an append, and the callback to call when they are durable.
+type PendingAppend = (Vec<Bytes>, JobCallback);
 
-impl Writer {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, buffer: Vec::new(), last: (0, Duration::ZERO), left: VecDeque::new() }
+impl LogWriter {
+    pub(super) fn new(shared: Arc<SharedLog>) -> Self {
+        Self { shared, buffer: Vec::new(), last_batch: (0, Duration::ZERO), blocked: VecDeque::new() }
     }
 
-    /// Works until the queue is closed, and gives back the room that was left.
+    /// Processes jobs until the queue is closed, then releases the unused preallocated space.
     pub(super) fn run(mut self) {
-        let patience = self.shared.settings.patience;
-        while let Some(jobs) = self.shared.queue.take(MAX_WRITE, self.last.0, self.last.1.min(patience)) {
-            let (count, began) = (jobs.len(), Instant::now());
-            let mut left = self.work(jobs, self.shared.settings.wait_for_room);
-            while !left.is_empty() {
-                let waits = self.shared.queue.pause(ROOM);
-                self.purge_first(&mut left);
-                left = self.work(left, waits);
+        let max_delay = self.shared.settings.patience;
+        while let Some(jobs) =
+            self.shared.queue.take(MAX_BATCH_BYTES, self.last_batch.0, self.last_batch.1.min(max_delay))
+        {
+            let (count, started) = (jobs.len(), Instant::now());
+            let mut blocked = self.process(jobs, self.shared.settings.wait_for_room);
+            while !blocked.is_empty() {
+                let block_when_full = self.shared.queue.pause(DISK_FULL_RETRY);
+                self.run_purges_early(&mut blocked);
+                blocked = self.process(blocked, block_when_full);
             }
-            self.last = (count, began.elapsed());
+            self.last_batch = (count, started.elapsed());
         }
-        self.give_back();
+        self.trim_preallocation();
     }
 
-    /// Does what waits now. Whether something is left that waits for room on the disk.
-    pub(super) fn work_off(&mut self) -> bool {
+    /// Processes all queued jobs. Returns whether any of them is blocked on a full disk.
+    pub(super) fn drain(&mut self) -> bool {
         loop {
-            let mut jobs = std::mem::take(&mut self.left);
-            jobs.append(&mut self.shared.queue.take_now(MAX_WRITE));
+            let mut jobs = std::mem::take(&mut self.blocked);
+            jobs.append(&mut self.shared.queue.try_take(MAX_BATCH_BYTES));
             if jobs.is_empty() {
                 return false;
             }
-            self.left = self.work(jobs, self.shared.settings.wait_for_room);
-            if !self.left.is_empty() {
+            self.blocked = self.process(jobs, self.shared.settings.wait_for_room);
+            if !self.blocked.is_empty() {
                 return true;
             }
         }
     }
 
-    /// Frees what nobody needs any more before it is its turn: `left` may wait for no other room than that.
-    fn purge_first(&mut self, left: &mut VecDeque<Job>) {
-        let (mut purges, all) = take_purges(left);
-        if all {
+    /// Runs queued purges out of order, because they may free the only space that `blocked` can get.
+    fn run_purges_early(&mut self, blocked: &mut VecDeque<WriterJob>) {
+        let (mut purges, reached_end) = take_purges(blocked);
+        if reached_end {
             purges.append(&mut self.shared.queue.take_purges());
         }
-        for (to, answer) in purges {
-            answer(self.purge(to));
+        for (to, callback) in purges {
+            callback(self.purge(to));
         }
     }
 
-    /// Does what waits, and refuses that for which there is no room.
+    /// Processes all queued jobs and fails those that do not fit on the disk.
     pub(super) fn finish(&mut self) {
-        while self.work_off() {
-            let left = std::mem::take(&mut self.left);
-            self.work(left, false);
+        while self.drain() {
+            let blocked = std::mem::take(&mut self.blocked);
+            self.process(blocked, false);
         }
-        self.give_back();
+        self.trim_preallocation();
     }
 
-    /// Ends the last segment with its last record.
-    fn give_back(&self) {
+    /// Truncates the last segment after its last record.
+    fn trim_preallocation(&self) {
         if let Some(last) = self.shared.lock().segments.back_mut()
-            && last.room() > last.size()
+            && last.file_len() > last.size()
             && last.file.cut(last.size()).is_ok()
         {
             last.shrink(last.next());
         }
     }
 
-    /// Does `jobs`. What it gives back waits for room on the disk: without `waits` it is refused instead.
-    fn work(&mut self, mut jobs: VecDeque<Job>, waits: bool) -> VecDeque<Job> {
+    /// Processes `jobs` and returns those that are blocked on a full disk. Without `block_when_full`, they fail
+    /// instead.
+    fn process(&mut self, mut jobs: VecDeque<WriterJob>, block_when_full: bool) -> VecDeque<WriterJob> {
         loop {
             let mut appends = Vec::new();
             let job = loop {
                 match jobs.pop_front() {
-                    Some(Job::Append { records, answer }) => appends.push((records, answer)),
+                    Some(WriterJob::Append { records, callback }) => appends.push((records, callback)),
                     other => break other,
                 }
             };
-            let full = self.append(appends, waits);
-            if !full.is_empty() {
-                let full = full.into_iter().map(|(records, answer)| Job::Append { records, answer });
-                return full.chain(job).chain(jobs).collect();
+            let blocked = self.append(appends, block_when_full);
+            if !blocked.is_empty() {
+                let blocked =
+                    blocked.into_iter().map(|(records, callback)| WriterJob::Append { records, callback });
+                return blocked.chain(job).chain(jobs).collect();
             }
             match job {
-                Some(Job::Truncate { from, answer }) => answer(self.truncate(from)),
-                Some(Job::Purge { to, answer }) => answer(self.purge(to)),
-                Some(Job::Restart { next, answer }) => {
+                Some(WriterJob::Truncate { from, callback }) => callback(self.truncate(from)),
+                Some(WriterJob::Purge { to, callback }) => callback(self.purge(to)),
+                Some(WriterJob::Restart { next, callback }) => {
                     let restarted = self.restart(next);
-                    if waits && self.is_full(&restarted) {
-                        self.shared.lock().waits_for_room = true;
-                        jobs.push_front(Job::Restart { next, answer });
+                    if block_when_full && self.is_disk_full(&restarted) {
+                        self.shared.lock().is_blocked = true;
+                        jobs.push_front(WriterJob::Restart { next, callback });
                         return jobs;
                     }
-                    answer(restarted);
+                    callback(restarted);
                 }
-                Some(Job::Append { .. }) | None => return jobs,
+                Some(WriterJob::Append { .. }) | None => return jobs,
             }
         }
     }
 
-    /// Writes all `appends` together. Gives them back if they wait for room on the disk.
-    fn append(&mut self, appends: Vec<Append>, waits: bool) -> Vec<Append> {
+    /// Writes all `appends` as one batch. Returns them if they are blocked on a full disk.
+    fn append(&mut self, appends: Vec<PendingAppend>, block_when_full: bool) -> Vec<PendingAppend> {
         if appends.is_empty() {
             return appends;
         }
         let write = self.shared.next();
         let result = self.try_append(write, &appends);
-        let waits = waits && self.is_full(&result);
-        self.shared.lock().waits_for_room = waits;
-        if waits {
+        let is_blocked = block_when_full && self.is_disk_full(&result);
+        self.shared.lock().is_blocked = is_blocked;
+        if is_blocked {
             return appends;
         }
         match result {
             Ok(()) => {
                 let mut first = write;
-                for (records, answer) in appends {
+                for (records, callback) in appends {
                     let next = first + records.len() as u64;
-                    answer(Ok(first));
+                    callback(Ok(first));
                     first = next;
                 }
             }
             Err(error) => {
                 if self.shared.settings.without_gaps {
-                    self.shared.lock().broken.get_or_insert_with(|| broken(&error));
+                    self.shared.lock().broken.get_or_insert_with(|| broken_error(&error));
                 }
-                refuse(appends.into_iter().map(|(_, answer)| answer), &error);
+                fail_all(appends.into_iter().map(|(_, callback)| callback), &error);
             }
         }
-        // A large write leaves no large buffer behind.
-        self.buffer.shrink_to(MAX_WRITE);
+        // Release the excess capacity after a large write.
+        self.buffer.shrink_to(MAX_BATCH_BYTES);
         Vec::new()
     }
 
-    /// Writes all `appends` together, from record `write` on; after a failure nothing of them is left.
-    fn try_append(&mut self, write: u64, appends: &[Append]) -> Result<()> {
-        self.is_whole()?;
+    /// Writes all `appends` as one batch that starts at index `write`. A failed write is rolled back completely.
+    fn try_append(&mut self, write: u64, appends: &[PendingAppend]) -> Result<()> {
+        self.check_writable()?;
         let target = self.target(write)?;
         self.buffer.clear();
-        if target.made {
-            self.buffer.extend_from_slice(&segment::header(write).0);
+        if target.is_new {
+            self.buffer.extend_from_slice(&segment::encode_header(write).0);
         }
         let records = || appends.iter().flat_map(|(records, _)| records);
         for (body, index) in records().zip(write..) {
             record::encode(&mut self.buffer, target.salt, index, write, body);
         }
-        self.store(target, write, records().map(|body| record::HEADER + body.len()))
+        self.store(target, write, records().map(|body| record::HEADER_BYTES + body.len()))
     }
 
-    /// Whether nothing but room on the disk lacks.
-    fn is_full<T>(&self, result: &Result<T>) -> bool {
-        result.as_ref().is_err_and(|error| error.code() == "log.full") && self.is_whole().is_ok()
+    /// Returns whether `result` failed only because the disk is full.
+    fn is_disk_full<T>(&self, result: &Result<T>) -> bool {
+        result.as_ref().is_err_and(|error| error.code() == "log.full") && self.check_writable().is_ok()
     }
 
-    /// Refuses to write once a write failed badly.
-    fn is_whole(&self) -> Result<()> {
+    /// Fails if an earlier write broke the log.
+    fn check_writable(&self) -> Result<()> {
         self.shared.lock().broken.clone().map_or(Ok(()), Err)
     }
 
-    /// The file that the write beginning at record `write` goes to: the last one, or a new one when that is full.
-    fn target(&self, write: u64) -> Result<Target> {
+    /// Returns the file for the write that starts at index `write`: the last segment, or a new one if that is full.
+    fn target(&self, write: u64) -> Result<WriteTarget> {
         if let Some(last) = self.shared.lock().segments.back()
             && last.size() < self.shared.settings.segment_bytes
         {
-            return Ok(Target {
+            return Ok(WriteTarget {
                 file: Arc::clone(&last.file),
                 salt: last.salt,
                 size: last.size(),
-                room: last.room(),
-                made: false,
+                file_len: last.file_len(),
+                is_new: false,
             });
         }
-        let name = name(write);
+        let name = segment_name(write);
         let disk = &self.shared.disk;
-        let failed = |error| disk_error(&error, &format!("segment {name}"));
-        // One that could not be filled before may still be there, empty.
-        disk.remove(&name).map_err(failed)?;
-        let file = disk.create(&name).map_err(failed)?.into();
-        Ok(Target { file, salt: segment::header(write).1, size: 0, room: 0, made: true })
+        let io_error = |error| disk_error(&error, &format!("segment {name}"));
+        // An earlier failed write may have left an empty file with this name.
+        disk.remove(&name).map_err(io_error)?;
+        let file = disk.create(&name).map_err(io_error)?.into();
+        Ok(WriteTarget { file, salt: segment::encode_header(write).1, size: 0, file_len: 0, is_new: true })
     }
 
-    /// Writes the buffer, which holds records of these `sizes`, and syncs it; after a failure nothing of it is left.
-    fn store(&mut self, target: Target, write: u64, sizes: impl Iterator<Item = usize>) -> Result<()> {
+    /// Writes and syncs the buffer, which contains records of the given `sizes`. A failed write is rolled back
+    /// completely.
+    fn store(&mut self, target: WriteTarget, write: u64, sizes: impl Iterator<Item = usize>) -> Result<()> {
         let file = &target.file;
         let end = target.size + self.buffer.len() as u64;
-        let written = file.write(target.size, &self.buffer).and_then(|()| self.make_room(&target, end));
-        let room = match written.and_then(|room| file.sync().map(|()| room)) {
-            Ok(room) => room,
-            Err(error) => return Err(self.undo(&**file, target.size, &error)),
+        let written = file.write(target.size, &self.buffer).and_then(|()| self.preallocate(&target, end));
+        let file_len = match written.and_then(|file_len| file.sync().map(|()| file_len)) {
+            Ok(file_len) => file_len,
+            Err(error) => return Err(self.roll_back(&**file, target.size, &error)),
         };
         let mut state = self.shared.lock();
-        if target.made {
+        if target.is_new {
             state.segments.push_back(Segment::new(write, target.salt, target.file, Vec::new()));
         }
         if let Some(last) = state.segments.back_mut() {
-            last.grow(sizes, room);
+            last.grow(sizes, file_len);
         }
         Ok(())
     }
 
-    /// Lets the segment end in zeros that later records are written over: syncing them takes half the time, because the
-    /// length of the file and where it lies stay as they are. Gives the length of the file; `end` is where its records
-    /// end. A disk without room for zeros may still have some for records.
-    fn make_room(&self, target: &Target, end: u64) -> std::io::Result<u64> {
-        if end <= target.room {
-            return Ok(target.room);
+    /// Extends the segment with zeros that later records overwrite. That halves the time of a sync, because the length
+    /// and the extents of the file do not change.
+    ///
+    /// `end` is the end offset of the records. Returns the length of the file. Failing to write the zeros is not an
+    /// error, because the disk may still have space for records.
+    fn preallocate(&self, target: &WriteTarget, end: u64) -> std::io::Result<u64> {
+        if end <= target.file_len {
+            return Ok(target.file_len);
         }
-        let (least, most) = ROOM_AHEAD;
-        let wanted = (end + end.clamp(least, most)).min(self.shared.settings.segment_bytes);
-        let mut room = end;
-        while room < wanted {
-            let zeros = &ZEROS[..ZEROS.len().min(usize::try_from(wanted - room).unwrap_or(usize::MAX))];
-            if target.file.write(room, zeros).is_err() {
+        let (min, max) = PREALLOCATION_RANGE;
+        let target_len = (end + end.clamp(min, max)).min(self.shared.settings.segment_bytes);
+        let mut file_len = end;
+        while file_len < target_len {
+            let zeros =
+                &ZEROS[..ZEROS.len().min(usize::try_from(target_len - file_len).unwrap_or(usize::MAX))];
+            if target.file.write(file_len, zeros).is_err() {
                 target.file.cut(end)?;
                 return Ok(end);
             }
-            room += zeros.len() as u64;
+            file_len += zeros.len() as u64;
         }
-        Ok(room)
+        Ok(file_len)
     }
 
-    /// Takes a failed write back. A full disk may become free again; after any other failure nobody knows what is on
-    /// it, and nothing more is written until the log was opened again.
-    fn undo(&mut self, file: &dyn DiskFile, size: u64, error: &std::io::Error) -> Error {
-        let told = disk_error(error, "writing the log");
-        let undone = file.cut(size).and_then(|()| file.sync());
-        if told.code() != "log.full" || undone.is_err() {
-            self.shared.lock().broken = Some(broken(&told));
+    /// Rolls back a failed write. A full disk is recoverable. Any other failure leaves the disk in an unknown state, so
+    /// the log rejects writes until it is reopened.
+    fn roll_back(&mut self, file: &dyn DiskFile, size: u64, error: &std::io::Error) -> Error {
+        let write_error = disk_error(error, "writing the log");
+        let rollback = file.cut(size).and_then(|()| file.sync());
+        if write_error.code() != "log.full" || rollback.is_err() {
+            self.shared.lock().broken = Some(broken_error(&write_error));
         }
-        told
+        write_error
     }
 
     fn truncate(&mut self, from: u64) -> Result<u64> {
-        self.is_whole()?;
+        self.check_writable()?;
         let mut state = self.shared.lock();
-        let failed = |error| disk_error(&error, "cutting the log");
+        let io_error = |error| disk_error(&error, "truncating the log");
         while state.segments.len() > 1
             && let Some(last) = state.segments.back().filter(|segment| segment.first >= from)
         {
-            self.shared.disk.remove(&name(last.first)).map_err(failed)?;
+            self.shared.disk.remove(&segment_name(last.first)).map_err(io_error)?;
             state.segments.pop_back();
         }
-        // The first segment stays even when it is empty: it knows the index that comes next.
+        // The first segment stays even if it is empty, because it records the next index.
         if let Some(last) = state.segments.back_mut()
-            && let Some((start, _)) = last.place(from.max(last.first))
+            && let Some((start, _)) = last.locate(from.max(last.first))
         {
-            last.file.cut(start).and_then(|()| last.file.sync()).map_err(failed)?;
+            last.file.cut(start).and_then(|()| last.file.sync()).map_err(io_error)?;
             last.shrink(from);
         }
         Ok(state.segments.back().map_or(state.base, Segment::next))
     }
 
-    /// Removes every segment and makes an empty one that begins at `next`.
+    /// Removes all segments and creates an empty one that starts at `next`.
     fn restart(&mut self, next: u64) -> Result<u64> {
-        self.is_whole()?;
+        self.check_writable()?;
         let mut state = self.shared.lock();
-        let failed = |error| disk_error(&error, "beginning the log again");
+        let io_error = |error| disk_error(&error, "restarting the log");
         while let Some(last) = state.segments.back() {
-            self.shared.disk.remove(&name(last.first)).map_err(failed)?;
+            self.shared.disk.remove(&segment_name(last.first)).map_err(io_error)?;
             state.base = last.first;
             state.segments.pop_back();
         }
-        let (header, salt) = segment::header(next);
-        self.shared.disk.remove(&name(next)).map_err(failed)?;
-        let file: Arc<dyn DiskFile> = self.shared.disk.create(&name(next)).map_err(failed)?.into();
-        file.write(0, &header).and_then(|()| file.sync()).map_err(failed)?;
+        let (header, salt) = segment::encode_header(next);
+        self.shared.disk.remove(&segment_name(next)).map_err(io_error)?;
+        let file: Arc<dyn DiskFile> = self.shared.disk.create(&segment_name(next)).map_err(io_error)?.into();
+        file.write(0, &header).and_then(|()| file.sync()).map_err(io_error)?;
         state.base = next;
-        state.waits_for_room = false;
+        state.is_blocked = false;
         state.segments.push_back(Segment::new(next, salt, file, Vec::new()));
         Ok(next)
     }
@@ -317,31 +325,31 @@ impl Writer {
         while state.segments.len() > 1
             && let Some(first) = state.segments.front().filter(|segment| segment.next() <= to)
         {
-            let failed = |error| disk_error(&error, "purging the log");
-            self.shared.disk.remove(&name(first.first)).map_err(failed)?;
+            let io_error = |error| disk_error(&error, "purging the log");
+            self.shared.disk.remove(&segment_name(first.first)).map_err(io_error)?;
             state.segments.pop_front();
         }
         Ok(state.segments.front().map_or(state.base, |first| first.first))
     }
 }
 
-/// Why nothing is written after `error`.
-fn broken(error: &Error) -> Error {
-    let message = format!("{}; the log takes nothing more until it is opened again", error.message());
+/// Returns the error with which the log rejects all writes after `error`.
+fn broken_error(error: &Error) -> Error {
+    let message = format!("{}; the log rejects writes until it is reopened", error.message());
     Error::new(ErrorKind::Unavailable, "log.broken", message).with_retry(Retry::Never)
 }
 
-/// Tells everybody of the same failure.
-fn refuse(answers: impl Iterator<Item = Answer>, error: &Error) {
-    answers.for_each(|answer| answer(Err(error.clone())));
+/// Passes the same error to all callbacks.
+fn fail_all(callbacks: impl Iterator<Item = JobCallback>, error: &Error) {
+    callbacks.for_each(|callback| callback(Err(error.clone())));
 }
 
-/// Where a write goes.
-struct Target {
+/// The destination of a write.
+struct WriteTarget {
     file: Arc<dyn DiskFile>,
     salt: u32,
-    /// Where its records end, and how long it is.
+    /// The end offset of the records in the file.
     size: u64,
-    room: u64,
-    made: bool,
+    file_len: u64,
+    is_new: bool,
 }

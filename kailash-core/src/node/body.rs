@@ -1,54 +1,54 @@
-//! Bodies: the code of one node, and where it may run.
+//! Node bodies: the code of a node, and where it runs.
 //!
 //! ```text
-//! inline   tiny, on the dispatcher itself
-//! compute  synchronous CPU work; to rayon in Parallel; never does I/O
+//! inline   very short work, on the dispatcher itself
+//! compute  synchronous CPU work; on rayon in the parallel runtime; never does I/O
 //! future   async; blocking I/O goes through Context::blocking
-//! scope    a workflow inside the workflow: nested, or once per item
+//! scope    a nested workflow, run once or once per item
 //! ```
-//! Beside one of these a body may have a streaming form (see [`Source`](super::Source) and [`Stage`](super::Stage)), and say
-//! what it can make [ready](Ready) before its first input.
+//! A body may also have a streaming form (see [`Source`](super::Source) and [`Stage`](super::Stage)), and a [`Warmup`]
+//! that prepares resources before its first input.
 
 use std::{future::Future, pin::Pin, sync::Arc};
 
-use super::{Context, Inputs, Outcome, Ready, Scope, SourceFactory, StageFactory};
+use super::{Context, Inputs, Outcome, Scope, SourceFactory, StageFactory, Warmup};
 use crate::{Result, Text, columns::Columns, exec::Timestamp};
 
-/// A boxed future that may move between threads.
+/// A boxed future that is `Send`.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Synchronous code of a node: values in, an outcome out. Concurrent runs share it.
+/// The synchronous code of a node, which maps inputs to an outcome. Concurrent runs share one instance.
 pub trait Run: Send + Sync {
-    /// Runs it once.
+    /// Executes the node once.
     ///
     /// # Errors
-    /// Whatever the node's own work can fail with.
+    /// Any failure of the node's work.
     fn run(&self, inputs: Inputs, cx: &Context) -> Result<Outcome>;
 
-    /// The fast path of a body that is lifted [per batch](Lift::PerBatch): its first output for the rows of `columns`, which
-    /// take the place of the streamed input.
+    /// The columnar fast path of a body that is adapted [per batch](StreamAdapter::PerBatch). Returns the first output
+    /// for the rows of `columns`, which replace the streamed input.
     ///
-    /// After `None` the runtime calls [`Run::run`] with the same rows as items. So a body returns `None` wherever it would
-    /// fail, and leaves the [progress of its stream](Context::stream) unchanged then.
+    /// After `None`, the runtime calls [`Run::run`] with the same rows as items. A body must therefore return `None`
+    /// instead of failing, and must then leave its [stream progress](Context::stream) unchanged.
     fn run_columns(&self, _columns: &Columns, _inputs: Inputs, _cx: &Context) -> Option<Columns> {
         None
     }
 
-    /// How to restore what the body changed in the memory of its process, if it changes any.
+    /// Returns the hook that restores the body's changes to in-process state, if it makes any.
     fn restore(&self) -> Option<&dyn Restore> {
         None
     }
 
-    /// Whether the work of a call is limited by the size of its inputs or by a budget: see [`Body::bounded`].
+    /// Returns whether the work of a call is bounded by the size of its inputs or by a budget; see [`Body::bounded`].
     fn is_bounded(&self) -> bool {
         false
     }
 }
 
-/// Code that [`Body::bounded`] has marked.
-struct Bounded(Arc<dyn Run>);
+/// A [`Run`] that [`Body::bounded`] has marked as bounded.
+struct BoundedRun(Arc<dyn Run>);
 
-impl Run for Bounded {
+impl Run for BoundedRun {
     fn run(&self, inputs: Inputs, cx: &Context) -> Result<Outcome> {
         self.0.run(inputs, cx)
     }
@@ -66,13 +66,13 @@ impl Run for Bounded {
     }
 }
 
-/// Restores the memory of a process. A resumed run takes the outputs of a node from its journal, but what the node left in
-/// memory is lost with the process that ran it.
+/// Restores in-process state when a run resumes. The journal provides the outputs of a node, but the state that the
+/// node left in memory is lost with its process.
 pub trait Restore: Send + Sync {
-    /// Repeats the change that the body made for `inputs` at the time `at`, unless something newer has replaced it.
+    /// Reapplies the change that the body made for `inputs` at time `at`, unless a newer change has replaced it.
     ///
     /// # Errors
-    /// Inputs that the body would refuse.
+    /// Inputs that the body would reject.
     fn restore(&self, inputs: Inputs, at: Timestamp, cx: &Context) -> Result<()>;
 }
 
@@ -82,9 +82,9 @@ impl<F: Fn(Inputs, &Context) -> Result<Outcome> + Send + Sync> Run for F {
     }
 }
 
-/// Asynchronous code of a node: values in, a future of an outcome out. Concurrent runs share it.
+/// The asynchronous code of a node, which maps inputs to a future outcome. Concurrent runs share one instance.
 pub trait RunAsync: Send + Sync {
-    /// Starts it once.
+    /// Starts one execution of the node.
     fn run(&self, inputs: Inputs, cx: Context) -> BoxFuture<'static, Result<Outcome>>;
 }
 
@@ -98,52 +98,53 @@ where
     }
 }
 
-/// The code of a node that takes whole values and gives whole values.
+/// The whole-value form of a body: it receives and returns complete values instead of streams.
 #[derive(Clone)]
 pub enum Whole {
-    /// Tiny; runs on the dispatcher.
+    /// Very short work that runs on the dispatcher.
     Inline(Arc<dyn Run>),
-    /// CPU work; never does I/O.
+    /// CPU work that never does I/O.
     Compute(Arc<dyn Run>),
-    /// Async.
+    /// Asynchronous work.
     Future(Arc<dyn RunAsync>),
-    /// A workflow inside the workflow.
+    /// A nested workflow.
     Scope(Arc<Scope>),
 }
 
-/// The code of a node whose items arrive or leave over stream connections.
+/// The streaming form of a body: it receives or emits items over stream connections.
 #[derive(Clone)]
 pub enum Streaming {
-    /// Makes items.
+    /// Produces items.
     Source(Arc<dyn SourceFactory>),
-    /// Takes items.
+    /// Consumes items.
     Stage(Arc<dyn StageFactory>),
 }
 
-/// How a body that takes whole values works on a stream of items.
+/// How the runtime applies a whole-value body to a stream of items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lift {
-    /// Each item is one input value, each output value one item: expressions, templates.
+pub enum StreamAdapter {
+    /// Each item is one input value, and each output value is one item. Suits expressions and templates.
     PerItem,
-    /// A batch is a list, and the outputs of batches, put together, are the output of the whole: filter, map.
+    /// Each batch is passed as a list. The concatenated outputs of the batches equal the output for the whole list.
+    /// Suits filter and map.
     PerBatch,
 }
 
-/// The code of one node: at least one of a whole and a streaming form.
+/// The code of a node: a whole-value form, a streaming form, or both.
 #[derive(Clone)]
 pub struct Body {
-    /// The form that takes and gives whole values.
+    /// The form that receives and returns whole values.
     pub whole: Option<Whole>,
     /// The form for stream connections.
     pub streaming: Option<Streaming>,
-    /// Whether the whole form may serve as a stage.
-    pub lift: Option<Lift>,
-    /// Whether the whole form may answer [`Outcome::Suspend`]: its inputs are kept meanwhile.
+    /// How the whole-value form is adapted to a stream, if it can serve as a stage.
+    pub lift: Option<StreamAdapter>,
+    /// Whether the whole-value form may return [`Outcome::Suspend`]. The runtime then retains its inputs.
     pub suspends: bool,
-    /// Whether the streaming form may block: in a flow it has a thread of its own.
+    /// Whether the streaming form may block. A flow then runs it on a dedicated thread.
     pub blocks: bool,
-    /// What it can make ready before its first input.
-    pub ready: Option<Arc<Ready>>,
+    /// The warmup that prepares resources before the first input.
+    pub ready: Option<Arc<Warmup>>,
 }
 
 impl Body {
@@ -151,108 +152,110 @@ impl Body {
         Self { whole, streaming, lift: None, suspends: false, blocks: false, ready: None }
     }
 
-    fn of(whole: Whole) -> Self {
+    fn from_whole(whole: Whole) -> Self {
         Self::new(Some(whole), None)
     }
 
-    /// Synchronous CPU work of a type that implements [`Run`] itself, such as one that can [restore](Run::restore) memory.
+    /// Creates a compute body from a type that implements [`Run`], for example to [restore](Run::restore) in-process
+    /// state.
     #[must_use]
     pub fn compute_with(run: impl Run + 'static) -> Self {
-        Self::of(Whole::Compute(Arc::new(run)))
+        Self::from_whole(Whole::Compute(Arc::new(run)))
     }
 
-    /// Tiny code that runs on the dispatcher: under a microsecond, never blocking.
+    /// Creates a body that runs on the dispatcher. It must take less than a microsecond and never block.
     pub fn inline(run: impl Fn(Inputs, &Context) -> Result<Outcome> + Send + Sync + 'static) -> Self {
-        Self::of(Whole::Inline(Arc::new(run)))
+        Self::from_whole(Whole::Inline(Arc::new(run)))
     }
 
-    /// Synchronous CPU work that never does I/O.
+    /// Creates a body for synchronous CPU work. It must not do I/O.
     pub fn compute(run: impl Fn(Inputs, &Context) -> Result<Outcome> + Send + Sync + 'static) -> Self {
-        Self::of(Whole::Compute(Arc::new(run)))
+        Self::from_whole(Whole::Compute(Arc::new(run)))
     }
 
-    /// Asynchronous work.
+    /// Creates an asynchronous body.
     pub fn future<F, Fut>(run: F) -> Self
     where
         F: Fn(Inputs, Context) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Outcome>> + Send + 'static,
     {
-        Self::of(Whole::Future(Arc::new(run)))
+        Self::from_whole(Whole::Future(Arc::new(run)))
     }
 
-    /// A workflow inside the workflow.
+    /// Creates a body that runs a nested workflow.
     #[must_use]
     pub fn scope(scope: Scope) -> Self {
-        Self::of(Whole::Scope(Arc::new(scope)))
+        Self::from_whole(Whole::Scope(Arc::new(scope)))
     }
 
-    /// Code that only makes items.
+    /// Creates a body that only works as a source of items.
     pub fn source(factory: impl SourceFactory + 'static) -> Self {
         Self::new(None, Some(Streaming::Source(Arc::new(factory))))
     }
 
-    /// Code that only takes items.
+    /// Creates a body that only works as a stage, which consumes items.
     pub fn stage(factory: impl StageFactory + 'static) -> Self {
         Self::new(None, Some(Streaming::Stage(Arc::new(factory))))
     }
 
-    /// The same body, with code that makes items beside it.
+    /// Adds a source as the streaming form.
     #[must_use]
     pub fn with_source(mut self, factory: impl SourceFactory + 'static) -> Self {
         self.streaming = Some(Streaming::Source(Arc::new(factory)));
         self
     }
 
-    /// The same body, with code that takes items beside it.
+    /// Adds a stage as the streaming form.
     #[must_use]
     pub fn with_stage(mut self, factory: impl StageFactory + 'static) -> Self {
         self.streaming = Some(Streaming::Stage(Arc::new(factory)));
         self
     }
 
-    /// The same body, whose streaming form may block.
+    /// Declares that the streaming form may block.
     #[must_use]
     pub fn blocking(mut self) -> Self {
         self.blocks = true;
         self
     }
 
-    /// The same compute body, which promises that the work of a call is limited by the size of its inputs or by a budget.
-    /// A flow runs it on the executor for as long as its calls take microseconds, which saves two thread switches per item.
+    /// Declares that the work of each call of a compute body is bounded by the size of its inputs or by a budget. A
+    /// flow runs such a body on the executor as long as its calls take microseconds. That saves two thread switches per
+    /// item.
     #[must_use]
     pub fn bounded(mut self) -> Self {
         if let Some(Whole::Compute(run)) = &mut self.whole {
-            *run = Arc::new(Bounded(Arc::clone(run)));
+            *run = Arc::new(BoundedRun(Arc::clone(run)));
         }
         self
     }
 
-    /// The same body, which may answer [`Outcome::Suspend`].
+    /// Declares that the body may return [`Outcome::Suspend`].
     #[must_use]
     pub fn suspending(mut self) -> Self {
         self.suspends = true;
         self
     }
 
-    /// The same body, which may also serve as a stage.
+    /// Lets the whole-value form also serve as a stage, through `adapter`.
     #[must_use]
-    pub fn with_lift(mut self, lift: Lift) -> Self {
-        self.lift = Some(lift);
+    pub fn with_stream_adapter(mut self, adapter: StreamAdapter) -> Self {
+        self.lift = Some(adapter);
         self
     }
 
-    /// The same body, which can `make` something ready before its first input. No run does so: hosts do it for workflows
-    /// that are used soon.
+    /// Adds a warmup: `warm_up` prepares a resource before the first input. Runs never call it; a host calls it for
+    /// workflows that it expects to be used soon.
     ///
-    /// `what` names it in words that anybody may read, such as `1 connection to sqlite:shop.db`. Of the bodies of a workflow
-    /// that say the same only one is asked.
+    /// `description` names the resource and must not contain secrets, for example `1 connection to sqlite:shop.db`. If
+    /// several bodies of a workflow have the same description, only one of the warmups runs.
     #[must_use]
-    pub fn with_ready<F, Fut>(mut self, what: impl Into<Text>, make: F) -> Self
+    pub fn with_warmup<F, Fut>(mut self, description: impl Into<Text>, warm_up: F) -> Self
     where
         F: Fn(Context) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<()>> + Send + 'static,
     {
-        self.ready = Some(Arc::new(Ready::new(what.into(), make)));
+        self.ready = Some(Arc::new(Warmup::new(description.into(), warm_up)));
         self
     }
 }

@@ -1,4 +1,4 @@
-//! What goes into a body.
+//! The input values of a node body.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 use super::Woken;
 use crate::{Error, Map, Result, Text, Value, comparison::as_number};
 
-/// The values of a node's inputs, by position in its declared inputs.
+/// The input values of a node, indexed in the order of its declared inputs.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Inputs {
     values: SmallVec<[Option<Value>; 3]>,
@@ -16,89 +16,89 @@ pub struct Inputs {
 }
 
 impl Inputs {
-    /// Inputs without values.
+    /// Creates an empty list of inputs.
     #[inline]
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds the value of the next input.
+    /// Appends the value of the next input.
     #[inline]
     pub fn push(&mut self, value: Option<Value>) {
         self.values.push(value);
     }
 
-    /// Gives input `index` another value; there must be that many inputs.
+    /// Replaces the value of input `index`. Panics if `index` is out of range.
     pub fn set(&mut self, index: usize, value: Value) {
         self.values[index] = Some(value);
     }
 
-    /// Adds run parameters that go by name to a node with open inputs.
+    /// Sets the run parameters that a node with open inputs receives by name.
     pub fn set_extra(&mut self, extra: Arc<[(Text, Value)]>) {
         self.extra = Some(extra);
     }
 
-    /// Run parameters beyond the declared inputs.
+    /// Returns the run parameters that are not declared inputs.
     pub fn extra(&self) -> impl Iterator<Item = (&Text, &Value)> {
         self.extra.iter().flat_map(|extra| extra.iter()).map(|(name, value)| (name, value))
     }
 
-    /// What woke the node, if it was suspended and is run again.
+    /// Returns why the node was woken, if it is resuming from a suspension.
     #[must_use]
     pub fn woken(&self) -> Option<&Woken> {
         self.woken.as_deref()
     }
 
-    /// Takes out what woke the node, so that its next attempt begins from the start; for runtimes.
+    /// Removes the wake reason, so that the next attempt starts from the beginning. For runtime implementations.
     pub fn take_woken(&mut self) -> Option<Woken> {
         self.woken.take().map(|woken| *woken)
     }
 
-    /// Says what woke the node; for runtimes.
+    /// Sets the wake reason. For runtime implementations.
     pub fn set_woken(&mut self, woken: Woken) {
         self.woken = Some(Box::new(woken));
     }
 
-    /// How many inputs there are, given or not.
+    /// Returns the number of inputs, including absent ones.
     #[inline]
     #[must_use]
     pub fn len(&self) -> usize {
         self.values.len()
     }
 
-    /// Whether there is no input.
+    /// Returns whether there are no inputs.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.values.is_empty()
     }
 
-    /// The value of input `index`, if it was given.
+    /// Returns the value of input `index`, if it is present.
     #[inline]
     #[must_use]
     pub fn get(&self, index: usize) -> Option<&Value> {
         self.values.get(index).and_then(Option::as_ref)
     }
 
-    /// Takes the value of input `index` out, so that a list that nobody else holds can be changed in place.
+    /// Moves the value out of input `index`, so that an unshared list can be modified in place.
     #[inline]
     pub fn take(&mut self, index: usize) -> Option<Value> {
         self.values.get_mut(index).and_then(Option::take)
     }
 
-    /// Takes the value of input `index`, which was declared as required or with a default.
+    /// Takes the value of input `index`, which must be declared as required or with a default.
     ///
     /// # Errors
-    /// Kind `Missing` if the input is absent all the same.
+    /// Kind `Missing` if the input is nevertheless absent.
     #[inline]
     pub fn value(&mut self, index: usize) -> Result<Value> {
         self.take(index).ok_or_else(|| Error::missing("input.absent", format!("input {index} is absent")))
     }
 
-    /// Takes the text of input `index`.
+    /// Takes input `index` as text.
     ///
     /// # Errors
-    /// Kind `Missing` or `Invalid` if it is absent or of another kind.
+    /// Kind `Missing` if the input is absent, kind `Invalid` if it is not text.
     pub fn text(&mut self, index: usize) -> Result<Text> {
         match self.value(index)? {
             Value::Str(text) => Ok(text),
@@ -106,10 +106,10 @@ impl Inputs {
         }
     }
 
-    /// The truth value of input `index`; absent and null are `None`.
+    /// Returns input `index` as a boolean, or `None` if it is absent or null.
     ///
     /// # Errors
-    /// Kind `Invalid` if it is of another kind.
+    /// Kind `Invalid` if the input is not a boolean.
     pub fn bool(&self, index: usize) -> Result<Option<bool>> {
         match self.get(index) {
             None | Some(Value::Null) => Ok(None),
@@ -118,10 +118,10 @@ impl Inputs {
         }
     }
 
-    /// The integer of input `index`; absent and null are `None`.
+    /// Returns input `index` as an integer, or `None` if it is absent or null.
     ///
     /// # Errors
-    /// Kind `Invalid` if it is of another kind.
+    /// Kind `Invalid` if the input is not an integer.
     pub fn int(&self, index: usize) -> Result<Option<i64>> {
         match self.get(index) {
             None | Some(Value::Null) => Ok(None),
@@ -129,10 +129,10 @@ impl Inputs {
         }
     }
 
-    /// The number of input `index`, also if text holds it; absent and null are `None`.
+    /// Returns input `index` as a number, or `None` if it is absent or null. Numeric text is parsed.
     ///
     /// # Errors
-    /// Kind `Invalid` if it is of another kind.
+    /// Kind `Invalid` if the input is not a number.
     pub fn number(&self, index: usize) -> Result<Option<f64>> {
         match self.get(index) {
             None | Some(Value::Null) => Ok(None),
@@ -143,10 +143,10 @@ impl Inputs {
         }
     }
 
-    /// Takes the items of list input `index`; those of a numeric array become values one by one.
+    /// Takes input `index` as a list. A numeric array is converted to one value per element.
     ///
     /// # Errors
-    /// Kind `Missing` or `Invalid` if it is absent or of another kind.
+    /// Kind `Missing` if the input is absent, kind `Invalid` if it is not a list.
     pub fn list(&mut self, index: usize) -> Result<Vec<Value>> {
         match self.value(index)? {
             Value::List(items) => Ok(Arc::unwrap_or_clone(items)),
@@ -155,10 +155,10 @@ impl Inputs {
         }
     }
 
-    /// Takes the map of input `index`.
+    /// Takes input `index` as a map.
     ///
     /// # Errors
-    /// Kind `Missing` or `Invalid` if it is absent or of another kind.
+    /// Kind `Missing` if the input is absent, kind `Invalid` if it is not a map.
     pub fn map(&mut self, index: usize) -> Result<Map> {
         self.value(index)?.into_map().map_err(|other| mismatch(index, "map", &other))
     }
@@ -170,6 +170,6 @@ impl FromIterator<Option<Value>> for Inputs {
     }
 }
 
-fn mismatch(index: usize, wanted: &str, given: &Value) -> Error {
-    Error::invalid("input.kind", format!("input {index} wants {wanted}, not {}", given.kind()))
+fn mismatch(index: usize, expected: &str, actual: &Value) -> Error {
+    Error::invalid("input.kind", format!("input {index} expects {expected}, not {}", actual.kind()))
 }

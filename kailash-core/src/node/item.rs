@@ -1,49 +1,49 @@
-//! What flows over a stream connection: a value, and what is known of it.
+//! Items: the values that flow over stream connections, with their metadata.
 
 use std::{sync::Arc, time::Duration};
 
 use crate::{Map, Value, exec::Timestamp};
 
-/// A value on its way.
+/// A value in a stream, with its origin and metadata.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Item {
     /// The value.
     pub value: Value,
-    /// Which item it is, from the source that made it on. A flow gives it to those that have none.
+    /// The identity that the item received at its source. A flow assigns one to items that have none.
     pub origin: Option<Origin>,
-    /// What else is known of it. It is kept through stages that make one item of another.
+    /// Additional metadata. Stages that map one item to another preserve it.
     pub meta: Option<Arc<Map>>,
 }
 
-/// Which item it is that flows.
+/// The identity and creation time of an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// Its number: higher than those before it from the same source.
+    /// The id of the item. Ids from the same source increase.
     pub id: u64,
-    /// When it was made.
+    /// The time at which the item was created.
     pub at: Timestamp,
 }
 
 impl Item {
-    /// Items of `values` of which nothing else is known.
+    /// Wraps `values` in items without origin or metadata.
     #[must_use]
     pub fn all(values: impl IntoIterator<Item = Value>) -> Vec<Self> {
         values.into_iter().map(Self::from).collect()
     }
 
-    /// The values of `items`.
+    /// Unwraps the values of `items`.
     #[must_use]
     pub fn values(items: Vec<Self>) -> Vec<Value> {
         items.into_iter().map(|item| item.value).collect()
     }
 
-    /// The same item with another value: what a stage made of it.
+    /// Returns an item with the same origin and metadata but a new value, such as the result of a stage.
     #[must_use]
     pub fn with_value(&self, value: impl Into<Value>) -> Self {
         Self { value: value.into(), origin: self.origin, meta: self.meta.clone() }
     }
 
-    /// The same item, of which `key` is known.
+    /// Sets the metadata entry `key`.
     #[must_use]
     pub fn with_meta(mut self, key: &str, value: impl Into<Value>) -> Self {
         let mut meta = self.meta.take().map(Arc::unwrap_or_clone).unwrap_or_default();
@@ -52,19 +52,19 @@ impl Item {
         self
     }
 
-    /// The same item, marked: `trace` of what is known of it says that it was at `step` so many microseconds after it was made.
+    /// Records in the metadata entry `trace` how many microseconds after its creation the item reached `step`.
     #[must_use]
     pub fn marked(self, step: &str, now: Timestamp) -> Self {
         let age = self.origin.map_or(Duration::ZERO, |origin| now.saturating_since(origin.at));
-        let known = self.meta.as_ref().and_then(|meta| meta.get(TRACE)?.as_map());
-        let mut trace = known.cloned().unwrap_or_default();
+        let existing = self.meta.as_ref().and_then(|meta| meta.get(TRACE_KEY)?.as_map());
+        let mut trace = existing.cloned().unwrap_or_default();
         trace.insert(step, i64::try_from(age.as_micros()).unwrap_or(i64::MAX));
-        self.with_meta(TRACE, trace)
+        self.with_meta(TRACE_KEY, trace)
     }
 }
 
-/// What is known of an item that was marked.
-const TRACE: &str = "trace";
+/// The metadata key that [`Item::marked`] writes.
+const TRACE_KEY: &str = "trace";
 
 impl<T: Into<Value>> From<T> for Item {
     fn from(value: T) -> Self {

@@ -1,4 +1,4 @@
-//! The contract of nodes: what a type declares, what its body gets and gives, what it may ask of the run.
+//! The node contract: what a node type declares, the inputs and outputs of its body, and its execution context.
 
 mod body;
 mod context;
@@ -6,23 +6,23 @@ mod inputs;
 mod item;
 mod outcome;
 mod outputs;
-mod ready;
 mod scope;
 mod spec;
 mod state;
 mod stream;
 mod types;
+mod warmup;
 
-pub use body::{Body, BoxFuture, Lift, Restore, Run, RunAsync, Streaming, Whole};
+pub use body::{Body, BoxFuture, Restore, Run, RunAsync, StreamAdapter, Streaming, Whole};
 pub use context::{Context, RunScope, StreamProgress, UnitKey};
 pub use inputs::Inputs;
 pub use item::{Item, Origin};
 pub use outcome::{Outcome, Wake, Woken};
 pub use outputs::Outputs;
-pub use ready::Ready;
 pub use scope::{Feed, OnItemError, Repeat, Scope, Tap};
 pub use spec::{Effect, Input, Output, Ports, Requirement, Spec};
 pub use state::StageState;
-pub use stream::{Emit, Pressure, Progress, Source, SourceFactory, Stage, StageFactory};
+pub use stream::{Backpressure, Emit, Progress, Source, SourceFactory, Stage, StageFactory};
 pub(crate) use types::SharedNode;
 pub use types::{BuildContext, Configured, NodeType, Setup};
+pub use warmup::Warmup;

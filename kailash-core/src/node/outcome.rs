@@ -1,18 +1,18 @@
-//! How a body ended: with outputs, or waiting for the world outside.
+//! The outcome of a body: its outputs, or a request to suspend.
 
 use serde::{Deserialize, Serialize};
 
 use super::Outputs;
 use crate::{Text, Value, exec::Timestamp};
 
-/// How a body ended.
+/// The outcome of one execution of a body.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    /// It is done; ports without a value are branches not taken.
+    /// The node finished. Ports without a value are branches that were not taken.
     Done(Outputs),
-    /// It waits for something outside and wants to be run again then, with the same inputs and
-    /// [`Inputs::woken`](super::Inputs::woken); meanwhile it costs no task. Only of bodies that are
-    /// [`suspending`](super::Body::suspending).
+    /// The node waits for an external event and uses no task in the meantime. It then runs again with the same inputs
+    /// and with [`Inputs::woken`](super::Inputs::woken) set. Only [`suspending`](super::Body::suspending) bodies may
+    /// return this.
     Suspend(Wake),
 }
 
@@ -22,25 +22,25 @@ impl From<Outputs> for Outcome {
     }
 }
 
-/// What wakes a suspended node.
+/// The condition that wakes a suspended node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Wake {
-    /// A point in time.
+    /// A deadline.
     At(Timestamp),
-    /// A signal by this name, sent to the run.
+    /// A signal with this name, sent to the run.
     Signal(Text),
-    /// Whichever comes first.
+    /// A signal or a deadline, whichever comes first.
     Either {
-        /// The signal's name.
+        /// The name of the signal.
         signal: Text,
-        /// The point in time.
+        /// The deadline.
         at: Timestamp,
     },
 }
 
 impl Wake {
-    /// The point in time at which it wakes at the latest, if there is one.
+    /// Returns the deadline, if there is one.
     #[must_use]
     pub fn at(&self) -> Option<Timestamp> {
         match self {
@@ -49,7 +49,7 @@ impl Wake {
         }
     }
 
-    /// The name of the signal that wakes it, if one does.
+    /// Returns the name of the signal, if there is one.
     #[must_use]
     pub fn signal(&self) -> Option<&Text> {
         match self {
@@ -59,11 +59,11 @@ impl Wake {
     }
 }
 
-/// What woke a suspended node.
+/// The reason why a suspended node was woken.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Woken {
-    /// The point in time came.
+    /// The deadline was reached.
     Time,
-    /// The signal came, with this value.
+    /// The signal arrived with this value.
     Signal(Value),
 }

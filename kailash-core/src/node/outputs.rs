@@ -1,40 +1,41 @@
-//! What comes out of a body.
+//! The output values of a node body.
 
 use crate::Value;
 
-/// The values of a node's outputs, by position in its declared outputs. A port without a value is a branch not taken.
+/// The output values of a node, indexed in the order of its declared outputs. A port without a value is a branch that
+/// was not taken.
 #[derive(Clone, Debug)]
-pub struct Outputs(Ports);
+pub struct Outputs(OutputSlots);
 
-/// Nearly every node has one output: that one costs no allocation.
+/// Stores a single output without an allocation, because most nodes have exactly one.
 #[derive(Clone, Debug)]
-enum Ports {
+enum OutputSlots {
     One(Option<Value>),
-    Any(Vec<Option<Value>>),
+    Many(Vec<Option<Value>>),
 }
 
 impl Outputs {
-    /// `count` ports, none of them with a value.
+    /// Creates `count` ports without values.
     #[must_use]
     pub fn none(count: usize) -> Self {
-        Self(if count == 1 { Ports::One(None) } else { Ports::Any(vec![None; count]) })
+        Self(if count == 1 { OutputSlots::One(None) } else { OutputSlots::Many(vec![None; count]) })
     }
 
-    /// One port with a value.
+    /// Creates a single port with a value.
     #[must_use]
     #[inline]
     pub fn one(value: impl Into<Value>) -> Self {
-        Self(Ports::One(Some(value.into())))
+        Self(OutputSlots::One(Some(value.into())))
     }
 
-    /// Gives port `index` a value.
+    /// Sets the value of port `index`, adding ports if necessary.
     pub fn set(&mut self, index: usize, value: impl Into<Value>) {
-        if let (Ports::One(first), 1..) = (&mut self.0, index) {
-            self.0 = Ports::Any(vec![first.take()]);
+        if let (OutputSlots::One(first), 1..) = (&mut self.0, index) {
+            self.0 = OutputSlots::Many(vec![first.take()]);
         }
         match &mut self.0 {
-            Ports::One(first) => *first = Some(value.into()),
-            Ports::Any(ports) => {
+            OutputSlots::One(first) => *first = Some(value.into()),
+            OutputSlots::Many(ports) => {
                 if index >= ports.len() {
                     ports.resize(index + 1, None);
                 }
@@ -43,30 +44,30 @@ impl Outputs {
         }
     }
 
-    /// The value of port `index`.
+    /// Returns the value of port `index`.
     #[must_use]
     pub fn get(&self, index: usize) -> Option<&Value> {
         self.ports().get(index).and_then(Option::as_ref)
     }
 
-    /// Takes the value of port `index` out.
+    /// Moves the value out of port `index`.
     #[inline]
     pub fn take(&mut self, index: usize) -> Option<Value> {
         match &mut self.0 {
-            Ports::One(first) if index == 0 => first.take(),
-            Ports::One(_) => None,
-            Ports::Any(ports) => ports.get_mut(index).and_then(Option::take),
+            OutputSlots::One(first) if index == 0 => first.take(),
+            OutputSlots::One(_) => None,
+            OutputSlots::Many(ports) => ports.get_mut(index).and_then(Option::take),
         }
     }
 
-    /// How many ports there are, with or without a value.
+    /// Returns the number of ports, including those without a value.
     #[inline]
     #[must_use]
     pub fn len(&self) -> usize {
         self.ports().len()
     }
 
-    /// Whether there is no port.
+    /// Returns whether there are no ports.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.ports().is_empty()
@@ -75,15 +76,15 @@ impl Outputs {
     #[inline]
     fn ports(&self) -> &[Option<Value>] {
         match &self.0 {
-            Ports::One(first) => std::slice::from_ref(first),
-            Ports::Any(ports) => ports,
+            OutputSlots::One(first) => std::slice::from_ref(first),
+            OutputSlots::Many(ports) => ports,
         }
     }
 }
 
 impl Default for Outputs {
     fn default() -> Self {
-        Self(Ports::Any(Vec::new()))
+        Self(OutputSlots::Many(Vec::new()))
     }
 }
 
@@ -99,15 +100,15 @@ impl IntoIterator for Outputs {
 
     fn into_iter(self) -> Self::IntoIter {
         match self.0 {
-            Ports::One(first) => vec![first].into_iter(),
-            Ports::Any(ports) => ports.into_iter(),
+            OutputSlots::One(first) => vec![first].into_iter(),
+            OutputSlots::Many(ports) => ports.into_iter(),
         }
     }
 }
 
 impl FromIterator<Option<Value>> for Outputs {
     fn from_iter<I: IntoIterator<Item = Option<Value>>>(values: I) -> Self {
-        Self(Ports::Any(values.into_iter().collect()))
+        Self(OutputSlots::Many(values.into_iter().collect()))
     }
 }
 
@@ -117,7 +118,7 @@ mod tests {
     use crate::Value;
 
     #[test]
-    fn one_port_is_equal_to_the_same_port_collected() {
+    fn single_output_equals_collected_output() {
         let collected: Outputs = [Some(Value::from(1))].into_iter().collect();
         assert_eq!(Outputs::one(1), collected);
         assert_ne!(Outputs::one(2), collected);
@@ -126,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_beyond_the_last_makes_room() {
+    fn set_past_the_end_adds_ports() {
         let mut outputs = Outputs::one(1);
         outputs.set(2, 3);
         assert_eq!(outputs.len(), 3);

@@ -1,30 +1,30 @@
-//! Workflows inside a workflow: run once, or once for each item of a list.
+//! Scopes: nested workflows that run once, or once for each item of a list.
 
 use crate::{Path, Text, Workflow};
 
-/// An input of an inner node that is fed from outside.
+/// Connects an input of the outer node to an input of an inner node.
 #[derive(Clone, Debug)]
 pub struct Feed {
-    /// The position of the value among the outer node's inputs.
+    /// The index of the outer node's input.
     pub outer: usize,
-    /// The inner node.
+    /// The id of the inner node.
     pub node: Text,
-    /// Its input.
+    /// The name of the inner node's input.
     pub input: Text,
 }
 
-/// An output of an inner node that is handed outside.
+/// Exposes an output of an inner node to the outer node.
 #[derive(Clone, Debug)]
 pub struct Tap {
-    /// The inner node.
+    /// The id of the inner node.
     pub node: Text,
-    /// The position of its output.
+    /// The index of the inner node's output.
     pub output: usize,
-    /// The way into that output.
+    /// The path of a value inside that output.
     pub path: Option<Path>,
 }
 
-/// What to do when the inner workflow fails for one item.
+/// What happens when the inner workflow fails for one item.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
 )]
@@ -33,47 +33,49 @@ pub enum OnItemError {
     /// The whole node fails.
     #[default]
     Fail,
-    /// The item's result is null.
+    /// The result for the item is null.
     Null,
 }
 
-/// How the inner workflow is repeated.
+/// How often the inner workflow runs.
 #[derive(Clone, Debug)]
 pub enum Repeat {
-    /// It runs once. The outer outputs are the taps in order; with `results_at`, that port is a map
-    /// of every inner node's outputs.
+    /// The inner workflow runs once. The outer outputs are the taps, in order. With `results_at`, that port holds a map
+    /// of the outputs of every inner node.
     ///
-    /// With `error_at` a failure within is no failure of the node. Whatever the policy of the run, all that does not depend
-    /// on what failed still runs to its end; then that port alone has a value, a map of `kind`, `code`, `message` and
-    /// `node`, the unit that failed. Of several failures it is that of the unit whose id comes first, so that a replay tells
-    /// the same. Without a failure the port is a branch not taken. A run that ends is not held up.
+    /// With `error_at`, an inner failure does not fail the node. All inner nodes that do not depend on the failed one
+    /// still finish, regardless of the run's failure policy. Then only the error port has a value: a map of `kind`,
+    /// `code`, `message` and `node` (the failed unit).
+    ///
+    /// If several units fail, the one with the lowest id is reported, so that a replay has the same result. Without a
+    /// failure, the port is a branch that was not taken. The scope does not delay a run that is ending.
     Once {
-        /// The port of the map of all results.
+        /// The output port for the map of all results.
         results_at: Option<usize>,
-        /// The port of the error.
+        /// The output port for the error.
         error_at: Option<usize>,
     },
-    /// It runs for each item of the list at outer input `items`; the one outer output is the list of the first tap's
-    /// values, in the order of the items.
+    /// The inner workflow runs once for each item of the list at the outer input `items`. The single outer output lists
+    /// the values of the first tap, in item order.
     ForEach {
-        /// The position of the list among the outer inputs; feeds from this position get the item.
+        /// The index of the outer input that holds the list. Feeds from this input receive the current item.
         items: usize,
-        /// How many items may be under way at a time.
+        /// The maximum number of items in progress at a time.
         max_concurrency: usize,
-        /// What a failed item does.
+        /// What happens when an item fails.
         on_error: OnItemError,
     },
 }
 
-/// A workflow inside a workflow. It is a part of the plan: no runtime is called from within a body.
+/// A nested workflow. It becomes part of the plan, so a body never calls a runtime.
 #[derive(Clone, Debug)]
 pub struct Scope {
     /// The inner workflow.
     pub workflow: Workflow,
-    /// What goes in.
+    /// The inputs that are passed to inner nodes.
     pub feeds: Vec<Feed>,
-    /// What comes out.
+    /// The outputs that are taken from inner nodes.
     pub taps: Vec<Tap>,
-    /// How often it runs.
+    /// How often the inner workflow runs.
     pub repeat: Repeat,
 }

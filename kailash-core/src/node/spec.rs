@@ -1,4 +1,4 @@
-//! What a node type declares about itself: its ports, its needs and its effect.
+//! The specification of a node type: its ports, required services and side effects.
 
 use std::{any::TypeId, sync::Arc};
 
@@ -6,56 +6,57 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Error, Kind, Result, Text, Value};
 
-/// What running a node does to the world; decides what may be repeated after a crash.
+/// The side effects of a node. They determine whether it may run again after a crash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Effect {
-    /// The outputs depend on the inputs alone and nothing else changes.
+    /// No side effects: the outputs depend only on the inputs.
     #[default]
     Pure,
-    /// Running it again leaves the world as running it once: reads, overwriting a file.
+    /// Running the node twice has the same effect as running it once, such as reading or overwriting a file.
     Idempotent,
-    /// Running it again does it again: appending, sending.
+    /// Every execution has a side effect, such as appending or sending.
     Effectful,
 }
 
-/// One input of a node. Its value comes from connection > run parameter > config > default, at each run.
+/// An input of a node. Each run takes its value from a connection, a run parameter, the config or the default, in that
+/// order of precedence.
 #[derive(Clone, Debug)]
 pub struct Input {
     /// The name, unique among the node's inputs and config fields.
     pub name: Text,
-    /// What it takes; checked before the body sees it.
+    /// The accepted kind of value, which is checked before the body runs.
     pub kind: Kind,
-    /// Whether a run is refused without it.
+    /// Whether a run is rejected if the input has no value.
     pub required: bool,
-    /// The value when nothing else gives one.
+    /// The value to use if no other source provides one.
     pub default: Option<Value>,
-    /// One sentence: meaning and unit.
+    /// One sentence that documents the meaning and the unit.
     pub doc: Text,
     /// Whether items may arrive over a stream connection.
     pub streams: bool,
 }
 
 impl Input {
-    /// An input that must be given.
+    /// Creates a required input.
     #[must_use]
     pub fn required(name: &str, kind: Kind, doc: &str) -> Self {
         Self { name: name.into(), kind, required: true, default: None, doc: doc.into(), streams: false }
     }
 
-    /// An input that may be absent.
+    /// Creates an optional input.
     #[must_use]
     pub fn optional(name: &str, kind: Kind, doc: &str) -> Self {
         Self { required: false, ..Self::required(name, kind, doc) }
     }
 
-    /// An input with a default.
+    /// Creates an input with a default value.
     #[must_use]
     pub fn with_default(name: &str, kind: Kind, default: impl Into<Value>, doc: &str) -> Self {
         Self { default: Some(default.into()), ..Self::optional(name, kind, doc) }
     }
 
-    /// The same input, also open to stream connections.
+    /// Allows stream connections to this input.
     #[must_use]
     pub fn streaming(mut self) -> Self {
         self.streams = true;
@@ -63,27 +64,27 @@ impl Input {
     }
 }
 
-/// One output of a node.
+/// An output of a node.
 #[derive(Clone, Debug)]
 pub struct Output {
     /// The name, unique among the node's outputs.
     pub name: Text,
-    /// What it gives.
+    /// The kind of its values.
     pub kind: Kind,
-    /// One sentence: meaning, shape and unit.
+    /// One sentence that documents the meaning, the shape and the unit.
     pub doc: Text,
-    /// Whether its items may leave over a stream connection.
+    /// Whether the output can emit items over a stream connection.
     pub streams: bool,
 }
 
 impl Output {
-    /// An output.
+    /// Creates an output.
     #[must_use]
     pub fn new(name: &str, kind: Kind, doc: &str) -> Self {
         Self { name: name.into(), kind, doc: doc.into(), streams: false }
     }
 
-    /// The same output, also open to stream connections.
+    /// Allows stream connections from this output.
     #[must_use]
     pub fn streaming(mut self) -> Self {
         self.streams = true;
@@ -91,95 +92,97 @@ impl Output {
     }
 }
 
-/// The ports of one node: those of its type, unless its config changed them.
+/// The ports of a node: those of its type, unless its config changes them.
 #[derive(Clone, Debug)]
 pub struct Ports {
-    /// The inputs, in the order in which the body sees them.
+    /// The inputs, in the order in which the body receives them.
     pub inputs: Arc<[Input]>,
-    /// The outputs, in the order in which the body gives them.
+    /// The outputs, in the order in which the body returns them.
     pub outputs: Arc<[Output]>,
-    /// Whether names beyond `inputs` may be connected or given as run parameters.
+    /// Whether undeclared inputs may be connected or set as run parameters.
     pub open_inputs: bool,
 }
 
 impl Ports {
-    /// The position of input `name`.
+    /// Returns the index of input `name`.
     #[must_use]
     pub fn input(&self, name: &str) -> Option<usize> {
         self.inputs.iter().position(|input| input.name == name)
     }
 
-    /// The position of output `name`.
+    /// Returns the index of output `name`.
     #[must_use]
     pub fn output(&self, name: &str) -> Option<usize> {
         self.outputs.iter().position(|output| output.name == name)
     }
 
-    /// Adds the output of what a node of a flow fails with.
+    /// Adds the output on which a node of a flow emits its failures.
     ///
     /// # Errors
-    /// Kind `Invalid`: there is one with this name.
-    pub(crate) fn add_errors(&mut self) -> Result<()> {
-        if self.output(ERRORS).is_some() {
-            let message = "it has an output `error` already, so that failures cannot leave it there";
+    /// Kind `Invalid` if an output with that name exists.
+    pub(crate) fn add_error_output(&mut self) -> Result<()> {
+        if self.output(ERROR_OUTPUT).is_some() {
+            let message =
+                "cannot emit failures on the output `error`: the node already has an output with that name";
             return Err(Error::invalid("node.output.taken", message).at("flow.on_error"));
         }
-        let about = "What it failed with: maps of code, message, node and item.";
-        let errors = Output::new(ERRORS, Kind::Map, about).streaming();
+        let doc = "Failed items, as maps of code, message, node and item.";
+        let errors = Output::new(ERROR_OUTPUT, Kind::Map, doc).streaming();
         self.outputs = self.outputs.iter().cloned().chain([errors]).collect();
         Ok(())
     }
 }
 
-/// The output of what a node of a flow fails with.
-const ERRORS: &str = "error";
+/// The name of the output on which a node of a flow emits its failures.
+const ERROR_OUTPUT: &str = "error";
 
-/// A service that a node type needs from its host.
+/// A service that a node type requires from its host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Requirement {
     pub(crate) id: TypeId,
-    /// The service's name, for messages.
+    /// The name of the service in messages.
     pub name: &'static str,
 }
 
 impl Requirement {
-    /// The handle type `T`, called `name` in messages.
+    /// Requires the handle type `T`, which messages call `name`.
     #[must_use]
     pub fn of<T: 'static>(name: &'static str) -> Self {
         Self { id: TypeId::of::<T>(), name }
     }
 }
 
-/// What a node type declares about itself.
+/// The specification of a node type.
 #[derive(Clone, Debug)]
 pub struct Spec {
-    /// Whether the config may name inputs that only the config itself makes.
+    /// Whether the config may set inputs that the config itself defines.
     pub config_ports: bool,
-    /// The name in documents. It is also found with or without the suffix `Node`.
+    /// The type name in documents. Lookups accept it with or without the suffix `Node`.
     pub name: &'static str,
-    /// The family it is listed under: `data`, `logic`, `code`, `http`.
+    /// The catalog category, such as `data`, `logic`, `code` or `http`.
     pub category: &'static str,
-    /// One sentence that says what it does.
+    /// One sentence that describes what the node does.
     pub summary: &'static str,
-    /// Its ports before any config.
+    /// The ports, before a config changes them.
     pub ports: Ports,
-    /// The services it needs.
+    /// The required services.
     pub requires: Vec<Requirement>,
-    /// Whether it acts on what only the host of its run has, such as a cache in memory: it is not sent to workers.
+    /// Whether the node is host-local: it uses state that only the host of its run has, such as an in-memory cache.
+    /// Host-local nodes are never sent to workers.
     pub stays: bool,
-    /// What running it does to the world.
+    /// The side effects of the node.
     pub effect: Effect,
-    /// Whether repeating an effect under the same idempotency key is harmless.
+    /// Whether repeating a side effect with the same idempotency key is harmless.
     pub honours_key: bool,
-    /// Other names under which documents know it.
+    /// Alternative type names in documents.
     pub aliases: &'static [&'static str],
-    /// Raised when a config or an input that a run was given no longer means what it meant: a run that began with another
-    /// version does not go on.
+    /// The version of the type. Increment it when the meaning of a config or an input changes. A run that started with
+    /// another version cannot resume.
     pub version: u32,
 }
 
 impl Spec {
-    /// A pure type without ports.
+    /// Creates the specification of a pure type without ports.
     #[must_use]
     pub fn new(name: &'static str, category: &'static str, summary: &'static str) -> Self {
         Self {
@@ -197,63 +200,63 @@ impl Spec {
         }
     }
 
-    /// Its inputs, in the order in which the body sees them.
+    /// Sets the inputs, in the order in which the body receives them.
     #[must_use]
     pub fn inputs(mut self, inputs: impl IntoIterator<Item = Input>) -> Self {
         self.ports.inputs = inputs.into_iter().collect();
         self
     }
 
-    /// Its outputs, in the order in which the body gives them.
+    /// Sets the outputs, in the order in which the body returns them.
     #[must_use]
     pub fn outputs(mut self, outputs: impl IntoIterator<Item = Output>) -> Self {
         self.ports.outputs = outputs.into_iter().collect();
         self
     }
 
-    /// Any name may be connected or given as a run parameter.
+    /// Allows undeclared inputs to be connected or set as run parameters.
     #[must_use]
     pub fn open_inputs(mut self) -> Self {
         self.ports.open_inputs = true;
         self
     }
 
-    /// The config itself makes ports, so that it may name inputs that no schema knows.
+    /// Declares that the config defines ports, so it may set inputs that the schema does not list.
     #[must_use]
     pub fn config_ports(mut self) -> Self {
         self.config_ports = true;
         self
     }
 
-    /// What running it does to the world.
+    /// Sets the side effects of the node.
     #[must_use]
     pub fn effect(mut self, effect: Effect) -> Self {
         self.effect = effect;
         self
     }
 
-    /// A service that it needs.
+    /// Adds a required service.
     #[must_use]
     pub fn requires<T: 'static>(mut self, name: &'static str) -> Self {
         self.requires.push(Requirement::of::<T>(name));
         self
     }
 
-    /// It acts on what only the host of its run has, and is not sent to workers.
+    /// Declares that the node uses state that only the host of its run has. It is never sent to workers.
     #[must_use]
-    pub fn stays(mut self) -> Self {
+    pub fn host_local(mut self) -> Self {
         self.stays = true;
         self
     }
 
-    /// Other names under which documents know it.
+    /// Sets alternative type names for documents.
     #[must_use]
     pub fn aliases(mut self, aliases: &'static [&'static str]) -> Self {
         self.aliases = aliases;
         self
     }
 
-    /// Its version, 1 unless it is given: raised when a config or an input no longer means what it meant.
+    /// Sets the version (default 1). Increment it when the meaning of a config or an input changes.
     #[must_use]
     pub fn version(mut self, version: u32) -> Self {
         self.version = version;

@@ -1,11 +1,11 @@
-//! What a source or a stage keeps from item to item, in a form that can survive the process.
+//! The state of a source or stage, which a flow can checkpoint and restore.
 
 use std::collections::{HashMap, HashSet};
 
 use crate::{Text, Value};
 
-/// Values by key. A flow with durable links saves what changed here together with how far the node is, and puts it back after a
-/// crash: each item then has its effect here once.
+/// A key-value store for the state of a source or stage. A flow with durable links checkpoints its changes together
+/// with the node's position, and restores it after a crash. Each item therefore affects the state exactly once.
 #[derive(Clone, Debug, Default)]
 pub struct StageState {
     entries: HashMap<Text, Value>,
@@ -13,51 +13,51 @@ pub struct StageState {
 }
 
 impl StageState {
-    /// What is kept at `key`.
+    /// Returns the value of `key`.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&Value> {
         self.entries.get(key)
     }
 
-    /// Keeps `value` at `key`, in place of what was there.
+    /// Sets `key` to `value`, replacing any previous value.
     pub fn set(&mut self, key: impl Into<Text>, value: impl Into<Value>) {
         let key = key.into();
         self.entries.insert(key.clone(), value.into());
         self.changed.insert(key);
     }
 
-    /// Forgets what is kept at `key`, and gives it.
+    /// Removes `key` and returns its value.
     pub fn remove(&mut self, key: &str) -> Option<Value> {
         let (key, value) = self.entries.remove_entry(key)?;
         self.changed.insert(key);
         Some(value)
     }
 
-    /// Everything that is kept, in no order.
+    /// Iterates over all entries, in any order.
     pub fn iter(&self) -> impl Iterator<Item = (&Text, &Value)> {
         self.entries.iter()
     }
 
-    /// How many entries are kept.
+    /// Returns the number of entries.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether nothing is kept.
+    /// Returns whether there are no entries.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// The entries that changed since this was asked last; those that are gone have no value.
+    /// Returns the entries that changed since the last call. Removed entries have the value `None`.
     pub fn take_changes(&mut self) -> Vec<(Text, Option<Value>)> {
         let entries = &self.entries;
         self.changed.drain().map(|key| (key.clone(), entries.get(&key).cloned())).collect()
     }
 }
 
-/// What was kept before: none of it counts as changed.
+/// Restores saved entries. None of them counts as changed.
 impl FromIterator<(Text, Value)> for StageState {
     fn from_iter<T: IntoIterator<Item = (Text, Value)>>(entries: T) -> Self {
         Self { entries: entries.into_iter().collect(), changed: HashSet::new() }
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_changed_is_told_once_and_what_is_gone_has_no_value() {
+    fn take_changes_reports_each_change_once_and_removals_as_none() {
         let mut state: StageState = [("a".into(), 1.into()), ("b".into(), 2.into())].into_iter().collect();
         assert_eq!(state.take_changes(), []);
         state.set("a", 3);

@@ -1,41 +1,41 @@
-//! Streaming forms of bodies: batches of items over bounded links, so that a 1 GB file needs no 1 GB.
+//! Streaming forms of bodies. Items move in batches over bounded links, so a 1 GB file does not need 1 GB of memory.
 //!
 //! ```text
 //! source ──batch──> link (bounded) ──batch──> stage ──batch──> link ──> ...
 //!    ^                                           │ finish
 //!    └────────── waits while the link is full    └──> whole-value outputs: counts, aggregates
 //! ```
-//! A batch is a list of items or, where both ends know them, [`Columns`].
+//! A batch is a list of items, or [`Columns`] if both ends support them.
 
 use async_trait::async_trait;
 
 use super::{Context, Inputs, Item, Outputs, StageState};
 use crate::{Error, Result, columns::Columns};
 
-/// Where items leave a source or a stage.
+/// The sink to which a source or a stage emits its items.
 #[async_trait]
 pub trait Emit: Send {
-    /// Sends a batch from output port `port`, waiting while a link of that port is full.
+    /// Emits a batch on output `port`. Waits while a link of that port is full.
     ///
     /// # Errors
-    /// Kind `Cancelled` when the run stops.
+    /// Kind `Cancelled` if the run is stopping.
     async fn emit(&mut self, port: usize, items: Vec<Item>) -> Result<()>;
 
-    /// How many items a source should emit at most in this pull, at least 1. A durable link stores the items of a pull together
-    /// with the position of the source, so it exceeds its capacity if they are more.
+    /// Returns the maximum number of items that a source should emit in this pull, at least 1. A durable link stores
+    /// the items of one pull together with the source's position, so more items would exceed its capacity.
     fn room(&self) -> usize {
         usize::MAX
     }
 
-    /// Whether columns travel on as columns. If not, a source does better to make items.
+    /// Returns whether columns are forwarded as columns. If not, a source should produce items directly.
     fn carries_columns(&self) -> bool {
         false
     }
 
-    /// Sends the rows of `columns` from output port `port`; by default as items.
+    /// Emits the rows of `columns` on output `port`. The default implementation converts them to items.
     ///
     /// # Errors
-    /// As [`Emit::emit`].
+    /// The errors of [`Emit::emit`].
     async fn emit_columns(&mut self, port: usize, columns: Columns) -> Result<()> {
         for items in columns.items() {
             self.emit(port, items).await?;
@@ -43,77 +43,78 @@ pub trait Emit: Send {
         Ok(())
     }
 
-    /// Leaves out an item that a stage cannot process, so that it goes on with the others.
+    /// Drops an item that a stage cannot process, so that the stage can continue with the others.
     ///
     /// # Errors
-    /// `error`, where a failure ends the work: in a run, and in a flow that is to end with the first one.
+    /// Returns `error` if a failure ends the work: in a run, and in a flow that stops at its first failure.
     async fn leave_out(&mut self, _item: Item, error: Error) -> Result<()> {
         Err(error)
     }
 
-    /// Returns when what a source emitted so far is safe, as far as its links promise that. Whoever the items came from may be told
-    /// then that they need not come again.
+    /// Waits until all items that a source has emitted are as durable as its links guarantee. The source may then
+    /// acknowledge them upstream.
     ///
     /// # Errors
-    /// Failing storage.
+    /// A storage failure.
     async fn flush(&mut self) -> Result<()> {
         Ok(())
     }
 }
 
-/// Whether a source has more.
+/// Whether a source has more items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// Pull again.
+    /// The source should be pulled again.
     More,
-    /// That was all.
+    /// The source is exhausted.
     End,
 }
 
-/// Whether a source can wait for its consumers.
+/// How a source behaves when its consumers are slow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pressure {
-    /// It makes nothing until it is pulled: files, queries.
+pub enum Backpressure {
+    /// The source produces items only when it is pulled, as files and queries do.
     Pausable,
-    /// The world goes on without it; what is not pulled in time is lost and counted: sensors.
+    /// The source cannot be paused, as with sensors. Items that are not pulled in time are dropped and counted.
     Lossy,
 }
 
-/// One opened source.
+/// An open source of items.
 #[async_trait]
 pub trait Source: Send {
-    /// Makes the next batch and emits it; returns within a bounded time.
+    /// Produces and emits the next batch. Must return within a bounded time.
     ///
     /// # Errors
-    /// Whatever reading can fail with; the run fails with it.
+    /// Any read failure. It fails the run.
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress>;
 
-    /// The outputs that are whole values, after the end: counts, positions.
+    /// Returns the whole-value outputs, such as counts and positions, after the source has ended.
     ///
     /// # Errors
-    /// Whatever closing can fail with.
+    /// Any failure to close the source.
     async fn finish(&mut self, _cx: &Context) -> Result<Outputs> {
         Ok(Outputs::default())
     }
 
-    /// Whether it can wait for its consumers.
-    fn pressure(&self) -> Pressure {
-        Pressure::Pausable
+    /// Returns how the source behaves when its consumers are slow.
+    fn pressure(&self) -> Backpressure {
+        Backpressure::Pausable
     }
 
-    /// Where it keeps how far it is. A flow with durable links saves that with what was emitted and puts it back before the first
-    /// pull, so that the source goes on where it was; without it, it begins anew.
+    /// Returns the state in which the source stores its position. A flow with durable links checkpoints it with the
+    /// emitted items and restores it before the first pull, so that the source resumes there. A source without state
+    /// restarts from the beginning.
     fn state(&mut self) -> Option<&mut StageState> {
         None
     }
 }
 
-/// Opens sources: one `&mut` instance for each replica.
+/// Opens sources, one mutable instance per replica.
 pub trait SourceFactory: Send + Sync {
-    /// Opens one; `inputs` are the values of its inputs. It may not block.
+    /// Opens a source with the values of its `inputs`. Must not block.
     ///
     /// # Errors
-    /// A wrong input.
+    /// An invalid input.
     fn open(&self, inputs: Inputs, cx: &Context) -> Result<Box<dyn Source>>;
 }
 
@@ -123,13 +124,13 @@ impl<F: Fn(Inputs, &Context) -> Result<Box<dyn Source>> + Send + Sync> SourceFac
     }
 }
 
-/// One opened stage.
+/// An open stage, which processes batches of items.
 #[async_trait]
 pub trait Stage: Send {
-    /// Works on a batch that arrived at input `port`.
+    /// Processes a batch that arrived at input `port`.
     ///
     /// # Errors
-    /// Whatever the work can fail with; the run fails with it.
+    /// Any processing failure. It fails the run.
     async fn process(
         &mut self,
         port: usize,
@@ -138,10 +139,11 @@ pub trait Stage: Send {
         out: &mut dyn Emit,
     ) -> Result<()>;
 
-    /// Works on the rows of `columns`, which arrived at input `port`; by default as items.
+    /// Processes the rows of `columns`, which arrived at input `port`. The default implementation converts them to
+    /// items.
     ///
     /// # Errors
-    /// Those of [`Stage::process`] for the same rows.
+    /// The errors of [`Stage::process`] for the same rows.
     async fn process_columns(
         &mut self,
         port: usize,
@@ -156,40 +158,40 @@ pub trait Stage: Send {
         Ok(())
     }
 
-    /// Whether it holds something of the items that it took, such as a sum or a file that is not complete: another one cannot go
-    /// on in its place after a failure.
+    /// Returns whether the stage accumulates state from its items, such as a sum or an incomplete file. If so, a new
+    /// instance cannot replace it after a failure.
     fn keeps_state(&self) -> bool {
         true
     }
 
-    /// Where it keeps all that it holds of the items that it took. A flow with durable links saves what changed there after each
-    /// batch and puts it back before the first one.
+    /// Returns the store that holds all of the stage's state. A flow with durable links checkpoints its changes after
+    /// each batch and restores it before the first batch.
     fn state(&mut self) -> Option<&mut StageState> {
         None
     }
 
-    /// Called at durable links of a flow after the [`state`](Self::state) was put back, before the first batch. What it changes
-    /// in the state is on disk before that batch arrives.
+    /// Called in a flow with durable links, after the [`state`](Self::state) is restored and before the first batch.
+    /// Changes that it makes to the state are durable before that batch arrives.
     ///
     /// # Errors
-    /// A state that the stage cannot continue from; the flow fails with it.
+    /// A state from which the stage cannot continue. It fails the flow.
     async fn resume(&mut self, _cx: &Context) -> Result<()> {
         Ok(())
     }
 
-    /// Called once every input ended: emits what is left and gives the outputs that are whole values.
+    /// Called when all inputs have ended. Emits the remaining items and returns the whole-value outputs.
     ///
     /// # Errors
-    /// Whatever closing can fail with.
+    /// Any failure to close the stage.
     async fn finish(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Outputs>;
 }
 
-/// Opens stages: one `&mut` instance for each replica.
+/// Opens stages, one mutable instance per replica.
 pub trait StageFactory: Send + Sync {
-    /// Opens one; `inputs` are the values of the inputs that are not streamed. It may not block.
+    /// Opens a stage. `inputs` holds the values of the inputs that are not streamed. Must not block.
     ///
     /// # Errors
-    /// A wrong input.
+    /// An invalid input.
     fn open(&self, inputs: Inputs, cx: &Context) -> Result<Box<dyn Stage>>;
 }
 

@@ -1,4 +1,4 @@
-//! The contract of a node type: a config struct that can say what it is and build its body.
+//! The [`NodeType`] trait: a config struct that provides a specification and builds a body.
 
 use std::sync::Arc;
 
@@ -12,89 +12,92 @@ use crate::{
     validate::{Issue, Nesting},
 };
 
-/// A node type. The implementing struct holds the *static* parameters: serde reads it from a document's config
-/// (give it `#[serde(deny_unknown_fields)]`), its field docs become the JSON Schema. *Input* parameters are declared
-/// by the spec and get their value at each run.
+/// A node type.
+///
+/// The implementing struct holds the *static* parameters. Serde deserializes it from the config in a document, and its
+/// field docs become the JSON Schema. Add `#[serde(deny_unknown_fields)]` to it. *Input* parameters are declared by the
+/// spec and receive their values in each run.
 pub trait NodeType: DeserializeOwned + JsonSchema + Send + Sync + 'static {
-    /// What the type declares about itself.
+    /// Returns the specification of the type.
     fn spec() -> Spec;
 
-    /// Checks the config beyond what serde can, and changes the ports that depend on it.
+    /// Validates the config beyond what serde checks, and adjusts the ports that depend on it.
     ///
     /// # Errors
-    /// A config that cannot work; several can be reported through [`Setup::issues`].
+    /// An invalid config. Report further problems through [`Setup::issues`].
     fn configure(&mut self, _setup: &mut Setup<'_>) -> Result<()> {
         Ok(())
     }
 
-    /// How the Kailash SDK for Python configures this type, where that differs from this struct. `type_name` is the
-    /// SDK's name of it; see [`import`](crate::import).
+    /// Describes how the Kailash SDK for Python configures this type, where that differs from this struct. `type_name`
+    /// is the name of the type in the SDK; see [`import`](crate::import).
     #[must_use]
     fn sdk(_type_name: &str) -> SdkNode {
         SdkNode::new()
     }
 
-    /// Builds the body, once for each plan. Nodes keep nothing between runs.
+    /// Builds the body, once per plan. Nodes keep no state between runs.
     ///
     /// # Errors
-    /// A service in a state that cannot work.
+    /// A required service is unusable.
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body>;
 
-    /// The workflow inside the node, for types that hold one: what its config sets is closed to callers of a host.
+    /// Returns the nested workflow, for types that contain one. Callers of a host cannot override what its config sets.
     fn scope(&self) -> Option<&Scope> {
         None
     }
 
-    /// Inputs that take the place of others, each with these: a caller of a host who may not set `topic` must not set it
-    /// through `messages` either.
+    /// Returns the inputs that override other inputs, each with the inputs that it overrides. For example, a caller of
+    /// a host who may not set `topic` must not set it through `messages` either.
     fn overrides() -> &'static [(&'static str, &'static [&'static str])] {
         &[]
     }
 
-    /// Inputs whose value the node runs as code. On a host only callers who may change documents can set them.
+    /// Returns the inputs whose values the node executes as code. On a host, only callers who may change documents can
+    /// set them.
     #[must_use]
     fn code_inputs() -> &'static [&'static str] {
         &[]
     }
 }
 
-/// What [`NodeType::configure`] sees and may change.
+/// The context of [`NodeType::configure`], with the properties that it may change.
 pub struct Setup<'a> {
-    /// The registry, for types that hold a workflow.
+    /// The registry, for types that contain a workflow.
     pub registry: &'a Registry,
-    /// The config as the document has it, inputs included; what it says of an input may be replaced at a run.
+    /// The config as written in the document, including inputs. A run may override the values of inputs.
     pub config: &'a Map,
-    /// The ports, at first those of the spec.
+    /// The ports, initially those of the spec.
     pub ports: Ports,
-    /// What running the node does to the world, at first that of the spec.
+    /// The side effects of the node, initially those of the spec.
     pub effect: Effect,
-    /// Whether whoever it acts on remembers idempotency keys, at first what the spec says.
+    /// Whether the service that the node calls deduplicates by idempotency key, initially as in the spec.
     pub honours_key: bool,
-    /// Problems beyond the first, and warnings.
+    /// Additional errors, and warnings.
     pub issues: Vec<Issue>,
-    /// Where the node's workflow stands.
+    /// The nesting level of the workflow that contains the node.
     pub nesting: Nesting,
 }
 
-/// What [`NodeType::build`] sees.
+/// The context of [`NodeType::build`].
 pub struct BuildContext<'a> {
-    /// The host's services.
+    /// The services of the host.
     pub services: &'a Services,
-    /// The node's id.
+    /// The id of the node.
     pub node: &'a Text,
-    /// The names of all inputs in the order in which the body sees them: those of the ports, then open ones.
+    /// The names of all inputs, in the order in which the body receives them: declared inputs first, then open ones.
     pub inputs: &'a [Text],
 }
 
-/// A config that was read and found good.
+/// A parsed and validated node config.
 pub trait Configured: Send + Sync {
     /// Builds the body.
     ///
     /// # Errors
-    /// As [`NodeType::build`].
+    /// The errors of [`NodeType::build`].
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body>;
 
-    /// The workflow inside the node, if it holds one.
+    /// Returns the nested workflow, if the node contains one.
     fn scope(&self) -> Option<&Scope> {
         None
     }

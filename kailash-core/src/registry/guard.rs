@@ -1,17 +1,18 @@
-//! A check of every node that a registry configures, for programs that restrict what documents may do.
+//! Node guards, with which an application restricts the nodes that documents may use.
 
 use std::path::Path;
 
 use crate::{Map, Result, node::Spec, validate::Issue};
 
-/// Decides which nodes a [`Registry`](super::Registry) accepts. It also sees the nodes of nested workflows.
+/// Decides which nodes a [`Registry`](super::Registry) accepts. It also checks the nodes of nested workflows.
 pub trait NodeGuard: Send + Sync {
-    /// Why a node of type `spec` with this `config` is refused; empty if it is not. Runs before the type reads the config.
+    /// Returns the reasons to reject a node of type `spec` with this `config`, or an empty list to accept it. Runs
+    /// before the type parses the config.
     fn check(&self, spec: &Spec, config: &Map) -> Vec<Issue>;
 
-    /// Checks that a node type may read the file at `path` while it is configured.
+    /// Checks that a node type may read the file at `path` while it is being configured.
     ///
     /// # Errors
-    /// Why it may not.
+    /// The reason why access is denied.
     fn check_file(&self, path: &Path) -> Result<()>;
 }

@@ -1,4 +1,4 @@
-//! The registry: node types by name, registered explicitly.
+//! The registry of node types. Every type is registered explicitly.
 
 mod guard;
 mod registered;
@@ -15,7 +15,7 @@ use crate::{
     node::{Body, BuildContext, NodeType, Spec},
 };
 
-/// Node types by name. A name is found as registered, with or without the suffix `Node`.
+/// Node types by name. Lookups accept a name with or without the suffix `Node`.
 #[derive(Clone, Default)]
 pub struct Registry {
     types: Vec<Arc<RegisteredType>>,
@@ -25,24 +25,24 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// A registry without types.
+    /// Creates an empty registry.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds the type `T` under its name and aliases.
+    /// Registers the type `T` under its name and aliases.
     ///
     /// # Errors
-    /// Kind `Conflict`, code `registry.duplicate`, if a name is taken.
+    /// Kind `Conflict`, code `registry.duplicate`, if a name is already registered.
     pub fn register<T: NodeType>(&mut self) -> Result<()> {
         self.add(&Arc::new(RegisteredType::of::<T>()))
     }
 
-    /// Adds a type without a config: what `spec` declares, with the body that `build` makes for each plan.
+    /// Registers a type without static parameters. `build` creates its body, once per plan.
     ///
     /// # Errors
-    /// As [`Registry::register`].
+    /// The errors of [`Registry::register`].
     pub fn register_body(
         &mut self,
         spec: Spec,
@@ -51,28 +51,28 @@ impl Registry {
         self.register_code_body(spec, &[], build)
     }
 
-    /// [`Registry::register_body`] for a type that runs inputs as code; see [`NodeType::code_inputs`].
+    /// Like [`Registry::register_body`], for a type that executes inputs as code; see [`NodeType::code_inputs`].
     ///
     /// # Errors
-    /// As [`Registry::register`].
+    /// The errors of [`Registry::register`].
     pub fn register_code_body(
         &mut self,
         spec: Spec,
         code_inputs: &'static [&'static str],
         build: impl Fn(&BuildContext<'_>) -> Result<Body> + Send + Sync + 'static,
     ) -> Result<()> {
-        self.add(&Arc::new(RegisteredType::of_body(spec, code_inputs, build)))
+        self.add(&Arc::new(RegisteredType::from_body(spec, code_inputs, build)))
     }
 
-    /// Has `guard` check every node that is configured from now on. Clones of the registry keep it.
+    /// Adds a `guard` that checks every node that is configured from now on. Clones of the registry inherit it.
     pub fn guard(&mut self, guard: impl NodeGuard + 'static) {
         self.guards.push(Arc::new(guard));
     }
 
-    /// Asks the guards whether a node type may read the file at `path` while it is configured.
+    /// Checks with the guards that a node type may read the file at `path` while it is being configured.
     ///
     /// # Errors
-    /// The refusal of a guard.
+    /// The error of the first guard that denies access.
     pub fn check_file(&self, path: &std::path::Path) -> Result<()> {
         self.guards.iter().try_for_each(|guard| guard.check_file(path))
     }
@@ -80,50 +80,51 @@ impl Registry {
     fn add(&mut self, registered: &Arc<RegisteredType>) -> Result<()> {
         let spec = registered.spec();
         let names = || [spec.name].into_iter().chain(spec.aliases.iter().copied());
-        if let Some(taken) = names().find(|name| self.names.contains_key(canonical(name))) {
-            let message = format!("node type `{taken}` is registered twice");
+        if let Some(duplicate) = names().find(|name| self.names.contains_key(canonical_name(name))) {
+            let message = format!("node type `{duplicate}` is registered twice");
             return Err(Error::new(ErrorKind::Conflict, "registry.duplicate", message));
         }
         let index = self.types.len();
-        self.names.extend(names().map(|name| (canonical(name).to_owned(), index)));
+        self.names.extend(names().map(|name| (canonical_name(name).to_owned(), index)));
         self.types.push(Arc::clone(registered));
         Ok(())
     }
 
-    /// Adds the types of `other` whose names are free here.
+    /// Adds the types of `other` whose names are not registered yet.
     pub fn extend(&mut self, other: &Self) {
         for registered in &other.types {
-            // One with the same name stays.
+            // On a name conflict, the existing type wins.
             drop(self.add(registered));
         }
     }
 
-    /// Names a type that documents may carry, with the hint for a build that does not have it.
+    /// Declares a type that documents may use but this build lacks. Lookups of the type fail with `hint`.
     pub fn announce(&mut self, name: &'static str, hint: impl Into<String>) {
-        self.announced.insert(canonical(name), hint.into());
+        self.announced.insert(canonical_name(name), hint.into());
     }
 
-    /// The type called `name`.
+    /// Looks up the type called `name`.
     ///
     /// # Errors
-    /// Kind `Missing`: code `node.type.not_built` for an announced type, else `node.type.unknown` with the nearest name.
+    /// Kind `Missing`: code `node.type.not_built` for an announced type, otherwise `node.type.unknown` with the most
+    /// similar name as a hint.
     pub fn get(&self, name: &str) -> Result<&Arc<RegisteredType>> {
-        if let Some(index) = self.names.get(canonical(name)) {
+        if let Some(index) = self.names.get(canonical_name(name)) {
             return Ok(&self.types[*index]);
         }
-        if let Some(hint) = self.announced.get(canonical(name)) {
+        if let Some(hint) = self.announced.get(canonical_name(name)) {
             let message = format!("node type `{name}` is not part of this build");
             return Err(Error::missing("node.type.not_built", message).with_hint(hint));
         }
         let error = Error::missing("node.type.unknown", format!("unknown node type `{name}`"));
-        let known = self.types.iter().map(|t| t.spec().name);
-        Err(match nearest(canonical(name), known) {
-            Some(near) => error.with_hint(format!("did you mean `{near}`?")),
+        let candidates = self.types.iter().map(|t| t.spec().name);
+        Err(match nearest(canonical_name(name), candidates) {
+            Some(suggestion) => error.with_hint(format!("did you mean `{suggestion}`?")),
             None => error.with_hint("`kailash nodes` lists the known types"),
         })
     }
 
-    /// All types, by category and name.
+    /// Returns all types, sorted by category and name.
     #[must_use]
     pub fn types(&self) -> Vec<&Arc<RegisteredType>> {
         let mut types: Vec<_> = self.types.iter().collect();
@@ -132,7 +133,7 @@ impl Registry {
     }
 }
 
-fn canonical(name: &str) -> &str {
+fn canonical_name(name: &str) -> &str {
     name.strip_suffix("Node").filter(|stem| !stem.is_empty()).unwrap_or(name)
 }
 
@@ -169,11 +170,11 @@ mod tests {
     node!(Third, "Third", []);
 
     #[test]
-    fn a_refused_type_leaves_nothing_behind() {
+    fn rejected_type_is_not_partially_registered() {
         let mut registry = Registry::new();
         registry.register::<First>().unwrap();
-        for again in [registry.register::<First>(), registry.register::<Second>()] {
-            assert_eq!(again.unwrap_err().code(), "registry.duplicate");
+        for result in [registry.register::<First>(), registry.register::<Second>()] {
+            assert_eq!(result.unwrap_err().code(), "registry.duplicate");
         }
         assert_eq!(registry.get("Second").err().unwrap().code(), "node.type.unknown");
         registry.register::<Third>().unwrap();

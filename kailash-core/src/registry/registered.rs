@@ -1,4 +1,4 @@
-//! A registered type: its spec, its schema and the way from a document's config to a configured node.
+//! A registered node type: its spec, its JSON Schema and the parsing of its config.
 
 use std::sync::{Arc, OnceLock};
 
@@ -17,51 +17,52 @@ use crate::{
     validate::{Issue, Nesting},
 };
 
-/// A node of a workflow: its type with a config that was read and found good.
+/// A node's type together with its parsed and validated config.
 #[derive(Clone)]
 pub struct NodeConfig {
     pub(crate) node: SharedNode,
-    /// Its ports.
+    /// The ports of the node.
     pub ports: Ports,
-    /// What running it does to the world.
+    /// The side effects of the node.
     pub effect: Effect,
-    /// Whether whoever it acts on remembers idempotency keys: what is in doubt after a crash is then done again.
+    /// Whether the service that the node calls deduplicates by idempotency key. If so, an execution that is in doubt
+    /// after a crash is repeated.
     pub honours_key: bool,
-    /// The config's value for each input of `ports`.
+    /// The value that the config sets for each input of `ports`.
     pub inputs: Vec<Option<Value>>,
-    /// Problems of the config that do not stop it.
+    /// Warnings about the config.
     pub warnings: Vec<Issue>,
 }
 
-type Configure = fn(&RegisteredType, &Map, &Registry, &Nesting) -> Result<NodeConfig, Vec<Issue>>;
+type ConfigureFn = fn(&RegisteredType, &Map, &Registry, &Nesting) -> Result<NodeConfig, Vec<Issue>>;
 
-/// A node type as the registry knows it.
+/// A node type in a registry.
 pub struct RegisteredType {
     spec: Spec,
     schema: OnceLock<Json>,
     struct_schema: fn() -> Json,
-    configure: Configure,
+    configure: ConfigureFn,
     sdk: fn(&str) -> SdkNode,
-    /// The node of a type without a config.
-    only: Option<SharedNode>,
-    /// Inputs that take the place of others, each with these.
+    /// The shared instance of a type without static parameters.
+    body_only_node: Option<SharedNode>,
+    /// The inputs that override other inputs, each with the inputs that it overrides.
     overrides: &'static [(&'static str, &'static [&'static str])],
     code_inputs: &'static [&'static str],
 }
 
-/// A type that is nothing but a body.
-struct Bodied<F>(F);
+/// A node type that consists only of a function that builds its body.
+struct BodyOnlyNode<F>(F);
 
-impl<F: Fn(&BuildContext<'_>) -> Result<Body, Error> + Send + Sync> Configured for Bodied<F> {
+impl<F: Fn(&BuildContext<'_>) -> Result<Body, Error> + Send + Sync> Configured for BodyOnlyNode<F> {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body, Error> {
         (self.0)(cx)
     }
 }
 
-/// No parameters at all.
+/// No parameters.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Nothing {}
+struct EmptyConfig {}
 
 impl RegisteredType {
     pub(crate) fn of<T: NodeType>() -> Self {
@@ -71,13 +72,13 @@ impl RegisteredType {
             struct_schema: struct_schema::<T>,
             configure: configure::<T>,
             sdk: T::sdk,
-            only: None,
+            body_only_node: None,
             overrides: T::overrides(),
             code_inputs: T::code_inputs(),
         }
     }
 
-    pub(crate) fn of_body(
+    pub(crate) fn from_body(
         spec: Spec,
         code_inputs: &'static [&'static str],
         build: impl Fn(&BuildContext<'_>) -> Result<Body, Error> + Send + Sync + 'static,
@@ -85,63 +86,63 @@ impl RegisteredType {
         Self {
             spec,
             schema: OnceLock::new(),
-            struct_schema: struct_schema::<Nothing>,
-            configure: configure_only,
+            struct_schema: struct_schema::<EmptyConfig>,
+            configure: configure_body_only,
             sdk: |_| SdkNode::new(),
-            only: Some(Arc::new(Bodied(build))),
+            body_only_node: Some(Arc::new(BodyOnlyNode(build))),
             overrides: &[],
             code_inputs,
         }
     }
 
-    /// What the type declares about itself.
+    /// Returns the specification of the type.
     #[must_use]
     pub fn spec(&self) -> &Spec {
         &self.spec
     }
 
-    /// The JSON Schema (draft 2020-12) of the type's config: static parameters and inputs.
+    /// Returns the JSON Schema (draft 2020-12) of the type's config: static parameters and inputs.
     #[must_use]
     pub fn schema(&self) -> &Json {
         self.schema.get_or_init(|| schema(&self.spec, (self.struct_schema)()))
     }
 
-    /// How the Kailash SDK for Python configures the type, which it calls `type_name`.
+    /// Returns how the Kailash SDK for Python configures the type, which it calls `type_name`.
     pub(crate) fn sdk_node(&self, type_name: &str) -> SdkNode {
         (self.sdk)(type_name)
     }
 
-    /// Whether the config has a parameter or input called `name`.
+    /// Returns whether the config has a parameter or input called `name`.
     pub(crate) fn has_parameter(&self, name: &str) -> bool {
         self.schema()["properties"].get(name).is_some()
     }
 
-    /// The inputs whose place input `name` takes.
+    /// Returns the inputs that input `name` overrides.
     #[must_use]
     pub fn overridden_by(&self, name: &str) -> &'static [&'static str] {
         self.overrides.iter().find(|(input, _)| *input == name).map_or(&[], |(_, others)| *others)
     }
 
-    /// The inputs whose value the type runs as code.
+    /// Returns the inputs whose values the type executes as code.
     #[must_use]
     pub fn code_inputs(&self) -> &'static [&'static str] {
         self.code_inputs
     }
 
-    /// Reads a document's config.
+    /// Parses and validates the config of a node.
     ///
     /// # Errors
-    /// Every problem found.
+    /// All problems that were found.
     pub fn configure(
         &self,
         config: &Map,
         registry: &Registry,
         nesting: &Nesting,
     ) -> Result<NodeConfig, Vec<Issue>> {
-        let refusals: Vec<Issue> =
+        let rejections: Vec<Issue> =
             registry.guards.iter().flat_map(|guard| guard.check(&self.spec, config)).collect();
-        if !refusals.is_empty() {
-            return Err(refusals);
+        if !rejections.is_empty() {
+            return Err(rejections);
         }
         (self.configure)(self, config, registry, nesting)
     }
@@ -152,39 +153,40 @@ fn struct_schema<T: JsonSchema>() -> Json {
     generator.into_root_schema_for::<T>().to_value()
 }
 
-/// Configures a type that has nothing to configure but inputs.
-fn configure_only(
-    this: &RegisteredType,
+/// Configures a type that has inputs but no static parameters.
+fn configure_body_only(
+    registered: &RegisteredType,
     config: &Map,
     _: &Registry,
     _: &Nesting,
 ) -> Result<NodeConfig, Vec<Issue>> {
-    let ports = &this.spec.ports;
+    let ports = &registered.spec.ports;
     let is_static = |(key, value): &(&Text, &Value)| ports.input(key).is_none() && !value.is_null();
     let fields = config.iter().filter(is_static).map(|(key, value)| (key.as_str(), value));
-    let mut issues = wrong_fields::<Nothing>(this, fields.collect());
+    let mut issues = field_issues::<EmptyConfig>(registered, fields.collect());
     let inputs = ports.inputs.iter().map(|input| input_value(input, config, &mut issues)).collect();
-    let node = this.only.clone().filter(|_| issues.is_empty()).ok_or(issues)?;
-    let (ports, effect, honours_key) = (ports.clone(), this.spec.effect, this.spec.honours_key);
+    let node = registered.body_only_node.clone().filter(|_| issues.is_empty()).ok_or(issues)?;
+    let (ports, effect, honours_key) = (ports.clone(), registered.spec.effect, registered.spec.honours_key);
     Ok(NodeConfig { node, ports, effect, honours_key, inputs, warnings: Vec::new() })
 }
 
 fn configure<T: NodeType>(
-    this: &RegisteredType,
+    registered: &RegisteredType,
     config: &Map,
     registry: &Registry,
     nesting: &Nesting,
 ) -> Result<NodeConfig, Vec<Issue>> {
-    let spec_ports = &this.spec.ports;
+    let spec_ports = &registered.spec.ports;
     let is_static = |(key, value): &(&Text, &Value)| spec_ports.input(key).is_none() && !value.is_null();
     let fields = config.iter().filter(is_static).map(|(key, value)| (key.as_str(), value));
     let mut node = T::deserialize(MapDeserializer::new(fields.clone())).map_err(|_| {
         let inputs = spec_ports.inputs.iter();
-        let mut issues = wrong_fields::<T>(this, fields.collect());
+        let mut issues = field_issues::<T>(registered, fields.collect());
         inputs.for_each(|input| drop(input_value(input, config, &mut issues)));
         issues
     })?;
-    let (ports, effect, honours_key) = (spec_ports.clone(), this.spec.effect, this.spec.honours_key);
+    let (ports, effect, honours_key) =
+        (spec_ports.clone(), registered.spec.effect, registered.spec.honours_key);
     let mut setup =
         Setup { registry, config, ports, effect, honours_key, issues: Vec::new(), nesting: nesting.clone() };
     if let Err(error) = node.configure(&mut setup) {
@@ -198,9 +200,12 @@ fn configure<T: NodeType>(
     Ok(NodeConfig { node: Arc::new(node), ports, effect, honours_key, inputs, warnings: issues })
 }
 
-/// Everything that is wrong with fields that do not make a `T`. Keeping track of the path costs allocations, and only an
-/// error needs it.
-fn wrong_fields<T: DeserializeOwned>(this: &RegisteredType, mut fields: Vec<(&str, &Value)>) -> Vec<Issue> {
+/// Returns all reasons why `fields` do not deserialize to a `T`. This is a separate pass, because tracking the path
+/// allocates and only errors need it.
+fn field_issues<T: DeserializeOwned>(
+    registered: &RegisteredType,
+    mut fields: Vec<(&str, &Value)>,
+) -> Vec<Issue> {
     let mut issues = Vec::new();
     loop {
         let Err(error) =
@@ -210,16 +215,16 @@ fn wrong_fields<T: DeserializeOwned>(this: &RegisteredType, mut fields: Vec<(&st
         };
         let path = error.path().to_string();
         let message = error.into_inner().to_string();
-        // What is missing may be there under a name that is not known.
+        // The missing field may be a misspelled one that is already reported as unknown.
         if !issues.is_empty() && message.starts_with("missing field") {
             return issues;
         }
-        issues.push(config_issue(this, &path, &message));
-        // Without an unknown field the next problem shows; any other hides what comes behind it.
-        let before = fields.len();
+        issues.push(config_issue(registered, &path, &message));
+        // Removing an unknown field reveals the next problem. Any other error hides the later ones.
+        let field_count = fields.len();
         let unknown = unknown_field(&message);
         fields.retain(|(name, _)| Some(*name) != unknown);
-        if fields.len() == before {
+        if fields.len() == field_count {
             return issues;
         }
     }
@@ -232,30 +237,31 @@ fn unknown_field(message: &str) -> Option<&str> {
 fn input_value(input: &Input, config: &Map, issues: &mut Vec<Issue>) -> Option<Value> {
     let value = config.get(&input.name).filter(|value| !value.is_null())?;
     if !input.kind.accepts(value) {
-        let message = format!("`{}` wants {}, not {}", input.name, input.kind, value.kind());
+        let message = format!("`{}` expects {}, not {}", input.name, input.kind, value.kind());
         issues.push(Issue::error("config.kind", message).at(format!("config.{}", input.name)));
     }
     Some(value.clone())
 }
 
-fn config_issue(this: &RegisteredType, path: &str, message: &str) -> Issue {
-    let place = if path == "." { "config".to_owned() } else { format!("config.{path}") };
+fn config_issue(registered: &RegisteredType, path: &str, message: &str) -> Issue {
+    let location = if path == "." { "config".to_owned() } else { format!("config.{path}") };
     let Some(unknown) = unknown_field(message) else {
-        let issue = Issue::error("config.invalid", message.to_owned()).at(place);
+        let issue = Issue::error("config.invalid", message.to_owned()).at(location);
         return match message.strip_prefix("missing field `").and_then(|rest| rest.split('`').next()) {
-            Some(field) => issue.hint(format!("give `{field}` in the node's config")),
+            Some(field) => issue.hint(format!("set `{field}` in the node's config")),
             None => issue,
         };
     };
-    let schema = this.schema();
-    let known: Vec<&str> =
+    let schema = registered.schema();
+    let parameters: Vec<&str> =
         schema["properties"].as_object().map(|p| p.keys().map(String::as_str).collect()).unwrap_or_default();
     let issue =
-        Issue::error("config.unknown", format!("{} has no parameter `{unknown}`", this.spec.name)).at(place);
-    match nearest(unknown, known.iter().copied()) {
-        Some(near) => issue.hint(format!("did you mean `{near}`?")),
-        None if known.is_empty() => issue.hint("it takes no parameters"),
-        None => issue.hint(format!("it has: {}", known.join(", "))),
+        Issue::error("config.unknown", format!("{} has no parameter `{unknown}`", registered.spec.name))
+            .at(location);
+    match nearest(unknown, parameters.iter().copied()) {
+        Some(suggestion) => issue.hint(format!("did you mean `{suggestion}`?")),
+        None if parameters.is_empty() => issue.hint("this node type has no parameters"),
+        None => issue.hint(format!("available parameters: {}", parameters.join(", "))),
     }
 }
 
@@ -294,15 +300,15 @@ impl std::fmt::Debug for NodeConfig {
 }
 
 impl NodeConfig {
-    /// Builds the node's body.
+    /// Builds the body of the node.
     ///
     /// # Errors
-    /// As [`NodeType::build`].
+    /// The errors of [`NodeType::build`].
     pub fn build(&self, cx: &BuildContext<'_>) -> Result<Body, Error> {
         self.node.build(cx)
     }
 
-    /// The workflow inside the node, if it holds one.
+    /// Returns the nested workflow, if the node contains one.
     #[must_use]
     pub fn scope(&self) -> Option<&Scope> {
         self.node.scope()

@@ -1,12 +1,13 @@
-//! The nearest of several names, for "did you mean".
+//! Finds the most similar name, for "did you mean" hints.
 
-/// The candidate most like `name`, if any is alike enough (Jaro-Winkler, Winkler 1990) to be worth naming.
+/// Returns the candidate most similar to `name`, if it is similar enough to suggest (Jaro-Winkler similarity, Winkler
+/// 1990).
 pub fn nearest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let wanted = name.to_lowercase();
+    let lowercase = name.to_lowercase();
     candidates
         .into_iter()
-        .map(|candidate| (strsim::jaro_winkler(&wanted, &candidate.to_lowercase()), candidate))
-        .filter(|(likeness, _)| *likeness > 0.8)
+        .map(|candidate| (strsim::jaro_winkler(&lowercase, &candidate.to_lowercase()), candidate))
+        .filter(|(similarity, _)| *similarity > 0.8)
         .max_by(|a, b| a.0.total_cmp(&b.0))
         .map(|(_, candidate)| candidate)
 }
@@ -16,7 +17,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slip_of_the_keyboard_finds_its_name() {
+    fn nearest_finds_the_name_behind_a_typo() {
         let names = ["CSVReader", "CSVWriter", "Switch"];
         assert_eq!(nearest("CsvRaeder", names), Some("CSVReader"));
         assert_eq!(nearest("swich", names), Some("Switch"));

@@ -1,4 +1,4 @@
-//! What every [`BlobStore`] must do.
+//! The conformance suite for [`BlobStore`] implementations.
 
 use std::sync::Arc;
 
@@ -6,33 +6,33 @@ use bytes::Bytes;
 
 use super::{
     Check,
-    together::{checks, together},
+    checks::{checks, join_all},
 };
 use crate::{
     ErrorKind,
     exec::{BlobRef, BlobStore},
 };
 
-type Subject = Arc<dyn BlobStore>;
+type SharedBlobStore = Arc<dyn BlobStore>;
 
-/// Every check; each wants an empty blob store.
-pub const CHECKS: &[Check<Subject>] = checks![
-    Subject:
-    content_comes_back_byte_for_byte,
-    a_blob_is_named_by_its_content,
-    an_unknown_blob_is_missing,
-    the_same_content_is_kept_for_each_holder,
-    releasing_ends_only_the_holders_own_retention,
-    a_holder_that_puts_twice_releases_once,
-    releasing_an_unknown_holder_is_no_error,
-    a_released_blob_may_come_back,
+/// All checks. Each needs an empty blob store.
+pub const CHECKS: &[Check<SharedBlobStore>] = checks![
+    SharedBlobStore:
+    content_round_trips,
+    blob_is_addressed_by_content,
+    unknown_blob_is_missing,
+    shared_blob_is_retained_for_each_holder,
+    release_affects_only_its_holder,
+    one_release_covers_repeated_puts,
+    releasing_an_unknown_holder_succeeds,
+    released_blob_can_be_stored_again,
     concurrent_puts_of_the_same_content_agree,
 ];
 
-/// Runs every check, each on a blob store of its own.
+/// Runs every check on a new blob store.
 ///
 /// # Panics
-/// If a rule is broken.
+/// If the store violates a rule.
 pub async fn conformance<T: BlobStore + 'static>(make: impl AsyncFn() -> Arc<T>) {
     for (_, check) in CHECKS {
         check(make().await).await;
@@ -41,91 +41,98 @@ pub async fn conformance<T: BlobStore + 'static>(make: impl AsyncFn() -> Arc<T>)
 
 const MEDIA: &str = "application/octet-stream";
 
-async fn put(store: &Subject, holder: &str, content: &'static [u8]) -> BlobRef {
+async fn put(store: &SharedBlobStore, holder: &str, content: &'static [u8]) -> BlobRef {
     store.put(holder, Bytes::from_static(content), MEDIA).await.expect("putting succeeds")
 }
 
-async fn assert_missing(store: &Subject, blob: &BlobRef, why: &str) {
-    let error = store.get(blob).await.expect_err(why);
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Missing, "blob.missing"), "{why}: {error}");
+async fn assert_missing(store: &SharedBlobStore, blob: &BlobRef, rule: &str) {
+    let error = store.get(blob).await.expect_err(rule);
+    assert_eq!((error.kind(), error.code()), (ErrorKind::Missing, "blob.missing"), "{rule}: {error}");
 }
 
-async fn assert_there(store: &Subject, blob: &BlobRef, content: &'static [u8], why: &str) {
-    let got = store.get(blob).await.unwrap_or_else(|error| panic!("{why}: {error}"));
-    assert!(got == content, "{why}: the content is another");
+async fn assert_content(store: &SharedBlobStore, blob: &BlobRef, content: &'static [u8], rule: &str) {
+    let actual = store.get(blob).await.unwrap_or_else(|error| panic!("{rule}: {error}"));
+    assert!(actual == content, "{rule}: the content differs");
 }
 
-async fn content_comes_back_byte_for_byte(store: Subject) {
+async fn content_round_trips(store: SharedBlobStore) {
     let contents =
         [Bytes::new(), Bytes::from((0..=255_u8).collect::<Vec<_>>()), Bytes::from(vec![7; 300 << 10])];
     for content in contents {
         let blob = store.put("run", content.clone(), MEDIA).await.expect("putting succeeds");
-        let got = store.get(&blob).await.expect("what was put is there");
-        assert!(got == content, "{} bytes come back as they were", content.len());
+        let actual = store.get(&blob).await.expect("a stored blob is readable");
+        assert!(actual == content, "{} bytes are returned unchanged", content.len());
     }
 }
 
-async fn a_blob_is_named_by_its_content(store: Subject) {
+async fn blob_is_addressed_by_content(store: SharedBlobStore) {
     let blob = put(&store, "run", b"content").await;
     assert_eq!(
         blob,
         BlobRef::of(b"content", MEDIA),
-        "the name is hash, length and media type of the content"
+        "a reference consists of the hash, length and media type of the content"
     );
     let other = put(&store, "run", b"Content").await;
-    assert_ne!(blob.hash, other.hash, "other content has another name");
-    let made_elsewhere = BlobRef::of(b"content", MEDIA);
-    assert_there(&store, &made_elsewhere, b"content", "a name made elsewhere finds the content").await;
+    assert_ne!(blob.hash, other.hash, "different content has a different hash");
+    let computed = BlobRef::of(b"content", MEDIA);
+    assert_content(&store, &computed, b"content", "a computed reference finds the content").await;
 }
 
-async fn an_unknown_blob_is_missing(store: Subject) {
-    assert_missing(&store, &BlobRef::of(b"never put", MEDIA), "a blob never put is missing").await;
+async fn unknown_blob_is_missing(store: SharedBlobStore) {
+    assert_missing(&store, &BlobRef::of(b"never put", MEDIA), "a blob that was never stored is missing")
+        .await;
 }
 
-async fn the_same_content_is_kept_for_each_holder(store: Subject) {
+async fn shared_blob_is_retained_for_each_holder(store: SharedBlobStore) {
     let (first, second) = (put(&store, "one", b"shared").await, put(&store, "two", b"shared").await);
-    assert_eq!(first, second, "the same content has one name");
+    assert_eq!(first, second, "the same content has the same reference");
     store.release("one").await.expect("releasing succeeds");
-    assert_there(&store, &second, b"shared", "a blob stays while anybody holds it").await;
+    assert_content(&store, &second, b"shared", "a blob is retained while it has a holder").await;
     store.release("two").await.expect("releasing succeeds");
-    assert_missing(&store, &second, "a blob goes with its last holder").await;
+    assert_missing(&store, &second, "a blob is deleted with its last holder").await;
 }
 
-async fn releasing_ends_only_the_holders_own_retention(store: Subject) {
+async fn release_affects_only_its_holder(store: SharedBlobStore) {
     let (mine, yours) = (put(&store, "run-1", b"mine").await, put(&store, "run-10", b"yours").await);
     store.release("run-1").await.expect("releasing succeeds");
     assert_missing(&store, &mine, "a released blob is missing").await;
-    assert_there(&store, &yours, b"yours", "a holder with a longer name is another holder").await;
+    assert_content(&store, &yours, b"yours", "a holder with a longer name is a different holder").await;
 }
 
-async fn a_holder_that_puts_twice_releases_once(store: Subject) {
+async fn one_release_covers_repeated_puts(store: SharedBlobStore) {
     let blob = put(&store, "run", b"twice").await;
     put(&store, "run", b"twice").await;
     store.release("run").await.expect("releasing succeeds");
-    assert_missing(&store, &blob, "one release ends all of a holder's retention").await;
+    assert_missing(&store, &blob, "one release drops all references of a holder").await;
 }
 
-async fn releasing_an_unknown_holder_is_no_error(store: Subject) {
-    store.release("nobody").await.expect("releasing an unknown holder is no error");
+async fn releasing_an_unknown_holder_succeeds(store: SharedBlobStore) {
+    store.release("nobody").await.expect("releasing an unknown holder succeeds");
     put(&store, "run", b"x").await;
     store.release("run").await.expect("releasing succeeds");
-    store.release("run").await.expect("releasing again is no error");
+    store.release("run").await.expect("releasing twice succeeds");
 }
 
-async fn a_released_blob_may_come_back(store: Subject) {
+async fn released_blob_can_be_stored_again(store: SharedBlobStore) {
     put(&store, "run", b"again").await;
     store.release("run").await.expect("releasing succeeds");
     let blob = put(&store, "next", b"again").await;
-    assert_there(&store, &blob, b"again", "content put again is there again").await;
+    assert_content(&store, &blob, b"again", "content that is stored again is readable").await;
 }
 
-async fn concurrent_puts_of_the_same_content_agree(store: Subject) {
+async fn concurrent_puts_of_the_same_content_agree(store: SharedBlobStore) {
     let holders: Vec<String> = (0..8).map(|n| format!("run-{n}")).collect();
     let puts = holders.iter().map(|holder| put(&store, holder, b"content"));
-    let blobs = together(puts).await;
-    assert!(blobs.windows(2).all(|pair| pair[0] == pair[1]), "all are given the same name");
+    let blobs = join_all(puts).await;
+    assert!(blobs.windows(2).all(|pair| pair[0] == pair[1]), "all puts return the same reference");
     for holder in &holders {
-        assert_there(&store, &blobs[0], b"content", "it stays until the last holder releases it").await;
+        assert_content(
+            &store,
+            &blobs[0],
+            b"content",
+            "the blob is retained until its last holder releases it",
+        )
+        .await;
         store.release(holder).await.expect("releasing succeeds");
     }
     assert_missing(&store, &blobs[0], "no holder was counted twice").await;

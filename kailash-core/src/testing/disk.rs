@@ -1,7 +1,7 @@
-//! A simulated disk for fault tests: it can lose its power, be full and fail. Nothing is written anywhere.
+//! An in-memory disk for fault tests. It simulates power loss, a full disk and I/O errors.
 //!
-//! What a power loss leaves of bytes that were never synced is up to a seed, sector by sector, as on a real disk: some
-//! arrive, some are lost, some hold zeros.
+//! A seed decides which unsynced bytes survive a power loss. As on a real disk, each sector is either written, lost or
+//! zeroed.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -12,16 +12,16 @@ use std::{
 
 use crate::log::{Disk, DiskFile, Runner};
 
-const SECTOR: usize = 512;
+const SECTOR_BYTES: usize = 512;
 
-/// A disk in memory. Clones are the same disk.
+/// An in-memory disk. Clones share the same files.
 #[derive(Clone, Default)]
-pub struct SimulatedDisk(Arc<Mutex<State>>);
+pub struct SimulatedDisk(Arc<Mutex<DiskState>>);
 
 #[derive(Default)]
-struct State {
-    files: BTreeMap<String, Arc<Mutex<Content>>>,
-    /// The most bytes that all files may have together.
+struct DiskState {
+    files: BTreeMap<String, Arc<Mutex<FileContent>>>,
+    /// The maximum total size of all files.
     capacity: Option<usize>,
     sync_fails: bool,
     syncs: u64,
@@ -29,12 +29,12 @@ struct State {
 }
 
 #[derive(Clone, Default)]
-struct Content {
+struct FileContent {
     bytes: Vec<u8>,
-    /// What survives for certain; none if not even the name does.
+    /// The durable content, or `None` if not even the name of the file is durable.
     synced: Option<Vec<u8>>,
-    /// Where the two may differ: before the end of the shorter one.
-    written: Range<usize>,
+    /// The range in which `bytes` and `synced` may differ, up to the end of the shorter one.
+    dirty: Range<usize>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -42,88 +42,88 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl SimulatedDisk {
-    /// What is found after the power went off now: synced bytes, and of the others whatever `seed` says. The disk
-    /// itself is left as it is.
+    /// Returns a copy of the disk as it would be after a power loss now: all synced bytes, and the unsynced ones that
+    /// `seed` selects. The original is unchanged.
     #[must_use]
     pub fn after_power_loss(&self, seed: u64) -> Self {
-        let mut random = Random(seed);
+        let mut random = SplitMix64(seed);
         let state = lock(&self.0);
         let files = state.files.iter().filter_map(|(name, content)| {
-            let survived = lock(content).survive(&mut random)?;
-            let content = Content { bytes: survived.clone(), synced: Some(survived), written: 0..0 };
+            let survived = lock(content).after_power_loss(&mut random)?;
+            let content = FileContent { bytes: survived.clone(), synced: Some(survived), dirty: 0..0 };
             Some((name.clone(), Arc::new(Mutex::new(content))))
         });
-        Self(Arc::new(Mutex::new(State { files: files.collect(), ..State::default() })))
+        Self(Arc::new(Mutex::new(DiskState { files: files.collect(), ..DiskState::default() })))
     }
 
-    /// Lets the files have `capacity` bytes at most from now on; none for no limit.
+    /// Limits the total size of all files to `capacity` bytes. `None` removes the limit.
     pub fn set_capacity(&self, capacity: Option<usize>) {
         lock(&self.0).capacity = capacity;
     }
 
-    /// Makes every sync from now on fail, or work again.
+    /// Sets whether later syncs fail.
     pub fn set_sync_fails(&self, fails: bool) {
         lock(&self.0).sync_fails = fails;
     }
 
-    /// Lets `runner` do the writing of logs that are opened on this disk from now on, in place of their threads.
+    /// Sets the `runner` that replaces the writer thread of logs that are opened on this disk from now on.
     pub fn set_runner(&self, runner: Option<Runner>) {
         lock(&self.0).runner = runner;
     }
 
-    /// How many syncs succeeded.
+    /// Returns the number of successful syncs.
     #[must_use]
     pub fn syncs(&self) -> u64 {
         lock(&self.0).syncs
     }
 
-    /// Lets `change` do to a file's bytes what a failing disk might.
+    /// Corrupts a file by applying `change` to its bytes.
     ///
     /// # Errors
-    /// There is no such file.
+    /// The file does not exist.
     pub fn damage(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
         let content = self.content(name)?;
         let mut content = lock(&content);
         change(&mut content.bytes);
-        content.written = 0..content.bytes.len();
+        content.dirty = 0..content.bytes.len();
         content.sync();
         Ok(())
     }
 
-    fn content(&self, name: &str) -> io::Result<Arc<Mutex<Content>>> {
+    fn content(&self, name: &str) -> io::Result<Arc<Mutex<FileContent>>> {
         lock(&self.0).files.get(name).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 }
 
-impl Content {
-    fn survive(&self, random: &mut Random) -> Option<Vec<u8>> {
+impl FileContent {
+    fn after_power_loss(&self, random: &mut SplitMix64) -> Option<Vec<u8>> {
         let Some(synced) = &self.synced else {
             return random.one_in(2).then(|| self.bytes[..random.below(self.bytes.len() + 1)].to_vec());
         };
-        let shared = synced.len().min(self.bytes.len());
+        let common_len = synced.len().min(self.bytes.len());
         let mut synced = synced.clone();
-        let written = self.written.start / SECTOR * SECTOR..self.written.end.min(shared);
-        for at in written.step_by(SECTOR) {
-            let sector = at..(at + SECTOR).min(shared);
+        let dirty = self.dirty.start / SECTOR_BYTES * SECTOR_BYTES..self.dirty.end.min(common_len);
+        for offset in dirty.step_by(SECTOR_BYTES) {
+            let sector = offset..(offset + SECTOR_BYTES).min(common_len);
             if synced[sector.clone()] != self.bytes[sector.clone()] && random.one_in(2) {
                 synced[sector.clone()].copy_from_slice(&self.bytes[sector]);
             }
         }
         if self.bytes.len() < synced.len() {
-            // A cut that was not synced.
+            // An unsynced truncation.
             if random.one_in(2) {
-                synced.truncate(shared);
+                synced.truncate(common_len);
             }
             return Some(synced);
         }
-        let length = shared + random.below(self.bytes.len() - shared + 1);
+        let length = common_len + random.below(self.bytes.len() - common_len + 1);
         let mut survived = synced;
         survived.resize(length, 0);
-        for at in shared..length {
-            if at == shared || at % SECTOR == 0 {
-                let end = ((at / SECTOR + 1) * SECTOR).min(length);
+        for offset in common_len..length {
+            if offset == common_len || offset % SECTOR_BYTES == 0 {
+                let end = ((offset / SECTOR_BYTES + 1) * SECTOR_BYTES).min(length);
                 if random.one_in(2) {
-                    survived[at..end].copy_from_slice(&self.bytes[at..end]);
+                    survived[offset..end].copy_from_slice(&self.bytes[offset..end]);
                 }
             }
         }
@@ -136,21 +136,21 @@ impl Content {
             self.bytes.resize(end, 0);
         }
         self.bytes[offset..end].copy_from_slice(bytes);
-        self.written = match self.written.is_empty() {
+        self.dirty = match self.dirty.is_empty() {
             true => offset..end,
-            false => self.written.start.min(offset)..self.written.end.max(end),
+            false => self.dirty.start.min(offset)..self.dirty.end.max(end),
         };
     }
 
     fn sync(&mut self) {
-        let Self { bytes, synced, written } = self;
+        let Self { bytes, synced, dirty } = self;
         let synced = synced.get_or_insert_default();
-        let shared = synced.len().min(bytes.len());
-        let written = std::mem::take(written);
-        let written = written.start.min(shared)..written.end.min(shared);
-        synced[written.clone()].copy_from_slice(&bytes[written]);
-        synced.truncate(shared);
-        synced.extend_from_slice(&bytes[shared..]);
+        let common_len = synced.len().min(bytes.len());
+        let dirty = std::mem::take(dirty);
+        let dirty = dirty.start.min(common_len)..dirty.end.min(common_len);
+        synced[dirty.clone()].copy_from_slice(&bytes[dirty]);
+        synced.truncate(common_len);
+        synced.extend_from_slice(&bytes[common_len..]);
     }
 }
 
@@ -160,10 +160,10 @@ impl Disk for SimulatedDisk {
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        let content = Arc::<Mutex<Content>>::default();
+        let content = Arc::<Mutex<FileContent>>::default();
         match lock(&self.0).files.entry(name.to_owned()) {
             Entry::Occupied(_) => return Err(io::ErrorKind::AlreadyExists.into()),
-            Entry::Vacant(place) => drop(place.insert(Arc::clone(&content))),
+            Entry::Vacant(entry) => drop(entry.insert(Arc::clone(&content))),
         }
         Ok(Box::new(SimulatedFile { disk: self.clone(), content }))
     }
@@ -184,7 +184,7 @@ impl Disk for SimulatedDisk {
 
 struct SimulatedFile {
     disk: SimulatedDisk,
-    content: Arc<Mutex<Content>>,
+    content: Arc<Mutex<FileContent>>,
 }
 
 impl DiskFile for SimulatedFile {
@@ -193,15 +193,15 @@ impl DiskFile for SimulatedFile {
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let room = {
+        let free_bytes = {
             let state = lock(&self.disk.0);
             let used: usize = state.files.values().map(|content| lock(content).bytes.len()).sum();
             state.capacity.map_or(usize::MAX, |capacity| capacity.saturating_sub(used))
         };
         let offset = usize::try_from(offset).map_err(io::Error::other)?;
         let mut content = lock(&self.content);
-        let there = content.bytes.len().checked_sub(offset).ok_or(io::ErrorKind::InvalidInput)?;
-        let fits = bytes.len().min(there.saturating_add(room));
+        let existing = content.bytes.len().checked_sub(offset).ok_or(io::ErrorKind::InvalidInput)?;
+        let fits = bytes.len().min(existing.saturating_add(free_bytes));
         content.write(offset, &bytes[..fits]);
         if fits < bytes.len() { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
@@ -231,9 +231,9 @@ impl DiskFile for SimulatedFile {
 }
 
 /// SplitMix64 (G. Steele, D. Lea, C. Flood, OOPSLA 2014).
-struct Random(u64);
+struct SplitMix64(u64);
 
-impl Random {
+impl SplitMix64 {
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.0;
@@ -242,7 +242,7 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// A number below `bound`, which is not 0.
+    /// Returns a number below `bound`, which must not be 0.
     fn below(&mut self, bound: usize) -> usize {
         usize::try_from(self.next() % bound as u64).unwrap_or(0)
     }

@@ -1,178 +1,187 @@
-//! What every [`Lease`] must do.
+//! The conformance suite for [`Lease`] implementations.
 
 use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
 use super::{
     Check,
-    together::{checks, together},
+    checks::{checks, join_all},
 };
 use crate::{
     Error, ErrorKind, Text,
     exec::{Grant, Lease, Token},
 };
 
-/// Leases with nobody holding any, and a way to let their time pass.
+/// A lease service without grants, and a way to advance its time.
 #[derive(Clone)]
-pub struct Bench {
-    /// The leases.
+pub struct LeaseFixture {
+    /// The service under test.
     pub lease: Arc<dyn Lease>,
-    /// Lets time pass: moves the clock they read, or waits.
-    pub pass: Pass,
-    /// A time to live that is long beside a round trip and short enough to wait for.
+    /// Advances the time of the service.
+    pub advance_time: AdvanceTime,
+    /// A time to live that is much longer than a round trip, but short enough to wait for.
     pub ttl: Duration,
 }
 
-/// Lets time pass: moves the clock that leases read, or waits.
-pub type Pass = Arc<dyn Fn(Duration) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync>;
+/// Advances time for a lease service, by moving its clock or by sleeping.
+pub type AdvanceTime = Arc<dyn Fn(Duration) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync>;
 
-/// Every check; each wants leases that nobody holds.
-pub const CHECKS: &[Check<Bench>] = checks![
-    Bench:
-    a_grant_names_key_and_holder,
-    a_held_key_is_refused_to_everybody,
-    of_concurrent_holders_exactly_one_wins,
-    keys_are_apart_from_each_other,
-    a_lease_expires_by_itself,
-    renewing_extends_a_lease,
-    renewing_may_shorten_a_lease,
-    an_expired_lease_cannot_be_renewed_even_if_nobody_took_it,
-    a_released_key_is_free_at_once,
-    a_released_lease_cannot_be_renewed,
-    tokens_grow_with_every_grant,
-    a_stale_token_neither_renews_nor_releases,
+/// All checks. Each needs a service without grants.
+pub const CHECKS: &[Check<LeaseFixture>] = checks![
+    LeaseFixture:
+    grant_names_key_and_holder,
+    held_key_is_rejected_for_every_holder,
+    exactly_one_concurrent_acquire_succeeds,
+    keys_are_independent,
+    lease_expires_after_its_ttl,
+    renewal_extends_a_lease,
+    renewal_can_shorten_a_lease,
+    expired_lease_cannot_be_renewed_even_if_the_key_is_free,
+    released_key_is_free_immediately,
+    released_lease_cannot_be_renewed,
+    tokens_increase_with_every_grant,
+    stale_token_neither_renews_nor_releases,
 ];
 
-/// Runs every check, each on leases of its own.
+/// Runs every check on a new fixture.
 ///
 /// # Panics
-/// If a rule is broken.
-pub async fn conformance(make: impl AsyncFn() -> Bench) {
+/// If the service violates a rule.
+pub async fn conformance(make: impl AsyncFn() -> LeaseFixture) {
     for (_, check) in CHECKS {
         check(make().await).await;
     }
 }
 
-impl Bench {
-    async fn take(&self, holder: &str) -> Grant {
+impl LeaseFixture {
+    async fn acquire(&self, holder: &str) -> Grant {
         self.lease.acquire("key", holder, self.ttl).await.expect("a free key is granted")
     }
 
-    async fn pass(&self, part: f64) {
-        (self.pass)(self.ttl.mul_f64(part)).await;
+    async fn advance(&self, ttl_fraction: f64) {
+        (self.advance_time)(self.ttl.mul_f64(ttl_fraction)).await;
     }
 
     async fn holder(&self) -> Option<Grant> {
-        self.lease.holder("key").await.expect("asking for the holder succeeds")
+        self.lease.holder("key").await.expect("querying the holder succeeds")
     }
 }
 
-fn assert_code(result: Result<(), Error>, code: &str, why: &str) {
-    let error = result.expect_err(why);
-    assert_eq!((error.kind(), error.code()), (ErrorKind::Conflict, code), "{why}: {error}");
+fn assert_code(result: Result<(), Error>, code: &str, rule: &str) {
+    let error = result.expect_err(rule);
+    assert_eq!((error.kind(), error.code()), (ErrorKind::Conflict, code), "{rule}: {error}");
 }
 
-async fn a_grant_names_key_and_holder(bench: Bench) {
-    assert_eq!(bench.holder().await, None, "a key that nobody took has no holder");
-    let grant = bench.take("a").await;
+async fn grant_names_key_and_holder(fixture: LeaseFixture) {
+    assert_eq!(fixture.holder().await, None, "a key that was never acquired has no holder");
+    let grant = fixture.acquire("a").await;
     assert_eq!((&*grant.key, &*grant.holder), ("key", "a"), "a grant names its key and holder");
-    assert_eq!(bench.holder().await, Some(grant), "the grant in force is the one given");
+    assert_eq!(fixture.holder().await, Some(grant), "the active grant is the returned one");
 }
 
-async fn a_held_key_is_refused_to_everybody(bench: Bench) {
-    let grant = bench.take("a").await;
+async fn held_key_is_rejected_for_every_holder(fixture: LeaseFixture) {
+    let grant = fixture.acquire("a").await;
     for holder in ["b", "a"] {
-        let result = bench.lease.acquire("key", holder, bench.ttl).await;
-        assert_code(result.map(drop), "lease.held", "a held key is refused, to its holder too");
+        let result = fixture.lease.acquire("key", holder, fixture.ttl).await;
+        assert_code(result.map(drop), "lease.held", "a held key is rejected, even for its holder");
     }
-    assert_eq!(bench.holder().await, Some(grant), "a refused attempt changes nothing");
+    assert_eq!(fixture.holder().await, Some(grant), "a rejected attempt changes nothing");
 }
 
-async fn of_concurrent_holders_exactly_one_wins(bench: Bench) {
+async fn exactly_one_concurrent_acquire_succeeds(fixture: LeaseFixture) {
     let holders: Vec<Text> = (0..8).map(|n| Text::from(format!("holder-{n}"))).collect();
-    let results = together(holders.iter().map(|holder| bench.lease.acquire("key", holder, bench.ttl))).await;
+    let results =
+        join_all(holders.iter().map(|holder| fixture.lease.acquire("key", holder, fixture.ttl))).await;
     let granted: Vec<Grant> = results.into_iter().filter_map(Result::ok).collect();
-    assert_eq!(granted.len(), 1, "of 8 holders exactly one is granted the key");
-    assert_eq!(bench.holder().await.as_ref(), granted.first(), "and it is the holder");
+    assert_eq!(granted.len(), 1, "exactly one of 8 holders is granted the key");
+    assert_eq!(fixture.holder().await.as_ref(), granted.first(), "the winner is the holder");
 }
 
-async fn keys_are_apart_from_each_other(bench: Bench) {
-    let grant = bench.take("a").await;
-    let other = bench.lease.acquire("other", "b", bench.ttl).await.expect("another key is free");
-    bench.lease.release(&other).await.expect("releasing succeeds");
-    assert_eq!(bench.holder().await, Some(grant), "another key's release changes nothing");
+async fn keys_are_independent(fixture: LeaseFixture) {
+    let grant = fixture.acquire("a").await;
+    let other = fixture.lease.acquire("other", "b", fixture.ttl).await.expect("another key is free");
+    fixture.lease.release(&other).await.expect("releasing succeeds");
+    assert_eq!(fixture.holder().await, Some(grant), "another key's release changes nothing");
 }
 
-async fn a_lease_expires_by_itself(bench: Bench) {
-    bench.take("a").await;
-    bench.pass(0.5).await;
-    assert!(bench.holder().await.is_some(), "a lease holds until its time to live is over");
-    bench.pass(0.6).await;
-    assert_eq!(bench.holder().await, None, "an expired lease is not in force");
-    assert_eq!(&*bench.take("b").await.holder, "b", "an expired key is free");
+async fn lease_expires_after_its_ttl(fixture: LeaseFixture) {
+    fixture.acquire("a").await;
+    fixture.advance(0.5).await;
+    assert!(fixture.holder().await.is_some(), "a lease is active until its time to live has elapsed");
+    fixture.advance(0.6).await;
+    assert_eq!(fixture.holder().await, None, "an expired lease is not active");
+    assert_eq!(&*fixture.acquire("b").await.holder, "b", "an expired key is free");
 }
 
-async fn renewing_extends_a_lease(bench: Bench) {
-    let grant = bench.take("a").await;
+async fn renewal_extends_a_lease(fixture: LeaseFixture) {
+    let grant = fixture.acquire("a").await;
     for _ in 0..3 {
-        bench.pass(0.6).await;
-        bench.lease.renew(&grant, bench.ttl).await.expect("a lease in force is renewed");
+        fixture.advance(0.6).await;
+        fixture.lease.renew(&grant, fixture.ttl).await.expect("an active lease is renewed");
     }
-    assert_eq!(bench.holder().await, Some(grant), "a renewed lease keeps its token and stays in force");
+    assert_eq!(fixture.holder().await, Some(grant), "a renewed lease keeps its token and stays active");
 }
 
-async fn renewing_may_shorten_a_lease(bench: Bench) {
-    let grant = bench.take("a").await;
-    bench.lease.renew(&grant, bench.ttl.mul_f64(0.2)).await.expect("a lease in force is renewed");
-    bench.pass(0.4).await;
-    assert_eq!(bench.holder().await, None, "a renewal counts from now, whatever was left");
+async fn renewal_can_shorten_a_lease(fixture: LeaseFixture) {
+    let grant = fixture.acquire("a").await;
+    fixture.lease.renew(&grant, fixture.ttl.mul_f64(0.2)).await.expect("an active lease is renewed");
+    fixture.advance(0.4).await;
+    assert_eq!(fixture.holder().await, None, "a renewal replaces the remaining time");
 }
 
-async fn an_expired_lease_cannot_be_renewed_even_if_nobody_took_it(bench: Bench) {
-    let grant = bench.take("a").await;
-    bench.pass(1.2).await;
-    assert_code(bench.lease.renew(&grant, bench.ttl).await, "lease.lost", "an expired lease is lost");
-    assert_eq!(bench.holder().await, None, "a failed renewal does not bring it back");
-    bench.lease.release(&grant).await.expect("releasing a lost lease is no error");
+async fn expired_lease_cannot_be_renewed_even_if_the_key_is_free(fixture: LeaseFixture) {
+    let grant = fixture.acquire("a").await;
+    fixture.advance(1.2).await;
+    assert_code(fixture.lease.renew(&grant, fixture.ttl).await, "lease.lost", "an expired lease is lost");
+    assert_eq!(fixture.holder().await, None, "a failed renewal does not restore the lease");
+    fixture.lease.release(&grant).await.expect("releasing a lost lease succeeds");
 }
 
-async fn a_released_key_is_free_at_once(bench: Bench) {
-    let grant = bench.take("a").await;
-    bench.lease.release(&grant).await.expect("releasing succeeds");
-    assert_eq!(bench.holder().await, None, "a released key has no holder");
-    bench.take("b").await;
-    bench.lease.release(&grant).await.expect("releasing again is no error");
-    assert!(bench.holder().await.is_some(), "releasing again does not end somebody else's lease");
+async fn released_key_is_free_immediately(fixture: LeaseFixture) {
+    let grant = fixture.acquire("a").await;
+    fixture.lease.release(&grant).await.expect("releasing succeeds");
+    assert_eq!(fixture.holder().await, None, "a released key has no holder");
+    fixture.acquire("b").await;
+    fixture.lease.release(&grant).await.expect("releasing twice succeeds");
+    assert!(fixture.holder().await.is_some(), "releasing twice does not end another holder's lease");
 }
 
-async fn a_released_lease_cannot_be_renewed(bench: Bench) {
-    let grant = bench.take("a").await;
-    bench.lease.release(&grant).await.expect("releasing succeeds");
-    assert_code(bench.lease.renew(&grant, bench.ttl).await, "lease.lost", "a released lease is lost");
+async fn released_lease_cannot_be_renewed(fixture: LeaseFixture) {
+    let grant = fixture.acquire("a").await;
+    fixture.lease.release(&grant).await.expect("releasing succeeds");
+    assert_code(fixture.lease.renew(&grant, fixture.ttl).await, "lease.lost", "a released lease is lost");
 }
 
-async fn tokens_grow_with_every_grant(bench: Bench) {
+async fn tokens_increase_with_every_grant(fixture: LeaseFixture) {
     let mut last = Token(0);
     for round in 0..4 {
-        let grant = bench.take("a").await;
-        assert!(round == 0 || grant.token > last, "a token is larger than all before it: {:?}", grant.token);
+        let grant = fixture.acquire("a").await;
+        assert!(
+            round == 0 || grant.token > last,
+            "a token is greater than all earlier ones: {:?}",
+            grant.token
+        );
         last = grant.token;
         if round % 2 == 0 {
-            bench.lease.release(&grant).await.expect("releasing succeeds");
+            fixture.lease.release(&grant).await.expect("releasing succeeds");
         } else {
-            bench.pass(1.2).await;
+            fixture.advance(1.2).await;
         }
     }
 }
 
-async fn a_stale_token_neither_renews_nor_releases(bench: Bench) {
-    let stale = bench.take("a").await;
-    bench.pass(1.2).await;
-    let current = bench.take("a").await;
-    assert_code(bench.lease.renew(&stale, bench.ttl).await, "lease.lost", "a stale token is never renewed");
-    bench.lease.release(&stale).await.expect("releasing a lost lease is no error");
+async fn stale_token_neither_renews_nor_releases(fixture: LeaseFixture) {
+    let stale = fixture.acquire("a").await;
+    fixture.advance(1.2).await;
+    let current = fixture.acquire("a").await;
+    assert_code(
+        fixture.lease.renew(&stale, fixture.ttl).await,
+        "lease.lost",
+        "a stale token is never renewed",
+    );
+    fixture.lease.release(&stale).await.expect("releasing a lost lease succeeds");
     assert_eq!(
-        bench.holder().await,
+        fixture.holder().await,
         Some(current),
-        "a stale token does not touch the same holder's new lease"
+        "a stale token does not affect the same holder's new lease"
     );
 }

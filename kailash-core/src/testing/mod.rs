@@ -1,7 +1,8 @@
-//! For authors of node types and implementors of ports: run one node by itself, and the conformance suites.
+//! Test support: a harness that runs a single node, a simulated disk, and conformance suites for the runtime
+//! interfaces.
 //!
-//! A suite is a list of named checks, each of which panics with the rule that was broken. Run them all at once, or each
-//! as a test of its own:
+//! A suite is a list of named checks. Each check panics with a description of the violated rule. Run them all at once,
+//! or each as a separate test:
 //!
 //! ```
 //! use std::sync::Arc;
@@ -13,18 +14,18 @@
 //! }
 //! ```
 
-#[expect(clippy::expect_used, reason = "a check panics with the rule that was broken")]
+#[expect(clippy::expect_used, reason = "a check panics with the violated rule")]
 pub mod blob_store;
-#[expect(clippy::expect_used, reason = "a check panics with the rule that was broken")]
+mod checks;
+#[expect(clippy::expect_used, reason = "a check panics with the violated rule")]
 pub mod clock;
 mod disk;
-#[expect(clippy::expect_used, reason = "a check panics with the rule that was broken")]
+#[expect(clippy::expect_used, reason = "a check panics with the violated rule")]
 pub mod lease;
 mod node;
-#[expect(clippy::expect_used, reason = "a check panics with the rule that was broken")]
+#[expect(clippy::expect_used, reason = "a check panics with the violated rule")]
 pub mod run_log;
-mod together;
 
+pub use checks::{Check, CheckFuture};
 pub use disk::SimulatedDisk;
-pub use node::{Collected, NodeTest};
-pub use together::{Check, Checking};
+pub use node::{NodeTest, StreamOutput};

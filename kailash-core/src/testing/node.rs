@@ -1,4 +1,4 @@
-//! Running one node by itself.
+//! A test harness that runs a single node without a workflow.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use async_trait::async_trait;
 
 use crate::{
     Error, Map, Registry, Result, RunId, Services, Step, Text, UnitId, Value,
-    event::What,
+    event::EventKind,
     exec::{Clock, SystemClock},
     node::{
         Body, BuildContext, Context, Emit, Inputs, Item, NodeType, Outcome, Outputs, Ports, Progress,
@@ -14,7 +14,7 @@ use crate::{
     },
 };
 
-/// One node of type `T`, configured and built, to be run without a workflow.
+/// A configured and built node that a test can run without a workflow.
 pub struct NodeTest {
     body: Body,
     ports: Ports,
@@ -23,9 +23,9 @@ pub struct NodeTest {
     context: Context,
 }
 
-/// What a streaming body emitted and gave.
+/// The items and outputs of a streaming body.
 #[derive(Debug, Default)]
-pub struct Collected {
+pub struct StreamOutput {
     /// The items by output port.
     pub items: Vec<Vec<Value>>,
     /// The whole-value outputs by name.
@@ -33,20 +33,20 @@ pub struct Collected {
 }
 
 impl NodeTest {
-    /// Configures and builds a node as a document with `config` would.
+    /// Configures and builds a node from `config`, as a document would.
     ///
     /// # Errors
-    /// The problems of the config.
+    /// An invalid config.
     pub fn new<T: NodeType>(config: Value, services: &Services) -> Result<Self> {
         let mut registry = Registry::new();
         registry.register::<T>()?;
         Self::from_registry(&registry, T::spec().name, config, services, &[])
     }
 
-    /// Like [`NodeTest::new`] for a type of `registry`; `open` are connected inputs beyond those of the ports.
+    /// Like [`NodeTest::new`], for a type of `registry`. `open` names connected inputs that the type does not declare.
     ///
     /// # Errors
-    /// An unknown type or the problems of the config.
+    /// An unknown type or an invalid config.
     pub fn from_registry(
         registry: &Registry,
         type_name: &str,
@@ -62,39 +62,40 @@ impl NodeTest {
         let names = node.ports.inputs.iter().map(|input| input.name.clone());
         let names: Vec<Text> = names.chain(open.iter().map(|name| Text::from(*name))).collect();
         let body = node.build(&BuildContext { services, node: &Text::from("node"), inputs: &names })?;
-        let scope: Arc<dyn RunScope> = Arc::new(LoneRun(SystemClock::default()));
+        let scope: Arc<dyn RunScope> = Arc::new(StandaloneRunScope(SystemClock::default()));
         let context = Context::new(scope, UnitKey::default(), 1, None);
         Ok(Self { body, ports: node.ports, names, config_inputs: node.inputs, context })
     }
 
-    /// Runs the whole form with `given` input values and returns the outputs by name; branches not taken are absent.
+    /// Runs the whole-value form with the input `values` and returns the outputs by name. Branches that were not taken
+    /// are absent.
     ///
     /// # Errors
-    /// What the body fails with; a missing required input.
-    pub async fn run(&self, given: Value) -> Result<Map> {
-        match self.outcome(given, None).await? {
-            Outcome::Done(outputs) => Ok(self.named(outputs)),
+    /// The errors of the body, or a missing required input.
+    pub async fn run(&self, values: Value) -> Result<Map> {
+        match self.outcome(values, None).await? {
+            Outcome::Done(outputs) => Ok(self.outputs_by_name(outputs)),
             Outcome::Suspend(wake) => Err(Error::internal(format!("suspended: {wake:?}"))),
         }
     }
 
-    /// Makes ready what the body can before its first input.
+    /// Runs the warmup of the body.
     ///
     /// # Errors
-    /// What the body fails with; kind `Internal` if there is nothing that it can make ready.
-    pub async fn make_ready(&self) -> Result<()> {
+    /// The errors of the warmup, or kind `Internal` if the body has none.
+    pub async fn warm_up(&self) -> Result<()> {
         match &self.body.ready {
-            Some(ready) => ready.make(self.context.clone()).await,
-            None => Err(Error::internal("this node makes nothing ready")),
+            Some(warmup) => warmup.run(self.context.clone()).await,
+            None => Err(Error::internal("this node has no warmup")),
         }
     }
 
-    /// Runs the whole form with `given` input values, as after `woken` if it was suspended before.
+    /// Runs the whole-value form with the input `values`. Pass `woken` to simulate resuming from a suspension.
     ///
     /// # Errors
-    /// What the body fails with; a missing required input.
-    pub async fn outcome(&self, given: Value, woken: Option<Woken>) -> Result<Outcome> {
-        let mut inputs = self.inputs(given)?;
+    /// The errors of the body, or a missing required input.
+    pub async fn outcome(&self, values: Value, woken: Option<Woken>) -> Result<Outcome> {
+        let mut inputs = self.inputs(values)?;
         if let Some(woken) = woken {
             inputs.set_woken(woken);
         }
@@ -102,18 +103,18 @@ impl NodeTest {
         match &self.body.whole {
             Some(Whole::Inline(body) | Whole::Compute(body)) => body.run(inputs, &cx),
             Some(Whole::Future(body)) => body.run(inputs, cx).await,
-            _ => Err(Error::internal("this node has no whole form to run")),
+            _ => Err(Error::internal("this node has no whole-value form to run")),
         }
     }
 
-    /// Runs the streaming form: a source to its end, a stage over `batches` given to input port 0.
+    /// Runs the streaming form: a source until it ends, or a stage with `batches` on input port 0.
     ///
     /// # Errors
-    /// What the body fails with.
-    pub async fn stream(&self, given: Value, batches: Vec<Vec<Value>>) -> Result<Collected> {
-        let inputs = self.inputs(given)?;
+    /// The errors of the body.
+    pub async fn stream(&self, values: Value, batches: Vec<Vec<Value>>) -> Result<StreamOutput> {
+        let inputs = self.inputs(values)?;
         let cx = &self.context;
-        let mut sink = Sink(vec![Vec::new(); self.ports.outputs.len()]);
+        let mut sink = CollectingSink(vec![Vec::new(); self.ports.outputs.len()]);
         let outputs = match &self.body.streaming {
             Some(Streaming::Source(factory)) => {
                 let mut source = factory.open(inputs, cx)?;
@@ -129,48 +130,48 @@ impl NodeTest {
             }
             None => return Err(Error::internal("this node has no streaming form")),
         };
-        Ok(Collected { items: sink.0, outputs: self.named(outputs) })
+        Ok(StreamOutput { items: sink.0, outputs: self.outputs_by_name(outputs) })
     }
 
-    fn inputs(&self, given: Value) -> Result<Inputs> {
-        let mut given =
-            given.into_map().map_err(|_| Error::invalid("input.invalid", "inputs must be a map"))?;
+    fn inputs(&self, values: Value) -> Result<Inputs> {
+        let mut values =
+            values.into_map().map_err(|_| Error::invalid("input.invalid", "inputs must be a map"))?;
         let mut inputs = Inputs::new();
         for (index, name) in self.names.iter().enumerate() {
             let declared = self.ports.inputs.get(index);
-            let value = given
+            let value = values
                 .remove(name)
                 .or_else(|| self.config_inputs.get(index).cloned().flatten())
                 .or_else(|| declared.and_then(|input| input.default.clone()));
             if let (Some(value), Some(input)) = (&value, declared)
                 && !input.kind.accepts(value)
             {
-                return Err(Error::invalid("input.kind", format!("`{name}` wants {}", input.kind)));
+                return Err(Error::invalid("input.kind", format!("`{name}` expects {}", input.kind)));
             }
             inputs.push(value);
         }
         Ok(inputs)
     }
 
-    fn named(&self, outputs: Outputs) -> Map {
+    fn outputs_by_name(&self, outputs: Outputs) -> Map {
         let names = self.ports.outputs.iter().map(|output| output.name.clone());
         names.zip(outputs).filter_map(|(name, value)| Some((name, value?))).collect()
     }
 }
 
-struct Sink(Vec<Vec<Value>>);
+struct CollectingSink(Vec<Vec<Value>>);
 
 #[async_trait]
-impl Emit for Sink {
+impl Emit for CollectingSink {
     async fn emit(&mut self, port: usize, items: Vec<Item>) -> Result<()> {
         self.0[port].extend(Item::values(items));
         Ok(())
     }
 }
 
-struct LoneRun(SystemClock);
+struct StandaloneRunScope(SystemClock);
 
-impl RunScope for LoneRun {
+impl RunScope for StandaloneRunScope {
     fn unit_id(&self, _: UnitKey) -> UnitId {
         UnitId { run: RunId::from_u128(0), path: vec![Step { node: "node".into(), iteration: 0, item: 0 }] }
     }
@@ -183,7 +184,7 @@ impl RunScope for LoneRun {
         &self.0
     }
 
-    fn emit(&self, _: UnitKey, _: u32, _: What) {}
+    fn emit(&self, _: UnitKey, _: u32, _: EventKind) {}
 
     fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>) {
         std::thread::spawn(job);

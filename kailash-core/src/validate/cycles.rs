@@ -1,47 +1,50 @@
-//! Cycles: every way back must be marked; what is not marked is shown as a path.
+//! Detection of unmarked cycles. Every back edge must be marked as a cycle.
 
 use super::Issue;
 use crate::workflow::{Document, Edge};
 
-/// How many unmarked cycles are told.
-const MAX_TOLD: usize = 20;
+/// The maximum number of unmarked cycles that are reported.
+const MAX_REPORTED_CYCLES: usize = 20;
 
-/// Unmarked cycles among `edges`, each as positions of nodes that lead to the next, the last to the first. No node is
-/// in two of them: when these are mended, others may come to light.
+/// Returns the unmarked cycles among `edges`, each as a list of node indices in path order. The cycles share no node,
+/// so fixing them may reveal others.
 pub(super) fn unmarked_cycles(count: usize, edges: &[Edge]) -> Vec<Vec<usize>> {
     let forward = || edges.iter().filter(|edge| edge.cycle.is_none());
-    let mut waiting = vec![0_u32; count];
-    let successors = Successors::new(count, forward());
+    let mut in_degree = vec![0_u32; count];
+    let successors = AdjacencyList::new(count, forward());
     for edge in forward() {
-        waiting[edge.to] += 1;
+        in_degree[edge.to] += 1;
     }
-    let mut open = vec![true; count];
-    let mut ready: Vec<usize> = (0..count).filter(|node| waiting[*node] == 0).collect();
+    let mut remaining = vec![true; count];
+    let mut ready: Vec<usize> = (0..count).filter(|node| in_degree[*node] == 0).collect();
     let mut cycles: Vec<Vec<usize>> = Vec::new();
     loop {
         while let Some(node) = ready.pop() {
-            open[node] = false;
+            remaining[node] = false;
             for next in successors.of(node) {
-                waiting[*next] -= 1;
-                if waiting[*next] == 0 && open[*next] {
+                in_degree[*next] -= 1;
+                if in_degree[*next] == 0 && remaining[*next] {
                     ready.push(*next);
                 }
             }
         }
-        let Some(first) = open.iter().position(|open| *open).filter(|_| cycles.len() < MAX_TOLD) else {
+        let Some(first) =
+            remaining.iter().position(|remaining| *remaining).filter(|_| cycles.len() < MAX_REPORTED_CYCLES)
+        else {
             return cycles;
         };
-        let cycle = around(first, forward().filter(|edge| open[edge.from] && open[edge.to]), count);
+        let cycle =
+            find_cycle(first, forward().filter(|edge| remaining[edge.from] && remaining[edge.to]), count);
         for node in &cycle {
-            open[*node] = false;
+            remaining[*node] = false;
         }
         ready.extend(&cycle);
         cycles.push(cycle);
     }
 }
 
-/// A cycle that is met by walking backwards from `node` over `edges`: every node left has a predecessor that is left.
-fn around<'e>(mut node: usize, edges: impl Iterator<Item = &'e Edge>, count: usize) -> Vec<usize> {
+/// Finds a cycle by walking backwards from `node` along `edges`. Every remaining node has a remaining predecessor.
+fn find_cycle<'e>(mut node: usize, edges: impl Iterator<Item = &'e Edge>, count: usize) -> Vec<usize> {
     let mut predecessor = vec![usize::MAX; count];
     for edge in edges {
         predecessor[edge.to] = edge.from;
@@ -58,13 +61,13 @@ fn around<'e>(mut node: usize, edges: impl Iterator<Item = &'e Edge>, count: usi
     cycle
 }
 
-/// Which nodes each node leads to, in flat arrays.
-struct Successors {
+/// The successors of each node, in flat arrays.
+struct AdjacencyList {
     start: Vec<usize>,
     to: Vec<usize>,
 }
 
-impl Successors {
+impl AdjacencyList {
     fn new<'e>(count: usize, edges: impl Iterator<Item = &'e Edge> + Clone) -> Self {
         let mut start = vec![0; count + 1];
         for edge in edges.clone() {
@@ -87,7 +90,7 @@ impl Successors {
     }
 }
 
-/// The issue of an unmarked cycle, with its path printed.
+/// Returns the issue for an unmarked cycle, with its path in the message.
 pub(super) fn unmarked_issue(path: &[usize], document: &Document) -> Issue {
     let mut ids: Vec<&str> = path.iter().map(|node| document.nodes[*node].id.as_str()).collect();
     ids.extend(ids.first().copied());

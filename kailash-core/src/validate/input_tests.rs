@@ -1,8 +1,8 @@
-//! Declared inputs: which targets and defaults are refused, and what a valid declaration comes to.
+//! Tests of declared inputs: rejected targets and defaults, and the result of a valid declaration.
 
 use super::{
     Issues,
-    tests::{Open, Work},
+    tests::{OpenNode, WorkNode},
 };
 use crate::{
     Registry, Value, Workflow, WorkflowBuilder,
@@ -13,8 +13,8 @@ use crate::{
 
 fn build(inputs: Value) -> Result<Workflow, Issues> {
     let mut registry = Registry::new();
-    registry.register::<Work>().unwrap();
-    registry.register::<Open>().unwrap();
+    registry.register::<WorkNode>().unwrap();
+    registry.register::<OpenNode>().unwrap();
     let document = value!({
         "format": "1.1", "inputs": inputs,
         "nodes": {
@@ -31,7 +31,7 @@ fn build(inputs: Value) -> Result<Workflow, Issues> {
 }
 
 #[test]
-fn each_wrong_target_and_value_is_reported_with_place_and_hint() {
+fn invalid_targets_and_values_are_reported_with_location_and_hint() {
     let issues = build(value!({
         "node": {"to": "lsat.text"},
         "name": {"to": "last.txt"},
@@ -45,7 +45,7 @@ fn each_wrong_target_and_value_is_reported_with_place_and_hint() {
         "a.b": {"to": "open.w"},
     }))
     .unwrap_err();
-    let found: Vec<_> =
+    let actual: Vec<_> =
         issues.errors().map(|issue| (issue.code.as_str(), issue.place.as_deref().unwrap())).collect();
     let expected = [
         ("input.node.unknown", "inputs.node.to"),
@@ -60,12 +60,12 @@ fn each_wrong_target_and_value_is_reported_with_place_and_hint() {
         ("input.default", "inputs.enum.default"),
         ("input.name", "inputs.a.b"),
     ];
-    assert_eq!(found, expected);
+    assert_eq!(actual, expected);
     assert!(issues.errors().all(|issue| issue.hint.is_some()), "{issues}");
 }
 
 #[test]
-fn a_declaration_knows_its_targets_and_what_a_run_needs() {
+fn declaration_resolves_targets_and_required_inputs() {
     let workflow = build(value!({
         "start": {"type": "integer", "required": true, "to": ["first.data", "open.x"]},
         "text": {"required": true, "to": "first.text"},
@@ -80,23 +80,23 @@ fn a_declaration_knows_its_targets_and_what_a_run_needs() {
 }
 
 #[test]
-fn callers_set_declared_inputs_alone() {
+fn callers_can_only_set_declared_inputs() {
     let workflow = build(value!({"text": {"to": "last.text"}})).unwrap();
-    let refused = |given: Value| {
-        let issues = workflow.declared_params(given.into_map().unwrap()).unwrap_err();
+    let rejection = |params: Value| {
+        let issues = workflow.declared_params(params.into_map().unwrap()).unwrap_err();
         let issue = issues.0[0].clone();
         (issue.code.to_string(), issue.hint.unwrap())
     };
-    assert_eq!(refused(value!({"last": {"text": 1}})), ("param.closed".into(), "send it as `text`".into()));
-    let declares = "the document declares: text";
-    assert_eq!(refused(value!({"first": {"text": 1}})), ("param.closed".into(), declares.into()));
-    assert_eq!(refused(value!({"data": 1})), ("param.closed".into(), declares.into()));
-    assert_eq!(refused(value!({"txt": 1})), ("param.unknown".into(), "did you mean `text`?".into()));
+    assert_eq!(rejection(value!({"last": {"text": 1}})), ("param.closed".into(), "send it as `text`".into()));
+    let declared_hint = "the document declares: text";
+    assert_eq!(rejection(value!({"first": {"text": 1}})), ("param.closed".into(), declared_hint.into()));
+    assert_eq!(rejection(value!({"data": 1})), ("param.closed".into(), declared_hint.into()));
+    assert_eq!(rejection(value!({"txt": 1})), ("param.unknown".into(), "did you mean `text`?".into()));
     assert!(workflow.declared_params(value!({"text": 1}).into_map().unwrap()).is_ok());
 }
 
 #[test]
-fn connections_and_configs_close_inputs_and_cycles_do_not() {
+fn connections_and_configs_close_inputs_but_back_edges_do_not() {
     let workflow = build(value!({"text": {"to": "last.text"}})).unwrap();
     let open = OpenInputs::of(&workflow);
     assert_eq!(open.closed(0, "text"), Some(Closed::Configured));

@@ -1,4 +1,4 @@
-//! One problem of a workflow, and all of them together.
+//! Validation issues: [`Issue`] and the list [`Issues`].
 
 use std::fmt;
 
@@ -6,38 +6,38 @@ use serde::Serialize;
 
 use crate::{Error, ErrorKind, Text};
 
-/// Whether a problem stops the workflow from running.
+/// Whether an issue prevents the workflow from running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
-    /// It cannot run.
+    /// The workflow cannot run.
     Error,
-    /// It runs, but perhaps not as meant.
+    /// The workflow runs, but perhaps not as intended.
     Warning,
 }
 
-/// One problem of a workflow.
+/// An error or warning about a workflow.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Issue {
-    /// Whether it stops the workflow.
+    /// Whether the issue prevents the workflow from running.
     pub severity: Severity,
-    /// The stable code, for programs.
+    /// The stable, machine-readable code.
     pub code: Text,
-    /// The node it concerns.
+    /// The id of the affected node.
     pub node: Option<Text>,
-    /// What is wrong.
+    /// A description of the problem.
     pub message: String,
-    /// What to change.
+    /// A hint on how to fix it.
     pub hint: Option<String>,
-    /// Where in the document: `nodes.reader.config.file_path`, `connections[2]`.
+    /// The location in the document, such as `nodes.reader.config.file_path` or `connections[2]`.
     pub place: Option<String>,
-    /// The class of the failure: `Invalid`, unless it is one of the host.
+    /// The class of the failure: `Invalid`, unless the host caused it.
     #[serde(skip)]
     pub kind: ErrorKind,
 }
 
 impl Issue {
-    /// A problem that stops the workflow.
+    /// Creates an error, which prevents the workflow from running.
     #[must_use]
     pub fn error(code: &str, message: impl Into<String>) -> Self {
         Self {
@@ -51,13 +51,13 @@ impl Issue {
         }
     }
 
-    /// A problem that does not.
+    /// Creates a warning, which does not prevent the workflow from running.
     #[must_use]
     pub fn warning(code: &str, message: impl Into<String>) -> Self {
         Self { severity: Severity::Warning, ..Self::error(code, message) }
     }
 
-    /// The problem that `error` tells of.
+    /// Converts `error` to an issue.
     #[must_use]
     pub fn from_error(error: &Error) -> Self {
         let mut issue = Self::error(error.code(), error.message());
@@ -67,21 +67,21 @@ impl Issue {
         issue
     }
 
-    /// The same problem with a hint.
+    /// Sets a hint.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
     }
 
-    /// The same problem at a place in the document.
+    /// Sets the location in the document.
     #[must_use]
     pub fn at(mut self, place: impl Into<String>) -> Self {
         self.place = Some(place.into());
         self
     }
 
-    /// The same problem at node `node`; a place so far is taken as one inside `place`, the node's own.
+    /// Attributes the issue to `node`, whose location is `place`. An existing location becomes relative to it.
     #[must_use]
     pub fn in_node(mut self, node: &Text, place: &str) -> Self {
         self.node = Some(node.clone());
@@ -92,7 +92,7 @@ impl Issue {
         self
     }
 
-    /// The same problem inside the node's config.
+    /// Makes the location relative to the node's config.
     #[must_use]
     pub fn in_config(mut self) -> Self {
         self.place = Some(match self.place {
@@ -102,7 +102,7 @@ impl Issue {
         self
     }
 
-    /// Whether it stops the workflow.
+    /// Returns whether the issue prevents the workflow from running.
     #[must_use]
     pub fn is_error(&self) -> bool {
         self.severity == Severity::Error
@@ -122,19 +122,19 @@ impl fmt::Display for Issue {
     }
 }
 
-/// All problems of a workflow that cannot run, warnings included.
+/// All issues of a workflow that cannot run, including warnings.
 #[derive(Clone, Debug, PartialEq, Serialize, thiserror::Error)]
 #[serde(transparent)]
 pub struct Issues(pub Vec<Issue>);
 
 impl Issues {
-    /// The class of the failure: that of the first problem that stops the workflow.
+    /// Returns the kind of the first error.
     #[must_use]
     pub fn kind(&self) -> ErrorKind {
         self.errors().next().map_or(ErrorKind::Invalid, |issue| issue.kind)
     }
 
-    /// The problems that stop the workflow.
+    /// Returns the errors, without the warnings.
     pub fn errors(&self) -> impl Iterator<Item = &Issue> {
         self.0.iter().filter(|issue| issue.is_error())
     }
@@ -158,7 +158,7 @@ impl From<Error> for Issues {
 }
 
 impl From<Issue> for Error {
-    /// What [`Issue::from_error`] was made of.
+    /// The inverse of [`Issue::from_error`].
     fn from(issue: Issue) -> Self {
         let mut error = Self::new(issue.kind, issue.code.to_string(), issue.message);
         if let Some(place) = issue.place {

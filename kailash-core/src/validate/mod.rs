@@ -1,7 +1,6 @@
-//! Validation: every problem of a workflow at once, each with its place, a stable code and a hint.
+//! Workflow validation. It reports all problems at once, each with a location, a stable code and a hint.
 
-mod check;
-mod connect;
+mod connections;
 mod cycles;
 #[cfg(test)]
 mod input_tests;
@@ -11,7 +10,8 @@ mod nesting;
 mod secrets;
 #[cfg(test)]
 mod tests;
+mod validator;
 
-pub(crate) use check::{MAX_ID, validate};
 pub use issue::{Issue, Issues, Severity};
 pub use nesting::Nesting;
+pub(crate) use validator::{MAX_ID_BYTES, validate};

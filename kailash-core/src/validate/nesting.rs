@@ -1,55 +1,55 @@
-//! Workflows inside workflows: how deep they may stand, and how much they may add up to.
+//! Limits on the depth and the total size of nested workflows.
 
 use std::{cell::Cell, rc::Rc};
 
 use super::Issue;
 
-/// How many workflows, or cycles, may stand in each other.
+/// The maximum nesting depth of workflows, and of cycles.
 pub(super) const MAX_DEPTH: usize = 16;
 
-/// What all inner workflows of a document may add up to: each counts as ten, and each of its nodes as one. A file that
-/// names itself twice would else be read 2^16 times.
-const MAX_INNER: usize = 100_000;
+/// The maximum total size of the nested workflows of a document. Each workflow counts as ten, and each node as one.
+/// Without this limit, a file that includes itself twice would be read 2^16 times.
+const MAX_NESTED_SIZE: usize = 100_000;
 
-/// Where a workflow stands, and what is left for those inside it.
+/// The nesting depth of a workflow, and the remaining size budget for nested workflows.
 #[derive(Clone, Debug)]
 pub struct Nesting {
     depth: usize,
-    left: Rc<Cell<usize>>,
+    budget: Rc<Cell<usize>>,
 }
 
 impl Default for Nesting {
     fn default() -> Self {
-        Self { depth: 0, left: Rc::new(Cell::new(MAX_INNER)) }
+        Self { depth: 0, budget: Rc::new(Cell::new(MAX_NESTED_SIZE)) }
     }
 }
 
 impl Nesting {
-    /// The place of a workflow inside one that stands here.
+    /// Returns the nesting level one deeper, which shares the same budget.
     #[must_use]
     pub fn inner(&self) -> Self {
-        Self { depth: self.depth + 1, left: Rc::clone(&self.left) }
+        Self { depth: self.depth + 1, budget: Rc::clone(&self.budget) }
     }
 
-    /// How many workflows are around.
+    /// Returns the number of enclosing workflows.
     #[must_use]
     pub fn depth(&self) -> usize {
         self.depth
     }
 
-    /// Takes a workflow of `nodes` nodes in.
+    /// Checks the depth and charges a workflow of `nodes` nodes to the budget.
     pub(super) fn enter(&self, nodes: usize) -> Result<(), Issue> {
         if self.depth > MAX_DEPTH {
             let message = format!("workflows are nested more than {MAX_DEPTH} deep");
             return Err(Issue::error("workflow.depth", message));
         }
         if self.depth > 0 {
-            let Some(left) = self.left.get().checked_sub(nodes + 10) else {
-                let message = "the workflows inside this one add up to too much";
+            let Some(remaining) = self.budget.get().checked_sub(nodes + 10) else {
+                let message = "the nested workflows exceed the total size limit";
                 return Err(Issue::error("workflow.inner.limit", message)
-                    .hint("does a workflow hold itself more than once?"));
+                    .hint("check whether a workflow includes itself more than once"));
             };
-            self.left.set(left);
+            self.budget.set(remaining);
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Validation: what is found, that all of it is found at once, and how it reads.
+//! Tests of validation: which issues are found, that all are reported at once, and their messages.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -15,14 +15,14 @@ use crate::{
 /// A node with ports of several kinds and one static parameter.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Work {
+pub(super) struct WorkNode {
     /// A number.
     #[serde(default)]
     #[expect(dead_code, reason = "only its name and type matter")]
     level: u8,
 }
 
-impl NodeType for Work {
+impl NodeType for WorkNode {
     fn spec() -> Spec {
         Spec::new("Work", "test", "works")
             .inputs([
@@ -43,12 +43,12 @@ impl NodeType for Work {
     }
 }
 
-/// A node that takes anything by any name.
+/// A node that accepts any input.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Open {}
+pub(super) struct OpenNode {}
 
-impl NodeType for Open {
+impl NodeType for OpenNode {
     fn spec() -> Spec {
         Spec::new("Open", "test", "takes anything")
             .outputs([Output::new("result", Kind::Any, "")])
@@ -60,23 +60,23 @@ impl NodeType for Open {
     }
 }
 
-fn build(make: impl FnOnce(&mut WorkflowBuilder)) -> Result<Workflow, Issues> {
+fn build(customize: impl FnOnce(&mut WorkflowBuilder)) -> Result<Workflow, Issues> {
     let mut registry = Registry::new();
-    registry.register::<Work>().unwrap();
-    registry.register::<Open>().unwrap();
+    registry.register::<WorkNode>().unwrap();
+    registry.register::<OpenNode>().unwrap();
     registry.announce("Quantum", "wait for the far future");
     let mut builder = WorkflowBuilder::new("test");
-    make(&mut builder);
+    customize(&mut builder);
     builder.build(&registry)
 }
 
-/// Nodes called a, b, c and so on, and what else `make` adds.
-fn work(count: usize, make: impl FnOnce(&mut WorkflowBuilder)) -> Result<Workflow, Issues> {
+/// Builds a workflow with `count` nodes named a, b, c and so on, plus what `customize` adds.
+fn build_with_nodes(count: usize, customize: impl FnOnce(&mut WorkflowBuilder)) -> Result<Workflow, Issues> {
     build(|builder| {
         for id in ["a", "b", "c", "d", "e"].iter().take(count) {
             builder.add_node("Work", *id, Value::Null);
         }
-        make(builder);
+        customize(builder);
     })
 }
 
@@ -85,7 +85,7 @@ fn codes(issues: &Issues) -> Vec<&str> {
 }
 
 #[test]
-fn every_problem_of_a_workflow_is_told_at_once_with_place_and_code() {
+fn all_issues_are_reported_with_location_and_code() {
     let issues = build(|builder| {
         builder.add_node("Work", "good", Value::Null).add_node("Wrok", "typo", Value::Null);
         builder.add_node("Quantum", "later", Value::Null).add_node("Work", "field", value!({"levle": 1}));
@@ -115,61 +115,61 @@ fn every_problem_of_a_workflow_is_told_at_once_with_place_and_code() {
             .connect("twice.any", "u.data");
         builder.connect("u.result", "v.data").cycle(CycleDraft::new(0));
         builder.connect("u.result", "v.data").cycle(CycleDraft::new(3).until("result >"));
-        let lost = CycleDraft { parent: Some("nowhere".into()), ..CycleDraft::new(3) };
-        builder.connect("v.result", "u.data").cycle(lost);
+        let orphan = CycleDraft { parent: Some("nowhere".into()), ..CycleDraft::new(3) };
+        builder.connect("v.result", "u.data").cycle(orphan);
         builder.connect("v.result", "good.data").connect("good.result", "v.data");
     })
     .unwrap_err();
-    let told: Vec<String> = issues
+    let reported: Vec<String> = issues
         .0
         .iter()
         .map(|issue| format!("{} {}", issue.place.as_deref().unwrap_or("-"), issue.code))
         .collect();
-    insta::assert_snapshot!(told.join("\n"));
+    insta::assert_snapshot!(reported.join("\n"));
     insta::assert_snapshot!(issues);
 }
 
 #[test]
-fn an_unmarked_cycle_prints_as_a_path() {
-    let issues = work(5, |builder| {
+fn unmarked_cycle_is_reported_as_a_path() {
+    let issues = build_with_nodes(5, |builder| {
         builder.connect("a.result", "b.data").connect("b.result", "c.data").connect("c.result", "d.data");
         builder.connect("d.result", "b.text").connect("d.result", "e.data");
     })
     .unwrap_err();
     assert_eq!(codes(&issues), ["cycle.unmarked"]);
     let message = &issues.0[0].message;
-    let turned = ["b -> c -> d -> b", "c -> d -> b -> c", "d -> b -> c -> d"];
-    assert!(turned.iter().any(|path| message.ends_with(path)), "{message}");
+    let rotations = ["b -> c -> d -> b", "c -> d -> b -> c", "d -> b -> c -> d"];
+    assert!(rotations.iter().any(|path| message.ends_with(path)), "{message}");
 }
 
 #[test]
-fn a_node_that_feeds_itself_is_an_unmarked_cycle() {
-    let issues = work(1, |builder| {
+fn self_connection_is_an_unmarked_cycle() {
+    let issues = build_with_nodes(1, |builder| {
         builder.connect("a.result", "a.data");
     })
     .unwrap_err();
     assert_eq!(issues.0[0].message, "these nodes wait for each other: a -> a");
-    work(1, |builder| {
+    build_with_nodes(1, |builder| {
         builder.connect("a.result", "a.data").cycle(CycleDraft::new(2));
     })
-    .expect("a marked one is sound");
+    .expect("a marked cycle is valid");
 }
 
 #[test]
-fn slips_are_answered_with_the_nearest_name() {
-    let issues = work(2, |builder| {
+fn typos_get_the_nearest_name_as_a_hint() {
+    let issues = build_with_nodes(2, |builder| {
         builder.add_node("Wrok", "x", Value::Null).add_node("Work", "reader", value!({"levle": 1}));
         builder.connect("raeder.result", "a.data").connect("a.result", "b.dta");
     })
     .unwrap_err();
     let hints: Vec<&str> = issues.0.iter().filter_map(|issue| issue.hint.as_deref()).collect();
-    let near = ["Work", "level", "reader", "data"].map(|name| format!("did you mean `{name}`?"));
-    assert_eq!(hints, near);
+    let suggestions = ["Work", "level", "reader", "data"].map(|name| format!("did you mean `{name}`?"));
+    assert_eq!(hints, suggestions);
 }
 
 #[test]
-fn both_ends_of_a_connection_are_looked_at() {
-    let issues = work(2, |builder| {
+fn both_ends_of_a_connection_are_checked() {
+    let issues = build_with_nodes(2, |builder| {
         builder.connect("x.result", "y.data").connect("a.nothing", "b.nothing");
     })
     .unwrap_err();
@@ -184,21 +184,21 @@ fn both_ends_of_a_connection_are_looked_at() {
 }
 
 #[test]
-fn kinds_that_can_never_fit_clash_and_others_are_left_to_the_run() {
-    let clash = |from: &str, to: &str| {
-        work(2, |builder| {
+fn incompatible_kinds_are_rejected_and_others_are_checked_at_run_time() {
+    let connect = |from: &str, to: &str| {
+        build_with_nodes(2, |builder| {
             builder.connect(&format!("a.{from}"), &format!("b.{to}"));
         })
     };
-    assert_eq!(codes(&clash("count", "text").unwrap_err()), ["connection.kind"]);
-    assert_eq!(codes(&clash("rows", "text").unwrap_err()), ["connection.kind"]);
+    assert_eq!(codes(&connect("count", "text").unwrap_err()), ["connection.kind"]);
+    assert_eq!(codes(&connect("rows", "text").unwrap_err()), ["connection.kind"]);
     for (from, to) in [("result", "text"), ("count", "data"), ("rows", "items"), ("rows.0", "text")] {
-        clash(from, to).unwrap_or_else(|issues| panic!("{from} -> {to}: {issues}"));
+        connect(from, to).unwrap_or_else(|issues| panic!("{from} -> {to}: {issues}"));
     }
 }
 
 #[test]
-fn an_open_node_takes_any_input_but_not_its_own_parameters() {
+fn open_node_accepts_any_named_input() {
     let workflow = build(|builder| {
         builder.add_node("Work", "a", Value::Null).add_node("Open", "open", Value::Null);
         builder
@@ -218,8 +218,8 @@ fn an_open_node_takes_any_input_but_not_its_own_parameters() {
 }
 
 #[test]
-fn a_static_parameter_cannot_be_connected() {
-    let issues = work(2, |builder| {
+fn static_parameter_cannot_be_connected() {
+    let issues = build_with_nodes(2, |builder| {
         builder.connect("a.result", "b.level");
     })
     .unwrap_err();
@@ -227,24 +227,28 @@ fn a_static_parameter_cannot_be_connected() {
 }
 
 #[test]
-fn several_connections_into_an_input_are_a_warning_told_once() {
-    let workflow = work(4, |builder| {
+fn multiple_connections_to_an_input_warn_once() {
+    let workflow = build_with_nodes(4, |builder| {
         builder.connect("a.result", "d.data").connect("b.result", "d.data").connect("c.result", "d.data");
         builder.connect("a.result", "d.text");
     })
     .unwrap();
-    let warned: Vec<_> =
+    let warnings: Vec<_> =
         workflow.warnings().iter().map(|issue| (&*issue.code, issue.node.as_deref())).collect();
-    assert_eq!(warned, [("connection.several", Some("d"))]);
-    let calm = work(2, |builder| {
+    assert_eq!(warnings, [("connection.several", Some("d"))]);
+    let with_back_edge = build_with_nodes(2, |builder| {
         builder.connect("a.result", "b.data").connect("b.result", "b.data").cycle(CycleDraft::new(2));
     });
-    assert_eq!(calm.unwrap().warnings(), [], "a way in and a way back are no slip");
+    assert_eq!(
+        with_back_edge.unwrap().warnings(),
+        [],
+        "one forward connection and one back edge are no mistake"
+    );
 }
 
 #[test]
-fn a_declared_name_with_dots_goes_before_a_path() {
-    let workflow = work(2, |builder| {
+fn declared_name_with_dots_takes_precedence_over_a_path() {
+    let workflow = build_with_nodes(2, |builder| {
         builder.connect("a.dotted.name", "b.data").connect("a.result.deep.0", "b.text");
     })
     .unwrap();
@@ -257,9 +261,9 @@ fn a_declared_name_with_dots_goes_before_a_path() {
 }
 
 #[test]
-fn a_stream_needs_ports_that_stream_and_no_path_and_no_cycle() {
+fn stream_requires_streaming_ports_and_no_path_or_cycle() {
     let stream = |from: &str, to: &str, cycle: bool| {
-        work(2, |builder| {
+        build_with_nodes(2, |builder| {
             builder.connect(from, to).stream();
             if cycle {
                 builder.cycle(CycleDraft::new(2));
@@ -277,13 +281,13 @@ fn a_stream_needs_ports_that_stream_and_no_path_and_no_cycle() {
     }
 }
 
-fn two_closing(first: CycleDraft, second: CycleDraft) -> Result<Workflow, Issues> {
-    work(2, |builder| {
+fn build_with_two_back_edges(first: CycleDraft, second: CycleDraft) -> Result<Workflow, Issues> {
+    build_with_nodes(2, |builder| {
         builder.connect("a.result", "b.data");
         let id = || Some("loop".into());
         builder.connect("b.result", "a.data").cycle(CycleDraft { id: id(), ..first });
         builder.connect("b.count", "a.items").cycle(CycleDraft { id: id(), ..second });
-        // `items` wants a list: the path leaves that to the run.
+        // `items` expects a list. The path defers that check to the run.
         let mut document = builder.document().clone();
         if let Some(ConnectionDraft { output, .. }) = document.connections.last_mut() {
             *output = "result.list".into();
@@ -293,29 +297,29 @@ fn two_closing(first: CycleDraft, second: CycleDraft) -> Result<Workflow, Issues
 }
 
 #[test]
-fn connections_of_one_cycle_complete_each_other_and_may_not_disagree() {
+fn connections_of_one_cycle_are_merged_and_must_agree() {
     let until = |source: &str| CycleDraft::new(100).until(source);
     for (first, second) in [
         (until("x"), CycleDraft::new(7)),
         (CycleDraft::new(7), until("x")),
         (CycleDraft::new(7).until("x"), until("x")),
     ] {
-        let workflow = two_closing(first, second).unwrap();
+        let workflow = build_with_two_back_edges(first, second).unwrap();
         let [cycle] = workflow.cycles() else { panic!("one cycle: {:?}", workflow.cycles()) };
         assert_eq!(cycle.max_iterations, 7);
         assert_eq!(cycle.convergence.as_ref().map(|expr| expr.source().as_str()), Some("x"));
     }
-    assert_eq!(codes(&two_closing(until("x"), until("y")).unwrap_err()), ["cycle.conflict"]);
+    assert_eq!(codes(&build_with_two_back_edges(until("x"), until("y")).unwrap_err()), ["cycle.conflict"]);
 }
 
 #[test]
-fn cycles_that_stand_in_each_other_are_refused() {
+fn mutually_nested_cycles_are_rejected() {
     let in_cycle = |id: &str, parent: &str| CycleDraft {
         id: Some(id.into()),
         parent: Some(parent.into()),
         ..CycleDraft::new(2)
     };
-    let issues = work(1, |builder| {
+    let issues = build_with_nodes(1, |builder| {
         builder.connect("a.result", "a.data").cycle(in_cycle("one", "two"));
         builder.connect("a.result", "a.text").cycle(in_cycle("two", "one"));
     })
@@ -324,13 +328,13 @@ fn cycles_that_stand_in_each_other_are_refused() {
 }
 
 #[test]
-fn nothing_is_no_workflow() {
+fn empty_workflow_is_rejected() {
     assert_eq!(codes(&build(|_| ()).unwrap_err()), ["workflow.empty"]);
 }
 
 #[test]
-fn a_time_limit_of_nothing_is_refused() {
-    let issues = work(1, |builder| {
+fn zero_timeout_is_rejected() {
+    let issues = build_with_nodes(1, |builder| {
         let mut document = builder.document().clone();
         document.timeout_ms = Some(0);
         *builder = document.into();
@@ -339,22 +343,22 @@ fn a_time_limit_of_nothing_is_refused() {
 }
 
 #[test]
-fn what_an_inner_workflow_cannot_have_of_its_own_is_a_warning() {
+fn nested_workflow_warns_about_policy_and_has_a_depth_limit() {
     let mut registry = Registry::new();
-    registry.register::<Work>().unwrap();
+    registry.register::<WorkNode>().unwrap();
     let mut builder = WorkflowBuilder::new("inner");
     builder.add_node("Work", "a", Value::Null).on_failure(crate::exec::FailurePolicy::Continue);
     let outermost = Nesting::default();
-    let warned = |at: &Nesting| builder.build_inner(&registry, at, &[]).unwrap().warnings().len();
-    assert_eq!((warned(&outermost), warned(&outermost.inner())), (0, 1));
-    let deep = (0..17).fold(outermost, |around, _| around.inner());
+    let warnings = |nesting: &Nesting| builder.build_inner(&registry, nesting, &[]).unwrap().warnings().len();
+    assert_eq!((warnings(&outermost), warnings(&outermost.inner())), (0, 1));
+    let deep = (0..17).fold(outermost, |nesting, _| nesting.inner());
     assert_eq!(codes(&builder.build_inner(&registry, &deep, &[]).unwrap_err()), ["workflow.depth"]);
 }
 
 #[test]
-fn what_inner_workflows_may_add_up_to_is_bounded() {
+fn total_size_of_nested_workflows_is_limited() {
     let mut registry = Registry::new();
-    registry.register::<Work>().unwrap();
+    registry.register::<WorkNode>().unwrap();
     let mut builder = WorkflowBuilder::new("inner");
     builder.add_node("Work", "a", Value::Null);
     let inner = Nesting::default().inner();
@@ -365,20 +369,23 @@ fn what_inner_workflows_may_add_up_to_is_bounded() {
 }
 
 #[test]
-fn every_component_of_unmarked_cycles_is_told() {
-    let issues = work(5, |builder| {
+fn each_disjoint_unmarked_cycle_is_reported() {
+    let issues = build_with_nodes(5, |builder| {
         for (from, to) in [("a", "b"), ("b", "a"), ("b", "c"), ("c", "c"), ("d", "e"), ("e", "d")] {
             builder.add_connection(from, "result", to, "data");
         }
     })
     .unwrap_err();
-    let told: Vec<_> = issues.errors().map(|issue| (&*issue.code, &*issue.message)).collect();
-    assert!(told.len() == 3 && told.iter().all(|(code, _)| *code == "cycle.unmarked"), "{told:?}");
+    let reported: Vec<_> = issues.errors().map(|issue| (&*issue.code, &*issue.message)).collect();
+    assert!(
+        reported.len() == 3 && reported.iter().all(|(code, _)| *code == "cycle.unmarked"),
+        "{reported:?}"
+    );
 }
 
 #[test]
-fn a_document_of_nothing_but_wrong_names_is_told_of_briefly() {
-    let issues = work(1, |builder| {
+fn number_of_reported_issues_is_limited() {
+    let issues = build_with_nodes(1, |builder| {
         for n in 0..20_000 {
             builder.connect(&format!("x{n}.result"), "a.data");
         }
@@ -388,21 +395,21 @@ fn a_document_of_nothing_but_wrong_names_is_told_of_briefly() {
 }
 
 #[test]
-fn a_limit_of_a_cycle_that_is_not_positive_is_a_warning() {
+fn non_positive_cycle_limit_is_a_warning() {
     let document = r#"{"nodes": {"a": {"node_type": "Work", "config": {}}}, "connections": [{
         "source_node": "a", "source_output": "result", "target_node": "a", "target_input": "data",
         "cycle": true, "max_iterations": 3, "timeout": 2.5, "memory_limit": 0}]}"#;
     let document = crate::format::read(document, crate::format::Syntax::Json).unwrap();
     let mut registry = Registry::new();
-    registry.register::<Work>().unwrap();
+    registry.register::<WorkNode>().unwrap();
     let workflow = WorkflowBuilder::from(document).build(&registry).unwrap();
-    let found: Vec<_> =
+    let actual: Vec<_> =
         workflow.warnings().iter().map(|issue| (&*issue.code, issue.place.as_deref())).collect();
-    assert_eq!(found, [("cycle.limit", Some("connections[0].memory_limit"))]);
+    assert_eq!(actual, [("cycle.limit", Some("connections[0].memory_limit"))]);
 }
 
 #[test]
-fn places_follow_the_form_of_the_document() {
+fn locations_follow_the_document_layout() {
     for (list, place) in [(true, "nodes[1].type"), (false, "nodes.b.type")] {
         let issues = build(|builder| {
             builder.add_node("Work", "a", Value::Null).add_node("Nothing", "b", Value::Null);
@@ -416,7 +423,7 @@ fn places_follow_the_form_of_the_document() {
 }
 
 #[test]
-fn a_hundred_thousand_nodes_in_a_ring_are_one_issue() {
+fn ring_of_100000_nodes_is_one_issue() {
     let count = 100_000;
     let issues = build(|builder| {
         for n in 0..count {

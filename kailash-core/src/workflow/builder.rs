@@ -1,4 +1,4 @@
-//! Assembling a workflow in code.
+//! [`WorkflowBuilder`], which assembles a workflow in code.
 
 use std::sync::Arc;
 
@@ -9,8 +9,8 @@ use crate::{
     validate::{Issues, Nesting, validate},
 };
 
-/// Assembles node types, named by string, into a workflow. Nothing is checked before [`WorkflowBuilder::build`], which
-/// reports every problem at once.
+/// Builds a workflow from nodes, whose types are given by name, and connections. Validation happens in
+/// [`WorkflowBuilder::build`], which reports all problems at once.
 ///
 /// ```
 /// use kailash_core::{Registry, WorkflowBuilder, value};
@@ -21,7 +21,7 @@ use crate::{
 ///     .add_node("Filter", "large", value!({"field": "value", "operator": ">", "value": 10}))
 ///     .connect("read.data", "large.data");
 /// let issues = builder.build(&Registry::new()).unwrap_err();
-/// assert_eq!(issues.errors().count(), 2, "an empty registry knows neither type");
+/// assert_eq!(issues.errors().count(), 2, "an empty registry has neither type");
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct WorkflowBuilder {
@@ -30,19 +30,19 @@ pub struct WorkflowBuilder {
 }
 
 impl WorkflowBuilder {
-    /// A workflow without nodes.
+    /// Creates an empty workflow called `name`.
     #[must_use]
     pub fn new(name: impl Into<Text>) -> Self {
         let document = Document { name: name.into(), ..Document::default() };
         Self { document: Arc::new(document), malformed: Vec::new() }
     }
 
-    /// The document to be changed: a copy if a workflow was built of it.
-    fn draft(&mut self) -> &mut Document {
+    /// Returns the document for modification. Copies it first if a built workflow shares it.
+    fn document_mut(&mut self) -> &mut Document {
         Arc::make_mut(&mut self.document)
     }
 
-    /// Adds a node of type `type_name`. `config` is a map, or null for none.
+    /// Adds a node of type `type_name`. `config` is a map, or null for an empty config.
     pub fn add_node(
         &mut self,
         type_name: impl Into<Text>,
@@ -59,38 +59,38 @@ impl WorkflowBuilder {
                 Map::new()
             }),
         };
-        self.draft().nodes.push(NodeDraft { id, type_name, config, ..NodeDraft::default() });
+        self.document_mut().nodes.push(NodeDraft { id, type_name, config, ..NodeDraft::default() });
         self
     }
 
-    /// Says how the node added last is run.
+    /// Sets the execution options of the most recently added node.
     pub fn options(&mut self, options: NodeOptions) -> &mut Self {
-        if let Some(node) = self.draft().nodes.last_mut() {
+        if let Some(node) = self.document_mut().nodes.last_mut() {
             node.options = options;
         }
         self
     }
 
-    /// How node `id` is run, to be changed; none if there is no such node.
+    /// Returns the execution options of node `id` for modification, or `None` if there is no such node.
     pub fn options_of(&mut self, id: &str) -> Option<&mut NodeOptions> {
-        self.draft().nodes.iter_mut().find(|node| node.id == id).map(|node| &mut node.options)
+        self.document_mut().nodes.iter_mut().find(|node| node.id == id).map(|node| &mut node.options)
     }
 
-    /// The config of node `id`, to be changed; none if there is no such node.
+    /// Returns the config of node `id` for modification, or `None` if there is no such node.
     pub fn config_of(&mut self, id: &str) -> Option<&mut Map> {
-        self.draft().nodes.iter_mut().find(|node| node.id == id).map(|node| &mut node.config)
+        self.document_mut().nodes.iter_mut().find(|node| node.id == id).map(|node| &mut node.config)
     }
 
     /// Adds the nodes and connections of `other`.
     pub fn extend(&mut self, other: &Self) -> &mut Self {
-        let document = self.draft();
+        let document = self.document_mut();
         document.nodes.extend(other.document.nodes.iter().cloned());
         document.connections.extend(other.document.connections.iter().cloned());
         self.malformed.extend(other.malformed.iter().cloned());
         self
     }
 
-    /// Leads output `output` (with a dot path into it) of node `from` to input `input` of node `to`.
+    /// Connects `output` of node `from` to `input` of node `to`. `output` may continue with a dot path into its value.
     pub fn add_connection(
         &mut self,
         from: impl Into<Text>,
@@ -99,7 +99,7 @@ impl WorkflowBuilder {
         input: impl Into<Text>,
     ) -> &mut Self {
         let (from, output, to, input) = (from.into(), output.into(), to.into(), input.into());
-        self.draft().connections.push(ConnectionDraft {
+        self.document_mut().connections.push(ConnectionDraft {
             from,
             output,
             to,
@@ -109,75 +109,77 @@ impl WorkflowBuilder {
         self
     }
 
-    /// [`WorkflowBuilder::add_connection`] with both ends as `node.port`: `connect("read.data", "filter.data")`.
+    /// Like [`WorkflowBuilder::add_connection`], with both ends written as `node.port`: `connect("read.data",
+    /// "filter.data")`.
     pub fn connect(&mut self, from: &str, to: &str) -> &mut Self {
-        // An end without a port is reported with all other problems, at its connection.
-        let half = |end: &str| match end.split_once('.') {
+        // Validation reports an end without a port, together with all other problems.
+        let split_end = |end: &str| match end.split_once('.') {
             Some((node, port)) => (Text::from(node), Text::from(port)),
             None => (Text::from(end), Text::default()),
         };
-        let ((from, output), (to, input)) = (half(from), half(to));
+        let ((from, output), (to, input)) = (split_end(from), split_end(to));
         self.add_connection(from, output, to, input)
     }
 
-    /// Makes the connection added last lead back: its end is run again with what its start gave.
+    /// Marks the most recently added connection as the back edge of a cycle. Its target runs again with the output of
+    /// its source.
     pub fn cycle(&mut self, cycle: CycleDraft) -> &mut Self {
-        if let Some(connection) = self.draft().connections.last_mut() {
+        if let Some(connection) = self.document_mut().connections.last_mut() {
             connection.cycle = Some(cycle);
         }
         self
     }
 
-    /// Makes items flow over the connection added last, one after the other.
+    /// Makes the most recently added connection a stream, which carries a sequence of items.
     pub fn stream(&mut self) -> &mut Self {
         self.link(Link::default())
     }
 
-    /// [`WorkflowBuilder::stream`] with a quality of service, such as [`Qos::Realtime`](super::Qos::Realtime).
+    /// Like [`WorkflowBuilder::stream`], with a quality of service such as [`Qos::Realtime`](super::Qos::Realtime).
     pub fn link(&mut self, link: impl Into<Link>) -> &mut Self {
-        if let Some(connection) = self.draft().connections.last_mut() {
+        if let Some(connection) = self.document_mut().connections.last_mut() {
             connection.stream = Some(link.into());
         }
         self
     }
 
-    /// Says what a failed node means for the rest of a run.
+    /// Sets how a failed node affects the rest of a run.
     pub fn on_failure(&mut self, policy: FailurePolicy) -> &mut Self {
-        self.draft().on_failure = Some(policy);
+        self.document_mut().on_failure = Some(policy);
         self
     }
 
-    /// The document so far.
+    /// Returns the document built so far.
     #[must_use]
     pub fn document(&self) -> &Document {
         &self.document
     }
 
-    /// Validates against the types of `registry`.
+    /// Validates the workflow against the node types of `registry`.
     ///
     /// # Errors
-    /// Every problem found.
+    /// All problems that were found.
     pub fn build(&self, registry: &Registry) -> Result<Workflow, Issues> {
         self.build_inner(registry, &Nesting::default(), &[])
     }
 
-    /// Validates as a workflow that stands at `nesting`; `fed` names inputs, as (node, input), that get their value
-    /// from the workflow around it, so that nodes with open inputs know them.
+    /// Validates a nested workflow at the level `nesting`. `external_inputs` lists the (node, input) pairs that the
+    /// enclosing workflow feeds, so that nodes with open inputs accept them.
     ///
     /// # Errors
-    /// Every problem found.
+    /// All problems that were found.
     pub fn build_inner(
         &self,
         registry: &Registry,
         nesting: &Nesting,
-        fed: &[(Text, Text)],
+        external_inputs: &[(Text, Text)],
     ) -> Result<Workflow, Issues> {
-        let validated = validate(Arc::clone(&self.document), registry, nesting, fed);
+        let validated = validate(Arc::clone(&self.document), registry, nesting, external_inputs);
         if self.malformed.is_empty() {
             return validated;
         }
         let mut issues = self.malformed.clone();
-        issues.extend(validated.err().into_iter().flat_map(|found| found.0));
+        issues.extend(validated.err().into_iter().flat_map(|validation| validation.0));
         Err(Issues(issues))
     }
 }

@@ -13,21 +13,24 @@ const MEBIBYTE: u64 = 1 << 20;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CycleLimits {
-    /// The time from the start of the first iteration.
+    /// The maximum time since the start of the first iteration.
     pub timeout: Option<Duration>,
-    /// By how many bytes the values for the next iteration may exceed those that entered the cycle.
+    /// The maximum growth, in bytes, of the values for the next iteration over those that entered the cycle.
     pub memory: Option<u64>,
 }
 
 impl CycleLimits {
-    /// The limits that `connection` sets: `timeout` in seconds and `memory_limit` in mebibytes.
+    /// Reads the limits that `connection` sets: `timeout` in seconds and `memory_limit` in mebibytes.
     #[must_use]
     pub fn of(connection: &ConnectionDraft) -> Self {
         let limit = |field| connection.extra.get(field).filter(|_| connection.cycle.is_some());
-        Self { timeout: limit(TIMEOUT).and_then(duration), memory: limit(MEMORY_LIMIT).and_then(bytes) }
+        Self {
+            timeout: limit(TIMEOUT).and_then(parse_timeout),
+            memory: limit(MEMORY_LIMIT).and_then(parse_memory_limit),
+        }
     }
 
-    /// The lower one of each limit.
+    /// Combines two sets of limits, using the lower value of each.
     #[must_use]
     pub fn strictest(self, other: Self) -> Self {
         Self {
@@ -36,8 +39,9 @@ impl CycleLimits {
         }
     }
 
-    /// The fields of `connection` whose value is not a limit, each with what it must be.
-    pub(crate) fn invalid(
+    /// Returns the limit fields of `connection` that have an invalid value, each with a description of the expected
+    /// value.
+    pub(crate) fn invalid_fields(
         connection: &ConnectionDraft,
     ) -> impl Iterator<Item = (&'static str, &'static str)> {
         let limits = Self::of(connection);
@@ -46,17 +50,17 @@ impl CycleLimits {
             (MEMORY_LIMIT, limits.memory.is_some(), "a positive whole number of mebibytes"),
         ];
         fields.into_iter().filter_map(move |(field, valid, expected)| {
-            let given = connection.extra.get(field).is_some_and(|value| !value.is_null());
-            (given && !valid && connection.cycle.is_some()).then_some((field, expected))
+            let is_set = connection.extra.get(field).is_some_and(|value| !value.is_null());
+            (is_set && !valid && connection.cycle.is_some()).then_some((field, expected))
         })
     }
 }
 
-fn duration(seconds: &Value) -> Option<Duration> {
+fn parse_timeout(seconds: &Value) -> Option<Duration> {
     let seconds = seconds.as_f64().filter(|seconds| *seconds > 0.0)?;
     Some(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX))
 }
 
-fn bytes(mebibytes: &Value) -> Option<u64> {
+fn parse_memory_limit(mebibytes: &Value) -> Option<u64> {
     mebibytes.as_u64().filter(|count| *count > 0).map(|count| count.saturating_mul(MEBIBYTE))
 }

@@ -1,4 +1,4 @@
-//! A workflow as its author wrote it: not validated, nothing lost.
+//! The document model: an unvalidated, lossless representation of a workflow as it was written.
 
 use super::{InputDraft, Link};
 use crate::{
@@ -6,89 +6,89 @@ use crate::{
     exec::{FailurePolicy, NodeOptions},
 };
 
-/// The document form a workflow came from, and goes back to.
+/// The document format that a workflow was read from, and is written back to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Dialect {
-    /// Kailash's own form, with a `format` version.
+    /// The native dialect of Kailash, which has a `format` version.
     #[default]
     Own,
-    /// What the Kailash SDK for Python exports: `nodes` by id with `node_type`.
+    /// The export format of the Kailash SDK for Python: `nodes` by id, with `node_type`.
     Export,
-    /// The builder form: nodes as `{id, type, config}`, a list or a map by id.
+    /// The builder format: nodes as `{id, type, config}`, in a list or in a map by id.
     Builder,
 }
 
-/// A workflow as its author wrote it.
+/// An unvalidated workflow, as it was written.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Document {
-    /// The form it came from.
+    /// The dialect that the document was read from.
     pub dialect: Dialect,
-    /// Whether `nodes` is a list there, rather than a map by id.
+    /// Whether the document writes `nodes` as a list instead of a map by id.
     pub nodes_as_list: bool,
-    /// The name.
+    /// The name of the workflow.
     pub name: Text,
     /// Default run parameters: `{node: {name: value}}` or `{name: value}`.
     pub parameters: Map,
-    /// What callers may set, if the document says so; an empty list lets them set nothing.
+    /// The inputs that callers may set, if the document declares them. With an empty list, callers may set nothing.
     pub inputs: Option<Vec<InputDraft>>,
-    /// What a failed node means for the rest of a run.
+    /// How a failed node affects the rest of a run.
     pub on_failure: Option<FailurePolicy>,
-    /// The longest time for a run, in milliseconds.
+    /// The timeout of a run, in milliseconds.
     pub timeout_ms: Option<u64>,
     /// The nodes, in order.
     pub nodes: Vec<NodeDraft>,
     /// The connections, in order.
     pub connections: Vec<ConnectionDraft>,
-    /// What else the document says: description, version, author, metadata, and fields only its dialect knows.
+    /// All other fields: description, version, author, metadata, and fields that are specific to the dialect.
     pub extra: Map,
 }
 
-/// A node as its author wrote it.
+/// An unvalidated node, as it was written.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NodeDraft {
     /// The id, unique in the workflow.
     pub id: Text,
-    /// The name of its type.
+    /// The name of the node type.
     pub type_name: Text,
-    /// Its parameters.
+    /// The parameters of the node.
     pub config: Map,
-    /// How it is run.
+    /// The execution options.
     pub options: NodeOptions,
-    /// What else the document says of it, such as its position on a canvas.
+    /// All other fields, such as the position on a canvas.
     pub extra: Map,
 }
 
-/// A connection as its author wrote it.
+/// An unvalidated connection, as it was written.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConnectionDraft {
-    /// The node it leaves.
+    /// The id of the source node.
     pub from: Text,
-    /// The output, with a dot path into it: `result.rows.0`.
+    /// The source output, optionally followed by a dot path: `result.rows.0`.
     pub output: Text,
-    /// The node it enters.
+    /// The id of the target node.
     pub to: Text,
-    /// The input.
+    /// The target input.
     pub input: Text,
-    /// Set on a connection that leads back.
+    /// The cycle settings, if the connection is a back edge.
     pub cycle: Option<CycleDraft>,
-    /// How items flow over it one after the other, if it doesn't carry one value.
+    /// The link settings, if the connection carries a stream instead of a single value.
     pub stream: Option<Link>,
-    /// What else the document says of it.
+    /// All other fields.
     pub extra: Map,
 }
 
-/// What makes a cycle of a connection.
+/// The settings of a cycle, as written on its back edge.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CycleDraft {
-    /// The most turns it may take.
+    /// The maximum number of iterations.
     pub max_iterations: u32,
-    /// The expression that ends it when it holds.
+    /// An expression that ends the cycle when it is true.
     pub convergence: Option<Text>,
-    /// The expression that ends it when it no longer holds.
+    /// An expression that ends the cycle when it is false.
     pub condition: Option<Text>,
-    /// Connections with the same id close the same cycle.
+    /// The id of the cycle. Connections with the same id close the same cycle.
     pub id: Option<Text>,
-    /// The id of the cycle around it.
+    /// The id of the enclosing cycle.
     pub parent: Option<Text>,
 }
 
@@ -99,13 +99,13 @@ impl Default for CycleDraft {
 }
 
 impl CycleDraft {
-    /// A cycle of at most `max_iterations` turns.
+    /// Creates a cycle of at most `max_iterations` iterations.
     #[must_use]
     pub fn new(max_iterations: u32) -> Self {
         Self { max_iterations, ..Self::default() }
     }
 
-    /// The same cycle, which ends when `expression` holds over the outputs of the node it leaves.
+    /// Ends the cycle when `expression` is true for the outputs of the back edge's source node.
     #[must_use]
     pub fn until(mut self, expression: &str) -> Self {
         self.convergence = Some(expression.into());
@@ -114,7 +114,7 @@ impl CycleDraft {
 }
 
 impl Document {
-    /// Where node `index` stands in the document.
+    /// Returns the location of node `index` in the document, such as `nodes.reader` or `nodes[2]`.
     #[must_use]
     pub fn node_place(&self, index: usize) -> String {
         match self.nodes.get(index) {
@@ -123,19 +123,19 @@ impl Document {
         }
     }
 
-    /// Whether it was translated from a document of the Kailash SDK for Python.
+    /// Returns whether the document was translated from one of the Kailash SDK for Python.
     #[must_use]
     pub fn is_translated(&self) -> bool {
         self.extra.contains_key(crate::import::SDK_RECORD)
     }
 
-    /// Whether its nodes with side effects run one at a time, in the order of the Kailash SDK for Python.
+    /// Returns whether nodes with side effects run one at a time, in the order that the Kailash SDK for Python uses.
     #[must_use]
     pub fn is_sequential(&self) -> bool {
         crate::import::is_sequential(&self.extra)
     }
 
-    /// A piece of text that the document carries beside the workflow: `description`, `version`, `author`.
+    /// Returns a descriptive text field of the document, such as `description`, `version` or `author`.
     #[must_use]
     pub fn note(&self, field: &str) -> Option<&str> {
         self.extra.get(field).and_then(Value::as_str)

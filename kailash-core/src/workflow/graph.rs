@@ -1,4 +1,4 @@
-//! A validated workflow: names resolved to positions, configs read, every connection sound.
+//! The validated workflow graph: names resolved to indices, configs parsed and connections checked.
 
 use std::{
     fmt,
@@ -13,11 +13,11 @@ use crate::{
     NodeConfig, Path, RegisteredType, Text, exec::NodeOptions, expr::Expr, format::write, validate::Issue,
 };
 
-/// A validated workflow. It exists only if it can run; cloning shares it.
+/// A validated workflow that is ready to run. Clones share the same data.
 #[derive(Clone)]
-pub struct Workflow(Arc<Inner>);
+pub struct Workflow(Arc<WorkflowInner>);
 
-struct Inner {
+struct WorkflowInner {
     number: u64,
     document: Arc<Document>,
     nodes: Vec<Node>,
@@ -30,49 +30,49 @@ struct Inner {
 
 /// A node of a validated workflow.
 pub struct Node {
-    /// Its id.
+    /// The id of the node.
     pub id: Text,
-    /// Its type.
+    /// The node type.
     pub registered: Arc<RegisteredType>,
-    /// Its config and ports.
+    /// The validated config and the ports.
     pub config: NodeConfig,
-    /// How it is run.
+    /// The execution options.
     pub options: NodeOptions,
-    /// The names of all its inputs: those of its ports, then open ones that are connected.
+    /// The names of all inputs: declared inputs first, then connected open ones.
     pub inputs: Vec<Text>,
 }
 
 /// A connection of a validated workflow.
 #[derive(Clone, Debug)]
 pub struct Edge {
-    /// The position of the node it leaves.
+    /// The index of the source node.
     pub from: usize,
-    /// The position of the output there.
+    /// The index of the source output.
     pub output: usize,
-    /// The way into the output.
+    /// The path of a value inside the output.
     pub path: Option<Path>,
-    /// The position of the node it enters.
+    /// The index of the target node.
     pub to: usize,
-    /// The position of the input in that node's `inputs`.
+    /// The index of the input in the target node's `inputs`.
     pub input: usize,
-    /// The position of the cycle it closes.
+    /// The index of the cycle, if the edge is a back edge.
     pub cycle: Option<usize>,
-    /// How items flow over it, if they do.
+    /// The link settings, if the edge carries a stream.
     pub stream: Option<Link>,
 }
 
 /// A cycle of a validated workflow.
 #[derive(Debug)]
 pub struct Cycle {
-    /// Its id.
+    /// The id of the cycle.
     pub id: Text,
-    /// The most turns it may take.
+    /// The maximum number of iterations.
     pub max_iterations: u32,
-    /// Ends it when it holds.
+    /// An expression that ends the cycle when it is true.
     pub convergence: Option<Arc<Expr>>,
-    /// Ends it when it no longer holds.
+    /// An expression that ends the cycle when it is false.
     pub condition: Option<Arc<Expr>>,
-    /// The id of the cycle around it.
+    /// The id of the enclosing cycle.
     pub parent: Option<Text>,
 }
 
@@ -83,9 +83,9 @@ impl Workflow {
         inputs: Option<Vec<DeclaredInput>>,
         warnings: Vec<Issue>,
     ) -> Self {
-        static NEXT: AtomicU64 = AtomicU64::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        Self(Arc::new(Inner {
+        static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
+        let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
+        Self(Arc::new(WorkflowInner {
             number,
             document,
             nodes,
@@ -97,24 +97,25 @@ impl Workflow {
         }))
     }
 
-    /// The name.
+    /// Returns the name of the workflow.
     #[must_use]
     pub fn name(&self) -> &Text {
         &self.0.document.name
     }
 
-    /// A number that no other workflow of this process has; clones share it.
+    /// Returns a number that identifies the workflow within this process. Clones share it.
     #[must_use]
     pub fn number(&self) -> u64 {
         self.0.number
     }
 
-    /// The first 128 bits of the BLAKE3 hash of its document in Kailash's own form: the same for the same content.
+    /// Returns the first 128 bits of the BLAKE3 hash of the document in the native dialect. Equal documents have equal
+    /// fingerprints.
     #[must_use]
     pub fn fingerprint(&self) -> u128 {
         *self.0.fingerprint.get_or_init(|| {
             let text = write(self.document(), Dialect::Own).and_then(|value| value.to_json());
-            // A document that has no text (NaN in a config) is no other's equal.
+            // A document that cannot be serialized (NaN in a config) gets a unique fingerprint.
             let Ok(text) = text else { return self.number().into() };
             blake3::hash(text.as_bytes())
                 .as_bytes()
@@ -123,43 +124,43 @@ impl Workflow {
         })
     }
 
-    /// The document it was validated from.
+    /// Returns the document that the workflow was built from.
     #[must_use]
     pub fn document(&self) -> &Document {
         &self.0.document
     }
 
-    /// The nodes, in the document's order.
+    /// Returns the nodes, in document order.
     #[must_use]
     pub fn nodes(&self) -> &[Node] {
         &self.0.nodes
     }
 
-    /// The position of the node called `id`.
+    /// Returns the index of the node with this `id`.
     #[must_use]
     pub fn position(&self, id: &str) -> Option<usize> {
         self.0.nodes.iter().position(|node| node.id == id)
     }
 
-    /// The connections, in the document's order.
+    /// Returns the connections, in document order.
     #[must_use]
     pub fn edges(&self) -> &[Edge] {
         &self.0.edges
     }
 
-    /// The cycles.
+    /// Returns the cycles.
     #[must_use]
     pub fn cycles(&self) -> &[Cycle] {
         &self.0.cycles
     }
 
-    /// What callers may set, if the document declares it.
+    /// Returns the inputs that callers may set, if the document declares them.
     #[must_use]
     pub fn inputs(&self) -> Option<&[DeclaredInput]> {
         self.0.inputs.as_deref()
     }
 
-    /// Problems that do not stop it.
+    /// Returns the warnings from validation.
     #[must_use]
     pub fn warnings(&self) -> &[Issue] {
         &self.0.warnings

@@ -1,4 +1,4 @@
-//! Declared inputs: the values that callers of a workflow may set, under names of their own.
+//! Declared inputs: the named values that callers of a workflow may set.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,12 +9,12 @@ use crate::{
     validate::{Issue, Issues},
 };
 
-/// The type of a declared input, by its name in JSON Schema.
+/// The type of a declared input, named as in JSON Schema.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum InputType {
-    /// Any value; what a declaration without `type` means.
+    /// Any value. This is the default if a declaration has no `type`.
     #[default]
     Any,
     /// Text.
@@ -32,11 +32,11 @@ pub enum InputType {
 }
 
 impl InputType {
-    /// Every type.
+    /// All types.
     pub const ALL: [Self; 7] =
         [Self::Any, Self::String, Self::Integer, Self::Number, Self::Boolean, Self::Array, Self::Object];
 
-    /// The name in documents.
+    /// Returns the name that documents use.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -50,7 +50,7 @@ impl InputType {
         }
     }
 
-    /// The kind of its values.
+    /// Returns the corresponding kind of value.
     #[must_use]
     pub const fn kind(self) -> Kind {
         match self {
@@ -64,36 +64,36 @@ impl InputType {
         }
     }
 
-    /// What a value is called in messages about types.
-    fn of(value: &Value) -> &'static str {
+    /// Returns the type name of `value` for messages.
+    fn type_name(value: &Value) -> &'static str {
         let kind = value.kind();
-        let named = Self::ALL.into_iter().skip(1).find(|known| known.kind() == kind);
+        let named = Self::ALL.into_iter().skip(1).find(|input_type| input_type.kind() == kind);
         named.map_or_else(|| kind.as_str(), Self::as_str)
     }
 }
 
-/// An input as its author declared it.
+/// An unvalidated declaration of an input.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct InputDraft {
     /// The name that callers use.
     pub name: Text,
-    /// What it takes.
+    /// The accepted type.
     pub kind: InputType,
     /// Whether every run needs a value.
     pub required: bool,
-    /// The value of runs that give none.
+    /// The value for runs that do not set one.
     pub default: Option<Value>,
-    /// What it means, for people.
+    /// A human-readable description.
     pub description: Option<Text>,
-    /// The only values that it takes; empty for no limit.
+    /// The allowed values. If empty, any value of the type is allowed.
     pub one_of: Vec<Value>,
-    /// The inputs of nodes that get the value, as (node, input).
+    /// The targets that receive the value, as (node, input).
     pub to: Vec<(Text, Text)>,
 }
 
 impl InputDraft {
-    /// An optional input called `name` that gives its value to `input` of `node`.
+    /// Creates an optional input called `name` that passes its value to `input` of `node`.
     #[must_use]
     pub fn new(
         name: impl Into<Text>,
@@ -104,41 +104,42 @@ impl InputDraft {
         Self { name: name.into(), kind, to: vec![(node.into(), input.into())], ..Self::default() }
     }
 
-    /// The same input, which every run needs.
+    /// Makes the input required.
     #[must_use]
     pub fn required(mut self) -> Self {
         self.required = true;
         self
     }
 
-    /// The same input with a default.
+    /// Sets the default value.
     #[must_use]
     pub fn with_default(mut self, value: impl Into<Value>) -> Self {
         self.default = Some(value.into());
         self
     }
 
-    /// Checks a value against type and permitted values.
+    /// Checks `value` against the type and the allowed values.
     ///
     /// # Errors
     /// Kind `Invalid`, codes `param.kind` and `param.enum`.
     pub fn check(&self, value: &Value) -> Result<()> {
         if !self.kind.kind().accepts(value) {
-            let (wanted, given) = (self.kind.as_str(), InputType::of(value));
-            let message = format!("`{}` has the type {wanted}, and the value is of type {given}", self.name);
-            let hint = format!("give a value of type {wanted}");
+            let (expected, actual) = (self.kind.as_str(), InputType::type_name(value));
+            let message =
+                format!("`{}` has the type {expected}, but the value is of type {actual}", self.name);
+            let hint = format!("pass a value of type {expected}");
             return Err(Error::invalid("param.kind", message).with_hint(hint));
         }
-        if self.one_of.is_empty() || self.one_of.iter().any(|known| is_same(known, value)) {
+        if self.one_of.is_empty() || self.one_of.iter().any(|allowed| is_same(allowed, value)) {
             return Ok(());
         }
-        let known: Vec<String> =
+        let allowed: Vec<String> =
             self.one_of.iter().map(|value| value.to_json().unwrap_or_default()).collect();
-        let message = format!("`{}` does not take {}", self.name, value.to_json().unwrap_or_default());
-        Err(Error::invalid("param.enum", message).with_hint(format!("use one of {}", known.join(", "))))
+        let message = format!("`{}` does not accept {}", self.name, value.to_json().unwrap_or_default());
+        Err(Error::invalid("param.enum", message).with_hint(format!("use one of {}", allowed.join(", "))))
     }
 
-    /// The JSON Schema of its values.
+    /// Returns the JSON Schema of the input's values.
     #[must_use]
     pub fn schema(&self) -> serde_json::Value {
         let mut schema = self.kind.kind().schema();
@@ -156,26 +157,26 @@ impl InputDraft {
     }
 }
 
-/// Whether two values are the same for a caller: JSON knows no difference between `2` and `2.0`.
-fn is_same(known: &Value, value: &Value) -> bool {
-    let numbers = (known.as_f64(), value.as_f64());
-    known == value || matches!(numbers, (Some(known), Some(value)) if known == value)
+/// Returns whether two values are equal in JSON, which does not distinguish `2` from `2.0`.
+fn is_same(allowed: &Value, value: &Value) -> bool {
+    let numbers = (allowed.as_f64(), value.as_f64());
+    allowed == value || matches!(numbers, (Some(allowed), Some(value)) if allowed == value)
 }
 
 /// A declared input of a validated workflow.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct DeclaredInput {
-    /// What the author declared.
+    /// The declaration.
     pub draft: InputDraft,
-    /// The inputs that get the value, as positions of node and input.
+    /// The targets that receive the value, as (node index, input index).
     pub ends: Vec<(usize, usize)>,
-    /// Whether a run is refused without it: by its declaration, or because a node needs it.
+    /// Whether a run is rejected without a value, because of the declaration or because a node requires it.
     pub required: bool,
 }
 
 impl DeclaredInput {
-    /// The problem of a run that has no value for it.
+    /// Returns the issue for a run that has no value for this input.
     #[must_use]
     pub fn missing(&self) -> Issue {
         let name = &self.draft.name;
@@ -184,19 +185,19 @@ impl DeclaredInput {
             InputType::Any => String::new(),
             kind => format!(" of type {}", kind.as_str()),
         };
-        issue.hint(format!("give the run parameter `{name}` a value{kind}")).at(format!("inputs.{name}"))
+        issue.hint(format!("set the run parameter `{name}` to a value{kind}")).at(format!("inputs.{name}"))
     }
 }
 
 impl Workflow {
-    /// The input that callers know as `name`.
+    /// Returns the declared input called `name`.
     #[must_use]
     pub fn input(&self, name: &str) -> Option<&DeclaredInput> {
         self.inputs()?.iter().find(|input| input.draft.name == name)
     }
 
-    /// The run parameters that a map stands for: a value under the name of a declared input is that input's, a map under the
-    /// id of a node has values for its inputs, anything else goes to every node that has the input.
+    /// Converts a map to run parameters. A key that names a declared input sets that input. A map under a node id sets
+    /// inputs of that node. Any other key sets the input of that name on every node that has it.
     #[must_use]
     pub fn params(&self, map: Map) -> Params {
         let params =
@@ -205,10 +206,10 @@ impl Workflow {
         if self.document().is_translated() { self.translate_params(&params).into_owned() } else { params }
     }
 
-    /// The run parameters that a map of declared inputs stands for: what a caller sends who may set nothing else.
+    /// Converts a map of declared inputs to run parameters, for callers who may set nothing else.
     ///
     /// # Errors
-    /// For each name that is not declared: code `param.closed`, kind `Denied`, if a node has such an input, else code
+    /// One issue per undeclared name: code `param.closed` (kind `Denied`) if a node has such an input, otherwise code
     /// `param.unknown`.
     pub fn declared_params(&self, map: Map) -> Result<Params, Issues> {
         let (mut params, mut issues) = (Params::new(), Vec::new());
@@ -216,49 +217,51 @@ impl Workflow {
             if self.input(&name).is_some() {
                 params.set_everywhere(name, value);
             } else {
-                self.undeclared(&name, &value, &mut issues);
+                self.report_undeclared(&name, &value, &mut issues);
             }
         }
         if issues.is_empty() { Ok(params) } else { Err(Issues(issues)) }
     }
 
-    fn undeclared(&self, name: &Text, value: &Value, issues: &mut Vec<Issue>) {
-        let of_node = self.position(name).zip(value.as_map().filter(|inputs| !inputs.is_empty()));
-        if let Some((node, inputs)) = of_node {
+    fn report_undeclared(&self, name: &Text, value: &Value, issues: &mut Vec<Issue>) {
+        let node_inputs = self.position(name).zip(value.as_map().filter(|inputs| !inputs.is_empty()));
+        if let Some((node, inputs)) = node_inputs {
             issues.extend(inputs.keys().map(|input| {
-                let at = self.nodes()[node].inputs.iter().position(|known| known == input);
-                let end = at.map(|at| (node, at));
-                let meant = self.declared().find(|known| end.is_some_and(|end| known.ends.contains(&end)));
-                self.closed(&format!("{name}.{input}"), meant)
+                let index = self.nodes()[node].inputs.iter().position(|candidate| candidate == input);
+                let end = index.map(|index| (node, index));
+                let replacement = self
+                    .declared_inputs()
+                    .find(|declared| end.is_some_and(|end| declared.ends.contains(&end)));
+                self.closed_issue(&format!("{name}.{input}"), replacement)
             }));
         } else if self.nodes().iter().any(|node| node.inputs.contains(name)) {
-            issues.push(self.closed(name, None));
+            issues.push(self.closed_issue(name, None));
         } else {
             let issue = Issue::error("param.unknown", format!("the workflow has no input `{name}`"));
-            let issue = match nearest(name, self.declared().map(|input| input.draft.name.as_str())) {
-                Some(near) => issue.hint(format!("did you mean `{near}`?")),
-                None => issue.hint(self.known_inputs()),
+            let issue = match nearest(name, self.declared_inputs().map(|input| input.draft.name.as_str())) {
+                Some(suggestion) => issue.hint(format!("did you mean `{suggestion}`?")),
+                None => issue.hint(self.declared_inputs_hint()),
             };
             issues.push(issue.at(format!("inputs.{name}")));
         }
     }
 
-    fn closed(&self, name: &str, meant: Option<&DeclaredInput>) -> Issue {
+    fn closed_issue(&self, name: &str, replacement: Option<&DeclaredInput>) -> Issue {
         let message = format!("callers cannot set `{name}`: it is not among the `inputs` of the document");
         let issue = Issue { kind: ErrorKind::Denied, ..Issue::error("param.closed", message) };
-        let hint = match meant {
-            Some(meant) => format!("send it as `{}`", meant.draft.name),
-            None => self.known_inputs(),
+        let hint = match replacement {
+            Some(replacement) => format!("send it as `{}`", replacement.draft.name),
+            None => self.declared_inputs_hint(),
         };
         issue.hint(hint).at(format!("inputs.{name}"))
     }
 
-    fn declared(&self) -> impl Iterator<Item = &DeclaredInput> {
+    fn declared_inputs(&self) -> impl Iterator<Item = &DeclaredInput> {
         self.inputs().into_iter().flatten()
     }
 
-    fn known_inputs(&self) -> String {
-        let names: Vec<&str> = self.declared().map(|input| input.draft.name.as_str()).collect();
+    fn declared_inputs_hint(&self) -> String {
+        let names: Vec<&str> = self.declared_inputs().map(|input| input.draft.name.as_str()).collect();
         match names.as_slice() {
             [] => "send no inputs: the document declares none".to_owned(),
             _ => format!("the document declares: {}", names.join(", ")),

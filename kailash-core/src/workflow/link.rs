@@ -1,10 +1,10 @@
-//! What a stream connection promises while the node behind it is slower than the one before it.
+//! Links: the delivery guarantees of a stream connection when the consumer is slower than the producer.
 //!
 //! ```text
-//! durable    1 2 3 4 5 ──> 1 2 3 4 5   the producer waits, and what was sent survives the process
+//! durable    1 2 3 4 5 ──> 1 2 3 4 5   the producer waits, and sent items survive a crash
 //! reliable   1 2 3 4 5 ──> 1 2 3 4 5   the producer waits
-//! balanced   1 2 3 4 5 ──> 3 4 5       the newest ones; the rest is left out and counted
-//! realtime   1 2 3 4 5 ──> 5           the newest one
+//! balanced   1 2 3 4 5 ──> 3 4 5       the newest items; older ones are dropped and counted
+//! realtime   1 2 3 4 5 ──> 5           the newest item
 //! ```
 
 use schemars::JsonSchema;
@@ -16,25 +16,27 @@ use crate::{Error, Result};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Qos {
-    /// Every item, in order, on disk before it is taken and until it has been processed: while the link is full its producer waits.
+    /// Delivers every item in order, and stores it on disk until it has been processed. The producer waits while the
+    /// link is full.
     Durable,
-    /// Every item, in order: while the link is full its producer waits. What is on its way ends with the process.
+    /// Delivers every item in order. The producer waits while the link is full. Items in flight are lost when the
+    /// process exits.
     #[default]
     Reliable,
-    /// The newest items, in order.
+    /// Delivers the newest items in order, and drops older ones when the link is full.
     Balanced,
-    /// The newest item.
+    /// Delivers only the newest item.
     Realtime,
 }
 
 impl Qos {
-    /// Whether a producer waits while the link is full. Otherwise old items are left out and counted.
+    /// Returns whether the producer waits while the link is full. Otherwise the oldest items are dropped and counted.
     #[must_use]
     pub fn waits(self) -> bool {
         matches!(self, Self::Durable | Self::Reliable)
     }
 
-    /// How many items a link holds unless it says otherwise.
+    /// Returns the default capacity of a link, in items.
     #[must_use]
     pub fn capacity(self) -> u32 {
         match self {
@@ -46,36 +48,40 @@ impl Qos {
     }
 }
 
-/// How items travel over a stream connection.
+/// The settings of a stream connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Link {
-    /// What becomes of items that come faster than they are taken.
+    /// Quality of service: what happens when items arrive faster than they are consumed.
     pub qos: Qos,
-    /// How many items it holds; by default 100,000 if it is durable, 256 if it is reliable, 16 if it is
-    /// balanced.
+    /// Capacity in items. The default is 100,000 for durable, 256 for reliable and 16 for balanced links.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capacity: Option<u32>,
 }
 
 impl Link {
-    /// How many items it holds.
+    /// Returns the effective capacity, in items.
     #[must_use]
     pub fn holds(self) -> usize {
         self.capacity.unwrap_or(self.qos.capacity()) as usize
     }
 
-    /// Checks the numbers.
+    /// Validates the capacity.
     ///
     /// # Errors
     /// Kind `Invalid`, code `link.capacity`.
     pub fn validate(self) -> Result<()> {
         match (self.qos, self.capacity) {
             (Qos::Realtime, Some(_)) => {
-                let error = Error::invalid("link.capacity", "a realtime link holds one item, the newest");
-                Err(error.with_hint("`balanced` holds the newest ones"))
+                let error = Error::invalid(
+                    "link.capacity",
+                    "a realtime link holds only the newest item and cannot set a capacity",
+                );
+                Err(error.with_hint("use `balanced` to buffer several items"))
             }
-            (_, Some(0)) => Err(Error::invalid("link.capacity", "a link that holds nothing leads nowhere")),
+            (_, Some(0)) => {
+                Err(Error::invalid("link.capacity", "the capacity of a link must be greater than 0"))
+            }
             _ => Ok(()),
         }
     }

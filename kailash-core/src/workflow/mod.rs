@@ -1,14 +1,14 @@
-//! Workflows: as written (`Document`), as assembled (`WorkflowBuilder`), and validated (`Workflow`).
+//! Workflows: the unvalidated `Document`, the `WorkflowBuilder`, and the validated `Workflow`.
 
 mod builder;
-mod code;
+mod code_inputs;
 mod cycle_limits;
 mod document;
 mod graph;
 mod input_schema;
 mod inputs;
 mod link;
-mod open;
+mod open_inputs;
 mod params;
 
 pub use builder::WorkflowBuilder;
@@ -17,5 +17,5 @@ pub use document::{ConnectionDraft, CycleDraft, Dialect, Document, NodeDraft};
 pub use graph::{Cycle, Edge, Node, Workflow};
 pub use inputs::{DeclaredInput, InputDraft, InputType};
 pub use link::{Link, Qos};
-pub use open::{Closed, OpenInputs};
+pub use open_inputs::{Closed, OpenInputs};
 pub use params::Params;

@@ -1,10 +1,10 @@
-//! Run parameters: values for inputs that come with a run.
+//! Run parameters: the input values that are passed to a run.
 
 use indexmap::IndexMap;
 
 use crate::{Map, Text, Value};
 
-/// Values for the inputs of one run: for one node by name, or for every node that declares the name.
+/// The input values of one run. Each applies to one node, or to every node that declares an input of that name.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Params {
     nodes: IndexMap<Text, Map>,
@@ -12,14 +12,14 @@ pub struct Params {
 }
 
 impl Params {
-    /// No parameters.
+    /// Creates an empty set of parameters.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Sorts a document's or request's parameters: a map under a name for which `is_node` holds is that node's,
-    /// anything else goes to every node that declares the name.
+    /// Converts the parameters of a document or request. A map under a name for which `is_node` is true applies to that
+    /// node. Any other value applies to every node that declares the name.
     #[must_use]
     pub fn from_map(map: Map, is_node: impl Fn(&str) -> bool) -> Self {
         let mut params = Self::new();
@@ -36,53 +36,53 @@ impl Params {
         params
     }
 
-    /// Gives `node`'s input `name` a value; a later value replaces an earlier one.
+    /// Sets input `name` of `node`, replacing any earlier value.
     pub fn set(&mut self, node: impl Into<Text>, name: impl Into<Text>, value: impl Into<Value>) {
         self.nodes.entry(node.into()).or_default().insert(name, value);
     }
 
-    /// Gives every node's input `name` a value, unless the node has one of its own.
+    /// Sets input `name` of every node that declares it. Values for a single node take precedence.
     pub fn set_everywhere(&mut self, name: impl Into<Text>, value: impl Into<Value>) {
         self.everywhere.insert(name, value);
     }
 
-    /// [`Params::set`] that returns the parameters, for chains.
+    /// Like [`Params::set`], for method chaining.
     #[must_use]
     pub fn with(mut self, node: impl Into<Text>, name: impl Into<Text>, value: impl Into<Value>) -> Self {
         self.set(node, name, value);
         self
     }
 
-    /// The same parameters with those of `over` on top.
+    /// Merges `overrides` into these parameters, replacing existing values.
     #[must_use]
-    pub fn overlaid(mut self, over: Params) -> Self {
-        for (node, inputs) in over.nodes {
+    pub fn overlaid(mut self, overrides: Params) -> Self {
+        for (node, inputs) in overrides.nodes {
             for (name, value) in inputs {
                 self.set(node.clone(), name, value);
             }
         }
-        self.everywhere.extend(over.everywhere);
+        self.everywhere.extend(overrides.everywhere);
         self
     }
 
-    /// Whether there is none.
+    /// Returns whether there are no parameters.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.nodes.is_empty() && self.everywhere.is_empty()
     }
 
-    /// The parameters of single nodes.
+    /// Iterates over the node-specific parameters.
     pub fn nodes(&self) -> impl Iterator<Item = (&Text, &Map)> {
         self.nodes.iter()
     }
 
-    /// The parameters of node `id`.
+    /// Returns the parameters of node `id`.
     #[must_use]
     pub fn of_node(&self, id: &str) -> Option<&Map> {
         self.nodes.get(id)
     }
 
-    /// The parameters for every node that declares the name.
+    /// Returns the parameters that apply to every node that declares their name.
     #[must_use]
     pub fn everywhere(&self) -> &Map {
         &self.everywhere

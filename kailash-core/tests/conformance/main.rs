@@ -1,8 +1,8 @@
-//! The implementations in memory keep the rules of their ports.
+//! Runs the conformance suites against this crate's run logs, blob stores, leases and clocks.
 
-#![expect(clippy::expect_used, reason = "a test stops where something it needs is missing")]
+#![expect(clippy::expect_used, reason = "a test panics when its setup fails")]
 
-mod journal_law;
+mod run_log_model;
 
 use std::sync::Arc;
 
@@ -14,28 +14,28 @@ use kailash_core::{
 use pollster::block_on;
 
 #[test]
-fn the_run_log_in_memory_keeps_the_rules() {
+fn memory_run_log_conforms() {
     for (name, check) in run_log::CHECKS {
         println!("{name}");
         block_on(check(Arc::new(MemoryRunLog::default())));
     }
 }
 
-fn on_disk() -> Arc<SegmentRunLog> {
+fn segment_run_log() -> Arc<SegmentRunLog> {
     let settings = LogSettings { segment_bytes: 4096, ..LogSettings::default() };
     Arc::new(SegmentRunLog::open(SimulatedDisk::default(), settings).expect("an empty disk opens"))
 }
 
 #[test]
-fn the_run_log_on_disk_keeps_the_rules() {
+fn segment_run_log_conforms() {
     for (name, check) in run_log::CHECKS {
         println!("{name}");
-        block_on(check(on_disk()));
+        block_on(check(segment_run_log()));
     }
 }
 
 #[test]
-fn the_blob_store_in_memory_keeps_the_rules() {
+fn memory_blob_store_conforms() {
     for (name, check) in blob_store::CHECKS {
         println!("{name}");
         block_on(check(Arc::new(MemoryBlobStore::default())));
@@ -43,7 +43,7 @@ fn the_blob_store_in_memory_keeps_the_rules() {
 }
 
 #[test]
-fn the_blob_store_in_a_folder_keeps_the_rules() {
+fn folder_blob_store_conforms() {
     for (name, check) in blob_store::CHECKS {
         println!("{name}");
         let folder = std::env::temp_dir().join(format!("kailash-blobs-{}-{name}", std::process::id()));
@@ -52,51 +52,54 @@ fn the_blob_store_in_a_folder_keeps_the_rules() {
         for holder in ["a", "b", "run-1", "run-2"] {
             block_on(store.release(holder)).expect("released");
         }
-        std::fs::remove_dir_all(folder).expect("the folder goes");
+        std::fs::remove_dir_all(folder).expect("the folder is removed");
     }
 }
 
 #[test]
-fn a_blob_whose_bytes_changed_on_disk_is_not_given_out() {
+fn folder_blob_store_rejects_corrupt_content_and_invalid_hashes() {
     let folder = std::env::temp_dir().join(format!("kailash-blobs-{}-damage", std::process::id()));
     let store = FolderBlobStore::open(&folder).expect("a folder");
     let blob = block_on(store.put("run", vec![1, 2, 3].into(), "x/y")).expect("put");
     std::fs::write(folder.join("content").join(blob.hash.as_str()), [1, 2, 4]).expect("damaged");
-    assert_eq!(block_on(store.get(&blob)).expect_err("noticed").kind(), kailash_core::ErrorKind::Internal);
-    let elsewhere = BlobRef { hash: "../../../etc/passwd".into(), ..blob };
-    assert_eq!(block_on(store.get(&elsewhere)).expect_err("refused").code(), "blob.missing");
-    std::fs::remove_dir_all(folder).expect("the folder goes");
+    assert_eq!(
+        block_on(store.get(&blob)).expect_err("the corruption is detected").kind(),
+        kailash_core::ErrorKind::Internal
+    );
+    let traversal = BlobRef { hash: "../../../etc/passwd".into(), ..blob };
+    assert_eq!(block_on(store.get(&traversal)).expect_err("the hash is rejected").code(), "blob.missing");
+    std::fs::remove_dir_all(folder).expect("the folder is removed");
 }
 
 #[test]
-fn what_nobody_holds_any_more_is_freed_when_the_folder_is_opened_again() {
+fn keep_only_frees_blobs_of_other_holders() {
     let folder = std::env::temp_dir().join(format!("kailash-blobs-{}-swept", std::process::id()));
     let store = FolderBlobStore::open(&folder).expect("a folder");
     let put = |holder: &str, content: &'static [u8]| {
         block_on(store.put(holder, bytes::Bytes::from_static(content), "x/y")).expect("put")
     };
-    let (kept, lost) = (put("lives", b"of both"), put("gone", b"of one"));
+    let (retained, orphaned) = (put("lives", b"of both"), put("gone", b"of one"));
     put("gone", b"of both");
     let content = folder.join("content");
-    let unfinished = content.join(lost.hash.as_str()).with_extension("new");
+    let unfinished = content.join(orphaned.hash.as_str()).with_extension("new");
     std::fs::write(&unfinished, "half").expect("written");
 
     let store = FolderBlobStore::open(&folder).expect("the same folder");
     assert_eq!(store.keep_only(["lives", "never began"]).expect("swept"), 1);
-    assert_eq!(block_on(store.get(&kept)).expect("it lives"), "of both");
-    assert_eq!(block_on(store.get(&lost)).expect_err("it is gone").code(), "blob.missing");
+    assert_eq!(block_on(store.get(&retained)).expect("the blob is retained"), "of both");
+    assert_eq!(block_on(store.get(&orphaned)).expect_err("the blob is deleted").code(), "blob.missing");
     assert!(!unfinished.exists());
-    assert_eq!(store.keep_only([]).expect("swept"), 1, "also the last one");
+    assert_eq!(store.keep_only([]).expect("swept"), 1, "the last holder is released too");
     assert_eq!(std::fs::read_dir(content).expect("a folder").count(), 0);
-    std::fs::remove_dir_all(folder).expect("the folder goes");
+    std::fs::remove_dir_all(folder).expect("the folder is removed");
 }
 
-fn bench() -> lease::Bench {
+fn lease_fixture() -> lease::LeaseFixture {
     let clock = Arc::new(ManualClock::default());
-    lease::Bench {
+    lease::LeaseFixture {
         lease: Arc::new(MemoryLease::new(clock.clone())),
-        pass: Arc::new(move |time| {
-            clock.advance(time);
+        advance_time: Arc::new(move |duration| {
+            clock.advance(duration);
             Box::pin(std::future::ready(()))
         }),
         ttl: std::time::Duration::from_secs(10),
@@ -104,32 +107,32 @@ fn bench() -> lease::Bench {
 }
 
 #[test]
-fn leases_in_one_process_keep_the_rules() {
+fn memory_lease_conforms() {
     for (name, check) in lease::CHECKS {
         println!("{name}");
-        block_on(check(bench()));
+        block_on(check(lease_fixture()));
     }
 }
 
 #[test]
-fn the_clocks_keep_the_rules() {
+fn clocks_conform() {
     block_on(clock::conformance(async || Arc::new(SystemClock::default())));
     block_on(clock::conformance(async || Arc::new(ManualClock::default())));
 }
 
 #[test]
-fn a_suite_runs_as_a_whole() {
+fn conformance_runs_a_whole_suite() {
     block_on(run_log::conformance(async || Arc::new(MemoryRunLog::default())));
     block_on(blob_store::conformance(async || Arc::new(MemoryBlobStore::default())));
-    block_on(lease::conformance(async || bench()));
+    block_on(lease::conformance(async || lease_fixture()));
 }
 
-/// A blob store that gives back another content than was put.
+/// A faulty blob store that returns only half of the stored content.
 #[derive(Default)]
-struct Forgetful(MemoryBlobStore);
+struct TruncatingBlobStore(MemoryBlobStore);
 
 #[async_trait::async_trait]
-impl BlobStore for Forgetful {
+impl BlobStore for TruncatingBlobStore {
     async fn put(&self, holder: &str, content: bytes::Bytes, media: &str) -> kailash_core::Result<BlobRef> {
         self.0.put(holder, content, media).await
     }
@@ -144,7 +147,7 @@ impl BlobStore for Forgetful {
 }
 
 #[test]
-#[should_panic(expected = "256 bytes come back as they were")]
-fn a_suite_tells_which_rule_is_broken() {
-    block_on(blob_store::conformance(async || Arc::new(Forgetful::default())));
+#[should_panic(expected = "256 bytes are returned unchanged")]
+fn suite_panics_with_the_violated_rule() {
+    block_on(blob_store::conformance(async || Arc::new(TruncatingBlobStore::default())));
 }

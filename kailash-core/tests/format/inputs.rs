@@ -1,4 +1,4 @@
-//! Declared inputs: in which forms a document may have them, and that none is lost.
+//! Tests of declared inputs in documents: which dialects support them, and that they round-trip.
 
 use kailash_core::{
     Value,
@@ -16,14 +16,14 @@ inputs:
 nodes: { find: { type: T }, show.all: { type: T } }
 "#;
 
-fn first(issues: &Issues) -> (String, String, String) {
+fn first_issue(issues: &Issues) -> (String, String, String) {
     let issue = &issues.0[0];
-    let [place, hint] = [&issue.place, &issue.hint].map(|text| text.clone().unwrap_or_default());
-    (place, issue.code.to_string(), hint)
+    let [location, hint] = [&issue.place, &issue.hint].map(|text| text.clone().unwrap_or_default());
+    (location, issue.code.to_string(), hint)
 }
 
 #[test]
-fn inputs_are_read_and_written_as_they_were() {
+fn declared_inputs_round_trip() {
     let document = read(REPORT, Syntax::Yaml).unwrap();
     let inputs = document.inputs.as_ref().unwrap();
     assert_eq!(
@@ -36,7 +36,7 @@ fn inputs_are_read_and_written_as_they_were() {
         assert!(text.contains("1.1"), "{text}");
         assert_eq!(read(&text, syntax).unwrap(), document);
     }
-    // Spellings that a writer would not choose, and a document whose callers may set nothing.
+    // Non-canonical spellings, and a document whose callers may set nothing.
     for inputs in [r#"{"a": {"required": false, "type": null, "to": ["n.a"]}}"#, "{}"] {
         let text = format!(r#"{{"format": "1.1", "inputs": {inputs}, "nodes": {{}}}}"#);
         let value = Value::from_json(&text).unwrap();
@@ -47,15 +47,15 @@ fn inputs_are_read_and_written_as_they_were() {
 }
 
 #[test]
-fn a_form_that_older_readers_would_run_without_inputs_is_refused() {
+fn inputs_are_rejected_in_formats_where_older_readers_would_ignore_them() {
     let older = read(&REPORT.replace("1.1", "1.0"), Syntax::Yaml).unwrap_err();
     let hint = r#"write `format: "1.1"`"#;
-    assert_eq!(first(&older), ("format".into(), "document.format".into(), hint.into()));
+    assert_eq!(first_issue(&older), ("format".into(), "document.format".into(), hint.into()));
     for nodes in [r#"[{"id": "a", "type": "T"}]"#, r#"{"a": {"node_type": "T"}}"#] {
         for inputs in ["{}", "null", r#"{"x": {"to": "a.x"}}"#] {
             let text = format!(r#"{{"inputs": {inputs}, "nodes": {nodes}, "connections": []}}"#);
-            let (place, code, hint) = first(&read(&text, Syntax::Json).unwrap_err());
-            assert_eq!((place.as_str(), code.as_str()), ("inputs", "document.format"), "{text}");
+            let (location, code, hint) = first_issue(&read(&text, Syntax::Json).unwrap_err());
+            assert_eq!((location.as_str(), code.as_str()), ("inputs", "document.format"), "{text}");
             assert!(hint.contains(r#"format: "1.1""#), "{hint}");
         }
     }
@@ -66,7 +66,7 @@ fn a_form_that_older_readers_would_run_without_inputs_is_refused() {
 }
 
 #[test]
-fn a_document_stored_with_an_unknown_field_of_this_name_still_opens() {
+fn stored_document_with_extra_field_named_inputs_still_parses() {
     let text = r#"{"format": "1.0", "nodes": {"a": {"type": "T"}}, "extra": {"inputs": {"x": 1}}}"#;
     let document = read(text, Syntax::Json).unwrap();
     assert_eq!(document.inputs, None);
@@ -77,7 +77,7 @@ fn a_document_stored_with_an_unknown_field_of_this_name_still_opens() {
 }
 
 #[test]
-fn each_slip_in_a_declaration_is_reported_at_its_place() {
+fn declaration_errors_are_reported_with_their_locations() {
     let text = r#"
 format: "1.1"
 nodes: { a: { type: T } }
@@ -89,7 +89,7 @@ inputs:
   five: a.x
 "#;
     let issues = read(text, Syntax::Yaml).unwrap_err();
-    let found: Vec<_> = issues.0.iter().map(|issue| issue.place.as_deref().unwrap()).collect();
+    let locations: Vec<_> = issues.0.iter().map(|issue| issue.place.as_deref().unwrap()).collect();
     let expected = [
         "inputs.one.type",
         "inputs.two",
@@ -98,8 +98,8 @@ inputs:
         "inputs.four.to",
         "inputs.five",
     ];
-    assert_eq!(found, expected);
+    assert_eq!(locations, expected);
     assert_eq!(issues.0[0].hint.as_deref(), Some("did you mean `string`?"));
     let null = read("format: \"1.1\"\ninputs:\nnodes: {}", Syntax::Yaml).unwrap_err();
-    assert_eq!(first(&null).0, "inputs", "an empty `inputs:` is no declaration");
+    assert_eq!(first_issue(&null).0, "inputs", "an empty `inputs:` is not a declaration");
 }

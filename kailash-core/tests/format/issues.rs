@@ -1,4 +1,4 @@
-//! What is refused, with which words, and that everything wrong is told at once.
+//! Tests of the issues for invalid documents: their messages, and that all are reported at once.
 
 use std::fmt::Write;
 
@@ -8,10 +8,10 @@ use kailash_core::{
     validate::Issues,
 };
 
-fn listed(issues: &Issues) -> String {
+fn format_issues(issues: &Issues) -> String {
     issues.0.iter().fold(String::new(), |mut text, issue| {
-        let place = issue.place.as_deref().unwrap_or("-");
-        writeln!(text, "{place} [{}] {}", issue.code, issue.message).unwrap();
+        let location = issue.place.as_deref().unwrap_or("-");
+        writeln!(text, "{location} [{}] {}", issue.code, issue.message).unwrap();
         if let Some(hint) = &issue.hint {
             writeln!(text, "    {hint}").unwrap();
         }
@@ -19,17 +19,17 @@ fn listed(issues: &Issues) -> String {
     })
 }
 
-fn json(text: &str) -> String {
-    listed(&read(text, Syntax::Json).expect_err(text))
+fn json_issues(text: &str) -> String {
+    format_issues(&read(text, Syntax::Json).expect_err(text))
 }
 
-fn yaml(text: &str) -> String {
-    listed(&read(text, Syntax::Yaml).expect_err(text))
+fn yaml_issues(text: &str) -> String {
+    format_issues(&read(text, Syntax::Yaml).expect_err(text))
 }
 
 #[test]
-fn every_problem_of_an_own_document_is_told_at_once() {
-    insta::assert_snapshot!(yaml(
+fn native_document_reports_all_issues() {
+    insta::assert_snapshot!(yaml_issues(
         r#"
 format: 1.0
 nam: x
@@ -59,8 +59,8 @@ extra: 5
 }
 
 #[test]
-fn every_problem_of_a_builder_document_is_told_at_once() {
-    insta::assert_snapshot!(json(
+fn builder_document_reports_all_issues() {
+    insta::assert_snapshot!(json_issues(
         r#"{"name": 5, "$x": 1, "nodes": [
             {"type": "T"}, {"id": "b"}, {"id": 7, "type": []}, null,
             {"id": "c", "type": "T", "config": {}, "parameters": {}},
@@ -73,8 +73,8 @@ fn every_problem_of_a_builder_document_is_told_at_once() {
 }
 
 #[test]
-fn every_problem_of_an_export_is_told_at_once() {
-    insta::assert_snapshot!(json(
+fn export_document_reports_all_issues() {
+    insta::assert_snapshot!(json_issues(
         r#"{"workflow_id": "w", "name": null, "nodes": {
             "a": {"node_id": "b", "node_type": "T", "config": {"password": "***", "auth": {"token": "[REDACTED]"},
                   "servers": [{"api_key": "<redacted>"}], "note": "***"}},
@@ -84,7 +84,7 @@ fn every_problem_of_an_export_is_told_at_once() {
 }
 
 #[test]
-fn text_that_is_no_document_is_refused_with_its_place() {
+fn invalid_json_is_rejected_with_its_location() {
     let texts = [
         "",
         "{",
@@ -98,12 +98,12 @@ fn text_that_is_no_document_is_refused_with_its_place() {
         "{\"nodes\": {}, \"connections\": 1e999}",
         "{\"x\": {\"$bytes\": \"?\"}}",
     ];
-    let all: String = texts.iter().map(|text| format!("{text}\n{}\n", json(text))).collect();
-    insta::assert_snapshot!(all + &json(&"[".repeat(1000)));
+    let all: String = texts.iter().map(|text| format!("{text}\n{}\n", json_issues(text))).collect();
+    insta::assert_snapshot!(all + &json_issues(&"[".repeat(1000)));
 }
 
 #[test]
-fn yaml_that_is_no_document_is_refused_with_its_place() {
+fn invalid_yaml_is_rejected_with_its_location() {
     let texts = [
         "",
         "a: b: c",
@@ -120,43 +120,43 @@ fn yaml_that_is_no_document_is_refused_with_its_place() {
         "format: one\nnodes: {}",
         "nodes: {}\n? [a, b]\n: 1",
     ];
-    let all: String = texts.iter().map(|text| format!("{text}\n{}\n", yaml(text))).collect();
+    let all: String = texts.iter().map(|text| format!("{text}\n{}\n", yaml_issues(text))).collect();
     insta::assert_snapshot!(all);
 }
 
 #[test]
-fn an_alias_bomb_is_refused() {
+fn alias_bomb_is_rejected() {
     let mut text = String::from("nodes: {}\na0: &a0 [x, x, x, x, x, x, x, x, x, x]\n");
     for level in 1..12 {
-        let below = level - 1;
-        writeln!(text, "a{level}: &a{level} [{}]", vec![format!("*a{below}"); 10].join(", ")).unwrap();
+        let previous = level - 1;
+        writeln!(text, "a{level}: &a{level} [{}]", vec![format!("*a{previous}"); 10].join(", ")).unwrap();
     }
     let issues = read(&text, Syntax::Yaml).unwrap_err();
     assert_eq!(issues.0[0].code, "document.limit", "{issues}");
 }
 
 #[test]
-fn deep_yaml_is_refused_without_exhausting_the_stack() {
+fn deep_yaml_is_rejected_without_stack_overflow() {
     for text in [format!("nodes: {}", "[".repeat(100_000)), format!("a: {}", "- ".repeat(100_000))] {
         assert!(read(&text, Syntax::Yaml).is_err());
     }
 }
 
 #[test]
-fn a_text_that_is_too_long_is_refused() {
+fn oversized_text_is_rejected() {
     let text = " ".repeat(MAX_TEXT + 1);
     assert_eq!(read(&text, Syntax::Json).unwrap_err().0[0].code, "document.limit");
 }
 
 #[test]
-fn too_many_nodes_are_refused() {
+fn too_many_nodes_are_rejected() {
     let nodes: Value = std::iter::repeat_n(Value::Null, 1_000_001).collect();
     let issues = document_of(&kailash_core::value!({"nodes": nodes})).unwrap_err();
     assert_eq!((issues.0.len(), issues.0[0].code.as_str()), (1, "document.limit"));
 }
 
 #[test]
-fn a_long_list_of_problems_is_cut() {
+fn long_issue_list_is_truncated() {
     let nodes: Value = std::iter::repeat_n(Value::Null, 5000).collect();
     let issues = document_of(&kailash_core::value!({"nodes": nodes})).unwrap_err();
     assert_eq!(issues.0.len(), 1001);
@@ -164,7 +164,7 @@ fn a_long_list_of_problems_is_cut() {
 }
 
 #[test]
-fn yaml_words_that_are_not_yaml_1_2_booleans_are_text() {
+fn yaml_1_1_booleans_parse_as_text() {
     let document = read("nodes: {a: {type: T, config: {b: on, c: no, d: true}}}", Syntax::Yaml).unwrap();
     assert_eq!(
         Value::from(document.nodes[0].config.clone()),

@@ -1,4 +1,4 @@
-//! The limits of both syntaxes: what one can hold, and what the other refuses to write.
+//! Tests of the nesting and length limits of JSON and YAML documents.
 
 use kailash_core::{
     format::{Syntax, read, to_text},
@@ -6,7 +6,7 @@ use kailash_core::{
 };
 
 fn nested(depth: usize) -> String {
-    // Three levels are the document, its nodes and the node.
+    // The document, its nodes and the node account for three levels.
     let lists = depth - 3;
     let (open, close) = ("[".repeat(lists), "]".repeat(lists));
     format!("{{\"nodes\": {{\"a\": {{\"type\": \"T\", \"x\": {open}{close}}}}}}}")
@@ -22,7 +22,7 @@ fn yaml_nests_64_levels_deep() {
 }
 
 #[test]
-fn json_nests_127_levels_deep_and_is_not_written_as_yaml_then() {
+fn json_nests_127_levels_deep_which_yaml_cannot_write() {
     let document = read(&nested(127), Syntax::Json).unwrap();
     let error = to_text(&document, Dialect::Builder, Syntax::Yaml).unwrap_err();
     assert_eq!((error.code(), error.hint()), ("document.limit", Some("write JSON")));
@@ -30,16 +30,16 @@ fn json_nests_127_levels_deep_and_is_not_written_as_yaml_then() {
 }
 
 #[test]
-fn long_keys_and_texts_go_through_yaml() {
+fn long_keys_and_texts_round_trip_through_yaml() {
     for length in [100, 1000, 1020, 1024, 1025, 5000, 100_000] {
         for unit in ["k", "é", "a b ", "\"", "\n"] {
             let key = serde_json::to_string(&unit.repeat(length)).unwrap();
             let json = format!("{{\"nodes\": {{{key}: {{\"type\": {key}}}}}}}");
             let document = read(&json, Syntax::Json).unwrap();
             let yaml = to_text(&document, Dialect::Builder, Syntax::Yaml).unwrap();
-            let again =
+            let reparsed =
                 read(&yaml, Syntax::Yaml).unwrap_or_else(|issues| panic!("{length} {unit:?}: {issues}"));
-            assert!(again == document, "{length} {unit:?}");
+            assert!(reparsed == document, "{length} {unit:?}");
         }
     }
 }

@@ -1,13 +1,13 @@
-//! Documents: what is read, what is refused, and that nothing is lost.
+//! Tests of the document formats: parsing, rejection of invalid documents, and lossless round trips.
 
 #![expect(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking, in its helpers too")]
 
 mod inputs;
 mod issues;
-mod laws;
 mod limits;
 mod locate;
-mod own;
+mod native;
+mod properties;
 mod regressions;
 mod roundtrip;
 mod strategies;

@@ -1,11 +1,11 @@
-//! Inputs that once broke a law: found by fuzzing, kept so that they never do again.
+//! Regression tests with inputs that fuzzing found to break the round trip.
 
 use std::{fs, path::PathBuf};
 
 use kailash_core::format::{Syntax, document_of, read, to_text, write};
 
 #[test]
-fn what_fuzzing_found_stays_repaired() {
+fn fuzz_regressions_round_trip() {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/regressions");
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();

@@ -1,4 +1,4 @@
-//! Real exports and builder documents come back as they were, directly and by way of the other forms.
+//! Tests that real exports and builder documents round-trip, directly and through the other dialects.
 
 use std::{fs, path::PathBuf};
 
@@ -19,44 +19,44 @@ fn samples() -> Vec<(String, String)> {
         .map(|(name, path)| (name, fs::read_to_string(path).unwrap()))
         .collect();
     samples.sort();
-    assert!(samples.len() >= 17, "the samples are there");
+    assert!(samples.len() >= 17, "the sample files exist");
     samples
 }
 
-/// Reads `value`, writes it in each of `way`, and reads what was written.
-fn through(value: &Value, way: &[Dialect]) -> Value {
-    way.iter().fold(value.clone(), |value, dialect| {
+/// Converts `value` to each of `dialects` in sequence, and returns the last result.
+fn convert_through(value: &Value, dialects: &[Dialect]) -> Value {
+    dialects.iter().fold(value.clone(), |value, dialect| {
         let document = document_of(&value).unwrap();
         write(&document, *dialect).unwrap()
     })
 }
 
 #[test]
-fn every_export_comes_back_as_it_was() {
+fn exports_round_trip() {
     for (name, text) in samples() {
         let value = Value::from_json(&text).unwrap();
         let document = read(&text, Syntax::Json).unwrap();
         assert_eq!(document.dialect, Dialect::Export, "{name}");
-        assert_eq!(through(&value, &[Dialect::Export]), value, "{name}");
-        assert_eq!(through(&value, &[Dialect::Own, Dialect::Export]), value, "{name}");
+        assert_eq!(convert_through(&value, &[Dialect::Export]), value, "{name}");
+        assert_eq!(convert_through(&value, &[Dialect::Own, Dialect::Export]), value, "{name}");
     }
 }
 
 #[test]
-fn every_export_survives_text_in_both_syntaxes() {
+fn exports_round_trip_through_json_and_yaml_text() {
     for (name, text) in samples() {
         let value = Value::from_json(&text).unwrap();
         for syntax in [Syntax::Json, Syntax::Yaml] {
-            let own = to_text(&read(&text, Syntax::Json).unwrap(), Dialect::Own, syntax).unwrap();
-            let back = to_text(&read(&own, syntax).unwrap(), Dialect::Export, syntax).unwrap();
-            let back = read(&back, syntax).unwrap();
-            assert_eq!(write(&back, Dialect::Export).unwrap(), value, "{name} {syntax:?}\n{own}");
+            let native = to_text(&read(&text, Syntax::Json).unwrap(), Dialect::Own, syntax).unwrap();
+            let restored = to_text(&read(&native, syntax).unwrap(), Dialect::Export, syntax).unwrap();
+            let restored = read(&restored, syntax).unwrap();
+            assert_eq!(write(&restored, Dialect::Export).unwrap(), value, "{name} {syntax:?}\n{native}");
         }
     }
 }
 
 #[test]
-fn an_export_keeps_its_meaning_in_the_builder_form() {
+fn export_keeps_its_meaning_in_the_builder_dialect() {
     for (name, text) in samples() {
         let document = read(&text, Syntax::Json).unwrap();
         let builder = document_of(&write(&document, Dialect::Builder).unwrap()).unwrap();
@@ -75,7 +75,7 @@ fn an_export_keeps_its_meaning_in_the_builder_form() {
 }
 
 #[test]
-fn a_cycle_of_an_export_is_one_here() {
+fn cycle_of_an_export_is_parsed() {
     let (_, text) = samples().into_iter().find(|(name, _)| name == "06_cycle.json").unwrap();
     let document = read(&text, Syntax::Json).unwrap();
     let cycle = document.connections[1].cycle.as_ref().unwrap();
@@ -86,7 +86,7 @@ fn a_cycle_of_an_export_is_one_here() {
 }
 
 #[test]
-fn an_export_says_nothing_to_node_types_that_they_do_not_know() {
+fn export_metadata_is_not_passed_to_node_configs() {
     let (_, text) = samples().into_iter().find(|(name, _)| name == "03_switch_bool.json").unwrap();
     let document = read(&text, Syntax::Json).unwrap();
     for node in &document.nodes {
@@ -96,8 +96,8 @@ fn an_export_says_nothing_to_node_types_that_they_do_not_know() {
     assert_eq!(document.note("version"), Some("1.0.0"));
 }
 
-/// Documents that spell things in every way a form allows.
-fn odd_documents() -> Vec<Value> {
+/// Returns documents with every spelling that the dialects allow.
+fn unusual_documents() -> Vec<Value> {
     vec![
         value!({"nodes": {}}),
         value!({"nodes": [], "connections": []}),
@@ -144,25 +144,25 @@ fn odd_documents() -> Vec<Value> {
 }
 
 #[test]
-fn however_a_document_is_spelt_it_comes_back_the_same() {
-    for value in odd_documents() {
+fn every_spelling_round_trips() {
+    for value in unusual_documents() {
         let document = document_of(&value).unwrap_or_else(|issues| panic!("{value:?}: {issues}"));
-        assert_eq!(through(&value, &[document.dialect]), value);
+        assert_eq!(convert_through(&value, &[document.dialect]), value);
     }
 }
 
 #[test]
-fn however_a_document_is_spelt_it_comes_back_from_our_own_form() {
-    for value in odd_documents() {
+fn every_spelling_round_trips_through_the_native_dialect() {
+    for value in unusual_documents() {
         let document = document_of(&value).unwrap();
-        assert_eq!(through(&value, &[Dialect::Own, document.dialect]), value);
-        let own = write(&document, Dialect::Own).unwrap();
-        assert_eq!(through(&own, &[Dialect::Own]), own);
+        assert_eq!(convert_through(&value, &[Dialect::Own, document.dialect]), value);
+        let native = write(&document, Dialect::Own).unwrap();
+        assert_eq!(convert_through(&native, &[Dialect::Own]), native);
     }
 }
 
 #[test]
-fn an_export_node_list_with_one_id_twice_is_not_written_as_a_map() {
+fn duplicate_node_ids_cannot_be_written_as_a_map() {
     let list = value!({"nodes": [{"id": "a", "type": "T"}, {"id": "a", "type": "T"}]});
     let error = write(&document_of(&list).unwrap(), Dialect::Export).unwrap_err();
     assert_eq!(error.code(), "node.id.duplicate");

@@ -1,4 +1,4 @@
-//! Generated documents.
+//! Proptest strategies that generate documents.
 
 use kailash_core::{
     Map, Text, Value,
@@ -10,9 +10,9 @@ use kailash_core::{
 };
 use proptest::{collection::vec, option, prelude::*};
 
-/// Text that is hard on readers and writers.
+/// Generates text that is difficult to parse and serialize.
 pub(crate) fn text() -> impl Strategy<Value = Text> {
-    let hard = prop::sample::select(vec![
+    let tricky = prop::sample::select(vec![
         "",
         "a",
         "b",
@@ -99,10 +99,10 @@ pub(crate) fn text() -> impl Strategy<Value = Text> {
         "\r\n",
         "\u{1}",
     ]);
-    prop_oneof![3 => hard.prop_map(Text::from), 1 => "([^$\\PC]\\PC{0,12})?".prop_map(Text::from)]
+    prop_oneof![3 => tricky.prop_map(Text::from), 1 => "([^$\\PC]\\PC{0,12})?".prop_map(Text::from)]
 }
 
-/// Any value that JSON holds.
+/// Generates any value that JSON can represent.
 pub(crate) fn value() -> impl Strategy<Value = Value> {
     let leaf = prop_oneof![
         Just(Value::Null),
@@ -134,8 +134,8 @@ fn options() -> impl Strategy<Value = NodeOptions> {
     let breaker = (1_u32..9)
         .prop_map(|failure_threshold| BreakerPolicy { failure_threshold, ..BreakerPolicy::default() });
     let name = || option::of("[a-z]{1,8}");
-    let urgent = option::of(prop::sample::select(Priority::ALL.to_vec()));
-    let workers = (name(), name(), urgent);
+    let priority = option::of(prop::sample::select(Priority::ALL.to_vec()));
+    let workers = (name(), name(), priority);
     (option::of(retry), option::of(breaker), option::of(any::<u64>()), workers, option::of(flow())).prop_map(
         |(retry, breaker, timeout_ms, (queue, capability, priority), flow)| NodeOptions {
             retry,
@@ -212,9 +212,9 @@ fn connection() -> impl Strategy<Value = ConnectionDraft> {
 }
 
 fn input() -> impl Strategy<Value = InputDraft> {
-    let named = || text().prop_filter("a target names both", |text| !text.is_empty());
+    let named = || text().prop_filter("a target needs a node and an input", |text| !text.is_empty());
     let to = vec((named(), named()), 1..3);
-    let default = option::of(value().prop_filter("null is no default", |value| !value.is_null()));
+    let default = option::of(value().prop_filter("null is not a default", |value| !value.is_null()));
     let kind = prop::sample::select(InputType::ALL.to_vec());
     let parts = (text(), kind, any::<bool>(), default, option::of(text()), vec(value(), 0..3), to);
     parts.prop_map(|(name, kind, required, default, description, one_of, to)| {
@@ -225,7 +225,7 @@ fn input() -> impl Strategy<Value = InputDraft> {
     })
 }
 
-/// Declared inputs, which only Kailash's own form has.
+/// Generates declared inputs, which only the native dialect supports.
 fn inputs(dialect: Dialect) -> impl Strategy<Value = Option<Vec<InputDraft>>> {
     option::of(vec(input(), 0..3)).prop_map(move |inputs| {
         let mut seen = std::collections::HashSet::new();
@@ -235,7 +235,7 @@ fn inputs(dialect: Dialect) -> impl Strategy<Value = Option<Vec<InputDraft>>> {
     })
 }
 
-/// Any document of `dialect`.
+/// Generates any document of `dialect`.
 pub(crate) fn document(dialect: Dialect) -> impl Strategy<Value = Document> {
     let policies = [FailurePolicy::FailFast, FailurePolicy::SkipDependents, FailurePolicy::Continue];
     let policy = option::of(prop::sample::select(policies.to_vec()));

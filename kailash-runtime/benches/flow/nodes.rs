@@ -6,7 +6,8 @@ use async_trait::async_trait;
 use kailash_core::{
     Kind, Registry, Result, Value, WorkflowBuilder,
     node::{
-        Body, Context, Emit, Input, Inputs, Item, Output, Outputs, Pressure, Progress, Source, Spec, Stage,
+        Backpressure, Body, Context, Emit, Input, Inputs, Item, Output, Outputs, Progress, Source, Spec,
+        Stage,
     },
     workflow::Qos,
 };
@@ -60,8 +61,8 @@ impl Source for Sends {
         Ok(Progress::More)
     }
 
-    fn pressure(&self) -> Pressure {
-        Pressure::Lossy
+    fn pressure(&self) -> Backpressure {
+        Backpressure::Lossy
     }
 }
 

@@ -16,7 +16,8 @@ use async_trait::async_trait;
 use kailash_core::{
     Kind, Registry, Result, Services, Text, Value, Workflow, WorkflowBuilder,
     node::{
-        Body, Context, Emit, Input, Inputs, Item, Output, Outputs, Pressure, Progress, Source, Spec, Stage,
+        Backpressure, Body, Context, Emit, Input, Inputs, Item, Output, Outputs, Progress, Source, Spec,
+        Stage,
     },
     workflow::Params,
 };
@@ -188,8 +189,8 @@ impl Source for Trips {
         Ok(Progress::More)
     }
 
-    fn pressure(&self) -> Pressure {
-        Pressure::Lossy
+    fn pressure(&self) -> Backpressure {
+        Backpressure::Lossy
     }
 }
 

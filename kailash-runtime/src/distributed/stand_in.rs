@@ -60,7 +60,7 @@ impl Sending {
 impl Away for Sending {
     fn stand_in(&self, workflow: &Workflow, node: usize) -> Arc<dyn RunAsync> {
         let planned = &workflow.nodes()[node];
-        let (config, asked) = (&planned.config, planned.options.asked_queue());
+        let (config, asked) = (&planned.config, planned.options.requested_queue());
         let queue = asked.map(|name| streams(&self.calls, &name));
         Arc::new(StandIn(Arc::new(Inner {
             calls: self.calls.clone(),

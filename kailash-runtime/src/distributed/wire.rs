@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kailash_core::{
     Error, ErrorKind, FormatVersion, Map, Result, RunId, Text, Value, Workflow,
-    event::What,
+    event::EventKind,
     exec::BlobStore,
     node::{Inputs, Outcome, Outputs},
 };
@@ -87,7 +87,7 @@ pub(super) enum Told {
     /// It failed.
     Failed(KeptError),
     /// It tells whoever listens to the run, and goes on.
-    Event(What),
+    Event(EventKind),
 }
 
 /// What a call is known by: who holds its blobs, and whom a cancellation is for.

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Instant};
 
 use kailash_core::{
     Error, Result, Value,
-    node::{Context, Item, Lift, Outcome, Wake, Whole, Woken},
+    node::{Context, Item, Outcome, StreamAdapter, Wake, Whole, Woken},
 };
 
 use super::placement::CallCost;
@@ -18,7 +18,7 @@ use crate::{
 pub(super) struct Lifted<'p> {
     pub(super) plan: &'p FlowMember,
     pub(super) body: &'p Whole,
-    pub(super) lift: Lift,
+    pub(super) lift: StreamAdapter,
     pub(super) port: usize,
     pub(super) cost: Option<Arc<CallCost>>,
 }
@@ -40,8 +40,8 @@ impl Lifted<'_> {
         }
         match (joined, self.lift) {
             (Some(values), _) => values.iter().for_each(|(port, value)| inputs.set(*port, value.clone())),
-            (None, Lift::PerItem) => inputs.set(self.port, item.value.clone()),
-            (None, Lift::PerBatch) => inputs.set(self.port, Value::list(vec![item.value.clone()])),
+            (None, StreamAdapter::PerItem) => inputs.set(self.port, item.value.clone()),
+            (None, StreamAdapter::PerBatch) => inputs.set(self.port, Value::list(vec![item.value.clone()])),
         }
         let outcome = match self.body {
             Whole::Inline(body) | Whole::Compute(body) => {
@@ -74,7 +74,7 @@ impl Lifted<'_> {
         for (at, value) in outputs.into_iter().enumerate() {
             match (self.lift, value) {
                 (_, None) => {}
-                (Lift::PerBatch, Some(Value::List(values))) if at == 0 => {
+                (StreamAdapter::PerBatch, Some(Value::List(values))) if at == 0 => {
                     given[at].extend(values.iter().map(|value| item.with_value(value.clone())));
                 }
                 (_, Some(value)) => given[at].push(item.with_value(value)),

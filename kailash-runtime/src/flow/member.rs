@@ -305,7 +305,7 @@ impl Member {
         if let Some(flow) = from.and_then(|from| from.flow) {
             self.flow.take_from(unit.node, flow);
         }
-        self.cx.turn_to(unit, 1, None);
+        self.cx.set_unit(unit, 1, None);
     }
 }
 

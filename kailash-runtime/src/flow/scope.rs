@@ -7,7 +7,7 @@ use std::{
 
 use kailash_core::{
     RunId, Step, Text, UnitId,
-    event::What,
+    event::EventKind,
     exec::Clock,
     node::{RunScope, UnitKey},
     workflow::Qos,
@@ -138,7 +138,7 @@ impl RunScope for FlowScope {
         !self.plan.links.iter().any(|link| link.from == at && carries(link))
     }
 
-    fn emit(&self, unit: UnitKey, _: u32, what: What) {
+    fn emit(&self, unit: UnitKey, _: u32, what: EventKind) {
         tracing::trace!(node = %self.name(unit), ?what, "a node tells");
     }
 

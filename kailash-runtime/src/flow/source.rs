@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kailash_core::{
     Error, ErrorKind, Result,
-    node::{Emit, Item, Outputs, Pressure, Progress, Source, SourceFactory},
+    node::{Backpressure, Emit, Item, Outputs, Progress, Source, SourceFactory},
 };
 use tokio::task::coop::consume_budget;
 
@@ -42,7 +42,7 @@ impl Member {
                     *state = keeper.state();
                     true
                 }
-                None => source.pressure() == Pressure::Lossy,
+                None => source.pressure() == Backpressure::Lossy,
             };
             self.inbox.renewal.allow(goes_on);
             let given = self.losses.figures.given();

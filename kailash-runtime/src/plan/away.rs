@@ -30,6 +30,6 @@ impl Errand {
     pub(super) fn of(node: &Node) -> Self {
         let spec = node.registered.spec();
         let (type_name, version) = (spec.name, spec.version);
-        Self { node: node.id.clone(), type_name, version, queue: node.options.asked_queue() }
+        Self { node: node.id.clone(), type_name, version, queue: node.options.requested_queue() }
     }
 }

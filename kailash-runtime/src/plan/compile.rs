@@ -7,7 +7,7 @@ use std::{
 
 use kailash_core::{
     Error, Result, Services, Text, Value, Workflow,
-    node::{Body, BuildContext, Feed, Ready, Repeat, Scope, Tap},
+    node::{Body, BuildContext, Feed, Repeat, Scope, Tap, Warmup},
     validate::{Issue, Issues},
     workflow::Node,
 };
@@ -143,7 +143,7 @@ pub(super) struct Compiler<'s> {
     template: Vec<Option<Value>>,
     versions: Versions,
     pub(super) errands: Vec<Errand>,
-    ready: Vec<Arc<Ready>>,
+    ready: Vec<Arc<Warmup>>,
     issues: Vec<Issue>,
 }
 

@@ -10,7 +10,7 @@ use kailash_core::{
     Kind, Path, Text, Value, Workflow,
     exec::NodeOptions,
     expr::Expr,
-    node::{Effect, Lift, OnItemError, Ready, Run, RunAsync, Streaming},
+    node::{Effect, OnItemError, Run, RunAsync, StreamAdapter, Streaming, Warmup},
     workflow::CycleLimits,
 };
 
@@ -37,7 +37,7 @@ pub struct Plan {
     /// The nodes that run elsewhere.
     pub(crate) errands: Vec<Errand>,
     /// What its bodies can make ready before its first run, also those in workflows within.
-    pub(crate) ready: Vec<Arc<Ready>>,
+    pub(crate) ready: Vec<Arc<Warmup>>,
     /// The workflow's document as journals keep it, once one did.
     pub(crate) packed: OnceLock<Bytes>,
 }
@@ -191,7 +191,7 @@ pub(crate) enum Form {
     /// The whole form, lifted; the port is the input that is streamed.
     Lifted {
         body: kailash_core::node::Whole,
-        lift: Lift,
+        lift: StreamAdapter,
         port: usize,
     },
 }

@@ -3,7 +3,7 @@
 use kailash_core::{
     Error, Result,
     exec::OnError,
-    node::{Lift, Streaming, Whole},
+    node::{StreamAdapter, Streaming, Whole},
     workflow::{Edge, Node, Qos},
 };
 
@@ -85,7 +85,7 @@ fn form(source: &mut Source<'_>, node: usize, at: usize, links: &[Link]) -> Resu
             let has_errors =
                 described.options.flow.as_ref().is_some_and(|flow| flow.on_error == OnError::Output);
             let others = 1..described.config.ports.outputs.len() - usize::from(has_errors);
-            if lift == Lift::PerBatch
+            if lift == StreamAdapter::PerBatch
                 && links.iter().any(|link| link.from == at && others.contains(&link.output))
             {
                 return refuse("it streams from its first output only");

@@ -8,7 +8,7 @@ use std::{
 
 use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId,
-    event::What,
+    event::EventKind,
     exec::{Admitted, Breaker, Monotonic, NodeOptions},
     node::{Context, Inputs, Outcome, UnitKey},
 };
@@ -79,7 +79,7 @@ pub(crate) async fn attempts(run: Arc<Run>, ready: Ready) -> Result<Outcome> {
         };
         let Some(delay) = delay else { return Err(error) };
         let delay_ms = delay.as_secs_f64() * 1e3;
-        run.tell_running(unit, attempt, &What::NodeRetrying { message: error.to_string(), delay_ms });
+        run.tell_running(unit, attempt, &EventKind::NodeRetrying { message: error.to_string(), delay_ms });
         tokio::time::sleep(delay).await;
         attempt += 1;
         failed = Some(error);
@@ -109,7 +109,7 @@ async fn one(
     let deadline = [own, run.deadline].into_iter().flatten().min();
     let scope: Arc<dyn kailash_core::node::RunScope> = Arc::clone(&run.shared) as _;
     let cx = Context::new(scope, unit, attempt, deadline);
-    run.tell_running(unit, attempt, &What::NodeStarted);
+    run.tell_running(unit, attempt, &EventKind::NodeStarted);
     let call = async {
         match work {
             Work::Inline(body) | Work::Compute(body) => match seat {
@@ -138,7 +138,7 @@ async fn one(
         Ok(Outcome::Done(_)) => finished(run, unit, attempt, now),
         Ok(Outcome::Suspend(wake)) => {
             let (until, signal) = (wake.at(), wake.signal().cloned());
-            run.shared.tell(unit, Some(attempt), What::NodeSuspended { until, signal });
+            run.shared.tell(unit, Some(attempt), EventKind::NodeSuspended { until, signal });
         }
         Err(_) => {}
     }
@@ -150,7 +150,7 @@ pub(crate) fn finished(run: &Run, unit: UnitKey, attempt: u32, started: Monotoni
     if run.shared.events.is_some() {
         let took = run.shared.clock.monotonic().saturating_since(started);
         let duration_ms = took.as_secs_f64() * 1e3;
-        run.tell_running(unit, attempt, &What::NodeFinished { duration_ms });
+        run.tell_running(unit, attempt, &EventKind::NodeFinished { duration_ms });
     }
 }
 

@@ -328,7 +328,7 @@ impl Run {
         cx: &Context,
     ) -> Option<Result<Outcome>> {
         let mut cx = cx.clone();
-        cx.turn_to(unit, 1, self.deadline);
+        cx.set_unit(unit, 1, self.deadline);
         match body::guarded(|| Ok(body.run(inputs, cx))) {
             Ok(future) => self.poll_once(unit, future, flying),
             Err(error) => Some(Err(error)),

@@ -7,7 +7,7 @@ use std::{
 
 use kailash_core::{
     Event, RunId, Text,
-    event::{EVENT_VERSION, What},
+    event::{EVENT_VERSION, EventKind},
     exec::Clock,
 };
 
@@ -61,7 +61,7 @@ impl EventHub {
     }
 
     /// Hands out an event; what a body still tells after the end of its run is dropped.
-    pub(crate) fn emit(&self, unit: Option<Text>, attempt: Option<u32>, what: What) {
+    pub(crate) fn emit(&self, unit: Option<Text>, attempt: Option<u32>, what: EventKind) {
         // Held while handing out, so that listeners see events in the order of their numbers.
         let mut out = self.out.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         if !out.sealed && !out.ended {
@@ -70,7 +70,7 @@ impl EventHub {
     }
 
     /// Hands out the last event and lets listeners see the end; a run ends once.
-    pub(crate) fn end(&self, what: What) {
+    pub(crate) fn end(&self, what: EventKind) {
         let mut out = self.out.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         if !out.ended {
             self.hand_out(&mut out, None, None, what);
@@ -78,7 +78,7 @@ impl EventHub {
         }
     }
 
-    fn hand_out(&self, out: &mut Numbered, unit: Option<Text>, attempt: Option<u32>, what: What) {
+    fn hand_out(&self, out: &mut Numbered, unit: Option<Text>, attempt: Option<u32>, what: EventKind) {
         let event = Event {
             v: EVENT_VERSION,
             run: self.run,
@@ -119,7 +119,7 @@ impl Events {
                 at: self.clock.now(),
                 unit: None,
                 attempt: None,
-                what: What::Lagged { missed },
+                what: EventKind::Lagged { missed },
             })),
         }
     }

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock, atomic::AtomicBool};
 use bytes::Bytes;
 use kailash_core::{
     Error, ErrorKind, Map, RunId, RunStatus, Workflow,
-    event::What,
+    event::EventKind,
     exec::{Monotonic, Priority, TAKEN_OVER, Timestamp},
     format::write,
     node::BoxFuture,
@@ -221,9 +221,9 @@ pub(super) async fn conclude(run: &Arc<Run>, admission: Option<BoxFuture<'static
         let first = if shared.before.is_some() {
             // Boxed, as below: most runs begin.
             Box::pin(run.numbered()).await;
-            What::RunResumed { workflow, nodes }
+            EventKind::RunResumed { workflow, nodes }
         } else {
-            What::RunStarted { workflow, nodes }
+            EventKind::RunStarted { workflow, nodes }
         };
         events.emit(None, None, first);
     }
@@ -299,13 +299,13 @@ impl Over<'_> {
             Ok(()) => {}
         }
         let until = wait.until.map(|until| self.run.timer_now(&mut self.run.lock()).to_wall(until));
-        self.tell(What::RunSuspended { until, signals: wait.signals.clone() });
+        self.tell(EventKind::RunSuspended { until, signals: wait.signals.clone() });
         Err(RunError::Suspended { run: id, wait })
     }
 
     /// Leaves the run to whoever drives it now. Here it stands still.
     fn left(self, error: Error) -> Outcome {
-        self.tell(What::RunSuspended { until: None, signals: Vec::new() });
+        self.tell(EventKind::RunSuspended { until: None, signals: Vec::new() });
         Err(RunError::Lost { run: self.run.shared.run, error })
     }
 
@@ -315,11 +315,11 @@ impl Over<'_> {
             Some(before) => shared.clock.now().saturating_since(before.began),
             None => shared.clock.monotonic().saturating_since(self.began),
         };
-        self.tell(What::RunFinished { status, duration_ms: took.as_secs_f64() * 1e3 });
+        self.tell(EventKind::RunFinished { status, duration_ms: took.as_secs_f64() * 1e3 });
     }
 
     /// Tells the last event.
-    fn tell(&self, last: What) {
+    fn tell(&self, last: EventKind) {
         if let Some(events) = &self.run.shared.events {
             events.end(last);
         }

@@ -251,7 +251,7 @@ impl Run {
                     && process != self.engine.process
                 {
                     let mut cx = self.context();
-                    cx.turn_to(unit, 1, self.deadline);
+                    cx.set_unit(unit, 1, self.deadline);
                     if let Err(error) = body::guarded(|| restore.restore(inputs, at, &cx)) {
                         tracing::warn!(run = %self.shared.run, %error, "memory of the run is not restored");
                     }

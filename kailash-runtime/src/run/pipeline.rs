@@ -14,8 +14,8 @@ use kailash_core::{
     exec::Monotonic,
     expr::MemoryCeiling,
     node::{
-        Context, Emit, Inputs, Item, Lift, Outcome, Outputs, Progress, Run as NodeRun, Streaming, UnitKey,
-        Whole,
+        Context, Emit, Inputs, Item, Outcome, Outputs, Progress, Run as NodeRun, StreamAdapter, Streaming,
+        UnitKey, Whole,
     },
 };
 use tokio::{
@@ -55,7 +55,7 @@ pub(crate) async fn run(
         }
         let mut cx = cx.clone();
         let attempt = cx.attempt();
-        cx.turn_to(*key, attempt, deadline);
+        cx.set_unit(*key, attempt, deadline);
         Some(Given { inputs: own, cx })
     };
     let given = plan.members.iter().zip(&keys).enumerate().map(member).collect();
@@ -158,7 +158,7 @@ async fn member_run(
 struct Lifted<'a> {
     run: &'a Run,
     body: &'a Whole,
-    lift: Lift,
+    lift: StreamAdapter,
     port: usize,
     /// How many outputs it has.
     outputs: usize,
@@ -176,8 +176,8 @@ impl Lifted<'_> {
             inputs
         };
         let calls: Vec<Inputs> = match self.lift {
-            Lift::PerBatch => vec![with(Value::list(items))],
-            Lift::PerItem => items.into_iter().map(with).collect(),
+            StreamAdapter::PerBatch => vec![with(Value::list(items))],
+            StreamAdapter::PerItem => items.into_iter().map(with).collect(),
         };
         let mut ports: Vec<Vec<Value>> = vec![Vec::new(); self.outputs];
         for outputs in call_all(self.run, self.body, calls, self.cx).await? {
@@ -187,7 +187,7 @@ impl Lifted<'_> {
             for (port, value) in outputs.into_iter().enumerate() {
                 match (value, self.lift) {
                     (None, _) => {}
-                    (Some(value), Lift::PerBatch) if port == 0 => {
+                    (Some(value), StreamAdapter::PerBatch) if port == 0 => {
                         ports[port].extend(value.into_list().map_err(|_| not_a_list())?);
                     }
                     (Some(value), _) => ports[port].push(value),
@@ -213,7 +213,8 @@ impl Lifted<'_> {
 
     /// The result of the body's fast path, if it has one for these columns.
     async fn run_columns(&self, columns: &Columns) -> Result<Option<Columns>> {
-        let (Lift::PerBatch, Whole::Inline(body) | Whole::Compute(body)) = (self.lift, self.body) else {
+        let (StreamAdapter::PerBatch, Whole::Inline(body) | Whole::Compute(body)) = (self.lift, self.body)
+        else {
             return Ok(None);
         };
         let (body, columns, inputs, cx) =

@@ -8,7 +8,7 @@ use std::{
 use futures_util::stream::FuturesUnordered;
 use kailash_core::{
     Error, Result,
-    event::What,
+    event::EventKind,
     expr::MemoryCeiling,
     node::{Context, Inputs, Outcome, Run as NodeRun, UnitKey},
 };
@@ -100,13 +100,13 @@ impl Run {
         inputs: Inputs,
         cx: &mut Context,
     ) -> Result<Outcome> {
-        cx.turn_to(*unit, 1, self.deadline);
+        cx.set_unit(*unit, 1, self.deadline);
         let sampled = matches!(planned.work, Work::Compute(_)) && planned.cost.is_sampled();
         if self.shared.events.is_none() && !sampled {
             return body::guarded(|| run.run(inputs, cx));
         }
         let started = self.shared.clock.monotonic();
-        self.shared.tell(*unit, Some(1), What::NodeStarted);
+        self.shared.tell(*unit, Some(1), EventKind::NodeStarted);
         let outcome = body::guarded(|| body::checked(run.run(inputs, cx)?, planned));
         if sampled {
             planned.cost.measured(started, self.shared.clock.monotonic());

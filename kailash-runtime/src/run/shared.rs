@@ -7,7 +7,7 @@ use std::sync::{
 
 use kailash_core::{
     Error, Result, RunId, Text, UnitId,
-    event::What,
+    event::EventKind,
     exec::{Clock, Priority, Timestamp},
     node::{RunScope, UnitKey},
 };
@@ -70,7 +70,7 @@ impl Shared {
     }
 
     /// Tells listeners of one unit.
-    pub(crate) fn tell(&self, unit: UnitKey, attempt: Option<u32>, what: What) {
+    pub(crate) fn tell(&self, unit: UnitKey, attempt: Option<u32>, what: EventKind) {
         if let Some(events) = &self.events {
             events.emit(Some(self.unit_name(unit)), attempt, what);
         }
@@ -86,7 +86,7 @@ impl Shared {
     }
 
     /// Tells listeners of every node of a unit.
-    pub(crate) fn tell_each(&self, unit: UnitKey, attempt: Option<u32>, what: &What) {
+    pub(crate) fn tell_each(&self, unit: UnitKey, attempt: Option<u32>, what: &EventKind) {
         if self.events.is_some() {
             for member in self.members(unit) {
                 self.tell(member, attempt, what.clone());
@@ -147,7 +147,7 @@ impl RunScope for Shared {
         self.max_value_bytes
     }
 
-    fn emit(&self, unit: UnitKey, attempt: u32, what: What) {
+    fn emit(&self, unit: UnitKey, attempt: u32, what: EventKind) {
         self.tell(unit, Some(attempt), what);
     }
 

@@ -4,7 +4,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use kailash_core::{
     Error, ErrorKind, Result, Text, Value,
-    event::What,
+    event::EventKind,
     node::{UnitKey, Wake, Woken},
 };
 
@@ -64,7 +64,7 @@ impl Run {
 
     fn wake_up(&self, state: &mut State, mut ready: Ready, woken: Woken) {
         let unit = ready.unit;
-        self.shared.tell(unit, None, What::NodeWoken { signal: matches!(woken, Woken::Signal(_)) });
+        self.shared.tell(unit, None, EventKind::NodeWoken { signal: matches!(woken, Woken::Signal(_)) });
         let effect = self.shared.plan.scopes[ready.scope as usize].units[unit.node as usize].effect;
         ready.inputs.set_woken(woken.clone());
         let free = match &mut state.scribe {

@@ -1,6 +1,6 @@
 //! What the scheduler decided, told to those who listen.
 
-use kailash_core::{Error, ErrorKind, event::What, node::UnitKey};
+use kailash_core::{Error, ErrorKind, event::EventKind, node::UnitKey};
 
 use super::drive::{Run, State};
 use crate::{plan::Work, schedule::Note};
@@ -13,29 +13,29 @@ impl Run {
             match note {
                 Note::Opened(unit) => {
                     state.opened.insert(unit, shared.clock.monotonic());
-                    shared.tell(unit, None, What::NodeStarted);
+                    shared.tell(unit, None, EventKind::NodeStarted);
                 }
                 Note::Closed(unit) => {
                     let now = shared.clock.monotonic();
                     let took = state.opened.remove(&unit).map(|began| now.saturating_since(began));
                     let duration_ms = took.unwrap_or_default().as_secs_f64() * 1e3;
-                    shared.tell(unit, None, What::NodeFinished { duration_ms });
+                    shared.tell(unit, None, EventKind::NodeFinished { duration_ms });
                 }
                 Note::FailedWithin(unit) => {
                     state.opened.remove(&unit);
                     shared.tell(unit, None, failed(&Error::node("node.within", "a node inside it failed")));
                 }
                 Note::Failed { unit, member, error } => self.tell_failure(state, unit, member, &error),
-                Note::Skipped(unit) => shared.tell_each(unit, None, &What::NodeSkipped),
+                Note::Skipped(unit) => shared.tell_each(unit, None, &EventKind::NodeSkipped),
                 Note::Turned { unit, iteration, converged } => {
-                    shared.tell(unit, None, What::CycleTurned { iteration, converged });
+                    shared.tell(unit, None, EventKind::CycleTurned { iteration, converged });
                 }
             }
         }
     }
 
     /// Tells listeners of each node of a unit that is run. Of nodes joined by streams some may be skipped.
-    pub(crate) fn tell_running(&self, unit: UnitKey, attempt: u32, what: &What) {
+    pub(crate) fn tell_running(&self, unit: UnitKey, attempt: u32, what: &EventKind) {
         let shared = &self.shared;
         if shared.events.is_none() {
             return;
@@ -78,6 +78,6 @@ impl Run {
     }
 }
 
-fn failed(error: &Error) -> What {
-    What::NodeFailed { kind: error.kind(), code: error.code().into(), message: error.to_string() }
+fn failed(error: &Error) -> EventKind {
+    EventKind::NodeFailed { kind: error.kind(), code: error.code().into(), message: error.to_string() }
 }

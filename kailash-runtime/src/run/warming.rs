@@ -9,9 +9,9 @@ use std::{collections::HashSet, panic::AssertUnwindSafe, sync::Arc, time::Durati
 use futures_util::{FutureExt, StreamExt, stream};
 use kailash_core::{
     Error, ErrorKind, Result, RunId, Text, UnitId, Workflow,
-    event::What,
+    event::EventKind,
     exec::Clock,
-    node::{Context, Ready, RunScope, UnitKey},
+    node::{Context, RunScope, UnitKey, Warmup},
     validate::Issues,
 };
 use tokio::{
@@ -47,20 +47,20 @@ pub(crate) async fn warm(engine: &Arc<Engine>, workflow: &Workflow) -> Result<Ve
 }
 
 /// Makes all of `ready` that is not the same, within [`PATIENCE`].
-async fn make_ready(ready: &[Arc<Ready>], scope: Ahead) -> Vec<Readiness> {
+async fn make_ready(ready: &[Arc<Warmup>], scope: Ahead) -> Vec<Readiness> {
     let (until, deadline) = (Instant::now() + PATIENCE, scope.clock.monotonic().after(PATIENCE));
     let cx = Context::new(Arc::new(scope), UnitKey::default(), 1, Some(deadline));
     let mut known = HashSet::new();
     let each: Vec<_> = ready
         .iter()
-        .filter(|ready| known.insert(ready.what()))
+        .filter(|ready| known.insert(ready.description()))
         .map(|ready| make(Arc::clone(ready), cx.clone(), until))
         .collect();
     stream::iter(each).buffered(AT_ONCE).collect().await
 }
 
-async fn make(ready: Arc<Ready>, cx: Context, until: Instant) -> Readiness {
-    let made = AssertUnwindSafe(async { ready.make(cx).await }).catch_unwind();
+async fn make(ready: Arc<Warmup>, cx: Context, until: Instant) -> Readiness {
+    let made = AssertUnwindSafe(async { ready.run(cx).await }).catch_unwind();
     let outcome = match timeout_at(until, made).await {
         Ok(outcome) => outcome.unwrap_or_else(|panic| Err(Error::panicked(&*panic))),
         Err(_) => {
@@ -68,7 +68,7 @@ async fn make(ready: Arc<Ready>, cx: Context, until: Instant) -> Readiness {
             Err(Error::new(ErrorKind::Timeout, "warming.timeout", message))
         }
     };
-    Readiness { what: ready.what().clone(), outcome }
+    Readiness { what: ready.description().clone(), outcome }
 }
 
 /// What bodies may ask where there is no run yet.
@@ -90,7 +90,7 @@ impl RunScope for Ahead {
         &*self.clock
     }
 
-    fn emit(&self, _: UnitKey, _: u32, _: What) {}
+    fn emit(&self, _: UnitKey, _: u32, _: EventKind) {}
 
     fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>) {
         drop(self.tokio.spawn_blocking(job));
@@ -112,13 +112,13 @@ mod tests {
     async fn what_cannot_be_made_ready_is_told_and_holds_nothing_up() {
         let body = || Body::inline(|_, _| Ok(Outputs::none(0).into()));
         let bodies = [
-            body().with_ready("a door that is stuck", |_| pending()),
-            body().with_ready("a door without a house", |cx| async move {
+            body().with_warmup("a door that is stuck", |_| pending()),
+            body().with_warmup("a door without a house", |cx| async move {
                 assert!(cx.attempt() > 1, "there is no house");
                 Ok(())
             }),
-            body().with_ready("a door", |cx| async move { cx.blocking(|| Ok(())).await }),
-            body().with_ready("a door", |_| async { Err(Error::internal("it was open")) }),
+            body().with_warmup("a door", |cx| async move { cx.blocking(|| Ok(())).await }),
+            body().with_warmup("a door", |_| async { Err(Error::internal("it was open")) }),
         ];
         let ready: Vec<_> = bodies.into_iter().filter_map(|body| body.ready).collect();
         let scope = Ahead { clock: Arc::new(SystemClock::default()), tokio: Handle::current() };

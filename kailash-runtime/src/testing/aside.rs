@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kailash_core::{
     ErrorKind, RunId, RunStatus, Text, Value,
-    event::What,
+    event::EventKind,
     exec::{Clock, MemoryBlobStore, MemoryRunLog, SystemClock},
     node::Wake,
     value,
@@ -205,11 +205,11 @@ pub(super) async fn events_of_a_run_that_was_put_aside_are_numbered_on(make: Mak
     outcome.expect("the run completes");
     let numbers: Vec<u64> = told.iter().map(|event| event.seq).collect();
     assert_eq!(numbers, (0..told.len() as u64).collect::<Vec<_>>());
-    let begun = told.iter().filter(|event| matches!(event.what, What::RunStarted { .. }));
-    let resumed = told.iter().filter(|event| matches!(event.what, What::RunResumed { .. }));
+    let begun = told.iter().filter(|event| matches!(event.what, EventKind::RunStarted { .. }));
+    let resumed = told.iter().filter(|event| matches!(event.what, EventKind::RunResumed { .. }));
     assert!((begun.count(), resumed.count() >= 2) == (1, true), "{told:?}");
     match told.last().map(|event| &event.what) {
-        Some(What::RunFinished { duration_ms, .. }) => {
+        Some(EventKind::RunFinished { duration_ms, .. }) => {
             assert!(*duration_ms >= 20.0, "{duration_ms} ms since it began");
         }
         other => panic!("the end is the last event, not {other:?}"),
@@ -241,7 +241,7 @@ pub(super) async fn events_of_a_run_that_was_cut_off_never_have_a_number_again(m
                 ended = &mut drive => panic!("it never ends, but: {ended:?}"),
             };
             assert!(last.replace(event.seq) < Some(event.seq), "part {part}: {event:?}");
-            if matches!(event.what, What::NodeStarted) {
+            if matches!(event.what, EventKind::NodeStarted) {
                 break;
             }
         }

@@ -7,7 +7,7 @@ use std::{
 
 use kailash_core::{
     Event, RunStatus,
-    event::What,
+    event::EventKind,
     exec::FailurePolicy,
     node::OnItemError,
     workflow::{CycleDraft, Params},
@@ -35,10 +35,10 @@ fn by_unit(events: &[Arc<Event>]) -> HashMap<&str, Vec<&'static str>> {
     let mut units: HashMap<&str, Vec<&'static str>> = HashMap::new();
     for event in events {
         let what = match &event.what {
-            What::NodeStarted => "started",
-            What::NodeFinished { .. } => "finished",
-            What::NodeFailed { .. } => "failed",
-            What::NodeSkipped => "skipped",
+            EventKind::NodeStarted => "started",
+            EventKind::NodeFinished { .. } => "finished",
+            EventKind::NodeFailed { .. } => "failed",
+            EventKind::NodeSkipped => "skipped",
             _ => continue,
         };
         units.entry(event.unit.as_deref().expect("events of nodes name the unit")).or_default().push(what);
@@ -96,9 +96,11 @@ pub(super) async fn every_node_is_told_of_once_and_in_order(make: Make) {
     let seqs: Vec<u64> = events.iter().map(|event| event.seq).collect();
     assert_eq!(seqs, (0..events.len() as u64).collect::<Vec<_>>(), "numbers are dense from 0");
     assert!(events.iter().all(|event| event.run == id));
-    assert!(matches!(&events[0].what, What::RunStarted { nodes, .. } if *nodes == workflow.nodes().len()));
+    assert!(
+        matches!(&events[0].what, EventKind::RunStarted { nodes, .. } if *nodes == workflow.nodes().len())
+    );
     let last = &events.last().expect("at least one").what;
-    assert!(matches!(last, What::RunFinished { status: RunStatus::Failed, .. }), "{last:?}");
+    assert!(matches!(last, EventKind::RunFinished { status: RunStatus::Failed, .. }), "{last:?}");
     let mut expected: HashMap<&str, Vec<&str>> = HashMap::new();
     let done = [
         "Inline",
@@ -121,7 +123,7 @@ pub(super) async fn every_node_is_told_of_once_and_in_order(make: Make) {
     expected.insert("path", vec!["failed"]);
     assert_eq!(by_unit(&events), expected);
     let turns: Vec<_> =
-        events.iter().filter(|event| matches!(event.what, What::CycleTurned { .. })).collect();
+        events.iter().filter(|event| matches!(event.what, EventKind::CycleTurned { .. })).collect();
     assert_eq!(turns.len(), 2);
 }
 
@@ -130,13 +132,13 @@ pub(super) async fn a_scope_begins_before_and_ends_after_what_is_in_it(make: Mak
     let (runtime, workflow) = lab.ready();
     let mut handle = runtime.start(&workflow, Params::new()).expect("it starts");
     let events = record(handle.events().expect("the first call gets them")).await;
-    let at = |unit: &str, of: fn(&What) -> bool| {
+    let at = |unit: &str, of: fn(&EventKind) -> bool| {
         let found = events.iter().position(|event| event.unit.as_deref() == Some(unit) && of(&event.what));
         found.unwrap_or_else(|| panic!("`{unit}` is told of: {events:#?}"))
     };
     let (started, finished) = (
-        |what: &What| matches!(what, What::NodeStarted),
-        |what: &What| matches!(what, What::NodeFinished { .. }),
+        |what: &EventKind| matches!(what, EventKind::NodeStarted),
+        |what: &EventKind| matches!(what, EventKind::NodeFinished { .. }),
     );
     assert!(at("each", started) < at("each/item", started));
     assert!(at("each/item", finished) < at("each/item[1]", started), "one item at a time");
@@ -159,7 +161,7 @@ pub(super) async fn a_failure_in_a_stream_is_told_of_the_node_that_failed(make: 
     let failed: Vec<_> = events
         .iter()
         .filter_map(|event| match &event.what {
-            What::NodeFailed { code, .. } => Some((event.unit.as_deref().unwrap_or(""), code.as_str())),
+            EventKind::NodeFailed { code, .. } => Some((event.unit.as_deref().unwrap_or(""), code.as_str())),
             _ => None,
         })
         .collect();
@@ -192,7 +194,7 @@ pub(super) async fn hooks_are_called_with_every_event_whether_or_not_somebody_li
 pub(super) async fn nothing_is_told_after_the_end(make: Make) {
     let mut lab = Lab::new(&make);
     let (begun, ended) = (super::Gate::default(), super::Gate::default());
-    let heard = Arc::new(Mutex::new(Vec::<What>::new()));
+    let heard = Arc::new(Mutex::new(Vec::<EventKind>::new()));
     let hook = Arc::clone(&heard);
     lab.settings.hooks = vec![Arc::new(move |event| hook.lock().expect("no panic").push(event.what.clone()))];
     let (opened, over) = (begun.clone(), ended.clone());
@@ -202,7 +204,7 @@ pub(super) async fn nothing_is_told_after_the_end(make: Make) {
             std::thread::yield_now();
         }
         for done in 0..10 {
-            cx.emit(What::NodeProgress { message: "still here".into(), done, total: None });
+            cx.emit(EventKind::NodeProgress { message: "still here".into(), done, total: None });
         }
         over.open(1);
         one(1)
@@ -216,7 +218,7 @@ pub(super) async fn nothing_is_told_after_the_end(make: Make) {
     ended.pass().await;
     let heard = heard.lock().expect("no panic");
     assert!(
-        matches!(heard.last(), Some(What::RunFinished { status: RunStatus::Cancelled, .. })),
+        matches!(heard.last(), Some(EventKind::RunFinished { status: RunStatus::Cancelled, .. })),
         "{heard:?}"
     );
 }
@@ -229,12 +231,12 @@ pub(super) async fn a_slow_listener_misses_events_and_slows_nobody(make: Make) {
     let mut events = handle.events().expect("the first call gets them");
     handle.await.expect("the run does not wait for its listener");
     let first = events.next().await.expect("something is left to hear");
-    let What::Lagged { missed } = first.what else { panic!("it was too slow: {first:?}") };
+    let EventKind::Lagged { missed } = first.what else { panic!("it was too slow: {first:?}") };
     let rest = record(events).await;
     assert_eq!(rest[0].seq, missed, "the next event is the first that was not missed");
     assert!(matches!(
         rest.last().map(|event| &event.what),
-        Some(What::RunFinished { status: RunStatus::Completed, .. })
+        Some(EventKind::RunFinished { status: RunStatus::Completed, .. })
     ));
 }
 
@@ -242,7 +244,7 @@ pub(super) async fn progress_names_its_node(make: Make) {
     let mut lab = Lab::new(&make);
     for flavour in FLAVOURS {
         let node = Node::with(flavour, |_, cx| {
-            cx.emit(What::NodeProgress { message: "half".into(), done: 1, total: Some(2) });
+            cx.emit(EventKind::NodeProgress { message: "half".into(), done: 1, total: Some(2) });
             one(1)
         });
         lab.node(&format!("{flavour:?}"), node);
@@ -250,7 +252,7 @@ pub(super) async fn progress_names_its_node(make: Make) {
     let (runtime, workflow) = lab.ready();
     let mut handle = runtime.start(&workflow, Params::new()).expect("it starts");
     let events = record(handle.events().expect("the first call gets them")).await;
-    let progress = events.iter().filter(|event| matches!(event.what, What::NodeProgress { .. }));
+    let progress = events.iter().filter(|event| matches!(event.what, EventKind::NodeProgress { .. }));
     let units: HashSet<_> = progress.map(|event| event.unit.as_deref().unwrap_or("")).collect();
     assert_eq!(units, ["Inline", "Compute", "Future", "Later"].into());
     drop(handle);

@@ -11,7 +11,7 @@ use std::{
 use kailash_core::{
     Error, ErrorKind, RunStatus,
     exec::{FailurePolicy, RetryPolicy},
-    node::Lift,
+    node::StreamAdapter,
     value,
     workflow::{CycleDraft, Params},
 };
@@ -109,7 +109,7 @@ pub(super) async fn a_busy_inline_node_past_its_limit_is_left_behind(make: Make)
 
 pub(super) async fn a_busy_lifted_node_does_not_keep_its_run_past_its_limit(make: Make) {
     let (mut lab, spin) = (Lab::new(&make), Spin::default());
-    lab.node("count", count_to().set("to", 3)).node("busy", spin.node().lifted(Lift::PerItem));
+    lab.node("count", count_to().set("to", 3)).node("busy", spin.node().lifted(StreamAdapter::PerItem));
     lab.stream("count.out", "busy.x");
     let mut document = lab.builder.document().clone();
     document.timeout_ms = Some(200);

@@ -6,8 +6,8 @@ use kailash_core::{
     Kind, Map, Result, Text, Value,
     exec::{FlowOptions, NodeOptions, RetryPolicy},
     node::{
-        Body, BuildContext, Context, Effect, Input, Inputs, Lift, NodeType, Outcome, Output, Outputs, Ports,
-        Setup, SourceFactory, Spec, StageFactory,
+        Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Ports, Setup,
+        SourceFactory, Spec, StageFactory, StreamAdapter,
     },
 };
 use schemars::JsonSchema;
@@ -178,8 +178,8 @@ impl Node {
     }
 
     /// The same node, whose body may serve as a stage.
-    pub fn lifted(mut self, lift: Lift) -> Self {
-        self.body = self.body.with_lift(lift);
+    pub fn lifted(mut self, lift: StreamAdapter) -> Self {
+        self.body = self.body.with_stream_adapter(lift);
         self
     }
 

@@ -7,7 +7,7 @@ use std::{
 
 use kailash_core::{
     Error, Retry,
-    event::What,
+    event::EventKind,
     exec::{Backoff, BreakerPolicy, Jitter, ManualClock, NodeOptions, RetryPolicy},
     value,
     workflow::Params,
@@ -112,7 +112,7 @@ pub(super) async fn each_retry_is_told(make: Make) {
     let retrying: Vec<_> = events
         .iter()
         .filter_map(|event| match &event.what {
-            What::NodeRetrying { delay_ms, .. } => Some((event.attempt, *delay_ms)),
+            EventKind::NodeRetrying { delay_ms, .. } => Some((event.attempt, *delay_ms)),
             _ => None,
         })
         .collect();

@@ -3,7 +3,7 @@
 use kailash_core::{
     Value,
     exec::FailurePolicy,
-    node::{Lift, Outputs},
+    node::{Outputs, StreamAdapter},
     value,
 };
 
@@ -19,7 +19,7 @@ fn odd() -> Node {
     let keep = |items: Vec<Value>| items.into_iter().filter(|n| n.as_i64().is_some_and(|n| n % 2 == 1));
     Node::compute(move |mut inputs, _| one(keep(inputs.list(0)?).collect::<Value>()))
         .needs(&["items"])
-        .lifted(Lift::PerBatch)
+        .lifted(StreamAdapter::PerBatch)
 }
 
 /// A branch that is never taken, as output `out`.
@@ -32,7 +32,7 @@ pub(super) async fn the_last_node_of_a_stream_gives_a_list(make: Make) {
         let mut lab = Lab::new(&make);
         let double = Node::with(flavour, |inputs, _| one(inputs.int(0)?.unwrap_or(0) * 2));
         lab.node("count", count_to().set("to", 5)).node("odd", odd()).stream("count.out", "odd.items");
-        lab.node("double", double.needs(&["x"]).lifted(Lift::PerItem)).stream("odd.out", "double.x");
+        lab.node("double", double.needs(&["x"]).lifted(StreamAdapter::PerItem)).stream("odd.out", "double.x");
         lab.node("after", Node::pass()).wire("double.out", "after.x");
         let results = lab.ok().await;
         assert_eq!(*out(&results, "after"), value!([2, 6, 10]), "{flavour:?}");
@@ -66,7 +66,7 @@ pub(super) async fn each_output_of_a_body_that_takes_items_streams(make: Make) {
         only(usize::from(n > 3), n)
     });
     lab.node("count", count_to().set("to", 5)).node("low", sum()).node("high", sum());
-    lab.node("split", split.needs(&["x"]).gives(&["low", "high"]).lifted(Lift::PerItem));
+    lab.node("split", split.needs(&["x"]).gives(&["low", "high"]).lifted(StreamAdapter::PerItem));
     lab.stream("count.out", "split.x").stream("split.low", "low.items").stream("split.high", "high.items");
     let results = lab.ok().await;
     assert_eq!((out(&results, "low"), out(&results, "high")), (&value!(6), &value!(9)));
@@ -76,7 +76,7 @@ pub(super) async fn a_stream_flows_though_an_optional_input_is_on_an_untaken_bra
     let mut lab = Lab::new(&make);
     let times = Node::inline(|inputs, _| one(inputs.int(0)?.unwrap_or(0) * inputs.int(1)?.unwrap_or(10)));
     lab.node("dead", dead()).node("count", count_to().set("to", 4)).node("sum", sum());
-    lab.node("times", times.needs(&["x"]).takes(&["by"]).lifted(Lift::PerItem));
+    lab.node("times", times.needs(&["x"]).takes(&["by"]).lifted(StreamAdapter::PerItem));
     lab.stream("count.out", "times.x").stream("times.out", "sum.items").wire("dead.out", "times.by");
     let results = lab.ok().await;
     assert_eq!(*out(&results, "sum"), value!(100));
@@ -85,7 +85,7 @@ pub(super) async fn a_stream_flows_though_an_optional_input_is_on_an_untaken_bra
 
 pub(super) async fn a_node_of_a_stream_is_skipped_alone(make: Make) {
     let mut lab = Lab::new(&make);
-    let needs = Node::add().needs(&["items", "by"]).takes(&[]).lifted(Lift::PerItem);
+    let needs = Node::add().needs(&["items", "by"]).takes(&[]).lifted(StreamAdapter::PerItem);
     lab.node("dead", dead()).node("count", count_to().set("to", 4)).node("sum", sum());
     lab.node("needs", needs).node("behind", stage(|| |_, _| Ok(Vec::new()), None));
     lab.stream("count.out", "sum.items").stream("count.out", "needs.items").wire("dead.out", "needs.by");

@@ -2,7 +2,7 @@
 
 use kailash_core::{
     Error, RunStatus,
-    node::Lift,
+    node::StreamAdapter,
     value,
     workflow::{CycleDraft, Params},
 };
@@ -55,7 +55,7 @@ pub(super) async fn a_lifted_body_that_fails_is_named(make: Make) {
         n => one(n.unwrap_or(0)),
     });
     lab.node("count", count_to().set("to", 1_000_000_000_i64))
-        .node("fails", fails.needs(&["x"]).lifted(Lift::PerItem));
+        .node("fails", fails.needs(&["x"]).lifted(StreamAdapter::PerItem));
     lab.node("sum", sum()).stream("count.out", "fails.x").stream("fails.out", "sum.items");
     assert_eq!(failures(&lab.unfinished().await), [("fails", "test.five")]);
 }
@@ -131,7 +131,7 @@ pub(super) async fn a_stream_into_a_cycle_is_refused(make: Make) {
 pub(super) async fn a_lifted_body_takes_one_stream_only(make: Make) {
     let mut lab = Lab::new(&make);
     lab.node("a", count_to().set("to", 3)).node("b", count_to().set("to", 3));
-    lab.node("add", Node::add().lifted(Lift::PerItem)).node("sum", sum());
+    lab.node("add", Node::add().lifted(StreamAdapter::PerItem)).node("sum", sum());
     lab.stream("a.out", "add.a").stream("b.out", "add.b").stream("add.out", "sum.items");
     assert_eq!(codes(&lab.refused(Params::new()).await), ["connection.stream"]);
 }

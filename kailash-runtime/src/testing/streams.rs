@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use kailash_core::{
     Result, Value,
-    node::{Context, Emit, Inputs, Item, Lift, Outputs, Progress, Source, Stage},
+    node::{Context, Emit, Inputs, Item, Outputs, Progress, Source, Stage, StreamAdapter},
     value,
     workflow::{CycleDraft, Params},
 };
@@ -132,8 +132,8 @@ pub(super) async fn items_flow_through_lifted_bodies_to_a_sink(make: Make) {
         let times =
             Node::with(flavour, |inputs, _| one(inputs.int(0)?.unwrap_or(0) * inputs.int(1)?.unwrap_or(0)));
         lab.node("by", Node::give(10)).node("count", count_to().set("to", 99));
-        lab.node("odd", odd.needs(&["items"]).lifted(Lift::PerBatch));
-        lab.node("times", times.needs(&["x", "by"]).lifted(Lift::PerItem)).node("sum", sum());
+        lab.node("odd", odd.needs(&["items"]).lifted(StreamAdapter::PerBatch));
+        lab.node("times", times.needs(&["x", "by"]).lifted(StreamAdapter::PerItem)).node("sum", sum());
         lab.stream("count.out", "odd.items")
             .stream("odd.out", "times.x")
             .wire("by.out", "times.by")
@@ -176,7 +176,8 @@ pub(super) async fn two_sources_feed_one_stage_at_inputs_of_their_own(make: Make
 pub(super) async fn branches_of_a_stream_join_again(make: Make) {
     let mut lab = Lab::new(&make);
     lab.settings.link_capacity = 1;
-    let pass = || Node::inline(|mut inputs, _| one(inputs.value(0)?)).needs(&["x"]).lifted(Lift::PerItem);
+    let pass =
+        || Node::inline(|mut inputs, _| one(inputs.value(0)?)).needs(&["x"]).lifted(StreamAdapter::PerItem);
     lab.node("count", count_to().set("to", 1000))
         .node("left", pass())
         .node("right", pass())
@@ -250,7 +251,7 @@ pub(super) async fn nodes_of_a_pipeline_have_ids_of_their_own(make: Make) {
             one(inputs.value(0)?)
         })
         .needs(&["x"])
-        .lifted(Lift::PerItem)
+        .lifted(StreamAdapter::PerItem)
     };
     lab.node("count", count_to().set("to", 1))
         .node("a", each(&keys))
@@ -270,7 +271,7 @@ pub(super) async fn a_stage_with_open_inputs_takes_parameters_by_any_name(make: 
         one(inputs.int(0)?.unwrap_or(0) * by.unwrap_or(0))
     });
     lab.node("count", count_to().set("to", 4))
-        .node("times", times.needs(&["x"]).open().lifted(Lift::PerItem));
+        .node("times", times.needs(&["x"]).open().lifted(StreamAdapter::PerItem));
     lab.node("sum", sum()).stream("count.out", "times.x").stream("times.out", "sum.items");
     let (results, _) = lab.run_with(Params::new().with("times", "by", 3)).await.expect("the run completes");
     assert_eq!(*out(&results, "sum"), value!(30));

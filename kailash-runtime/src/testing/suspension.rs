@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kailash_core::{
     ErrorKind, Value,
-    event::What,
+    event::EventKind,
     exec::{Clock, FailurePolicy, RetryPolicy, SystemClock, Timestamp},
     node::{OnItemError, Outcome, Wake, Woken},
     value,
@@ -46,7 +46,7 @@ pub(super) fn waits(flavour: Flavour, calls: &Counter, wake: fn() -> Wake) -> No
 async fn suspended(handle: &mut RunHandle) {
     let mut events = handle.events().expect("nobody took them");
     while let Some(event) = events.next().await {
-        if matches!(event.what, What::NodeSuspended { .. }) {
+        if matches!(event.what, EventKind::NodeSuspended { .. }) {
             return;
         }
     }
@@ -142,7 +142,7 @@ pub(super) async fn others_run_while_a_node_waits(make: Make) {
     let mut handle = runtime.start(&workflow, Params::new()).expect("it starts");
     let mut events = handle.events().expect("nobody took them");
     while let Some(event) = events.next().await {
-        if matches!(event.what, What::NodeFinished { .. }) && event.unit.as_deref() == Some("busy") {
+        if matches!(event.what, EventKind::NodeFinished { .. }) && event.unit.as_deref() == Some("busy") {
             break;
         }
     }

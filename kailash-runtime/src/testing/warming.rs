@@ -14,7 +14,7 @@ pub(super) async fn warming_makes_ready_what_bodies_open_and_a_run_does_not(make
     let opens = |what: &str| {
         let opened = opened.clone();
         let mut node = Node::give(1);
-        node.body = node.body.with_ready(what, move |_| {
+        node.body = node.body.with_warmup(what, move |_| {
             opened.hit();
             async { Ok(()) }
         });

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kailash_core::{RunId, RunStatus, Services, Value, event::What, value, workflow::Params};
+use kailash_core::{RunId, RunStatus, Services, Value, event::EventKind, value, workflow::Params};
 use kailash_runtime::{
     DistributedRuntime, Route, Settings, Worker, WorkerSettings,
     testing::{Flow, Gate, Node, one, registry, speak_as_of},
@@ -49,8 +49,11 @@ async fn whoever_knows_the_broker_hears_of_a_run_from_its_beginning_to_its_resul
         assert_eq!((event.run, event.seq), (run, seen.len() as u64));
         seen.push(event.what.clone());
     }
-    assert!(matches!(seen.first(), Some(What::RunStarted { .. })), "{seen:?}");
-    assert!(matches!(seen.last(), Some(What::RunFinished { status: RunStatus::Completed, .. })), "{seen:?}");
+    assert!(matches!(seen.first(), Some(EventKind::RunStarted { .. })), "{seen:?}");
+    assert!(
+        matches!(seen.last(), Some(EventKind::RunFinished { status: RunStatus::Completed, .. })),
+        "{seen:?}"
+    );
     let ended = attached.end().await.expect("the results are kept");
     assert_eq!((ended.status, ended.error.is_none()), (RunStatus::Completed, true));
     let given = ended.results.as_map().and_then(|nodes| nodes.get("slow")?.as_map()?.get("out").cloned());

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use kailash_core::{
     Map, Result, Value,
     exec::{FlowOptions, Join},
-    node::{Context, Emit, Inputs, Item, Lift, Outputs, Progress, Source, Stage},
+    node::{Context, Emit, Inputs, Item, Outputs, Progress, Source, Stage, StreamAdapter},
     value,
     workflow::{CycleDraft, Params},
 };
@@ -131,7 +131,7 @@ async fn a_node_that_works_on_lists_filters_and_splits_a_stream() {
     };
     let mut flow = Flow::new();
     flow.node("count", count(6, Duration::ZERO))
-        .node("odd", Node::inline(twice_odd).needs(&["list"]).lifted(Lift::PerBatch))
+        .node("odd", Node::inline(twice_odd).needs(&["list"]).lifted(StreamAdapter::PerBatch))
         .node("see", see(&seen, Duration::ZERO))
         .stream("count.out", "odd.list")
         .stream("odd.out", "see.items");

@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use kailash_core::{
     Error, ErrorKind, Result,
     exec::{FailurePolicy, RetryPolicy},
-    node::{Context, Emit, Inputs, Item, Outputs, Pressure, Progress, Source, Stage},
+    node::{Backpressure, Context, Emit, Inputs, Item, Outputs, Progress, Source, Stage},
 };
 use kailash_runtime::testing::{Flow, Node, one};
 
@@ -102,8 +102,8 @@ impl Source for Shaky {
         Ok(Progress::More)
     }
 
-    fn pressure(&self) -> Pressure {
-        Pressure::Lossy
+    fn pressure(&self) -> Backpressure {
+        Backpressure::Lossy
     }
 }
 

@@ -60,7 +60,7 @@ impl NodeType for HttpReply {
                 ),
             ])
             .effect(Effect::Idempotent)
-            .stays()
+            .host_local()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use kailash_core::{
     Kind, Result,
     node::{
-        Body, BuildContext, Context, Effect, Emit, Inputs, NodeType, Output, Outputs, Pressure, Progress,
+        Backpressure, Body, BuildContext, Context, Effect, Emit, Inputs, NodeType, Output, Outputs, Progress,
         Setup, Source, Spec,
     },
     validate::Issue,
@@ -68,7 +68,7 @@ impl NodeType for HttpRequests {
             )
             .streaming()])
             .effect(Effect::Idempotent)
-            .stays()
+            .host_local()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -117,8 +117,8 @@ impl Source for Answering {
         Ok(Outputs::default())
     }
 
-    fn pressure(&self) -> Pressure {
-        Pressure::Lossy
+    fn pressure(&self) -> Backpressure {
+        Backpressure::Lossy
     }
 }
 

@@ -112,7 +112,7 @@ impl Script {
                 Ok(script.environment.outputs_of(value).into())
             }
         });
-        Ok(body.with_ready(sandbox.process(), move |cx| sandbox.start(idle.clone(), cx)))
+        Ok(body.with_warmup(sandbox.process(), move |cx| sandbox.start(idle.clone(), cx)))
     }
 
     /// Runs the script with the variables of `given`.

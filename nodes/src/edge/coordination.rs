@@ -121,7 +121,7 @@ impl NodeType for EdgeCoordination {
             ])
             .effect(Effect::Idempotent)
             .requires::<Coordination>("coordination")
-            .stays()
+            .host_local()
     }
 
     fn sdk(_: &str) -> SdkNode {

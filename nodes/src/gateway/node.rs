@@ -70,7 +70,7 @@ impl NodeType for Gateway {
                 Output::new("left_out", Kind::Int, "How many interfaces failed and were left out."),
             ])
             .effect(Effect::Idempotent)
-            .stays()
+            .host_local()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kailash_core::{
     Kind, Result, Text,
     expr::Expr,
-    node::{Body, BuildContext, Input, Inputs, Lift, NodeType, Output, Outputs, Setup, Spec},
+    node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -47,7 +47,7 @@ impl NodeType for Expression {
         let body = Body::compute(move |inputs: Inputs, _| {
             Ok(Outputs::one(expression.eval(variables::of(&names, &inputs))?).into())
         });
-        Ok(body.bounded().with_lift(Lift::PerItem))
+        Ok(body.bounded().with_stream_adapter(StreamAdapter::PerItem))
     }
 }
 

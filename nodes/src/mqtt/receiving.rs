@@ -10,7 +10,7 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use kailash_core::{
     Error, Map, Result, Value,
-    node::{Context, Emit, Item, Outputs, Pressure, Progress, Source},
+    node::{Backpressure, Context, Emit, Item, Outputs, Progress, Source},
 };
 use rumqttc::QoS;
 use tokio::time::{Instant, timeout_at};
@@ -273,7 +273,7 @@ impl Source for Receiving {
         Ok(self.close().await)
     }
 
-    fn pressure(&self) -> Pressure {
-        if self.request.qos == QoS::AtMostOnce { Pressure::Lossy } else { Pressure::Pausable }
+    fn pressure(&self) -> Backpressure {
+        if self.request.qos == QoS::AtMostOnce { Backpressure::Lossy } else { Backpressure::Pausable }
     }
 }

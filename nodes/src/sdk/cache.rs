@@ -94,7 +94,7 @@ pub(super) fn spec() -> Spec {
         ])
         .outputs(OUTPUTS.map(|(name, kind, doc)| Output::new(name, kind, doc)))
         .effect(Effect::Idempotent)
-        .stays()
+        .host_local()
 }
 
 pub(super) fn build(cx: &BuildContext<'_>) -> Result<Body> {

@@ -45,7 +45,7 @@ pub(super) fn spec() -> Spec {
             Output::new("format", Kind::Text, "The format."),
         ])
         .effect(Effect::Idempotent)
-        .stays()
+        .host_local()
 }
 
 pub(super) fn body() -> Body {

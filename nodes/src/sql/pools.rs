@@ -70,7 +70,7 @@ impl SqlPools {
     /// The same `body`, which can have a connection open before its first statement.
     pub(super) fn warmed(&self, wanted: &Wanted, body: Body) -> Body {
         let (pools, wanted) = (self.clone(), wanted.clone());
-        body.with_ready(wanted.one(), move |cx| {
+        body.with_warmup(wanted.one(), move |cx| {
             let (pools, wanted) = (pools.clone(), wanted.clone());
             async move { pools.get(&wanted, &cx).await?.warm(&cx).await }
         })

@@ -7,8 +7,8 @@ use kailash_core::{
     Kind, Result, Value,
     exec::{Clock, SystemClock},
     node::{
-        Body, BuildContext, Context, Emit, Inputs, Item, NodeType, Output, Pressure, Progress, Setup, Source,
-        Spec, StageState,
+        Backpressure, Body, BuildContext, Context, Emit, Inputs, Item, NodeType, Output, Progress, Setup,
+        Source, Spec, StageState,
     },
     value,
 };
@@ -89,8 +89,8 @@ impl Source for Ticks {
         Ok(Progress::More)
     }
 
-    fn pressure(&self) -> Pressure {
-        Pressure::Lossy
+    fn pressure(&self) -> Backpressure {
+        Backpressure::Lossy
     }
 
     fn state(&mut self) -> Option<&mut StageState> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kailash_core::{
     Kind, Result, Text, expr,
-    node::{Body, BuildContext, Input, Inputs, Lift, NodeType, Output, Outputs, Setup, Spec},
+    node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -52,7 +52,7 @@ impl NodeType for Template {
         let body = Body::compute(move |inputs: Inputs, _| {
             Ok(Outputs::one(template.render(variables::of(&names, &inputs))?).into())
         });
-        Ok(body.bounded().with_lift(Lift::PerItem))
+        Ok(body.bounded().with_stream_adapter(StreamAdapter::PerItem))
     }
 }
 

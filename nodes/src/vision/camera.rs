@@ -11,8 +11,8 @@ use async_trait::async_trait;
 use kailash_core::{
     Error, ErrorKind, Kind, Result, Value,
     node::{
-        Body, BuildContext, Context, Effect, Emit, Input, Inputs, Item, NodeType, Output, Pressure, Progress,
-        Setup, Source, Spec,
+        Backpressure, Body, BuildContext, Context, Effect, Emit, Input, Inputs, Item, NodeType, Output,
+        Progress, Setup, Source, Spec,
     },
 };
 use reqwest::{Response, Url, header::CONTENT_TYPE};
@@ -167,8 +167,8 @@ impl Source for Watching {
         Ok(Progress::More)
     }
 
-    fn pressure(&self) -> Pressure {
-        Pressure::Lossy
+    fn pressure(&self) -> Backpressure {
+        Backpressure::Lossy
     }
 }
 

@@ -3,7 +3,8 @@
 use kailash_core::{
     Error, Kind, Result, Value,
     node::{
-        Body, BuildContext, Context, Input, Inputs, Lift, NodeType, Outcome, Output, Outputs, Setup, Spec,
+        Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
+        StreamAdapter,
     },
     validate::Issue,
 };
@@ -85,7 +86,7 @@ impl NodeType for FaceDetector {
             }
             Ok(Outcome::Done(outputs))
         });
-        Ok(body.with_lift(Lift::PerItem))
+        Ok(body.with_stream_adapter(StreamAdapter::PerItem))
     }
 }
 

@@ -17,7 +17,7 @@ use std::{
     thread::{self, JoinHandle},
 };
 
-use kailash_core::{Event, Text, Workflow, event::What};
+use kailash_core::{Event, Text, Workflow, event::EventKind};
 use kailash_runtime::Hook;
 
 use super::progress;
@@ -87,7 +87,8 @@ impl Listener {
 
 /// Says once that a node waits for a signal, which nobody can send to a run without a host.
 fn tell_of_waiting(event: &Event, told: &AtomicBool) {
-    let (Some(unit), What::NodeSuspended { signal: Some(signal), until }) = (&event.unit, &event.what) else {
+    let (Some(unit), EventKind::NodeSuspended { signal: Some(signal), until }) = (&event.unit, &event.what)
+    else {
         return;
     };
     if told.swap(true, Ordering::Relaxed) {
@@ -103,7 +104,7 @@ fn tell_of_waiting(event: &Event, told: &AtomicBool) {
 }
 
 fn note(event: &Event, ids: &HashSet<Text>, durations: &Mutex<Durations>) {
-    let (Some(unit), What::NodeFinished { duration_ms }) = (&event.unit, &event.what) else { return };
+    let (Some(unit), EventKind::NodeFinished { duration_ms }) = (&event.unit, &event.what) else { return };
     let Some(id) = outermost(unit, ids) else { return };
     *durations.lock().unwrap_or_else(PoisonError::into_inner).entry(id.clone()).or_default() += duration_ms;
 }
@@ -129,7 +130,7 @@ fn lines(events: &Receiver<Event>) {
             }
             Err(TryRecvError::Disconnected) => break,
         };
-        let last = matches!(event.what, What::RunFinished { .. });
+        let last = matches!(event.what, EventKind::RunFinished { .. });
         open = open && serde_json::to_writer(&mut out, &event).is_ok() && out.write_all(b"\n").is_ok();
         if last {
             break;

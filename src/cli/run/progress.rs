@@ -7,7 +7,7 @@ use std::{
 };
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use kailash_core::{Event, Text, event::What};
+use kailash_core::{Event, Text, event::EventKind};
 
 use super::listen::outermost;
 
@@ -23,12 +23,14 @@ pub(super) fn show(events: &Receiver<Event>, ids: &HashSet<Text>) {
     let mut bar: Option<ProgressBar> = None;
     loop {
         match events.recv_timeout(TICK) {
-            Ok(Event { what: What::RunFinished { .. }, .. }) | Err(RecvTimeoutError::Disconnected) => break,
+            Ok(Event { what: EventKind::RunFinished { .. }, .. }) | Err(RecvTimeoutError::Disconnected) => {
+                break;
+            }
             Ok(event) => {
                 state.hear(&event, ids);
                 if bar.is_some() {
                     for event in events.try_iter().take(10_000) {
-                        if matches!(event.what, What::RunFinished { .. }) {
+                        if matches!(event.what, EventKind::RunFinished { .. }) {
                             return finish(bar);
                         }
                         state.hear(&event, ids);
@@ -69,16 +71,18 @@ impl State {
     fn hear(&mut self, event: &Event, ids: &HashSet<Text>) {
         let Some(unit) = &event.unit else { return };
         match &event.what {
-            What::NodeStarted if !self.running.contains(unit) => self.running.push(unit.clone()),
-            What::NodeFinished { .. } | What::NodeFailed { .. } | What::NodeSkipped => {
+            EventKind::NodeStarted if !self.running.contains(unit) => self.running.push(unit.clone()),
+            EventKind::NodeFinished { .. } | EventKind::NodeFailed { .. } | EventKind::NodeSkipped => {
                 self.running.retain(|running| running != unit);
                 self.said = None;
                 if let Some(id) = outermost(unit, ids) {
                     self.done.insert(id.clone());
                 }
             }
-            What::NodeRetrying { message, .. } => self.said = Some(format!("{unit} again after: {message}")),
-            What::NodeProgress { message, done, total } => {
+            EventKind::NodeRetrying { message, .. } => {
+                self.said = Some(format!("{unit} again after: {message}"))
+            }
+            EventKind::NodeProgress { message, done, total } => {
                 let of = total.map(|total| format!("/{total}")).unwrap_or_default();
                 self.said = Some(format!("{unit}: {message} {done}{of}"));
             }

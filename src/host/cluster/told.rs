@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use kailash_core::{
-    AnswerSpan, Text, TraceParent,
+    ResponseSpan, Text, TraceParent,
     exec::{Clock, SystemClock, Timestamp},
     node::Context,
 };
@@ -67,7 +67,7 @@ impl Observer for Telling {
         self.spans.span_of(cx)
     }
 
-    fn asked(&self, from: &Text, what: &'static str, parent: TraceParent) -> Option<Box<dyn AnswerSpan>> {
+    fn asked(&self, from: &Text, what: &'static str, parent: TraceParent) -> Option<Box<dyn ResponseSpan>> {
         self.spans.answering(from, what, parent)
     }
 }

@@ -5,19 +5,19 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use kailash_core::exec::{Priority, Turns};
+use kailash_core::exec::{Priority, PriorityScheduler};
 use tokio::sync::oneshot;
 
 /// Gives places to those who wait, by priority and in the order in which they came. Pure.
 struct Line<T> {
     free: usize,
     waiting: [VecDeque<T>; 3],
-    turns: Turns,
+    turns: PriorityScheduler,
 }
 
 impl<T> Line<T> {
     fn new(free: usize) -> Self {
-        Self { free, waiting: [(); 3].map(|()| VecDeque::new()), turns: Turns::default() }
+        Self { free, waiting: [(); 3].map(|()| VecDeque::new()), turns: PriorityScheduler::default() }
     }
 
     /// Takes a place, if one is free.
@@ -30,7 +30,7 @@ impl<T> Line<T> {
     fn wait(&mut self, priority: Priority, who: T) {
         let line = &mut self.waiting[priority as usize];
         if line.is_empty() {
-            self.turns.none_waits(priority);
+            self.turns.record_empty(priority);
         }
         line.push_back(who);
     }
@@ -42,7 +42,7 @@ impl<T> Line<T> {
             self.free += 1;
             return None;
         };
-        self.turns.went(priority, 1);
+        self.turns.record_dispatched(priority, 1);
         self.waiting[priority as usize].pop_front()
     }
 }

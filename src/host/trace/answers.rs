@@ -1,6 +1,6 @@
 //! Makes spans of what this process does for others on behalf of their traced nodes: answers to peers, tasks of drivers.
 
-use kailash_core::{AnswerSpan, ErrorKind, Text, TraceParent, node::Context};
+use kailash_core::{ErrorKind, ResponseSpan, Text, TraceParent, node::Context};
 use kailash_runtime::{Tracer, Work};
 use tracing::{Span, debug_span, field::Empty};
 
@@ -30,7 +30,7 @@ impl Spans {
         from: &Text,
         what: &'static str,
         parent: TraceParent,
-    ) -> Option<Box<dyn AnswerSpan>> {
+    ) -> Option<Box<dyn ResponseSpan>> {
         self.for_others(parent, || {
             debug_span!(
                 target: PEERS, parent: None, "peer", otel.name = what, otel.kind = "server", from = from.as_str(),
@@ -41,7 +41,7 @@ impl Spans {
     }
 
     /// The span that `make` makes, inside the span `parent` elsewhere; none if nobody wants it.
-    fn for_others(&self, parent: TraceParent, make: impl FnOnce() -> Span) -> Option<Box<dyn AnswerSpan>> {
+    fn for_others(&self, parent: TraceParent, make: impl FnOnce() -> Span) -> Option<Box<dyn ResponseSpan>> {
         if !self.take_place() {
             return None;
         }
@@ -61,7 +61,7 @@ impl Tracer for Spans {
         Self::span_of(self, cx)
     }
 
-    fn begins(&self, work: &Work<'_>, parent: TraceParent) -> Option<Box<dyn AnswerSpan>> {
+    fn begins(&self, work: &Work<'_>, parent: TraceParent) -> Option<Box<dyn ResponseSpan>> {
         self.for_others(parent, || {
             let unit = work.unit.to_string();
             debug_span!(
@@ -74,7 +74,7 @@ impl Tracer for Spans {
     }
 }
 
-impl AnswerSpan for Answering {
+impl ResponseSpan for Answering {
     fn name(&self) -> TraceParent {
         self.name
     }

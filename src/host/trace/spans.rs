@@ -13,7 +13,7 @@ use std::{
     time::Instant,
 };
 
-use kailash_core::{ErrorKind, Event, RunId, RunStatus, Text, TraceParent, event::What, node::Context};
+use kailash_core::{ErrorKind, Event, RunId, RunStatus, Text, TraceParent, event::EventKind, node::Context};
 use kailash_runtime::Hook;
 use tracing::{Span, debug_span, field::Empty, level_filters::LevelFilter};
 
@@ -136,14 +136,14 @@ impl Spans {
 
     fn hear(&self, event: &Event) {
         match &event.what {
-            What::RunStarted { workflow, nodes } | What::RunResumed { workflow, nodes } => {
+            EventKind::RunStarted { workflow, nodes } | EventKind::RunResumed { workflow, nodes } => {
                 self.run_began(event.run, workflow, *nodes);
             }
             _ if self.0.open.load(Ordering::Acquire) == 0 => {}
-            What::RunFinished { status, duration_ms } => {
+            EventKind::RunFinished { status, duration_ms } => {
                 self.run_ended(event.run, *status, Some(*duration_ms));
             }
-            What::RunSuspended { .. } => self.run_ended(event.run, RunStatus::Suspended, None),
+            EventKind::RunSuspended { .. } => self.run_ended(event.run, RunStatus::Suspended, None),
             _ => {
                 let run = lock(&self.0.runs).get(&event.run).cloned();
                 if let (Some(run), Some(unit)) = (run, &event.unit) {
@@ -197,20 +197,20 @@ impl Spans {
 
     fn node(&self, run: &mut Run, unit: &Text, event: &Event) {
         match &event.what {
-            What::NodeStarted => self.node_began(run, unit, event.attempt),
-            What::NodeFinished { duration_ms } => {
+            EventKind::NodeStarted => self.node_began(run, unit, event.attempt),
+            EventKind::NodeFinished { duration_ms } => {
                 self.node_ended(run, unit, "finished", None, Some(*duration_ms));
             }
-            What::NodeFailed { kind, code, .. } => {
+            EventKind::NodeFailed { kind, code, .. } => {
                 // A cycle whose condition failed, or a node that was refused, never began.
                 if !run.nodes.contains_key(unit) {
                     self.node_began(run, unit, event.attempt);
                 }
                 self.node_ended(run, unit, "failed", Some((*kind, code)), None);
             }
-            What::NodeRetrying { .. } => self.node_ended(run, unit, "retried", None, None),
-            What::NodeSuspended { .. } => self.node_ended(run, unit, "suspended", None, None),
-            What::NodeSkipped => run.skipped += 1,
+            EventKind::NodeRetrying { .. } => self.node_ended(run, unit, "retried", None, None),
+            EventKind::NodeSuspended { .. } => self.node_ended(run, unit, "suspended", None, None),
+            EventKind::NodeSkipped => run.skipped += 1,
             _ => {}
         }
     }

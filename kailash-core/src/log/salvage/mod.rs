@@ -1,17 +1,17 @@
-//! What a damaged log still holds: read, and never changed.
+//! Recovery of the remaining records of a damaged log. The log is never modified.
 //!
 //! ```text
-//! segment files ──read──> bytes ──scan──> sound records ──sort──> runs: whole, with gaps, in doubt
+//! segment files ──read──> bytes ──scan──> valid records ──group─> runs: intact, with gaps, uncertain
 //!   (bad sectors are zeros)    └──> holes ─────┘
 //! ```
-//! The scan says which bytes are records; the sorting says what their runs can be trusted with.
+//! The scan determines which bytes are records. Grouping them by run determines how far each run can be trusted.
 
-mod found;
-mod read;
+mod grouping;
+mod report;
 mod scan;
-mod sort;
+mod segment_files;
 
 #[cfg(test)]
 mod tests;
 
-pub use found::{Damage, Doubt, FoundRun, Salvage};
+pub use report::{Damage, FoundRun, Salvage, Uncertainty};

@@ -1,212 +1,223 @@
-//! Reads a damaged segment: which of its bytes are records, and which records it lacks.
+//! Scans a damaged segment for valid records and for the holes between them.
 //!
 //! ```text
 //! │ 0 │ 1 │ 2 │ ~~~~~ │ 4 │ 5 │ ~~~~~~~~~~~~~~~~ │ 8 │ 9 │
 //!   proven      3       proven       6, 7            found
 //! ```
-//! A record is *sound* if its checksum is right for this segment. That alone does not make it a record of the log: a body
-//! may hold anything, also the bytes of a sound record (a journal read by a workflow, an answer made to look like one).
-//! So a record counts as
+//! A record is *valid* if its checksum is correct for this segment. That alone does not make it a record of the log,
+//! because a body may contain the bytes of a valid record. Examples are a journal that a workflow read, or a forged
+//! response. A valid record therefore counts as:
 //!
-//! - *proven* when the lengths of records lead to it from the segment's start. One bad record on the way is crossed if its
-//!   length leads to a sound record with the next number but one, or if its checksum is right for the length that would
-//!   lead there: then only its body, its checksum or its length was wrong. Nothing inside a proven record or inside one
-//!   that was crossed is looked at.
-//! - *found* when the way was lost and it was searched byte by byte: behind what the bad record itself claims to fill, with
-//!   a number above all that are proven and below those of the next segment, and not so high that the records between do
-//!   not fit. Found records that contradict each other are all dropped. What is left is right unless somebody prepared a
-//!   body for this very damage; so nobody may act on it.
+//! - *proven* if the chain of record lengths leads to it from the start of the segment. The chain skips a single bad
+//!   record if its length leads to a valid record with the following index. It also skips one whose checksum is correct
+//!   for the length that would lead there. In both cases only the body, checksum or length was damaged. The scan never
+//!   looks inside a proven or skipped record.
+//! - *found* if the chain broke and a byte search located it. It must start after the extent that the bad record
+//!   claims. Its index must be above all proven ones, below those of the next segment, and low enough for the records
+//!   in between to fit. Found records that contradict each other are all dropped. The rest is correct unless a body was
+//!   forged for this exact damage, so callers must not act on it.
 //!
-//! The scan cannot tell whose the lost records were, and a log that lost its last segments as a whole looks complete. At
-//! the end of the last segment it concludes what opening concludes: what no later write follows was never answered.
+//! The scan cannot determine which runs the lost records belonged to, and a log that lost its last segments entirely
+//! looks complete. At the end of the last segment it applies the same rule as opening the log: a write that no later
+//! write follows was never acknowledged.
 
 use super::super::{
-    record::{self, Found, HEADER},
-    segment::{START, Tail, tail},
+    record::{self, HEADER_BYTES, RecordView},
+    segment::{RECORDS_OFFSET, SegmentTail, classify_tail},
 };
 
-/// A sound record.
+/// A record with a valid checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Sound {
+pub(super) struct ValidRecord {
     pub(super) index: u64,
-    /// Where it begins.
-    pub(super) at: usize,
+    /// The offset in the segment.
+    pub(super) offset: usize,
     pub(super) size: usize,
     pub(super) proven: bool,
 }
 
-/// Bytes that are no record, where records should be.
+/// A byte range that should contain records but does not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Hole {
+pub(super) struct SegmentHole {
     pub(super) from: usize,
     pub(super) to: usize,
-    /// The first record that is missing, and the next one that is there.
-    pub(super) missing: u64,
+    /// The index of the first missing record. `next` is the index of the next present one.
+    pub(super) first_missing: u64,
     pub(super) next: Option<u64>,
-    /// Whether all records of the segment are proven, and so what is missing between them is certain.
+    /// Whether all records of the segment are proven, so that the missing indices are certain.
     pub(super) certain: bool,
 }
 
-impl Hole {
-    /// How many records are lost, if that can be told.
+impl SegmentHole {
+    /// Returns the number of lost records, if it is known.
     pub(super) fn lost(&self) -> Option<u64> {
-        Some(self.next? - self.missing)
+        Some(self.next? - self.first_missing)
     }
 }
 
-/// The bytes of a segment.
+/// Scans the bytes of one segment.
 #[derive(Clone, Copy)]
-pub(super) struct Segment<'b> {
+pub(super) struct SegmentScanner<'b> {
     pub(super) bytes: &'b [u8],
     pub(super) first: u64,
     pub(super) salt: u32,
-    /// The first record of the next segment; none for the last one.
+    /// The first index of the next segment, or `None` for the last segment.
     pub(super) limit: Option<u64>,
 }
 
-/// Records one behind the other, found from a place on.
-struct Walk {
-    records: Vec<Sound>,
-    /// Where it ends, and the record that was expected there.
+/// Consecutive records, found by following their lengths from one offset.
+struct RecordChain {
+    records: Vec<ValidRecord>,
+    /// The end offset. `next` is the index of the record expected there.
     end: usize,
     next: u64,
-    /// Whether nothing that was promised lies behind.
-    whole: bool,
+    /// Whether no acknowledged record follows the chain.
+    is_complete: bool,
 }
 
-impl Walk {
+impl RecordChain {
     fn first(&self) -> u64 {
         self.records.first().map_or(self.next, |record| record.index)
     }
 }
 
-/// The records of a segment and what is missing between them, in order. What lies before byte `unreadable` may
-/// have been promised.
-pub(super) fn scan(segment: Segment<'_>, unreadable: Option<usize>) -> (Vec<Sound>, Vec<Hole>) {
-    let mut walks = vec![segment.walk(START.min(segment.bytes.len()), segment.first, true)];
-    while let Some(walk) = walks.last().filter(|walk| !walk.whole).and_then(|last| {
-        let found = segment.search(segment.behind(last), &walks)?;
-        Some(segment.walk(found.at, found.index, false))
+/// Returns the records of a segment and the holes between them, in order. Bytes before the offset `unreadable` may have
+/// been acknowledged.
+pub(super) fn scan(
+    segment: SegmentScanner<'_>,
+    unreadable: Option<usize>,
+) -> (Vec<ValidRecord>, Vec<SegmentHole>) {
+    let mut chains = vec![segment.follow_chain(RECORDS_OFFSET.min(segment.bytes.len()), segment.first, true)];
+    while let Some(chain) = chains.last().filter(|chain| !chain.is_complete).and_then(|last| {
+        let start = segment.search(segment.search_start(last), &chains)?;
+        Some(segment.follow_chain(start.offset, start.index, false))
     }) {
-        walks.push(walk);
+        chains.push(chain);
     }
-    let promised = walks.last().filter(|last| last.whole || segment.is_torn(last)).map(|last| last.end);
-    let readable = promised.filter(|end| unreadable.is_none_or(|unreadable| unreadable <= *end));
-    let records = agreeing(&walks);
-    let holes = segment.holes(&records, readable.unwrap_or(segment.bytes.len()));
+    let acknowledged_end =
+        chains.last().filter(|last| last.is_complete || segment.is_torn(last)).map(|last| last.end);
+    let readable_end = acknowledged_end.filter(|end| unreadable.is_none_or(|unreadable| unreadable <= *end));
+    let records = consistent_records(&chains);
+    let holes = segment.holes(&records, readable_end.unwrap_or(segment.bytes.len()));
     (records, holes)
 }
 
-/// The records of those walks that no other contradicts: numbers only grow.
-fn agreeing(walks: &[Walk]) -> Vec<Sound> {
-    let agrees = |at: usize| {
-        at == 0
-            || walks[..at].iter().all(|before| before.next <= walks[at].first())
-                && walks[at + 1..].iter().all(|behind| walks[at].next <= behind.first())
+/// Returns the records of the chains that no other chain contradicts. Indices must only increase.
+fn consistent_records(chains: &[RecordChain]) -> Vec<ValidRecord> {
+    let is_consistent = |position: usize| {
+        position == 0
+            || chains[..position].iter().all(|earlier| earlier.next <= chains[position].first())
+                && chains[position + 1..].iter().all(|later| chains[position].next <= later.first())
     };
-    (0..walks.len()).filter(|at| agrees(*at)).flat_map(|at| walks[at].records.iter().copied()).collect()
+    (0..chains.len())
+        .filter(|position| is_consistent(*position))
+        .flat_map(|position| chains[position].records.iter().copied())
+        .collect()
 }
 
-impl<'b> Segment<'b> {
-    /// The sound record at `at`.
-    fn sound(&self, at: usize) -> Option<Found<'b>> {
-        record::decode(self.bytes.get(at..)?, self.salt).filter(|found| self.is_here(found.index))
+impl<'b> SegmentScanner<'b> {
+    /// Returns the valid record at `offset`.
+    fn valid_record_at(&self, offset: usize) -> Option<RecordView<'b>> {
+        record::decode(self.bytes.get(offset..)?, self.salt).filter(|view| self.contains_index(view.index))
     }
 
-    fn is_here(&self, index: u64) -> bool {
+    fn contains_index(&self, index: u64) -> bool {
         index >= self.first && self.limit.is_none_or(|limit| index < limit)
     }
 
-    /// Follows the lengths of records from `at` on, where `next` is expected, across single bad ones.
-    fn walk(&self, at: usize, next: u64, proven: bool) -> Walk {
-        let mut walk = Walk { records: Vec::new(), end: at, next, whole: false };
+    /// Follows record lengths from `offset`, where index `next` is expected, and skips single bad records.
+    fn follow_chain(&self, offset: usize, next: u64, proven: bool) -> RecordChain {
+        let mut chain = RecordChain { records: Vec::new(), end: offset, next, is_complete: false };
         loop {
-            while let Some(found) = self.sound(walk.end).filter(|found| found.index == walk.next) {
-                let size = found.size();
-                walk.records.push(Sound { index: walk.next, at: walk.end, size, proven });
-                walk.end += size;
-                walk.next += 1;
+            while let Some(view) = self.valid_record_at(chain.end).filter(|view| view.index == chain.next) {
+                let size = view.size();
+                chain.records.push(ValidRecord { index: chain.next, offset: chain.end, size, proven });
+                chain.end += size;
+                chain.next += 1;
             }
-            // A number that was only found says nothing of what is behind it.
-            walk.whole = walk.end == self.bytes.len() || proven && self.is_torn(&walk);
-            match (!walk.whole).then(|| self.cross(walk.end, walk.next)).flatten() {
-                Some(behind) => walk.end = behind,
-                None => return walk,
+            // An unproven index cannot show that the rest is a torn write.
+            chain.is_complete = chain.end == self.bytes.len() || proven && self.is_torn(&chain);
+            match (!chain.is_complete).then(|| self.skip_bad_record(chain.end, chain.next)).flatten() {
+                Some(next_offset) => chain.end = next_offset,
+                None => return chain,
             }
-            walk.next += 1;
+            chain.next += 1;
         }
     }
 
-    /// Whether what is behind a walk was never answered, because no later write follows.
-    fn is_torn(&self, walk: &Walk) -> bool {
-        self.limit.is_none() && tail(&self.bytes[walk.end..], walk.next, self.salt) == Tail::Torn
+    /// Returns whether the bytes after a chain were never acknowledged, because no later write follows.
+    fn is_torn(&self, chain: &RecordChain) -> bool {
+        self.limit.is_none()
+            && classify_tail(&self.bytes[chain.end..], chain.next, self.salt) == SegmentTail::Torn
     }
 
-    /// Where the record behind the bad one at `at` begins, if it is certain.
-    fn cross(&self, at: usize, bad: u64) -> Option<usize> {
-        let is_next = |place: &usize| self.sound(*place).is_some_and(|found| found.index == bad + 1);
-        let by_length = record::peek(&self.bytes[at..]).map(|found| at + found.size()).filter(is_next);
+    /// Returns the offset of the record after the bad one at `offset`, if it is certain.
+    fn skip_bad_record(&self, offset: usize, bad: u64) -> Option<usize> {
+        let is_next =
+            |candidate: &usize| self.valid_record_at(*candidate).is_some_and(|view| view.index == bad + 1);
+        let by_length = record::peek(&self.bytes[offset..]).map(|view| offset + view.size()).filter(is_next);
         by_length.or_else(|| {
-            (at + HEADER..self.bytes.len()).find(|place| {
-                // The number first: it is quickly compared.
-                record::peek(&self.bytes[*place..]).is_some_and(|found| found.index == bad + 1)
-                    && is_next(place)
-                    && record::is_sound_but_for_its_length(&self.bytes[at..*place], self.salt)
+            (offset + HEADER_BYTES..self.bytes.len()).find(|candidate| {
+                // Compare the index first, because that is cheap.
+                record::peek(&self.bytes[*candidate..]).is_some_and(|view| view.index == bad + 1)
+                    && is_next(candidate)
+                    && record::is_valid_except_length(&self.bytes[offset..*candidate], self.salt)
             })
         })
     }
 
-    /// From where to search on behind a walk: what the bad record claims as its body cannot be told from it, nor can the
-    /// rest of the segment if it claims more than is there, as a torn one does.
-    fn behind(&self, walk: &Walk) -> usize {
-        let claims = record::head(&self.bytes[walk.end..]).filter(|head| {
-            head.index == walk.next && head.write <= walk.next && head.len <= record::MAX_BODY
+    /// Returns the offset at which to search after a chain. The search skips the body that the bad record claims, which
+    /// is indistinguishable from a real body. If it claims more bytes than remain, as a torn record does, that skips
+    /// the rest of the segment.
+    fn search_start(&self, chain: &RecordChain) -> usize {
+        let claimed = record::parse_header(&self.bytes[chain.end..]).filter(|header| {
+            header.index == chain.next && header.write <= chain.next && header.len <= record::MAX_BODY_BYTES
         });
-        walk.end + claims.map_or(1, |head| HEADER + head.len)
+        chain.end + claimed.map_or(1, |header| HEADER_BYTES + header.len)
     }
 
-    /// The next record from `from` on that may be one of the log.
-    fn search(&self, from: usize, walks: &[Walk]) -> Option<Sound> {
-        let proven = walks.first()?;
-        let may_be = |at: usize, found: &Found<'_>| {
-            let room = (at - proven.end) / HEADER;
-            found.write <= found.index
-                && self.is_here(found.index)
-                && found.index > proven.next
-                && found.index - proven.next <= room as u64
+    /// Searches from offset `from` for the next plausible record of the log.
+    fn search(&self, from: usize, chains: &[RecordChain]) -> Option<ValidRecord> {
+        let proven = chains.first()?;
+        let is_plausible = |offset: usize, view: &RecordView<'_>| {
+            let max_records = (offset - proven.end) / HEADER_BYTES;
+            view.write <= view.index
+                && self.contains_index(view.index)
+                && view.index > proven.next
+                && view.index - proven.next <= max_records as u64
         };
-        (from..self.bytes.len()).find_map(|at| {
-            // What is quickly compared first.
-            let index = record::peek(&self.bytes[at..]).filter(|found| may_be(at, found))?.index;
-            let size = self.sound(at)?.size();
-            let sound = Sound { index, at, size, proven: false };
-            (!self.is_copy(&sound, walks)).then_some(sound)
+        (from..self.bytes.len()).find_map(|offset| {
+            // Run the cheap checks first.
+            let index = record::peek(&self.bytes[offset..]).filter(|view| is_plausible(offset, view))?.index;
+            let size = self.valid_record_at(offset)?.size();
+            let record = ValidRecord { index, offset, size, proven: false };
+            (!self.is_copy(&record, chains)).then_some(record)
         })
     }
 
-    /// Whether the same bytes were found before, in front of this place: a body holds a copy of them.
-    fn is_copy(&self, record: &Sound, walks: &[Walk]) -> bool {
-        let bytes = |record: &Sound| &self.bytes[record.at..record.at + record.size];
-        walks.iter().any(|walk| {
-            let known = walk.records.binary_search_by_key(&record.index, |known| known.index);
-            known.is_ok_and(|known| bytes(&walk.records[known]) == bytes(record))
+    /// Returns whether the same bytes occur in an earlier chain, which means that a body contains a copy of them.
+    fn is_copy(&self, record: &ValidRecord, chains: &[RecordChain]) -> bool {
+        let bytes = |record: &ValidRecord| &self.bytes[record.offset..record.offset + record.size];
+        chains.iter().any(|chain| {
+            let earlier = chain.records.binary_search_by_key(&record.index, |earlier| earlier.index);
+            earlier.is_ok_and(|earlier| bytes(&chain.records[earlier]) == bytes(record))
         })
     }
 
-    /// What is missing between `records` up to byte `end`.
-    fn holes(&self, records: &[Sound], end: usize) -> Vec<Hole> {
+    /// Returns the holes between `records`, up to the offset `end`.
+    fn holes(&self, records: &[ValidRecord], end: usize) -> Vec<SegmentHole> {
         let certain = records.iter().all(|record| record.proven);
-        let hole = |from, to, missing, next| Hole { from, to, missing, next, certain };
+        let hole = |from, to, first_missing, next| SegmentHole { from, to, first_missing, next, certain };
         let mut holes = Vec::new();
-        let (mut at, mut next) = (START.min(end), self.first);
+        let (mut offset, mut next) = (RECORDS_OFFSET.min(end), self.first);
         for record in records {
-            if (at, next) != (record.at, record.index) {
-                holes.push(hole(at, record.at, next, Some(record.index)));
+            if (offset, next) != (record.offset, record.index) {
+                holes.push(hole(offset, record.offset, next, Some(record.index)));
             }
-            (at, next) = (record.at + record.size, record.index + 1);
+            (offset, next) = (record.offset + record.size, record.index + 1);
         }
-        if at < end || self.limit.is_some_and(|limit| limit > next) {
-            holes.push(hole(at, end, next, self.limit));
+        if offset < end || self.limit.is_some_and(|limit| limit > next) {
+            holes.push(hole(offset, end, next, self.limit));
         }
         holes
     }

@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use kailash_core::{AnswerSpan, Text, TraceParent, node::Context};
+use kailash_core::{ResponseSpan, Text, TraceParent, node::Context};
 
 use super::Happened;
 
@@ -23,7 +23,12 @@ pub trait Observer: Send + Sync {
     }
 
     /// Another host asks for something, on behalf of a span there: the span of the answer, if there is one.
-    fn asked(&self, _from: &Text, _what: &'static str, _parent: TraceParent) -> Option<Box<dyn AnswerSpan>> {
+    fn asked(
+        &self,
+        _from: &Text,
+        _what: &'static str,
+        _parent: TraceParent,
+    ) -> Option<Box<dyn ResponseSpan>> {
         None
     }
 }

@@ -16,7 +16,7 @@ use std::{
 use bytes::Bytes;
 use kailash_core::{
     Error, ErrorKind, Result, Retry, UnitId, Workflow,
-    event::What,
+    event::EventKind,
     node::{Context, Inputs, Outcome},
 };
 use tokio::sync::{Notify, oneshot};
@@ -238,7 +238,7 @@ impl Inner {
     }
 
     /// Tells listeners of the run what a body tells.
-    pub(super) fn tell(&self, call: u64, what: What) {
+    pub(super) fn tell(&self, call: u64, what: EventKind) {
         let cx = self.lock().open.get(&call).map(|call| call.cx.clone());
         if let Some(cx) = cx {
             cx.emit(what);

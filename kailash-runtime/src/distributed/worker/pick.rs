@@ -1,10 +1,10 @@
 //! Which tasks of a queue a worker takes next. Pure: what stands in the queue it learns from what it got.
 
-use kailash_core::exec::{Priority, Turns};
+use kailash_core::exec::{Priority, PriorityScheduler};
 
 /// Picks tasks by priority, and now and then one that was let wait.
 #[derive(Default)]
-pub(super) struct Picks(Turns);
+pub(super) struct Picks(PriorityScheduler);
 
 impl Picks {
     /// What to take, one after the other until there are `most`: of which priority, and how many at most.
@@ -23,10 +23,10 @@ impl Picks {
             got < asked
         });
         for priority in Priority::ALL {
-            self.0.went(priority, got[priority as usize]);
+            self.0.record_dispatched(priority, got[priority as usize]);
         }
         for priority in Priority::ALL.into_iter().filter(|priority| is_empty || lacks[*priority as usize]) {
-            self.0.none_waits(priority);
+            self.0.record_empty(priority);
         }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kailash_core::{
     FormatVersion, UnitId,
-    event::What,
+    event::EventKind,
     exec::{Clock, SystemClock},
     node::{RunScope, UnitKey},
 };
@@ -42,7 +42,7 @@ impl RunScope for TaskScope {
         &self.clock
     }
 
-    fn emit(&self, _: UnitKey, _: u32, what: What) {
+    fn emit(&self, _: UnitKey, _: u32, what: EventKind) {
         let (call, format) = (self.call, self.format);
         match encode_for(format, &Reply { call, told: Told::Event(what), ahead: Vec::new(), format }) {
             Ok(event) => self.shared.answers.tell(&self.reply_to, event),

@@ -1,6 +1,6 @@
 //! Spans of what a worker does, each inside the one of the node that it is done for.
 
-use kailash_core::{AnswerSpan, ErrorKind, Text, TraceParent, UnitId};
+use kailash_core::{ErrorKind, ResponseSpan, Text, TraceParent, UnitId};
 
 use super::{Shared, figures::Became};
 use crate::{
@@ -19,7 +19,7 @@ pub(super) fn unit_of(task: &Task, node: Option<&Text>) -> UnitId {
 
 impl Shared {
     /// The span of a task, if its node is traced and anybody here wants it.
-    pub(super) fn span_of(&self, desk: usize, task: &Task) -> Option<Box<dyn AnswerSpan>> {
+    pub(super) fn span_of(&self, desk: usize, task: &Task) -> Option<Box<dyn ResponseSpan>> {
         self.span_within(desk, task, None, TraceParent::parse(task.trace.as_deref()?)?)
     }
 
@@ -30,7 +30,7 @@ impl Shared {
         task: &Task,
         node: Option<&Text>,
         parent: TraceParent,
-    ) -> Option<Box<dyn AnswerSpan>> {
+    ) -> Option<Box<dyn ResponseSpan>> {
         let tracer = self.settings.tracer.as_ref()?;
         let (unit, attempt) = (&unit_of(task, node), task.attempt);
         let queue = self.settings.queues.get(desk).map_or("", |queue| &queue.name);
@@ -49,7 +49,7 @@ pub(super) fn outcome(told: &Told) -> (Became, Option<(ErrorKind, &str)>) {
 }
 
 /// Ends a span, if there is one.
-pub(super) fn end(span: Option<Box<dyn AnswerSpan>>, told: &Told) {
+pub(super) fn end(span: Option<Box<dyn ResponseSpan>>, told: &Told) {
     let Some(span) = span else { return };
     match outcome(told) {
         (Became::Failed, failure) => span.end("failed", failure),

@@ -6,7 +6,7 @@ use std::{
 };
 
 use kailash_core::{
-    AnswerSpan, Error, ErrorKind, Result, Retry, RunId, Text,
+    Error, ErrorKind, ResponseSpan, Result, Retry, RunId, Text,
     exec::{Clock, Priority, SystemClock},
     node::{Context, Inputs, Outcome, Outputs, UnitKey, Whole},
 };
@@ -103,7 +103,7 @@ struct Running {
 
 impl Running {
     /// Runs a task for which something is to be waited, and the nodes behind it.
-    async fn attend(self, body: Whole, mut task: Task, span: Option<Box<dyn AnswerSpan>>) {
+    async fn attend(self, body: Whole, mut task: Task, span: Option<Box<dyn ResponseSpan>>) {
         let (outcome, ahead) = {
             let work = async {
                 let inputs = self.prepare(&mut task).await?;
@@ -155,7 +155,7 @@ impl Running {
     }
 
     /// Runs the nodes that follow and nothing else, as far as that is quickly done.
-    async fn ahead(&self, task: &Task, first: &Outputs, span: Option<&dyn AnswerSpan>) -> Vec<Told> {
+    async fn ahead(&self, task: &Task, first: &Outputs, span: Option<&dyn ResponseSpan>) -> Vec<Told> {
         let mut ahead = Vec::new();
         let mut last = first.clone();
         for then in task.then.iter() {
@@ -168,7 +168,7 @@ impl Running {
                 // Its driver does it as quickly.
                 break;
             }
-            let within = |parent: &dyn AnswerSpan| {
+            let within = |parent: &dyn ResponseSpan| {
                 self.shared.span_within(self.desk, task, Some(&then.node), parent.name())
             };
             let own = span.and_then(within);
@@ -254,7 +254,7 @@ impl Running {
     }
 
     /// Hands the answer to those who give it, and lets the next task run.
-    fn end(self, reply: Reply, task: &Task, span: Option<Box<dyn AnswerSpan>>) {
+    fn end(self, reply: Reply, task: &Task, span: Option<Box<dyn ResponseSpan>>) {
         let Self { shared, desk, spot, began, tokio, .. } = self;
         shared.counts[desk].ended(spans::outcome(&reply.told).0, began.elapsed());
         spans::end(span, &reply.told);

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use kailash_core::{
     Kind, Map, Path, Result, Text, Value, Workflow,
     exec::{FlowOptions, NodeOptions},
-    node::{Body, Effect, Inputs, Lift, Streaming, Whole},
+    node::{Body, Effect, Inputs, StreamAdapter, Streaming, Whole},
     workflow::{Edge, Qos},
 };
 
@@ -173,7 +173,7 @@ fn form(workflow: &Workflow, (at, circles): (usize, &[Option<usize>]), body: Bod
             if is_joined {
                 joined(workflow, (at, circles), &links)?;
             }
-            let lift = body.lift.filter(|_| items > 0 && !is_joined).unwrap_or(Lift::PerItem);
+            let lift = body.lift.filter(|_| items > 0 && !is_joined).unwrap_or(StreamAdapter::PerItem);
             Ok(Form::Lifted { body: body_whole, lift, port: first.input })
         }
     }

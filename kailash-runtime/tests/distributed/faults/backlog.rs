@@ -7,7 +7,7 @@ use std::{
 
 use kailash_core::{
     Value, Workflow, WorkflowBuilder,
-    exec::{NodeOptions, Priority, Turns},
+    exec::{NodeOptions, Priority, PriorityScheduler},
     value,
     workflow::Params,
 };
@@ -83,7 +83,7 @@ async fn workers_that_find_thousands_of_tasks_take_no_more_than_they_can_do_and_
     let last = begun.iter().rposition(|deed| deed.node == "Keyed").expect("they were begun");
     let before = begun[..last].iter().filter(|deed| deed.node == "Count").count();
     println!("before the last of 200 urgent tasks {before} others were begun");
-    assert!((1..=3 * 200 / Turns::PATIENCE).contains(&before), "some, and few");
+    assert!((1..=3 * 200 / PriorityScheduler::STARVATION_LIMIT).contains(&before), "some, and few");
 
     let mut memory = 0;
     let ending = tokio::spawn(async move { late.await });

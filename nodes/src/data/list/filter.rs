@@ -7,8 +7,8 @@ use kailash_core::{
     expr::Expr,
     import::SdkNode,
     node::{
-        Body, BuildContext, Context, Input, Inputs, Lift, NodeType, Outcome, Output, Outputs, Run, Setup,
-        Spec,
+        Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Run, Setup, Spec,
+        StreamAdapter,
     },
 };
 use schemars::JsonSchema;
@@ -92,7 +92,7 @@ impl NodeType for Filter {
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let condition = self.condition.as_deref().map(ItemExpr::compile).transpose()?;
         let body = FilterBody { condition, compare: self.compare, optional: self.optional };
-        Ok(Body::compute_with(body).bounded().with_lift(Lift::PerBatch))
+        Ok(Body::compute_with(body).bounded().with_stream_adapter(StreamAdapter::PerBatch))
     }
 }
 

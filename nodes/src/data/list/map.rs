@@ -6,8 +6,8 @@ use kailash_core::{
     comparison::{as_number, not_a_number},
     expr::Expr,
     node::{
-        Body, BuildContext, Context, Input, Inputs, Lift, NodeType, Outcome, Output, Outputs, Run, Setup,
-        Spec,
+        Body, BuildContext, Context, Input, Inputs, NodeType, Outcome, Output, Outputs, Run, Setup, Spec,
+        StreamAdapter,
     },
 };
 use schemars::JsonSchema;
@@ -76,7 +76,7 @@ impl NodeType for MapItems {
         let expression = self.expression.as_deref().map(ItemExpr::compile).transpose()?;
         Ok(Body::compute_with(MapBody { expression, optional: self.optional })
             .bounded()
-            .with_lift(Lift::PerBatch))
+            .with_stream_adapter(StreamAdapter::PerBatch))
     }
 }
 

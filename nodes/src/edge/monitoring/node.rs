@@ -140,7 +140,7 @@ impl NodeType for EdgeMonitoring {
             // A sample that is there twice after a crash changes no picture.
             .effect(Effect::Idempotent)
             .requires::<Monitoring>("monitoring")
-            .stays()
+            .host_local()
     }
 
     fn sdk(_: &str) -> SdkNode {

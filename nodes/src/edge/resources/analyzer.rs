@@ -111,7 +111,7 @@ impl NodeType for ResourceAnalyzer {
             // A record that is there twice after a crash changes a mean a little at most.
             .effect(Effect::Idempotent)
             .requires::<Allocation>("allocation")
-            .stays()
+            .host_local()
     }
 
     fn sdk(_: &str) -> SdkNode {

@@ -124,7 +124,7 @@ impl NodeType for ResourceOptimizer {
             // A cost that is booked twice counts twice.
             .effect(Effect::Effectful)
             .requires::<Allocation>("allocation")
-            .stays()
+            .host_local()
     }
 
     fn sdk(_: &str) -> SdkNode {

@@ -123,7 +123,7 @@ impl NodeType for ResourceScaler {
             // A record that is there twice after a crash changes a mean a little at most.
             .effect(Effect::Idempotent)
             .requires::<Allocation>("allocation")
-            .stays()
+            .host_local()
     }
 
     fn sdk(_: &str) -> SdkNode {

@@ -87,7 +87,7 @@ impl NodeType for EdgeStateMachine {
             ])
             .effect(Effect::Effectful)
             .requires::<Coordination>("coordination")
-            .stays()
+            .host_local()
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {

@@ -119,7 +119,7 @@ impl NodeType for EdgeWarming {
             // A use that is there twice after a crash changes a habit little.
             .effect(Effect::Idempotent)
             .requires::<Warming>("warming")
-            .stays()
+            .host_local()
     }
 
     fn sdk(_: &str) -> SdkNode {

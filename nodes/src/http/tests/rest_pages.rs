@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use kailash_core::{
     Error, ErrorKind, Map, Result, Services, Value,
     node::{Emit, Item},
-    testing::{Collected, NodeTest},
+    testing::{NodeTest, StreamOutput},
     value,
 };
 use wiremock::{
@@ -37,7 +37,7 @@ async fn both(config: Value) -> Result<(Vec<Value>, Value)> {
     let whole = node.run(value!({})).await;
     let streamed = node.stream(value!({}), vec![]).await;
     match (whole, streamed) {
-        (Ok(whole), Ok(Collected { mut items, outputs })) => {
+        (Ok(whole), Ok(StreamOutput { mut items, outputs })) => {
             let items = items.remove(0);
             assert_eq!(whole.get("data"), Some(&Value::list(items.clone())));
             let told = |outputs: &Map| {

@@ -9,8 +9,8 @@ use async_trait::async_trait;
 use futures_util::{SinkExt, StreamExt};
 use kailash_core::{
     ErrorKind, Result, Retry, Services, Value,
-    node::{Emit, Item, Pressure, Progress, Source},
-    testing::{Collected, NodeTest},
+    node::{Backpressure, Emit, Item, Progress, Source},
+    testing::{NodeTest, StreamOutput},
     value,
 };
 use tokio::{
@@ -30,11 +30,11 @@ use super::{
 };
 use crate::http::WebSocket;
 
-async fn stream(config: Value) -> Result<Collected> {
+async fn stream(config: Value) -> Result<StreamOutput> {
     NodeTest::new::<WebSocket>(config, &Services::default())?.stream(value!({}), vec![]).await
 }
 
-fn output(collected: &Collected, name: &str) -> i64 {
+fn output(collected: &StreamOutput, name: &str) -> i64 {
     collected.outputs.get(name).and_then(Value::as_i64).unwrap()
 }
 
@@ -253,7 +253,7 @@ async fn pings_are_answered_and_the_oldest_messages_lost_while_nobody_takes_any(
     let url = flooding(numbers, Arc::clone(&ready)).await;
     let config = value!({"url": (url), "on_full": "drop_oldest", "buffer_messages": 100});
     let mut source = source::<WebSocket>(&config, &context()).unwrap();
-    assert_eq!(source.pressure(), Pressure::Lossy);
+    assert_eq!(source.pressure(), Backpressure::Lossy);
     let mut out = Slow { ready, is_ready: false, items: Vec::new() };
     let lost = to_the_end(&mut *source, &mut out).await.unwrap();
     assert_eq!(out.items.len() as i64 + lost, 20_000);
@@ -303,7 +303,7 @@ async fn nothing_is_lost_where_a_full_buffer_waits() {
     .await;
     let config = value!({"url": (url), "buffer_messages": 10});
     let mut source = source::<WebSocket>(&config, &context()).unwrap();
-    assert_eq!(source.pressure(), Pressure::Pausable);
+    assert_eq!(source.pressure(), Backpressure::Pausable);
     let ready = Arc::new(Notify::new());
     let mut out = Slow { ready: Arc::clone(&ready), is_ready: false, items: Vec::new() };
     let release = async {

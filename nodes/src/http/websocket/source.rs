@@ -17,7 +17,7 @@ use async_trait::async_trait;
 use futures_util::FutureExt;
 use kailash_core::{
     Error, Result, Retry, Value,
-    node::{Context, Emit, Item, Outputs, Pressure, Progress, Source},
+    node::{Backpressure, Context, Emit, Item, Outputs, Progress, Source},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -306,11 +306,11 @@ impl Source for Listening {
         Ok(outputs)
     }
 
-    fn pressure(&self) -> Pressure {
+    fn pressure(&self) -> Backpressure {
         // Between two connections nobody counts what is lost.
         match (self.peer.on_full, &self.peer.reconnect) {
-            (OnFull::Wait, None) => Pressure::Pausable,
-            _ => Pressure::Lossy,
+            (OnFull::Wait, None) => Backpressure::Pausable,
+            _ => Backpressure::Lossy,
         }
     }
 }

@@ -19,7 +19,7 @@ use kailash_core::{
     comparison::Comparison,
     expr::Expr,
     import::SdkNode,
-    node::{Body, BuildContext, Input, Inputs, Lift, NodeType, Output, Outputs, Setup, Spec},
+    node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -218,7 +218,7 @@ impl NodeType for Switch {
             let result = passes_result.then_some(Some(result));
             Ok(branches.into_iter().chain(result).collect::<Outputs>().into())
         });
-        Ok(body.bounded().with_lift(Lift::PerItem))
+        Ok(body.bounded().with_stream_adapter(StreamAdapter::PerItem))
     }
 }
 

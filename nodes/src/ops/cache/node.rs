@@ -103,7 +103,7 @@ impl NodeType for CacheNode {
                 Output::new("on_miss", Kind::Any, "The key, if get found no value."),
             ])
             .effect(Effect::Idempotent)
-            .stays()
+            .host_local()
     }
 
     fn sdk(_: &str) -> SdkNode {

@@ -57,7 +57,7 @@ impl NodeType for MetricsCollector {
                 Output::new("success", Kind::Bool, "True."),
             ])
             .effect(Effect::Idempotent)
-            .stays()
+            .host_local()
     }
 
     fn sdk(_: &str) -> SdkNode {

@@ -130,10 +130,10 @@ async fn a_connection_is_open_before_the_first_statement_where_it_was_made_ready
         NodeTest::new::<SqlDatabase>(config, &Services::default()).unwrap()
     };
     let reader = node("SELECT id FROM items");
-    assert_eq!(reader.make_ready().await.unwrap_err().code(), "io.not_found");
+    assert_eq!(reader.warm_up().await.unwrap_err().code(), "io.not_found");
     assert!(!file.exists(), "only statements make files");
     node("CREATE TABLE items AS SELECT 7 AS id").run(value!({})).await.unwrap();
-    reader.make_ready().await.unwrap();
+    reader.warm_up().await.unwrap();
     // What is open stays open without its name; a new connection would find nothing there.
     std::fs::remove_file(&file).unwrap();
     let found = reader.run(value!({})).await.unwrap();

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use kailash_core::{Event, RunId, RunStatus, event::What, exec::Timestamp};
+use kailash_core::{Event, RunId, RunStatus, event::EventKind, exec::Timestamp};
 use serde::Deserialize;
 
 use super::{feed::Standing, row::Run};
@@ -94,7 +94,7 @@ impl Board {
         if self.only.is_some_and(|run| run != event.run) || self.ended.iter().any(|run| run.id == event.run) {
             return;
         }
-        if matches!(event.what, What::RunFinished { .. }) {
+        if matches!(event.what, EventKind::RunFinished { .. }) {
             let mut run = self.under_way.remove(&event.run).unwrap_or_else(|| Run::new(event.run, true));
             run.hear(&event);
             return self.put_away(run);
@@ -102,7 +102,7 @@ impl Board {
         if self.under_way.len() == MAX_RUNS && !self.under_way.contains_key(&event.run) {
             return;
         }
-        let begins = matches!(event.what, What::RunStarted { .. });
+        let begins = matches!(event.what, EventKind::RunStarted { .. });
         let unseen = || Run::new(event.run, !begins);
         self.under_way.entry(event.run).or_insert_with(unseen).hear(&event);
     }

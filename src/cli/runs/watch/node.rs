@@ -1,6 +1,6 @@
 //! One node of a run that is watched. Pure.
 
-use kailash_core::{Event, Text, event::What, exec::Timestamp};
+use kailash_core::{Event, Text, event::EventKind, exec::Timestamp};
 
 /// How a node stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,28 +62,28 @@ impl Node {
     /// Takes an event of the node itself, at turn `turn`.
     pub(super) fn hear(&mut self, event: &Event, turn: u32) {
         match &event.what {
-            What::NodeStarted => {
+            EventKind::NodeStarted => {
                 (self.state, self.turn, self.since) = (State::Running, turn, Some(event.at));
                 self.attempt = event.attempt.unwrap_or(1);
                 (self.said, self.progress) = (None, None);
             }
-            What::NodeFinished { duration_ms } => {
+            EventKind::NodeFinished { duration_ms } => {
                 self.state = State::Done;
                 *self.took_ms.get_or_insert(0.0) += duration_ms;
                 (self.said, self.progress) = (None, None);
             }
-            What::NodeFailed { code, message, .. } => {
+            EventKind::NodeFailed { code, message, .. } => {
                 self.fail(Some(code), Some(message));
                 self.took_ms = self.since.map(|since| event.at.saturating_since(since).as_secs_f64() * 1e3);
             }
-            What::NodeRetrying { message, .. } => {
+            EventKind::NodeRetrying { message, .. } => {
                 (self.state, self.since) = (State::Retrying, Some(event.at));
                 (self.attempt, self.said) = (event.attempt.unwrap_or(1) + 1, Some(message.clone()));
             }
-            What::NodeSkipped => self.state = State::Skipped,
-            What::NodeSuspended { until, signal } => self.sleep(Some(event.at), *until, signal.as_ref()),
-            What::NodeWoken { .. } => (self.state, self.said) = (State::Running, None),
-            What::NodeProgress { message, done, total } => {
+            EventKind::NodeSkipped => self.state = State::Skipped,
+            EventKind::NodeSuspended { until, signal } => self.sleep(Some(event.at), *until, signal.as_ref()),
+            EventKind::NodeWoken { .. } => (self.state, self.said) = (State::Running, None),
+            EventKind::NodeProgress { message, done, total } => {
                 self.progress = Some((*done, *total, message.clone()));
             }
             _ => {}

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use kailash_core::{Event, RunId, RunStatus, Text, event::What, exec::Timestamp};
+use kailash_core::{Event, RunId, RunStatus, Text, event::EventKind, exec::Timestamp};
 
 use super::{
     client::Past,
@@ -63,17 +63,17 @@ impl Run {
 
     pub(super) fn hear(&mut self, event: &Event) {
         match &event.what {
-            What::RunStarted { workflow, nodes } | What::RunResumed { workflow, nodes } => {
+            EventKind::RunStarted { workflow, nodes } | EventKind::RunResumed { workflow, nodes } => {
                 (self.workflow, self.size, self.status) =
                     (workflow.clone(), Some(*nodes), RunStatus::Running);
                 (self.ended, self.waits) = (None, None);
-                if matches!(event.what, What::RunStarted { .. }) {
+                if matches!(event.what, EventKind::RunStarted { .. }) {
                     // Hosts of older releases tell the beginning again when a run goes on.
                     self.began.get_or_insert(event.at);
                 }
             }
-            What::RunFinished { status, .. } => self.end(*status, Some(event.at)),
-            What::RunSuspended { until, signals } => {
+            EventKind::RunFinished { status, .. } => self.end(*status, Some(event.at)),
+            EventKind::RunSuspended { until, signals } => {
                 self.status = RunStatus::Suspended;
                 let signals = (!signals.is_empty()).then(|| format!("for {}", signals.join(", ")));
                 let until = until.map(|until| format!("until {until}"));
@@ -84,7 +84,7 @@ impl Run {
                 let (id, turn, inside) = place(unit);
                 let Some(node) = self.node(id) else { return };
                 match what {
-                    What::NodeFinished { .. } if inside => node.inside += 1,
+                    EventKind::NodeFinished { .. } if inside => node.inside += 1,
                     _ if inside => {}
                     _ => node.hear(event, turn),
                 }

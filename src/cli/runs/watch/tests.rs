@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use insta::assert_snapshot;
-use kailash_core::{ErrorKind, Event, RunId, RunStatus, event::What, exec::Timestamp};
+use kailash_core::{ErrorKind, Event, RunId, RunStatus, event::EventKind, exec::Timestamp};
 
 use super::{
     board::Board,
@@ -36,7 +36,7 @@ impl Feeding {
         Self(Board::new(only))
     }
 
-    fn tell(&mut self, millis: i64, run: RunId, unit: Option<&str>, attempt: u32, what: What) {
+    fn tell(&mut self, millis: i64, run: RunId, unit: Option<&str>, attempt: u32, what: EventKind) {
         let attempt = unit.map(|_| attempt);
         let event = Event { v: 1, run, seq: 0, at: host(millis), unit: unit.map(Into::into), attempt, what };
         let data = serde_json::to_string(&event).unwrap();
@@ -44,24 +44,25 @@ impl Feeding {
     }
 
     fn begin(&mut self, millis: i64, run: RunId, workflow: &str, nodes: usize) {
-        self.tell(millis, run, None, 1, What::RunStarted { workflow: workflow.into(), nodes });
+        self.tell(millis, run, None, 1, EventKind::RunStarted { workflow: workflow.into(), nodes });
     }
 
     fn end(&mut self, millis: i64, run: RunId, status: RunStatus) {
-        self.tell(millis, run, None, 1, What::RunFinished { status, duration_ms: 1.0 });
+        self.tell(millis, run, None, 1, EventKind::RunFinished { status, duration_ms: 1.0 });
     }
 
     fn start(&mut self, millis: i64, run: RunId, unit: &str) {
-        self.tell(millis, run, Some(unit), 1, What::NodeStarted);
+        self.tell(millis, run, Some(unit), 1, EventKind::NodeStarted);
     }
 
     fn finish(&mut self, millis: i64, run: RunId, unit: &str, duration_ms: f64) {
-        self.tell(millis, run, Some(unit), 1, What::NodeFinished { duration_ms });
+        self.tell(millis, run, Some(unit), 1, EventKind::NodeFinished { duration_ms });
     }
 
     fn fail(&mut self, millis: i64, run: RunId, unit: &str) {
         let message = "no route to \u{1b}[31mhost".into();
-        let what = What::NodeFailed { kind: ErrorKind::Unavailable, code: "sql.connect".into(), message };
+        let what =
+            EventKind::NodeFailed { kind: ErrorKind::Unavailable, code: "sql.connect".into(), message };
         self.tell(millis, run, Some(unit), 1, what);
     }
 
@@ -125,19 +126,19 @@ fn the_nodes_of_a_run_have_a_line_each() {
     fed.start(10, A, "read");
     fed.finish(60, A, "read", 50.0);
     fed.start(70, A, "load");
-    let progress = What::NodeProgress { message: "rows".into(), done: 5000, total: Some(12_000) };
+    let progress = EventKind::NodeProgress { message: "rows".into(), done: 5000, total: Some(12_000) };
     fed.tell(80, A, Some("load"), 1, progress);
     fed.start(90, A, "post");
-    let again = What::NodeRetrying { message: "connection refused".into(), delay_ms: 500.0 };
+    let again = EventKind::NodeRetrying { message: "connection refused".into(), delay_ms: 500.0 };
     fed.tell(200, A, Some("post"), 1, again);
     fed.start(90, A, "each");
     for item in ["each/item", "each/item[1]", "each/item[2]"] {
         fed.start(95, A, item);
         fed.finish(96, A, item, 1.0);
     }
-    let suspended = What::NodeSuspended { until: Some(host(3_600_000)), signal: Some("go".into()) };
+    let suspended = EventKind::NodeSuspended { until: Some(host(3_600_000)), signal: Some("go".into()) };
     fed.tell(100, A, Some("wait"), 1, suspended);
-    fed.tell(110, A, Some("audit"), 1, What::NodeSkipped);
+    fed.tell(110, A, Some("audit"), 1, EventKind::NodeSkipped);
     fed.start(110, A, "write");
     fed.fail(120, A, "write");
     assert_snapshot!(fed.shown(61_000, 100, 20));
@@ -215,12 +216,12 @@ fn a_lost_host_is_told_with_when_it_is_asked_again() {
 fn a_suspended_run_stays_and_goes_on() {
     let mut fed = Feeding::new(Some(A));
     fed.begin(0, A, "approve", 2);
-    fed.tell(10, A, Some("wait"), 1, What::NodeSuspended { until: None, signal: Some("go".into()) });
-    fed.tell(20, A, None, 1, What::RunSuspended { until: None, signals: vec!["go".into()] });
+    fed.tell(10, A, Some("wait"), 1, EventKind::NodeSuspended { until: None, signal: Some("go".into()) });
+    fed.tell(20, A, None, 1, EventKind::RunSuspended { until: None, signals: vec!["go".into()] });
     assert_eq!(fed.0.over(), None);
     assert!(fed.shown(1_000, 100, 9).contains("suspended"), "{}", fed.shown(1_000, 100, 9));
-    fed.tell(5_000, A, None, 1, What::RunResumed { workflow: "approve".into(), nodes: 2 });
-    fed.tell(5_001, A, Some("wait"), 1, What::NodeWoken { signal: true });
+    fed.tell(5_000, A, None, 1, EventKind::RunResumed { workflow: "approve".into(), nodes: 2 });
+    fed.tell(5_001, A, Some("wait"), 1, EventKind::NodeWoken { signal: true });
     fed.finish(5_002, A, "wait", 1.0);
     fed.end(5_003, A, RunStatus::Completed);
     assert_eq!(fed.0.over(), Some(RunStatus::Completed));

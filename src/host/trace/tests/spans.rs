@@ -1,6 +1,6 @@
 //! Spans out of events.
 
-use kailash_core::{ErrorKind, Event, RunId, RunStatus, Text, event::What, exec::Timestamp};
+use kailash_core::{ErrorKind, Event, RunId, RunStatus, Text, event::EventKind, exec::Timestamp};
 use kailash_runtime::Hook;
 use tracing::{level_filters::LevelFilter, subscriber::set_default};
 
@@ -22,35 +22,35 @@ impl Lab {
         Self { hook: spans.hook(), spans }
     }
 
-    fn tell(&self, run: RunId, unit: Option<&str>, attempt: Option<u32>, what: What) {
+    fn tell(&self, run: RunId, unit: Option<&str>, attempt: Option<u32>, what: EventKind) {
         let unit = unit.map(Text::from);
         (self.hook)(&Event { v: 1, run, seq: 0, at: Timestamp::from_unix_millis(0), unit, attempt, what });
     }
 
     fn begin(&self, run: RunId) {
-        self.tell(run, None, None, What::RunStarted { workflow: "ingest".into(), nodes: 3 });
+        self.tell(run, None, None, EventKind::RunStarted { workflow: "ingest".into(), nodes: 3 });
     }
 
     fn end(&self, run: RunId, status: RunStatus) {
-        self.tell(run, None, None, What::RunFinished { status, duration_ms: 12.5 });
+        self.tell(run, None, None, EventKind::RunFinished { status, duration_ms: 12.5 });
     }
 
     fn start(&self, run: RunId, unit: &str, attempt: u32) {
-        self.tell(run, Some(unit), Some(attempt), What::NodeStarted);
+        self.tell(run, Some(unit), Some(attempt), EventKind::NodeStarted);
     }
 
     fn finish(&self, run: RunId, unit: &str) {
-        self.tell(run, Some(unit), Some(1), What::NodeFinished { duration_ms: 1.5 });
+        self.tell(run, Some(unit), Some(1), EventKind::NodeFinished { duration_ms: 1.5 });
     }
 }
 
-fn failed() -> What {
+fn failed() -> EventKind {
     let message = "the password hunter2 is wrong".into();
-    What::NodeFailed { kind: ErrorKind::Denied, code: "sql.connect".into(), message }
+    EventKind::NodeFailed { kind: ErrorKind::Denied, code: "sql.connect".into(), message }
 }
 
-fn retrying() -> What {
-    What::NodeRetrying { message: "the password hunter2 is wrong".into(), delay_ms: 10.0 }
+fn retrying() -> EventKind {
+    EventKind::NodeRetrying { message: "the password hunter2 is wrong".into(), delay_ms: 10.0 }
 }
 
 #[test]
@@ -107,11 +107,11 @@ fn a_suspended_node_ends_its_span_and_a_resumed_run_is_another_one() {
     let lab = Lab::new(Spans::default());
     lab.begin(A);
     lab.start(A, "wait", 1);
-    lab.tell(A, Some("wait"), Some(1), What::NodeSuspended { until: None, signal: Some("go".into()) });
-    lab.tell(A, None, None, What::RunSuspended { until: None, signals: vec!["go".into()] });
+    lab.tell(A, Some("wait"), Some(1), EventKind::NodeSuspended { until: None, signal: Some("go".into()) });
+    lab.tell(A, None, None, EventKind::RunSuspended { until: None, signals: vec!["go".into()] });
     assert!(recorder.spans().iter().all(|span| span.ended.is_some()));
     lab.begin(A);
-    lab.tell(A, Some("wait"), None, What::NodeWoken { signal: true });
+    lab.tell(A, Some("wait"), None, EventKind::NodeWoken { signal: true });
     lab.start(A, "wait", 1);
     lab.finish(A, "wait");
     lab.end(A, RunStatus::Completed);
@@ -130,8 +130,8 @@ fn skipped_nodes_are_counted_and_what_never_began_still_tells_its_failure() {
     let lab = Lab::new(Spans::default());
     lab.begin(A);
     lab.tell(A, Some("cycle"), None, failed());
-    lab.tell(A, Some("after"), None, What::NodeSkipped);
-    lab.tell(A, Some("last"), None, What::NodeSkipped);
+    lab.tell(A, Some("after"), None, EventKind::NodeSkipped);
+    lab.tell(A, Some("last"), None, EventKind::NodeSkipped);
     lab.end(A, RunStatus::Failed);
     let [run, cycle] = recorder.spans().try_into().unwrap();
     assert_eq!(run.field("skipped"), Some("2"));
@@ -147,7 +147,7 @@ fn what_stands_inside_a_node_is_a_child_of_its_span() {
     let _guard = set_default(recorder.clone());
     let lab = Lab::new(Spans::default());
     lab.begin(A);
-    lab.tell(A, Some("each"), None, What::NodeStarted);
+    lab.tell(A, Some("each"), None, EventKind::NodeStarted);
     lab.start(A, "each/item[1]", 1);
     lab.finish(A, "each/item[1]");
     lab.finish(A, "each");

@@ -1,10 +1,10 @@
-//! What is told of a damaged log, on a simulated disk whose bytes are changed.
+//! Tests of salvage on a simulated disk with corrupted bytes, and their helpers.
 
-mod doubts;
-mod forged;
-mod harm;
-mod places;
-mod unreadable;
+mod damage_locations;
+mod forged_records;
+mod random_damage;
+mod read_errors;
+mod uncertainty;
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{RunId, exec::RunLog, testing::SimulatedDisk};
 
-const SMALL: LogSettings =
+const SMALL_SEGMENTS: LogSettings =
     LogSettings { segment_bytes: 700, wait_for_room: false, patience: Duration::ZERO, without_gaps: false };
 
 fn run(n: u128) -> RunId {
@@ -28,10 +28,10 @@ fn body(run: u128, seq: u64) -> Bytes {
     format!("record {seq} of {run}, {}", "x".repeat((seq * 7 % 30) as usize)).into()
 }
 
-/// A log in which these runs were given a record each, one after the other, each in a write of its own.
-fn log(order: &[u128]) -> SimulatedDisk {
+/// Writes a log with one record for each run in `order`, each in a separate write.
+fn write_log(order: &[u128]) -> SimulatedDisk {
     let disk = SimulatedDisk::default();
-    let log = SegmentRunLog::open(disk.clone(), SMALL).unwrap();
+    let log = SegmentRunLog::open(disk.clone(), SMALL_SEGMENTS).unwrap();
     append(&log, order);
     disk
 }
@@ -43,39 +43,39 @@ fn append(log: &SegmentRunLog, order: &[u128]) {
     }
 }
 
-fn found(disk: &SimulatedDisk) -> Salvage {
+fn scan_disk(disk: &SimulatedDisk) -> Salvage {
     Salvage::of(disk).unwrap()
 }
 
-fn of(salvage: &Salvage, n: u128) -> FoundRun {
-    salvage.runs().find(|found| found.run == run(n)).expect("the run is found")
+fn find_run(salvage: &Salvage, n: u128) -> FoundRun {
+    salvage.runs().find(|found| found.run == run(n)).expect("the run is recovered")
 }
 
-fn names(disk: &SimulatedDisk) -> Vec<String> {
+fn segment_names(disk: &SimulatedDisk) -> Vec<String> {
     disk.list().unwrap()
 }
 
-fn size(disk: &SimulatedDisk, name: &str) -> usize {
+fn file_size(disk: &SimulatedDisk, name: &str) -> usize {
     usize::try_from(disk.open(name).unwrap().size().unwrap()).unwrap()
 }
 
-/// All records that are there by the log's numbers: run and position.
-fn places(salvage: &Salvage) -> BTreeMap<u64, (RunId, u64)> {
+/// Returns the run and sequence number of every recovered record, by log index.
+fn records_by_index(salvage: &Salvage) -> BTreeMap<u64, (RunId, u64)> {
     let all = salvage.runs().flat_map(|found| (0..=found.last).map(move |seq| (found.run, seq)));
-    all.filter_map(|(run, seq)| Some((salvage.place(run, seq)?.record.index, (run, seq)))).collect()
+    all.filter_map(|(run, seq)| Some((salvage.locate(run, seq)?.record.index, (run, seq)))).collect()
 }
 
-/// All records in order: segment, bytes, run, position.
+/// Returns the segment, byte range, run and sequence number of every record, in order.
 fn layout(salvage: &Salvage) -> Vec<(usize, Range<usize>, RunId, u64)> {
-    let place = |(run, seq)| {
-        let place = salvage.place(run, seq).expect("it was found");
-        (place.segment, place.record.at..place.record.at + place.record.size, run, seq)
+    let locate = |(run, seq)| {
+        let location = salvage.locate(run, seq).expect("the record is recovered");
+        (location.segment, location.record.offset..location.record.offset + location.record.size, run, seq)
     };
-    places(salvage).into_values().map(place).collect()
+    records_by_index(salvage).into_values().map(locate).collect()
 }
 
-/// The records that are there, every one as it was written.
-fn checked(salvage: &Salvage) -> Vec<(RunId, u64)> {
+/// Returns the recovered records, after asserting that each has its original body.
+fn verified_records(salvage: &Salvage) -> Vec<(RunId, u64)> {
     let mut records = Vec::new();
     for found in salvage.runs() {
         let n = u128::from_be_bytes(*found.run.as_bytes());

@@ -111,7 +111,7 @@ impl LogStore {
     /// Whether entries or a vote wait for room on the disk.
     #[must_use]
     pub fn waits_for_room(&self) -> bool {
-        self.0.log.waits_for_room() || self.0.room.is_wanted()
+        self.0.log.is_blocked_on_full_disk() || self.0.room.is_wanted()
     }
 
     /// Fails the writes that wait for disk space, so that the member can stop.
@@ -136,7 +136,7 @@ impl Inner {
         tokio::select! {
             biased;
             written = written => written.map_err(io_error),
-            () = self.room.closed_while(|| self.log.waits_for_room()) => {
+            () = self.room.closed_while(|| self.log.is_blocked_on_full_disk()) => {
                 Err(io_error(disk_error(&io::ErrorKind::StorageFull.into(), "writing the log")))
             }
         }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use kailash_core::testing::lease::{Bench, CHECKS};
+use kailash_core::testing::lease::{CHECKS, LeaseFixture};
 
 use super::Cluster;
 
@@ -11,9 +11,9 @@ use super::Cluster;
 async fn leases_of_the_cluster_keep_the_rules_of_leases() {
     let checks = CHECKS.iter().map(|(name, check)| async move {
         let cluster = Cluster::of(1).await;
-        let bench = Bench {
+        let bench = LeaseFixture {
             lease: Arc::new(cluster.coordinator(0).clone()),
-            pass: Arc::new(|time| Box::pin(tokio::time::sleep(time))),
+            advance_time: Arc::new(|time| Box::pin(tokio::time::sleep(time))),
             ttl: Duration::from_secs(2),
         };
         check(bench).await;

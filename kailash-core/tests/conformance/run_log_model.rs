@@ -1,5 +1,5 @@
-//! The run log on disk does what the one in memory does, whatever is appended and forgotten and whenever the power goes
-//! off, and its length stays bounded.
+//! A model-based test: the on-disk run log matches the in-memory one under appends, pruning and power loss, and its
+//! size stays bounded.
 
 use bytes::Bytes;
 use kailash_core::{
@@ -11,26 +11,26 @@ use kailash_core::{
 use pollster::block_on;
 use proptest::prelude::*;
 
-const SEGMENT: u64 = 2048;
+const SEGMENT_BYTES: u64 = 2048;
 
 #[derive(Clone, Debug)]
-enum Act {
+enum Operation {
     Append { run: u8, sizes: Vec<usize> },
-    Forget { run: u8 },
+    Prune { run: u8 },
     PowerLoss { seed: u64 },
 }
 
-fn act() -> impl Strategy<Value = Act> {
+fn any_operation() -> impl Strategy<Value = Operation> {
     prop_oneof![
-        6 => (0_u8..6, prop::collection::vec(0_usize..300, 1..5)).prop_map(|(run, sizes)| Act::Append { run, sizes }),
-        2 => (0_u8..6).prop_map(|run| Act::Forget { run }),
-        1 => any::<u64>().prop_map(|seed| Act::PowerLoss { seed }),
+        6 => (0_u8..6, prop::collection::vec(0_usize..300, 1..5)).prop_map(|(run, sizes)| Operation::Append { run, sizes }),
+        2 => (0_u8..6).prop_map(|run| Operation::Prune { run }),
+        1 => any::<u64>().prop_map(|seed| Operation::PowerLoss { seed }),
     ]
 }
 
 fn open(disk: &SimulatedDisk) -> SegmentRunLog {
-    SegmentRunLog::open(disk.clone(), LogSettings { segment_bytes: SEGMENT, ..LogSettings::default() })
-        .expect("the disk is sound")
+    SegmentRunLog::open(disk.clone(), LogSettings { segment_bytes: SEGMENT_BYTES, ..LogSettings::default() })
+        .expect("the log is not damaged")
 }
 
 async fn content(log: &dyn RunLog) -> Vec<(RunId, Vec<Bytes>)> {
@@ -46,13 +46,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(if cfg!(debug_assertions) { 200 } else { 2000 }))]
 
     #[test]
-    fn it_is_the_one_in_memory_that_survives(acts in prop::collection::vec(act(), 1..120)) {
+    fn segment_run_log_matches_the_in_memory_model(operations in prop::collection::vec(any_operation(), 1..120)) {
         let mut disk = SimulatedDisk::default();
         let mut log = open(&disk);
         let model = MemoryRunLog::default();
-        for (n, act) in acts.into_iter().enumerate() {
-            match act {
-                Act::Append { run, sizes } => {
+        for (n, operation) in operations.into_iter().enumerate() {
+            match operation {
+                Operation::Append { run, sizes } => {
                     let run = RunId::from_u128(u128::from(run));
                     let records: Vec<Bytes> =
                         sizes.iter().map(|size| Bytes::from(vec![u8::try_from(n).unwrap_or(255); *size])).collect();
@@ -60,14 +60,14 @@ proptest! {
                     block_on(model.append(run, length, records.clone())).expect("the model appends");
                     block_on(log.append(run, length, records)).expect("the log appends");
                 }
-                Act::Forget { run } => {
+                Operation::Prune { run } => {
                     let run = RunId::from_u128(u128::from(run));
-                    block_on(model.prune(run)).expect("the model forgets");
-                    block_on(log.prune(run)).expect("the log forgets");
+                    block_on(model.prune(run)).expect("the model prunes");
+                    block_on(log.prune(run)).expect("the log prunes");
                     let (total, live) = log.size();
-                    prop_assert!(total <= 2 * live + 6 * SEGMENT, "{total} bytes for {live} that live");
+                    prop_assert!(total <= 2 * live + 6 * SEGMENT_BYTES, "{total} bytes on disk for {live} live bytes");
                 }
-                Act::PowerLoss { seed } => {
+                Operation::PowerLoss { seed } => {
                     drop(log);
                     disk = disk.after_power_loss(seed);
                     log = open(&disk);

@@ -1,4 +1,4 @@
-//! A disk that fails to read.
+//! Tests of salvage on a disk with read errors.
 
 use std::{io, ops::Range};
 
@@ -7,16 +7,16 @@ use super::{
         super::{Disk, DiskFile, LogSettings, SegmentRunLog},
         Salvage,
     },
-    append, checked, found, layout, of,
+    append, find_run, layout, scan_disk, verified_records,
 };
 use crate::testing::SimulatedDisk;
 
-/// A disk that cannot read some bytes of a file.
-struct Bad(SimulatedDisk, Range<u64>);
+/// A disk that fails to read one byte range of each file.
+struct BadSectorDisk(SimulatedDisk, Range<u64>);
 
-struct BadFile(Box<dyn DiskFile>, Range<u64>);
+struct BadSectorFile(Box<dyn DiskFile>, Range<u64>);
 
-impl Disk for Bad {
+impl Disk for BadSectorDisk {
     fn list(&self) -> io::Result<Vec<String>> {
         self.0.list()
     }
@@ -26,7 +26,7 @@ impl Disk for Bad {
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        Ok(Box::new(BadFile(self.0.open(name)?, self.1.clone())))
+        Ok(Box::new(BadSectorFile(self.0.open(name)?, self.1.clone())))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
@@ -34,7 +34,7 @@ impl Disk for Bad {
     }
 }
 
-impl DiskFile for BadFile {
+impl DiskFile for BadSectorFile {
     fn size(&self) -> io::Result<u64> {
         self.0.size()
     }
@@ -60,21 +60,21 @@ impl DiskFile for BadFile {
 }
 
 #[test]
-fn what_the_disk_cannot_read_is_lost_and_the_rest_found() {
+fn unreadable_sectors_are_lost_and_the_rest_is_recovered() {
     let disk = SimulatedDisk::default();
     let log = SegmentRunLog::open(disk.clone(), LogSettings::default()).unwrap();
     append(&log, &[1; 400]);
     drop(log);
-    let layout = layout(&found(&disk));
+    let layout = layout(&scan_disk(&disk));
     let end = layout[399].1.end;
     for bad in [10_000..10_001, 4096..9000, end as u64 - 1..end as u64] {
         let sectors = bad.start / 4096 * 4096..bad.end.next_multiple_of(4096);
         let hit =
-            |place: &Range<usize>| (place.start as u64) < sectors.end && sectors.start < place.end as u64;
-        let left = layout.iter().filter(|(_, place, ..)| !hit(place)).count();
-        let salvage = Salvage::of(&Bad(disk.clone(), bad)).unwrap();
-        assert_eq!(checked(&salvage).len(), left);
+            |range: &Range<usize>| (range.start as u64) < sectors.end && sectors.start < range.end as u64;
+        let remaining = layout.iter().filter(|(_, range, ..)| !hit(range)).count();
+        let salvage = Salvage::of(&BadSectorDisk(disk.clone(), bad)).unwrap();
+        assert_eq!(verified_records(&salvage).len(), remaining);
         assert_eq!(salvage.damages()[0].reason, "the disk cannot read it");
-        assert!(of(&salvage, 1).doubt.is_some(), "the end was promised, or may have been");
+        assert!(find_run(&salvage, 1).doubt.is_some(), "the end of the run may have been acknowledged");
     }
 }

@@ -1,4 +1,4 @@
-//! Kailash's own form: an example read, written, and its schema.
+//! Tests of the native dialect: reading and writing an example, and the schema.
 
 use kailash_core::{
     exec::FailurePolicy,
@@ -27,7 +27,7 @@ extra: { color: blue }
 "#;
 
 #[test]
-fn the_own_form_is_read() {
+fn native_dialect_is_parsed() {
     let document = read(ANOMALIES, Syntax::Yaml).unwrap();
     assert_eq!((document.dialect, document.name.as_str()), (Dialect::Own, "anomalies"));
     assert_eq!(document.on_failure, Some(FailurePolicy::SkipDependents));
@@ -46,7 +46,7 @@ fn the_own_form_is_read() {
 }
 
 #[test]
-fn the_own_form_is_written_in_the_order_people_expect() {
+fn native_dialect_is_written_in_conventional_field_order() {
     let document = read(ANOMALIES, Syntax::Yaml).unwrap();
     insta::assert_snapshot!("own_yaml", to_text(&document, Dialect::Own, Syntax::Yaml).unwrap());
     insta::assert_snapshot!("own_json", to_text(&document, Dialect::Own, Syntax::Json).unwrap());
@@ -54,7 +54,7 @@ fn the_own_form_is_written_in_the_order_people_expect() {
 }
 
 #[test]
-fn the_same_document_is_read_from_json_and_yaml() {
+fn json_and_yaml_parse_to_the_same_document() {
     let document = read(ANOMALIES, Syntax::Yaml).unwrap();
     let json = to_text(&document, Dialect::Own, Syntax::Json).unwrap();
     assert_eq!(read(&json, Syntax::Json).unwrap(), document);
@@ -62,14 +62,14 @@ fn the_same_document_is_read_from_json_and_yaml() {
 }
 
 #[test]
-fn the_schema_describes_every_field() {
+fn schema_describes_every_field() {
     insta::assert_json_snapshot!("schema", schema());
     assert_eq!(FORMAT.to_string(), "1.0");
 }
 
 #[test]
-fn a_file_is_yaml_by_its_name() {
-    let of = |name: &str| Syntax::of_path(name.as_ref());
-    assert_eq!((of("a.yaml"), of("a.YML")), (Syntax::Yaml, Syntax::Yaml));
-    assert_eq!((of("a.json"), of("a")), (Syntax::Json, Syntax::Json));
+fn syntax_is_detected_from_the_file_extension() {
+    let syntax_of = |name: &str| Syntax::of_path(name.as_ref());
+    assert_eq!((syntax_of("a.yaml"), syntax_of("a.YML")), (Syntax::Yaml, Syntax::Yaml));
+    assert_eq!((syntax_of("a.json"), syntax_of("a")), (Syntax::Json, Syntax::Json));
 }

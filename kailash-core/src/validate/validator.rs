@@ -1,4 +1,4 @@
-//! From a document to a workflow, or to the list of everything that is wrong with it.
+//! The validation pass, which turns a document into a workflow or a list of issues.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -10,66 +10,65 @@ use crate::{
     workflow::{Cycle, Dialect, Document, Edge, Node, Workflow},
 };
 
-/// The longest id of a node, in bytes.
-pub(crate) const MAX_ID: usize = 256;
+/// The maximum length of a node id.
+pub(crate) const MAX_ID_BYTES: usize = 256;
 
-/// How many problems are told, so that a document that is nothing but wrong costs no more than one that is right.
+/// The maximum number of reported issues, so that a document full of errors costs no more than a valid one.
 const MAX_ISSUES: usize = 1000;
 
-/// How many unknown names are compared with all known ones.
+/// The maximum number of unknown names for which a similar name is searched.
 const MAX_SUGGESTIONS: u32 = 50;
 
-/// The position of an id that two nodes have: what its connections mean cannot be checked.
+/// The position of a duplicate id. Connections that use such an id cannot be checked.
 const AMBIGUOUS: usize = usize::MAX;
 
-/// Validates `document` against the types of `registry`. `nesting` is where it stands.
-/// `fed` names inputs that get a value from outside, as (node, input).
+/// Validates `document` against the types of `registry`, at the nesting level `nesting`. `external_inputs` lists the
+/// (node, input) pairs that receive a value from outside.
 pub(crate) fn validate(
     document: Arc<Document>,
     registry: &Registry,
     nesting: &Nesting,
-    fed: &[(Text, Text)],
+    external_inputs: &[(Text, Text)],
 ) -> Result<Workflow, Issues> {
     nesting.enter(document.nodes.len()).map_err(|issue| Issues(vec![issue]))?;
-    let (document, issues) = translated(document, registry);
-    let mut check = Check {
+    let (document, issues) = translate_dialect(document, registry);
+    let mut validator = Validator {
         document: &document,
         issues,
         positions: HashMap::new(),
         cycles: Vec::new(),
         cycle_positions: HashMap::new(),
-        suggestions: MAX_SUGGESTIONS,
+        suggestions_left: MAX_SUGGESTIONS,
     };
-    let mut nodes = check.nodes(registry, nesting);
-    for (id, input) in fed {
-        let node = check.positions.get(id.as_str()).and_then(|at| nodes.get_mut(*at)?.as_mut());
+    let mut nodes = validator.configure_nodes(registry, nesting);
+    for (id, input) in external_inputs {
+        let node = validator.positions.get(id.as_str()).and_then(|index| nodes.get_mut(*index)?.as_mut());
         if let Some(node) = node.filter(|node| node.config.ports.open_inputs && !node.inputs.contains(input))
         {
             node.inputs.push(input.clone());
         }
     }
     if document.nodes.is_empty() {
-        check.issues.push(Issue::error("workflow.empty", "the workflow has no nodes").at("nodes"));
+        validator.issues.push(Issue::error("workflow.empty", "the workflow has no nodes").at("nodes"));
     }
     if document.timeout_ms == Some(0) {
         let issue = Issue::error("timeout.zero", "timeout_ms is 0: the workflow could never run");
-        check.issues.push(issue.at("timeout_ms"));
+        validator.issues.push(issue.at("timeout_ms"));
     }
     if nesting.depth() > 0 && (document.timeout_ms.is_some() || document.on_failure.is_some()) {
-        let message =
-            "an inner workflow has no time limit or failure policy of its own: those of the run count";
-        check.issues.push(Issue::warning("workflow.inner.policy", message));
+        let message = "a nested workflow cannot set a timeout or failure policy: those of the run apply";
+        validator.issues.push(Issue::warning("workflow.inner.policy", message));
     }
-    let edges = check.connections(&mut nodes);
-    check.parents();
+    let edges = validator.check_connections(&mut nodes);
+    validator.check_cycle_parents();
     for path in cycles::unmarked_cycles(nodes.len(), &edges) {
-        check.issues.push(cycles::unmarked_issue(&path, &document).at("connections"));
+        validator.issues.push(cycles::unmarked_issue(&path, &document).at("connections"));
     }
-    check.doubly_fed(&nodes, &edges);
-    check.connected_code(&nodes, &edges);
-    check.secrets(&nodes);
-    let inputs = check.inputs(&mut nodes, &edges);
-    let Check { mut issues, cycles, .. } = check;
+    validator.warn_multiple_connections(&nodes, &edges);
+    validator.warn_connected_code(&nodes, &edges);
+    validator.warn_literal_secrets(&nodes);
+    let inputs = validator.check_inputs(&mut nodes, &edges);
+    let Validator { mut issues, cycles, .. } = validator;
     issues.sort_by_key(|issue| !issue.is_error());
     issues.truncate(MAX_ISSUES);
     if issues.iter().any(Issue::is_error) {
@@ -79,8 +78,8 @@ pub(crate) fn validate(
     Ok(Workflow::new(document, (nodes, edges, cycles), inputs, issues))
 }
 
-/// `document` in Kailash's own terms, and what cannot be translated.
-fn translated(mut document: Arc<Document>, registry: &Registry) -> (Arc<Document>, Vec<Issue>) {
+/// Translates `document` to the native dialect. Also returns issues for what cannot be translated.
+fn translate_dialect(mut document: Arc<Document>, registry: &Registry) -> (Arc<Document>, Vec<Issue>) {
     if document.dialect == Dialect::Own {
         return (document, Vec::new());
     }
@@ -88,71 +87,71 @@ fn translated(mut document: Arc<Document>, registry: &Registry) -> (Arc<Document
     (document, issues)
 }
 
-pub(super) struct Check<'d> {
+pub(super) struct Validator<'d> {
     pub(super) document: &'d Document,
     pub(super) issues: Vec<Issue>,
-    /// Where each id is; [`AMBIGUOUS`] for one that two nodes have.
+    /// The position of each node id, or [`AMBIGUOUS`] for a duplicate id.
     pub(super) positions: HashMap<&'d str, usize>,
     pub(super) cycles: Vec<Cycle>,
     pub(super) cycle_positions: HashMap<Text, usize>,
-    /// How many more unknown ids are compared with the known ones.
-    pub(super) suggestions: u32,
+    /// The number of unknown ids for which a similar id is still searched.
+    pub(super) suggestions_left: u32,
 }
 
-impl<'d> Check<'d> {
-    /// Every node whose id, type and config are good, at its position.
-    fn nodes(&mut self, registry: &Registry, nesting: &Nesting) -> Vec<Option<Node>> {
+impl<'d> Validator<'d> {
+    /// Configures all nodes, in document order. A node with an invalid type or config is `None`.
+    fn configure_nodes(&mut self, registry: &Registry, nesting: &Nesting) -> Vec<Option<Node>> {
         let document = self.document;
         self.positions.reserve(document.nodes.len());
         (0..)
             .zip(&document.nodes)
             .map(|(index, draft)| {
-                if draft.id.is_empty() || draft.id.len() > MAX_ID {
-                    let message = format!("a node's id has 1 to {MAX_ID} bytes");
+                if draft.id.is_empty() || draft.id.len() > MAX_ID_BYTES {
+                    let message = format!("a node id must have 1 to {MAX_ID_BYTES} bytes");
                     let issue = Issue::error("node.id.invalid", message);
                     self.issues.push(issue.at(document.node_place(index)));
                 }
                 if self.positions.insert(&draft.id, index).is_some() {
                     self.positions.insert(&draft.id, AMBIGUOUS);
                     let issue =
-                        Issue::error("node.id.duplicate", format!("two nodes are called `{}`", draft.id));
+                        Issue::error("node.id.duplicate", format!("duplicate node id `{}`", draft.id));
                     self.issues.push(issue.in_node(&draft.id, &document.node_place(index)));
                 }
-                self.node(index, registry, nesting)
+                self.configure_node(index, registry, nesting)
             })
             .collect()
     }
 
-    fn node(&mut self, index: usize, registry: &Registry, nesting: &Nesting) -> Option<Node> {
+    fn configure_node(&mut self, index: usize, registry: &Registry, nesting: &Nesting) -> Option<Node> {
         let draft = &self.document.nodes[index];
-        let place = || self.document.node_place(index);
+        let location = || self.document.node_place(index);
         let registered = match registry.get(&draft.type_name) {
             Ok(registered) => registered,
             Err(error) => {
-                self.issues.push(Issue::from_error(&error).at("type").in_node(&draft.id, &place()));
+                self.issues.push(Issue::from_error(&error).at("type").in_node(&draft.id, &location()));
                 return None;
             }
         };
         if let Err(error) = draft.options.validate() {
-            self.issues.push(Issue::from_error(&error).in_node(&draft.id, &place()));
+            self.issues.push(Issue::from_error(&error).in_node(&draft.id, &location()));
         }
         match registered.configure(&draft.config, registry, nesting) {
             Ok(mut config) => {
                 if draft.options.flow.as_ref().is_some_and(|flow| flow.on_error == OnError::Output)
-                    && let Err(error) = config.ports.add_errors()
+                    && let Err(error) = config.ports.add_error_output()
                 {
-                    self.issues.push(Issue::from_error(&error).in_node(&draft.id, &place()));
+                    self.issues.push(Issue::from_error(&error).in_node(&draft.id, &location()));
                 }
                 let warnings = std::mem::take(&mut config.warnings);
-                self.issues.extend(warnings.into_iter().map(|issue| issue.in_node(&draft.id, &place())));
+                self.issues.extend(warnings.into_iter().map(|issue| issue.in_node(&draft.id, &location())));
                 let inputs = config.ports.inputs.iter().map(|input| input.name.clone()).collect();
                 let (registered, options) = (Arc::clone(registered), draft.options.clone());
                 Some(Node { id: draft.id.clone(), registered, config, options, inputs })
             }
             Err(issues) => {
                 let mut issues: Vec<_> =
-                    issues.into_iter().map(|issue| issue.in_node(&draft.id, &place())).collect();
-                // A key that the translation refused is not reported as unknown too.
+                    issues.into_iter().map(|issue| issue.in_node(&draft.id, &location())).collect();
+                // A key that the translation rejected is not also reported as unknown.
                 issues.retain(|issue| {
                     issue.code != "config.unknown"
                         || self.issues.iter().all(|reported| reported.place != issue.place)
@@ -163,8 +162,9 @@ impl<'d> Check<'d> {
         }
     }
 
-    /// Warns of inputs that several connections feed: right for branches that exclude each other, else a slip.
-    fn doubly_fed(&mut self, nodes: &[Option<Node>], edges: &[Edge]) {
+    /// Warns about inputs with several connections. That is correct for mutually exclusive branches, and otherwise a
+    /// mistake.
+    fn warn_multiple_connections(&mut self, nodes: &[Option<Node>], edges: &[Edge]) {
         let mut inputs = 0;
         let first_input: Vec<usize> = nodes
             .iter()
@@ -174,15 +174,16 @@ impl<'d> Check<'d> {
                 first
             })
             .collect();
-        // For each input the connections that lead forward, and those that lead back.
-        let mut feeds = vec![[0_u32; 2]; inputs];
+        // For each input, the number of forward connections and of back edges.
+        let mut connection_counts = vec![[0_u32; 2]; inputs];
         for edge in edges {
-            let count = &mut feeds[first_input[edge.to] + edge.input][usize::from(edge.cycle.is_some())];
+            let count =
+                &mut connection_counts[first_input[edge.to] + edge.input][usize::from(edge.cycle.is_some())];
             *count += 1;
             if *count == 2 && edge.stream.is_none() {
                 let Some(node) = &nodes[edge.to] else { continue };
                 let message = format!(
-                    "input `{}` has several connections; the last one alive wins",
+                    "input `{}` has several connections; the last one that carries a value wins",
                     node.inputs[edge.input]
                 );
                 let issue = Issue::warning("connection.several", message);

@@ -1,4 +1,4 @@
-//! What the suites are made of: checks, and futures polled side by side without an async runtime.
+//! Building blocks of the conformance suites: named checks, and a `join_all` that needs no async runtime.
 
 use std::{
     future::{Future, poll_fn},
@@ -6,14 +6,14 @@ use std::{
     task::Poll,
 };
 
-/// A check under way; it panics if a rule is broken.
-pub type Checking = Pin<Box<dyn Future<Output = ()> + Send>>;
+/// A running check. It panics if a rule is violated.
+pub type CheckFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// A named check of a subject `T` that nobody else uses.
-pub type Check<T> = (&'static str, fn(T) -> Checking);
+/// A named check, which has exclusive use of its subject `T`.
+pub type Check<T> = (&'static str, fn(T) -> CheckFuture);
 
-/// The results of `futures`, polled side by side in one task.
-pub(super) async fn together<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
+/// Polls `futures` concurrently in one task and returns their results.
+pub(super) async fn join_all<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
     let mut futures: Vec<_> = futures.into_iter().map(|future| (Box::pin(future), None)).collect();
     poll_fn(|cx| {
         for (future, result) in &mut futures {
@@ -29,7 +29,7 @@ pub(super) async fn together<F: Future>(futures: impl IntoIterator<Item = F>) ->
     futures.into_iter().filter_map(|(_, result)| result).collect()
 }
 
-/// A list of checks, each an `async fn` of this module, under its own name.
+/// Builds a list of checks from `async fn`s of the calling module, each under its function name.
 macro_rules! checks {
     ($subject:ty: $($check:ident),* $(,)?) => {
         &[$((stringify!($check), |subject: $subject| Box::pin($check(subject)))),*]

@@ -1,9 +1,9 @@
-//! Inputs whose value is run as code, and the connections that lead into them.
+//! Detection of inputs that are executed as code, and of connections that feed them.
 
 use super::{Node, Workflow};
 
 impl Node {
-    /// Whether the value of input `name` is run as code, by this node or by a workflow inside it.
+    /// Returns whether the value of input `name` is executed as code, by this node or by a workflow nested in it.
     #[must_use]
     pub fn runs_as_code(&self, name: &str) -> bool {
         if self.registered.code_inputs().contains(&name) {
@@ -19,16 +19,16 @@ impl Node {
 }
 
 impl Workflow {
-    /// The first input that gets code over a connection, as `node.input`. Nested workflows count too. Such code can
-    /// depend on any data of a run.
+    /// Returns the first input that receives code over a connection, as `node.input`, including those of nested
+    /// workflows. Such code can depend on any data of a run.
     #[must_use]
     pub fn connected_code(&self) -> Option<String> {
-        let own = self.edges().iter().find_map(|edge| {
+        let direct = self.edges().iter().find_map(|edge| {
             let node = &self.nodes()[edge.to];
             let input = &node.inputs[edge.input];
             node.runs_as_code(input).then(|| format!("{}.{input}", node.id))
         });
-        own.or_else(|| {
+        direct.or_else(|| {
             self.nodes().iter().find_map(|node| {
                 let inner = node.config.scope()?.workflow.connected_code()?;
                 Some(format!("{}.{inner}", node.id))

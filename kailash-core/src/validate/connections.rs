@@ -1,0 +1,298 @@
+//! Validation of connections: both ends exist, the kinds match, and cycles terminate.
+
+use std::sync::Arc;
+
+use super::{Issue, nesting::MAX_DEPTH, validator::Validator};
+use crate::{
+    Path, Text,
+    expr::Expr,
+    import::sets_order,
+    nearest,
+    workflow::{ConnectionDraft, Cycle, CycleDraft, CycleLimits, Edge, Node, Qos},
+};
+
+impl Validator<'_> {
+    /// Checks all connections and returns the edges of the valid ones.
+    pub(super) fn check_connections(&mut self, nodes: &mut [Option<Node>]) -> Vec<Edge> {
+        let document = self.document;
+        let mut edges = Vec::with_capacity(document.connections.len());
+        for (index, draft) in document.connections.iter().enumerate() {
+            self.warn_invalid_cycle_limits(index, draft);
+            match self.resolve_edge(draft, nodes) {
+                Ok(Some(edge)) => {
+                    self.warn_order_only(index, draft, nodes[edge.to].as_ref(), edge.input);
+                    edges.push(edge);
+                }
+                Ok(None) => {}
+                Err(issues) => {
+                    let location = format!("connections[{index}]");
+                    self.issues.extend(issues.into_iter().map(|issue| issue.at(location.clone())));
+                }
+            }
+        }
+        edges
+    }
+
+    /// Warns about cycle limits that are not positive numbers. They are not errors, because release 0.1.0 stored such
+    /// documents.
+    fn warn_invalid_cycle_limits(&mut self, index: usize, draft: &ConnectionDraft) {
+        for (field, expected) in CycleLimits::invalid_fields(draft) {
+            let issue = Issue::warning(
+                "cycle.limit",
+                format!("`{field}` of a cycle is ignored: it must be {expected}"),
+            );
+            self.issues.push(issue.at(format!("connections[{index}].{field}")));
+        }
+    }
+
+    /// Warns about a connection whose value no node reads.
+    fn warn_order_only(
+        &mut self,
+        index: usize,
+        draft: &ConnectionDraft,
+        target: Option<&Node>,
+        input: usize,
+    ) {
+        let ports = target.map(|target| &target.config.ports);
+        if ports.is_some_and(|ports| input >= ports.inputs.len() && !ports.open_inputs) {
+            let message =
+                format!("`{}` has no input `{}`: the connection only sets the order", draft.to, draft.input);
+            self.issues.push(Issue::warning("connection.order", message).at(format!("connections[{index}]")));
+        }
+    }
+
+    /// Resolves `draft` to an edge. Returns `None` if one of its nodes is invalid.
+    fn resolve_edge(
+        &mut self,
+        draft: &ConnectionDraft,
+        nodes: &mut [Option<Node>],
+    ) -> Result<Option<Edge>, Vec<Issue>> {
+        if draft.output.is_empty() || draft.input.is_empty() {
+            let (end, port_kind) =
+                if draft.output.is_empty() { (&draft.from, "output") } else { (&draft.to, "input") };
+            let issue =
+                Issue::error("connection.form", format!("the connection names no {port_kind} of `{end}`"));
+            return Err(vec![issue.hint("write each end as `node.port`")]);
+        }
+        // Resolve both ends and the cycle before failing, so that all three errors are reported.
+        let ends = (self.resolve_node(&draft.from), self.resolve_node(&draft.to));
+        let cycle = draft.cycle.as_ref().map(|cycle| self.cycle(cycle, draft)).transpose();
+        let (from, to, cycle) = match (ends, cycle) {
+            ((Ok(from), Ok(to)), Ok(cycle)) => (from, to, cycle),
+            ((from, to), cycle) => {
+                return Err([from.err(), to.err(), cycle.err()].into_iter().flatten().collect());
+            }
+        };
+        let is_configured = |index: usize| nodes.get(index).is_some_and(Option::is_some);
+        if !is_configured(from) || !is_configured(to) {
+            return Ok(None);
+        }
+        let source_port = nodes[from].as_ref().map(|source| resolve_output(source, draft));
+        let target_port = nodes[to].as_mut().map(|target| resolve_input(target, draft));
+        let (output, path, input) = match (source_port, target_port) {
+            (Some(Ok((output, path))), Some(Ok(input))) => (output, path, input),
+            (source_port, target_port) => {
+                let source_port = source_port.and_then(Result::err);
+                return Err(source_port.into_iter().chain(target_port.and_then(Result::err)).collect());
+            }
+        };
+        let (Some(source), Some(target)) = (&nodes[from], &nodes[to]) else { return Ok(None) };
+        check_compatible(source, output, path.is_some(), target, input, draft)
+            .map_err(|issue| vec![issue])?;
+        Ok(Some(Edge { from, output, path, to, input, cycle, stream: draft.stream }))
+    }
+
+    fn resolve_node(&mut self, id: &str) -> Result<usize, Issue> {
+        self.positions.get(id).copied().ok_or_else(|| {
+            let issue = Issue::error("connection.node.unknown", format!("there is no node `{id}`"));
+            self.suggestions_left = self.suggestions_left.saturating_sub(1);
+            if self.suggestions_left == 0 {
+                return issue;
+            }
+            match nearest(id, self.positions.keys().copied()) {
+                Some(suggestion) => issue.hint(format!("did you mean `{suggestion}`?")),
+                None => issue,
+            }
+        })
+    }
+
+    /// Returns the index of the cycle that `draft` closes.
+    fn cycle(&mut self, cycle: &CycleDraft, draft: &ConnectionDraft) -> Result<usize, Issue> {
+        if cycle.max_iterations == 0 {
+            return Err(Issue::error(
+                "cycle.max_iterations",
+                "max_iterations is 0: the cycle could never run",
+            ));
+        }
+        let compile = |source: &Option<Text>| {
+            let expr = source.as_deref().map(|source| Expr::compile(source).map(Arc::new)).transpose();
+            expr.map_err(|error| Issue::from_error(&error))
+        };
+        let id = cycle.id.clone().unwrap_or_else(|| format!("{}->{}", draft.from, draft.to).into());
+        let (convergence, condition) = (compile(&cycle.convergence)?, compile(&cycle.condition)?);
+        let (max_iterations, parent) = (cycle.max_iterations, cycle.parent.clone());
+        let next = self.cycles.len();
+        let index = *self.cycle_positions.entry(id.clone()).or_insert(next);
+        if index == next {
+            self.cycles.push(Cycle { id, max_iterations, convergence, condition, parent });
+            return Ok(index);
+        }
+        // Several connections close the same cycle. Each may set what the others omit.
+        let existing = &mut self.cycles[index];
+        let conflicts = !merge_expr(&mut existing.convergence, convergence)
+            || !merge_expr(&mut existing.condition, condition)
+            || matches!((&existing.parent, &parent), (Some(current), Some(other)) if current != other);
+        existing.parent = existing.parent.take().or(parent);
+        if conflicts {
+            let message =
+                format!("connections of the cycle `{id}` disagree on its conditions or its parent cycle");
+            return Err(Issue::error("cycle.conflict", message)
+                .hint("set them on only one connection, or identically on all"));
+        }
+        let default_iterations = CycleDraft::default().max_iterations;
+        if existing.max_iterations == default_iterations {
+            existing.max_iterations = max_iterations;
+        } else if ![default_iterations, existing.max_iterations].contains(&max_iterations) {
+            let message = format!(
+                "connections of the cycle `{id}` disagree: max_iterations is {} and {max_iterations}",
+                existing.max_iterations
+            );
+            return Err(Issue::error("cycle.conflict", message).hint("set it on only one connection"));
+        }
+        Ok(index)
+    }
+
+    /// Checks the parent of each cycle.
+    pub(super) fn check_cycle_parents(&mut self) {
+        let positions = &self.cycle_positions;
+        for cycle in &self.cycles {
+            let mut ancestor = cycle.parent.as_ref();
+            if let Some(parent) = ancestor.filter(|parent| !positions.contains_key(*parent)) {
+                let message = format!("the parent `{parent}` of cycle `{}` does not exist", cycle.id);
+                let issue = Issue::error("cycle.parent.unknown", message).at("connections");
+                let candidates = self.cycles.iter().map(|cycle| cycle.id.as_str());
+                self.issues.push(match nearest(parent, candidates) {
+                    Some(suggestion) => issue.hint(format!("did you mean `{suggestion}`?")),
+                    None => issue.hint("parent_cycle must be the cycle_id of the enclosing cycle"),
+                });
+            }
+            let mut depth = 0;
+            while let Some(index) = ancestor.and_then(|parent| positions.get(parent))
+                && depth <= MAX_DEPTH
+            {
+                depth += 1;
+                ancestor = self.cycles[*index].parent.as_ref();
+            }
+            if depth > MAX_DEPTH {
+                let message = format!(
+                    "cycle `{}` is nested in itself or in more than {MAX_DEPTH} other cycles",
+                    cycle.id
+                );
+                self.issues.push(Issue::error("cycle.depth", message).at("connections"));
+            }
+        }
+    }
+}
+
+/// Checks that output `output` of `source` can be connected to input `input` of `target`.
+fn check_compatible(
+    source: &Node,
+    output: usize,
+    has_path: bool,
+    target: &Node,
+    input: usize,
+    draft: &ConnectionDraft,
+) -> Result<(), Issue> {
+    let output_port = &source.config.ports.outputs[output];
+    let input_port = target.config.ports.inputs.get(input);
+    let Some(link) = draft.stream else {
+        return match input_port {
+            Some(input_port) if !has_path && !input_port.kind.accepts_kind(output_port.kind) => {
+                let (from, to) = (&draft.from, &draft.to);
+                let (actual, expected) = (output_port.kind, input_port.kind);
+                let message = format!(
+                    "`{from}.{}` produces {actual}, but `{to}.{}` expects {expected}",
+                    draft.output, draft.input
+                );
+                Err(Issue::error("connection.kind", message))
+            }
+            _ => Ok(()),
+        };
+    };
+    link.validate().map_err(|error| Issue::from_error(&error))?;
+    let reject = |message: String| Err(Issue::error("connection.stream", message));
+    if has_path || draft.cycle.is_some() {
+        return reject("a stream connection cannot have a dot path or close a cycle".to_owned());
+    }
+    if link.qos != Qos::Reliable {
+        // Only flows have such links, and every node of a flow accepts items.
+        return Ok(());
+    }
+    let non_streaming = match input_port {
+        _ if !output_port.streams => Some((&draft.from, &draft.output)),
+        Some(input_port) if !input_port.streams => Some((&draft.to, &draft.input)),
+        _ => None,
+    };
+    match non_streaming {
+        None => Ok(()),
+        Some((node, port)) => reject(format!("`{node}.{port}` does not stream"))
+            .map_err(|issue| issue.hint("`kailash nodes NAME` shows which ports stream")),
+    }
+}
+
+/// Merges an expression of a cycle into `existing`. Returns false if both are set and differ.
+fn merge_expr(existing: &mut Option<Arc<Expr>>, other: Option<Arc<Expr>>) -> bool {
+    match (existing.as_ref(), other) {
+        (_, None) => true,
+        (Some(existing), Some(other)) => existing.source() == other.source(),
+        (None, other) => {
+            *existing = other;
+            true
+        }
+    }
+}
+
+/// Returns the source output of a connection and the path into it. A declared name that contains dots takes precedence
+/// over a path.
+fn resolve_output(source: &Node, draft: &ConnectionDraft) -> Result<(usize, Option<Path>), Issue> {
+    let ports = &source.config.ports;
+    if let Some(output) = ports.output(&draft.output) {
+        return Ok((output, None));
+    }
+    if let Some((name, path)) = Path::parse(&draft.output).split_first()
+        && let Some(output) = ports.output(name)
+    {
+        return Ok((output, Some(path)));
+    }
+    let names: Vec<&str> = ports.outputs.iter().map(|output| output.name.as_str()).collect();
+    let message = format!("`{}` has no output `{}`", draft.from, draft.output);
+    Err(Issue::error("connection.output.unknown", message).hint(format!("it has: {}", names.join(", "))))
+}
+
+fn resolve_input(target: &mut Node, draft: &ConnectionDraft) -> Result<usize, Issue> {
+    if let Some(input) = target.inputs.iter().position(|name| *name == draft.input) {
+        return Ok(input);
+    }
+    if target.config.ports.open_inputs && !draft.input.is_empty() {
+        target.inputs.push(draft.input.clone());
+        return Ok(target.inputs.len() - 1);
+    }
+    let names: Vec<&str> = target.config.ports.inputs.iter().map(|input| input.name.as_str()).collect();
+    let schema = target.registered.schema();
+    if schema["properties"].get(draft.input.as_str()).is_some() {
+        let message =
+            format!("`{}` of `{}` is a static parameter and cannot be connected", draft.input, draft.to);
+        return Err(Issue::error("connection.input.static", message)
+            .hint(format!("set it in the config; available inputs: {}", names.join(", "))));
+    }
+    if sets_order(&draft.input, &draft.extra) {
+        target.inputs.push(draft.input.clone());
+        return Ok(target.inputs.len() - 1);
+    }
+    let issue =
+        Issue::error("connection.input.unknown", format!("`{}` has no input `{}`", draft.to, draft.input));
+    Err(match nearest(&draft.input, names.iter().copied()) {
+        Some(suggestion) => issue.hint(format!("did you mean `{suggestion}`?")),
+        None => issue.hint(format!("available inputs: {}", names.join(", "))),
+    })
+}
