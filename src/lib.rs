@@ -9,10 +9,11 @@ pub use kailash_core::{
     workflow::{self, CycleDraft, Params},
 };
 pub use kailash_runtime::{
-    ClockReading, End, Events, Fate, Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, Given,
-    Happened, Hook, Journal, Keep, Linker, LocalRuntime, NodeError, NodeFigures, NodeRef, NodeStatus, Past,
-    Peers, Permit, Plan, Prepared, Readiness, Results, RunControl, RunError, RunHandle, Runtime, Salvaged,
-    Settings, Start, SteadyTime, Summary, System, Taken, TimerClock, Unfinished, Wait, Wire, by_name,
+    ClockReading, Events, Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, Given, HistoryEntry,
+    Hook, Journal, JournaledRun, Linker, LocalRuntime, NodeError, NodeFigures, NodeRef, NodeStatus,
+    OutputRetention, Peers, Permit, Plan, Prepared, Results, ResumeCondition, RunControl, RunEnd, RunError,
+    RunHandle, Runtime, SalvageOutcome, Salvaged, Settings, StartOptions, SteadyTime, Summary, System, Taken,
+    TimerClock, Unfinished, WarmupReport, Wire, runtime_by_name,
 };
 
 #[cfg(feature = "isolated")]

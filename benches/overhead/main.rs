@@ -22,7 +22,8 @@ mod process;
 use std::sync::Arc;
 
 use kailash::{
-    Keep, LocalRuntime, ParallelRuntime, Params, Services, Settings, Value, Workflow, WorkflowBuilder, value,
+    LocalRuntime, OutputRetention, ParallelRuntime, Params, Services, Settings, Value, Workflow,
+    WorkflowBuilder, value,
 };
 use measure::{Round, report};
 
@@ -206,7 +207,7 @@ fn payload(runtimes: &Runtimes) {
         builder.add_connection(format!("n{}", i - 1), "out", format!("n{i}"), "a");
     }
     let workflow = built(&builder);
-    let settings = Settings { keep: Keep::Leaves, ..Settings::default() };
+    let settings = Settings { keep: OutputRetention::Leaves, ..Settings::default() };
     let leaves = LocalRuntime::with_settings(Services::default(), settings).expect("settings");
     let mut rounds = Round::new("1 MiB through 100 nodes", 100 * 50);
     let blob = Arc::new(vec![7_u8; 1 << 20]);

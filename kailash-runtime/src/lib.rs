@@ -1,8 +1,8 @@
-//! Plans and runs workflows: one pure scheduler, one driver, two runtimes.
+//! Plans and runs workflows: one pure scheduler and one driver, shared by all runtimes.
 //!
 //! ```text
 //! Workflow ──plan──> Plan ──schedule──> Schedule (pure) <──drive──> bodies ──> Results
-//!                     shared by runs     one for each run
+//!                     shared by runs     one per run
 //! ```
 
 #[cfg(feature = "redis")]
@@ -28,14 +28,18 @@ pub use flow::{Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, NodeF
 pub use flow::{FlowPart, IsolatedControl, IsolatedFlow, IsolatedRuntime, SocketFolder};
 #[cfg(feature = "redis")]
 pub use flow::{RedisListener, RedisSockets};
-pub use journal::{End, Fate, Happened, Journal, Past, Salvaged, Summary, Tail, Wait};
+pub use journal::{
+    HistoryEntry, Journal, JournaledRun, LastRecord, ResumeCondition, RunEnd, SalvageOutcome, Salvaged,
+    Summary,
+};
 pub use plan::Plan;
 pub use run::{
-    ClockReading, Events, Hook, Keep, NodeError, NodeStatus, Outcome, Permit, Prepared, Readiness, Results,
-    RunControl, RunError, RunHandle, Settings, Start, SteadyTime, TimerClock, Unfinished,
+    ClockReading, Events, Hook, NodeError, NodeStatus, Outcome, OutputRetention, Permit, Prepared, Results,
+    RunControl, RunError, RunHandle, Settings, StartOptions, SteadyTime, TimerClock, Unfinished,
+    WarmupReport,
 };
 #[cfg(feature = "parallel")]
 pub use runtime::ParallelRuntime;
-pub use runtime::{LocalRuntime, Runtime, by_name};
+pub use runtime::{LocalRuntime, Runtime, runtime_by_name};
 pub use system::{Given, Linker, NodeRef, System, Taken};
 pub use trace::{Tracer, Work};

@@ -1,4 +1,4 @@
-//! The runtimes: Local and Parallel, two ways to drive the same scheduler.
+//! The [`Runtime`] trait and its local and parallel implementations, which drive the same scheduler.
 
 use std::sync::Arc;
 
@@ -7,95 +7,113 @@ use kailash_core::{Error, Result, Services, Workflow, node::BoxFuture, validate:
 #[cfg(feature = "redis")]
 use crate::distributed::DistributedRuntime;
 use crate::{
-    journal::{Past, recall},
+    journal::{JournaledRun, replay_results},
     plan::Plan,
     run::{
-        Compute, Engine, Outcome, Prepared, Readiness, Results, RunError, RunHandle, Settings, Start, begin,
-        execute, execute_blocking, resume, warm,
+        ComputeMode, Engine, Outcome, Prepared, Results, RunError, RunHandle, Settings, StartOptions,
+        WarmupReport, execute, execute_blocking, prepare_new, prepare_resumed, warm,
     },
 };
 
-/// What every runtime offers.
+/// The operations that every runtime supports.
 pub trait Runtime: Send + Sync {
     /// Runs `workflow` with `params`, on the task that awaits it.
     fn execute_async<'a>(&'a self, workflow: &'a Workflow, params: Params) -> BoxFuture<'a, Outcome>;
 
-    /// Runs `workflow` with `params` and blocks until it ends; for code that is not async.
+    /// Runs `workflow` with `params` and blocks until it ends. Use it from synchronous code.
     ///
     /// # Errors
-    /// As [`Runtime::execute_async`].
+    /// Same as [`Runtime::execute_async`].
     fn execute(&self, workflow: &Workflow, params: Params) -> Outcome;
 
-    /// Starts `workflow` with `params` as a task of the tokio executor around.
+    /// Starts `workflow` with `params` as a task on the current tokio executor.
     ///
     /// # Errors
-    /// What keeps the run from beginning.
+    /// Any problem that prevents the run from starting.
     fn start(&self, workflow: &Workflow, params: Params) -> Result<RunHandle, RunError> {
-        self.start_with(workflow, params, Start::listened())
+        self.start_with(workflow, params, StartOptions::with_events())
     }
 
-    /// [`Runtime::start`], in another way than the usual one.
+    /// Like [`Runtime::start`], with explicit options.
     ///
     /// # Errors
-    /// What keeps the run from beginning.
-    fn start_with(&self, workflow: &Workflow, params: Params, start: Start) -> Result<RunHandle, RunError> {
+    /// Any problem that prevents the run from starting.
+    fn start_with(
+        &self,
+        workflow: &Workflow,
+        params: Params,
+        start: StartOptions,
+    ) -> Result<RunHandle, RunError> {
         Ok(self.prepare(workflow, params, start)?.start())
     }
 
-    /// Makes a run ready to be driven by whoever awaits it.
+    /// Prepares a run that the caller drives by awaiting it.
     ///
     /// # Errors
-    /// What keeps the run from beginning.
-    fn prepare(&self, workflow: &Workflow, params: Params, start: Start) -> Result<Prepared, RunError>;
+    /// Any problem that prevents the run from starting.
+    fn prepare(&self, workflow: &Workflow, params: Params, start: StartOptions)
+    -> Result<Prepared, RunError>;
 
-    /// Goes on with a run that its journal knows, as a task of the tokio executor around. `workflow` is made of the
-    /// document in the journal. What was answered is not run again; what was not is, with the same idempotency keys.
+    /// Resumes a journaled run as a task on the current tokio executor. Build `workflow` from the document in the
+    /// journal. Units with a recorded result do not run again. The other units run with the same idempotency keys as
+    /// before.
     ///
     /// # Errors
-    /// A run that has ended (code `run.ended`), a runtime without a journal, and what keeps any run from beginning.
-    fn resume(&self, workflow: &Workflow, past: Past) -> Result<RunHandle, RunError> {
-        self.resume_with(workflow, past, Start::listened())
+    /// The run has ended (code `run.ended`), the runtime has no journal, or another problem prevents the run from
+    /// starting.
+    fn resume(&self, workflow: &Workflow, past: JournaledRun) -> Result<RunHandle, RunError> {
+        self.resume_with(workflow, past, StartOptions::with_events())
     }
 
-    /// [`Runtime::resume`], in another way than the usual one.
+    /// Like [`Runtime::resume`], with explicit options.
     ///
     /// # Errors
-    /// As [`Runtime::resume`].
-    fn resume_with(&self, workflow: &Workflow, past: Past, start: Start) -> Result<RunHandle, RunError> {
+    /// Same as [`Runtime::resume`].
+    fn resume_with(
+        &self,
+        workflow: &Workflow,
+        past: JournaledRun,
+        start: StartOptions,
+    ) -> Result<RunHandle, RunError> {
         Ok(self.prepare_resumed(workflow, past, start)?.start())
     }
 
-    /// Makes a run that its journal knows ready to go on, driven by whoever awaits it.
+    /// Prepares a journaled run for resumption. The caller drives it by awaiting it.
     ///
     /// # Errors
-    /// As [`Runtime::resume`].
-    fn prepare_resumed(&self, workflow: &Workflow, past: Past, start: Start) -> Result<Prepared, RunError>;
+    /// Same as [`Runtime::resume`].
+    fn prepare_resumed(
+        &self,
+        workflow: &Workflow,
+        past: JournaledRun,
+        start: StartOptions,
+    ) -> Result<Prepared, RunError>;
 
-    /// What a run gave as far as its journal knows. Runs nothing.
+    /// Rebuilds the results of a run from its journal, without running any node.
     ///
     /// # Errors
-    /// What keeps such a run from beginning.
-    fn recall(&self, workflow: &Workflow, past: Past) -> Result<Results, RunError>;
+    /// Any problem that would prevent the run from starting.
+    fn recall(&self, workflow: &Workflow, past: JournaledRun) -> Result<Results, RunError>;
 
-    /// Checks whether `workflow` could run with `params` here, without running it.
+    /// Checks whether `workflow` could run with `params` on this runtime, without running it.
     ///
     /// # Errors
-    /// Every problem of services and parameters.
+    /// Every missing service and invalid parameter.
     fn check(&self, workflow: &Workflow, params: &Params) -> Result<(), RunError>;
 
-    /// Makes the plan of `workflow`, with the bodies of its nodes, and keeps it for its next runs. Then has the bodies make
-    /// ready what they can ([`Body::with_ready`](kailash_core::node::Body::with_ready)), within some seconds, and says what
-    /// came of it. Bodies that run on workers make nothing ready. Runs nothing.
+    /// Compiles and caches the plan of `workflow`, including its node bodies. Then runs the warmups of the bodies
+    /// ([`Body::with_warmup`](kailash_core::node::Body::with_warmup)) for up to several seconds and reports each
+    /// outcome. Bodies that run on workers are not warmed up. No node runs.
     ///
     /// # Errors
-    /// Missing services, wrong parameters of the document, or a body that cannot be built.
-    fn warm<'a>(&'a self, workflow: &'a Workflow) -> BoxFuture<'a, Result<Vec<Readiness>, Issues>>;
+    /// A service is missing, a document parameter is invalid, or a body cannot be built.
+    fn warm<'a>(&'a self, workflow: &'a Workflow) -> BoxFuture<'a, Result<Vec<WarmupReport>, Issues>>;
 }
 
 macro_rules! with_defaults {
     ($name:ident) => {
         impl $name {
-            /// A runtime with the services of a host and default settings.
+            /// Creates a runtime with the given services and default settings.
             #[must_use]
             pub fn new(services: Services) -> Self {
                 Self::with_settings(services, Settings::default())
@@ -111,39 +129,39 @@ macro_rules! runtime {
             /// Runs `workflow` with `params`, on the task that awaits it.
             ///
             /// # Errors
-            /// [`RunError::Refused`] before anything ran; [`RunError::Unfinished`] with the partial results.
+            /// [`RunError::Refused`] if the run never started; [`RunError::Unfinished`] with the partial results.
             pub async fn execute_async(&self, workflow: &Workflow, params: Params) -> Outcome {
                 execute(&self.0, workflow, params).await
             }
 
-            /// Runs `workflow` with `params` and blocks until it ends; for code that is not async.
+            /// Runs `workflow` with `params` and blocks until it ends. Use it from synchronous code.
             ///
             /// # Errors
-            /// As [`Self::execute_async`].
+            /// Same as [`Self::execute_async`].
             pub fn execute(&self, workflow: &Workflow, params: Params) -> Outcome {
                 execute_blocking(&self.0, workflow, params, $executor)
             }
 
-            /// Starts `workflow` with `params` as a task of the tokio executor around.
+            /// Starts `workflow` with `params` as a task on the current tokio executor.
             ///
             /// # Errors
-            /// What keeps the run from beginning.
+            /// Any problem that prevents the run from starting.
             pub fn start(&self, workflow: &Workflow, params: Params) -> Result<RunHandle, RunError> {
-                Ok(begin(&self.0, workflow, &params, Start::listened())?.start())
+                Ok(prepare_new(&self.0, workflow, &params, StartOptions::with_events())?.start())
             }
 
-            /// The plan of `workflow` with this runtime's services, made once while it is in use.
+            /// Returns the cached plan of `workflow`, or compiles it with the services of this runtime.
             ///
             /// # Errors
-            /// Missing services, wrong parameters of the document, or a body that cannot be built.
+            /// A service is missing, a document parameter is invalid, or a body cannot be built.
             pub fn plan(&self, workflow: &Workflow) -> Result<Arc<Plan>, Issues> {
                 self.0.plan(workflow)
             }
 
-            /// How many threads are in compute nodes that were given up at their time limit.
+            /// Returns the number of threads that are still running compute nodes past their timeout.
             #[must_use]
             pub fn stuck_threads(&self) -> usize {
-                self.0.lane.stuck()
+                self.0.timeout_pool.stuck()
             }
         }
 
@@ -160,23 +178,23 @@ macro_rules! runtime {
                 &self,
                 workflow: &Workflow,
                 params: Params,
-                start: Start,
+                start: StartOptions,
             ) -> Result<Prepared, RunError> {
-                begin(&self.0, workflow, &params, start)
+                prepare_new(&self.0, workflow, &params, start)
             }
 
             fn prepare_resumed(
                 &self,
                 workflow: &Workflow,
-                past: Past,
-                start: Start,
+                past: JournaledRun,
+                start: StartOptions,
             ) -> Result<Prepared, RunError> {
-                resume(&self.0, workflow, past, start)
+                prepare_resumed(&self.0, workflow, past, start)
             }
 
-            fn recall(&self, workflow: &Workflow, past: Past) -> Result<Results, RunError> {
+            fn recall(&self, workflow: &Workflow, past: JournaledRun) -> Result<Results, RunError> {
                 let policy = workflow.document().on_failure.unwrap_or(self.0.settings.on_failure);
-                Ok(recall(self.0.plan(workflow)?, past, policy, self.0.settings.max_value_bytes)?)
+                Ok(replay_results(self.0.plan(workflow)?, past, policy, self.0.settings.max_value_bytes)?)
             }
 
             fn check(&self, workflow: &Workflow, params: &Params) -> Result<(), RunError> {
@@ -184,67 +202,70 @@ macro_rules! runtime {
                 Ok(())
             }
 
-            fn warm<'a>(&'a self, workflow: &'a Workflow) -> BoxFuture<'a, Result<Vec<Readiness>, Issues>> {
+            fn warm<'a>(
+                &'a self,
+                workflow: &'a Workflow,
+            ) -> BoxFuture<'a, Result<Vec<WarmupReport>, Issues>> {
                 Box::pin(warm(&self.0, workflow))
             }
         }
     };
 }
 
-/// Runs everything of a run on the one thread that awaits it: async nodes concurrently, compute nodes one by one.
-/// Compute under a time limit goes to a thread that can be left behind, so that the run can answer in time.
+/// A runtime that executes a run on the thread that awaits it: async nodes concurrently, compute nodes sequentially. A
+/// compute node with a timeout runs on a separate thread that can be abandoned, so that the run returns in time.
 #[derive(Clone)]
 pub struct LocalRuntime(Arc<Engine>);
 
 impl LocalRuntime {
-    /// A runtime with the services of a host.
+    /// Creates a runtime with the given services and settings.
     ///
     /// # Errors
-    /// Settings that cannot work.
+    /// The settings are invalid.
     pub fn with_settings(services: Services, settings: Settings) -> Result<Self> {
-        Engine::new(services, settings, Compute::Here).map(|engine| Self(Arc::new(engine)))
+        Engine::new(services, settings, ComputeMode::DriverThread).map(|engine| Self(Arc::new(engine)))
     }
 }
 
-/// Uses all cores: compute nodes run on a pool of threads, async nodes as tasks of the executor around.
+/// A runtime that uses all cores: compute nodes run on a thread pool, async nodes as tasks on the current executor.
 #[cfg(feature = "parallel")]
 #[derive(Clone)]
 pub struct ParallelRuntime(Arc<Engine>);
 
 #[cfg(feature = "parallel")]
 impl ParallelRuntime {
-    /// A runtime with the services of a host.
+    /// Creates a runtime with the given services and settings.
     ///
     /// # Errors
-    /// Settings that cannot work.
+    /// The settings are invalid.
     pub fn with_settings(services: Services, settings: Settings) -> Result<Self> {
-        Engine::new(services, settings, Compute::pool()).map(|engine| Self(Arc::new(engine)))
+        Engine::new(services, settings, ComputeMode::pool()).map(|engine| Self(Arc::new(engine)))
     }
 }
 
 with_defaults!(LocalRuntime);
 #[cfg(feature = "parallel")]
 with_defaults!(ParallelRuntime);
-runtime!(LocalRuntime, one_thread);
+runtime!(LocalRuntime, current_thread_executor);
 #[cfg(feature = "parallel")]
-runtime!(ParallelRuntime, all_cores);
+runtime!(ParallelRuntime, multi_thread_executor);
 #[cfg(feature = "redis")]
-runtime!(DistributedRuntime, one_thread);
+runtime!(DistributedRuntime, current_thread_executor);
 
-fn one_thread() -> std::io::Result<tokio::runtime::Runtime> {
+fn current_thread_executor() -> std::io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()
 }
 
 #[cfg(feature = "parallel")]
-fn all_cores() -> std::io::Result<tokio::runtime::Runtime> {
+fn multi_thread_executor() -> std::io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread().enable_all().build()
 }
 
-/// A runtime by the name that command lines and configs use: `local` or `parallel`.
+/// Creates a runtime from its name on the command line or in a config: `local` or `parallel`.
 ///
 /// # Errors
-/// Kind `Invalid` for another name or settings that cannot work.
-pub fn by_name(name: &str, services: Services, settings: Settings) -> Result<Box<dyn Runtime>> {
+/// Kind `Invalid` for an unknown name or invalid settings.
+pub fn runtime_by_name(name: &str, services: Services, settings: Settings) -> Result<Box<dyn Runtime>> {
     match name {
         "local" => Ok(Box::new(LocalRuntime::with_settings(services, settings)?)),
         #[cfg(feature = "parallel")]

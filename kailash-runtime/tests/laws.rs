@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use kailash_core::{Error, Text, Value, exec::FailurePolicy, node::Outputs, workflow::Params};
 use kailash_runtime::{
-    Keep, LocalRuntime, NodeStatus, ParallelRuntime, Results, RunError,
+    LocalRuntime, NodeStatus, OutputRetention, ParallelRuntime, Results, RunError,
     testing::{FLAVOURS, Lab, Make, Node, maker},
 };
 use proptest::prelude::*;
@@ -142,7 +142,12 @@ fn lab(make: &Make, nodes: &[Drawn], policy: FailurePolicy, log: &Arc<Mutex<Vec<
     lab
 }
 
-fn check(make: &Make, nodes: &[Drawn], policy: FailurePolicy, keep: Keep) -> Result<(), TestCaseError> {
+fn check(
+    make: &Make,
+    nodes: &[Drawn],
+    policy: FailurePolicy,
+    keep: OutputRetention,
+) -> Result<(), TestCaseError> {
     let log = Arc::default();
     let mut lab = lab(make, nodes, policy, &log);
     lab.settings.keep = keep;
@@ -163,7 +168,7 @@ fn check(make: &Make, nodes: &[Drawn], policy: FailurePolicy, keep: Keep) -> Res
         for (name, value) in OUTPUTS.iter().zip(outputs) {
             let given = results.get(&id, name).and_then(Value::as_i64);
             // What others read may be gone when it was read.
-            let dropped = keep == Keep::Leaves && read(at) && given.is_none();
+            let dropped = keep == OutputRetention::Leaves && read(at) && given.is_none();
             prop_assert!(dropped || given == *value, "{}.{} is {:?}, not {:?}", id, name, given, value);
         }
     }
@@ -194,8 +199,8 @@ fn policy() -> impl Strategy<Value = FailurePolicy> {
     prop_oneof![Just(FailurePolicy::SkipDependents), Just(FailurePolicy::Continue)]
 }
 
-fn keep() -> impl Strategy<Value = Keep> {
-    prop_oneof![Just(Keep::All), Just(Keep::Leaves)]
+fn keep() -> impl Strategy<Value = OutputRetention> {
+    prop_oneof![Just(OutputRetention::All), Just(OutputRetention::Leaves)]
 }
 
 proptest! {

@@ -64,7 +64,7 @@ fn prepare(args: &Args) -> Result<Result<(Source, Workflow, Work), Refusal>> {
     };
     let past = journal::wait(async {
         let run = journal::find(&journal, &args.run).await?;
-        journal.past(run).await.map_err(Refusal::from)
+        journal.load(run).await.map_err(Refusal::from)
     })?;
     let past = match past {
         Ok(past) => past,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kailash_core::{Result, Services};
-use kailash_runtime::{Runtime, Settings, by_name};
+use kailash_runtime::{Runtime, Settings, runtime_by_name};
 
 use super::{Metrics, config::Config, supervise::Supervisor};
 
@@ -38,5 +38,5 @@ pub(super) async fn make(
         });
         return Ok(Arc::new(runtime));
     }
-    Ok(Arc::from(by_name(config.runs.runtime.as_str(), services, settings)?))
+    Ok(Arc::from(runtime_by_name(config.runs.runtime.as_str(), services, settings)?))
 }

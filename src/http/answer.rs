@@ -13,7 +13,7 @@ use axum::{
     response::Response,
 };
 use kailash_core::{Error, RunId, RunStatus, Text, Value, exec::Timestamp};
-use kailash_runtime::{NodeError, Results, Wait};
+use kailash_runtime::{NodeError, Results, ResumeCondition};
 use serde::{Serialize, Serializer};
 use serde_json::{Value as Json, json};
 
@@ -45,7 +45,7 @@ pub(super) struct Told<'a> {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     skipped: Vec<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    waits: Option<&'a Wait>,
+    waits: Option<&'a ResumeCondition>,
     #[serde(skip_serializing_if = "Option::is_none")]
     started_by: Option<RunOrigin>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -102,7 +102,7 @@ impl<'a> Told<'a> {
     }
 
     /// A run that was put aside.
-    pub(super) fn waiting(run: RunId, head: &'a Head, wait: Option<&'a Wait>) -> Self {
+    pub(super) fn waiting(run: RunId, head: &'a Head, wait: Option<&'a ResumeCondition>) -> Self {
         Self { waits: wait, ..Self::head(run, head) }
     }
 

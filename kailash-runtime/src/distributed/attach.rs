@@ -107,7 +107,7 @@ impl Attached {
         let end = self.end.ok_or_else(unheard)?;
         Ok(Ended {
             status: end.status,
-            results: end.results.value(&self.blobs).await?,
+            results: end.results.load(&self.blobs).await?,
             error: end.error.map(Error::from),
             errors: end.errors.into_iter().map(|(unit, error)| (unit, error.into())).collect(),
         })

@@ -11,7 +11,7 @@ use super::{
     staff::Staff,
     stand_in::Sending,
 };
-use crate::run::{Compute, Engine, Settings};
+use crate::run::{ComputeMode, Engine, Settings};
 
 /// Drives runs here and has their compute and async nodes run by workers elsewhere, over Redis 7.0 or newer.
 ///
@@ -69,11 +69,11 @@ impl DistributedRuntime {
         settings: Settings,
     ) -> Result<Self> {
         let tracer = settings.tracer.clone();
-        let engine = Engine::new(services, settings, Compute::Here)?;
+        let engine = Engine::new(services, settings, ComputeMode::DriverThread)?;
         let broker = Broker::connect(url, &route.prefix).await?;
         let calls = Calls::new(broker.clone(), &RunId::generate().to_string());
         let staff = Staff::watched(broker.clone(), calls.stopped()).await?;
-        let engine = engine.away(Sending::new(calls.clone(), staff.clone(), &route.queue, tracer));
+        let engine = engine.with_remote(Sending::new(calls.clone(), staff.clone(), &route.queue, tracer));
         Ok(Self(Arc::new(engine), Driver { broker, calls, staff }))
     }
 

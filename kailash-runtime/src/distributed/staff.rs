@@ -13,7 +13,7 @@ use super::{
     fleet::{CHANGES, Presence, present},
     format::spoken,
 };
-use crate::plan::Errand;
+use crate::plan::RemoteNode;
 
 /// How long until the workers are looked at again if nobody tells of a change, in ms. Less than an answer may take.
 const LOOK: u64 = 5000;
@@ -84,7 +84,7 @@ impl Staff {
     ///
     /// # Errors
     /// Kind `Unavailable`, code `worker.none_knows`, for each node type that no worker of its queue knows.
-    pub(super) fn check(&self, errands: &[Errand], usual: &str) -> Result<(), Issues> {
+    pub(super) fn check(&self, errands: &[RemoteNode], usual: &str) -> Result<(), Issues> {
         let workers = self.lock();
         let mut refused: Vec<Issue> = Vec::new();
         for errand in errands {
@@ -113,7 +113,7 @@ impl Staff {
 }
 
 /// What a worker lacks to do an errand.
-fn lack(worker: &Presence, errand: &Errand, queue: &str) -> Option<String> {
+fn lack(worker: &Presence, errand: &RemoteNode, queue: &str) -> Option<String> {
     let name = &worker.name;
     if !worker.serves(queue) {
         return Some(format!("{name} does not serve the queue"));

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     journal::Payload,
-    plan::{Away, Errand},
+    plan::{RemoteExecution, RemoteNode},
     trace::Tracer,
 };
 
@@ -57,8 +57,8 @@ impl Sending {
     }
 }
 
-impl Away for Sending {
-    fn stand_in(&self, workflow: &Workflow, node: usize) -> Arc<dyn RunAsync> {
+impl RemoteExecution for Sending {
+    fn remote_body(&self, workflow: &Workflow, node: usize) -> Arc<dyn RunAsync> {
         let planned = &workflow.nodes()[node];
         let (config, asked) = (&planned.config, planned.options.requested_queue());
         let queue = asked.map(|name| streams(&self.calls, &name));
@@ -74,7 +74,7 @@ impl Away for Sending {
         })))
     }
 
-    fn check(&self, errands: &[Errand]) -> Result<(), Issues> {
+    fn check(&self, errands: &[RemoteNode]) -> Result<(), Issues> {
         self.staff.check(errands, &self.usual)
     }
 }
@@ -138,7 +138,7 @@ impl RunAsync for StandIn {
                 recipe,
                 then: Arc::clone(&then),
                 extra: inputs.extra().map(|(name, value)| (name.clone(), value.clone())).collect(),
-                inputs: (0..inputs.len()).map(|at| inputs.take(at).map(Payload::Here)).collect(),
+                inputs: (0..inputs.len()).map(|at| inputs.take(at).map(Payload::Inline)).collect(),
                 trace: span.map(|span| span.to_string()),
                 format: spoken(),
             };

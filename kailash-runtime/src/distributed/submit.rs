@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     Events, Outcome, RunError, RunHandle, Runtime,
-    journal::{KeptError, Payload},
+    journal::{Payload, StoredError},
 };
 
 /// How long a run can be followed after the last word of it, in s.
@@ -44,9 +44,9 @@ pub(super) struct End {
     pub(super) status: RunStatus,
     /// What the nodes that ran gave: `{node: {output: value}}`.
     pub(super) results: Payload,
-    pub(super) error: Option<KeptError>,
+    pub(super) error: Option<StoredError>,
     /// The nodes that failed.
-    pub(super) errors: Vec<(Text, KeptError)>,
+    pub(super) errors: Vec<(Text, StoredError)>,
 }
 
 impl DistributedRuntime {
@@ -139,10 +139,10 @@ impl End {
 
 /// The results, in a blob if they are large. Without one they are told as they are.
 async fn apart(results: Value, run: RunId, blobs: &Blobs) -> Payload {
-    let payload = Payload::Here(results);
+    let payload = Payload::Inline(results);
     match encode(&payload) {
         Ok(bytes) if bytes.len() > MAX_INLINE => {
-            let apart = payload.clone().in_blob(&format!("run/{run}"), blobs).await;
+            let apart = payload.clone().into_blob(&format!("run/{run}"), blobs).await;
             apart.unwrap_or(payload)
         }
         _ => payload,

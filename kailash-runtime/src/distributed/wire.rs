@@ -16,7 +16,7 @@ use super::{
     chain::Then,
     format::{decode_with_format, encode_for, spoken},
 };
-use crate::journal::{KeptError, Payload, UnitPath};
+use crate::journal::{Payload, StoredError, UnitPath};
 
 /// The size of a message, in bytes, beyond which its values go into blobs.
 const MAX_INLINE: usize = 256 << 10;
@@ -85,7 +85,7 @@ pub(super) enum Told {
     /// The body gave its outputs.
     Done(Vec<Option<Payload>>),
     /// It failed.
-    Failed(KeptError),
+    Failed(StoredError),
     /// It tells whoever listens to the run, and goes on.
     Event(EventKind),
 }
@@ -132,7 +132,7 @@ impl Task {
         let mut inputs = Inputs::new();
         for value in std::mem::take(&mut self.inputs) {
             inputs.push(match value {
-                Some(value) => Some(value.value(blobs).await?),
+                Some(value) => Some(value.load(blobs).await?),
                 None => None,
             });
         }
@@ -155,7 +155,7 @@ impl Task {
     pub(super) fn into_inputs(mut self) -> (Inputs, Self) {
         let mut inputs = Inputs::new();
         for value in std::mem::take(&mut self.inputs) {
-            inputs.push(value.and_then(Payload::here));
+            inputs.push(value.and_then(Payload::into_inline));
         }
         if !self.extra.is_empty() {
             inputs.set_extra(std::mem::take(&mut self.extra).into());
@@ -219,7 +219,7 @@ impl Told {
     pub(super) fn of(outcome: Result<Outcome>) -> Self {
         match outcome {
             Ok(Outcome::Done(outputs)) => {
-                Self::Done(outputs.into_iter().map(|output| output.map(Payload::Here)).collect())
+                Self::Done(outputs.into_iter().map(|output| output.map(Payload::Inline)).collect())
             }
             Ok(Outcome::Suspend(_)) => Self::Failed((&Error::internal("a body was suspended away")).into()),
             Err(error) => Self::Failed((&error).into()),
@@ -240,7 +240,7 @@ impl Told {
             Self::Done(outputs) => {
                 let is_here = |output: &Option<Payload>| !matches!(output, Some(Payload::Blob(_)));
                 let outputs = outputs.iter().all(is_here).then_some(outputs)?;
-                let values = outputs.into_iter().map(|output| output.and_then(Payload::here));
+                let values = outputs.into_iter().map(|output| output.and_then(Payload::into_inline));
                 Some(Ok(Outcome::Done(values.collect())))
             }
             Self::Failed(error) => Some(Err(error.into())),
@@ -256,7 +256,7 @@ pub(super) async fn outputs(outputs: Vec<Option<Payload>>, blobs: &dyn BlobStore
     for output in outputs {
         held |= matches!(output, Some(Payload::Blob(_)));
         values.push(match output {
-            Some(output) => Some(output.value(blobs).await?),
+            Some(output) => Some(output.load(blobs).await?),
             None => None,
         });
     }
@@ -271,7 +271,7 @@ async fn apart(
     let mut apart = Vec::with_capacity(values.len());
     for value in values {
         apart.push(match value {
-            Some(value) => Some(value.in_blob(holder, blobs).await?),
+            Some(value) => Some(value.into_blob(holder, blobs).await?),
             None => None,
         });
     }
@@ -296,7 +296,7 @@ mod tests {
             then: Arc::default(),
             once: true,
             recipe: Bytes::from_static(b"recipe"),
-            inputs: vec![None, Some(Payload::Here(input))],
+            inputs: vec![None, Some(Payload::Inline(input))],
             extra: vec![("x".into(), value!(1))],
             trace: None,
             format: spoken(),

@@ -10,8 +10,8 @@ use kailash_core::{
 use super::placement::CallCost;
 use crate::{
     plan::FlowMember,
-    run::{guarded, no_suspension, timed_out},
-    schedule::too_many,
+    run::{cannot_suspend_error, catch_panic, timeout_error},
+    schedule::too_many_outputs_error,
 };
 
 /// A whole form that takes items.
@@ -46,18 +46,18 @@ impl Lifted<'_> {
         let outcome = match self.body {
             Whole::Inline(body) | Whole::Compute(body) => {
                 let timed = self.cost.as_ref().map(|cost| (cost, Instant::now()));
-                let outcome = guarded(|| body.run(inputs, cx));
+                let outcome = catch_panic(|| body.run(inputs, cx));
                 if let Some((cost, began)) = timed {
                     cost.note(began.elapsed()).await;
                 }
                 outcome?
             }
             Whole::Future(body) => {
-                let work = guarded(|| Ok(body.run(inputs, cx.clone())))?;
+                let work = catch_panic(|| Ok(body.run(inputs, cx.clone())))?;
                 match self.plan.options.timeout() {
-                    Some(limit) => {
-                        tokio::time::timeout(limit, work).await.unwrap_or_else(|_| Err(timed_out(limit)))?
-                    }
+                    Some(limit) => tokio::time::timeout(limit, work)
+                        .await
+                        .unwrap_or_else(|_| Err(timeout_error(limit)))?,
                     None => work.await?,
                 }
             }
@@ -66,10 +66,10 @@ impl Lifted<'_> {
         let outputs = match outcome {
             Outcome::Done(outputs) => outputs,
             Outcome::Suspend(wake) if self.plan.suspends => return Ok(Some(wake)),
-            Outcome::Suspend(_) => return Err(no_suspension()),
+            Outcome::Suspend(_) => return Err(cannot_suspend_error()),
         };
         if outputs.len() > given.len() {
-            return Err(too_many(outputs.len(), given.len()));
+            return Err(too_many_outputs_error(outputs.len(), given.len()));
         }
         for (at, value) in outputs.into_iter().enumerate() {
             match (self.lift, value) {

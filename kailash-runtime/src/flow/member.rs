@@ -34,8 +34,8 @@ use super::{
     scope::{FlowScope, Phase},
 };
 use crate::{
-    plan::{FlowMember, Form},
-    run::chance,
+    plan::{FlowMember, StreamForm},
+    run::jitter,
 };
 
 /// How a node came to its end, with its outputs that are whole values.
@@ -143,16 +143,16 @@ impl Member {
             let plan = &*Arc::clone(&self.plan);
             let end = match &plan.form {
                 None => return Err(Error::internal("the node works elsewhere")),
-                Some(Form::Own(Streaming::Source(factory))) => self.make(plan, &**factory).await,
-                Some(Form::Own(Streaming::Stage(factory))) => self.process(plan, &**factory).await,
-                Some(Form::Lifted { body, lift, port }) => {
+                Some(StreamForm::Native(Streaming::Source(factory))) => self.make(plan, &**factory).await,
+                Some(StreamForm::Native(Streaming::Stage(factory))) => self.process(plan, &**factory).await,
+                Some(StreamForm::Adapted { body, adapter: lift, port }) => {
                     let lifted = Lifted { plan, body, lift: *lift, port: *port, cost: self.cost.clone() };
                     if plan.suspends { self.call_suspending(&lifted).await } else { self.call(&lifted).await }
                 }
             }?;
             let Some(plan) = self.inbox.renewal.take() else { return Ok(end) };
             if let Some(keeper) = self.keeper.as_mut().filter(|_| plan.ports.is_empty()) {
-                keeper.is_given(&plan.given());
+                keeper.is_given(&plan.inputs_debug());
             }
             self.plan = plan;
         }
@@ -246,7 +246,7 @@ impl Member {
     pub(super) async fn open<T>(&mut self, open: impl Fn(&Context) -> Result<T>) -> Result<T> {
         let mut attempt = 0;
         loop {
-            match crate::run::guarded(|| open(&self.cx)) {
+            match crate::run::catch_panic(|| open(&self.cx)) {
                 Ok(opened) => return Ok(opened),
                 Err(error) => {
                     attempt += 1;
@@ -289,7 +289,7 @@ impl Member {
     }
 
     pub(super) fn chance(&self, attempt: u32) -> f64 {
-        chance(self.flow.id, self.cx.key(), attempt)
+        jitter(self.flow.id, self.cx.key(), attempt)
     }
 
     /// Gives the next call a key of its own: that of its first item, if it is known by a number.

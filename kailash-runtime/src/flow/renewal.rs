@@ -89,14 +89,14 @@ impl Renewals {
 
     /// Whether the node can go on as `plan` says.
     pub(super) fn can_be(&self, plan: &FlowMember) -> bool {
-        self.plan().does_the_same(plan)
+        self.plan().same_behavior(plan)
             || self.replicas.iter().all(|replica| replica.is_allowed.load(Relaxed))
     }
 
     /// Has the node go on as `plan` says, if it does not already. Returns whether all of its replicas do before `patience` is over: one
     /// that has ended does not, nor one that tries something again and again.
     pub(super) async fn give(&self, plan: &Arc<FlowMember>, patience: Duration) -> bool {
-        if self.plan().does_the_same(plan) {
+        if self.plan().same_behavior(plan) {
             return true;
         }
         let (taken, mut takes) = unbounded_channel();

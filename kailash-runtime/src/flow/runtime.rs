@@ -23,7 +23,7 @@ use super::{
     under_way::{Flow, FlowControl, FlowFolder},
     wiring::{self, Wiring},
 };
-use crate::plan::{FlowPlan, companions};
+use crate::plan::{FlowPlan, colocation_groups};
 
 /// How long nodes have to end what they are at when they are to do something else.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -111,7 +111,7 @@ impl FlowRuntime {
     /// work in the same process.
     #[must_use]
     pub fn companions(workflow: &Workflow) -> Vec<usize> {
-        companions(workflow)
+        colocation_groups(workflow)
     }
 
     /// Opens what the durable links of `workflow` hold, for processes that have a part of it each.
@@ -145,7 +145,7 @@ impl FlowRuntime {
         params: &Params,
     ) -> Result<bool, Issues> {
         let plan = self.plan(workflow, params)?;
-        if !flow.scope.plan.has_place_for(&plan) || *flow.scope.phase.borrow() != Phase::Running {
+        if !flow.scope.plan.is_replaceable_by(&plan) || *flow.scope.phase.borrow() != Phase::Running {
             return Ok(false);
         }
         if !flow.renewals.iter().all(|node| node.can_be(&plan.members[node.at])) {

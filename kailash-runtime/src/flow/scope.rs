@@ -124,7 +124,7 @@ impl RunScope for FlowScope {
 
     fn is_behind_durable_link(&self, unit: UnitKey) -> bool {
         let at = self.member_of(unit);
-        self.plan.members[at].circle.is_none()
+        self.plan.members[at].cycle.is_none()
             && self.plan.links.iter().any(|link| link.to == at && link.link.qos == Qos::Durable)
     }
 

@@ -14,7 +14,7 @@ use super::{
     member::{End, Member, guarded},
     portion::{Portion, TURN},
 };
-use crate::{plan::FlowMember, run::report_end};
+use crate::{plan::FlowMember, run::log_deferred_warning};
 
 impl Member {
     /// Works on batches of items.
@@ -38,7 +38,7 @@ impl Member {
             }
             portion.end();
             self.keep().await?;
-            if plan.acts {
+            if plan.has_effects {
                 self.written().await?;
             }
         }
@@ -138,7 +138,7 @@ impl Member {
         self.cx = self.cx.clone().for_stream();
         let mut given: Vec<Vec<Item>> = vec![Vec::new(); lifted.plan.outputs.len()];
         // What acts on the world does so again after a crash, for the items of one turn: it has one item.
-        let acts = lifted.plan.acts;
+        let acts = lifted.plan.has_effects;
         // Positions and fingerprints cover all items that were taken, so no part of such a turn may be written alone.
         let is_atomic = self.inbox.is_durable() || self.keeper.is_some() && self.known.is_some();
         let mut portion = match is_atomic {
@@ -175,7 +175,7 @@ impl Member {
             }
         }
         self.losses.figures.missed(joins.map_or(0, |joins| joins.left()));
-        report_end(&self.cx);
+        log_deferred_warning(&self.cx);
         let nothing = Outputs::default();
         Ok(if self.pauses() { End::Pause(nothing) } else { End::Last(nothing) })
     }

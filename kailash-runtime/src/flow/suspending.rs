@@ -23,7 +23,7 @@ use super::{
     portion::Portion,
     scope::Phase,
 };
-use crate::run::report_end;
+use crate::run::log_deferred_warning;
 
 impl Member {
     /// Calls a whole form with each item, and again at the time that it asks for.
@@ -36,7 +36,7 @@ impl Member {
         self.inbox.renewal.allow(is_saved && joins.is_none());
         // Replicas keep an order only if each finishes with an item before it takes the next one.
         let is_serial = plan.flow.in_order && plan.replicas > 1;
-        let mut portion = if plan.acts || is_serial { Portion::ONE } else { Portion::SOME };
+        let mut portion = if plan.has_effects || is_serial { Portion::ONE } else { Portion::SOME };
         let mut outputs = vec![Vec::new(); plan.outputs.len()];
         let mut has_input = true;
         let pauses = loop {
@@ -81,12 +81,12 @@ impl Member {
                 keeper.note(queue.state());
             }
             self.keep().await?;
-            if plan.acts {
+            if plan.has_effects {
                 self.written().await?;
             }
         };
         self.losses.figures.missed(joins.map_or(0, |joins| joins.left()));
-        report_end(&self.cx);
+        log_deferred_warning(&self.cx);
         Ok(if pauses { End::Pause(Outputs::default()) } else { End::Last(Outputs::default()) })
     }
 

@@ -130,7 +130,7 @@ impl Wiring {
             let run: Arc<dyn RunScope> = Arc::clone(flow) as _;
             let unit = UnitKey { frame: 0, node: flow.node_key(slot, 0) };
             let turn = order.as_ref().map(|order| Arc::new(Turn::new(order)));
-            let circle = plan.circle.and_then(|circle| self.circles.get(&circle));
+            let circle = plan.cycle.and_then(|circle| self.circles.get(&circle));
             let seat = circle.map(|circle| Seat::new(circle, &bell));
             let mut inbox = Inbox::new(arriving, &bell);
             (inbox.seat, inbox.turn) = (seat, turn.clone());
@@ -161,7 +161,7 @@ impl Wiring {
         let (is_before_here, is_behind_here) = (flow.here[link.from], flow.here[link.to]);
         let arrivals = (!is_before_here).then(|| Arrivals::new(link.link, &bell));
         let circle =
-            flow.plan.members[link.from].circle.filter(|at| flow.plan.members[link.to].circle == Some(*at));
+            flow.plan.members[link.from].cycle.filter(|at| flow.plan.members[link.to].cycle == Some(*at));
         let made = Link::new(link.link, circle.is_some(), &bell);
         let circle = circle.map(|at| Arc::clone(self.circles.entry(at).or_default()));
         if let Some(circle) = &circle {
@@ -292,7 +292,7 @@ fn keeper(plan: &FlowPlan, at: usize, replica: usize, store: Option<&Store>) -> 
     let is_source = !plan.links.iter().any(|link| link.to == at);
     match store {
         Some(store) if is_source || plan.links.iter().any(is_durable) => {
-            let inputs = if is_source { member.given() } else { String::new() };
+            let inputs = if is_source { member.inputs_debug() } else { String::new() };
             store.keeper(&member.name(replica), member.outputs.len(), &inputs).map(Some)
         }
         _ => Ok(None),

@@ -1,63 +1,68 @@
-//! A run's journal for people: what happened, in the order in which it became known.
+//! The human-readable history of a run, in journal order.
 
 use kailash_core::{Error, Result, RunId, RunStatus, Text, UnitId, exec::Timestamp};
 use serde::Serialize;
 
 use super::{
-    Journal, Record,
-    past::name_member,
-    records::{Records, unknown},
+    Journal, JournalRecord,
+    journaled_run::set_failed_member,
+    reader::{RecordReader, unknown_run_error},
 };
 
-/// One record of a journal, without values.
+/// One journal record, without its values.
 #[derive(Clone, Debug, Serialize)]
-pub struct Happened {
+pub struct HistoryEntry {
     /// The position in the journal, from 0.
     pub seq: u64,
     /// `begun`, `started`, `done`, `failed`, `suspended`, `woken`, `signalled`, `parked`, `resumed` or `ended`.
     #[serde(rename = "type")]
     pub what: &'static str,
-    /// The unit, as [`UnitId`] prints.
+    /// The unit, formatted as a [`UnitId`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unit: Option<Text>,
-    /// When; only of the run itself, and until when a unit waits.
+    /// The time of a run-level record, or the time until which a suspended unit waits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at: Option<Timestamp>,
     /// The signal that was sent or that a unit waits for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub signal: Option<Text>,
-    /// How the run ended.
+    /// The final status of the run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<RunStatus>,
-    /// The stable code of what went wrong.
+    /// The stable error code.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub code: Option<Text>,
-    /// What went wrong.
+    /// The error message.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
 
-pub(super) async fn read(journal: &Journal, run: RunId) -> Result<Vec<Happened>> {
-    let (mut records, mut history) = (Records::of(journal, run), Vec::new());
-    while let Some(page) = records.page().await? {
-        let shown = page.into_iter().filter(
-            |(_, record)| !matches!(record, Record::Done { unit, .. } if super::time_checks::is_check(unit)),
+pub(super) async fn read(journal: &Journal, run: RunId) -> Result<Vec<HistoryEntry>> {
+    let (mut records, mut history) = (RecordReader::new(journal, run), Vec::new());
+    while let Some(page) = records.next_page().await? {
+        let visible = page.into_iter().filter(
+            |(_, record)| !matches!(record, JournalRecord::Done { unit, .. } if super::time_checks::is_check(unit)),
         );
-        history.extend(shown.map(|(seq, record)| happened(run, seq, record)));
+        history.extend(visible.map(|(seq, record)| to_entry(run, seq, record)));
     }
     Ok(history)
 }
 
-pub(super) async fn page(journal: &Journal, run: RunId, from: u64, limit: usize) -> Result<Vec<Happened>> {
+pub(super) async fn read_page(
+    journal: &Journal,
+    run: RunId,
+    from: u64,
+    limit: usize,
+) -> Result<Vec<HistoryEntry>> {
     let entries = journal.log.read(run, from, limit).await?;
     if entries.is_empty() && journal.log.last(run).await?.is_none() {
-        return Err(unknown(run));
+        return Err(unknown_run_error(run));
     }
-    entries.iter().map(|entry| Ok(happened(run, entry.seq, Record::decode(&entry.body)?))).collect()
+    entries.iter().map(|entry| Ok(to_entry(run, entry.seq, JournalRecord::decode(&entry.body)?))).collect()
 }
 
-fn happened(run: RunId, seq: u64, record: Record) -> Happened {
-    let nothing = Happened {
+fn to_entry(run: RunId, seq: u64, record: JournalRecord) -> HistoryEntry {
+    let base = HistoryEntry {
         seq,
         what: "begun",
         unit: None,
@@ -68,33 +73,35 @@ fn happened(run: RunId, seq: u64, record: Record) -> Happened {
         message: None,
     };
     let unit = |path| Some(UnitId { run, path }.to_string().into());
-    let told = |error| {
+    let code_and_message = |error| {
         let error = Error::from(error);
         (Some(error.code().into()), Some(error.to_string()))
     };
     match record {
-        Record::Begun { at, .. } => Happened { at: Some(at), ..nothing },
-        Record::Started { unit: path } => Happened { what: "started", unit: unit(path), ..nothing },
-        Record::Done { unit: path, .. } => Happened { what: "done", unit: unit(path), ..nothing },
-        Record::Failed { unit: mut path, error, member } => {
-            name_member(&mut path, member);
-            let (code, message) = told(error);
-            Happened { what: "failed", unit: unit(path), code, message, ..nothing }
+        JournalRecord::RunStarted { at, .. } => HistoryEntry { at: Some(at), ..base },
+        JournalRecord::Started { unit: path } => HistoryEntry { what: "started", unit: unit(path), ..base },
+        JournalRecord::Done { unit: path, .. } => HistoryEntry { what: "done", unit: unit(path), ..base },
+        JournalRecord::Failed { unit: mut path, error, member } => {
+            set_failed_member(&mut path, member);
+            let (code, message) = code_and_message(error);
+            HistoryEntry { what: "failed", unit: unit(path), code, message, ..base }
         }
-        Record::Suspended { unit: path, wake, .. } => Happened {
+        JournalRecord::Suspended { unit: path, wake, .. } => HistoryEntry {
             what: "suspended",
             unit: unit(path),
             at: wake.at(),
             signal: wake.signal().cloned(),
-            ..nothing
+            ..base
         },
-        Record::Woken { unit: path, .. } => Happened { what: "woken", unit: unit(path), ..nothing },
-        Record::Signalled { name, .. } => Happened { what: "signalled", signal: Some(name), ..nothing },
-        Record::Parked { at, .. } => Happened { what: "parked", at: Some(at), ..nothing },
-        Record::Resumed { at, .. } => Happened { what: "resumed", at: Some(at), ..nothing },
-        Record::Ended { at, status, error } => {
-            let (code, message) = error.map(told).unwrap_or_default();
-            Happened { what: "ended", at: Some(at), status: Some(status), code, message, ..nothing }
+        JournalRecord::Woken { unit: path, .. } => HistoryEntry { what: "woken", unit: unit(path), ..base },
+        JournalRecord::Signalled { name, .. } => {
+            HistoryEntry { what: "signalled", signal: Some(name), ..base }
+        }
+        JournalRecord::RunSuspended { at, .. } => HistoryEntry { what: "parked", at: Some(at), ..base },
+        JournalRecord::Resumed { at, .. } => HistoryEntry { what: "resumed", at: Some(at), ..base },
+        JournalRecord::Ended { at, status, error } => {
+            let (code, message) = error.map(code_and_message).unwrap_or_default();
+            HistoryEntry { what: "ended", at: Some(at), status: Some(status), code, message, ..base }
         }
     }
 }

@@ -1,25 +1,25 @@
-//! The journal of runs: what was done is kept before anybody is told, so that a crash loses none of it.
+//! The run journal: results are persisted before they are reported, so that a crash loses none of them.
 //!
 //! ```text
-//! unit done ──> buffer ──append──> run log, durable ──> effectful successors begin, success is reported
+//! unit done ──> buffer ──append──> run log, durable ──> effectful successors start, success is reported
 //!                                      │
-//! after a crash: Past ──> the schedule is played again; what is known is not run again
+//! after a crash: JournaledRun ──> the schedule is replayed; recorded units do not run again
 //! ```
-//! Pure and idempotent nodes go on without waiting for the log; a node that acts on the world begins only when all it
-//! depends on, and its own beginning, are durable.
+//! Pure and idempotent nodes do not wait for the log. A node with side effects starts only when the results it depends
+//! on and its own `Started` record are durable.
 
-mod aside;
+mod blocked_runs;
 mod history;
-mod past;
-mod recall;
+mod journaled_run;
+mod reader;
 mod record;
-mod records;
+mod replay;
 mod salvage;
-mod scribe;
 mod signals;
 mod summary;
+mod suspended;
 pub(crate) mod time_checks;
-mod waiting;
+mod writer;
 
 use std::sync::Arc;
 
@@ -28,120 +28,125 @@ use kailash_core::{
     exec::{BlobStore, RunLog, Timestamp},
 };
 
-pub use history::Happened;
-pub(crate) use past::{Answer, Before, Suspension, Units, ended, in_doubt};
-pub use past::{End, Past};
-pub(crate) use recall::recall;
-pub use record::Wait;
-pub(crate) use record::{FORMAT, InMemory, KeptError, Payload, Record, UnitPath};
-pub use salvage::{Fate, Salvaged};
-pub(crate) use scribe::{Admission, Details, Scribe};
-pub(crate) use signals::{Signals, Tally};
-pub(crate) use summary::{PRIORITY, priority_of};
-pub use summary::{Summary, Tail};
-pub(crate) use waiting::{Waiting, Waits};
+pub(crate) use blocked_runs::{BlockedRunGuard, BlockedRuns};
+pub use history::HistoryEntry;
+pub use journaled_run::{JournaledRun, RunEnd};
+pub(crate) use journaled_run::{
+    PriorRun, RecordedResult, RecordedUnits, SuspensionState, in_doubt_error, run_ended_error,
+};
+pub use record::ResumeCondition;
+pub(crate) use record::{FORMAT, JournalRecord, MemoryChange, Payload, StoredError, UnitPath};
+pub(crate) use replay::replay_results;
+pub use salvage::{SalvageOutcome, Salvaged};
+pub(crate) use signals::{SignalBuffer, SignalUsage};
+pub use summary::{LastRecord, Summary};
+pub(crate) use summary::{PRIORITY_LABEL, priority_of};
+pub(crate) use writer::{JournalWriter, RecordDetails, UnitAdmission};
 
-/// Where the journals of runs are kept.
+/// Storage for the journals of runs.
 #[derive(Clone)]
 pub struct Journal {
     pub(crate) log: Arc<dyn RunLog>,
     pub(crate) blobs: Arc<dyn BlobStore>,
-    /// The runs that wait until it takes what they did.
-    pub(crate) waiting: Arc<Waiting>,
+    /// The runs that are blocked until the journal accepts their records.
+    pub(crate) blocked: Arc<BlockedRuns>,
 }
 
 impl Journal {
-    /// Journals in `log`, with large values in `blobs`.
+    /// Creates a journal that stores records in `log` and large values in `blobs`.
     #[must_use]
     pub fn new(log: Arc<dyn RunLog>, blobs: Arc<dyn BlobStore>) -> Self {
-        Self { log, blobs, waiting: Arc::default() }
+        Self { log, blobs, blocked: Arc::default() }
     }
 
-    /// Whether runs wait because the journal takes nothing for now, most often because its disk is full.
+    /// Returns whether any run is blocked because the journal currently rejects writes, usually because its disk is
+    /// full.
     #[must_use]
-    pub fn is_waited_for(&self) -> bool {
-        self.waiting.any()
+    pub fn is_blocked(&self) -> bool {
+        self.blocked.any()
     }
 
-    /// `run` at a glance, without its values.
+    /// Returns a summary of `run` without loading its values.
     ///
     /// # Errors
-    /// Kind `Missing`, code `run.unknown`; damage in storage.
+    /// Kind `Missing`, code `run.unknown`; corrupt storage.
     pub async fn summary(&self, run: RunId) -> Result<Summary> {
         summary::read(self, run).await
     }
 
-    /// Where the journal of `run` ends, which is known sooner than its summary.
+    /// Reads only the last record of `run`, which is faster than reading its summary.
     ///
     /// # Errors
-    /// As [`Journal::summary`].
-    pub async fn tail(&self, run: RunId) -> Result<Tail> {
-        summary::tail(self, run).await
+    /// Same as [`Journal::summary`].
+    pub async fn tail(&self, run: RunId) -> Result<LastRecord> {
+        summary::read_last(self, run).await
     }
 
-    /// What happened in `run`, from its beginning.
+    /// Returns the complete history of `run`.
     ///
     /// # Errors
-    /// Kind `Missing`, code `run.unknown`; damage in storage.
-    pub async fn history(&self, run: RunId) -> Result<Vec<Happened>> {
+    /// Kind `Missing`, code `run.unknown`; corrupt storage.
+    pub async fn history(&self, run: RunId) -> Result<Vec<HistoryEntry>> {
         history::read(self, run).await
     }
 
-    /// What happened in `run` from position `from` of its journal on, at most `limit`; none behind its end.
+    /// Returns up to `limit` history entries of `run`, starting at position `from`. The page is empty past the end.
     ///
     /// # Errors
-    /// As [`Journal::history`].
-    pub async fn history_page(&self, run: RunId, from: u64, limit: usize) -> Result<Vec<Happened>> {
-        history::page(self, run, from, limit).await
+    /// Same as [`Journal::history`].
+    pub async fn history_page(&self, run: RunId, from: u64, limit: usize) -> Result<Vec<HistoryEntry>> {
+        history::read_page(self, run, from, limit).await
     }
 
-    /// What is known of `run`.
+    /// Loads the recorded state of `run`.
     ///
     /// # Errors
-    /// Kind `Missing`, code `run.unknown`; code `format.newer` for a journal of a later release; damage in storage.
-    pub async fn past(&self, run: RunId) -> Result<Past> {
-        Past::read(self, run).await
+    /// Kind `Missing`, code `run.unknown`; code `format.newer` for a journal of a later release; corrupt storage.
+    pub async fn load(&self, run: RunId) -> Result<JournaledRun> {
+        JournaledRun::read(self, run).await
     }
 
-    /// The runs after `after`, in the order in which they began, at most `limit`.
+    /// Lists up to `limit` runs that follow `after`, in the order in which they started.
     ///
     /// # Errors
-    /// Damage in storage.
+    /// Corrupt storage.
     pub async fn runs(&self, after: Option<RunId>, limit: usize) -> Result<Vec<RunId>> {
         self.log.runs(after, limit).await
     }
 
-    /// Keeps a signal for a run that was put aside and does not wait for it: the run stays as it lies, and costs no more
-    /// than this signal. False if the run waits for it, or may: it is to be resumed with the signal then. If somebody
-    /// drives the run after all, one of the two fails.
+    /// Stores a signal for a suspended run that is not waiting for it. The run stays suspended and is not loaded.
+    /// Returns `false` if the run waits, or may wait, for the signal; the caller must then resume the run with it. If a
+    /// driver writes to the run concurrently, one of the two writers fails.
     ///
     /// # Errors
-    /// Kind `Missing`, code `run.unknown`; kind `Limit`, code `run.signals`, if too many are kept; failing storage.
-    pub async fn keep_signal(&self, run: RunId, name: &Text, value: &Value) -> Result<bool> {
-        aside::keep_signal(self, run, name, value).await
+    /// Kind `Missing`, code `run.unknown`; kind `Limit`, code `run.signals`, if the signal buffer is full; a storage
+    /// failure.
+    pub async fn buffer_signal(&self, run: RunId, name: &Text, value: &Value) -> Result<bool> {
+        suspended::buffer_signal(self, run, name, value).await
     }
 
-    /// Ends a run that nobody drives as `Cancelled`, at `at`. If somebody drives it after all, one of the two fails.
+    /// Ends a run that has no driver as `Cancelled`, at time `at`. If a driver writes to the run concurrently, one of
+    /// the two writers fails.
     ///
     /// # Errors
-    /// Kind `Missing`, code `run.unknown`; kind `Conflict`, code `run.ended`; failing storage.
-    pub async fn cancel(&self, run: RunId, at: Timestamp) -> Result<End> {
+    /// Kind `Missing`, code `run.unknown`; kind `Conflict`, code `run.ended`; a storage failure.
+    pub async fn cancel(&self, run: RunId, at: Timestamp) -> Result<RunEnd> {
         let summary = self.summary(run).await?;
         if summary.end.is_some() {
-            return Err(ended(run));
+            return Err(run_ended_error(run));
         }
         let error = Error::new(ErrorKind::Cancelled, "run.cancelled", "the run was cancelled");
         let status = RunStatus::Cancelled;
-        let record = Record::Ended { at, status, error: Some(KeptError::from(&error)) };
+        let record = JournalRecord::Ended { at, status, error: Some(StoredError::from(&error)) };
         let record = record.encode(&run.to_string(), &*self.blobs).await?;
         self.log.append(run, summary.records, vec![record]).await?;
-        Ok(End { at, status, error: Some(error) })
+        Ok(RunEnd { at, status, error: Some(error) })
     }
 
-    /// Forgets a run, with its large values.
+    /// Deletes a run and its blobs.
     ///
     /// # Errors
-    /// Failing storage.
+    /// A storage failure.
     pub async fn prune(&self, run: RunId) -> Result<()> {
         self.log.prune(run).await?;
         self.blobs.release(&run.to_string()).await

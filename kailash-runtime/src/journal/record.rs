@@ -1,10 +1,10 @@
-//! What a run's journal holds.
+//! The record types of a run journal and their encoding.
 //!
 //! ```text
-//! Begun, (Started of an effectful node | Done | Failed | Suspended | Woken of any node | Signalled | Parked | Resumed)*,
-//! Ended
+//! RunStarted,
+//! (Started (effectful nodes only) | Done | Failed | Suspended | Woken | Signalled | RunSuspended | Resumed)*, Ended
 //! ```
-//! Records are MessagePack maps. Values over 256 KiB stand in blobs, because a log is no place for them.
+//! Records are MessagePack maps. If a record exceeds 256 KiB, its values are stored in blobs to keep the log small.
 
 use bytes::Bytes;
 use kailash_core::{
@@ -14,130 +14,133 @@ use kailash_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::Tally;
-use crate::{plan::Versions, schedule::SuspendedAttempt};
+use super::SignalUsage;
+use crate::{plan::NodeVersions, schedule::SuspendedAttempt};
 
-/// The version of records.
+/// The version of the record format.
 pub(crate) const FORMAT: FormatVersion = FormatVersion::new(1, 2);
 
-/// The size of a record's values, in bytes, beyond which they go into blobs.
-const MAX_INLINE: usize = 256 << 10;
+/// The size of an encoded record above which its values move into blobs.
+const MAX_INLINE_BYTES: usize = 256 << 10;
 
-/// The size of most records, in bytes.
-const USUAL: usize = 256;
+/// The initial capacity of the encode buffer, which fits most records.
+const TYPICAL_RECORD_BYTES: usize = 256;
 
-/// The signs of an error's message that are kept.
-const MAX_MESSAGE: usize = 16 << 10;
+/// Longer error messages are truncated before they are stored.
+const MAX_MESSAGE_CHARS: usize = 16 << 10;
 
 /// The media type of a value in a blob.
-const MEDIA: &str = "application/msgpack";
+const BLOB_MEDIA_TYPE: &str = "application/msgpack";
 
-/// The way to a unit, as in [`kailash_core::UnitId`].
+/// The path of a unit, as in [`kailash_core::UnitId`].
 pub(crate) type UnitPath = Vec<Step>;
 
-/// One record.
+/// One record of a run journal.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Record {
-    /// The run began.
-    Begun {
+pub(crate) enum JournalRecord {
+    /// The run started.
+    #[serde(rename = "begun")]
+    RunStarted {
         format: FormatVersion,
-        /// The release that wrote it.
+        /// The release that wrote the record.
         kailash: Text,
         at: Timestamp,
         /// The workflow's name.
         name: Text,
-        /// The document in Kailash's own form.
+        /// The document in the native Kailash format.
         document: Payload,
-        /// The run parameters: of single nodes, and of all.
+        /// The run parameters for single nodes (`nodes`) and for all nodes (`everywhere`).
         nodes: Payload,
         everywhere: Payload,
         /// The versions of the node types.
-        #[serde(default, skip_serializing_if = "Versions::is_empty")]
-        versions: Versions,
-        /// What whoever began it wants to find again.
+        #[serde(default, skip_serializing_if = "NodeVersions::is_empty")]
+        versions: NodeVersions,
+        /// The labels that the run was started with.
         #[serde(default)]
         labels: Map,
     },
-    /// A node that acts on the world is about to begin.
+    /// A node with side effects is about to start.
     Started { unit: UnitPath },
-    /// A node gave its outputs.
+    /// A node completed with these outputs.
     Done {
         unit: UnitPath,
         outputs: Vec<Option<Payload>>,
-        /// Of a node that changed the memory of its process; older releases did not say so.
+        /// Set if the node changed in-memory state of its process. Older releases did not record it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        in_memory: Option<InMemory>,
+        in_memory: Option<MemoryChange>,
     },
-    /// A node failed, and nothing was left to try.
+    /// A node failed and has no retries left.
     Failed {
         unit: UnitPath,
-        error: KeptError,
-        /// The id of the node that failed, of several that are joined by streams; older releases did not say it.
+        error: StoredError,
+        /// The id of the failed node within a pipeline. Older releases did not record it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         member: Option<Text>,
     },
-    /// A node waits for time or a signal.
+    /// A node waits for a time or a signal.
     Suspended {
         unit: UnitPath,
         wake: Wake,
-        /// Its attempt and when that reaches the node's time limit; older releases had no limit here.
+        /// The attempt number and its deadline. Older releases applied no timeout to a suspended node.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         attempt: Option<SuspendedAttempt>,
     },
-    /// What it waited for has come: a signal's value, or the time.
+    /// A suspended node was woken by a signal with this value, or by its timer.
     Woken { unit: UnitPath, signal: Option<Payload> },
     /// A signal was sent to the run.
     Signalled { name: Text, value: Payload },
-    /// The run was put aside while nothing of it was under way.
-    Parked {
+    /// The run was suspended with no unit in flight.
+    #[serde(rename = "parked")]
+    RunSuspended {
         at: Timestamp,
-        wait: Wait,
-        /// The signals that are kept; older releases did not count them.
+        wait: ResumeCondition,
+        /// The count and size of the buffered signals. Older releases did not record them.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        kept: Option<Tally>,
+        #[serde(rename = "kept")]
+        buffered: Option<SignalUsage>,
         /// The number of the run's next event.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         events: Option<u64>,
     },
-    /// The run goes on; its next event has this number.
+    /// The run resumed. `events` is the number of its next event.
     Resumed { at: Timestamp, events: u64 },
     /// The run ended.
-    Ended { at: Timestamp, status: RunStatus, error: Option<KeptError> },
+    Ended { at: Timestamp, status: RunStatus, error: Option<StoredError> },
 }
 
-/// When a node changed the memory of a process, and of which one.
+/// When and in which process a node changed in-memory state.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct InMemory {
+pub(crate) struct MemoryChange {
     pub(crate) at: Timestamp,
     pub(crate) process: u64,
 }
 
-/// What a run that was put aside waits for.
+/// The condition on which a suspended run resumes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Wait {
-    /// When it goes on at the latest.
+pub struct ResumeCondition {
+    /// The latest time at which the run resumes.
     pub until: Option<Timestamp>,
-    /// The signals that let it go on, each once.
+    /// The names of the signals that resume the run, without duplicates.
     pub signals: Vec<Text>,
 }
 
-/// A value, here or in a blob.
+/// A value that is stored inline or in a blob.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Payload {
     #[serde(rename = "v")]
-    Here(Value),
-    /// One that was encoded before, because many records have it.
+    Inline(Value),
+    /// A value that was encoded in advance because many records contain it.
     #[serde(rename = "p")]
-    Packed(Bytes),
+    Encoded(Bytes),
     #[serde(rename = "b")]
     Blob(BlobRef),
 }
 
-/// An error as a journal keeps it.
+/// The serialized form of an [`Error`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct KeptError {
+pub(crate) struct StoredError {
     kind: ErrorKind,
     code: Text,
     message: String,
@@ -147,19 +150,19 @@ pub(crate) struct KeptError {
 }
 
 #[cfg(feature = "redis")]
-impl KeptError {
-    /// Its kind and code.
+impl StoredError {
+    /// Returns the kind and the code of the error.
     pub(crate) fn kind_and_code(&self) -> (ErrorKind, &str) {
         (self.kind, &self.code)
     }
 }
 
-impl From<&Error> for KeptError {
+impl From<&Error> for StoredError {
     fn from(error: &Error) -> Self {
         Self {
             kind: error.kind(),
             code: error.code().into(),
-            message: shortened(error.message()),
+            message: truncate_message(error.message()),
             retry_ms: match error.retry() {
                 Retry::Never => None,
                 Retry::Now => Some(0),
@@ -171,26 +174,26 @@ impl From<&Error> for KeptError {
     }
 }
 
-/// The beginning of a message, if it is long: it may quote a value of any size.
-fn shortened(message: &str) -> String {
-    match message.char_indices().nth(MAX_MESSAGE) {
+/// Truncates a long message, which may quote a value of any size.
+fn truncate_message(message: &str) -> String {
+    match message.char_indices().nth(MAX_MESSAGE_CHARS) {
         Some((end, _)) => format!("{} ...", &message[..end]),
         None => message.to_owned(),
     }
 }
 
-impl From<KeptError> for Error {
-    fn from(kept: KeptError) -> Self {
-        let retry = match kept.retry_ms {
+impl From<StoredError> for Error {
+    fn from(stored: StoredError) -> Self {
+        let retry = match stored.retry_ms {
             None => Retry::Never,
             Some(0) => Retry::Now,
             Some(millis) => Retry::After(std::time::Duration::from_millis(millis)),
         };
-        let mut error = Self::new(kept.kind, kept.code.to_string(), kept.message).with_retry(retry);
-        if let Some(place) = kept.place {
-            error = error.at(place);
+        let mut error = Self::new(stored.kind, stored.code.to_string(), stored.message).with_retry(retry);
+        if let Some(location) = stored.place {
+            error = error.at(location);
         }
-        match kept.hint {
+        match stored.hint {
             Some(hint) => error.with_hint(hint),
             None => error,
         }
@@ -198,105 +201,105 @@ impl From<KeptError> for Error {
 }
 
 impl Payload {
-    /// The value, if it is here as it is.
+    /// Returns the value if it is inline and not encoded.
     #[cfg(feature = "redis")]
-    pub(crate) fn here(self) -> Option<Value> {
+    pub(crate) fn into_inline(self) -> Option<Value> {
         match self {
-            Self::Here(value) => Some(value),
-            Self::Packed(_) | Self::Blob(_) => None,
+            Self::Inline(value) => Some(value),
+            Self::Encoded(_) | Self::Blob(_) => None,
         }
     }
 
-    /// The value.
-    pub(crate) async fn value(self, blobs: &dyn BlobStore) -> Result<Value> {
+    /// Returns the value, reading it from `blobs` if necessary.
+    pub(crate) async fn load(self, blobs: &dyn BlobStore) -> Result<Value> {
         match self {
-            Self::Here(value) => Ok(value),
-            Self::Packed(content) => rmp_serde::from_slice(&content).map_err(|error| unreadable(&error)),
+            Self::Inline(value) => Ok(value),
+            Self::Encoded(content) => rmp_serde::from_slice(&content).map_err(|error| decode_error(&error)),
             Self::Blob(blob) => {
                 let content = blobs.get(&blob).await?;
-                rmp_serde::from_slice(&content).map_err(|error| unreadable(&error))
+                rmp_serde::from_slice(&content).map_err(|error| decode_error(&error))
             }
         }
     }
 
-    /// The encoded form of `value`.
-    pub(crate) fn packed(value: &Value) -> Result<Bytes> {
-        rmp_serde::to_vec_named(value).map(Bytes::from).map_err(|error| unwritable(&error))
+    /// Encodes `value` as MessagePack.
+    pub(crate) fn encode_value(value: &Value) -> Result<Bytes> {
+        rmp_serde::to_vec_named(value).map(Bytes::from).map_err(|error| encode_error(&error))
     }
 
-    /// The same value, in a blob that is kept for `holder`.
-    pub(crate) async fn in_blob(self, holder: &str, blobs: &dyn BlobStore) -> Result<Self> {
+    /// Moves the value into a blob that `holder` owns.
+    pub(crate) async fn into_blob(self, holder: &str, blobs: &dyn BlobStore) -> Result<Self> {
         let content = match self {
-            Self::Here(value) => Self::packed(&value)?,
-            Self::Packed(content) => content,
+            Self::Inline(value) => Self::encode_value(&value)?,
+            Self::Encoded(content) => content,
             Self::Blob(_) => return Ok(self),
         };
-        blobs.put(holder, content, MEDIA).await.map(Self::Blob)
+        blobs.put(holder, content, BLOB_MEDIA_TYPE).await.map(Self::Blob)
     }
 }
 
-impl Record {
-    /// The bytes of the record; its values go into blobs of `holder` if they are large.
+impl JournalRecord {
+    /// Encodes the record. If it is large, its values move into blobs that `holder` owns.
     pub(crate) async fn encode(&self, holder: &str, blobs: &dyn BlobStore) -> Result<Bytes> {
-        let bytes = self.pack()?;
-        if bytes.len() <= MAX_INLINE {
+        let bytes = self.to_bytes()?;
+        if bytes.len() <= MAX_INLINE_BYTES {
             return Ok(bytes.into());
         }
-        let apart = match self.clone() {
-            Self::Begun { format, kailash, at, name, document, nodes, everywhere, versions, labels } => {
-                Self::Begun {
+        let offloaded = match self.clone() {
+            Self::RunStarted { format, kailash, at, name, document, nodes, everywhere, versions, labels } => {
+                Self::RunStarted {
                     format,
                     kailash,
                     at,
                     name,
-                    document: document.in_blob(holder, blobs).await?,
-                    nodes: nodes.in_blob(holder, blobs).await?,
-                    everywhere: everywhere.in_blob(holder, blobs).await?,
+                    document: document.into_blob(holder, blobs).await?,
+                    nodes: nodes.into_blob(holder, blobs).await?,
+                    everywhere: everywhere.into_blob(holder, blobs).await?,
                     versions,
                     labels,
                 }
             }
             Self::Done { unit, outputs, in_memory } => {
-                let mut apart = Vec::with_capacity(outputs.len());
+                let mut blob_outputs = Vec::with_capacity(outputs.len());
                 for output in outputs {
-                    apart.push(match output {
-                        Some(output) => Some(output.in_blob(holder, blobs).await?),
+                    blob_outputs.push(match output {
+                        Some(output) => Some(output.into_blob(holder, blobs).await?),
                         None => None,
                     });
                 }
-                Self::Done { unit, outputs: apart, in_memory }
+                Self::Done { unit, outputs: blob_outputs, in_memory }
             }
             Self::Woken { unit, signal: Some(value) } => {
-                Self::Woken { unit, signal: Some(value.in_blob(holder, blobs).await?) }
+                Self::Woken { unit, signal: Some(value.into_blob(holder, blobs).await?) }
             }
             Self::Signalled { name, value } => {
-                Self::Signalled { name, value: value.in_blob(holder, blobs).await? }
+                Self::Signalled { name, value: value.into_blob(holder, blobs).await? }
             }
             other => other,
         };
-        apart.pack().map(Bytes::from)
+        offloaded.to_bytes().map(Bytes::from)
     }
 
-    fn pack(&self) -> Result<Vec<u8>> {
-        let mut bytes = Vec::with_capacity(USUAL);
-        rmp_serde::encode::write_named(&mut bytes, self).map_err(|error| unwritable(&error))?;
+    fn to_bytes(&self) -> Result<Vec<u8>> {
+        let mut bytes = Vec::with_capacity(TYPICAL_RECORD_BYTES);
+        rmp_serde::encode::write_named(&mut bytes, self).map_err(|error| encode_error(&error))?;
         Ok(bytes)
     }
 
-    /// The record that `bytes` hold.
+    /// Decodes a record.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self> {
-        rmp_serde::from_slice(bytes).map_err(|error| unreadable(&error))
+        rmp_serde::from_slice(bytes).map_err(|error| decode_error(&error))
     }
 }
 
-fn unwritable(error: &rmp_serde::encode::Error) -> Error {
-    Error::internal(format!("a journal record: {error}"))
+fn encode_error(error: &rmp_serde::encode::Error) -> Error {
+    Error::internal(format!("cannot encode a journal record: {error}"))
 }
 
-fn unreadable(error: &rmp_serde::decode::Error) -> Error {
-    let message = format!("a record of the journal cannot be read: {error}");
+fn decode_error(error: &rmp_serde::decode::Error) -> Error {
+    let message = format!("cannot decode a journal record: {error}");
     Error::new(ErrorKind::Internal, "journal.record", message)
-        .with_hint("was it written by a newer release of Kailash?")
+        .with_hint("the journal may have been written by a newer release of Kailash")
 }
 
 #[cfg(test)]
@@ -305,53 +308,53 @@ mod tests {
 
     use super::*;
 
-    fn done(output: Value) -> Record {
+    fn done_record(output: Value) -> JournalRecord {
         let unit = vec![Step { node: "a".into(), iteration: 2, item: 1 }];
-        Record::Done { unit, outputs: vec![Some(Payload::Here(output)), None], in_memory: None }
+        JournalRecord::Done { unit, outputs: vec![Some(Payload::Inline(output)), None], in_memory: None }
     }
 
-    async fn back(output: Value) -> (usize, Value) {
+    async fn round_trip(output: Value) -> (usize, Value) {
         let blobs = MemoryBlobStore::default();
-        let bytes = done(output).encode("run", &blobs).await.unwrap();
-        let Record::Done { unit, mut outputs, .. } = Record::decode(&bytes).unwrap() else {
-            panic!("it is the same record")
+        let bytes = done_record(output).encode("run", &blobs).await.unwrap();
+        let JournalRecord::Done { unit, mut outputs, .. } = JournalRecord::decode(&bytes).unwrap() else {
+            panic!("expected a `Done` record")
         };
         assert_eq!((unit[0].iteration, unit[0].item, outputs.len()), (2, 1, 2));
         let output = outputs.swap_remove(0).unwrap();
-        (bytes.len(), output.value(&blobs).await.unwrap())
+        (bytes.len(), output.load(&blobs).await.unwrap())
     }
 
     #[tokio::test]
-    async fn values_come_back_as_they_were() {
+    async fn values_survive_a_round_trip() {
         let array = Array::new(Numbers::F32(vec![1.5, f32::INFINITY].into()));
         let values = value!({
             "text": "x", "n": (-3), "big": (u64::MAX), "half": 0.5, "none": null, "yes": true,
             "bytes": (Value::bytes(vec![0_u8, 255])), "array": array, "list": [1, [2, {}]],
         });
-        assert_eq!(back(values.clone()).await.1, values);
-        let nan = back(value!(f64::NAN)).await.1;
+        assert_eq!(round_trip(values.clone()).await.1, values);
+        let nan = round_trip(value!(f64::NAN)).await.1;
         assert!(nan.as_f64().unwrap().is_nan());
     }
 
     #[tokio::test]
-    async fn a_large_value_goes_into_a_blob() {
+    async fn large_value_is_stored_in_a_blob() {
         let large = Value::bytes(vec![7_u8; 1 << 20]);
-        let (size, again) = back(large.clone()).await;
+        let (size, decoded) = round_trip(large.clone()).await;
         assert!(size < 1000, "{size} bytes");
-        assert_eq!(again, large);
+        assert_eq!(decoded, large);
     }
 
     #[test]
-    fn a_message_that_is_very_long_is_cut_between_two_signs() {
-        let error = Error::from(KeptError::from(&Error::missing("test.long", "ä".repeat(1 << 20))));
-        assert_eq!(error.message().chars().count(), MAX_MESSAGE + 4);
+    fn long_message_is_truncated_at_a_character_boundary() {
+        let error = Error::from(StoredError::from(&Error::missing("test.long", "ä".repeat(1 << 20))));
+        assert_eq!(error.message().chars().count(), MAX_MESSAGE_CHARS + 4);
     }
 
     #[test]
-    fn an_error_is_told_again_as_it_was() {
+    fn error_survives_a_round_trip() {
         let error =
             Error::missing("test.gone", "it is gone").at("config.x").with_hint("look").with_retry(Retry::Now);
-        let again = Error::from(KeptError::from(&error));
-        assert_eq!(format!("{error:?}"), format!("{again:?}"));
+        let decoded = Error::from(StoredError::from(&error));
+        assert_eq!(format!("{error:?}"), format!("{decoded:?}"));
     }
 }

@@ -1,13 +1,13 @@
-//! Copies what is left of a damaged journal into a new one, so that nothing there can be gone on with by mistake.
+//! Copies the readable part of a damaged journal into a new one and marks incomplete runs as failed.
 //!
 //! ```text
-//! records 0 1 2 3 4         whole: copied as it is
+//! records 0 1 2 3 4         intact: copied unchanged
 //!         0 1 2 ~ 4         0 1 2 Ended(failed, journal.salvaged)
 //!         ~ 1 2             lost
 //! ```
-//! A prefix lacks the `Started` of a node that acts on the world, or its `Done`: going on from it would act a second time.
-//! So what is not certainly whole ends there. The same holds for a run whose last records may be lost, and for one that
-//! lacks a blob.
+//! A prefix may lack the `Started` or `Done` record of a node with side effects, and resuming from it would repeat
+//! them. Every run that is not certainly intact therefore ends as failed. This includes runs whose last records may be
+//! lost and runs with a missing blob.
 
 use bytes::Bytes;
 use kailash_core::{
@@ -16,24 +16,25 @@ use kailash_core::{
     log::{FoundRun, Salvage},
 };
 
-use super::{Journal, Payload, Record};
+use super::{Journal, JournalRecord, Payload};
 
-/// How many bytes of records are appended at a time.
-const BATCH: usize = 1 << 20;
+/// The number of record bytes per append.
+const BATCH_BYTES: usize = 1 << 20;
 
-/// What became of a run.
+/// The outcome of salvaging one run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
-    /// Everything of it was copied.
+pub enum SalvageOutcome {
+    /// The run is intact and was copied completely.
     Whole,
-    /// What is certain of it was copied, and it is marked as failed with the code `journal.salvaged`.
+    /// The run is truncated: its reliable prefix was copied, and it is marked as failed with the code
+    /// `journal.salvaged`.
     Cut,
-    /// Its beginning is lost: nothing was copied.
+    /// The first record of the run is lost, so nothing was copied.
     Lost,
 }
 
-impl Fate {
-    /// The stable lower-case name.
+impl SalvageOutcome {
+    /// Returns the stable lower-case name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -44,183 +45,202 @@ impl Fate {
     }
 }
 
-/// A run of a damaged journal.
+/// The salvage report for one run of a damaged journal.
 #[derive(Clone, Debug)]
 pub struct Salvaged {
-    /// The run.
+    /// The id of the run.
     pub run: RunId,
-    /// The workflow's name, if the beginning is there.
+    /// The workflow's name, if the first record survived.
     pub workflow: Option<Text>,
-    /// What became of it.
-    pub fate: Fate,
-    /// How many of its records were there.
+    /// The outcome for this run.
+    pub fate: SalvageOutcome,
+    /// The number of records found.
     pub found: u64,
-    /// How many were copied; the mark does not count.
+    /// The number of records copied, excluding the failure marker.
     pub kept: u64,
-    /// What is wrong with it.
+    /// The problems found in the run.
     pub problems: Vec<String>,
 }
 
 impl Journal {
-    /// Copies every run that `found` has, with its blobs from `blobs`, into this journal, which has none of them. A run
-    /// that is not certainly whole is marked as failed at `now`: it is not resumed.
+    /// Copies every run in `scan`, with its blobs from `blobs`, into this journal, which must not contain any of them.
+    /// A run that is not certainly intact is marked as failed at `now` and is never resumed.
     ///
-    /// Until this returns, the journal may hold runs without their mark.
+    /// Until this function returns, the journal may contain runs that lack their failure marker.
     ///
     /// # Errors
-    /// Failing storage of this journal.
+    /// A storage failure of this journal.
     pub async fn salvage(
         &self,
-        found: &Salvage,
+        scan: &Salvage,
         blobs: &dyn BlobStore,
         now: Timestamp,
     ) -> Result<Vec<Salvaged>> {
         let mut salvaged = Vec::new();
-        for run in found.runs() {
-            let mut copy = Copy::of(self, blobs, run);
-            copy.records(found).await?;
-            salvaged.push(copy.end(found, now).await?);
+        for run in scan.runs() {
+            let mut copier = RunCopier::new(self, blobs, run);
+            copier.copy_records(scan).await?;
+            salvaged.push(copier.finish(scan, now).await?);
         }
         Ok(salvaged)
     }
 }
 
-/// A run on its way.
-struct Copy<'c> {
-    into: &'c Journal,
+/// Copies one run into the new journal.
+struct RunCopier<'c> {
+    target: &'c Journal,
     blobs: &'c dyn BlobStore,
-    from: FoundRun,
+    source: FoundRun,
     batch: Vec<Bytes>,
     bytes: usize,
-    /// How many records are in the new journal.
+    /// The number of records in the new journal.
     written: u64,
     ended: bool,
-    whole: bool,
-    told: Salvaged,
+    intact: bool,
+    report: Salvaged,
 }
 
-impl<'c> Copy<'c> {
-    fn of(into: &'c Journal, blobs: &'c dyn BlobStore, from: FoundRun) -> Self {
-        let FoundRun { run, records, .. } = from;
-        let told =
-            Salvaged { run, workflow: None, fate: Fate::Lost, found: records, kept: 0, problems: Vec::new() };
-        Self { into, blobs, from, batch: Vec::new(), bytes: 0, written: 0, ended: false, whole: true, told }
+impl<'c> RunCopier<'c> {
+    fn new(target: &'c Journal, blobs: &'c dyn BlobStore, source: FoundRun) -> Self {
+        let FoundRun { run, records, .. } = source;
+        let report = Salvaged {
+            run,
+            workflow: None,
+            fate: SalvageOutcome::Lost,
+            found: records,
+            kept: 0,
+            problems: Vec::new(),
+        };
+        Self {
+            target,
+            blobs,
+            source,
+            batch: Vec::new(),
+            bytes: 0,
+            written: 0,
+            ended: false,
+            intact: true,
+            report,
+        }
     }
 
-    /// Notes what is wrong: the run is not whole.
-    fn problem(&mut self, what: impl Into<String>) {
-        self.whole = false;
-        self.told.problems.push(what.into());
+    /// Records a problem, which means that the run is not intact.
+    fn add_problem(&mut self, problem: impl Into<String>) {
+        self.intact = false;
+        self.report.problems.push(problem.into());
     }
 
-    /// Copies the records up to the first that is lost.
-    async fn records(&mut self, found: &Salvage) -> Result<()> {
-        for seq in 0..self.from.prefix {
-            let Some(body) = found.record(self.from.run, seq) else {
-                self.problem(format!("record {seq} cannot be read again"));
+    /// Copies the records that precede the first lost one.
+    async fn copy_records(&mut self, scan: &Salvage) -> Result<()> {
+        for seq in 0..self.source.prefix {
+            let Some(body) = scan.record(self.source.run, seq) else {
+                self.add_problem(format!("record {seq} cannot be read again"));
                 break;
             };
-            let record = match Record::decode(&body) {
+            let record = match JournalRecord::decode(&body) {
                 Ok(record) => record,
                 Err(error) => {
-                    self.problem(format!("record {seq}: {}", error.message()));
+                    self.add_problem(format!("record {seq}: {}", error.message()));
                     break;
                 }
             };
             match &record {
-                Record::Begun { name, .. } => self.told.workflow = Some(name.clone()),
-                Record::Ended { .. } => self.ended = true,
+                JournalRecord::RunStarted { name, .. } => self.report.workflow = Some(name.clone()),
+                JournalRecord::Ended { .. } => self.ended = true,
                 _ => {}
             }
-            if self.told.workflow.is_none() {
-                self.problem("its first record is not its beginning");
+            if self.report.workflow.is_none() {
+                self.add_problem("its first record is not a start record");
                 break;
             }
             for blob in blobs_of(&record) {
-                self.blob(seq, blob).await?;
+                self.copy_blob(seq, blob).await?;
             }
             self.bytes += body.len();
             self.batch.push(body);
-            if self.bytes >= BATCH {
-                self.append().await?;
+            if self.bytes >= BATCH_BYTES {
+                self.flush().await?;
             }
         }
-        self.append().await
+        self.flush().await
     }
 
-    /// Copies a blob; one that is not there or not itself is a problem of the run.
-    async fn blob(&mut self, seq: u64, blob: &BlobRef) -> Result<()> {
+    /// Copies a blob. A missing or corrupt blob is recorded as a problem of the run.
+    async fn copy_blob(&mut self, seq: u64, blob: &BlobRef) -> Result<()> {
         match self.blobs.get(blob).await {
             Ok(content) => {
-                let holder = self.from.run.to_string();
-                self.into.blobs.put(&holder, content, &blob.media).await.map(drop)
+                let holder = self.source.run.to_string();
+                self.target.blobs.put(&holder, content, &blob.media).await.map(drop)
             }
             Err(error) => {
-                self.problem(format!("a value of record {seq}: {}", error.message()));
+                self.add_problem(format!("a value of record {seq}: {}", error.message()));
                 Ok(())
             }
         }
     }
 
-    async fn append(&mut self) -> Result<()> {
+    async fn flush(&mut self) -> Result<()> {
         let batch = std::mem::take(&mut self.batch);
         let count = batch.len() as u64;
-        self.into.log.append(self.from.run, self.written, batch).await?;
+        self.target.log.append(self.source.run, self.written, batch).await?;
         self.written += count;
         self.bytes = 0;
         Ok(())
     }
 
-    /// Marks the run if it is not certainly whole.
-    async fn end(mut self, found: &Salvage, now: Timestamp) -> Result<Salvaged> {
-        self.told.kept = self.written;
-        let FoundRun { run, prefix, records, last, doubt } = self.from;
+    /// Appends the failure marker unless the run is certainly intact, and returns the report.
+    async fn finish(mut self, scan: &Salvage, now: Timestamp) -> Result<Salvaged> {
+        self.report.kept = self.written;
+        let FoundRun { run, prefix, records, last, doubt } = self.source;
         if prefix < records {
-            self.problem(match prefix {
-                0 => "its beginning is lost".to_owned(),
-                _ => format!("{} of its records are lost, the first of them {prefix}", last + 1 - records),
+            self.add_problem(match prefix {
+                0 => "its start record is lost".to_owned(),
+                _ => format!("{} of its records are lost, starting with record {prefix}", last + 1 - records),
             });
         }
         if let Some(doubt) = doubt.filter(|_| !self.ended) {
-            self.problem(doubt.reason());
+            self.add_problem(doubt.reason());
         }
         if self.written == 0 {
-            return Ok(self.told);
+            return Ok(self.report);
         }
-        self.told.fate = if self.whole { Fate::Whole } else { Fate::Cut };
-        if self.told.fate == Fate::Cut {
-            let end = found.record(run, last).and_then(|body| Record::decode(&body).ok());
+        self.report.fate = if self.intact { SalvageOutcome::Whole } else { SalvageOutcome::Cut };
+        if self.report.fate == SalvageOutcome::Cut {
+            let end = scan.record(run, last).and_then(|body| JournalRecord::decode(&body).ok());
             let end = match end {
-                Some(Record::Ended { at, status, .. }) => {
+                Some(JournalRecord::Ended { at, status, .. }) => {
                     format!("; it had ended at {at}: {}", status.as_str())
                 }
                 _ => String::new(),
             };
-            let message = format!("the journal was damaged: {}{end}", self.told.problems.join("; "));
+            let message = format!("the journal was damaged: {}{end}", self.report.problems.join("; "));
             let error = Error::new(ErrorKind::Internal, "journal.salvaged", message)
                 .with_retry(Retry::Never)
-                .with_hint("look at what its nodes act on before you run the workflow anew");
-            let mark = Record::Ended { at: now, status: RunStatus::Failed, error: Some((&error).into()) };
-            let mark = mark.encode(&run.to_string(), &*self.into.blobs).await?;
-            self.into.log.append(run, self.written, vec![mark]).await?;
+                .with_hint(
+                    "check which side effects of its nodes happened before you run the workflow again",
+                );
+            let marker =
+                JournalRecord::Ended { at: now, status: RunStatus::Failed, error: Some((&error).into()) };
+            let marker = marker.encode(&run.to_string(), &*self.target.blobs).await?;
+            self.target.log.append(run, self.written, vec![marker]).await?;
         }
-        Ok(self.told)
+        Ok(self.report)
     }
 }
 
-/// The blobs that a record refers to.
-fn blobs_of(record: &Record) -> Vec<&BlobRef> {
+/// Returns the blobs that `record` refers to.
+fn blobs_of(record: &JournalRecord) -> Vec<&BlobRef> {
     let payloads: Vec<&Payload> = match record {
-        Record::Begun { document, nodes, everywhere, .. } => vec![document, nodes, everywhere],
-        Record::Done { outputs, .. } => outputs.iter().flatten().collect(),
-        Record::Woken { signal, .. } => signal.iter().collect(),
-        Record::Signalled { value, .. } => vec![value],
-        Record::Started { .. }
-        | Record::Failed { .. }
-        | Record::Suspended { .. }
-        | Record::Parked { .. }
-        | Record::Resumed { .. }
-        | Record::Ended { .. } => Vec::new(),
+        JournalRecord::RunStarted { document, nodes, everywhere, .. } => vec![document, nodes, everywhere],
+        JournalRecord::Done { outputs, .. } => outputs.iter().flatten().collect(),
+        JournalRecord::Woken { signal, .. } => signal.iter().collect(),
+        JournalRecord::Signalled { value, .. } => vec![value],
+        JournalRecord::Started { .. }
+        | JournalRecord::Failed { .. }
+        | JournalRecord::Suspended { .. }
+        | JournalRecord::RunSuspended { .. }
+        | JournalRecord::Resumed { .. }
+        | JournalRecord::Ended { .. } => Vec::new(),
     };
     let mut blobs = Vec::new();
     for payload in payloads {

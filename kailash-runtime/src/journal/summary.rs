@@ -1,74 +1,74 @@
-//! A run at a glance: its first record and its last, and none of its values from blobs.
+//! Summarizes a run from its first and last record, without loading any blob.
 
 use kailash_core::{
     Map, Result, RunId, RunStatus, Text,
     exec::{Priority, Timestamp},
 };
 
-use super::{End, Journal, Record, Wait, records::unknown};
+use super::{Journal, JournalRecord, ResumeCondition, RunEnd, reader::unknown_run_error};
 
-/// The label of runs that are not as urgent as most.
-pub(crate) const PRIORITY: &str = "priority";
+/// The label that stores the priority of a run, unless it is the default.
+pub(crate) const PRIORITY_LABEL: &str = "priority";
 
-/// How urgent a run with these labels is.
+/// Returns the priority of a run with these labels.
 pub(crate) fn priority_of(labels: &Map) -> Priority {
-    labels.get(PRIORITY).and_then(|label| Priority::named(label.as_str()?)).unwrap_or_default()
+    labels.get(PRIORITY_LABEL).and_then(|label| Priority::named(label.as_str()?)).unwrap_or_default()
 }
 
-/// A run at a glance.
+/// An overview of a journaled run.
 #[derive(Clone, Debug)]
 pub struct Summary {
-    /// The run.
+    /// The id of the run.
     pub run: RunId,
     /// The workflow's name.
     pub workflow: Text,
-    /// When it began.
+    /// The time at which the run started.
     pub began: Timestamp,
-    /// What whoever began it wanted to find again.
+    /// The labels that the run was started with.
     pub labels: Map,
-    /// How it ended, if it did.
-    pub end: Option<End>,
-    /// What it waits for, if it was put aside and nothing has gone on since.
-    pub wait: Option<Wait>,
-    /// How many records its journal has.
+    /// How the run ended, if it has ended.
+    pub end: Option<RunEnd>,
+    /// The resume condition, if the run is suspended.
+    pub wait: Option<ResumeCondition>,
+    /// The number of records in its journal.
     pub records: u64,
 }
 
-/// Where the journal of a run ends: its last record alone.
+/// The state of a run according to the last record of its journal.
 #[derive(Clone, Debug)]
-pub struct Tail {
-    /// How the run ended, if it did.
-    pub end: Option<End>,
-    /// What it waits for, if it was put aside and nothing has gone on since.
-    pub wait: Option<Wait>,
-    /// How many records its journal has.
+pub struct LastRecord {
+    /// How the run ended, if it has ended.
+    pub end: Option<RunEnd>,
+    /// The resume condition, if the run is suspended.
+    pub wait: Option<ResumeCondition>,
+    /// The number of records in its journal.
     pub records: u64,
 }
 
 impl Summary {
-    /// How it stands as far as its journal knows: a run that is neither ended nor put aside is `Running`, though the
-    /// process that ran it may be gone.
+    /// Returns the status according to the journal. A run that is neither ended nor suspended is `Running`, even if its
+    /// process has died.
     #[must_use]
     pub fn status(&self) -> RunStatus {
         status(self.end.as_ref(), self.wait.as_ref())
     }
 
-    /// How urgent it is.
+    /// Returns the priority of the run.
     #[must_use]
     pub fn priority(&self) -> Priority {
         priority_of(&self.labels)
     }
 }
 
-impl Tail {
-    /// As [`Summary::status`].
+impl LastRecord {
+    /// Same as [`Summary::status`].
     #[must_use]
     pub fn status(&self) -> RunStatus {
         status(self.end.as_ref(), self.wait.as_ref())
     }
 }
 
-fn status(end: Option<&End>, wait: Option<&Wait>) -> RunStatus {
+fn status(end: Option<&RunEnd>, wait: Option<&ResumeCondition>) -> RunStatus {
     match (end, wait) {
         (Some(end), _) => end.status,
         (None, Some(_)) => RunStatus::Suspended,
@@ -77,21 +77,25 @@ fn status(end: Option<&End>, wait: Option<&Wait>) -> RunStatus {
 }
 
 pub(super) async fn read(journal: &Journal, run: RunId) -> Result<Summary> {
-    let first = journal.log.read(run, 0, 1).await?.pop().ok_or_else(|| unknown(run))?;
-    let Record::Begun { at: began, name: workflow, labels, .. } = Record::decode(&first.body)? else {
-        return Err(unknown(run));
+    let first = journal.log.read(run, 0, 1).await?.pop().ok_or_else(|| unknown_run_error(run))?;
+    let JournalRecord::RunStarted { at: began, name: workflow, labels, .. } =
+        JournalRecord::decode(&first.body)?
+    else {
+        return Err(unknown_run_error(run));
     };
-    let Tail { end, wait, records } = tail(journal, run).await?;
+    let LastRecord { end, wait, records } = read_last(journal, run).await?;
     Ok(Summary { run, workflow, began, labels, end, wait, records })
 }
 
-pub(super) async fn tail(journal: &Journal, run: RunId) -> Result<Tail> {
-    let last = journal.log.last(run).await?.ok_or_else(|| unknown(run))?;
+pub(super) async fn read_last(journal: &Journal, run: RunId) -> Result<LastRecord> {
+    let last = journal.log.last(run).await?.ok_or_else(|| unknown_run_error(run))?;
     let records = last.seq + 1;
-    let (end, wait) = match Record::decode(&last.body)? {
-        Record::Ended { at, status, error } => (Some(End { at, status, error: error.map(Into::into) }), None),
-        Record::Parked { wait, .. } => (None, Some(wait)),
+    let (end, wait) = match JournalRecord::decode(&last.body)? {
+        JournalRecord::Ended { at, status, error } => {
+            (Some(RunEnd { at, status, error: error.map(Into::into) }), None)
+        }
+        JournalRecord::RunSuspended { wait, .. } => (None, Some(wait)),
         _ => (None, None),
     };
-    Ok(Tail { end, wait, records })
+    Ok(LastRecord { end, wait, records })
 }

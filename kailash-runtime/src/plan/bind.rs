@@ -1,4 +1,4 @@
-//! Run parameters: checked against a plan before anything runs, then resolved to one value for each input.
+//! Validates run parameters against a plan before the run starts and resolves one value per input.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -11,35 +11,35 @@ use kailash_core::{
 use super::{Plan, compile::position};
 
 /// A run parameter's name and value.
-type Named = (Text, Value);
+type NamedParam = (Text, Value);
 
-/// Run parameters that go by name to nodes with open inputs, by node.
-pub(crate) type Extra = Option<Arc<HashMap<u32, Arc<[Named]>>>>;
+/// Run parameters that are passed by name to nodes with open inputs, keyed by node.
+pub(crate) type ExtraParams = Option<Arc<HashMap<u32, Arc<[NamedParam]>>>>;
 
 /// The value of each input that no connection feeds, for one run.
 #[derive(Clone)]
-pub(crate) struct Bound {
+pub(crate) struct BoundParams {
     pub(crate) values: Arc<[Option<Value>]>,
-    extra: Extra,
-    /// The positions in `values` that replace what a connection brings.
-    replacing: Vec<u32>,
+    extra: ExtraParams,
+    /// The positions in `values` that override the value of a connection.
+    overrides: Vec<u32>,
 }
 
-impl Bound {
-    /// Whether any run parameter replaces the value of a connection.
+impl BoundParams {
+    /// Returns whether any run parameter overrides the value of a connection.
     #[inline]
-    pub(crate) fn replaces_any(&self) -> bool {
-        !self.replacing.is_empty()
+    pub(crate) fn has_overrides(&self) -> bool {
+        !self.overrides.is_empty()
     }
 
-    /// Whether the value at position `at` replaces the value of a connection.
+    /// Returns whether the value at position `index` overrides the value of a connection.
     #[inline]
-    pub(crate) fn replaces(&self, at: u32) -> bool {
-        self.replacing.contains(&at)
+    pub(crate) fn is_override(&self, index: u32) -> bool {
+        self.overrides.contains(&index)
     }
 
-    /// The parameters that go by name to node `node` of the workflow.
-    pub(crate) fn extra(&self, node: u32) -> Option<&Arc<[Named]>> {
+    /// Returns the parameters that are passed by name to node `node` of the workflow.
+    pub(crate) fn extra(&self, node: u32) -> Option<&Arc<[NamedParam]>> {
         self.extra.as_ref()?.get(&node)
     }
 }
@@ -48,46 +48,47 @@ impl Plan {
     /// Checks run parameters and resolves them: parameter > config > default.
     ///
     /// # Errors
-    /// Every unknown node or name, value of a wrong kind, static parameter, and required input that nothing gives.
-    pub(crate) fn bind(&self, params: &Params) -> Result<Bound, Issues> {
+    /// Every unknown node or name, value of the wrong kind, static parameter, and required input without a value.
+    pub(crate) fn bind(&self, params: &Params) -> Result<BoundParams, Issues> {
         if params.is_empty() {
             self.check_supplied(&self.template)?;
             let (values, extra) = (Arc::clone(&self.template), self.extra.clone());
-            return Ok(Bound { values, extra, replacing: Vec::new() });
+            return Ok(BoundParams { values, extra, overrides: Vec::new() });
         }
         let mut values = self.template.to_vec();
-        let mut replacing = Vec::new();
-        let mut binding = Binding::new(&self.workflow, &self.bound_at, &mut values);
-        binding.replacing = Some(&mut replacing);
-        binding.start_with(&self.extra);
-        let (extra, mut issues) = binding.take(params);
+        let mut overrides = Vec::new();
+        let mut binder = ParamBinder::new(&self.workflow, &self.input_offsets, &mut values);
+        binder.overrides = Some(&mut overrides);
+        binder.extend_extra(&self.extra);
+        let (extra, mut issues) = binder.bind(params);
         if let Err(missing) = self.check_supplied(&values) {
             issues.extend(missing.0);
         }
         if issues.is_empty() {
-            Ok(Bound { values: values.into(), extra, replacing })
+            Ok(BoundParams { values: values.into(), extra, overrides })
         } else {
             Err(Issues(issues))
         }
     }
 
     fn check_supplied(&self, values: &[Option<Value>]) -> Result<(), Issues> {
-        let is_missing =
-            |(node, input): &&(u32, u32)| values[(self.bound_at[*node as usize] + input) as usize].is_none();
+        let is_missing = |(node, input): &&(u32, u32)| {
+            values[(self.input_offsets[*node as usize] + input) as usize].is_none()
+        };
         let missing: Vec<_> = self.unsupplied.iter().filter(is_missing).copied().collect();
-        let issues = missing_inputs(&self.workflow, &missing, values, &self.bound_at);
+        let issues = missing_inputs(&self.workflow, &missing, values, &self.input_offsets);
         if issues.is_empty() { Ok(()) } else { Err(Issues(issues)) }
     }
 }
 
-/// The problems of required inputs that nothing gives a value: those in `missing`, and those that the document declares.
+/// Reports required inputs without a value: those in `missing`, and those that the document declares.
 pub(super) fn missing_inputs(
     workflow: &Workflow,
     missing: &[(u32, u32)],
     values: &[Option<Value>],
-    bound_at: &[u32],
+    input_offsets: &[u32],
 ) -> Vec<Issue> {
-    let has_value = |(node, input): &(usize, usize)| values[bound_at[*node] as usize + input].is_some();
+    let has_value = |(node, input): &(usize, usize)| values[input_offsets[*node] as usize + input].is_some();
     let declared = workflow.inputs().unwrap_or_default().iter();
     let declared: Vec<_> =
         declared.filter(|input| input.required && !input.ends.iter().all(has_value)).collect();
@@ -99,108 +100,122 @@ pub(super) fn missing_inputs(
     declared.iter().map(|input| input.missing()).chain(others).collect()
 }
 
-/// What is wrong where nothing gives a required input its value.
+/// Returns the issue for a required input without a value.
 fn missing_input(workflow: &Workflow, node: u32, input: u32) -> Issue {
     let index = node as usize;
-    let described = &workflow.nodes()[index];
-    let name = &described.inputs[input as usize];
+    let definition = &workflow.nodes()[index];
+    let name = &definition.inputs[input as usize];
     let issue = Issue::error("input.missing", format!("required input `{name}` has no value"));
-    let hint = format!("connect it, set it in the config, or give the run parameter {}.{name}", described.id);
-    issue.hint(hint).in_node(&described.id, &workflow.document().node_place(index))
+    let hint =
+        format!("connect it, set it in the config, or pass the run parameter {}.{name}", definition.id);
+    issue.hint(hint).in_node(&definition.id, &workflow.document().node_place(index))
 }
 
-/// Puts the run parameters that a document carries into `values`, as if its nodes' configs had them.
-pub(super) fn document_parameters(
+/// Writes the document's own run parameters into `values`, as if they were part of the node configs.
+pub(super) fn bind_document_params(
     workflow: &Workflow,
-    bound_at: &[u32],
+    input_offsets: &[u32],
     values: &mut [Option<Value>],
-) -> (Extra, Vec<Issue>) {
-    let given = &workflow.document().parameters;
-    if given.is_empty() && workflow.inputs().is_none() {
+) -> (ExtraParams, Vec<Issue>) {
+    let supplied = &workflow.document().parameters;
+    if supplied.is_empty() && workflow.inputs().is_none() {
         return (None, Vec::new());
     }
-    let mut binding = Binding::new(workflow, bound_at, values);
-    binding.origin = "the document's parameters";
+    let mut binder = ParamBinder::new(workflow, input_offsets, values);
+    binder.origin = "the document's parameters";
     for input in workflow.inputs().unwrap_or_default() {
         if let Some(default) = &input.draft.default {
-            binding.declared(input, default);
+            binder.bind_declared(input, default);
         }
     }
-    binding.take(&workflow.params(given.clone()))
+    binder.bind(&workflow.params(supplied.clone()))
 }
 
-/// Puts what a document and then a run give into `values`.
-pub(super) fn parameters(
+/// Writes the document's parameters and then the run's parameters into `values`.
+pub(super) fn bind_params(
     workflow: &Workflow,
-    bound_at: &[u32],
+    input_offsets: &[u32],
     values: &mut [Option<Value>],
     params: &Params,
-) -> (Extra, Vec<Issue>) {
-    let (extra, mut issues) = document_parameters(workflow, bound_at, values);
-    let mut binding = Binding::new(workflow, bound_at, values);
-    binding.start_with(&extra);
-    let (extra, more) = binding.take(params);
-    issues.extend(more);
+) -> (ExtraParams, Vec<Issue>) {
+    let (extra, mut issues) = bind_document_params(workflow, input_offsets, values);
+    let mut binder = ParamBinder::new(workflow, input_offsets, values);
+    binder.extend_extra(&extra);
+    let (extra, run_issues) = binder.bind(params);
+    issues.extend(run_issues);
     (extra, issues)
 }
 
-struct Binding<'p> {
+struct ParamBinder<'p> {
     workflow: &'p Workflow,
-    bound_at: &'p [u32],
+    input_offsets: &'p [u32],
     values: &'p mut [Option<Value>],
     positions: HashMap<&'p str, usize>,
-    extra: HashMap<u32, Vec<Named>>,
+    extra: HashMap<u32, Vec<NamedParam>>,
     issues: Vec<Issue>,
-    /// Where the parameters come from, as a place in messages.
+    /// The source of the parameters, used as the location in issues.
     origin: &'static str,
-    /// Collects the values that replace a connection; a flow has no such values.
-    replacing: Option<&'p mut Vec<u32>>,
+    /// Collects the values that override a connection. A flow has no such values.
+    overrides: Option<&'p mut Vec<u32>>,
 }
 
-impl<'p> Binding<'p> {
-    fn new(workflow: &'p Workflow, bound_at: &'p [u32], values: &'p mut [Option<Value>]) -> Self {
-        let positions =
-            workflow.nodes().iter().enumerate().map(|(at, node)| (node.id.as_str(), at)).collect();
+impl<'p> ParamBinder<'p> {
+    fn new(workflow: &'p Workflow, input_offsets: &'p [u32], values: &'p mut [Option<Value>]) -> Self {
+        let positions = workflow
+            .nodes()
+            .iter()
+            .enumerate()
+            .map(|(node_index, node)| (node.id.as_str(), node_index))
+            .collect();
         let (extra, issues) = (HashMap::new(), Vec::new());
-        Self { workflow, bound_at, values, positions, extra, issues, origin: "parameters", replacing: None }
+        Self {
+            workflow,
+            input_offsets,
+            values,
+            positions,
+            extra,
+            issues,
+            origin: "parameters",
+            overrides: None,
+        }
     }
 
-    fn start_with(&mut self, extra: &Extra) {
-        let known = extra.iter().flat_map(|extra| extra.iter());
-        self.extra.extend(known.map(|(node, named)| (*node, named.to_vec())));
+    fn extend_extra(&mut self, extra: &ExtraParams) {
+        let existing = extra.iter().flat_map(|extra| extra.iter());
+        self.extra.extend(existing.map(|(node, named)| (*node, named.to_vec())));
     }
 
-    fn take(mut self, params: &Params) -> (Extra, Vec<Issue>) {
+    fn bind(mut self, params: &Params) -> (ExtraParams, Vec<Issue>) {
         let params = self.workflow.translate_params(params);
-        self.everywhere(&params);
-        self.nodes(&params);
+        self.bind_global(&params);
+        self.bind_per_node(&params);
         let extra: HashMap<_, _> = self.extra.into_iter().map(|(node, named)| (node, named.into())).collect();
         ((!extra.is_empty()).then(|| Arc::new(extra)), self.issues)
     }
 
-    fn everywhere(&mut self, params: &Params) {
+    fn bind_global(&mut self, params: &Params) {
         let workflow = self.workflow;
         for (name, value) in params.everywhere() {
             if let Some(input) = workflow.input(name) {
-                self.declared(input, value);
+                self.bind_declared(input, value);
                 continue;
             }
-            let mut known = false;
-            for (at, node) in workflow.nodes().iter().enumerate() {
+            let mut matched = false;
+            for (node_index, node) in workflow.nodes().iter().enumerate() {
                 if node.inputs.contains(name) || node.config.ports.open_inputs && !is_static(node, name) {
-                    known = true;
-                    self.set(at, node, name, value);
+                    matched = true;
+                    self.set(node_index, node, name, value);
                 }
             }
-            if !known {
-                let issue = self.unknown_everywhere(name);
+            if !matched {
+                let issue = self.unknown_global_issue(name);
                 self.issues.push(issue);
             }
         }
     }
 
-    /// Gives the value of a declared input to its targets; null stands for none.
-    fn declared(&mut self, input: &DeclaredInput, value: &Value) {
+    /// Assigns the value of a declared input to its targets. Null means no value.
+    fn bind_declared(&mut self, input: &DeclaredInput, value: &Value) {
         if value.is_null() {
             return;
         }
@@ -208,48 +223,48 @@ impl<'p> Binding<'p> {
             self.issues.push(Issue::from_error(&error).at(format!("inputs.{}", input.draft.name)));
             return;
         }
-        for (at, index) in &input.ends {
-            let node = &self.workflow.nodes()[*at];
-            self.set(*at, node, &node.inputs[*index], value);
+        for (node_index, index) in &input.ends {
+            let node = &self.workflow.nodes()[*node_index];
+            self.set(*node_index, node, &node.inputs[*index], value);
         }
     }
 
-    fn unknown_everywhere(&self, name: &Text) -> Issue {
+    fn unknown_global_issue(&self, name: &Text) -> Issue {
         let nodes = self.workflow.nodes();
         if nodes.iter().any(|node| is_static(node, name)) {
-            return read_at_build(name).at(self.origin);
+            return static_param_issue(name).at(self.origin);
         }
         let issue = Issue::error("param.unknown", format!("no node has an input `{name}`")).at(self.origin);
         let ids = nodes.iter().map(|node| node.id.as_str());
         let names = nodes.iter().flat_map(|node| node.inputs.iter().map(Text::as_str));
         match nearest(name, ids.chain(names)) {
-            Some(near) => issue.hint(format!("did you mean `{near}`?")),
+            Some(suggestion) => issue.hint(format!("did you mean `{suggestion}`?")),
             None => issue.hint("write node.name=value for one node, name=value for all that have it"),
         }
     }
 
-    fn nodes(&mut self, params: &Params) {
+    fn bind_per_node(&mut self, params: &Params) {
         let workflow = self.workflow;
         for (id, inputs) in params.nodes() {
-            let Some(at) = self.positions.get(id.as_str()).copied() else {
+            let Some(node_index) = self.positions.get(id.as_str()).copied() else {
                 let issue =
                     Issue::error("param.node.unknown", format!("there is no node `{id}`")).at(self.origin);
                 let ids = workflow.nodes().iter().map(|node| node.id.as_str());
                 self.issues.push(match nearest(id, ids) {
-                    Some(near) => issue.hint(format!("did you mean `{near}`?")),
+                    Some(suggestion) => issue.hint(format!("did you mean `{suggestion}`?")),
                     None => issue,
                 });
                 continue;
             };
             for (name, value) in inputs {
-                self.set(at, &workflow.nodes()[at], name, value);
+                self.set(node_index, &workflow.nodes()[node_index], name, value);
             }
         }
     }
 
-    /// Lets a run parameter replace the connections into an input, as the SDK does in a workflow without cycles. Returns
-    /// false if it cannot, because items flow over them.
-    fn replace_connections(&mut self, at: usize, input: usize) -> bool {
+    /// Lets a run parameter override the connections into an input, as the SDK does in a workflow without cycles.
+    /// Returns `false` if the connections carry streams and cannot be overridden.
+    fn replace_connections(&mut self, node_index: usize, input: usize) -> bool {
         let workflow = self.workflow;
         if self.origin != "parameters"
             || !workflow.document().is_translated()
@@ -257,37 +272,38 @@ impl<'p> Binding<'p> {
         {
             return true;
         }
-        let mut entering =
-            workflow.edges().iter().filter(|edge| (edge.to, edge.input) == (at, input)).peekable();
-        if entering.peek().is_none() {
+        let mut incoming =
+            workflow.edges().iter().filter(|edge| (edge.to, edge.input) == (node_index, input)).peekable();
+        if incoming.peek().is_none() {
             return true;
         }
-        match &mut self.replacing {
-            Some(replacing) if entering.all(|edge| edge.stream.is_none()) => {
-                replacing.push(self.bound_at[at] + position(input));
+        match &mut self.overrides {
+            Some(overrides) if incoming.all(|edge| edge.stream.is_none()) => {
+                overrides.push(self.input_offsets[node_index] + position(input));
                 true
             }
             _ => false,
         }
     }
 
-    fn set(&mut self, at: usize, node: &Node, name: &Text, value: &Value) {
+    fn set(&mut self, node_index: usize, node: &Node, name: &Text, value: &Value) {
         let ports = &node.config.ports;
         let Some(input) = node.inputs.iter().position(|input| input == name) else {
             if ports.open_inputs && !is_static(node, name) {
-                let extra = self.extra.entry(position(at)).or_default();
-                extra.retain(|(known, _)| known != name);
+                let extra = self.extra.entry(position(node_index)).or_default();
+                extra.retain(|(existing, _)| existing != name);
                 extra.push((name.clone(), value.clone()));
             } else {
-                self.issues.push(unknown(node, name).in_node(&node.id, self.origin));
+                self.issues.push(unknown_input_issue(node, name).in_node(&node.id, self.origin));
             }
             return;
         };
-        if !self.replace_connections(at, input) {
-            let message =
-                format!("items flow into `{name}` over a connection, which a run parameter cannot replace");
+        if !self.replace_connections(node_index, input) {
+            let message = format!(
+                "`{name}` receives a stream of items over a connection, which a run parameter cannot replace"
+            );
             let issue =
-                Issue::error("param.connected", message).hint("leave out the connection or the parameter");
+                Issue::error("param.connected", message).hint("remove the connection or the parameter");
             self.issues.push(issue.in_node(&node.id, self.origin));
             return;
         }
@@ -295,11 +311,11 @@ impl<'p> Binding<'p> {
             && !declared.kind.accepts(value)
             && (declared.required || !value.is_null())
         {
-            let message = format!("`{name}` wants {}, not {}", declared.kind, value.kind());
+            let message = format!("`{name}` expects {}, not {}", declared.kind, value.kind());
             self.issues.push(Issue::error("param.kind", message).in_node(&node.id, self.origin));
             return;
         }
-        self.values[self.bound_at[at] as usize + input] = Some(value.clone());
+        self.values[self.input_offsets[node_index] as usize + input] = Some(value.clone());
     }
 }
 
@@ -308,18 +324,18 @@ fn is_static(node: &Node, name: &str) -> bool {
         && node.registered.schema()["properties"].get(name).is_some()
 }
 
-fn read_at_build(name: &Text) -> Issue {
+fn static_param_issue(name: &Text) -> Issue {
     let message = format!("`{name}` is read when the workflow is built, not at each run");
     Issue::error("param.static", message).hint("set it in the node's config")
 }
 
-fn unknown(node: &Node, name: &Text) -> Issue {
+fn unknown_input_issue(node: &Node, name: &Text) -> Issue {
     if is_static(node, name) {
-        return read_at_build(name);
+        return static_param_issue(name);
     }
     let issue = Issue::error("param.unknown", format!("there is no input `{name}`"));
     match nearest(name, node.inputs.iter().map(Text::as_str)) {
-        Some(near) => issue.hint(format!("did you mean `{near}`?")),
+        Some(suggestion) => issue.hint(format!("did you mean `{suggestion}`?")),
         None => issue,
     }
 }

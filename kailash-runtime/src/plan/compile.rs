@@ -1,4 +1,4 @@
-//! From a workflow to its plan.
+//! Compiles a workflow into a plan.
 
 use std::{
     collections::HashSet,
@@ -13,52 +13,52 @@ use kailash_core::{
 };
 
 use super::{
-    Away, Errand, NestedPlan, Plan, ScopePlan, TapPlan, Work,
-    bind::{Extra, document_parameters},
-    enums::EnumChecks,
+    NestedPlan, Plan, RemoteExecution, RemoteNode, ScopePlan, TapPlan, UnitWork,
+    bind::{ExtraParams, bind_document_params},
+    enum_checks::EnumChecks,
     group::components,
-    model::EachPlan,
-    scope::{Placed, Source, Way, output_names, place},
-    versions::Versions,
+    model::ForEachPlan,
+    scope::{EdgeRole, ScopedEdge, WorkflowSource, node_location, output_names},
+    versions::NodeVersions,
 };
 
 impl Plan {
-    /// Builds the body of every node of `workflow` with the services of a host.
+    /// Compiles `workflow` and builds the body of every node with `services`.
     ///
     /// # Errors
-    /// Every missing service and every wrong parameter of the document; else a body that cannot be built, or a stream
-    /// connection that cannot work.
+    /// Every missing service and every invalid document parameter. Otherwise, a body that cannot be built or an invalid
+    /// stream connection.
     pub fn new(workflow: &Workflow, services: &Services) -> Result<Self, Issues> {
-        Self::with_away(workflow, services, None)
+        Self::with_remote(workflow, services, None)
     }
 
-    /// A plan whose compute and async bodies run where `away` says.
-    pub(crate) fn with_away(
+    /// Compiles a plan whose compute and async bodies are executed by `remote`, if it is set.
+    pub(crate) fn with_remote(
         workflow: &Workflow,
         services: &Services,
-        away: Option<&dyn Away>,
+        remote: Option<&dyn RemoteExecution>,
     ) -> Result<Self, Issues> {
         let missing = missing_services(workflow, services, &|_| true);
         if !missing.is_empty() {
             return Err(Issues(missing));
         }
-        let mut compiler = Compiler {
+        let mut compiler = PlanCompiler {
             services,
-            away,
+            remote,
             scopes: Vec::new(),
             template: Vec::new(),
-            versions: Versions::default(),
-            errands: Vec::new(),
-            ready: Vec::new(),
+            versions: NodeVersions::default(),
+            remote_nodes: Vec::new(),
+            warmups: Vec::new(),
             issues: Vec::new(),
         };
-        let mut bound_at = Vec::with_capacity(workflow.nodes().len());
-        let (_, extra) = compiler.workflow(workflow, &[], &[], &mut bound_at)?;
-        let Compiler { scopes, template, versions, errands, ready, issues, .. } = compiler;
+        let mut input_offsets = Vec::with_capacity(workflow.nodes().len());
+        let (_, extra) = compiler.compile_workflow(workflow, &[], &[], &mut input_offsets)?;
+        let PlanCompiler { scopes, template, versions, remote_nodes, warmups, issues, .. } = compiler;
         if !issues.is_empty() {
             return Err(Issues(issues));
         }
-        let unsupplied = unsupplied(workflow, &template, &bound_at);
+        let unsupplied = unsupplied_inputs(workflow, &template, &input_offsets);
         let members = &scopes[0].members;
         let mut document_order: Vec<u32> = (0..position(members.len())).collect();
         document_order.sort_unstable_by_key(|member| members[*member as usize].node);
@@ -67,58 +67,58 @@ impl Plan {
             scopes,
             template: template.into(),
             extra,
-            bound_at,
+            input_offsets,
             unsupplied,
             document_order,
             versions,
-            errands,
-            ready,
-            packed: OnceLock::new(),
+            remote_nodes,
+            warmups,
+            encoded_document: OnceLock::new(),
         })
     }
 }
 
-/// The services that nodes need which work `here`, and the host does not have.
+/// Reports the services that local nodes require and the host does not provide.
 pub(super) fn missing_services(
     workflow: &Workflow,
     services: &Services,
-    here: &dyn Fn(&Text) -> bool,
+    is_local: &dyn Fn(&Text) -> bool,
 ) -> Vec<Issue> {
     let mut missing = Vec::new();
-    for (index, node) in workflow.nodes().iter().enumerate().filter(|(_, node)| here(&node.id)) {
+    for (index, node) in workflow.nodes().iter().enumerate().filter(|(_, node)| is_local(&node.id)) {
         for requirement in &node.registered.spec().requires {
             if let Err(error) = services.check(requirement) {
-                let place = workflow.document().node_place(index);
-                missing.push(Issue::from_error(&error).in_node(&node.id, &place));
+                let location = workflow.document().node_place(index);
+                missing.push(Issue::from_error(&error).in_node(&node.id, &location));
             }
         }
     }
     missing
 }
 
-/// Required inputs without a connection that leads forward, config and default.
-pub(super) fn unsupplied(
+/// Returns the required inputs that have no forward connection, config value or default.
+pub(super) fn unsupplied_inputs(
     workflow: &Workflow,
     template: &[Option<Value>],
-    bound_at: &[u32],
+    input_offsets: &[u32],
 ) -> Vec<(u32, u32)> {
     let count = workflow.nodes().len();
-    let marked = workflow.edges().iter().any(|edge| edge.cycle.is_some());
+    let has_cycles = workflow.edges().iter().any(|edge| edge.cycle.is_some());
     let edges: Vec<_> = workflow.edges().iter().collect();
     let all: Vec<usize> = (0..count).collect();
-    // A connection marked as a cycle leads back only if it closes one.
-    let component = if marked { components(count, &all, &edges) } else { Vec::new() };
+    // A connection marked as a cycle is a back edge only if it closes a cycle.
+    let component = if has_cycles { components(count, &all, &edges) } else { Vec::new() };
     let mut wired = vec![false; template.len()];
     for edge in edges {
         let back = edge.cycle.is_some() && component[edge.from] == component[edge.to];
-        wired[bound_at[edge.to] as usize + edge.input] |= !back;
+        wired[input_offsets[edge.to] as usize + edge.input] |= !back;
     }
     let mut missing = Vec::new();
-    for (node, base) in (0_u32..).zip(bound_at) {
+    for (node, base) in (0_u32..).zip(input_offsets) {
         let inputs = workflow.nodes()[node as usize].config.ports.inputs.iter();
         for (input, declared) in (0_u32..).zip(inputs) {
-            let at = (base + input) as usize;
-            if declared.required && !wired[at] && template[at].is_none() {
+            let index = (base + input) as usize;
+            if declared.required && !wired[index] && template[index].is_none() {
                 missing.push((node, input));
             }
         }
@@ -126,8 +126,8 @@ pub(super) fn unsupplied(
     missing
 }
 
-/// Parameters that an inner document has for open inputs that no connection names: nothing would hear of them.
-fn unheard(node: &Node, named: &[(Text, Value)]) -> Vec<Issue> {
+/// Reports parameters of an inner document for open inputs that no connection names. No node would receive them.
+fn unused_param_issues(node: &Node, named: &[(Text, Value)]) -> Vec<Issue> {
     let issue = |(name, _): &(Text, Value)| {
         let message = format!("an inner node has no input `{name}` that is connected or mapped");
         Issue::error("param.unknown", message).in_node(&node.id, "the document's parameters")
@@ -136,67 +136,71 @@ fn unheard(node: &Node, named: &[(Text, Value)]) -> Vec<Issue> {
 }
 
 /// A plan under construction.
-pub(super) struct Compiler<'s> {
+pub(super) struct PlanCompiler<'s> {
     services: &'s Services,
-    pub(super) away: Option<&'s dyn Away>,
+    pub(super) remote: Option<&'s dyn RemoteExecution>,
     pub(super) scopes: Vec<ScopePlan>,
     template: Vec<Option<Value>>,
-    versions: Versions,
-    pub(super) errands: Vec<Errand>,
-    ready: Vec<Arc<Warmup>>,
+    versions: NodeVersions,
+    pub(super) remote_nodes: Vec<RemoteNode>,
+    warmups: Vec<Arc<Warmup>>,
     issues: Vec<Issue>,
 }
 
-impl Compiler<'_> {
-    /// Compiles a whole workflow into a scope and returns its position, with the document's parameters for open inputs.
-    fn workflow(
+impl PlanCompiler<'_> {
+    /// Compiles a whole workflow into a scope. Returns the scope's position and the document's parameters for open
+    /// inputs.
+    fn compile_workflow(
         &mut self,
         workflow: &Workflow,
         feeds: &[Feed],
         taps: &[Tap],
-        bound_at: &mut Vec<u32>,
-    ) -> Result<(u32, Extra)> {
-        let at = reserve(&mut self.scopes);
+        input_offsets: &mut Vec<u32>,
+    ) -> Result<(u32, ExtraParams)> {
+        let scope_index = reserve_scope(&mut self.scopes);
         let nodes = workflow.nodes();
         let mut bodies = Vec::with_capacity(nodes.len());
         for node in nodes {
-            let body = build(node, self.services)?;
-            // What bodies open that run elsewhere is of no use here.
-            if self.away.is_none() {
-                self.ready.extend(body.ready.clone());
+            let body = build_body(node, self.services)?;
+            // Warming up a body locally is useless if it runs remotely.
+            if self.remote.is_none() {
+                self.warmups.extend(body.ready.clone());
             }
             bodies.push(Some(body));
-            self.versions.note(node.registered.spec());
-            bound_at.push(position(self.template.len()));
-            self.template.extend(template(node));
+            self.versions.record(node.registered.spec());
+            input_offsets.push(position(self.template.len()));
+            self.template.extend(default_inputs(node));
         }
-        let (extra, issues) = document_parameters(workflow, bound_at, &mut self.template);
+        let (extra, issues) = bind_document_params(workflow, input_offsets, &mut self.template);
         self.issues.extend(issues);
-        if at != 0
+        if scope_index != 0
             && let Some(extra) = &extra
         {
-            self.issues.extend(extra.iter().flat_map(|(node, named)| unheard(&nodes[*node as usize], named)));
+            self.issues.extend(
+                extra.iter().flat_map(|(node, named)| unused_param_issues(&nodes[*node as usize], named)),
+            );
         }
         let feeds = feeds.iter().filter_map(|feed| {
             let node = workflow.position(&feed.node)?;
             let input = nodes[node].inputs.iter().position(|name| *name == feed.input)?;
             Some(((node, input), position(feed.outer)))
         });
-        let (outermost, feeds) = (at == 0, feeds.collect());
+        let (outermost, feeds) = (scope_index == 0, feeds.collect());
         let whole_outputs = whole_outputs(workflow, taps);
-        let mut source = Source { workflow, bodies, bound_at, outermost, feeds, whole_outputs };
+        let mut source = WorkflowSource { workflow, bodies, input_offsets, outermost, feeds, whole_outputs };
         let all: Vec<usize> = (0..nodes.len()).collect();
-        let placed: Vec<Placed> = (0..workflow.edges().len()).map(|edge| (edge, Way::Forward)).collect();
-        let scope = self.scope(&mut source, &all, &placed)?;
-        self.scopes[at as usize] = scope;
-        Ok((at, extra))
+        let scoped_edges: Vec<ScopedEdge> =
+            (0..workflow.edges().len()).map(|edge| (edge, EdgeRole::Forward)).collect();
+        let scope = self.compile_scope(&mut source, &all, &scoped_edges)?;
+        self.scopes[scope_index as usize] = scope;
+        Ok((scope_index, extra))
     }
 
-    /// Compiles a workflow inside the workflow.
-    pub(super) fn inner(&mut self, scope: &Scope) -> Result<Work> {
+    /// Compiles a nested workflow or a foreach.
+    pub(super) fn compile_nested(&mut self, scope: &Scope) -> Result<UnitWork> {
         let workflow = &scope.workflow;
-        let (at, _) = self.workflow(workflow, &scope.feeds, &scope.taps, &mut Vec::new())?;
-        let plan = &self.scopes[at as usize];
+        let (scope_index, _) = self.compile_workflow(workflow, &scope.feeds, &scope.taps, &mut Vec::new())?;
+        let plan = &self.scopes[scope_index as usize];
         let tap = |tap: &Tap| {
             let member = plan.members.iter().find(|member| member.id == tap.node);
             let slot = member.map(|member| member.slots.start + position(tap.output)).ok_or_else(|| {
@@ -208,9 +212,9 @@ impl Compiler<'_> {
         Ok(match &scope.repeat {
             Repeat::Once { results_at, error_at } => {
                 let names = output_names(workflow, plan);
-                Work::Nested(Box::new(NestedPlan {
-                    scope: at,
-                    enums: EnumChecks::of(scope),
+                UnitWork::Nested(Box::new(NestedPlan {
+                    scope: scope_index,
+                    enums: EnumChecks::from_scope(scope),
                     taps,
                     results_at: results_at.map(position),
                     error_at: error_at.map(position),
@@ -221,9 +225,9 @@ impl Compiler<'_> {
                 let tap = taps.into_iter().next();
                 let tap =
                     tap.ok_or_else(|| Error::invalid("scope.tap", "a foreach needs an output to collect"))?;
-                Work::Each(Box::new(EachPlan {
-                    scope: at,
-                    enums: EnumChecks::of(scope),
+                UnitWork::ForEach(Box::new(ForEachPlan {
+                    scope: scope_index,
+                    enums: EnumChecks::from_scope(scope),
                     items: position(*items),
                     tap,
                     max_concurrency: position(*max_concurrency).max(1),
@@ -234,7 +238,7 @@ impl Compiler<'_> {
     }
 }
 
-/// The outputs that a connection without `stream` or one of `taps` takes; empty where nothing streams.
+/// Returns the outputs that a non-stream connection or one of `taps` reads. Empty if the workflow has no streams.
 fn whole_outputs(workflow: &Workflow, taps: &[Tap]) -> HashSet<(usize, usize)> {
     if workflow.edges().iter().all(|edge| edge.stream.is_none()) {
         return HashSet::new();
@@ -244,20 +248,22 @@ fn whole_outputs(workflow: &Workflow, taps: &[Tap]) -> HashSet<(usize, usize)> {
     connected.map(|edge| (edge.from, edge.output)).chain(tapped).collect()
 }
 
-/// The body of `node`.
-pub(super) fn build(node: &Node, services: &Services) -> Result<Body> {
+/// Builds the body of `node`.
+pub(super) fn build_body(node: &Node, services: &Services) -> Result<Body> {
     for requirement in &node.registered.spec().requires {
-        services.check(requirement).map_err(|error| error.at(place(node)))?;
+        services.check(requirement).map_err(|error| error.at(node_location(node)))?;
     }
     let cx = BuildContext { services, node: &node.id, inputs: &node.inputs };
     node.config.build(&cx).map_err(|error| {
-        let here = error.place().map_or_else(|| place(node), |inner| format!("{}, {inner}", place(node)));
-        error.at(here)
+        let location = error
+            .place()
+            .map_or_else(|| node_location(node), |inner| format!("{}, {inner}", node_location(node)));
+        error.at(location)
     })
 }
 
-/// What config and defaults give to each input of `node`.
-pub(super) fn template(node: &Node) -> impl Iterator<Item = Option<Value>> {
+/// Returns the config value or default of each input of `node`.
+pub(super) fn default_inputs(node: &Node) -> impl Iterator<Item = Option<Value>> {
     let ports = node.config.ports.inputs.iter().zip(&node.config.inputs);
     let open = node.inputs.len() - node.config.ports.inputs.len();
     ports
@@ -265,13 +271,14 @@ pub(super) fn template(node: &Node) -> impl Iterator<Item = Option<Value>> {
         .chain(std::iter::repeat_n(None, open))
 }
 
-/// Keeps a place for a scope.
-pub(super) fn reserve(scopes: &mut Vec<ScopePlan>) -> u32 {
+/// Reserves a position for a scope.
+pub(super) fn reserve_scope(scopes: &mut Vec<ScopePlan>) -> u32 {
     scopes.push(ScopePlan::default());
     position(scopes.len() - 1)
 }
 
-/// A position in one of the plan's arrays. Documents are limited to far fewer than `u32::MAX` of anything.
+/// Converts an index to a position in the plan's arrays. Documents are limited to far fewer than `u32::MAX` of
+/// anything.
 pub(super) fn position(index: usize) -> u32 {
     u32::try_from(index).unwrap_or(u32::MAX)
 }

@@ -1,44 +1,45 @@
-//! What calling a compute body costs: whether it is worth another thread.
+//! Estimates the cost of a compute body, to decide whether it is worth moving to another thread.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use kailash_core::exec::Monotonic;
 
-/// What cheaper bodies take, in nanoseconds: waking another thread and being woken by it takes about as long.
-const TINY: u32 = 10_000;
+/// Calls below this duration are cheap: a round trip to another thread takes about as long.
+const CHEAP_CALL_NANOS: u32 = 10_000;
 
-/// One tiny call of so many is measured.
-const SAMPLE: u32 = 64;
+/// One in this many cheap calls is measured.
+const SAMPLE_INTERVAL: u32 = 64;
 
-/// A guess at what calling a body costs, from some of its calls. Shared by concurrent runs; a lost update does no harm.
+/// The estimated duration of a body, from sampled calls. Concurrent runs share it; a lost update is harmless.
 #[derive(Default)]
-pub(crate) struct Cost {
+pub(crate) struct CostEstimate {
     /// The moving average in nanoseconds; 0 before the first call.
     nanos: AtomicU32,
     calls: AtomicU32,
 }
 
-impl Cost {
-    /// Whether calls are known to be cheaper than another thread.
-    pub(crate) fn is_tiny(&self) -> bool {
-        (1..TINY).contains(&self.nanos.load(Ordering::Relaxed))
+impl CostEstimate {
+    /// Returns whether calls are known to be cheaper than a handoff to another thread.
+    pub(crate) fn is_cheap(&self) -> bool {
+        (1..CHEAP_CALL_NANOS).contains(&self.nanos.load(Ordering::Relaxed))
     }
 
-    /// Whether this call is measured: every one that may be slow, because another thread costs far more than a look at
-    /// the clock, and few of those that are tiny.
-    pub(crate) fn is_sampled(&self) -> bool {
+    /// Returns whether to measure this call. Every call that may be slow is measured, because a thread handoff costs
+    /// far more than a clock read. Cheap calls are sampled.
+    pub(crate) fn should_sample(&self) -> bool {
         let calls = self.calls.load(Ordering::Relaxed);
         self.calls.store(calls.wrapping_add(1), Ordering::Relaxed);
-        !self.is_tiny() || calls.is_multiple_of(SAMPLE)
+        !self.is_cheap() || calls.is_multiple_of(SAMPLE_INTERVAL)
     }
 
-    /// Takes in a call. One that was slow counts at once, also if its thread only had to wait for its turn; fast ones make
-    /// up for that soon.
-    pub(crate) fn measured(&self, began: Monotonic, ended: Monotonic) {
-        let took = u32::try_from(ended.saturating_since(began).as_nanos()).unwrap_or(u32::MAX).max(1);
-        let before = self.nanos.load(Ordering::Relaxed);
-        let now = if before == 0 || took > before { took } else { before - (before - took) / 2 };
-        self.nanos.store(now, Ordering::Relaxed);
+    /// Records a call. A slow call raises the estimate immediately, even if its thread was only descheduled. Fast calls
+    /// soon lower it again.
+    pub(crate) fn record(&self, started: Monotonic, ended: Monotonic) {
+        let elapsed = u32::try_from(ended.saturating_since(started).as_nanos()).unwrap_or(u32::MAX).max(1);
+        let previous = self.nanos.load(Ordering::Relaxed);
+        let estimate =
+            if previous == 0 || elapsed > previous { elapsed } else { previous - (previous - elapsed) / 2 };
+        self.nanos.store(estimate, Ordering::Relaxed);
     }
 }
 
@@ -46,34 +47,34 @@ impl Cost {
 mod tests {
     use super::*;
 
-    fn call(cost: &Cost, nanos: u64) {
-        cost.measured(Monotonic::from_nanos(0), Monotonic::from_nanos(nanos));
+    fn call(cost: &CostEstimate, nanos: u64) {
+        cost.record(Monotonic::from_nanos(0), Monotonic::from_nanos(nanos));
     }
 
     #[test]
-    fn a_body_is_tiny_when_its_calls_are_and_not_before_the_first() {
-        let cost = Cost::default();
-        assert!(!cost.is_tiny(), "nothing is known");
+    fn body_is_cheap_only_after_cheap_calls() {
+        let cost = CostEstimate::default();
+        assert!(!cost.is_cheap(), "no call is measured yet");
         call(&cost, 500);
-        assert!(cost.is_tiny());
+        assert!(cost.is_cheap());
         call(&cost, 1_000_000);
-        assert!(!cost.is_tiny(), "one slow call is enough");
+        assert!(!cost.is_cheap(), "one slow call is enough");
         for _ in 0..100 {
             call(&cost, 500);
         }
-        assert!(cost.is_tiny(), "fast calls make up for it");
+        assert!(cost.is_cheap(), "fast calls lower the estimate");
     }
 
     #[test]
-    fn slow_calls_are_all_measured_and_few_tiny_ones() {
-        let cost = Cost::default();
-        let measured = || (0..130).filter(|_| cost.is_sampled()).count();
-        assert_eq!(measured(), 130, "nothing is known");
+    fn slow_calls_are_always_measured_and_cheap_calls_are_sampled() {
+        let cost = CostEstimate::default();
+        let measured = || (0..130).filter(|_| cost.should_sample()).count();
+        assert_eq!(measured(), 130, "no call is measured yet");
         call(&cost, 500);
         assert!((2..=3).contains(&measured()));
         call(&cost, 1_000_000);
         assert_eq!(measured(), 130);
         (0..8).for_each(|_| call(&cost, 500));
-        assert!(cost.is_tiny(), "one slow call is soon made up for");
+        assert!(cost.is_cheap(), "the estimate recovers quickly from one slow call");
     }
 }

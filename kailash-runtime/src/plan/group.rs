@@ -1,12 +1,14 @@
-//! Which nodes are scheduled as one: strongly connected components (R. Tarjan, "Depth-first search and linear graph
-//! algorithms", SIAM J. Comput. 1(2), 1972) become cycles, nodes joined by stream connections become pipelines.
+//! Groups the nodes that are scheduled as one unit: cycles and pipelines.
+//!
+//! Strongly connected components (R. Tarjan, "Depth-first search and linear graph algorithms", SIAM J. Comput.
+//! 1(2), 1972) become cycles. Nodes joined by stream connections become pipelines.
 
 use kailash_core::workflow::Edge;
 
-/// Nodes that are scheduled as one.
+/// Nodes that are scheduled as one unit.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Group {
-    /// A node by itself.
+pub(super) enum NodeGroup {
+    /// A single node.
     Single(usize),
     /// Nodes that feed each other.
     Cycle(Vec<usize>),
@@ -14,7 +16,7 @@ pub(super) enum Group {
     Pipeline(Vec<usize>),
 }
 
-impl Group {
+impl NodeGroup {
     pub(super) fn nodes(&self) -> &[usize] {
         match self {
             Self::Single(node) => std::slice::from_ref(node),
@@ -23,12 +25,13 @@ impl Group {
     }
 }
 
-/// Groups `nodes` along `edges` (both ends inside). Fails with a node where a stream connection enters or leaves a cycle.
-pub(super) fn group(count: usize, nodes: &[usize], edges: &[&Edge]) -> Result<Vec<Group>, usize> {
+/// Groups `nodes` along `edges`, whose ends are both in `nodes`. Fails with the node at which a stream connection
+/// enters or leaves a cycle.
+pub(super) fn group(count: usize, nodes: &[usize], edges: &[&Edge]) -> Result<Vec<NodeGroup>, usize> {
     let cyclic = edges.iter().any(|edge| edge.cycle.is_some());
     let streams = edges.iter().any(|edge| edge.stream.is_some());
     if !cyclic && !streams {
-        return Ok(nodes.iter().map(|node| Group::Single(*node)).collect());
+        return Ok(nodes.iter().map(|node| NodeGroup::Single(*node)).collect());
     }
     let component = if cyclic { components(count, nodes, edges) } else { identity(count) };
     let pipeline = pipelines(count, edges);
@@ -59,17 +62,17 @@ pub(super) fn group(count: usize, nodes: &[usize], edges: &[&Edge]) -> Result<Ve
         let (root, stream_root) = (component[*node], pipeline[*node]);
         if looped[root] {
             if members[root].first() == Some(node) {
-                groups.push(Group::Cycle(members[root].clone()));
+                groups.push(NodeGroup::Cycle(members[root].clone()));
             }
             if crossed[*node] {
                 return Err(*node);
             }
         } else if streamed[stream_root].len() > 1 {
             if streamed[stream_root].first() == Some(node) {
-                groups.push(Group::Pipeline(streamed[stream_root].clone()));
+                groups.push(NodeGroup::Pipeline(streamed[stream_root].clone()));
             }
         } else {
-            groups.push(Group::Single(*node));
+            groups.push(NodeGroup::Single(*node));
         }
     }
     Ok(groups)
@@ -79,18 +82,18 @@ fn identity(count: usize) -> Vec<usize> {
     (0..count).collect()
 }
 
-/// For each node a representative of its strongly connected component; iterative, for long chains.
+/// Returns, for each node, a representative of its strongly connected component. Iterative, to support long chains.
 pub(super) fn components(count: usize, nodes: &[usize], edges: &[&Edge]) -> Vec<usize> {
-    const NEW: usize = usize::MAX;
+    const UNVISITED: usize = usize::MAX;
     let mut successors: Vec<Vec<usize>> = vec![Vec::new(); count];
     for edge in edges {
         successors[edge.from].push(edge.to);
     }
     let mut component = identity(count);
-    let (mut index, mut low) = (vec![NEW; count], vec![NEW; count]);
+    let (mut index, mut low) = (vec![UNVISITED; count], vec![UNVISITED; count]);
     let (mut on_stack, mut stack, mut next) = (vec![false; count], Vec::new(), 0);
     for start in nodes.iter().copied() {
-        if index[start] != NEW {
+        if index[start] != UNVISITED {
             continue;
         }
         let mut calls = vec![(start, 0)];
@@ -103,17 +106,18 @@ pub(super) fn components(count: usize, nodes: &[usize], edges: &[&Edge]) -> Vec<
             } else {
                 low[node] = low[node].min(low[successors[node][child - 1]]);
             }
-            let pending = successors[node][child..].iter().position(|s| index[*s] == NEW || on_stack[*s]);
+            let pending =
+                successors[node][child..].iter().position(|s| index[*s] == UNVISITED || on_stack[*s]);
             match pending {
                 Some(ahead) => {
-                    let at = child + ahead;
-                    let successor = successors[node][at];
-                    if index[successor] == NEW {
-                        calls.push((node, at + 1));
+                    let offset = child + ahead;
+                    let successor = successors[node][offset];
+                    if index[successor] == UNVISITED {
+                        calls.push((node, offset + 1));
                         calls.push((successor, 0));
                     } else {
                         low[node] = low[node].min(index[successor]);
-                        calls.push((node, at + 1));
+                        calls.push((node, offset + 1));
                     }
                 }
                 None if low[node] == index[node] => {
@@ -132,7 +136,7 @@ pub(super) fn components(count: usize, nodes: &[usize], edges: &[&Edge]) -> Vec<
     component
 }
 
-/// For each node a representative of the nodes it is joined to by stream connections (union by path halving).
+/// Returns, for each node, a representative of its stream-connected component (union-find with path halving).
 fn pipelines(count: usize, edges: &[&Edge]) -> Vec<usize> {
     let mut root = identity(count);
     fn find(root: &mut [usize], mut node: usize) -> usize {
@@ -158,7 +162,7 @@ mod tests {
         Edge { from, output: 0, path: None, to, input: 0, cycle, stream }
     }
 
-    fn grouped(count: usize, edges: &[Edge]) -> Result<Vec<Group>, usize> {
+    fn grouped(count: usize, edges: &[Edge]) -> Result<Vec<NodeGroup>, usize> {
         let nodes: Vec<usize> = (0..count).collect();
         group(count, &nodes, &edges.iter().collect::<Vec<_>>())
     }
@@ -173,23 +177,23 @@ mod tests {
         ];
         assert_eq!(
             grouped(4, &edges),
-            Ok(vec![Group::Single(0), Group::Cycle(vec![1, 2]), Group::Single(3)])
+            Ok(vec![NodeGroup::Single(0), NodeGroup::Cycle(vec![1, 2]), NodeGroup::Single(3)])
         );
     }
 
     #[test]
     fn a_node_that_feeds_itself_is_a_cycle() {
-        assert_eq!(grouped(1, &[edge(0, 0, Some(0), false)]), Ok(vec![Group::Cycle(vec![0])]));
+        assert_eq!(grouped(1, &[edge(0, 0, Some(0), false)]), Ok(vec![NodeGroup::Cycle(vec![0])]));
     }
 
     #[test]
     fn nodes_joined_by_streams_are_one_pipeline() {
         let edges = [edge(0, 1, None, true), edge(1, 2, None, true), edge(3, 2, None, false)];
-        assert_eq!(grouped(4, &edges), Ok(vec![Group::Pipeline(vec![0, 1, 2]), Group::Single(3)]));
+        assert_eq!(grouped(4, &edges), Ok(vec![NodeGroup::Pipeline(vec![0, 1, 2]), NodeGroup::Single(3)]));
     }
 
     #[test]
-    fn a_stream_into_a_cycle_is_refused() {
+    fn stream_into_a_cycle_is_rejected() {
         let edges = [edge(0, 1, None, true), edge(1, 2, None, false), edge(2, 1, Some(0), false)];
         assert_eq!(grouped(3, &edges), Err(1));
     }

@@ -1,34 +1,34 @@
-//! The plan: a workflow resolved once against a registry's types and a host's services, in indices and flat arrays.
+//! The execution plan: a workflow compiled once, against node types and host services, into indices and flat arrays.
 //!
 //! ```text
 //! workflow ──group──> units in topological order ──wire──> slots, wires, successors
 //!             │
-//!             ├─ a cycle, a nested workflow, a foreach: a unit with a scope of its own
+//!             ├─ a cycle, a nested workflow, a foreach: a unit with its own scope
 //!             └─ nodes joined by stream connections: one unit, run concurrently
 //! ```
-//! While a run goes on, nothing is looked up by name. Plans are shared by concurrent runs.
+//! A run never looks anything up by name. Concurrent runs share one plan.
 
-mod away;
 mod bind;
-mod building;
 mod compile;
 mod cost;
-mod enums;
+mod enum_checks;
 mod flow;
 mod group;
 mod model;
 mod order;
 mod pipeline;
+mod remote;
 mod scope;
+mod scope_builder;
 mod sequence;
 mod versions;
 
-pub(crate) use away::{Away, Errand};
-pub(crate) use bind::Bound;
-pub(crate) use flow::{FlowLink, FlowMember, FlowPlan, companions};
+pub(crate) use bind::BoundParams;
+pub(crate) use flow::{FlowLink, FlowMember, FlowPlan, colocation_groups};
 pub use model::Plan;
 pub(crate) use model::{
-    CyclePlan, EachPlan, Form, InputPlan, Link, NestedPlan, PipelineMember, PipelinePlan, ScopePlan, Sources,
-    TapPlan, Unit, Wire, WireFrom, Work,
+    CyclePlan, ForEachPlan, InputPlan, InputSources, NestedPlan, PipelineLink, PipelineMember, PipelinePlan,
+    ScopePlan, StreamForm, TapPlan, UnitPlan, UnitWork, WirePlan, WireSource,
 };
-pub(crate) use versions::Versions;
+pub(crate) use remote::{RemoteExecution, RemoteNode};
+pub(crate) use versions::NodeVersions;

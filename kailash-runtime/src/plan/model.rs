@@ -1,4 +1,4 @@
-//! The data of a plan.
+//! The data structures of a plan.
 
 use std::{
     ops::Range,
@@ -14,107 +14,113 @@ use kailash_core::{
     workflow::CycleLimits,
 };
 
-use super::{Errand, bind::Extra, cost::Cost, enums::EnumChecks, versions::Versions};
+use super::{
+    RemoteNode, bind::ExtraParams, cost::CostEstimate, enum_checks::EnumChecks, versions::NodeVersions,
+};
 
-/// A workflow resolved against its types and a host's services, ready to run any number of times.
+/// A workflow compiled against its node types and a host's services, ready to run any number of times.
 pub struct Plan {
     /// The workflow.
     pub(crate) workflow: Workflow,
     /// The scopes; the workflow itself is the first.
     pub(crate) scopes: Vec<ScopePlan>,
-    /// What config and defaults give to each input of the whole plan.
+    /// The config value or default of each input of the whole plan.
     pub(crate) template: Arc<[Option<Value>]>,
     /// The document's own run parameters for nodes with open inputs.
-    pub(crate) extra: Extra,
+    pub(crate) extra: ExtraParams,
     /// For each node of the workflow, the position of its first input in `template`.
-    pub(crate) bound_at: Vec<u32>,
-    /// Required inputs of the workflow that nothing but a run parameter can give, as (node, input).
+    pub(crate) input_offsets: Vec<u32>,
+    /// The required inputs that only a run parameter can supply, as (node, input).
     pub(crate) unsupplied: Vec<(u32, u32)>,
     /// The members of the first scope in the document's order.
     pub(crate) document_order: Vec<u32>,
-    /// The versions of its node types, also of those in workflows within.
-    pub(crate) versions: Versions,
-    /// The nodes that run elsewhere.
-    pub(crate) errands: Vec<Errand>,
-    /// What its bodies can make ready before its first run, also those in workflows within.
-    pub(crate) ready: Vec<Arc<Warmup>>,
-    /// The workflow's document as journals keep it, once one did.
-    pub(crate) packed: OnceLock<Bytes>,
+    /// The versions of its node types, including those in nested workflows.
+    pub(crate) versions: NodeVersions,
+    /// The nodes that run remotely.
+    pub(crate) remote_nodes: Vec<RemoteNode>,
+    /// The warmups of its bodies, including those in nested workflows.
+    pub(crate) warmups: Vec<Arc<Warmup>>,
+    /// The workflow's document in the journal's encoding, cached on first use.
+    pub(crate) encoded_document: OnceLock<Bytes>,
 }
 
-/// The nodes of one workflow or of one cycle, in an order in which none comes before what it needs.
+/// The nodes of one workflow or one cycle, in topological order.
 #[derive(Default)]
 pub(crate) struct ScopePlan {
     /// Whether its nodes are those of the outermost workflow.
     pub(crate) outermost: bool,
-    pub(crate) units: Vec<Unit>,
+    pub(crate) units: Vec<UnitPlan>,
     /// The ids of the nodes in the order of their slots.
-    pub(crate) members: Vec<Member>,
+    pub(crate) members: Vec<ScopeMember>,
     pub(crate) inputs: Vec<InputPlan>,
     /// The connections into inputs that have several.
-    pub(crate) wires: Vec<Wire>,
-    /// The names of the inputs, for messages; apart, because a run reads `inputs` at every unit.
+    pub(crate) wires: Vec<WirePlan>,
+    /// The input names, for messages. Stored separately because a run reads `inputs` for every unit.
     pub(crate) input_names: Vec<Text>,
-    /// Units that wait for a unit, by [`Unit::successors`].
+    /// The successors of all units, indexed by [`UnitPlan::successors`].
     pub(crate) successors: Vec<u32>,
-    /// For each unit, the one that starts after it although no connection joins them; empty if there is no such order.
+    /// For each unit, the unit that must start after it although no connection joins them. Empty if the scope is not
+    /// sequential.
     pub(crate) next_in_sequence: Vec<Option<u32>>,
-    /// How many units each unit waits for.
-    pub(crate) waits: Vec<u32>,
-    /// How many values its nodes give.
+    /// The number of predecessors of each unit.
+    pub(crate) dependency_counts: Vec<u32>,
+    /// The number of output slots.
     pub(crate) slots: u32,
-    /// How often each slot is read.
+    /// The number of reads of each slot.
     pub(crate) reads: Vec<u32>,
-    /// Slots that are no results: lists of items that also flowed on, collected for a connection without `stream`.
+    /// Slots that are excluded from the results: lists of streamed items that were collected for a non-stream
+    /// connection.
     pub(crate) hidden: Vec<u32>,
 }
 
 /// A node and its slots.
-pub(crate) struct Member {
+pub(crate) struct ScopeMember {
     pub(crate) id: Text,
     /// The position in the workflow's nodes.
     pub(crate) node: u32,
     pub(crate) slots: Range<u32>,
 }
 
-/// What is scheduled as one: a node, a cycle, or nodes joined by streams.
-pub(crate) struct Unit {
-    pub(crate) work: Work,
+/// The unit of scheduling: a node, a cycle or a pipeline.
+pub(crate) struct UnitPlan {
+    pub(crate) work: UnitWork,
     pub(crate) inputs: Range<u32>,
     pub(crate) slots: Range<u32>,
     pub(crate) members: Range<u32>,
     pub(crate) successors: Range<u32>,
-    /// Whether a connection enters it that is a branch: without one alive it is skipped.
-    pub(crate) wired: bool,
-    /// Whether a branch not taken is null to it rather than absent, and run parameters may go by any name.
+    /// Whether a branch connection enters the unit. If none of them is alive, the unit is skipped.
+    pub(crate) has_branch: bool,
+    /// Whether it has open inputs: an untaken branch yields null instead of no value, and run parameters may have any
+    /// name.
     pub(crate) open: bool,
-    /// Whether each input has at most one connection, without a path, from a node of the same pass: nothing to decide.
+    /// Whether the fast path applies: each input has at most one connection, without a path, from a node in the same
+    /// frame.
     pub(crate) plain: bool,
     pub(crate) options: Option<Box<NodeOptions>>,
-    /// What calling its body has cost lately; only of compute.
-    pub(crate) cost: Cost,
+    /// The recent cost of its body. Used only for compute bodies.
+    pub(crate) cost: CostEstimate,
     /// Whether its body may be suspended.
     pub(crate) suspends: bool,
-    /// What running it does to the world.
+    /// The class of its side effects.
     pub(crate) effect: Effect,
-    /// Whether whoever it acts on remembers idempotency keys.
+    /// Whether the system that it calls deduplicates by idempotency key.
     pub(crate) keyed: bool,
 }
 
-/// What a unit does.
-pub(crate) enum Work {
+/// The work that a unit performs.
+pub(crate) enum UnitWork {
     Inline(Arc<dyn Run>),
     Compute(Arc<dyn Run>),
     Future(Arc<dyn RunAsync>),
-    /// What stands here for a body that runs elsewhere, under the node's own time limit.
-    Away(Arc<dyn RunAsync>),
+    /// The local proxy for a remote body. The remote side enforces the node's timeout.
+    Remote(Arc<dyn RunAsync>),
     Cycle(Box<CyclePlan>),
     Nested(Box<NestedPlan>),
-    Each(Box<EachPlan>),
+    ForEach(Box<ForEachPlan>),
     Pipeline(Arc<PipelinePlan>),
 }
 
-/// A cycle: its scope is run again until it converges.
+/// A cycle, whose scope repeats until it converges.
 pub(crate) struct CyclePlan {
     pub(crate) scope: u32,
     pub(crate) max_iterations: u32,
@@ -122,7 +128,7 @@ pub(crate) struct CyclePlan {
     pub(crate) checks: Vec<CycleCheck>,
     /// Each member's output names, for the conditions.
     pub(crate) names: Vec<Vec<Text>>,
-    /// The slots that the next turn reads: when none of them has a value, the cycle ends.
+    /// The slots that the next iteration reads. The cycle ends when none of them has a value.
     pub(crate) back_slots: Vec<u32>,
 }
 
@@ -140,14 +146,14 @@ pub(crate) struct NestedPlan {
     pub(crate) enums: EnumChecks,
     pub(crate) taps: Vec<TapPlan>,
     pub(crate) results_at: Option<u32>,
-    /// The output that is the error of a failure within, which then is no failure of the node.
+    /// The output that receives the error of an inner failure. If set, such a failure does not fail the node.
     pub(crate) error_at: Option<u32>,
     /// For the map of all results: each member's output names.
     pub(crate) names: Vec<Vec<Text>>,
 }
 
 /// A workflow run for each item of a list.
-pub(crate) struct EachPlan {
+pub(crate) struct ForEachPlan {
     pub(crate) scope: u32,
     pub(crate) enums: EnumChecks,
     pub(crate) items: u32,
@@ -156,7 +162,7 @@ pub(crate) struct EachPlan {
     pub(crate) on_error: OnItemError,
 }
 
-/// A value that an inner scope hands outside.
+/// A value that an inner scope passes to the enclosing scope.
 pub(crate) struct TapPlan {
     pub(crate) slot: u32,
     pub(crate) path: Option<Path>,
@@ -165,111 +171,111 @@ pub(crate) struct TapPlan {
 /// Nodes joined by stream connections.
 pub(crate) struct PipelinePlan {
     pub(crate) members: Vec<PipelineMember>,
-    pub(crate) links: Vec<Link>,
-    /// The members, each behind those that it takes items from.
+    pub(crate) links: Vec<PipelineLink>,
+    /// The members in topological order: each consumer follows its producers.
     pub(crate) order: Vec<usize>,
 }
 
 /// A node of a pipeline.
 pub(crate) struct PipelineMember {
-    pub(crate) form: Form,
-    /// The position in the workflow's nodes, if it may get run parameters by any name.
+    pub(crate) form: StreamForm,
+    /// The position in the workflow's nodes, if the node accepts run parameters of any name.
     pub(crate) open: Option<u32>,
     /// Its inputs among those of the unit.
     pub(crate) inputs: Range<usize>,
-    /// Whether a connection without `stream` enters it that is a branch.
-    pub(crate) wired: bool,
-    /// Whether a branch not taken is null to it rather than absent.
+    /// Whether a non-stream branch connection enters the node.
+    pub(crate) has_branch: bool,
+    /// Whether an untaken branch yields null instead of no value.
     pub(crate) null_if_dead: bool,
     /// For each output whether its items are collected into a list.
     pub(crate) collects: Vec<bool>,
 }
 
-/// How a node works in a pipeline.
-pub(crate) enum Form {
-    Own(Streaming),
-    /// The whole form, lifted; the port is the input that is streamed.
-    Lifted {
+/// How a node processes a stream.
+pub(crate) enum StreamForm {
+    Native(Streaming),
+    /// The whole-value form, adapted to a stream. `port` is the streamed input.
+    Adapted {
         body: kailash_core::node::Whole,
-        lift: StreamAdapter,
+        adapter: StreamAdapter,
         port: usize,
     },
 }
 
 /// A stream connection within a pipeline.
 #[derive(Clone, Copy)]
-pub(crate) struct Link {
+pub(crate) struct PipelineLink {
     pub(crate) from: usize,
     pub(crate) output: usize,
     pub(crate) to: usize,
     pub(crate) input: usize,
-    /// Whether the node there cannot do without this input.
+    /// Whether the target node requires this input.
     pub(crate) required: bool,
 }
 
-/// Where one input of a unit gets its value.
+/// The source of one input of a unit.
 pub(crate) struct InputPlan {
-    pub(crate) sources: Sources,
+    pub(crate) sources: InputSources,
     /// The position in the bound values; `u32::MAX` for none.
     pub(crate) bound: u32,
     pub(crate) kind: Kind,
     pub(crate) required: bool,
 }
 
-// A run of 10,000 nodes reads as many of these as it has connections: three fit a cache line, and must go on fitting.
+// A run reads one of these per connection. Three fit in a cache line, which matters for runs of 10,000 nodes.
 const _: () = assert!(size_of::<InputPlan>() <= 24);
 
-/// The connections into an input. Of several the last alive wins.
-pub(crate) enum Sources {
+/// The connections into an input. If there are several, the last live one wins.
+pub(crate) enum InputSources {
     None,
-    One(Wire),
-    /// A part of [`ScopePlan::wires`].
+    One(WirePlan),
+    /// A range of [`ScopePlan::wires`].
     Many(Range<u32>),
 }
 
-impl Sources {
-    /// Whether there is at most one, from a node of the same pass and without a path.
+impl InputSources {
+    /// Returns whether there is at most one connection, without a path, from a node in the same frame.
     pub(crate) fn are_plain(&self) -> bool {
-        matches!(self, Self::None | Self::One(Wire { from: WireFrom::Slot(_), path: None }))
+        matches!(self, Self::None | Self::One(WirePlan { from: WireSource::Slot(_), path: None }))
     }
 }
 
 /// One connection.
-pub(crate) struct Wire {
-    pub(crate) from: WireFrom,
+pub(crate) struct WirePlan {
+    pub(crate) from: WireSource,
     pub(crate) path: Option<Box<Path>>,
 }
 
-/// Where a connection comes from.
+/// The source of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WireFrom {
+pub(crate) enum WireSource {
     /// A slot of the same scope.
     Slot(u32),
-    /// A slot of the scope's previous turn.
+    /// A slot of the scope's previous iteration.
     Back(u32),
-    /// A connection that entered when the scope was opened.
+    /// A connection from the enclosing scope, read when this scope was opened.
     Outer(u32),
-    /// A connection that leads back in a scope around, and entered when this one was opened.
+    /// A back edge of an enclosing scope, read when this scope was opened.
     OuterBack(u32),
-    /// A value from the workflow around: an input like one from a config, and no branch.
+    /// A value from the enclosing workflow. It acts like a config value and is not a branch.
     Fed(u32),
 }
 
-impl WireFrom {
-    /// Whether a node without any such connection alive is on a branch not taken.
+impl WireSource {
+    /// Returns whether this is a branch connection. A node whose branch connections are all dead is skipped.
     pub(crate) fn is_branch(self) -> bool {
         matches!(self, Self::Slot(_) | Self::Outer(_))
     }
 }
 
 impl Plan {
-    /// The workflow that was planned.
+    /// Returns the workflow that the plan was compiled from.
     #[must_use]
     pub fn workflow(&self) -> &Workflow {
         &self.workflow
     }
 
-    /// How many units are scheduled for one pass through the outermost workflow.
+    /// Returns the number of units in the outermost scope.
     #[must_use]
     pub fn unit_count(&self) -> usize {
         self.scopes[0].units.len()
@@ -277,25 +283,25 @@ impl Plan {
 }
 
 impl ScopePlan {
-    pub(crate) fn unit_inputs(&self, unit: &Unit) -> &[InputPlan] {
+    pub(crate) fn unit_inputs(&self, unit: &UnitPlan) -> &[InputPlan] {
         &self.inputs[unit.inputs.start as usize..unit.inputs.end as usize]
     }
 
-    /// The inputs at `range` with their names.
+    /// Returns the inputs at `range` with their names.
     pub(crate) fn named_inputs(&self, range: Range<usize>) -> impl Iterator<Item = (&InputPlan, &Text)> {
         self.inputs[range.clone()].iter().zip(&self.input_names[range])
     }
 
-    pub(crate) fn wires(&self, several: &Range<u32>) -> &[Wire] {
-        &self.wires[several.start as usize..several.end as usize]
+    pub(crate) fn wires(&self, range: &Range<u32>) -> &[WirePlan] {
+        &self.wires[range.start as usize..range.end as usize]
     }
 
-    pub(crate) fn unit_successors(&self, unit: &Unit) -> &[u32] {
+    pub(crate) fn unit_successors(&self, unit: &UnitPlan) -> &[u32] {
         &self.successors[unit.successors.start as usize..unit.successors.end as usize]
     }
 
-    /// The id of the node a unit is called by: its only one, or the first of several. Numbers from
-    /// [`ScopePlan::member_number`] name one of several.
+    /// Returns the id of the node that names a unit: its only node, or the first of several. A number from
+    /// [`ScopePlan::member_number`] selects one specific member.
     pub(crate) fn unit_name(&self, unit: u32) -> &Text {
         let unit = unit as usize;
         let member = match unit.checked_sub(self.units.len()) {
@@ -305,7 +311,7 @@ impl ScopePlan {
         &self.members[member].id
     }
 
-    /// A number in place of a unit's for one member of a unit of several, so that each has an id of its own.
+    /// Returns a synthetic unit number for one member of a multi-node unit, so that each member has its own id.
     pub(crate) fn member_number(&self, member: u32) -> u32 {
         u32::try_from(self.units.len()).unwrap_or(u32::MAX).saturating_add(member)
     }

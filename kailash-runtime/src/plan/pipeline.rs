@@ -1,4 +1,4 @@
-//! Nodes joined by stream connections, as one unit.
+//! Plans a pipeline: nodes that are joined by stream connections and run as one unit.
 
 use kailash_core::{
     Error, Result,
@@ -8,109 +8,114 @@ use kailash_core::{
 };
 
 use super::{
-    Link, PipelineMember, PipelinePlan,
+    PipelineLink, PipelineMember, PipelinePlan,
     compile::position,
-    model::Form,
-    scope::{Source, place},
+    model::StreamForm,
+    scope::{WorkflowSource, node_location},
 };
 
-/// Plans `nodes`, taking their bodies. `wired` says which of them a connection without `stream` enters.
+/// Plans `nodes` and takes their bodies. `has_branch` marks the nodes that a non-stream connection enters.
 pub(super) fn plan(
-    source: &mut Source<'_>,
+    source: &mut WorkflowSource<'_>,
     nodes: &[usize],
     edges: &[&Edge],
-    wired: &[bool],
+    has_branch: &[bool],
 ) -> Result<PipelinePlan> {
     let workflow = source.workflow;
-    let within = |node: usize| nodes.iter().position(|n| *n == node);
+    let member_index = |node: usize| nodes.iter().position(|n| *n == node);
     let mut links = Vec::new();
     for edge in edges {
-        let (Some(from), Some(to)) = (within(edge.from), within(edge.to)) else { continue };
+        let (Some(from), Some(to)) = (member_index(edge.from), member_index(edge.to)) else { continue };
         let target = &workflow.nodes()[edge.to];
-        let refuse = |message| Err(refused(target, message));
+        let reject = |message| Err(stream_error(target, message));
         match edge.stream {
             Some(link) if link.qos == Qos::Reliable => {}
             Some(_) => {
-                return refuse(
-                    "its link is durable or leaves items out, which only flows do (`kailash flow run`, `FlowRuntime`)",
+                return reject(
+                    "its link is durable or drops items, which only flows support (`kailash flow run`, `FlowRuntime`)",
                 );
             }
-            None => return refuse("it waits for the end of a node that it is joined to by streams"),
+            None => return reject("it has a non-stream connection from a node in the same pipeline"),
         }
         let required = target.config.ports.inputs.get(edge.input).is_some_and(|input| input.required);
-        links.push(Link { from, output: edge.output, to, input: edge.input, required });
+        links.push(PipelineLink { from, output: edge.output, to, input: edge.input, required });
     }
     let mut first_input = 0;
     let mut members = Vec::with_capacity(nodes.len());
-    for (at, node) in nodes.iter().enumerate() {
-        let described = &workflow.nodes()[*node];
-        let form = form(source, *node, at, &links)?;
-        let ports = &described.config.ports;
-        let flows_on = links.iter().any(|link| link.from == at);
-        // Where items flow on, a list of them costs memory: it is made only for whom it is connected to.
+    for (index, node) in nodes.iter().enumerate() {
+        let definition = &workflow.nodes()[*node];
+        let form = stream_form(source, *node, index, &links)?;
+        let ports = &definition.config.ports;
+        let has_consumer = links.iter().any(|link| link.from == index);
+        // Collecting streamed items costs memory, so a list is built only if a connection reads it.
         let collects = ports.outputs.iter().enumerate().map(|(output, port)| {
-            let has_items = port.streams || matches!(form, Form::Lifted { .. });
-            has_items && (!flows_on || source.whole_outputs.contains(&(*node, output)))
+            let has_items = port.streams || matches!(form, StreamForm::Adapted { .. });
+            has_items && (!has_consumer || source.whole_outputs.contains(&(*node, output)))
         });
-        let inputs = first_input..first_input + described.inputs.len();
+        let inputs = first_input..first_input + definition.inputs.len();
         first_input = inputs.end;
         members.push(PipelineMember {
             open: (source.outermost && ports.open_inputs).then(|| position(*node)),
             inputs,
-            wired: wired[at],
+            has_branch: has_branch[index],
             null_if_dead: ports.open_inputs,
             collects: collects.collect(),
             form,
         });
     }
-    let order = order(nodes.len(), &links);
+    let order = topological_order(nodes.len(), &links);
     Ok(PipelinePlan { members, links, order })
 }
 
-/// How `node`, member `at` of a pipeline, works there.
-fn form(source: &mut Source<'_>, node: usize, at: usize, links: &[Link]) -> Result<Form> {
-    let refuse = |message: &str| Err(refused(&source.workflow.nodes()[node], message));
-    let Some(body) = source.bodies[node].take() else { return refuse("its body is already used") };
-    let fed = links.iter().find(|link| link.to == at).map(|link| link.input);
-    match (body.streaming, fed, body.lift, body.whole) {
-        (Some(source @ Streaming::Source(_)), None, ..) => Ok(Form::Own(source)),
-        (Some(stage @ Streaming::Stage(_)), Some(_), ..) => Ok(Form::Own(stage)),
-        (_, Some(_), Some(_), Some(Whole::Scope(_))) => refuse("a workflow cannot be a stage"),
-        (_, Some(port), Some(lift), Some(body)) => {
-            if links.iter().any(|link| link.to == at && link.input != port) {
-                return refuse("it can take a stream at one input only");
+/// Selects the stream form of `node`, which is member `index` of a pipeline.
+fn stream_form(
+    source: &mut WorkflowSource<'_>,
+    node: usize,
+    index: usize,
+    links: &[PipelineLink],
+) -> Result<StreamForm> {
+    let reject = |message: &str| Err(stream_error(&source.workflow.nodes()[node], message));
+    let Some(body) = source.bodies[node].take() else { return reject("its body is already used") };
+    let stream_input = links.iter().find(|link| link.to == index).map(|link| link.input);
+    match (body.streaming, stream_input, body.lift, body.whole) {
+        (Some(source @ Streaming::Source(_)), None, ..) => Ok(StreamForm::Native(source)),
+        (Some(stage @ Streaming::Stage(_)), Some(_), ..) => Ok(StreamForm::Native(stage)),
+        (_, Some(_), Some(_), Some(Whole::Scope(_))) => reject("a workflow cannot be a stage"),
+        (_, Some(port), Some(adapter), Some(body)) => {
+            if links.iter().any(|link| link.to == index && link.input != port) {
+                return reject("it accepts a stream at one input only");
             }
-            let described = &source.workflow.nodes()[node];
+            let definition = &source.workflow.nodes()[node];
             // `flow: { on_error: output }` adds a last output, which stays empty in a run.
             let has_errors =
-                described.options.flow.as_ref().is_some_and(|flow| flow.on_error == OnError::Output);
-            let others = 1..described.config.ports.outputs.len() - usize::from(has_errors);
-            if lift == StreamAdapter::PerBatch
-                && links.iter().any(|link| link.from == at && others.contains(&link.output))
+                definition.options.flow.as_ref().is_some_and(|flow| flow.on_error == OnError::Output);
+            let others = 1..definition.config.ports.outputs.len() - usize::from(has_errors);
+            if adapter == StreamAdapter::PerBatch
+                && links.iter().any(|link| link.from == index && others.contains(&link.output))
             {
-                return refuse("it streams from its first output only");
+                return reject("it streams from its first output only");
             }
-            Ok(Form::Lifted { body, lift, port })
+            Ok(StreamForm::Adapted { body, adapter, port })
         }
-        (_, Some(_), ..) => refuse("it cannot take a stream"),
-        (_, None, ..) => refuse("it cannot start a stream"),
+        (_, Some(_), ..) => reject("it does not accept a stream"),
+        (_, None, ..) => reject("it cannot start a stream"),
     }
 }
 
-/// The members, each behind those that it takes items from. No stream leads back.
-fn order(count: usize, links: &[Link]) -> Vec<usize> {
-    let (mut waits, mut after) = (vec![0_usize; count], vec![Vec::new(); count]);
+/// Sorts the members so that each consumer follows its producers. Streams never form a cycle.
+fn topological_order(count: usize, links: &[PipelineLink]) -> Vec<usize> {
+    let (mut in_degree, mut successors) = (vec![0_usize; count], vec![Vec::new(); count]);
     for link in links {
-        waits[link.to] += 1;
-        after[link.from].push(link.to);
+        in_degree[link.to] += 1;
+        successors[link.from].push(link.to);
     }
-    let mut order: Vec<usize> = (0..count).filter(|at| waits[*at] == 0).collect();
-    let mut done = 0;
-    while let Some(at) = order.get(done).copied() {
-        done += 1;
-        for next in &after[at] {
-            waits[*next] -= 1;
-            if waits[*next] == 0 {
+    let mut order: Vec<usize> = (0..count).filter(|index| in_degree[*index] == 0).collect();
+    let mut cursor = 0;
+    while let Some(index) = order.get(cursor).copied() {
+        cursor += 1;
+        for next in &successors[index] {
+            in_degree[*next] -= 1;
+            if in_degree[*next] == 0 {
                 order.push(*next);
             }
         }
@@ -118,6 +123,6 @@ fn order(count: usize, links: &[Link]) -> Vec<usize> {
     order
 }
 
-fn refused(node: &Node, message: &str) -> Error {
-    Error::invalid("connection.stream", message.to_owned()).at(place(node))
+fn stream_error(node: &Node, message: &str) -> Error {
+    Error::invalid("connection.stream", message.to_owned()).at(node_location(node))
 }

@@ -1,4 +1,4 @@
-//! From the nodes of a workflow, or of one of its cycles, to a scope.
+//! Compiles the nodes of a workflow, or of one of its cycles, into a scope.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -13,49 +13,49 @@ use kailash_core::{
 };
 
 use super::{
-    Errand, ScopePlan, Unit, WireFrom, Work,
-    building::{Building, PendingWire},
-    compile::{Compiler, position, reserve},
-    cost::Cost,
-    group::{Group, group},
-    model::{CycleCheck, CyclePlan, Member},
-    order::order,
+    RemoteNode, ScopePlan, UnitPlan, UnitWork, WireSource,
+    compile::{PlanCompiler, position, reserve_scope},
+    cost::CostEstimate,
+    group::{NodeGroup, group},
+    model::{CycleCheck, CyclePlan, ScopeMember},
+    order::topological_order,
     pipeline,
+    scope_builder::{PendingWire, ScopeBuilder},
     sequence::sequence,
 };
 
-/// One workflow on its way into scopes.
-pub(super) struct Source<'w> {
+/// A workflow that is being compiled into scopes.
+pub(super) struct WorkflowSource<'w> {
     pub(super) workflow: &'w Workflow,
     pub(super) bodies: Vec<Option<Body>>,
-    pub(super) bound_at: &'w [u32],
+    pub(super) input_offsets: &'w [u32],
     pub(super) outermost: bool,
-    /// Values handed in from outside: (node, input) -> position.
+    /// Values passed in by the enclosing workflow: (node, input) -> position.
     pub(super) feeds: HashMap<(usize, usize), u32>,
-    /// Outputs, as (node, output), that something takes as a whole value.
+    /// The outputs, as (node, output), that are read as a whole value.
     pub(super) whole_outputs: HashSet<(usize, usize)>,
 }
 
-/// How a connection lies in a scope.
+/// The role of a connection in a scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Way {
-    /// Both ends are inside, and it leads forward.
+pub(super) enum EdgeRole {
+    /// A forward edge with both ends inside the scope.
     Forward,
-    /// Both ends are inside, and it leads to the next turn.
+    /// A back edge with both ends inside the scope. It feeds the next iteration.
     Back,
-    /// It enters, as the value handed in at this position.
+    /// Enters the scope as the outer value at this position.
     Enters(u32),
-    /// It enters from the turn before of a cycle around.
+    /// Enters the scope from the previous iteration of an enclosing cycle.
     EntersBack(u32),
 }
 
-impl Way {
-    fn wire(self) -> WireFrom {
+impl EdgeRole {
+    fn wire_source(self) -> WireSource {
         match self {
-            Self::Forward => WireFrom::Slot(0),
-            Self::Back => WireFrom::Back(0),
-            Self::Enters(at) => WireFrom::Outer(at),
-            Self::EntersBack(at) => WireFrom::OuterBack(at),
+            Self::Forward => WireSource::Slot(0),
+            Self::Back => WireSource::Back(0),
+            Self::Enters(index) => WireSource::Outer(index),
+            Self::EntersBack(index) => WireSource::OuterBack(index),
         }
     }
 
@@ -63,138 +63,144 @@ impl Way {
         matches!(self, Self::Back | Self::EntersBack(_))
     }
 
-    /// The way of the same connection in a cycle that it enters, at position `at` there.
-    fn within(self, at: u32) -> Self {
-        if self.is_back() { Self::EntersBack(at) } else { Self::Enters(at) }
+    /// Returns the role of the same connection inside a cycle that it enters at position `index`.
+    fn in_cycle(self, index: u32) -> Self {
+        if self.is_back() { Self::EntersBack(index) } else { Self::Enters(index) }
     }
 }
 
-/// A connection in a scope: its position in the workflow, and how it lies.
-pub(super) type Placed = (usize, Way);
+/// A connection in a scope: its position in the workflow and its role.
+pub(super) type ScopedEdge = (usize, EdgeRole);
 
-impl Compiler<'_> {
-    /// Compiles `nodes` of a workflow with the connections that end there.
-    pub(super) fn scope(
+impl PlanCompiler<'_> {
+    /// Compiles `nodes` of a workflow with their incoming connections.
+    pub(super) fn compile_scope(
         &mut self,
-        source: &mut Source<'_>,
+        source: &mut WorkflowSource<'_>,
         nodes: &[usize],
-        placed: &[Placed],
+        scoped_edges: &[ScopedEdge],
     ) -> Result<ScopePlan> {
         let workflow = source.workflow;
         let (count, edges) = (workflow.nodes().len(), workflow.edges());
-        let inner: Vec<&Edge> =
-            placed.iter().filter(|(_, way)| *way == Way::Forward).map(|(at, _)| &edges[*at]).collect();
+        let inner: Vec<&Edge> = scoped_edges
+            .iter()
+            .filter(|(_, role)| *role == EdgeRole::Forward)
+            .map(|(index, _)| &edges[*index])
+            .collect();
         let groups = group(count, nodes, &inner).map_err(|node| {
             let message = "a stream connection enters or leaves a cycle";
-            Error::invalid("connection.stream", message).at(place(&workflow.nodes()[node]))
+            Error::invalid("connection.stream", message).at(node_location(&workflow.nodes()[node]))
         })?;
         let pairs = inner.iter().map(|edge| (edge.from, edge.to));
-        let order = order(count, &groups, &pairs).map_err(|node| stream_loop(&workflow.nodes()[node]))?;
+        let order = topological_order(count, &groups, &pairs)
+            .map_err(|node| stream_loop_error(&workflow.nodes()[node]))?;
         let mut unit_of = vec![u32::MAX; count];
         for (unit, group) in (0_u32..).zip(&order) {
             for node in groups[*group].nodes() {
                 unit_of[*node] = unit;
             }
         }
-        let mut entering: Vec<Vec<Placed>> = vec![Vec::new(); order.len()];
-        for (at, way) in placed {
-            let edge = &edges[*at];
-            if *way != Way::Forward || unit_of[edge.from] != unit_of[edge.to] {
-                entering[unit_of[edge.to] as usize].push((*at, *way));
+        let mut incoming: Vec<Vec<ScopedEdge>> = vec![Vec::new(); order.len()];
+        for (index, role) in scoped_edges {
+            let edge = &edges[*index];
+            if *role != EdgeRole::Forward || unit_of[edge.from] != unit_of[edge.to] {
+                incoming[unit_of[edge.to] as usize].push((*index, *role));
             }
         }
-        let mut building = Building::new(count, source.outermost);
-        for (mut entering, group) in entering.into_iter().zip(&order) {
-            // Of several connections into an input the last wins: one that leads back, else the last in the document.
-            entering.sort_unstable_by_key(|(at, way)| (way.is_back(), *at));
-            self.unit(source, &mut building, &groups[*group], &entering, placed, &inner)?;
+        let mut builder = ScopeBuilder::new(count, source.outermost);
+        for (mut incoming, group) in incoming.into_iter().zip(&order) {
+            // The last connection into an input wins: a back edge if there is one, otherwise the last in the document.
+            incoming.sort_unstable_by_key(|(index, role)| (role.is_back(), *index));
+            self.compile_unit(source, &mut builder, &groups[*group], &incoming, scoped_edges, &inner)?;
         }
         let pairs = pairs.map(|(from, to)| (unit_of[from], unit_of[to])).collect();
-        let mut plan = building.finish(pairs);
+        let mut plan = builder.finish(pairs);
         if workflow.document().is_sequential() {
             sequence(&mut plan);
         }
         Ok(plan)
     }
 
-    fn unit(
+    fn compile_unit(
         &mut self,
-        source: &mut Source<'_>,
-        building: &mut Building,
-        group: &Group,
-        entering: &[Placed],
-        placed: &[Placed],
+        source: &mut WorkflowSource<'_>,
+        builder: &mut ScopeBuilder,
+        group: &NodeGroup,
+        incoming: &[ScopedEdge],
+        scoped_edges: &[ScopedEdge],
         inner: &[&Edge],
     ) -> Result<()> {
-        let first_input = position(building.plan.inputs.len());
-        let member_start = position(building.plan.members.len());
-        let slot_start = building.plan.slots;
+        let first_input = position(builder.plan.inputs.len());
+        let member_start = position(builder.plan.members.len());
+        let slot_start = builder.plan.slots;
         let (mut open, mut suspends, mut options) = (false, false, None);
-        let (effect, keyed) = effects(source.workflow, group.nodes());
+        let (effect, keyed) = combined_effect(source.workflow, group.nodes());
         let work = match group {
-            Group::Single(node) => {
-                let described = &source.workflow.nodes()[*node];
-                building.member(source.workflow, *node);
-                inputs(source, building, *node, entering);
-                open = described.config.ports.open_inputs;
+            NodeGroup::Single(node) => {
+                let definition = &source.workflow.nodes()[*node];
+                builder.add_member(source.workflow, *node);
+                add_inputs(source, builder, *node, incoming);
+                open = definition.config.ports.open_inputs;
                 let body = source.bodies[*node].take();
                 suspends = body.as_ref().is_some_and(|body| body.suspends);
                 let whole = body.and_then(|body| body.whole);
-                // What may be suspended costs nothing while it waits, and is woken here.
-                let stays = suspends || described.registered.spec().stays;
-                let away = self.away.filter(|_| !stays);
-                let work = match (whole, away) {
-                    (Some(Whole::Compute(_) | Whole::Future(_)), Some(away)) => {
-                        self.errands.push(Errand::of(described));
-                        Work::Away(away.stand_in(source.workflow, *node))
+                // A body that may suspend stays local: it costs nothing while it waits, and the driver wakes it.
+                let host_local = suspends || definition.registered.spec().stays;
+                let remote = self.remote.filter(|_| !host_local);
+                let work = match (whole, remote) {
+                    (Some(Whole::Compute(_) | Whole::Future(_)), Some(remote)) => {
+                        self.remote_nodes.push(RemoteNode::from_node(definition));
+                        UnitWork::Remote(remote.remote_body(source.workflow, *node))
                     }
-                    (Some(Whole::Inline(body)), _) => Work::Inline(body),
-                    (Some(Whole::Compute(body)), _) => Work::Compute(body),
-                    (Some(Whole::Future(body)), _) => Work::Future(body),
+                    (Some(Whole::Inline(body)), _) => UnitWork::Inline(body),
+                    (Some(Whole::Compute(body)), _) => UnitWork::Compute(body),
+                    (Some(Whole::Future(body)), _) => UnitWork::Future(body),
                     (Some(Whole::Scope(scope)), _) => {
-                        refuse_options(described, "a node that holds a workflow")?;
-                        self.inner(&scope)?
+                        reject_options(definition, "a node that holds a workflow")?;
+                        self.compile_nested(&scope)?
                     }
                     (None, _) => {
-                        let message = "it only streams: give it a stream connection";
-                        return Err(Error::invalid("node.streams_only", message).at(place(described)));
+                        let message = "it only works on streams: add a stream connection";
+                        return Err(
+                            Error::invalid("node.streams_only", message).at(node_location(definition))
+                        );
                     }
                 };
-                // Only attended bodies have their inputs kept.
-                let attended = suspends || !described.options.is_default();
-                options = attended.then(|| Box::new(described.options.clone()));
+                // Only units with options retain their inputs, which a suspension needs.
+                let needs_policies = suspends || !definition.options.is_default();
+                options = needs_policies.then(|| Box::new(definition.options.clone()));
                 work
             }
-            Group::Cycle(nodes) => self.cycle(source, building, nodes, entering, placed)?,
-            Group::Pipeline(nodes) => {
-                let mut wired = Vec::with_capacity(nodes.len());
+            NodeGroup::Cycle(nodes) => self.compile_cycle(source, builder, nodes, incoming, scoped_edges)?,
+            NodeGroup::Pipeline(nodes) => {
+                let mut has_branch = Vec::with_capacity(nodes.len());
                 for node in nodes {
-                    refuse_options(&source.workflow.nodes()[*node], "a node with stream connections")?;
-                    let first = building.plan.inputs.len();
-                    building.member(source.workflow, *node);
-                    inputs(source, building, *node, entering);
-                    wired.push(building.wired_from(position(first)));
+                    reject_options(&source.workflow.nodes()[*node], "a node with stream connections")?;
+                    let first = builder.plan.inputs.len();
+                    builder.add_member(source.workflow, *node);
+                    add_inputs(source, builder, *node, incoming);
+                    has_branch.push(builder.has_branch_from(position(first)));
                     for edge in inner.iter().filter(|edge| edge.stream.is_some() && edge.to == *node) {
-                        building.plan.inputs[first + edge.input].required = false;
+                        builder.plan.inputs[first + edge.input].required = false;
                     }
                 }
-                let plan = pipeline::plan(source, nodes, inner, &wired)?;
-                building.hide_flowing(&plan, member_start);
-                Work::Pipeline(Arc::new(plan))
+                let plan = pipeline::plan(source, nodes, inner, &has_branch)?;
+                builder.hide_streamed_lists(&plan, member_start);
+                UnitWork::Pipeline(Arc::new(plan))
             }
         };
-        let wired = building.wired_from(first_input);
-        building.plan.units.push(Unit {
+        let has_branch = builder.has_branch_from(first_input);
+        builder.plan.units.push(UnitPlan {
             work,
-            inputs: first_input..position(building.plan.inputs.len()),
-            slots: slot_start..building.plan.slots,
-            members: member_start..position(building.plan.members.len()),
+            inputs: first_input..position(builder.plan.inputs.len()),
+            slots: slot_start..builder.plan.slots,
+            members: member_start..position(builder.plan.members.len()),
             successors: 0..0,
-            wired,
+            has_branch,
             open,
             plain: false,
             options,
-            cost: Cost::default(),
+            cost: CostEstimate::default(),
             suspends,
             effect,
             keyed,
@@ -202,40 +208,45 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// Compiles the nodes of a cycle into a scope of their own.
-    fn cycle(
+    /// Compiles the nodes of a cycle into a separate scope.
+    fn compile_cycle(
         &mut self,
-        source: &mut Source<'_>,
-        building: &mut Building,
+        source: &mut WorkflowSource<'_>,
+        builder: &mut ScopeBuilder,
         nodes: &[usize],
-        entering: &[Placed],
-        around: &[Placed],
-    ) -> Result<Work> {
+        incoming: &[ScopedEdge],
+        outer_edges: &[ScopedEdge],
+    ) -> Result<UnitWork> {
         let workflow = source.workflow;
-        let mut placed = inside(workflow, nodes, around);
-        // Dot paths are followed within, where the node that misses something is known.
-        for (at, (edge_at, way)) in (0_u32..).zip(entering) {
-            let edge = &workflow.edges()[*edge_at];
-            let wire = PendingWire { from: way.wire(), node: edge.from, output: edge.output, path: None };
-            building.passage(&workflow.nodes()[edge.to].inputs[edge.input], wire);
-            placed.push((*edge_at, way.within(at)));
+        let mut scoped_edges = cycle_edges(workflow, nodes, outer_edges);
+        // Dot paths are resolved inside the cycle, so that an error names the right node.
+        for (index, (edge_index, role)) in (0_u32..).zip(incoming) {
+            let edge = &workflow.edges()[*edge_index];
+            let wire =
+                PendingWire { from: role.wire_source(), node: edge.from, output: edge.output, path: None };
+            builder.add_passthrough(&workflow.nodes()[edge.to].inputs[edge.input], wire);
+            scoped_edges.push((*edge_index, role.in_cycle(index)));
         }
-        let mut next = position(entering.len());
+        let mut next = position(incoming.len());
         for node in nodes {
             for (input, name) in workflow.nodes()[*node].inputs.iter().enumerate() {
                 if let Some(fed) = source.feeds.get_mut(&(*node, input)) {
-                    building.passage(name, PendingWire::handed(WireFrom::Fed(*fed)));
+                    builder.add_passthrough(name, PendingWire::from_outer(WireSource::Fed(*fed)));
                     *fed = next;
                     next += 1;
                 }
             }
         }
-        let scope = reserve(&mut self.scopes);
-        let plan = self.scope(source, nodes, &placed)?;
+        let scope = reserve_scope(&mut self.scopes);
+        let plan = self.compile_scope(source, nodes, &scoped_edges)?;
         let member_of =
             |node: usize| plan.members.iter().position(|m| m.node as usize == node).map_or(0, position);
-        let back =
-            || placed.iter().filter(|(_, way)| *way == Way::Back).map(|(at, _)| &workflow.edges()[*at]);
+        let back = || {
+            scoped_edges
+                .iter()
+                .filter(|(_, role)| *role == EdgeRole::Back)
+                .map(|(index, _)| &workflow.edges()[*index])
+        };
         let mut checks: Vec<(usize, CycleCheck)> = Vec::new();
         let mut max_iterations = u32::MAX;
         for edge in back() {
@@ -244,7 +255,7 @@ impl Compiler<'_> {
             };
             max_iterations = max_iterations.min(cycle.max_iterations);
             let member = member_of(edge.from);
-            if let Some((_, check)) = checks.iter_mut().find(|(known, _)| *known == number) {
+            if let Some((_, check)) = checks.iter_mut().find(|(existing, _)| *existing == number) {
                 check.members.push(member);
             } else if cycle.convergence.is_some() || cycle.condition.is_some() {
                 let (convergence, condition) = (cycle.convergence.clone(), cycle.condition.clone());
@@ -252,103 +263,117 @@ impl Compiler<'_> {
             }
         }
         let checks = checks.into_iter().map(|(_, check)| check).collect();
-        let closing = placed.iter().filter(|(_, way)| *way == Way::Back);
+        let closing = scoped_edges.iter().filter(|(_, role)| *role == EdgeRole::Back);
         let limits = closing
-            .map(|(at, _)| CycleLimits::of(&workflow.document().connections[*at]))
+            .map(|(index, _)| CycleLimits::of(&workflow.document().connections[*index]))
             .fold(CycleLimits::default(), CycleLimits::strictest);
         let names = output_names(workflow, &plan);
         let slot_of =
             |edge: &Edge| plan.members[member_of(edge.from) as usize].slots.start + position(edge.output);
         let back_slots = back().map(slot_of).collect();
-        let first_slot = building.plan.slots;
-        building.plan.hidden.extend(plan.hidden.iter().map(|slot| first_slot + slot));
+        let first_slot = builder.plan.slots;
+        builder.plan.hidden.extend(plan.hidden.iter().map(|slot| first_slot + slot));
         for member in &plan.members {
-            building.member(workflow, member.node as usize);
+            builder.add_member(workflow, member.node as usize);
         }
         self.scopes[scope as usize] = plan;
-        Ok(Work::Cycle(Box::new(CyclePlan { scope, max_iterations, limits, checks, names, back_slots })))
+        Ok(UnitWork::Cycle(Box::new(CyclePlan { scope, max_iterations, limits, checks, names, back_slots })))
     }
 }
 
-/// The strongest effect of some nodes that are run as one, and whether all that act honour idempotency keys.
-fn effects(workflow: &Workflow, nodes: &[usize]) -> (Effect, bool) {
+/// Returns the strongest effect of `nodes`, and whether all effectful ones honour idempotency keys.
+fn combined_effect(workflow: &Workflow, nodes: &[usize]) -> (Effect, bool) {
     let nodes = || nodes.iter().map(|node| &workflow.nodes()[*node]);
     let has = |effect| nodes().any(|node| node.config.effect == effect);
     let effect = [Effect::Effectful, Effect::Idempotent].into_iter().find(|effect| has(*effect));
-    let mut acting = nodes().filter(|node| node.config.effect == Effect::Effectful);
-    (effect.unwrap_or_default(), acting.all(|node| node.config.honours_key))
+    let mut effectful = nodes().filter(|node| node.config.effect == Effect::Effectful);
+    (effect.unwrap_or_default(), effectful.all(|node| node.config.honours_key))
 }
 
-/// Adds the inputs of `node` with the connections into each: one handed in first, then those in `entering`.
-fn inputs(source: &Source<'_>, building: &mut Building, node: usize, entering: &[Placed]) {
-    let described = &source.workflow.nodes()[node];
-    let mut wires: Vec<Vec<PendingWire>> = described.inputs.iter().map(|_| Vec::new()).collect();
+/// Adds the inputs of `node` with their connections: first a value from the enclosing workflow, then those in
+/// `incoming`.
+fn add_inputs(source: &WorkflowSource<'_>, builder: &mut ScopeBuilder, node: usize, incoming: &[ScopedEdge]) {
+    let definition = &source.workflow.nodes()[node];
+    let mut wires: Vec<Vec<PendingWire>> = definition.inputs.iter().map(|_| Vec::new()).collect();
     if !source.feeds.is_empty() {
         for (input, wires) in wires.iter_mut().enumerate() {
-            let fed = source.feeds.get(&(node, input)).map(|at| PendingWire::handed(WireFrom::Fed(*at)));
+            let fed = source
+                .feeds
+                .get(&(node, input))
+                .map(|index| PendingWire::from_outer(WireSource::Fed(*index)));
             wires.extend(fed);
         }
     }
-    for (at, way) in entering {
-        let edge = &source.workflow.edges()[*at];
+    for (index, role) in incoming {
+        let edge = &source.workflow.edges()[*index];
         if edge.to == node {
-            let (from, path) = (way.wire(), edge.path.clone());
+            let (from, path) = (role.wire_source(), edge.path.clone());
             wires[edge.input].push(PendingWire { from, node: edge.from, output: edge.output, path });
         }
     }
     for (input, wires) in wires.into_iter().enumerate() {
-        building.input(described, input, source.bound_at[node] + position(input), wires);
+        builder.add_input(definition, input, source.input_offsets[node] + position(input), wires);
     }
 }
 
-/// The connections `around` that have both ends among `nodes`. Those of the outermost cycles lead back now, all others
-/// forward.
-fn inside(workflow: &Workflow, nodes: &[usize], around: &[Placed]) -> Vec<Placed> {
+/// Returns the connections in `outer_edges` that have both ends in `nodes`. Those of the outermost cycles become back
+/// edges; all others stay forward edges.
+fn cycle_edges(workflow: &Workflow, nodes: &[usize], outer_edges: &[ScopedEdge]) -> Vec<ScopedEdge> {
     let mut member = vec![false; workflow.nodes().len()];
     for node in nodes {
         member[*node] = true;
     }
-    let edge = |at: usize| &workflow.edges()[at];
-    let within = |at: usize| member[edge(at).from] && member[edge(at).to];
-    let inside: Vec<usize> =
-        around.iter().filter(|(at, way)| *way == Way::Forward && within(*at)).map(|(at, _)| *at).collect();
-    let cycles: HashSet<usize> = inside.iter().filter_map(|at| edge(*at).cycle).collect();
+    let edge = |index: usize| &workflow.edges()[index];
+    let is_inside = |index: usize| member[edge(index).from] && member[edge(index).to];
+    let inside: Vec<usize> = outer_edges
+        .iter()
+        .filter(|(index, role)| *role == EdgeRole::Forward && is_inside(*index))
+        .map(|(index, _)| *index)
+        .collect();
+    let cycles: HashSet<usize> = inside.iter().filter_map(|index| edge(*index).cycle).collect();
     let ids: HashSet<&Text> = cycles.iter().map(|cycle| &workflow.cycles()[*cycle].id).collect();
     let outermost = |cycle: usize| {
         let cycle = &workflow.cycles()[cycle];
         cycle.parent.as_ref().is_none_or(|parent| *parent == cycle.id || !ids.contains(parent))
     };
-    let any = cycles.iter().any(|cycle| outermost(*cycle));
-    let leads_back = |at: usize| edge(at).cycle.is_some_and(|cycle| !any || outermost(cycle));
-    inside.into_iter().map(|at| (at, if leads_back(at) { Way::Back } else { Way::Forward })).collect()
+    let has_outermost = cycles.iter().any(|cycle| outermost(*cycle));
+    let is_back_edge =
+        |index: usize| edge(index).cycle.is_some_and(|cycle| !has_outermost || outermost(cycle));
+    inside
+        .into_iter()
+        .map(|index| (index, if is_back_edge(index) { EdgeRole::Back } else { EdgeRole::Forward }))
+        .collect()
 }
 
-/// The output names of each member of a scope.
+/// Returns the output names of each member of a scope.
 pub(super) fn output_names(workflow: &Workflow, plan: &ScopePlan) -> Vec<Vec<Text>> {
-    let names = |member: &Member| {
+    let names = |member: &ScopeMember| {
         let outputs = workflow.nodes()[member.node as usize].config.ports.outputs.iter();
         outputs.map(|output| output.name.clone()).collect()
     };
     plan.members.iter().map(names).collect()
 }
 
-pub(super) fn place(node: &Node) -> String {
+pub(super) fn node_location(node: &Node) -> String {
     format!("node `{}`", node.id)
 }
 
-fn refuse_options(node: &Node, what: &str) -> Result<()> {
+fn reject_options(node: &Node, subject: &str) -> Result<()> {
     // Runs ignore `flow`.
     if (NodeOptions { flow: None, ..node.options.clone() }).is_default() {
         return Ok(());
     }
-    let message = format!("{what} has no retries, breaker or time limit of its own");
+    let message = format!("{subject} cannot have its own retries, circuit breaker or timeout");
     Err(Error::invalid("node.options", message)
-        .at(place(node))
-        .with_hint("set them on the nodes inside, or a time limit for the whole run"))
+        .at(node_location(node))
+        .with_hint("set them on the nodes inside, or set a timeout for the whole run"))
 }
 
-fn stream_loop(node: &Node) -> Error {
-    Error::invalid("connection.stream", "nodes joined by streams wait for a node outside that waits for them")
-        .at(place(node))
-        .with_hint("make the way around a stream connection too, or none of them")
+fn stream_loop_error(node: &Node) -> Error {
+    Error::invalid(
+        "connection.stream",
+        "nodes joined by streams depend on an outside node that depends on them",
+    )
+    .at(node_location(node))
+    .with_hint("use stream connections on all paths between these nodes, or on none")
 }

@@ -19,25 +19,25 @@ pub(super) fn sequence(plan: &mut ScopePlan) {
     plan.next_in_sequence = vec![None; plan.units.len()];
     for (before, after) in order.iter().zip(&order[1..]) {
         plan.next_in_sequence[*before as usize] = Some(*after);
-        plan.waits[*after as usize] += 1;
+        plan.dependency_counts[*after as usize] += 1;
     }
 }
 
-/// All units in a topological order.
+/// Returns all units in the SDK's topological order.
 fn sdk_order(plan: &ScopePlan) -> Vec<u32> {
     let by_id = |mut units: Vec<u32>| {
         units.sort_by_key(|unit| plan.unit_name(*unit).as_str());
         units
     };
-    let mut waits = plan.waits.clone();
-    let first = (0_u32..).zip(&waits).filter(|(_, waits)| **waits == 0).map(|(unit, _)| unit);
+    let mut in_degree = plan.dependency_counts.clone();
+    let first = (0_u32..).zip(&in_degree).filter(|(_, in_degree)| **in_degree == 0).map(|(unit, _)| unit);
     let mut ready: VecDeque<u32> = by_id(first.collect()).into();
     let mut order = Vec::with_capacity(plan.units.len());
     while let Some(unit) = ready.pop_front() {
         order.push(unit);
         for successor in by_id(plan.unit_successors(&plan.units[unit as usize]).to_vec()) {
-            waits[successor as usize] -= 1;
-            if waits[successor as usize] == 0 {
+            in_degree[successor as usize] -= 1;
+            if in_degree[successor as usize] == 0 {
                 ready.push_back(successor);
             }
         }

@@ -1,4 +1,4 @@
-//! One unit under its policies: circuit breaker, time limit, retries with backoff.
+//! Runs one unit under its policies: circuit breaker, timeout, and retries with backoff.
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -13,56 +13,56 @@ use kailash_core::{
     node::{Context, Inputs, Outcome, UnitKey},
 };
 
-use super::{Run, body, engine::BreakerKey};
+use super::{Run, body_guard, engine::BreakerKey};
 use crate::{
-    plan::{Unit, Work},
-    schedule::{Ready, SuspendedAttempt},
+    plan::{UnitPlan, UnitWork},
+    schedule::{ReadyUnit, SuspendedAttempt},
 };
 
-/// How many circuit breakers a runtime keeps before it forgets those that nothing is known of.
+/// The number of circuit breakers at which a runtime evicts the idle ones.
 const MAX_BREAKERS: usize = 4096;
 
-/// Runs a unit until it succeeds or its policies give up. One that was suspended and that nothing woke has reached its time
-/// limit.
-pub(crate) async fn attempts(run: Arc<Run>, ready: Ready) -> Result<Outcome> {
-    let Ready { unit, scope, mut inputs, mut suspended } = ready;
+/// Runs a unit until it succeeds or its policies allow no further attempt. A suspended unit that arrives without a
+/// wakeup has timed out.
+pub(crate) async fn run_with_retries(run: Arc<Run>, ready: ReadyUnit) -> Result<Outcome> {
+    let ReadyUnit { unit, scope, mut inputs, mut suspended } = ready;
     let plan = Arc::clone(&run.shared.plan);
     let planned = &plan.scopes[scope as usize].units[unit.node as usize];
     let default = NodeOptions::default();
     let options = planned.options.as_deref().unwrap_or(&default);
     let mut attempt = suspended.as_ref().map_or(1, |suspended| suspended.attempt);
-    let mut failed: Option<Error> = None;
+    let mut last_error: Option<Error> = None;
     loop {
-        // A breaker that the node's own failures opened is not why it failed.
+        // If the node's own failures opened the breaker, report the last failure instead of the open breaker.
         let breaker = match BreakerCall::admit(&run, scope, unit, options) {
             Ok(breaker) => breaker,
-            Err(open) => return Err(failed.unwrap_or(open)),
+            Err(open) => return Err(last_error.unwrap_or(open)),
         };
-        let last = options.retry.as_ref().is_none_or(|retry| attempt >= retry.max_attempts);
-        let before = suspended.take();
+        let is_last = options.retry.as_ref().is_none_or(|retry| attempt >= retry.max_attempts);
+        let previous = suspended.take();
         let timeout = options.timeout();
         let started = run.shared.clock.monotonic();
         let outcome = match timeout {
-            Some(limit) if before.is_some() && inputs.woken().is_none() => Err(timed_out(limit)),
-            _ => one(&run, planned, options, unit, attempt, inputs.clone()).await,
+            Some(limit) if previous.is_some() && inputs.woken().is_none() => Err(timeout_error(limit)),
+            _ => run_attempt(&run, planned, options, unit, attempt, inputs.clone()).await,
         };
         let error = match outcome {
             Ok(mut outcome) => {
                 breaker.record(true);
                 if let Outcome::Suspend(wake) = &mut outcome {
                     let mut state = run.lock();
-                    let now = run.start_wait(&mut state, before.is_some());
+                    let now = run.start_wait(&mut state, previous.is_some());
                     now.to_steady(wake);
-                    // The limit counts from the beginning of the attempt, however often it is suspended.
+                    // The timeout counts from the start of the attempt, however often it is suspended.
                     let elapsed = run.shared.clock.monotonic().saturating_since(started);
-                    let deadline = match before {
-                        Some(before) => before.deadline,
+                    let deadline = match previous {
+                        Some(previous) => previous.deadline,
                         None => timeout.map(|limit| now.steady.after(limit.saturating_sub(elapsed))),
                     };
                     inputs.take_woken();
                     let suspended = Some(Box::new(SuspendedAttempt { attempt, deadline }));
                     // Held until the scheduler handles the suspension.
-                    state.kept.insert(unit, Ready { unit, scope, inputs, suspended });
+                    state.suspending.insert(unit, ReadyUnit { unit, scope, inputs, suspended });
                 }
                 return Ok(outcome);
             }
@@ -74,87 +74,91 @@ pub(crate) async fn attempts(run: Arc<Run>, ready: Ready) -> Result<Outcome> {
             breaker.record(false);
         }
         let delay = match &options.retry {
-            Some(retry) if !last => retry.next_delay(attempt, &error, chance(run.shared.run, unit, attempt)),
+            Some(retry) if !is_last => {
+                retry.next_delay(attempt, &error, jitter(run.shared.run, unit, attempt))
+            }
             _ => None,
         };
         let Some(delay) = delay else { return Err(error) };
         let delay_ms = delay.as_secs_f64() * 1e3;
-        run.tell_running(unit, attempt, &EventKind::NodeRetrying { message: error.to_string(), delay_ms });
+        run.emit_running(unit, attempt, &EventKind::NodeRetrying { message: error.to_string(), delay_ms });
         tokio::time::sleep(delay).await;
         attempt += 1;
-        failed = Some(error);
+        last_error = Some(error);
     }
 }
 
-/// One attempt, within the time limits of the node and of the run.
-async fn one(
+/// Runs one attempt within the timeouts of the node and the run.
+async fn run_attempt(
     run: &Arc<Run>,
-    planned: &Unit,
+    planned: &UnitPlan,
     options: &NodeOptions,
     unit: UnitKey,
     attempt: u32,
     inputs: Inputs,
 ) -> Result<Outcome> {
     let work = &planned.work;
-    let seat = match work {
-        Work::Compute(_) => Some(run.engine.lane.seat().await?),
-        // What is tiny runs here, unless its author is not so sure.
-        Work::Inline(_) if options.timeout().is_some() => Some(run.engine.lane.seat().await?),
+    let permit = match work {
+        UnitWork::Compute(_) => Some(run.engine.timeout_pool.acquire().await?),
+        // An inline body runs on this thread unless it has a timeout.
+        UnitWork::Inline(_) if options.timeout().is_some() => Some(run.engine.timeout_pool.acquire().await?),
         _ => None,
     };
     let now = run.shared.clock.monotonic();
-    // Whoever runs a body elsewhere sees to its time limit: it begins when the body does.
-    let timeout = options.timeout().filter(|_| !matches!(work, Work::Away(_)));
-    let own = timeout.map(|timeout| now.after(timeout));
-    let deadline = [own, run.deadline].into_iter().flatten().min();
+    // The worker enforces the timeout of a remote body, counting from the start of the body.
+    let timeout = options.timeout().filter(|_| !matches!(work, UnitWork::Remote(_)));
+    let node_deadline = timeout.map(|timeout| now.after(timeout));
+    let deadline = [node_deadline, run.deadline].into_iter().flatten().min();
     let scope: Arc<dyn kailash_core::node::RunScope> = Arc::clone(&run.shared) as _;
     let cx = Context::new(scope, unit, attempt, deadline);
-    run.tell_running(unit, attempt, &EventKind::NodeStarted);
+    run.emit_running(unit, attempt, &EventKind::NodeStarted);
     let call = async {
         match work {
-            Work::Inline(body) | Work::Compute(body) => match seat {
-                Some(seat) => run.engine.lane.run(seat, Arc::clone(body), inputs, cx).await,
+            UnitWork::Inline(body) | UnitWork::Compute(body) => match permit {
+                Some(permit) => run.engine.timeout_pool.run(permit, Arc::clone(body), inputs, cx).await,
                 None => {
                     let _ceiling = kailash_core::expr::MemoryCeiling::set(cx.max_value_bytes());
-                    body::guarded(|| body.run(inputs, &cx))
+                    body_guard::catch_panic(|| body.run(inputs, &cx))
                 }
             },
-            Work::Future(future) | Work::Away(future) => {
-                let future = body::guarded(|| Ok(future.run(inputs, cx)))?;
-                body::Flight::new(unit, future).await.1
+            UnitWork::Future(future) | UnitWork::Remote(future) => {
+                let future = body_guard::catch_panic(|| Ok(future.run(inputs, cx)))?;
+                body_guard::BodyFuture::new(unit, future).await.1
             }
-            Work::Pipeline(pipeline) => {
+            UnitWork::Pipeline(pipeline) => {
                 super::pipeline::run(run, Arc::clone(pipeline), inputs, &cx, deadline).await
             }
-            Work::Cycle(_) | Work::Nested(_) | Work::Each(_) => Err(Error::internal("a scope is no body")),
+            UnitWork::Cycle(_) | UnitWork::Nested(_) | UnitWork::ForEach(_) => {
+                Err(Error::internal("a nested workflow cannot run as a single node"))
+            }
         }
     };
     let outcome = match timeout {
         None => call.await,
-        Some(limit) => tokio::time::timeout(limit, call).await.unwrap_or_else(|_| Err(timed_out(limit))),
+        Some(limit) => tokio::time::timeout(limit, call).await.unwrap_or_else(|_| Err(timeout_error(limit))),
     };
-    let outcome = outcome.and_then(|outcome| body::checked(outcome, planned));
+    let outcome = outcome.and_then(|outcome| body_guard::validate_outcome(outcome, planned));
     match &outcome {
-        Ok(Outcome::Done(_)) => finished(run, unit, attempt, now),
+        Ok(Outcome::Done(_)) => emit_finished(run, unit, attempt, now),
         Ok(Outcome::Suspend(wake)) => {
             let (until, signal) = (wake.at(), wake.signal().cloned());
-            run.shared.tell(unit, Some(attempt), EventKind::NodeSuspended { until, signal });
+            run.shared.emit_unit(unit, Some(attempt), EventKind::NodeSuspended { until, signal });
         }
         Err(_) => {}
     }
     outcome
 }
 
-/// Tells listeners that an attempt succeeded.
-pub(crate) fn finished(run: &Run, unit: UnitKey, attempt: u32, started: Monotonic) {
+/// Emits the event for a successful attempt.
+pub(crate) fn emit_finished(run: &Run, unit: UnitKey, attempt: u32, started: Monotonic) {
     if run.shared.events.is_some() {
-        let took = run.shared.clock.monotonic().saturating_since(started);
-        let duration_ms = took.as_secs_f64() * 1e3;
-        run.tell_running(unit, attempt, &EventKind::NodeFinished { duration_ms });
+        let elapsed = run.shared.clock.monotonic().saturating_since(started);
+        let duration_ms = elapsed.as_secs_f64() * 1e3;
+        run.emit_running(unit, attempt, &EventKind::NodeFinished { duration_ms });
     }
 }
 
-pub(crate) fn timed_out(limit: Duration) -> Error {
+pub(crate) fn timeout_error(limit: Duration) -> Error {
     Error::new(
         ErrorKind::Timeout,
         "node.timeout",
@@ -162,8 +166,8 @@ pub(crate) fn timed_out(limit: Duration) -> Error {
     )
 }
 
-/// A number in [0, 1) that is the same whenever the same attempt of the same run is decided again.
-pub(crate) fn chance(run: RunId, unit: UnitKey, attempt: u32) -> f64 {
+/// Returns a deterministic number in [0, 1) for an attempt, so that a replay computes the same backoff.
+pub(crate) fn jitter(run: RunId, unit: UnitKey, attempt: u32) -> f64 {
     let mut hasher = DefaultHasher::new();
     (run, unit, attempt).hash(&mut hasher);
     #[expect(clippy::cast_precision_loss, reason = "53 bits fit a double exactly")]
@@ -171,7 +175,7 @@ pub(crate) fn chance(run: RunId, unit: UnitKey, attempt: u32) -> f64 {
     fraction
 }
 
-/// A call that a circuit breaker let through. A call that is dropped half-way says nothing about the callee.
+/// A call that a circuit breaker admitted. A call that is dropped early counts as neither success nor failure.
 struct BreakerCall<'r> {
     run: &'r Run,
     call: Option<(BreakerKey, Admitted)>,
@@ -200,26 +204,26 @@ impl<'r> BreakerCall<'r> {
         .with_retry(Retry::After(Duration::from_millis(policy.open_ms))))
     }
 
-    fn with(&mut self, act: impl FnOnce(&mut Breaker, Admitted)) {
+    fn with_breaker(&mut self, apply: impl FnOnce(&mut Breaker, Admitted)) {
         if let Some((key, admitted)) = self.call.take()
             && let Some(breaker) = self.run.engine.breakers().get_mut(&key)
         {
-            act(breaker, admitted);
+            apply(breaker, admitted);
         }
     }
 
     fn record(mut self, success: bool) {
         let now = self.run.shared.clock.monotonic();
-        self.with(|breaker, admitted| breaker.record(admitted, success, now));
+        self.with_breaker(|breaker, admitted| breaker.record(admitted, success, now));
     }
 
     fn forget(mut self) {
-        self.with(Breaker::forget);
+        self.with_breaker(Breaker::forget);
     }
 }
 
 impl Drop for BreakerCall<'_> {
     fn drop(&mut self) {
-        self.with(Breaker::forget);
+        self.with_breaker(Breaker::forget);
     }
 }

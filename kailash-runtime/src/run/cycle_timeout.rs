@@ -1,19 +1,19 @@
-//! Checks the time limit of a cycle between its iterations.
+//! Checks the timeout of a cycle between its iterations.
 
-use super::{Run, drive::State};
+use super::{Run, driver::RunState};
 use crate::{
-    journal::{Details, time_checks},
-    schedule::{Ready, TimeCheck, TimedCycle},
+    journal::{RecordDetails, time_checks},
+    schedule::{ReadyUnit, TimeCheck, TimedCycleEvent},
 };
 
 impl Run {
-    /// The next unit that can run, after the checks that cycles wait for.
+    /// Returns the next ready unit, after performing the timeout checks that paused cycles wait for.
     #[inline]
-    pub(super) fn next_ready(&self, state: &mut State) -> Option<Ready> {
+    pub(super) fn next_ready(&self, state: &mut RunState) -> Option<ReadyUnit> {
         loop {
             let ready = state.schedule.next();
             let Some(event) = state.schedule.next_timed() else { return ready };
-            self.time_cycles(state, event);
+            self.handle_cycle_events(state, event);
             if ready.is_some() {
                 return ready;
             }
@@ -22,14 +22,14 @@ impl Run {
 
     /// Handles `first` and the events after it.
     #[cold]
-    fn time_cycles(&self, state: &mut State, first: TimedCycle) {
+    fn handle_cycle_events(&self, state: &mut RunState, first: TimedCycleEvent) {
         let mut next = Some(first);
         while let Some(event) = next {
             match event {
-                TimedCycle::Started(unit) => {
+                TimedCycleEvent::Started(unit) => {
                     state.cycle_starts.insert(unit, self.shared.clock.monotonic());
                 }
-                TimedCycle::Paused(check) => {
+                TimedCycleEvent::Paused(check) => {
                     let expired = self.has_expired(state, &check);
                     state.schedule.resume_cycle(check.unit, expired);
                 }
@@ -38,19 +38,19 @@ impl Run {
         }
     }
 
-    /// What the journal has recorded for `check`, or else what the clock says.
-    fn has_expired(&self, state: &mut State, check: &TimeCheck) -> bool {
+    /// Returns the recorded result of `check`. Without one, reads the clock and records the result.
+    fn has_expired(&self, state: &mut RunState, check: &TimeCheck) -> bool {
         let now = self.shared.clock.monotonic();
         let started = state.cycle_starts.get(&check.unit);
         let expired = started.is_some_and(|started| now.saturating_since(*started) > check.timeout);
-        if let Some(scribe) = &mut state.scribe {
+        if let Some(writer) = &mut state.journal_writer {
             let path = time_checks::path(self.shared.unit_path(check.unit), check);
-            if let Some(answer) = scribe.recorded(&path) {
-                return time_checks::has_expired(answer);
+            if let Some(result) = writer.take_recorded(&path) {
+                return time_checks::has_expired(result);
             }
-            scribe.note(path, &Ok(time_checks::outcome(expired)), Details::default());
-            if scribe.is_waiting() {
-                self.ink.notify_one();
+            writer.record_outcome(path, &Ok(time_checks::outcome(expired)), RecordDetails::default());
+            if writer.needs_write() {
+                self.journal_notify.notify_one();
             }
         }
         if expired {

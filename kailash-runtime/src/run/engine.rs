@@ -1,4 +1,4 @@
-//! What the runs of one runtime share: services, settings, plans, circuit breakers, threads.
+//! The state that all runs of a runtime share: services, settings, plan cache, circuit breakers and thread pools.
 
 use std::{
     collections::HashMap,
@@ -10,76 +10,76 @@ use kailash_core::{Error, Result, Services, Text, Workflow, exec::Breaker, valid
 #[cfg(feature = "parallel")]
 use rayon::{ThreadPool, ThreadPoolBuilder};
 
-use super::{Settings, lane::Lane};
-use crate::plan::{Away, Plan};
+use super::{Settings, timeout_pool::TimeoutPool};
+use crate::plan::{Plan, RemoteExecution};
 
-/// How many plans a runtime keeps.
+/// The capacity of the plan cache.
 const MAX_PLANS: usize = 64;
 
-/// What a circuit breaker belongs to: the hash of the document, the number of the scope in its plan, and the node's id.
-/// Other workflows made of the same document share it.
+/// Identifies a circuit breaker: the document's hash, the scope's number in the plan, and the node's id. Workflows that
+/// are built from the same document share their breakers.
 pub(crate) type BreakerKey = (u128, u32, Text);
 
 /// Where compute nodes run.
-pub(crate) enum Compute {
+pub(crate) enum ComputeMode {
     /// On the thread that drives the run.
-    Here,
-    /// On a pool, made when it is first needed.
+    DriverThread,
+    /// On a thread pool that is created on first use.
     #[cfg_attr(not(feature = "parallel"), expect(dead_code, reason = "there is no pool without rayon"))]
     Pool { threads: usize, pool: OnceLock<ThreadPool> },
 }
 
-/// What the runs of one runtime share.
+/// The state that all runs of a runtime share.
 pub(crate) struct Engine {
     pub(crate) services: Services,
     pub(crate) settings: Settings,
-    pub(crate) compute: Compute,
-    /// Who runs compute and async bodies instead, if somebody does.
-    away: Option<Box<dyn Away>>,
-    pub(crate) lane: Lane,
-    /// Names the process in journals, so that a run that is resumed elsewhere restores what was in its memory.
+    pub(crate) compute: ComputeMode,
+    /// Executes compute and async bodies remotely, if set.
+    remote: Option<Box<dyn RemoteExecution>>,
+    pub(crate) timeout_pool: TimeoutPool,
+    /// Identifies this process in journals, so that a run that resumes in another process restores its in-memory state.
     pub(crate) process: u64,
     breakers: Mutex<HashMap<BreakerKey, Breaker>>,
     plans: Mutex<Vec<(u64, Arc<Plan>)>>,
 }
 
 impl Engine {
-    pub(crate) fn new(services: Services, settings: Settings, compute: Compute) -> Result<Self> {
+    pub(crate) fn new(services: Services, settings: Settings, compute: ComputeMode) -> Result<Self> {
         settings.validate()?;
         let threads = match &compute {
-            Compute::Here => std::thread::available_parallelism().map_or(1, usize::from),
-            Compute::Pool { threads, .. } => *threads,
+            ComputeMode::DriverThread => std::thread::available_parallelism().map_or(1, usize::from),
+            ComputeMode::Pool { threads, .. } => *threads,
         };
-        let lane = Lane::new(threads, settings.max_stuck);
+        let timeout_pool = TimeoutPool::new(threads, settings.max_stuck);
         let (breakers, plans) = (Mutex::default(), Mutex::default());
         let process = RandomState::new().hash_one(std::process::id());
-        Ok(Self { services, settings, compute, away: None, lane, process, breakers, plans })
+        Ok(Self { services, settings, compute, remote: None, timeout_pool, process, breakers, plans })
     }
 
-    /// The same, with bodies that run elsewhere.
+    /// Makes the engine execute bodies remotely.
     #[cfg(feature = "redis")]
-    pub(crate) fn away(mut self, away: impl Away + 'static) -> Self {
-        self.away = Some(Box::new(away));
+    pub(crate) fn with_remote(mut self, remote: impl RemoteExecution + 'static) -> Self {
+        self.remote = Some(Box::new(remote));
         self
     }
 
-    /// Checks that whoever runs bodies elsewhere can run those of `plan`.
-    pub(crate) fn check_away(&self, plan: &Plan) -> Result<(), Issues> {
-        self.away.as_ref().map_or(Ok(()), |away| away.check(&plan.errands))
+    /// Checks that the workers can execute the remote nodes of `plan`.
+    pub(crate) fn check_remote(&self, plan: &Plan) -> Result<(), Issues> {
+        self.remote.as_ref().map_or(Ok(()), |remote| remote.check(&plan.remote_nodes))
     }
 
     pub(crate) fn breakers(&self) -> MutexGuard<'_, HashMap<BreakerKey, Breaker>> {
         self.breakers.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
-    /// The plan of `workflow`. It is kept; only runs that begin at the same time may make it twice.
+    /// Returns the cached plan of `workflow`, or compiles it. Runs that start concurrently may compile it twice.
     pub(crate) fn plan(&self, workflow: &Workflow) -> Result<Arc<Plan>, Issues> {
         let lock = || self.plans.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         let number = workflow.number();
-        if let Some((_, plan)) = lock().iter().find(|(known, _)| *known == number) {
+        if let Some((_, plan)) = lock().iter().find(|(cached, _)| *cached == number) {
             return Ok(Arc::clone(plan));
         }
-        let plan = Arc::new(Plan::with_away(workflow, &self.services, self.away.as_deref())?);
+        let plan = Arc::new(Plan::with_remote(workflow, &self.services, self.remote.as_deref())?);
         let mut plans = lock();
         if plans.len() == MAX_PLANS {
             plans.remove(0);
@@ -94,15 +94,15 @@ impl Engine {
 pub(crate) enum ThreadPool {}
 
 #[cfg(not(feature = "parallel"))]
-impl Compute {
+impl ComputeMode {
     pub(crate) fn spawn(&self, _: impl FnOnce() + Send + 'static) -> Result<()> {
         Err(Error::internal("this build has no compute pool"))
     }
 }
 
 #[cfg(feature = "parallel")]
-impl Compute {
-    /// A pool with a thread for each core.
+impl ComputeMode {
+    /// Returns a pool with one thread per core.
     pub(crate) fn pool() -> Self {
         let threads = std::thread::available_parallelism().map_or(1, usize::from);
         Self::Pool { threads, pool: OnceLock::new() }
@@ -119,8 +119,10 @@ impl Compute {
         }
         let builder =
             ThreadPoolBuilder::new().num_threads(*threads).thread_name(|i| format!("kailash-compute-{i}"));
-        let made = builder.build().map_err(|error| Error::internal(format!("compute threads: {error}")))?;
-        pool.get_or_init(|| made).spawn(job);
+        let built = builder
+            .build()
+            .map_err(|error| Error::internal(format!("cannot start the compute threads: {error}")))?;
+        pool.get_or_init(|| built).spawn(job);
         Ok(())
     }
 }

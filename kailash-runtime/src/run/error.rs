@@ -1,30 +1,32 @@
-//! How a run ends other than well: refused before it began, failed, or cancelled. Nothing it did is lost.
+//! The errors of a run that does not complete: rejected, failed, cancelled, suspended or lost.
+//!
+//! A run that fails or is cancelled keeps its partial results.
 
 use std::fmt;
 
 use kailash_core::{Error, ErrorKind, RunId, RunStatus, Text, UnitId, validate::Issues};
 
 use super::Results;
-use crate::journal::Wait;
+use crate::journal::ResumeCondition;
 
 /// A node's failure.
 #[derive(Clone, Debug)]
 pub struct NodeError {
-    /// The unit: the node's id, with its place in cycles and nested workflows (`outer[2]/inner#1`).
+    /// The unit: the node's id, with its position in cycles and nested workflows (`outer[2]/inner#1`).
     pub node: Text,
-    /// What went wrong.
+    /// The error.
     pub error: Error,
 }
 
 impl NodeError {
-    /// The failure of `unit`. What a node is made of, with ids that begin with `:`, is told as that node.
-    pub(crate) fn of(mut unit: UnitId, error: Error) -> Self {
-        let within = unit.path.iter().skip(1).position(|step| step.node.starts_with(':'));
-        unit.path.truncate(within.map_or(unit.path.len(), |at| at + 1));
+    /// Creates the failure of `unit`. An internal node, whose id starts with `:`, is reported as its enclosing node.
+    pub(crate) fn from_unit(mut unit: UnitId, error: Error) -> Self {
+        let internal = unit.path.iter().skip(1).position(|step| step.node.starts_with(':'));
+        unit.path.truncate(internal.map_or(unit.path.len(), |index| index + 1));
         Self { node: unit.to_string().into(), error }
     }
 
-    /// Whether node `id` of the outermost workflow failed with this, itself or with what is inside it.
+    /// Returns whether this is a failure of node `id` of the outermost workflow, or of a node inside it.
     #[must_use]
     pub fn concerns(&self, id: &str) -> bool {
         self.node.strip_prefix(id).is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '#', '[']))
@@ -34,45 +36,44 @@ impl NodeError {
 /// A run that did not complete.
 #[derive(Clone, Debug)]
 pub enum RunError {
-    /// It never began: parameters, services or the plan were wrong.
+    /// The run never started because its parameters, services or plan were invalid.
     Refused(Issues),
-    /// It began and did not complete.
+    /// The run started and did not complete.
     Unfinished(Box<Unfinished>),
-    /// It was put aside to be resumed: because nothing is left to do but wait, where
-    /// [`Settings::park`](crate::Settings::park) says so, or because of
-    /// [`RunControl::wind_down`](crate::RunControl::wind_down).
+    /// The run was suspended and can be resumed. Either it was idle and [`Settings::park`](crate::Settings::park) is
+    /// set, or [`RunControl::suspend`](crate::RunControl::suspend) was called.
     Suspended {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// What it waits for.
-        wait: Wait,
+        /// The condition on which the run resumes.
+        wait: ResumeCondition,
     },
-    /// It began, and its task ended without an answer: the executor was shut down.
+    /// The run started, but its task ended without an outcome, for example because the executor was shut down.
     Lost {
-        /// The run.
+        /// The id of the run.
         run: RunId,
-        /// What is known.
+        /// The cause.
         error: Error,
     },
 }
 
-/// A run that began and did not complete.
+/// A run that started and did not complete.
 #[derive(Clone, Debug)]
 pub struct Unfinished {
-    /// The run.
+    /// The id of the run.
     pub run: RunId,
     /// `Failed` or `Cancelled`.
     pub status: RunStatus,
-    /// Why: the first node's failure, a limit of the run, or the cancellation.
+    /// The cause: the first node failure, a limit of the run, or the cancellation.
     pub error: Error,
-    /// The nodes that failed, in the order in which they did.
+    /// The nodes that failed, in order of failure.
     pub errors: Vec<NodeError>,
-    /// What the nodes that ran gave.
+    /// The outputs of the nodes that ran.
     pub results: Results,
 }
 
 impl RunError {
-    /// The class of the failure.
+    /// Returns the class of the failure.
     #[must_use]
     pub fn kind(&self) -> ErrorKind {
         match self {
@@ -83,7 +84,7 @@ impl RunError {
         }
     }
 
-    /// The run, if it began.
+    /// Returns the id of the run, if it started.
     #[must_use]
     pub fn run(&self) -> Option<RunId> {
         match self {
@@ -93,7 +94,7 @@ impl RunError {
         }
     }
 
-    /// The nodes that failed.
+    /// Returns the nodes that failed.
     #[must_use]
     pub fn errors(&self) -> &[NodeError] {
         match self {
@@ -102,7 +103,7 @@ impl RunError {
         }
     }
 
-    /// What the nodes that ran gave.
+    /// Returns the outputs of the nodes that ran.
     #[must_use]
     pub fn partial(&self) -> Option<&Results> {
         match self {
@@ -129,7 +130,7 @@ impl fmt::Display for RunError {
             }
             Self::Unfinished(unfinished) => match unfinished.errors.as_slice() {
                 [] => write!(f, "{}", unfinished.error),
-                [one] => write!(f, "node `{}` failed: {}", one.node, one.error),
+                [only] => write!(f, "node `{}` failed: {}", only.node, only.error),
                 [first, rest @ ..] => {
                     write!(f, "node `{}` failed: {} (and {} more)", first.node, first.error, rest.len())
                 }
@@ -159,14 +160,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_node_is_made_of_fails_as_that_node() {
-        let named = |path: &[&str]| {
+    fn internal_node_fails_as_its_enclosing_node() {
+        let name_of = |path: &[&str]| {
             let path = path.iter().map(|id| Step { node: (*id).into(), iteration: 0, item: 0 }).collect();
-            NodeError::of(UnitId { run: RunId::from_u128(1), path }, Error::node("test.no", "no")).node
+            NodeError::from_unit(UnitId { run: RunId::from_u128(1), path }, Error::node("test.no", "no")).node
         };
-        assert_eq!(named(&["trip", ":outcome"]), "trip");
-        assert_eq!(named(&["outer", "trip", ":outcome"]), "outer/trip");
-        assert_eq!(named(&["outer", "inner"]), "outer/inner");
-        assert_eq!(named(&[":odd"]), ":odd", "a node of the workflow itself is called as it is");
+        assert_eq!(name_of(&["trip", ":outcome"]), "trip");
+        assert_eq!(name_of(&["outer", "trip", ":outcome"]), "outer/trip");
+        assert_eq!(name_of(&["outer", "inner"]), "outer/inner");
+        assert_eq!(name_of(&[":odd"]), ":odd", "a top-level node keeps its id");
     }
 }

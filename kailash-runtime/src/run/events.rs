@@ -1,4 +1,4 @@
-//! Events of one run, for those who listen; nothing is made while nobody does.
+//! Numbers the events of one run and publishes them to hooks and a listener. Without either, no event is created.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -11,108 +11,109 @@ use kailash_core::{
     exec::Clock,
 };
 
-use super::line::{Next, Receiver, Sender, line};
+use super::event_channel::{ChannelItem, EventReceiver, EventSender, channel};
 
-/// Code that is called with every event, on the thread on which it happens: it must be quick and may
-/// not block. Its panic is logged and hurts nobody.
+/// A callback for every event, called on the thread that emits the event. It must be fast and must not block. A panic
+/// in a hook is logged and does not affect the run.
 pub type Hook = Arc<dyn Fn(&Event) + Send + Sync>;
 
-/// Numbers events and hands them out.
+/// Numbers events and publishes them.
 pub(crate) struct EventHub {
     run: RunId,
     clock: Arc<dyn Clock>,
     hooks: Vec<Hook>,
-    out: Mutex<Numbered>,
+    state: Mutex<HubState>,
 }
 
-struct Numbered {
+struct HubState {
     next: u64,
-    /// Whether only the last event is left to be handed out.
+    /// Whether only the final event may still be published.
     sealed: bool,
-    /// Whether the last event was handed out.
+    /// Whether the final event was published.
     ended: bool,
-    listener: Option<Sender>,
+    listener: Option<EventSender>,
 }
 
 impl EventHub {
-    /// A hub for hooks and, with `listened`, for a listener, whose first event has the number `next`.
+    /// Creates a hub for `hooks` and, if `with_listener` is set, one listener. The first event has the number `next`.
     pub(crate) fn new(
         run: RunId,
         clock: Arc<dyn Clock>,
         hooks: Vec<Hook>,
-        listened: bool,
+        with_listener: bool,
         next: u64,
     ) -> (Self, Option<Events>) {
-        let (listener, events) = if listened {
-            let (sender, receiver) = line();
+        let (listener, events) = if with_listener {
+            let (sender, receiver) = channel();
             (Some(sender), Some(Events { receiver, run, clock: Arc::clone(&clock) }))
         } else {
             (None, None)
         };
-        let out = Mutex::new(Numbered { next, sealed: false, ended: false, listener });
-        (Self { run, clock, hooks, out }, events)
+        let state = Mutex::new(HubState { next, sealed: false, ended: false, listener });
+        (Self { run, clock, hooks, state }, events)
     }
 
-    /// Drops everything but one last event from now on: the number that comes after it.
+    /// Drops all further events except the final one. Returns the number that follows the final event.
     pub(crate) fn seal(&self) -> u64 {
-        let mut out = self.out.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        out.sealed = true;
-        out.next + 1
+        let mut state = self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        state.sealed = true;
+        state.next + 1
     }
 
-    /// Hands out an event; what a body still tells after the end of its run is dropped.
-    pub(crate) fn emit(&self, unit: Option<Text>, attempt: Option<u32>, what: EventKind) {
-        // Held while handing out, so that listeners see events in the order of their numbers.
-        let mut out = self.out.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        if !out.sealed && !out.ended {
-            self.hand_out(&mut out, unit, attempt, what);
+    /// Publishes an event. Events that a body emits after the end of its run are dropped.
+    pub(crate) fn emit(&self, unit: Option<Text>, attempt: Option<u32>, kind: EventKind) {
+        // The lock is held while publishing, so that listeners see events in the order of their numbers.
+        let mut state = self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        if !state.sealed && !state.ended {
+            self.publish(&mut state, unit, attempt, kind);
         }
     }
 
-    /// Hands out the last event and lets listeners see the end; a run ends once.
-    pub(crate) fn end(&self, what: EventKind) {
-        let mut out = self.out.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        if !out.ended {
-            self.hand_out(&mut out, None, None, what);
-            (out.ended, out.listener) = (true, None);
+    /// Publishes the final event and closes the listener's channel. Later calls do nothing.
+    pub(crate) fn end(&self, kind: EventKind) {
+        let mut state = self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        if !state.ended {
+            self.publish(&mut state, None, None, kind);
+            (state.ended, state.listener) = (true, None);
         }
     }
 
-    fn hand_out(&self, out: &mut Numbered, unit: Option<Text>, attempt: Option<u32>, what: EventKind) {
+    fn publish(&self, state: &mut HubState, unit: Option<Text>, attempt: Option<u32>, kind: EventKind) {
         let event = Event {
             v: EVENT_VERSION,
             run: self.run,
-            seq: out.next,
+            seq: state.next,
             at: self.clock.now(),
             unit,
             attempt,
-            what,
+            what: kind,
         };
-        out.next += 1;
+        state.next += 1;
         for hook in &self.hooks {
             if catch_unwind(AssertUnwindSafe(|| hook(&event))).is_err() {
                 tracing::error!(run = %self.run, seq = event.seq, "a hook panicked");
             }
         }
-        if let Some(listener) = &out.listener {
+        if let Some(listener) = &state.listener {
             listener.send(Arc::new(event));
         }
     }
 }
 
-/// The events of one run, from its start or from where it goes on.
+/// The events of one run, from its start or its resumption.
 pub struct Events {
-    receiver: Receiver,
+    receiver: EventReceiver,
     run: RunId,
     clock: Arc<dyn Clock>,
 }
 
 impl Events {
-    /// The next event; none after the last. Who is slow gets an event of type `lagged` in place of those missed.
+    /// Returns the next event, or `None` after the last. A slow reader gets a `lagged` event instead of those it
+    /// missed.
     pub async fn next(&mut self) -> Option<Arc<Event>> {
-        match self.receiver.next().await? {
-            Next::Event(event) => Some(event),
-            Next::Missed(missed) => Some(Arc::new(Event {
+        match self.receiver.recv().await? {
+            ChannelItem::Event(event) => Some(event),
+            ChannelItem::Missed(missed) => Some(Arc::new(Event {
                 v: EVENT_VERSION,
                 run: self.run,
                 seq: 0,

@@ -1,4 +1,4 @@
-//! A run under way, as others hold it: watched, cancelled, signalled, awaited.
+//! The public handles to a run, used to observe, cancel, suspend, signal and await it.
 
 use std::{
     future::{Future, IntoFuture},
@@ -10,9 +10,9 @@ use std::{
 use kailash_core::{Error, RunId, Text, Value, exec::Timestamp, node::BoxFuture};
 use tokio::task::JoinHandle;
 
-use super::{Events, Outcome, Permit, Run, RunError, execute::conclude};
+use super::{Events, Outcome, Permit, Run, RunError, lifecycle::run_to_end};
 
-/// A run that is ready to be driven by whoever awaits it.
+/// A run that is ready to start. The caller drives it by awaiting it, or spawns it.
 pub struct Prepared {
     run: Arc<Run>,
     events: Option<Events>,
@@ -28,29 +28,29 @@ impl Prepared {
         Self { run, events, admission }
     }
 
-    /// The run.
+    /// Returns the id of the run.
     #[must_use]
     pub fn id(&self) -> RunId {
         self.run.shared.run
     }
 
-    /// The run's events from its start, if they were asked for; the first call gets them.
+    /// Takes the run's events from its start, if they were requested. Later calls return `None`.
     pub fn events(&mut self) -> Option<Events> {
         self.events.take()
     }
 
-    /// What cancels the run and sends it signals.
+    /// Returns a handle that can cancel and signal the run.
     #[must_use]
     pub fn control(&self) -> RunControl {
         RunControl(Arc::clone(&self.run))
     }
 
-    /// Drives the run to its end. Dropping the future gives the run up.
+    /// Drives the run to its end. Dropping the future abandons the run.
     pub async fn drive(self) -> Outcome {
-        conclude(&self.run, self.admission).await
+        run_to_end(&self.run, self.admission).await
     }
 
-    /// Drives the run as a task of the tokio executor that it was prepared under.
+    /// Spawns the run as a task on the tokio executor that it was prepared on.
     #[must_use]
     pub fn start(mut self) -> RunHandle {
         let (control, events) = (self.control(), self.events());
@@ -59,7 +59,7 @@ impl Prepared {
     }
 }
 
-/// A run that was started: to be watched, cancelled, awaited. Dropping it lets the run go on.
+/// A handle to observe, cancel and await a started run. Dropping the handle does not stop the run.
 pub struct RunHandle {
     control: RunControl,
     events: Option<Events>,
@@ -67,87 +67,87 @@ pub struct RunHandle {
 }
 
 impl RunHandle {
-    /// The run.
+    /// Returns the id of the run.
     #[must_use]
     pub fn id(&self) -> RunId {
         self.control.id()
     }
 
-    /// The run's events from its start; the first call gets them.
+    /// Takes the run's events from its start. Later calls return `None`.
     pub fn events(&mut self) -> Option<Events> {
         self.events.take()
     }
 
-    /// Asks the run to stop: it answers at once, and what is under way is given up.
+    /// Cancels the run. It returns immediately and abandons the units in flight.
     pub fn cancel(&self) {
         self.control.cancel();
     }
 
-    /// What cancels the run and sends it signals, to be kept while the handle is awaited.
+    /// Returns a handle that can cancel and signal the run while this handle is awaited.
     #[must_use]
     pub fn control(&self) -> RunControl {
         self.control.clone()
     }
 }
 
-/// Reaches a run under way from elsewhere.
+/// A cloneable handle that controls a running run from other tasks.
 #[derive(Clone)]
 pub struct RunControl(Arc<Run>);
 
 impl RunControl {
-    /// The run.
+    /// Returns the id of the run.
     #[must_use]
     pub fn id(&self) -> RunId {
         self.0.shared.run
     }
 
-    /// When the run began, as its journal says; none without one.
+    /// Returns the start time in the run's journal, or `None` without a journal.
     #[must_use]
     pub fn began(&self) -> Option<Timestamp> {
-        self.0.shared.began
+        self.0.shared.started_at
     }
 
-    /// When the run ended, as its journal says; none without one, or if it has not ended.
+    /// Returns the end time in the run's journal, or `None` without a journal or before the end.
     #[must_use]
     pub fn ended(&self) -> Option<Timestamp> {
-        self.0.shared.ended.get().copied()
+        self.0.shared.ended_at.get().copied()
     }
 
-    /// Asks the run to stop: it answers at once, and what is under way is given up.
+    /// Cancels the run. It returns immediately and abandons the units in flight.
     pub fn cancel(&self) {
         self.0.shared.cancel();
     }
 
-    /// Asks the run to let what is under way come to its end, to begin nothing more, and to end with
-    /// [`RunError::Suspended`], so that it can be resumed.
+    /// Suspends the run gracefully. Units in flight finish, no further unit starts, and the run ends with
+    /// [`RunError::Suspended`] so that it can be resumed.
     ///
     /// # Errors
     /// Kind `Invalid`, code `journal.none`, for a run without a journal.
-    pub fn wind_down(&self) -> Result<(), Error> {
-        self.0.wind_down()
+    pub fn suspend(&self) -> Result<(), Error> {
+        self.0.request_suspend()
     }
 
-    /// Asks the run to be driven here no longer, because somebody else drives it: `error` says so, with the code
-    /// [`kailash_core::exec::TAKEN_OVER`]. What is under way is given up, and the run ends with [`RunError::Lost`]; its journal
-    /// has no end of it.
+    /// Stops driving the run because another driver took it over. `error` reports that with the code
+    /// [`kailash_core::exec::TAKEN_OVER`]. Units in flight are abandoned, and the run ends with [`RunError::Lost`]. No
+    /// end record is written to its journal.
     pub fn give_up(&self, error: Error) {
         self.0.give_up(error);
     }
 
-    /// Waits until everything that happened in the run up to now is durable; at once without a journal.
+    /// Waits until all records of the run so far are durable. Returns immediately without a journal.
     ///
     /// # Errors
-    /// Kind `Unavailable`, code `journal.broken`, if the journal takes nothing more.
+    /// Kind `Unavailable`, code `journal.broken`, if the journal accepts no more records.
     pub async fn recorded(&self) -> Result<(), Error> {
         self.0.recorded().await
     }
 
-    /// Sends the run a signal, for a node that waits for one by this name or will. With a journal it is durable when
-    /// this returns.
+    /// Sends a signal to a node that waits for `name` now or later. With a journal, the signal is durable when this
+    /// returns.
     ///
     /// # Errors
-    /// Kind `Conflict`, code `run.over`, if the run has ended or was put aside; kind `Limit`, code `run.signals`, if too
-    /// many wait for nodes that have not asked for them.
+    /// Kind `Conflict`, code `run.over`, if the run has ended or is suspended; kind `Limit`, code `run.signals`, if the
+    /// signal buffer is full.
     pub async fn signal(&self, name: impl Into<Text>, value: impl Into<Value>) -> Result<(), Error> {
         self.0.signal(name.into(), value.into()).await
     }
@@ -155,20 +155,20 @@ impl RunControl {
 
 impl IntoFuture for RunHandle {
     type Output = Outcome;
-    type IntoFuture = Running;
+    type IntoFuture = RunCompletion;
 
-    fn into_future(self) -> Running {
-        Running { run: self.control.id(), task: self.task }
+    fn into_future(self) -> RunCompletion {
+        RunCompletion { run: self.control.id(), task: self.task }
     }
 }
 
-/// The end of a started run.
-pub struct Running {
+/// A future that resolves to the outcome of a started run.
+pub struct RunCompletion {
     run: RunId,
     task: JoinHandle<Outcome>,
 }
 
-impl Future for Running {
+impl Future for RunCompletion {
     type Output = Outcome;
 
     fn poll(mut self: Pin<&mut Self>, task: &mut Task<'_>) -> Poll<Outcome> {
@@ -176,7 +176,7 @@ impl Future for Running {
         let joined = Pin::new(&mut self.task).poll(task);
         joined.map(|joined| {
             joined.unwrap_or_else(|error| {
-                let error = Error::internal(format!("the run's task: {error}"));
+                let error = Error::internal(format!("the run's task failed: {error}"));
                 Err(RunError::Lost { run, error })
             })
         })

@@ -1,18 +1,21 @@
-//! Carries the records of a run to its journal, on a task beside the one that drives the run.
+//! Writes the records of a run to its journal on a background task, and replays recorded results on resume.
 //!
 //! ```text
-//! settle, admit ──record──> scribe ──(this task)──> run log
-//!                              └── durable: units that waited for it begin
+//! settle, admit ──record──> writer ──(this task)──> run log
+//!                              └── durable: the units that waited for it start
 //! ```
-//! The task begins when the driver first waits for something: a run that never does is written in one piece.
+//! The task starts when the driver first has to wait. A run that never waits is written in a single batch.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use super::{Run, body, drive::State};
+use super::{Run, body_guard, driver::RunState};
 use crate::{
-    journal::{Admission, Answer, Details, InMemory, Journal, KeptError, Record, Wait, Waiting, Waits},
-    plan::{Unit, Work},
-    schedule::Ready,
+    journal::{
+        BlockedRunGuard, BlockedRuns, Journal, JournalRecord, MemoryChange, RecordDetails, RecordedResult,
+        ResumeCondition, StoredError, UnitAdmission,
+    },
+    plan::{UnitPlan, UnitWork},
+    schedule::ReadyUnit,
 };
 use bytes::Bytes;
 use kailash_core::{
@@ -21,239 +24,254 @@ use kailash_core::{
 };
 use tokio::task::JoinHandle;
 
-/// The first wait before a log that failed is tried again, and the longest.
-const WAITS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+/// The initial and the maximum delay before a failed write is retried.
+const RETRY_DELAY_RANGE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 
-/// How long the end of a run that did not complete waits for its journal.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a run that did not complete waits for its end record to become durable.
+const END_RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The wait before a log that failed is tried again.
-struct Patience {
+/// Exponential backoff for failed journal writes.
+struct JournalBackoff {
     run: RunId,
-    wait: Duration,
-    journal: Arc<Waiting>,
-    /// There from the first wait on.
-    waits: Option<Waits>,
+    delay: Duration,
+    blocked: Arc<BlockedRuns>,
+    /// Counts the run as blocked from the first retry on.
+    guard: Option<BlockedRunGuard>,
 }
 
-impl Patience {
-    /// Waits, longer each time, unless what failed does not pass.
-    async fn after(&mut self, error: Error) -> Result<()> {
+impl JournalBackoff {
+    /// Sleeps before the next retry and doubles the delay. Returns `error` if it is permanent.
+    async fn wait_after(&mut self, error: Error) -> Result<()> {
         if error.retry() == Retry::Never {
             return Err(error);
         }
-        self.waits.get_or_insert_with(|| self.journal.begin(&error));
-        tracing::debug!(run = %self.run, %error, "the run waits for its journal");
-        tokio::time::sleep(self.wait).await;
-        self.wait = (self.wait * 2).min(WAITS.1);
+        self.guard.get_or_insert_with(|| self.blocked.enter(&error));
+        tracing::debug!(run = %self.run, %error, "journal write failed; retrying");
+        tokio::time::sleep(self.delay).await;
+        self.delay = (self.delay * 2).min(RETRY_DELAY_RANGE.1);
         Ok(())
     }
 }
 
 impl Run {
-    /// Starts the task, if the run has a journal and the task is not under way.
+    /// Spawns the journal task, unless the run has no journal or the task already exists.
     pub(crate) fn start_journal(self: &Arc<Self>) {
         let mut state = self.lock();
-        if state.scribe.is_some() && state.carrier.is_none() {
-            state.carrier = Some(self.shared.tokio.spawn(Arc::clone(self).carry()));
+        if state.journal_writer.is_some() && state.journal_task.is_none() {
+            state.journal_task = Some(self.shared.tokio.spawn(Arc::clone(self).write_journal()));
         }
     }
 
-    /// Drives the run no longer, because of `error`, and writes nothing more to its journal: not its end either.
+    /// Stops driving the run because of `error`. No further record is written, not even the end record.
     pub(crate) fn give_up(&self, error: Error) {
-        let carrier = {
+        let task = {
             let mut state = self.lock();
-            state.broken = Some(error);
-            state.scribe.iter_mut().for_each(|scribe| scribe.give_up());
-            state.carrier.take()
+            state.journal_error = Some(error);
+            state.journal_writer.iter_mut().for_each(|writer| writer.abort());
+            state.journal_task.take()
         };
-        carrier.iter().for_each(JoinHandle::abort);
-        self.wake.notify_one();
+        task.iter().for_each(JoinHandle::abort);
+        self.driver_notify.notify_one();
     }
 
-    async fn carry(self: Arc<Self>) -> Result<()> {
+    async fn write_journal(self: Arc<Self>) -> Result<()> {
         loop {
-            let taken = {
+            let batch = {
                 let mut state = self.lock();
-                let Some(scribe) = &mut state.scribe else { return Ok(()) };
-                match scribe.take() {
-                    None if scribe.is_closed() => return Ok(()),
-                    taken => taken,
+                let Some(writer) = &mut state.journal_writer else { return Ok(()) };
+                match writer.take_batch() {
+                    None if writer.is_closed() => return Ok(()),
+                    batch => batch,
                 }
             };
-            let Some((first, records)) = taken else {
-                self.ink.notified().await;
+            let Some((first, records)) = batch else {
+                self.journal_notify.notified().await;
                 continue;
             };
             if let Err(error) = self.append(first, records).await {
                 let mut state = self.lock();
-                state.broken = Some(error.clone());
-                state.scribe.iter_mut().for_each(|scribe| scribe.give_up());
+                state.journal_error = Some(error.clone());
+                state.journal_writer.iter_mut().for_each(|writer| writer.abort());
                 drop(state);
-                self.wake.notify_one();
+                self.driver_notify.notify_one();
                 return Err(error);
             }
             let mut state = self.lock();
-            let free = state.scribe.as_mut().map(|scribe| scribe.carried()).unwrap_or_default();
-            if !free.is_empty() {
-                state.futures.extend(free);
+            let released =
+                state.journal_writer.as_mut().map(|writer| writer.commit_batch()).unwrap_or_default();
+            if !released.is_empty() {
+                state.futures.extend(released);
                 drop(state);
-                self.wake.notify_one();
+                self.driver_notify.notify_one();
             }
         }
     }
 
-    /// Appends until it succeeds: a disk that is full may have room again. If a record cannot be kept at all, those before
-    /// it are, and the run is ended in its journal in place of it: whoever waits for the run is told of its end, so that
-    /// it must not go on after a restart.
-    async fn append(&self, first: u64, records: Vec<Record>) -> Result<()> {
-        let journal = Arc::clone(&self.journal()?.waiting);
-        let mut patience = Patience { run: self.shared.run, wait: WAITS.0, journal, waits: None };
+    /// Appends `records` and retries until it succeeds, because a full disk may regain space.
+    ///
+    /// If a record cannot be encoded, the records before it are written, followed by an end record. Callers see the run
+    /// as failed, so it must not resume after a restart.
+    async fn append(&self, first: u64, records: Vec<JournalRecord>) -> Result<()> {
+        let blocked = Arc::clone(&self.journal()?.blocked);
+        let mut backoff =
+            JournalBackoff { run: self.shared.run, delay: RETRY_DELAY_RANGE.0, blocked, guard: None };
         let holder = self.shared.run.to_string();
         let mut bodies = Vec::with_capacity(records.len());
-        let mut refused = None;
+        let mut encode_error = None;
         for record in records {
-            match self.encode(&record, &holder, &mut patience).await {
+            match self.encode(&record, &holder, &mut backoff).await {
                 Ok(body) => bodies.push(body),
                 Err(error) => {
-                    refused = Some(error);
+                    encode_error = Some(error);
                     break;
                 }
             }
         }
-        if let Some(error) = &refused
+        if let Some(error) = &encode_error
             && first + bodies.len() as u64 > 0
         {
             let (at, error) = (self.shared.clock.now(), Some(error.into()));
-            let ended = Record::Ended { at, status: RunStatus::Failed, error };
-            bodies.push(self.encode(&ended, &holder, &mut patience).await?);
+            let ended = JournalRecord::Ended { at, status: RunStatus::Failed, error };
+            bodies.push(self.encode(&ended, &holder, &mut backoff).await?);
         }
         while let Err(error) = self.journal()?.log.append(self.shared.run, first, bodies.clone()).await {
-            patience.after(error).await?;
+            backoff.wait_after(error).await?;
         }
-        refused.map_or(Ok(()), Err)
+        encode_error.map_or(Ok(()), Err)
     }
 
-    async fn encode(&self, record: &Record, holder: &str, patience: &mut Patience) -> Result<Bytes> {
+    async fn encode(
+        &self,
+        record: &JournalRecord,
+        holder: &str,
+        backoff: &mut JournalBackoff,
+    ) -> Result<Bytes> {
         loop {
             match record.encode(holder, &*self.journal()?.blobs).await {
                 Ok(body) => return Ok(body),
-                Err(error) => patience.after(error).await?,
+                Err(error) => backoff.wait_after(error).await?,
             }
         }
     }
 
-    /// Whether a journal keeps what it does.
-    pub(crate) fn is_journalled(&self) -> bool {
+    /// Returns whether the run has a journal.
+    pub(crate) fn is_journaled(&self) -> bool {
         self.engine.settings.journal.is_some()
     }
 
     fn journal(&self) -> Result<&Journal> {
-        self.engine.settings.journal.as_ref().ok_or_else(|| Error::internal("a run without a journal"))
+        self.engine.settings.journal.as_ref().ok_or_else(|| Error::internal("the run has no journal"))
     }
 
-    /// Adds the last record and waits until all are durable. A run that did not complete does not wait long.
+    /// Adds the end record and waits until all records are durable. The wait is bounded if the run did not complete.
     pub(crate) async fn end_journal(
         self: &Arc<Self>,
         status: RunStatus,
         error: Option<&Error>,
     ) -> Result<()> {
-        let at = *self.shared.ended.get_or_init(|| self.shared.clock.now());
-        let ended = Record::Ended { at, status, error: error.map(KeptError::from) };
+        let at = *self.shared.ended_at.get_or_init(|| self.shared.clock.now());
+        let ended = JournalRecord::Ended { at, status, error: error.map(StoredError::from) };
         self.close_journal(Some(ended));
         if status == RunStatus::Completed {
-            return self.carried().await;
+            return self.flush_journal().await;
         }
         self.start_journal();
-        tokio::time::timeout(PATIENCE, self.carried()).await.unwrap_or_else(|_| {
-            let message = "the journal did not take the end of the run in time";
+        tokio::time::timeout(END_RECORD_TIMEOUT, self.flush_journal()).await.unwrap_or_else(|_| {
+            let message = "timed out writing the end of the run to the journal";
             Err(Error::new(kailash_core::ErrorKind::Unavailable, "journal.late", message))
         })
     }
 
-    /// Waits until the journal knows that the run goes on, unless it is cancelled or put aside before: were it cut off
-    /// earlier, its next events would have the numbers of these.
-    pub(super) async fn numbered(self: &Arc<Self>) {
+    /// Waits until the `Resumed` record is durable, unless the run is cancelled or suspended first. Otherwise, a crash
+    /// would make the next resumption reuse event numbers.
+    pub(super) async fn persist_resume(self: &Arc<Self>) {
         self.start_journal();
-        let mut known = pin!(self.recorded());
-        while !self.is_winding_down() && !self.shared.is_cancelled() {
+        let mut durable = pin!(self.recorded());
+        while !self.is_suspend_requested() && !self.shared.is_cancelled() {
             tokio::select! {
-                // A journal that takes nothing more ends the run where it is driven.
-                Ok(()) | Err(_) = &mut known => return,
+                // The driver handles a journal failure by ending the run.
+                Ok(()) | Err(_) = &mut durable => return,
                 () = self.shared.cancel.notified() => {}
-                () = self.wake.notified() => {}
+                () = self.driver_notify.notified() => {}
             }
         }
     }
 
-    /// Adds the record that the run is put aside, and waits until all are durable.
-    pub(crate) async fn park_journal(self: &Arc<Self>, wait: Wait) -> Result<()> {
+    /// Adds the `RunSuspended` record and waits until all records are durable.
+    pub(crate) async fn suspend_journal(self: &Arc<Self>, wait: ResumeCondition) -> Result<()> {
         let at = self.shared.clock.now();
-        let (kept, events) = (Some(self.lock().asleep.kept()), Some(self.shared.seal()));
-        self.close_journal(Some(Record::Parked { at, wait, kept, events }));
-        self.carried().await
+        let (buffered, events) =
+            (Some(self.lock().suspended.signal_usage()), Some(self.shared.seal_events()));
+        self.close_journal(Some(JournalRecord::RunSuspended { at, wait, buffered, events }));
+        self.flush_journal().await
     }
 
-    /// Waits until everything is durable, or carries it if there is no task that does.
-    async fn carried(self: &Arc<Self>) -> Result<()> {
-        let task = self.lock().carrier.take();
+    /// Waits until all records are durable. Writes them directly if the journal task was never spawned.
+    async fn flush_journal(self: &Arc<Self>) -> Result<()> {
+        let task = self.lock().journal_task.take();
         match task {
             Some(task) => task
                 .await
-                .unwrap_or_else(|error| Err(Error::internal(format!("the journal's task: {error}")))),
-            None => Arc::clone(self).carry().await,
+                .unwrap_or_else(|error| Err(Error::internal(format!("the journal task failed: {error}")))),
+            None => Arc::clone(self).write_journal().await,
         }
     }
 
-    /// Lets the task end when it has carried what there is.
-    pub(crate) fn close_journal(&self, ended: Option<Record>) {
-        if let Some(scribe) = &mut self.lock().scribe {
-            scribe.close(ended);
+    /// Closes the writer, so that the journal task ends after it has written the buffered records.
+    pub(crate) fn close_journal(&self, ended: Option<JournalRecord>) {
+        if let Some(writer) = &mut self.lock().journal_writer {
+            writer.close(ended);
         }
-        self.ink.notify_one();
+        self.journal_notify.notify_one();
     }
 
-    /// Decides about a unit that is ready: the unit, if it is to run now.
+    /// Checks a ready unit against the journal. Returns the unit if it must run now.
     #[cold]
-    pub(super) fn admit(&self, state: &mut State, planned: &Unit, ready: Ready) -> Option<Ready> {
-        let Some(scribe) = &mut state.scribe else { return Some(ready) };
+    pub(super) fn admit(
+        &self,
+        state: &mut RunState,
+        planned: &UnitPlan,
+        ready: ReadyUnit,
+    ) -> Option<ReadyUnit> {
+        let Some(writer) = &mut state.journal_writer else { return Some(ready) };
         let path = self.shared.unit_path(ready.unit);
-        let admission = scribe.admit(path, planned.effect, planned.keyed, ready);
-        if scribe.is_waiting() {
-            self.ink.notify_one();
+        let admission = writer.admit(path, planned.effect, planned.keyed, ready);
+        if writer.needs_write() {
+            self.journal_notify.notify_one();
         }
         match admission {
-            Admission::Run(ready) => Some(ready),
-            Admission::Gated => None,
-            Admission::Asleep(ready, wake) => {
-                state.asleep.lay(ready, wake);
+            UnitAdmission::Run(ready) => Some(ready),
+            UnitAdmission::Deferred => None,
+            UnitAdmission::Suspended(ready, wake) => {
+                state.suspended.suspend(ready, wake);
                 None
             }
-            Admission::Known(ready, answer) => {
-                self.replay(state, planned, ready, answer);
+            UnitAdmission::Replay(ready, result) => {
+                self.replay(state, planned, ready, result);
                 None
             }
-            Admission::Doubted(ready, error) => {
-                self.note(state, ready.unit, &Err(error.clone()));
+            UnitAdmission::InDoubt(ready, error) => {
+                self.record_outcome(state, ready.unit, &Err(error.clone()));
                 state.schedule.fail(ready.unit, error);
                 None
             }
         }
     }
 
-    /// Takes the answer of a unit from the journal.
-    fn replay(&self, state: &mut State, planned: &Unit, ready: Ready, answer: Answer) {
-        let Ready { unit, inputs, .. } = ready;
-        let Answer { outputs, member, in_memory } = answer;
+    /// Applies the recorded result of a unit.
+    fn replay(&self, state: &mut RunState, planned: &UnitPlan, ready: ReadyUnit, result: RecordedResult) {
+        let ReadyUnit { unit, inputs, .. } = ready;
+        let RecordedResult { outputs, member, memory_change } = result;
         match outputs {
             Ok(outputs) => {
-                if let (Some(restore), Some(InMemory { at, process })) = (restore(planned), in_memory)
+                if let (Some(restore), Some(MemoryChange { at, process })) =
+                    (restorer(planned), memory_change)
                     && process != self.engine.process
                 {
                     let mut cx = self.context();
                     cx.set_unit(unit, 1, self.deadline);
-                    if let Err(error) = body::guarded(|| restore.restore(inputs, at, &cx)) {
-                        tracing::warn!(run = %self.shared.run, %error, "memory of the run is not restored");
+                    if let Err(error) = body_guard::catch_panic(|| restore.restore(inputs, at, &cx)) {
+                        tracing::warn!(run = %self.shared.run, %error, "cannot restore the in-memory state of a node");
                     }
                 }
                 state.schedule.complete(unit, outputs);
@@ -265,39 +283,39 @@ impl Run {
         }
     }
 
-    /// Notes what a unit gave. What ends because its run does is no answer of the unit.
+    /// Records the outcome of a unit. Outcomes that arrive after the run has stopped are not recorded.
     #[cold]
-    pub(super) fn note(&self, state: &mut State, unit: UnitKey, outcome: &Result<Outcome>) {
-        let Some(scribe) = &mut state.scribe else { return };
+    pub(super) fn record_outcome(&self, state: &mut RunState, unit: UnitKey, outcome: &Result<Outcome>) {
+        let Some(writer) = &mut state.journal_writer else { return };
         if self.shared.cancelled.load(std::sync::atomic::Ordering::Acquire) {
             return;
         }
         let details = match outcome {
             Ok(Outcome::Done(_)) => {
-                let restorable = self.shared.planned(unit).and_then(restore).is_some();
-                let now = || InMemory { at: self.shared.clock.now(), process: self.engine.process };
-                Details { in_memory: restorable.then(now), ..Details::default() }
+                let restorable = self.shared.planned(unit).and_then(restorer).is_some();
+                let now = || MemoryChange { at: self.shared.clock.now(), process: self.engine.process };
+                RecordDetails { memory_change: restorable.then(now), ..RecordDetails::default() }
             }
             Ok(Outcome::Suspend(_)) => {
-                let kept = state.kept.get(&unit).and_then(|ready| ready.suspended.as_deref());
-                Details { attempt: kept.cloned(), ..Details::default() }
+                let attempt = state.suspending.get(&unit).and_then(|ready| ready.suspended.as_deref());
+                RecordDetails { attempt: attempt.cloned(), ..RecordDetails::default() }
             }
             Err(_) => {
                 let member = state.failed_members.get(&unit).and_then(|member| self.shared.node_of(*member));
-                Details { member, ..Details::default() }
+                RecordDetails { member, ..RecordDetails::default() }
             }
         };
-        scribe.note(self.shared.unit_path(unit), outcome, details);
-        if scribe.is_waiting() {
-            self.ink.notify_one();
+        writer.record_outcome(self.shared.unit_path(unit), outcome, details);
+        if writer.needs_write() {
+            self.journal_notify.notify_one();
         }
     }
 }
 
-/// How to restore what a unit changed in the memory of its process, if it changes any.
-fn restore(unit: &Unit) -> Option<&dyn Restore> {
+/// Returns the hook that restores the in-memory state of a unit, if it has one.
+fn restorer(unit: &UnitPlan) -> Option<&dyn Restore> {
     match &unit.work {
-        Work::Inline(body) | Work::Compute(body) => body.restore(),
+        UnitWork::Inline(body) | UnitWork::Compute(body) => body.restore(),
         _ => None,
     }
 }

@@ -1,49 +1,53 @@
-//! Runs: one driver over the scheduler, shared by the runtimes.
+//! Executes runs: one driver on top of the scheduler, shared by all runtimes.
+//!
+//! `lifecycle` prepares a run and `driver` loops until it stops. In each step, `dispatch` takes ready units from the
+//! scheduler and runs them inline, on the compute pool or as futures. `attempt` adds retries, timeouts and circuit
+//! breakers, and `journaling` persists the outcomes.
 
-mod asleep;
 mod attempt;
-mod body;
+mod body_guard;
 mod cycle_timeout;
-mod drive;
+mod dispatch;
+mod driver;
+mod emit_events;
 mod engine;
 mod error;
+mod event_channel;
 mod events;
-mod execute;
-mod flying;
 mod handle;
+mod in_flight;
 mod journaling;
-mod lane;
-mod line;
-mod links;
+mod lifecycle;
 mod pipeline;
-mod pump;
+mod pipeline_links;
 mod results;
 mod settings;
-mod shared;
-mod start;
+mod shared_state;
+mod start_options;
 mod stream_warnings;
-mod suspending;
-mod telling;
+mod suspend_wake;
+mod suspended;
+mod timeout_pool;
 mod timer_clock;
-mod warming;
+mod warmup;
 
-pub(crate) use attempt::{chance, timed_out};
+pub(crate) use attempt::{jitter, timeout_error};
 #[cfg(feature = "redis")]
-pub(crate) use body::Flight;
-pub(crate) use body::{guarded, no_suspension};
-pub(crate) use drive::{End, Run};
-pub(crate) use engine::{Compute, Engine};
+pub(crate) use body_guard::BodyFuture;
+pub(crate) use body_guard::{cannot_suspend_error, catch_panic};
+pub(crate) use driver::{Run, StopReason};
+pub(crate) use engine::{ComputeMode, Engine};
 pub use error::{NodeError, RunError, Unfinished};
 pub use events::{Events, Hook};
-pub use execute::Outcome;
-pub(crate) use execute::{begin, execute, execute_blocking, resume};
 pub use handle::{Prepared, RunControl, RunHandle};
-#[cfg(feature = "redis")]
-pub(crate) use lane::Lane;
+pub use lifecycle::Outcome;
+pub(crate) use lifecycle::{execute, execute_blocking, prepare_new, prepare_resumed};
 pub use results::{NodeStatus, Results};
-pub use settings::{Keep, Settings};
-pub use start::{Permit, Start};
-pub(crate) use stream_warnings::report_end;
+pub use settings::{OutputRetention, Settings};
+pub use start_options::{Permit, StartOptions};
+pub(crate) use stream_warnings::log_deferred_warning;
+#[cfg(feature = "redis")]
+pub(crate) use timeout_pool::TimeoutPool;
 pub use timer_clock::{ClockReading, SteadyTime, TimerClock};
-pub use warming::Readiness;
-pub(crate) use warming::warm;
+pub use warmup::WarmupReport;
+pub(crate) use warmup::warm;

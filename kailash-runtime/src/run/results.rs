@@ -1,4 +1,4 @@
-//! What a run gave, by node and output.
+//! The results of a run, accessed by node and output.
 
 use std::{fmt, sync::Arc};
 
@@ -7,17 +7,17 @@ use kailash_core::{Error, ErrorKind, Map, Retry, Size, SizeCache, Text, Value, m
 use super::NodeError;
 use crate::{
     plan::Plan,
-    schedule::{MAX_REPETITION, REPETITION_ABOVE, Status},
+    schedule::{MAX_REPETITION, MemberStatus, REPETITION_CHECK_BYTES},
 };
 
-/// How a node stood at the end of a run.
+/// The status of a node at the end of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeStatus {
-    /// It gave its outputs.
+    /// The node completed.
     Done,
-    /// It did not run: no branch led to it, what it needs failed, or the run ended before its turn.
+    /// The node did not run: no branch led to it, a dependency failed, or the run ended first.
     Skipped,
-    /// It failed.
+    /// The node failed.
     Failed,
 }
 
@@ -28,7 +28,7 @@ pub struct Results(Arc<Inner>);
 struct Inner {
     plan: Arc<Plan>,
     slots: Vec<Option<Value>>,
-    status: Vec<Status>,
+    status: Vec<MemberStatus>,
     failures: Vec<NodeError>,
     max_value_bytes: u64,
 }
@@ -37,7 +37,7 @@ impl Results {
     pub(crate) fn new(
         plan: Arc<Plan>,
         slots: Vec<Option<Value>>,
-        status: Vec<Status>,
+        status: Vec<MemberStatus>,
         failures: Vec<NodeError>,
         max_value_bytes: u64,
     ) -> Self {
@@ -56,57 +56,58 @@ impl Results {
         let sizes = values().map(|value| cache.measure(value, limit).0);
         let bytes = sizes.fold(0_u64, |sum, size: Size| sum.saturating_add(size.bytes));
         let needed = bytes / MAX_REPETITION;
-        if bytes <= limit && (bytes <= REPETITION_ABOVE || memory_of(values(), needed) >= needed) {
+        if bytes <= limit && (bytes <= REPETITION_CHECK_BYTES || memory_of(values(), needed) >= needed) {
             return Ok(());
         }
-        let message = format!("the outputs are left out: they would take about {} MiB to write", bytes >> 20);
+        let message = format!("the outputs are omitted: they would take about {} MiB to write", bytes >> 20);
         Err(Error::new(ErrorKind::Limit, "run.outputs", message).with_retry(Retry::Never).with_hint(
             "pass large data as a stream or write it to a file, or move its nodes into a nested workflow",
         ))
     }
 
-    /// Output `output` of node `node`; none if the node did not run, did not take that branch, or its value was
-    /// dropped by [`Keep`](crate::Keep).
+    /// Returns output `output` of node `node`. Returns `None` if the node did not run, did not take that branch, or its
+    /// value was dropped because of [`OutputRetention`](crate::OutputRetention).
     #[must_use]
     pub fn get(&self, node: &str, output: &str) -> Option<&Value> {
-        let (member, described) = self.member(node)?;
-        let output = described.config.ports.output(output)?;
+        let (member, definition) = self.member(node)?;
+        let output = definition.config.ports.output(output)?;
         self.0.slots.get(self.slots_of(member).start + output)?.as_ref()
     }
 
-    /// All outputs of node `node` by name; none if it did not run.
+    /// Returns all outputs of node `node` by name, or `None` if it did not run.
     #[must_use]
     pub fn node(&self, node: &str) -> Option<Map> {
-        let (member, described) = self.member(node)?;
-        (self.0.status.get(member) == Some(&Status::Done)).then(|| collect(self.outputs(member, described)))
+        let (member, definition) = self.member(node)?;
+        (self.0.status.get(member) == Some(&MemberStatus::Done))
+            .then(|| collect(self.outputs(member, definition)))
     }
 
-    /// How node `node` stood at the end.
+    /// Returns the final status of node `node`.
     #[must_use]
     pub fn status(&self, node: &str) -> Option<NodeStatus> {
         let (member, _) = self.member(node)?;
-        self.0.status.get(member).map(|status| public(*status))
+        self.0.status.get(member).map(|status| to_node_status(*status))
     }
 
-    /// The outputs of every node that ran, by id, in the document's order.
+    /// Returns the outputs of every node that ran, by id, in document order.
     #[must_use]
     pub fn to_map(&self) -> Map {
         self.done().map(|(id, outputs)| (id.clone(), Value::from(collect(outputs)))).collect()
     }
 
-    /// The failures of the run. Those that a saga or a foreach handled are none of them.
+    /// Returns the failures of the run, excluding those that a saga or a foreach handled.
     #[must_use]
     pub fn failures(&self) -> &[NodeError] {
         &self.0.failures
     }
 
-    /// Every node that ran, in the document's order, with its outputs by name.
+    /// Returns every node that ran, in document order, with its outputs by name.
     pub fn done(&self) -> impl Iterator<Item = (&Text, impl Iterator<Item = (&Text, &Value)>)> {
         let members = self.members().filter(|(_, _, status)| *status == NodeStatus::Done);
         members.map(|(member, node, _)| (&node.id, self.outputs(member, node)))
     }
 
-    /// The ids of the nodes that did not run, in the document's order.
+    /// Returns the ids of the nodes that did not run, in document order.
     pub fn skipped(&self) -> impl Iterator<Item = &Text> {
         self.members().filter(|(_, _, status)| *status == NodeStatus::Skipped).map(|(_, node, _)| &node.id)
     }
@@ -117,13 +118,13 @@ impl Results {
         named.filter_map(|(output, value)| Some((&output.name, value.as_ref()?)))
     }
 
-    /// Every node of the workflow with its position among the plan's members, in the document's order.
+    /// Returns every node of the workflow with its position among the plan's members, in document order.
     fn members(&self) -> impl Iterator<Item = (usize, &Node, NodeStatus)> {
         let (members, order) = (&self.0.plan.scopes[0].members, &self.0.plan.document_order);
-        let known = self.0.status.len();
-        order.iter().map(|member| *member as usize).filter(move |member| *member < known).map(|member| {
+        let count = self.0.status.len();
+        order.iter().map(|member| *member as usize).filter(move |member| *member < count).map(|member| {
             let node = &self.0.plan.workflow.nodes()[members[member].node as usize];
-            (member, node, public(self.0.status[member]))
+            (member, node, to_node_status(self.0.status[member]))
         })
     }
 
@@ -143,11 +144,11 @@ fn collect<'r>(outputs: impl Iterator<Item = (&'r Text, &'r Value)>) -> Map {
     outputs.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
-fn public(status: Status) -> NodeStatus {
+fn to_node_status(status: MemberStatus) -> NodeStatus {
     match status {
-        Status::Done => NodeStatus::Done,
-        Status::Failed => NodeStatus::Failed,
-        Status::Skipped | Status::Pending => NodeStatus::Skipped,
+        MemberStatus::Done => NodeStatus::Done,
+        MemberStatus::Failed => NodeStatus::Failed,
+        MemberStatus::Skipped | MemberStatus::Pending => NodeStatus::Skipped,
     }
 }
 

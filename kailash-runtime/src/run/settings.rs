@@ -1,4 +1,4 @@
-//! How a runtime runs workflows.
+//! The settings of a runtime: limits, failure policy, hooks, clocks and journal.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,50 +10,51 @@ use kailash_core::{
 use super::{TimerClock, events::Hook};
 use crate::{journal::Journal, trace::Tracer};
 
-/// Which outputs outlive their last reader.
+/// Which outputs are retained after their last read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Keep {
-    /// Those of every node, for the results.
+pub enum OutputRetention {
+    /// Retain the outputs of every node for the results.
     #[default]
     All,
-    /// Those of nodes that no connection leaves; others are dropped when the last node that needs them has them.
+    /// Retain only the outputs of nodes without outgoing connections. Other outputs are dropped after their last read.
     Leaves,
 }
 
-/// How a runtime runs workflows. A workflow's own failure policy goes before these; of two time
-/// limits the shorter counts.
+/// The settings of a runtime. A workflow's own failure policy takes precedence. If both set a timeout, the shorter one
+/// applies.
 #[derive(Clone)]
 pub struct Settings {
-    /// How many async nodes of one run may be under way at a time.
+    /// The maximum number of async nodes in flight per run.
     pub max_concurrency: usize,
-    /// The longest time for a run.
+    /// The timeout of a run.
     pub timeout: Option<Duration>,
-    /// What a failed node means for the rest of a run.
+    /// How a node failure affects the rest of a run.
     pub on_failure: FailurePolicy,
-    /// Which outputs outlive their last reader.
-    pub keep: Keep,
+    /// Which outputs are retained after their last read.
+    pub keep: OutputRetention,
     /// The memory that the values of one run may take, in bytes; 16 GiB by default. Data that several values share counts
     /// once. The node whose output exceeds the limit fails with kind `Limit`, code `value.memory`.
     pub max_value_bytes: u64,
-    /// Batches that a stream connection holds before its producer waits.
+    /// The number of batches that a stream connection buffers before it blocks its producer.
     pub link_capacity: usize,
-    /// Threads that may be stuck in compute nodes past their time limit before such nodes are refused.
+    /// The number of threads that may be stuck in compute nodes past their timeout before such nodes are rejected.
     pub max_stuck: usize,
     /// Called with every event of every run.
     pub hooks: Vec<Hook>,
-    /// Who makes spans of nodes: what workers do for one belongs to its trace then.
+    /// Creates the spans of nodes, so that work on a worker belongs to the trace of its node.
     pub tracer: Option<Arc<dyn Tracer>>,
-    /// The time.
+    /// The source of wall-clock and monotonic time.
     pub clock: Arc<dyn Clock>,
-    /// The time of waits, for runs that keep their deadlines from one process to the next. Journals and
-    /// [`RunError::Suspended`](crate::RunError::Suspended) have deadlines in its steady time. Without it a run ignores the
-    /// jumps of `clock` while it waits in this process.
+    /// The clock for waits whose deadlines must carry over from one process to the next. Deadlines in journals and in
+    /// [`RunError::Suspended`](crate::RunError::Suspended) use its steady time. Without it, a run ignores jumps of
+    /// `clock` while it waits in this process.
     pub timer_clock: Option<Arc<dyn TimerClock>>,
-    /// Where runs keep what they have done, so that they can be resumed after a crash; none keeps nothing.
+    /// The journal that persists the progress of runs, so that they can resume after a crash. With `None`, nothing is
+    /// persisted.
     pub journal: Option<Journal>,
-    /// Whether a run in which nothing is left to do but wait for time or a signal ends with
-    /// [`RunError::Suspended`](crate::RunError::Suspended), to be resumed when it has come. Needs a journal. Without it
-    /// such a run waits where it is.
+    /// Whether to suspend idle runs. A run that only waits for a time or a signal then ends with
+    /// [`RunError::Suspended`](crate::RunError::Suspended) and can be resumed later. Requires a journal. If `false`,
+    /// such a run waits in memory.
     pub park: bool,
 }
 
@@ -63,7 +64,7 @@ impl Default for Settings {
             max_concurrency: 64,
             timeout: None,
             on_failure: FailurePolicy::default(),
-            keep: Keep::default(),
+            keep: OutputRetention::default(),
             max_value_bytes: DEFAULT_MAX_VALUE_BYTES,
             link_capacity: 4,
             max_stuck: 8,
@@ -78,10 +79,10 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Checks the numbers.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// Kind `Invalid` for a limit of zero.
+    /// Kind `Invalid` for a limit of zero, or for `park` without a journal.
     pub fn validate(&self) -> Result<()> {
         if self.max_concurrency == 0 || self.link_capacity == 0 {
             return Err(Error::invalid(
@@ -93,10 +94,10 @@ impl Settings {
             return Err(Error::invalid("settings.zero", "max_value_bytes must be at least 1"));
         }
         if self.park && self.journal.is_none() {
-            return Err(Error::invalid("settings.park", "a run without a journal cannot be put aside"));
+            return Err(Error::invalid("settings.park", "`park` needs a journal"));
         }
         if self.timeout.is_some_and(|timeout| timeout.is_zero()) {
-            return Err(Error::invalid("settings.timeout", "a run cannot end in no time at all"));
+            return Err(Error::invalid("settings.timeout", "timeout must be greater than 0"));
         }
         Ok(())
     }

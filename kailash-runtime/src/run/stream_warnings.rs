@@ -1,4 +1,4 @@
-//! Warnings about streams: what a node left for the end of its stream, and lists of items that grow large.
+//! Stream warnings: those that a node defers to the end of its stream, and those about large collected lists.
 
 use kailash_core::{
     Result, Size, Value,
@@ -6,17 +6,17 @@ use kailash_core::{
 };
 
 /// The estimated size in bytes at which collected items are first reported.
-const LARGE: u64 = 64 << 20;
+const FIRST_WARNING_BYTES: u64 = 64 << 20;
 
-/// Logs the warning that a node left for the end of its stream.
-pub(crate) fn report_end(cx: &Context) {
+/// Logs the warning that a node deferred to the end of its stream.
+pub(crate) fn log_deferred_warning(cx: &Context) {
     if let Some(warning) = cx.stream().and_then(StreamProgress::take_warning) {
         let (unit, hint) = (cx.unit(), warning.hint().unwrap_or_default());
         tracing::warn!(target: "kailash::data", %unit, hint, "{}", warning.message());
     }
 }
 
-/// The memory that the collected items of a node take. It is reported at [`LARGE`] and whenever it has doubled.
+/// Tracks the memory of a node's collected items. Warns at [`FIRST_WARNING_BYTES`] and whenever the size has doubled.
 pub(super) struct CollectedSize {
     cx: Context,
     items: usize,
@@ -25,12 +25,12 @@ pub(super) struct CollectedSize {
 }
 
 impl CollectedSize {
-    /// No items yet, of the node with the context `cx`.
+    /// Creates an empty counter for the node with the context `cx`.
     pub(super) fn new(cx: Context) -> Self {
-        Self { cx, items: 0, bytes: 0, next_warning: LARGE }
+        Self { cx, items: 0, bytes: 0, next_warning: FIRST_WARNING_BYTES }
     }
 
-    /// Counts `items`, which are collected.
+    /// Adds the size of newly collected `items`.
     ///
     /// # Errors
     /// Kind `Limit`, code `value.memory`, if the items so far exceed the limit for the values of the run.
@@ -42,7 +42,7 @@ impl CollectedSize {
             if self.bytes > limit {
                 return Err(Size::exceeded("the items that are collected at the end of the stream", limit));
             }
-            // For each item, so that the figures do not depend on the size of batches.
+            // Checked per item, so that the reported numbers do not depend on the batch size.
             if self.bytes > self.next_warning {
                 self.warn();
             }
@@ -53,7 +53,8 @@ impl CollectedSize {
     fn warn(&mut self) {
         self.next_warning = self.bytes.saturating_mul(2);
         let unit = self.cx.unit();
-        let hint = "end the stream in a writer or in `Aggregate`; run a source without an end with `kailash flow run`";
+        let hint =
+            "end the stream in a writer or in `Aggregate`; run an unbounded source with `kailash flow run`";
         tracing::warn!(
             target: "kailash::data", %unit, hint,
             "{} items (about {} MiB) are held in memory until the stream ends", self.items, self.bytes >> 20

@@ -1,4 +1,4 @@
-//! The clock of waits. It does not jump when the wall clock is set, so a wait keeps its duration.
+//! The steady clock for waits. It does not jump when the wall clock is set, so a wait keeps its duration.
 //!
 //! Nodes name the end of a wait in wall-clock time. The runtime converts it to steady time when the node is suspended, and
 //! the journal stores that. Both times are equal until the wall clock jumps.
@@ -13,15 +13,15 @@ use kailash_core::{
 /// A smaller change of the wall clock against the monotonic one is drift, which the steady time follows.
 const MAX_DRIFT_MICROS: i64 = 100_000;
 
-/// A smaller difference between wall-clock time and steady time is not shown to people.
+/// A smaller difference between wall-clock time and steady time is ignored for display.
 const MIN_SHOWN_SKEW_MICROS: i64 = 1_000_000;
 
 /// A source of steady time for all runs of a runtime; see [`Settings::timer_clock`](super::Settings::timer_clock).
 pub trait TimerClock: Send + Sync {
-    /// The time.
+    /// Returns the current time.
     fn read(&self) -> ClockReading;
 
-    /// The time, for a wait that starts now.
+    /// Returns the current time for a wait that starts now.
     fn start_wait(&self) -> ClockReading {
         self.read()
     }
@@ -38,19 +38,19 @@ pub struct ClockReading {
 }
 
 impl ClockReading {
-    /// A reading of both clocks.
+    /// Creates a reading of both clocks.
     #[must_use]
     pub const fn new(wall: Timestamp, steady: Timestamp) -> Self {
         Self { wall, steady }
     }
 
-    /// How far the steady time is ahead of the wall clock, in microseconds.
+    /// Returns how far the steady time is ahead of the wall clock, in microseconds.
     #[must_use]
     pub fn skew_micros(self) -> i64 {
         self.steady.unix_micros() - self.wall.unix_micros()
     }
 
-    /// A deadline in wall-clock time, for display.
+    /// Converts a deadline to wall-clock time for display.
     #[must_use]
     pub fn to_wall(self, deadline: Timestamp) -> Timestamp {
         let skew = self.skew_micros();
@@ -112,9 +112,9 @@ mod tests {
     use super::*;
 
     #[derive(Default)]
-    struct Settable(ManualClock, AtomicI64);
+    struct SettableClock(ManualClock, AtomicI64);
 
-    impl Clock for Settable {
+    impl Clock for SettableClock {
         fn now(&self) -> Timestamp {
             shift(self.0.now(), self.1.load(Ordering::SeqCst) * 1000)
         }
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn steady_time_ignores_jumps_and_follows_drift() {
-        let (clock, mut time) = (Settable::default(), SteadyTime::default());
+        let (clock, mut time) = (SettableClock::default(), SteadyTime::default());
         let errors = [0, 3_600_000, 0, -3_600_000, 1_800_000_000_000, 1_800_000_000_020];
         let steady = errors.map(|error| {
             clock.1.store(error, Ordering::SeqCst);

@@ -1,6 +1,6 @@
 //! The time and memory limits of cycles.
 //!
-//! The scheduler has no clock. A cycle with a time limit pauses between two iterations until the driver has checked it.
+//! The scheduler has no clock. A cycle with a timeout pauses between two iterations until the driver has checked it.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -13,15 +13,15 @@ use kailash_core::{memory_of, node::UnitKey};
 use super::{frame::Frame, state::Schedule};
 use crate::plan::CyclePlan;
 
-/// What the driver must know of a cycle with a time limit.
-pub(crate) enum TimedCycle {
+/// An event of a cycle with a timeout, for the driver to handle.
+pub(crate) enum TimedCycleEvent {
     /// Its first iteration starts.
     Started(UnitKey),
     /// It waits for [`Schedule::resume_cycle`].
     Paused(TimeCheck),
 }
 
-/// A cycle between two iterations.
+/// The timeout check of a cycle between two iterations.
 pub(crate) struct TimeCheck {
     pub(crate) unit: UnitKey,
     /// The scope inside the cycle.
@@ -31,24 +31,24 @@ pub(crate) struct TimeCheck {
     pub(crate) timeout: Duration,
 }
 
-/// The cycles of a run that have a time limit.
+/// The cycles of a run that have a timeout.
 #[derive(Default)]
 pub(super) struct TimedCycles {
-    pub(super) events: VecDeque<TimedCycle>,
+    pub(super) events: VecDeque<TimedCycleEvent>,
     /// The last iteration of each paused cycle.
     pub(super) paused: HashMap<UnitKey, Frame>,
 }
 
 impl Schedule {
-    /// The next event of a cycle with a time limit.
+    /// Returns the next event of a cycle with a timeout.
     #[inline]
-    pub(crate) fn next_timed(&mut self) -> Option<TimedCycle> {
+    pub(crate) fn next_timed(&mut self) -> Option<TimedCycleEvent> {
         self.timed.events.pop_front()
     }
 
     pub(super) fn pause_cycle(&mut self, unit: UnitKey, timeout: Duration, frame: Frame) {
         let check = TimeCheck { unit, scope: frame.scope, iteration: frame.iteration, timeout };
-        self.timed.events.push_back(TimedCycle::Paused(check));
+        self.timed.events.push_back(TimedCycleEvent::Paused(check));
         self.timed.paused.insert(unit, frame);
     }
 
@@ -62,12 +62,12 @@ impl Schedule {
             self.end_cycle(unit, frame);
         } else {
             let plan = Arc::clone(&self.plan);
-            self.next_turn(unit, &plan.scopes[frame.scope as usize], frame);
+            self.next_iteration(unit, &plan.scopes[frame.scope as usize], frame);
         }
     }
 }
 
-/// Whether the values for the next iteration exceed those that entered the cycle by more than its memory limit.
+/// Returns whether the values for the next iteration exceed those that entered the cycle by more than its memory limit.
 pub(super) fn exceeds_memory(cycle: &CyclePlan, frame: &Frame) -> bool {
     let Some(limit) = cycle.limits.memory else { return false };
     let limit = limit.saturating_add(memory_of(frame.outer.iter().flatten(), u64::MAX));

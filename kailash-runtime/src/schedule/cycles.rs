@@ -1,4 +1,4 @@
-//! Cycles: what follows a turn, and when a cycle ends.
+//! Advances cycles: starts the next iteration or ends the cycle.
 
 use std::sync::Arc;
 
@@ -6,36 +6,43 @@ use kailash_core::{Error, ErrorKind, MAX_DEPTH, Map, Result, Retry, Value, node:
 
 use super::{
     cycle_limits::exceeds_memory,
-    frame::{Frame, Status},
-    scopes::named,
-    state::{Note, Schedule},
+    frame::{Frame, MemberStatus},
+    scopes::named_outputs,
+    state::{Schedule, SchedulerEvent},
 };
 use crate::plan::{CyclePlan, ScopePlan};
 
 impl Schedule {
-    /// A turn of a cycle is done: ends the cycle, or begins its next turn.
-    pub(super) fn turned(&mut self, unit: UnitKey, cycle: &CyclePlan, scope: &ScopePlan, frame: Frame) {
+    /// Handles a finished iteration: ends the cycle or starts the next iteration.
+    pub(super) fn finish_iteration(
+        &mut self,
+        unit: UnitKey,
+        cycle: &CyclePlan,
+        scope: &ScopePlan,
+        frame: Frame,
+    ) {
         let iteration = frame.iteration;
-        // Where nothing leads back the cycle is left, whatever its conditions say of nodes that did not run.
-        let left = cycle.back_slots.iter().all(|slot| frame.slots[*slot as usize].is_none());
-        let converged = if frame.failed || left {
+        // If no back edge has a value, the cycle exits. Its conditions are ignored, as they may refer to nodes that did
+        // not run.
+        let exited = cycle.back_slots.iter().all(|slot| frame.slots[*slot as usize].is_none());
+        let converged = if frame.failed || exited {
             false
         } else {
-            match ends(cycle, scope, &frame) {
+            match should_end(cycle, scope, &frame) {
                 Ok(converged) => converged,
                 Err(error) => return self.fail(unit, error),
             }
         };
-        // A cycle on a branch not taken did not turn.
-        if frame.status.iter().any(|status| *status != Status::Skipped) {
-            self.note(|| Note::Turned { unit, iteration, converged });
+        // A cycle on an untaken branch did not iterate.
+        if frame.status.iter().any(|status| *status != MemberStatus::Skipped) {
+            self.record_event(|| SchedulerEvent::Iterated { unit, iteration, converged });
         }
-        if !converged && !left && !frame.failed && iteration + 1 < cycle.max_iterations {
-            if let Some(slot) = too_deep(cycle, &frame) {
+        if !converged && !exited && !frame.failed && iteration + 1 < cycle.max_iterations {
+            if let Some(slot) = find_too_deep_slot(cycle, &frame) {
                 let owner = scope.members.iter().find(|member| member.slots.contains(&slot));
                 let node = owner.map_or("", |member| member.id.as_str());
                 let message = format!(
-                    "what `{node}` hands to the next turn is nested more than {MAX_DEPTH} levels deep"
+                    "the value that `{node}` passes to the next iteration is nested more than {MAX_DEPTH} levels deep"
                 );
                 return self.fail(
                     unit,
@@ -45,7 +52,7 @@ impl Schedule {
             if !exceeds_memory(cycle, &frame) {
                 return match cycle.limits.timeout {
                     Some(timeout) => self.pause_cycle(unit, timeout, frame),
-                    None => self.next_turn(unit, scope, frame),
+                    None => self.next_iteration(unit, scope, frame),
                 };
             }
             let node = scope.unit_name(0);
@@ -55,7 +62,7 @@ impl Schedule {
     }
 
     /// Starts the iteration after `frame`.
-    pub(super) fn next_turn(&mut self, unit: UnitKey, scope: &ScopePlan, frame: Frame) {
+    pub(super) fn next_iteration(&mut self, unit: UnitKey, scope: &ScopePlan, frame: Frame) {
         let mut next = Frame::open(frame.scope, scope, Some(unit), frame.outer);
         next.lost = frame.lost;
         next.previous = frame.slots;
@@ -66,42 +73,43 @@ impl Schedule {
     /// Ends a cycle with the results of the iteration `frame`.
     pub(super) fn end_cycle(&mut self, unit: UnitKey, frame: Frame) {
         let failed = frame.failed;
-        self.take_turn(unit, frame);
-        if failed { self.after_failure(unit) } else { self.advance(unit, Status::Done, false) }
+        self.adopt_iteration(unit, frame);
+        if failed { self.after_failure(unit) } else { self.advance(unit, MemberStatus::Done, false) }
     }
 
-    /// Makes the outputs and states of a cycle's last turn those of its members.
-    pub(super) fn take_turn(&mut self, unit: UnitKey, turn: Frame) {
-        let Some(around) = self.frames[unit.frame as usize].as_mut() else { return };
-        let planned = &self.plan.scopes[around.scope as usize].units[unit.node as usize];
-        for (slot, value) in planned.slots.clone().zip(turn.slots) {
-            if around.reads.get(slot as usize) != Some(&0) {
-                around.slots[slot as usize] = value;
+    /// Copies the outputs and statuses of a cycle's last iteration to its members in the parent frame.
+    pub(super) fn adopt_iteration(&mut self, unit: UnitKey, iteration: Frame) {
+        let Some(parent) = self.frames[unit.frame as usize].as_mut() else { return };
+        let planned = &self.plan.scopes[parent.scope as usize].units[unit.node as usize];
+        for (slot, value) in planned.slots.clone().zip(iteration.slots) {
+            if parent.reads.get(slot as usize) != Some(&0) {
+                parent.slots[slot as usize] = value;
             }
         }
-        for (member, status) in planned.members.clone().zip(turn.status) {
-            around.status[member as usize] = status;
+        for (member, status) in planned.members.clone().zip(iteration.status) {
+            parent.status[member as usize] = status;
         }
     }
 }
 
-/// A slot that leads back and whose value has grown deeper than any stack should go: a turn may nest what the turn
-/// before gave, so that only here a value can grow without end.
-fn too_deep(cycle: &CyclePlan, frame: &Frame) -> Option<u32> {
+/// Returns a back-edge slot whose value is nested too deeply for the stack. Each iteration may wrap the value of the
+/// previous one, so only cycles can nest a value without bound.
+fn find_too_deep_slot(cycle: &CyclePlan, frame: &Frame) -> Option<u32> {
     let value = |slot: &&u32| frame.slots[**slot as usize].as_ref();
     cycle.back_slots.iter().find(|slot| value(slot).is_some_and(|value| value.is_deeper(MAX_DEPTH))).copied()
 }
 
-/// Whether a condition ends the cycle. Its variables are the outputs of the nodes that lead back, what is in those of
-/// them that are maps, every node of the cycle by its id, and `iteration`, from 0.
-fn ends(cycle: &CyclePlan, scope: &ScopePlan, frame: &Frame) -> Result<bool> {
+/// Returns whether a condition ends the cycle. A condition can use the outputs of the nodes with back edges, and the
+/// entries of those outputs that are maps. It can also use every node of the cycle by id, and `iteration`, counted from
+/// 0.
+fn should_end(cycle: &CyclePlan, scope: &ScopePlan, frame: &Frame) -> Result<bool> {
     for check in &cycle.checks {
         let mut variables = Map::new();
         for (member, names) in scope.members.iter().zip(&cycle.names) {
             let slots = &frame.slots[member.slots.start as usize..member.slots.end as usize];
-            variables.insert(member.id.clone(), named(names, slots));
+            variables.insert(member.id.clone(), named_outputs(names, slots));
         }
-        let of = |member: &u32| {
+        let outputs_of = |member: &u32| {
             let slots = &scope.members[*member as usize].slots;
             let outputs = &frame.slots[slots.start as usize..slots.end as usize];
             cycle.names[*member as usize]
@@ -109,13 +117,14 @@ fn ends(cycle: &CyclePlan, scope: &ScopePlan, frame: &Frame) -> Result<bool> {
                 .zip(outputs)
                 .filter_map(|(name, value)| Some((name, value.as_ref()?)))
         };
-        for (_, value) in check.members.iter().flat_map(of) {
+        for (_, value) in check.members.iter().flat_map(outputs_of) {
             if let Value::Map(map) = value {
                 variables.extend(map.iter().map(|(key, value)| (key.clone(), value.clone())));
             }
         }
-        variables
-            .extend(check.members.iter().flat_map(of).map(|(name, value)| (name.clone(), value.clone())));
+        variables.extend(
+            check.members.iter().flat_map(outputs_of).map(|(name, value)| (name.clone(), value.clone())),
+        );
         variables.insert("iteration", frame.iteration);
         let variables = Arc::new(variables);
         let holds = |expr: &kailash_core::expr::Expr| {

@@ -1,5 +1,6 @@
-//! The scheduler: a pure state machine over dense arrays. Completions go in, ready units come out; it knows no clock,
-//! no thread and no future.
+//! The scheduler: a pure state machine over dense arrays that turns completions into ready units.
+//!
+//! It uses no clock, thread or future.
 //!
 //! ```text
 //!            next()                     complete(unit, outputs)
@@ -7,8 +8,8 @@
 //!   ^                                                                     │
 //!   └── a successor whose last predecessor is done or skipped <───────────┘
 //! ```
-//! A cycle, a nested workflow or a foreach opens *frames*: arrays of their own for each turn or item. Frame numbers are
-//! never used twice, so that a result that comes too late finds nobody.
+//! A cycle, a nested workflow or a foreach opens *frames*: separate arrays for each iteration or item. Frame numbers
+//! are never reused, so that a late result is discarded.
 
 mod cycle_limits;
 mod cycles;
@@ -21,7 +22,9 @@ mod state;
 mod tests;
 mod value_limit;
 
-pub(crate) use cycle_limits::{TimeCheck, TimedCycle};
-pub(crate) use frame::{Lineage, Status};
-pub(crate) use state::{Failure, Note, Ready, Schedule, SuspendedAttempt, too_many};
-pub(crate) use value_limit::{MAX_REPETITION, REPETITION_ABOVE};
+pub(crate) use cycle_limits::{TimeCheck, TimedCycleEvent};
+pub(crate) use frame::{FrameLineage, MemberStatus};
+pub(crate) use state::{
+    ReadyUnit, Schedule, SchedulerEvent, SuspendedAttempt, UnitFailure, too_many_outputs_error,
+};
+pub(crate) use value_limit::{MAX_REPETITION, REPETITION_CHECK_BYTES};

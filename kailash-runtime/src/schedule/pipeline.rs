@@ -1,4 +1,4 @@
-//! Nodes joined by streams: each is skipped or runs by itself, though they are scheduled as one unit.
+//! Decides for each node of a pipeline whether it runs or is skipped, although they are scheduled as one unit.
 
 use kailash_core::{
     Error,
@@ -6,26 +6,26 @@ use kailash_core::{
 };
 
 use super::{
-    frame::{Frame, Status},
+    frame::{Frame, MemberStatus},
     gather::gather_any,
-    state::{Note, Ready, Schedule},
+    state::{ReadyUnit, Schedule, SchedulerEvent},
 };
-use crate::plan::{Bound, PipelinePlan, ScopePlan, Unit, Work};
+use crate::plan::{BoundParams, PipelinePlan, ScopePlan, UnitPlan, UnitWork};
 
 impl Schedule {
-    /// Makes the pipeline `unit` ready, without the nodes that are skipped. Nothing if none runs or one of them fails.
-    pub(super) fn ready_pipeline(&mut self, unit: UnitKey) -> Option<Ready> {
+    /// Makes the pipeline `unit` ready, without its skipped nodes. Returns `None` if no node runs or one of them fails.
+    pub(super) fn ready_pipeline(&mut self, unit: UnitKey) -> Option<ReadyUnit> {
         let frame = self.frames[unit.frame as usize].as_mut()?;
         let plan = &self.plan.scopes[frame.scope as usize];
         let planned = &plan.units[unit.node as usize];
-        let Work::Pipeline(pipeline) = &planned.work else { return None };
+        let UnitWork::Pipeline(pipeline) = &planned.work else { return None };
         let (first, scope) = (planned.members.start, frame.scope);
         let mut inputs = Inputs::new();
         let gathered = gather_members(frame, plan, planned, pipeline, &self.bound, &mut inputs);
-        let key = |at: usize| UnitKey { node: plan.member_number(first + position(at)), ..unit };
+        let key = |index: usize| UnitKey { node: plan.member_number(first + position(index)), ..unit };
         match gathered {
-            Err((at, error)) => {
-                let member = key(at);
+            Err((index, error)) => {
+                let member = key(index);
                 self.fail_member(unit, member, error);
                 None
             }
@@ -34,35 +34,35 @@ impl Schedule {
                 None
             }
             Ok(runs) => {
-                let skipped: Vec<usize> = (0..runs.len()).filter(|at| !runs[*at]).collect();
-                let keys: Vec<UnitKey> = skipped.iter().map(|at| key(*at)).collect();
-                for at in skipped {
-                    frame.status[first as usize + at] = Status::Skipped;
+                let skipped: Vec<usize> = (0..runs.len()).filter(|index| !runs[*index]).collect();
+                let keys: Vec<UnitKey> = skipped.iter().map(|index| key(*index)).collect();
+                for index in skipped {
+                    frame.status[first as usize + index] = MemberStatus::Skipped;
                 }
                 for member in keys {
-                    self.note(|| Note::Skipped(member));
+                    self.record_event(|| SchedulerEvent::Skipped(member));
                 }
-                Some(Ready { unit, scope, inputs, suspended: None })
+                Some(ReadyUnit { unit, scope, inputs, suspended: None })
             }
         }
     }
 
-    /// For each node of the pipeline `unit`, whether it is skipped.
+    /// Returns, for each node of the pipeline `unit`, whether it is skipped.
     pub(crate) fn skipped_members(&self, unit: UnitKey) -> Vec<bool> {
         let Some(frame) = &self.frames[unit.frame as usize] else { return Vec::new() };
         let members = &self.plan.scopes[frame.scope as usize].units[unit.node as usize].members;
         let status = &frame.status[members.start as usize..members.end as usize];
-        status.iter().map(|status| *status == Status::Skipped).collect()
+        status.iter().map(|status| *status == MemberStatus::Skipped).collect()
     }
 }
 
-/// Gathers the inputs of every node and decides which of them run; else the first node whose inputs are wrong.
+/// Gathers the inputs of every node and decides which nodes run. Fails with the first node whose inputs are invalid.
 fn gather_members(
     frame: &mut Frame,
     plan: &ScopePlan,
-    unit: &Unit,
+    unit: &UnitPlan,
     pipeline: &PipelinePlan,
-    bound: &Bound,
+    bound: &BoundParams,
     inputs: &mut Inputs,
 ) -> Result<Vec<bool>, (usize, Error)> {
     let first = unit.inputs.start as usize;
@@ -72,24 +72,25 @@ fn gather_members(
         gathered.push(gather_any(frame, plan, range, member.null_if_dead, bound, inputs));
     }
     let mut runs = vec![false; pipeline.members.len()];
-    for at in pipeline.order.iter().copied() {
-        let gathered = match &gathered[at] {
+    for index in pipeline.order.iter().copied() {
+        let gathered = match &gathered[index] {
             Ok(gathered) => gathered,
-            Err(error) => return Err((at, error.clone())),
+            Err(error) => return Err((index, error.clone())),
         };
-        let links = || pipeline.links.iter().filter(|link| link.to == at);
-        let flows = |input: usize| links().any(|link| link.input == input && runs[link.from]);
+        let links = || pipeline.links.iter().filter(|link| link.to == index);
+        let is_fed = |input: usize| links().any(|link| link.input == input && runs[link.from]);
         let fed = match links().next() {
-            None => gathered.alive || !pipeline.members[at].wired,
+            None => gathered.alive || !pipeline.members[index].has_branch,
             Some(_) => {
-                links().any(|link| runs[link.from]) && links().all(|link| !link.required || flows(link.input))
+                links().any(|link| runs[link.from])
+                    && links().all(|link| !link.required || is_fed(link.input))
             }
         };
-        runs[at] = fed && !gathered.lacking;
+        runs[index] = fed && !gathered.missing_required;
     }
     Ok(runs)
 }
 
-fn position(at: usize) -> u32 {
-    u32::try_from(at).unwrap_or(u32::MAX)
+fn position(index: usize) -> u32 {
+    u32::try_from(index).unwrap_or(u32::MAX)
 }

@@ -1,4 +1,4 @@
-//! Scopes: opening the frames of cycles, nested workflows and foreaches, and what follows when a frame is done.
+//! Opens and closes the frames of cycles, nested workflows and foreaches, and routes failures inside them.
 
 use std::sync::Arc;
 
@@ -8,87 +8,92 @@ use kailash_core::{
 };
 
 use super::{
-    cycle_limits::TimedCycle,
-    frame::{Caught, Frame, Status},
-    state::{Note, Schedule},
+    cycle_limits::TimedCycleEvent,
+    frame::{CaughtFailure, Frame, MemberStatus},
+    state::{Schedule, SchedulerEvent},
 };
-use crate::plan::{EachPlan, NestedPlan, ScopePlan, TapPlan, Work};
+use crate::plan::{ForEachPlan, NestedPlan, ScopePlan, TapPlan, UnitWork};
 
-/// A foreach under way.
-pub(super) struct EachState {
+/// The state of a running foreach.
+pub(super) struct ForEachState {
     items: std::vec::IntoIter<Value>,
     started: u32,
-    under_way: u32,
+    in_flight: u32,
     results: Vec<Value>,
     outer: Vec<Option<Value>>,
 }
 
-impl EachState {
-    /// The values that it holds.
+impl ForEachState {
+    /// Returns the values that the foreach holds.
     pub(super) fn values(&self) -> impl Iterator<Item = &Value> {
         self.items.as_slice().iter().chain(&self.results).chain(self.outer.iter().flatten())
     }
 }
 
-/// What keeps a failure from being one of the run.
-pub(super) enum Catcher {
-    /// The foreach `each`, which makes null of its item in `frame`.
-    Item { frame: u32, each: UnitKey },
-    /// A nested workflow whose failure is told as a value when its `frame` is through.
-    Told { frame: u32 },
+/// A scope that handles a failure, so that it does not fail the run.
+pub(super) enum FailureHandler {
+    /// The foreach `each`, which turns the result of its item in `frame` into null.
+    NullItem { frame: u32, each: UnitKey },
+    /// A nested workflow that returns the failure as a value when its `frame` finishes.
+    ErrorOutput { frame: u32 },
 }
 
 impl Schedule {
-    /// Opens the scope of `unit` with the values handed in.
+    /// Opens the scope of `unit` with `inputs` as its outer values.
     pub(super) fn open(&mut self, unit: UnitKey, mut inputs: Inputs) {
         let plan = Arc::clone(&self.plan);
         let Some(frame) = &self.frames[unit.frame as usize] else { return };
         let outer = |inputs: &mut Inputs| (0..inputs.len()).map(|i| inputs.take(i)).collect::<Vec<_>>();
-        let around = &plan.scopes[frame.scope as usize];
-        let planned = &around.units[unit.node as usize];
+        let parent = &plan.scopes[frame.scope as usize];
+        let planned = &parent.units[unit.node as usize];
         let work = &planned.work;
         let lost = match work {
-            Work::Cycle(_) => frame.lost_inputs(around, around.unit_inputs(planned)),
+            UnitWork::Cycle(_) => frame.lost_inputs(parent, parent.unit_inputs(planned)),
             _ => Vec::new(),
         };
-        if let Work::Nested(_) | Work::Each(_) = work {
-            self.note(|| Note::Opened(unit));
+        if let UnitWork::Nested(_) | UnitWork::ForEach(_) = work {
+            self.record_event(|| SchedulerEvent::Opened(unit));
         }
         match work {
-            Work::Cycle(cycle) => {
+            UnitWork::Cycle(cycle) => {
                 if cycle.limits.timeout.is_some() {
-                    self.timed.events.push_back(TimedCycle::Started(unit));
+                    self.timed.events.push_back(TimedCycleEvent::Started(unit));
                 }
                 let outer = outer(&mut inputs);
-                let turn = Frame::open(cycle.scope, &plan.scopes[cycle.scope as usize], Some(unit), outer);
-                self.enter(Frame { lost, ..turn });
+                let iteration =
+                    Frame::open(cycle.scope, &plan.scopes[cycle.scope as usize], Some(unit), outer);
+                self.enter(Frame { lost, ..iteration });
             }
-            Work::Nested(nested) => {
+            UnitWork::Nested(nested) => {
                 let outer = outer(&mut inputs);
                 if let Err(error) = nested.enums.check(&outer) {
                     return self.fail(unit, error);
                 }
                 self.enter(Frame::open(nested.scope, &plan.scopes[nested.scope as usize], Some(unit), outer));
             }
-            Work::Each(each) => match inputs.list(each.items as usize) {
+            UnitWork::ForEach(each) => match inputs.list(each.items as usize) {
                 Ok(items) => {
                     self.meter.grow(2 * size_of_val(items.as_slice()) as u64);
                     let results = vec![Value::Null; items.len()];
                     let (items, outer) = (items.into_iter(), outer(&mut inputs));
-                    self.each.insert(unit, EachState { items, started: 0, under_way: 0, results, outer });
+                    self.each.insert(unit, ForEachState { items, started: 0, in_flight: 0, results, outer });
                     self.start_items(unit, each, &plan.scopes[each.scope as usize]);
                 }
                 Err(error) => self.fail(unit, error),
             },
-            Work::Inline(_) | Work::Compute(_) | Work::Future(_) | Work::Away(_) | Work::Pipeline(_) => {}
+            UnitWork::Inline(_)
+            | UnitWork::Compute(_)
+            | UnitWork::Future(_)
+            | UnitWork::Remote(_)
+            | UnitWork::Pipeline(_) => {}
         }
     }
 
-    /// Starts items while there are any and the limit allows; gives the results when the last one is done.
-    fn start_items(&mut self, unit: UnitKey, each: &EachPlan, scope: &ScopePlan) {
+    /// Starts items up to the concurrency limit. Completes the foreach when the last item is done.
+    fn start_items(&mut self, unit: UnitKey, each: &ForEachPlan, scope: &ScopePlan) {
         loop {
             let Some(state) = self.each.get_mut(&unit) else { return };
-            if state.under_way >= each.max_concurrency {
+            if state.in_flight >= each.max_concurrency {
                 return;
             }
             let Some(item) = state.items.next() else { break };
@@ -101,16 +106,16 @@ impl Schedule {
                 // The result of the item is null already.
                 Err(_) if each.on_error == OnItemError::Null => continue,
                 Err(error) => {
-                    self.give_up_items(unit);
+                    self.abandon_items(unit);
                     return self.fail(unit, error.at(format!("item {index}")));
                 }
             }
             let mut frame = Frame::open(each.scope, scope, Some(unit), outer);
             frame.item = index;
-            state.under_way += 1;
+            state.in_flight += 1;
             self.enter(frame);
         }
-        if self.each.get(&unit).is_some_and(|state| state.under_way == 0)
+        if self.each.get(&unit).is_some_and(|state| state.in_flight == 0)
             && let Some(state) = self.each.remove(&unit)
         {
             self.complete_scope(unit, Outputs::one(Value::list(state.results)));
@@ -122,189 +127,196 @@ impl Schedule {
         if let Err(error) = self.count_outputs(&outputs) {
             return self.fail(unit, error);
         }
-        self.note(|| Note::Closed(unit));
+        self.record_event(|| SchedulerEvent::Closed(unit));
         self.complete(unit, outputs);
     }
 
-    /// What follows when every unit of frame `number` is done.
+    /// Closes frame `number` after all its units have finished, and advances the unit that opened it.
     pub(super) fn close(&mut self, number: u32) {
         let Some(mut frame) = self.frames[number as usize].take() else { return };
         let Some(unit) = frame.parent else { return };
         let plan = Arc::clone(&self.plan);
-        let Some(around) = &self.frames[unit.frame as usize] else { return };
+        let Some(parent) = &self.frames[unit.frame as usize] else { return };
         let scope = &plan.scopes[frame.scope as usize];
-        match &plan.scopes[around.scope as usize].units[unit.node as usize].work {
-            Work::Cycle(cycle) => self.turned(unit, cycle, scope, *frame),
-            Work::Nested(nested) if frame.failed && nested.error_at.is_none() => {
-                self.note(|| Note::FailedWithin(unit));
+        match &plan.scopes[parent.scope as usize].units[unit.node as usize].work {
+            UnitWork::Cycle(cycle) => self.finish_iteration(unit, cycle, scope, *frame),
+            UnitWork::Nested(nested) if frame.failed && nested.error_at.is_none() => {
+                self.record_event(|| SchedulerEvent::FailedWithin(unit));
                 self.after_failure(unit);
             }
-            Work::Nested(nested) => {
+            UnitWork::Nested(nested) => {
                 let outcome = match frame.caught.take() {
                     Some(caught) => Err(*caught),
                     None => nested_outputs(nested, scope, &frame)
-                        .map_err(|error| Caught { unit: self.name(unit), error }),
+                        .map_err(|error| CaughtFailure { unit: self.unit_id_string(unit), error }),
                 };
                 match (outcome, nested.error_at) {
                     (Ok(outputs), _) => self.complete_scope(unit, outputs.into_iter().collect()),
-                    (Err(caught), Some(at)) => {
-                        self.note(|| Note::Closed(unit));
-                        self.complete(unit, told(nested, at, caught));
+                    (Err(caught), Some(port)) => {
+                        self.record_event(|| SchedulerEvent::Closed(unit));
+                        self.complete(unit, error_outputs(nested, port, caught));
                     }
                     (Err(caught), None) => self.fail(unit, caught.error),
                 }
             }
-            Work::Each(_) if frame.failed => {
-                self.give_up_items(unit);
-                self.note(|| Note::FailedWithin(unit));
+            UnitWork::ForEach(_) if frame.failed => {
+                self.abandon_items(unit);
+                self.record_event(|| SchedulerEvent::FailedWithin(unit));
                 self.after_failure(unit);
             }
-            Work::Each(each) => match tap(&each.tap, &frame) {
-                Ok(value) => self.item_done(unit, each, frame.item, value.unwrap_or(Value::Null)),
+            UnitWork::ForEach(each) => match read_tap(&each.tap, &frame) {
+                Ok(value) => self.complete_item(unit, each, frame.item, value.unwrap_or(Value::Null)),
                 Err(_) if each.on_error == OnItemError::Null => {
-                    self.item_done(unit, each, frame.item, Value::Null);
+                    self.complete_item(unit, each, frame.item, Value::Null);
                 }
                 Err(error) => {
-                    self.give_up_items(unit);
+                    self.abandon_items(unit);
                     self.fail(unit, error);
                 }
             },
-            Work::Inline(_) | Work::Compute(_) | Work::Future(_) | Work::Away(_) | Work::Pipeline(_) => {}
+            UnitWork::Inline(_)
+            | UnitWork::Compute(_)
+            | UnitWork::Future(_)
+            | UnitWork::Remote(_)
+            | UnitWork::Pipeline(_) => {}
         }
     }
 
-    /// The run ends with a failure in frame `number`: what is around it failed too, and a cycle's turn so far counts.
-    pub(super) fn fail_around(&mut self, number: u32) {
+    /// Fails the enclosing units when a failure in frame `number` ends the run. A cycle keeps the results of its
+    /// partial iteration.
+    pub(super) fn fail_ancestors(&mut self, number: u32) {
         let plan = Arc::clone(&self.plan);
-        let mut here = number;
-        while let Some(unit) = self.frames[here as usize].as_ref().and_then(|frame| frame.parent) {
-            let Some(around) = &self.frames[unit.frame as usize] else { return };
-            match &plan.scopes[around.scope as usize].units[unit.node as usize].work {
-                Work::Cycle(_) => {
-                    if let Some(turn) = self.frames[here as usize].take() {
-                        self.take_turn(unit, *turn);
+        let mut current = number;
+        while let Some(unit) = self.frames[current as usize].as_ref().and_then(|frame| frame.parent) {
+            let Some(parent) = &self.frames[unit.frame as usize] else { return };
+            match &plan.scopes[parent.scope as usize].units[unit.node as usize].work {
+                UnitWork::Cycle(_) => {
+                    if let Some(iteration) = self.frames[current as usize].take() {
+                        self.adopt_iteration(unit, *iteration);
                     }
                 }
                 _ => {
-                    self.note(|| Note::FailedWithin(unit));
-                    self.mark(unit, Status::Failed);
+                    self.record_event(|| SchedulerEvent::FailedWithin(unit));
+                    self.mark(unit, MemberStatus::Failed);
                 }
             }
-            here = unit.frame;
+            current = unit.frame;
         }
     }
 
-    /// A foreach has failed: forgets its items under way.
-    fn give_up_items(&mut self, unit: UnitKey) {
+    /// Abandons the in-flight items of a failed foreach.
+    fn abandon_items(&mut self, unit: UnitKey) {
         self.each.remove(&unit);
-        let Some(around) = &self.frames[unit.frame as usize] else { return };
-        for number in around.opened.clone() {
+        let Some(parent) = &self.frames[unit.frame as usize] else { return };
+        for number in parent.children.clone() {
             if self.frames[number as usize].as_ref().is_some_and(|frame| frame.parent == Some(unit)) {
                 self.abandon(number);
             }
         }
     }
 
-    fn item_done(&mut self, unit: UnitKey, each: &EachPlan, item: u32, value: Value) {
+    fn complete_item(&mut self, unit: UnitKey, each: &ForEachPlan, item: u32, value: Value) {
         if let Some(state) = self.each.get_mut(&unit) {
             state.results[item as usize] = value;
-            state.under_way -= 1;
+            state.in_flight -= 1;
         }
         let plan = Arc::clone(&self.plan);
         self.start_items(unit, each, &plan.scopes[each.scope as usize]);
     }
 
-    /// What around frame `number` keeps a failure there from being one of the run: the innermost, if there is any.
-    pub(super) fn catcher(&self, number: u32) -> Option<Catcher> {
-        let mut here = number;
+    /// Returns the innermost scope around frame `number` that handles a failure in it, if any.
+    pub(super) fn failure_handler(&self, number: u32) -> Option<FailureHandler> {
+        let mut current = number;
         loop {
-            let unit = self.frames[here as usize].as_ref()?.parent?;
-            let around = self.frames[unit.frame as usize].as_ref()?;
-            match &self.plan.scopes[around.scope as usize].units[unit.node as usize].work {
-                Work::Each(each) if each.on_error == OnItemError::Null => {
-                    return Some(Catcher::Item { frame: here, each: unit });
+            let unit = self.frames[current as usize].as_ref()?.parent?;
+            let parent = self.frames[unit.frame as usize].as_ref()?;
+            match &self.plan.scopes[parent.scope as usize].units[unit.node as usize].work {
+                UnitWork::ForEach(each) if each.on_error == OnItemError::Null => {
+                    return Some(FailureHandler::NullItem { frame: current, each: unit });
                 }
-                Work::Nested(nested) if nested.error_at.is_some() => {
-                    return Some(Catcher::Told { frame: here });
+                UnitWork::Nested(nested) if nested.error_at.is_some() => {
+                    return Some(FailureHandler::ErrorOutput { frame: current });
                 }
-                _ => here = unit.frame,
+                _ => current = unit.frame,
             }
         }
     }
 
-    /// The item in frame `number` has failed, and the foreach `unit` makes null of that: the item is through.
-    pub(super) fn item_is_null(&mut self, number: u32, unit: UnitKey) {
+    /// Completes the failed item in frame `number` of the foreach `unit` with null.
+    pub(super) fn complete_item_as_null(&mut self, number: u32, unit: UnitKey) {
         let plan = Arc::clone(&self.plan);
-        let (Some(frame), Some(around)) = (&self.frames[number as usize], &self.frames[unit.frame as usize])
+        let (Some(frame), Some(parent)) = (&self.frames[number as usize], &self.frames[unit.frame as usize])
         else {
             return;
         };
         let item = frame.item;
-        if let Work::Each(each) = &plan.scopes[around.scope as usize].units[unit.node as usize].work {
+        if let UnitWork::ForEach(each) = &plan.scopes[parent.scope as usize].units[unit.node as usize].work {
             self.abandon(number);
-            self.item_done(unit, each, item, Value::Null);
+            self.complete_item(unit, each, item, Value::Null);
         }
     }
 
-    /// Keeps the failure of `unit` for frame `number`, unless that of a unit with a lower id is kept.
-    pub(super) fn keep_first(&mut self, number: u32, unit: UnitKey, error: Error) {
-        let unit = self.name(unit);
+    /// Stores the failure of `unit` in frame `number`, unless the frame has a failure with a lower unit id.
+    pub(super) fn catch_failure(&mut self, number: u32, unit: UnitKey, error: Error) {
+        let unit = self.unit_id_string(unit);
         let Some(frame) = self.frames[number as usize].as_mut() else { return };
         if frame.caught.as_ref().is_none_or(|caught| unit < caught.unit) {
-            frame.caught = Some(Box::new(Caught { unit, error }));
+            frame.caught = Some(Box::new(CaughtFailure { unit, error }));
         }
     }
 
-    /// The id of a unit, as it is printed.
-    fn name(&self, unit: UnitKey) -> String {
-        // The run is no part of that.
+    /// Returns the formatted id of a unit.
+    fn unit_id_string(&self, unit: UnitKey) -> String {
+        // The formatted id does not contain the run id.
         self.lineage.unit_id(RunId::from_u128(0), &self.plan, unit).to_string()
     }
 
-    /// Forgets a frame and those opened from it; what is under way there will find nobody.
+    /// Drops a frame and its descendants. Results of their in-flight units are discarded.
     fn abandon(&mut self, number: u32) {
-        let mut gone = vec![number];
-        while let Some(number) = gone.pop() {
+        let mut pending = vec![number];
+        while let Some(number) = pending.pop() {
             let Some(frame) = self.frames[number as usize].take() else { continue };
-            if !frame.opened.is_empty() {
+            if !frame.children.is_empty() {
                 self.each.retain(|unit, _| unit.frame != number);
             }
-            gone.extend(frame.opened);
+            pending.extend(frame.children);
         }
     }
 }
 
 fn nested_outputs(nested: &NestedPlan, scope: &ScopePlan, frame: &Frame) -> Result<Vec<Option<Value>>> {
-    let mut outputs = nested.taps.iter().map(|plan| tap(plan, frame)).collect::<Result<Vec<_>>>()?;
-    let results = nested.results_at.map(|at| (at, Some(results(nested, scope, frame))));
-    let error = nested.error_at.map(|at| (at, None));
+    let mut outputs = nested.taps.iter().map(|plan| read_tap(plan, frame)).collect::<Result<Vec<_>>>()?;
+    let results = nested.results_at.map(|port| (port, Some(results(nested, scope, frame))));
+    let error = nested.error_at.map(|port| (port, None));
     let mut others: Vec<(u32, Option<Value>)> = results.into_iter().chain(error).collect();
-    others.sort_by_key(|(at, _)| *at);
-    for (at, value) in others {
-        outputs.insert((at as usize).min(outputs.len()), value);
+    others.sort_by_key(|(port, _)| *port);
+    for (port, value) in others {
+        outputs.insert((port as usize).min(outputs.len()), value);
     }
     Ok(outputs)
 }
 
-/// The outputs of every inner node by its id; null for one that did not run.
+/// Returns the outputs of every inner node by id, with null for a node that did not run.
 fn results(nested: &NestedPlan, scope: &ScopePlan, frame: &Frame) -> Value {
     let members = scope.members.iter().zip(&nested.names).zip(&frame.status);
     let results: Map = members
         .map(|((member, names), status)| {
-            let shown = member.slots.clone().map(|slot| match scope.hidden.contains(&slot) {
+            let visible = member.slots.clone().map(|slot| match scope.hidden.contains(&slot) {
                 true => None,
                 false => frame.slots[slot as usize].clone(),
             });
-            let outputs = || names.iter().zip(shown).filter_map(|(name, value)| Some((name.clone(), value?)));
-            let value = if *status == Status::Done { outputs().collect::<Map>().into() } else { Value::Null };
+            let outputs =
+                || names.iter().zip(visible).filter_map(|(name, value)| Some((name.clone(), value?)));
+            let value =
+                if *status == MemberStatus::Done { outputs().collect::<Map>().into() } else { Value::Null };
             (member.id.clone(), value)
         })
         .collect();
     results.into()
 }
 
-/// The outputs of a nested workflow that tells a failure at port `at`.
-fn told(nested: &NestedPlan, at: u32, caught: Caught) -> Outputs {
+/// Returns the outputs of a nested workflow that reports a failure at `port`.
+fn error_outputs(nested: &NestedPlan, port: u32, caught: CaughtFailure) -> Outputs {
     let mut outputs = Outputs::none(nested.taps.len() + usize::from(nested.results_at.is_some()) + 1);
     let error: Map = [
         ("kind", caught.error.kind().as_str().to_owned()),
@@ -315,23 +327,23 @@ fn told(nested: &NestedPlan, at: u32, caught: Caught) -> Outputs {
     .into_iter()
     .map(|(name, text)| (Text::from(name), Value::from(text)))
     .collect();
-    outputs.set(at as usize, error);
+    outputs.set(port as usize, error);
     outputs
 }
 
-fn tap(plan: &TapPlan, frame: &Frame) -> Result<Option<Value>> {
+fn read_tap(plan: &TapPlan, frame: &Frame) -> Result<Option<Value>> {
     match (&frame.slots[plan.slot as usize], &plan.path) {
         (Some(value), Some(path)) => path.resolve(value).map(Some).map_err(|segment| {
             Error::missing(
                 "connection.path",
-                format!("the inner output has no `{segment}` on the way `{path}`"),
+                format!("the inner output has no `{segment}` on the path `{path}`"),
             )
         }),
         (value, _) => Ok(value.clone()),
     }
 }
 
-pub(super) fn named(names: &[Text], slots: &[Option<Value>]) -> Value {
+pub(super) fn named_outputs(names: &[Text], slots: &[Option<Value>]) -> Value {
     let entries = names.iter().zip(slots).filter_map(|(name, value)| Some((name.clone(), value.clone()?)));
     entries.collect::<Map>().into()
 }

@@ -1,4 +1,4 @@
-//! The scheduler's state and its calls: what is ready, what is done, what failed.
+//! The scheduler's state and its main operations: take the next ready unit, complete a unit, fail a unit.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -14,15 +14,15 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     cycle_limits::TimedCycles,
-    frame::{Frame, Lineage, Status},
+    frame::{Frame, FrameLineage, MemberStatus},
     gather::gather,
-    scopes::{Catcher, EachState},
+    scopes::{FailureHandler, ForEachState},
     value_limit::{FRAME_BYTES, ValueMeter},
 };
-use crate::plan::{Bound, Plan, Unit, Work};
+use crate::plan::{BoundParams, Plan, UnitPlan, UnitWork};
 
 /// A unit that can run now.
-pub(crate) struct Ready {
+pub(crate) struct ReadyUnit {
     pub(crate) unit: UnitKey,
     /// The scope of the unit's frame.
     pub(crate) scope: u32,
@@ -34,75 +34,75 @@ pub(crate) struct Ready {
 /// An attempt at a unit that waits for a time or a signal.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct SuspendedAttempt {
-    /// Which attempt it is, from 1.
+    /// The attempt number, from 1.
     pub(crate) attempt: u32,
-    /// When it reaches the time limit of its node.
+    /// The time at which the node times out.
     pub(crate) deadline: Option<Timestamp>,
 }
 
-/// A unit that failed; of nodes joined by streams the one that did.
+/// A failed unit, or the failed node of a pipeline.
 #[derive(Clone, Debug)]
-pub(crate) struct Failure {
+pub(crate) struct UnitFailure {
     pub(crate) unit: UnitKey,
     pub(crate) error: Error,
 }
 
-/// What happened inside the scheduler that listeners want to know.
+/// A scheduler decision that listeners are notified of.
 #[derive(Clone, Debug)]
-pub(crate) enum Note {
-    /// A nested workflow or a foreach began.
+pub(crate) enum SchedulerEvent {
+    /// A nested workflow or a foreach started.
     Opened(UnitKey),
-    /// It gave its outputs.
+    /// A nested workflow or a foreach completed.
     Closed(UnitKey),
-    /// It failed because something in it did.
+    /// A nested workflow or a foreach failed because an inner unit failed.
     FailedWithin(UnitKey),
-    /// A unit failed; `member` is the node that did, if it is one of several.
+    /// A unit failed. `member` is the failed node if the unit has several.
     Failed {
         unit: UnitKey,
         member: UnitKey,
         error: Error,
     },
     Skipped(UnitKey),
-    Turned {
+    Iterated {
         unit: UnitKey,
         iteration: u32,
         converged: bool,
     },
 }
 
-/// A body gave more outputs than its node declares.
-pub(crate) fn too_many(given: usize, declared: usize) -> Error {
-    Error::internal(format!("the body gave {given} outputs, but {declared} are declared"))
+/// The error for a body that returned more outputs than its node declares.
+pub(crate) fn too_many_outputs_error(returned: usize, declared: usize) -> Error {
+    Error::internal(format!("the body returned {returned} outputs, but {declared} are declared"))
 }
 
-/// One run's state.
+/// The scheduling state of one run.
 pub(crate) struct Schedule {
     pub(super) plan: Arc<Plan>,
-    pub(super) bound: Bound,
-    pub(super) lineage: Arc<Lineage>,
-    /// Boxed, because a long cycle leaves an empty place for each of its turns.
+    pub(super) bound: BoundParams,
+    pub(super) lineage: Arc<FrameLineage>,
+    /// Boxed, because a long cycle leaves an empty entry for each iteration.
     pub(super) frames: Vec<Option<Box<Frame>>>,
     ready: VecDeque<UnitKey>,
-    pub(super) each: HashMap<UnitKey, EachState>,
+    pub(super) each: HashMap<UnitKey, ForEachState>,
     pub(super) timed: TimedCycles,
     pub(super) meter: ValueMeter,
     policy: FailurePolicy,
-    failures: Vec<Failure>,
+    failures: Vec<UnitFailure>,
     stopped: bool,
-    /// Collected only while somebody listens.
-    notes: Option<Vec<Note>>,
+    /// Collected only if the run has listeners.
+    events: Option<Vec<SchedulerEvent>>,
 }
 
 impl Schedule {
-    /// A run that has not begun. `reads` says, for each slot of the workflow, after how many reads its value may be
-    /// dropped; empty keeps them all.
+    /// Creates the schedule of a new run. `reads` holds, for each slot of the workflow, the number of reads after which
+    /// its value may be dropped. If it is empty, all values are retained.
     pub(crate) fn new(
         plan: Arc<Plan>,
-        bound: Bound,
-        lineage: Arc<Lineage>,
+        bound: BoundParams,
+        lineage: Arc<FrameLineage>,
         policy: FailurePolicy,
         reads: Vec<u32>,
-        listened: bool,
+        collect_events: bool,
     ) -> Self {
         let mut root = Frame::open(0, &plan.scopes[0], None, Vec::new());
         root.reads = reads;
@@ -118,18 +118,18 @@ impl Schedule {
             policy,
             failures: Vec::new(),
             stopped: false,
-            notes: listened.then(Vec::new),
+            events: collect_events.then(Vec::new),
         };
         schedule.enter(root);
         schedule
     }
 
-    /// Whether nothing is left to do.
+    /// Returns whether the run has finished or was stopped.
     pub(crate) fn is_done(&self) -> bool {
-        self.stopped || self.frames[0].as_ref().is_none_or(|root| root.left == 0)
+        self.stopped || self.frames[0].as_ref().is_none_or(|root| root.remaining == 0)
     }
 
-    /// Whether [`Schedule::next`] may find something.
+    /// Returns whether [`Schedule::next`] may return a unit.
     pub(crate) fn has_ready(&self) -> bool {
         !self.ready.is_empty() || !self.timed.events.is_empty()
     }
@@ -140,18 +140,18 @@ impl Schedule {
         self.ready.clear();
     }
 
-    /// The units that failed.
-    pub(crate) fn failures(&self) -> &[Failure] {
+    /// Returns the units that failed.
+    pub(crate) fn failures(&self) -> &[UnitFailure] {
         &self.failures
     }
 
-    /// What happened since the last call.
-    pub(crate) fn take_notes(&mut self) -> Vec<Note> {
-        self.notes.as_mut().map(std::mem::take).unwrap_or_default()
+    /// Takes the events since the last call.
+    pub(crate) fn take_events(&mut self) -> Vec<SchedulerEvent> {
+        self.events.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// The values and states of the workflow's nodes, at the end of the run.
-    pub(crate) fn take_root(&mut self) -> (Vec<Option<Value>>, Vec<Status>) {
+    /// Stops the run and takes the values and statuses of the workflow's nodes.
+    pub(crate) fn take_root(&mut self) -> (Vec<Option<Value>>, Vec<MemberStatus>) {
         self.stop();
         let Some(mut root) = self.frames[0].take() else { return Default::default() };
         for slot in &self.plan.scopes[0].hidden {
@@ -160,8 +160,8 @@ impl Schedule {
         (root.slots, root.status)
     }
 
-    /// The next unit that can run. Skips those that no branch led to, and opens scopes on the way.
-    pub(crate) fn next(&mut self) -> Option<Ready> {
+    /// Returns the next unit that can run. Skips units that no branch led to, and opens scopes as it reaches them.
+    pub(crate) fn next(&mut self) -> Option<ReadyUnit> {
         while let Some(unit) = self.ready.pop_front() {
             let Some(frame) = self.frames[unit.frame as usize].as_mut() else { continue };
             let scope = &self.plan.scopes[frame.scope as usize];
@@ -170,7 +170,7 @@ impl Schedule {
                 self.skip(unit, true);
                 continue;
             }
-            if let Work::Pipeline(_) = planned.work {
+            if let UnitWork::Pipeline(_) = planned.work {
                 match self.ready_pipeline(unit) {
                     Some(ready) => return Some(ready),
                     None => continue,
@@ -178,22 +178,24 @@ impl Schedule {
             }
             let mut inputs = Inputs::new();
             match gather(frame, scope, planned, &self.bound, &mut inputs) {
-                // Which nodes of a cycle run is decided within, where each is known.
-                Ok(alive) if alive || matches!(planned.work, Work::Cycle(_)) => match planned.work {
-                    Work::Inline(_)
-                    | Work::Compute(_)
-                    | Work::Future(_)
-                    | Work::Away(_)
-                    | Work::Pipeline(_) => {
+                // The inner scope decides for each node of a cycle whether it runs.
+                Ok(alive) if alive || matches!(planned.work, UnitWork::Cycle(_)) => match planned.work {
+                    UnitWork::Inline(_)
+                    | UnitWork::Compute(_)
+                    | UnitWork::Future(_)
+                    | UnitWork::Remote(_)
+                    | UnitWork::Pipeline(_) => {
                         if planned.open && scope.outermost {
                             let node = scope.members[planned.members.start as usize].node;
                             if let Some(named) = self.bound.extra(node) {
                                 inputs.set_extra(Arc::clone(named));
                             }
                         }
-                        return Some(Ready { unit, scope: frame.scope, inputs, suspended: None });
+                        return Some(ReadyUnit { unit, scope: frame.scope, inputs, suspended: None });
                     }
-                    Work::Cycle(_) | Work::Nested(_) | Work::Each(_) => self.open(unit, inputs),
+                    UnitWork::Cycle(_) | UnitWork::Nested(_) | UnitWork::ForEach(_) => {
+                        self.open(unit, inputs)
+                    }
                 },
                 Ok(_) => self.skip(unit, false),
                 Err(error) => self.fail(unit, error),
@@ -202,72 +204,72 @@ impl Schedule {
         None
     }
 
-    /// Takes the outputs of a unit, by slot. Ignored if the run has ended or the unit's frame is gone.
+    /// Stores the outputs of a unit in its slots. Does nothing if the run has ended or the unit's frame was dropped.
     #[inline]
     pub(crate) fn complete(&mut self, unit: UnitKey, mut outputs: Outputs) {
         let Some((frame, planned)) = self.live(unit) else { return };
         let declared = planned.slots.len();
         if outputs.len() > declared {
-            return self.fail(unit, too_many(outputs.len(), declared));
+            return self.fail(unit, too_many_outputs_error(outputs.len(), declared));
         }
-        for (at, slot) in planned.slots.clone().enumerate().take(outputs.len()) {
+        for (index, slot) in planned.slots.clone().enumerate().take(outputs.len()) {
             let slot = slot as usize;
             if frame.reads.get(slot) != Some(&0) {
-                frame.slots[slot] = outputs.take(at);
+                frame.slots[slot] = outputs.take(index);
             }
         }
-        self.advance(unit, Status::Done, false);
+        self.advance(unit, MemberStatus::Done, false);
     }
 
-    /// Takes the failure of a unit. Ignored if the run has ended or the unit's frame is gone.
+    /// Records the failure of a unit. Does nothing if the run has ended or the unit's frame was dropped.
     pub(crate) fn fail(&mut self, unit: UnitKey, error: Error) {
         self.fail_member(unit, unit, error);
     }
 
-    /// Takes the failure of `member`, a node of a unit of several.
+    /// Records the failure of `member`, a node of a multi-node unit.
     pub(crate) fn fail_member(&mut self, unit: UnitKey, member: UnitKey, error: Error) {
         if self.live(unit).is_none() {
             return;
         }
-        self.note(|| Note::Failed { unit, member, error: error.clone() });
-        match self.catcher(unit.frame) {
-            Some(Catcher::Item { frame, each }) => return self.item_is_null(frame, each),
-            Some(Catcher::Told { frame }) => self.keep_first(frame, member, error),
-            None => self.failures.push(Failure { unit: member, error }),
+        self.record_event(|| SchedulerEvent::Failed { unit, member, error: error.clone() });
+        match self.failure_handler(unit.frame) {
+            Some(FailureHandler::NullItem { frame, each }) => return self.complete_item_as_null(frame, each),
+            Some(FailureHandler::ErrorOutput { frame }) => self.catch_failure(frame, member, error),
+            None => self.failures.push(UnitFailure { unit: member, error }),
         }
         self.after_failure(unit);
     }
 
-    /// A unit has failed and its error is noted: stops the run or goes on beside it, as the policy says. Where the failure
-    /// is told as a value the run goes on, and the value must not depend on what came first.
+    /// Applies the failure policy after the error of a unit was recorded. If the failure is returned as a value, the
+    /// run always continues, so that the value does not depend on completion order.
     pub(super) fn after_failure(&mut self, unit: UnitKey) {
         let Some((frame, _)) = self.live(unit) else { return };
         frame.failed = true;
-        let told = matches!(self.catcher(unit.frame), Some(Catcher::Told { .. }));
-        match if told { FailurePolicy::SkipDependents } else { self.policy } {
+        let is_caught = matches!(self.failure_handler(unit.frame), Some(FailureHandler::ErrorOutput { .. }));
+        match if is_caught { FailurePolicy::SkipDependents } else { self.policy } {
             FailurePolicy::FailFast => {
-                self.mark(unit, Status::Failed);
-                self.fail_around(unit.frame);
+                self.mark(unit, MemberStatus::Failed);
+                self.fail_ancestors(unit.frame);
                 self.stop();
             }
-            FailurePolicy::SkipDependents => self.advance(unit, Status::Failed, true),
-            FailurePolicy::Continue => self.advance(unit, Status::Failed, false),
+            FailurePolicy::SkipDependents => self.advance(unit, MemberStatus::Failed, true),
+            FailurePolicy::Continue => self.advance(unit, MemberStatus::Failed, false),
         }
     }
 
     /// Skips a unit, and with `poisoned` all that depend on it.
     pub(crate) fn skip(&mut self, unit: UnitKey, poisoned: bool) {
-        self.note(|| Note::Skipped(unit));
-        self.advance(unit, Status::Skipped, poisoned);
+        self.record_event(|| SchedulerEvent::Skipped(unit));
+        self.advance(unit, MemberStatus::Skipped, poisoned);
     }
 
-    /// Whether the outcome of a unit is still wanted.
+    /// Returns whether the outcome of a unit is still needed.
     pub(crate) fn is_live(&mut self, unit: UnitKey) -> bool {
         self.live(unit).is_some()
     }
 
-    /// The frame and plan of a unit, unless the run has ended or the frame is gone.
-    fn live(&mut self, unit: UnitKey) -> Option<(&mut Frame, &Unit)> {
+    /// Returns the frame and the plan of a unit, unless the run has ended or the frame was dropped.
+    fn live(&mut self, unit: UnitKey) -> Option<(&mut Frame, &UnitPlan)> {
         if self.stopped {
             return None;
         }
@@ -276,15 +278,15 @@ impl Schedule {
         Some((frame, planned))
     }
 
-    pub(super) fn mark(&mut self, unit: UnitKey, status: Status) {
+    pub(super) fn mark(&mut self, unit: UnitKey, status: MemberStatus) {
         if let Some((frame, planned)) = self.live(unit) {
             frame.mark(planned, status);
         }
     }
 
-    /// Lets those go on that waited for a unit; `poison` skips them instead.
+    /// Finishes a unit and releases its successors. With `poison`, they are skipped instead.
     #[inline]
-    pub(super) fn advance(&mut self, unit: UnitKey, status: Status, poison: bool) {
+    pub(super) fn advance(&mut self, unit: UnitKey, status: MemberStatus, poison: bool) {
         let Self { plan, frames, ready, .. } = self;
         let Some(frame) = frames[unit.frame as usize].as_mut() else { return };
         let scope = &plan.scopes[frame.scope as usize];
@@ -298,14 +300,14 @@ impl Schedule {
         }
         let in_sequence = scope.next_in_sequence.get(unit.node as usize).and_then(Option::as_ref);
         for successor in successors.iter().chain(in_sequence) {
-            let waits = &mut frame.waits[*successor as usize];
-            *waits -= 1;
-            if *waits == 0 {
+            let pending = &mut frame.pending_dependencies[*successor as usize];
+            *pending -= 1;
+            if *pending == 0 {
                 ready.push_back(UnitKey { frame: unit.frame, node: *successor });
             }
         }
-        frame.left -= 1;
-        if frame.left == 0 && frame.parent.is_some() {
+        frame.remaining -= 1;
+        if frame.remaining == 0 && frame.parent.is_some() {
             self.close(unit.frame);
         }
     }
@@ -315,21 +317,21 @@ impl Schedule {
         let number = u32::try_from(self.frames.len()).unwrap_or(u32::MAX);
         self.lineage.add(&frame);
         self.meter.grow(FRAME_BYTES);
-        if let Some(around) = frame.parent.and_then(|unit| self.frames[unit.frame as usize].as_mut()) {
-            around.opened.push(number);
+        if let Some(parent) = frame.parent.and_then(|unit| self.frames[unit.frame as usize].as_mut()) {
+            parent.children.push(number);
         }
-        let first = (0_u32..).zip(&frame.waits).filter(|(_, waits)| **waits == 0);
+        let first = (0_u32..).zip(&frame.pending_dependencies).filter(|(_, pending)| **pending == 0);
         self.ready.extend(first.map(|(node, _)| UnitKey { frame: number, node }));
         self.frames.push(Some(Box::new(frame)));
     }
 
-    pub(super) fn note(&mut self, note: impl FnOnce() -> Note) {
-        if let Some(notes) = &mut self.notes {
-            notes.push(note());
+    pub(super) fn record_event(&mut self, make_event: impl FnOnce() -> SchedulerEvent) {
+        if let Some(events) = &mut self.events {
+            events.push(make_event());
         }
     }
 
-    /// The run parameters that go by name to node `node` of the workflow.
+    /// Returns the run parameters that are passed by name to node `node` of the workflow.
     pub(crate) fn extra(&self, node: u32) -> Option<Arc<[(kailash_core::Text, Value)]>> {
         self.bound.extra(node).map(Arc::clone)
     }

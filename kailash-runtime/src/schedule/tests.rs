@@ -1,6 +1,6 @@
-//! The scheduler's decisions, without a runtime: the tests are the driver.
+//! Tests of the scheduler without a runtime: the tests act as the driver.
 
-#![expect(clippy::expect_used, reason = "a test stops where something it needs is missing")]
+#![expect(clippy::expect_used, reason = "a test panics if its setup fails")]
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -13,36 +13,36 @@ use kailash_core::{
 };
 use proptest::prelude::*;
 
-use super::{Lineage, Note, Ready, Schedule, Status};
+use super::{FrameLineage, MemberStatus, ReadyUnit, Schedule, SchedulerEvent};
 use crate::{
     plan::Plan,
     testing::{Flow, Node},
 };
 
-/// A run whose bodies are played by the test: each gives `[name, inputs...]`, unless the test says otherwise.
-struct Played {
+/// A run whose bodies the test simulates. By default, each body returns `[name, inputs...]`.
+struct TestDriver {
     plan: Arc<Plan>,
-    lineage: Arc<Lineage>,
+    lineage: Arc<FrameLineage>,
     schedule: Schedule,
-    /// Units handed out and not answered.
-    ready: Vec<Ready>,
+    /// Units that the scheduler returned and that have not completed.
+    ready: Vec<ReadyUnit>,
 }
 
-type Final = (Vec<Option<Value>>, Vec<Status>);
+type FinalState = (Vec<Option<Value>>, Vec<MemberStatus>);
 
-impl Played {
+impl TestDriver {
     fn new(flow: &Flow, policy: FailurePolicy) -> Self {
         let plan = Arc::new(Plan::new(&flow.workflow(), &flow.services()).expect("a plan"));
         let bound = plan.bind(&Params::new()).expect("nothing is missing");
-        let lineage = Arc::<Lineage>::default();
+        let lineage = Arc::<FrameLineage>::default();
         let schedule =
             Schedule::new(Arc::clone(&plan), bound, Arc::clone(&lineage), policy, Vec::new(), true);
-        let mut played = Self { plan, lineage, schedule, ready: Vec::new() };
-        played.collect();
-        played
+        let mut driver = Self { plan, lineage, schedule, ready: Vec::new() };
+        driver.collect_ready();
+        driver
     }
 
-    fn collect(&mut self) {
+    fn collect_ready(&mut self) {
         while let Some(ready) = self.schedule.next() {
             self.ready.push(ready);
         }
@@ -56,23 +56,23 @@ impl Played {
         self.ready.iter().map(|ready| self.name(ready.unit)).collect()
     }
 
-    fn take(&mut self, name: &str) -> Ready {
-        let at = self.ready.iter().position(|ready| self.name(ready.unit) == name);
-        self.ready.remove(at.unwrap_or_else(|| panic!("`{name}` is ready, of {:?}", self.names())))
+    fn take(&mut self, name: &str) -> ReadyUnit {
+        let index = self.ready.iter().position(|ready| self.name(ready.unit) == name);
+        self.ready.remove(index.unwrap_or_else(|| panic!("`{name}` is ready, of {:?}", self.names())))
     }
 
-    /// Answers the unit called `name` with `outputs`.
-    fn done(&mut self, name: &str, outputs: &[Option<Value>]) -> &mut Self {
+    /// Completes the unit `name` with `outputs`.
+    fn complete(&mut self, name: &str, outputs: &[Option<Value>]) -> &mut Self {
         let unit = self.take(name).unit;
         self.schedule.complete(unit, outputs.iter().cloned().collect());
-        self.collect();
+        self.collect_ready();
         self
     }
 
     fn fail(&mut self, name: &str) -> &mut Self {
         let unit = self.take(name).unit;
         self.schedule.fail(unit, Error::node("test.fails", "on purpose"));
-        self.collect();
+        self.collect_ready();
         self
     }
 
@@ -80,25 +80,25 @@ impl Played {
         assert_eq!(self.names(), names.iter().map(|name| (*name).to_owned()).collect());
     }
 
-    /// Plays to the end in the order that `choices` draw; what a unit gives depends on its name and inputs alone.
-    fn play(mut self, choices: &[prop::sample::Index]) -> Final {
+    /// Completes all units in the order that `choices` selects. A unit's output depends only on its name and inputs.
+    fn run_to_end(mut self, choices: &[prop::sample::Index]) -> FinalState {
         let mut choices = choices.iter().cycle();
         while !self.schedule.is_done() {
             assert!(!self.ready.is_empty(), "nothing is ready, but the run is not done");
             let choice = choices.next().map_or(0, |choice| choice.index(self.ready.len()));
-            let Ready { unit, scope, inputs, .. } = self.ready.swap_remove(choice);
+            let ReadyUnit { unit, scope, inputs, .. } = self.ready.swap_remove(choice);
             let name = self.name(unit);
             if name.contains("fails") {
                 self.schedule.fail(unit, Error::node("test.fails", "on purpose"));
             } else {
-                let given = (0..inputs.len()).map(|at| inputs.get(at).cloned().unwrap_or_default());
-                let given: Value = std::iter::once(Value::from(name)).chain(given).collect();
+                let values = (0..inputs.len()).map(|index| inputs.get(index).cloned().unwrap_or_default());
+                let output: Value = std::iter::once(Value::from(name)).chain(values).collect();
                 let slots = self.plan.scopes[scope as usize].units[unit.node as usize].slots.len();
                 // Of two outputs only the first branch is taken.
-                let outputs = (0..slots).map(|slot| (slot == 0).then(|| given.clone()));
+                let outputs = (0..slots).map(|slot| (slot == 0).then(|| output.clone()));
                 self.schedule.complete(unit, outputs.collect());
             }
-            self.collect();
+            self.collect_ready();
         }
         self.schedule.take_root()
     }
@@ -123,8 +123,8 @@ fn diamond() -> Flow {
     })
 }
 
-/// Something of everything: branches, a failure, two that are told, cycles in each other, foreach, nesting.
-fn rich() -> Flow {
+/// A workflow with branches, a failure, two caught failures, nested cycles, a foreach and a nested workflow.
+fn complex_flow() -> Flow {
     let mut item = Flow::new();
     item.node("one", Node::pass()).node("two", Node::pass()).wire("one.out", "two.x");
     let mut nested = Flow::new();
@@ -164,64 +164,64 @@ fn rich() -> Flow {
 }
 
 #[test]
-fn a_node_is_ready_when_the_last_that_it_waits_for_is_done() {
-    let mut run = Played::new(&diamond(), FailurePolicy::FailFast);
+fn node_is_ready_when_its_last_dependency_completes() {
+    let mut run = TestDriver::new(&diamond(), FailurePolicy::FailFast);
     run.assert_ready(&["top"]);
-    run.done("top", &[Some(value!(1))]).assert_ready(&["left", "right"]);
-    run.done("right", &[Some(value!(2))]).assert_ready(&["left"]);
-    run.done("left", &[Some(value!(3))]);
+    run.complete("top", &[Some(value!(1))]).assert_ready(&["left", "right"]);
+    run.complete("right", &[Some(value!(2))]).assert_ready(&["left"]);
+    run.complete("left", &[Some(value!(3))]);
     let join = run.take("join");
     assert_eq!((join.inputs.get(0), join.inputs.get(1)), (Some(&value!(3)), Some(&value!(2))));
     assert!(!run.schedule.is_done());
 }
 
 #[test]
-fn a_branch_not_taken_skips_to_the_end_in_one_step() {
+fn untaken_branch_is_skipped_in_one_step() {
     let flow = flow(|flow| {
         flow.node("n0", Node::give(0));
         for n in 1..1000 {
             flow.node(&format!("n{n}"), Node::pass()).wire(&format!("n{}.out", n - 1), &format!("n{n}.x"));
         }
     });
-    let mut run = Played::new(&flow, FailurePolicy::FailFast);
-    run.done("n0", &[None]);
+    let mut run = TestDriver::new(&flow, FailurePolicy::FailFast);
+    run.complete("n0", &[None]);
     assert!(run.schedule.is_done());
-    let skipped = run.schedule.take_notes();
-    assert_eq!(skipped.iter().filter(|note| matches!(note, Note::Skipped(_))).count(), 999);
+    let skipped = run.schedule.take_events();
+    assert_eq!(skipped.iter().filter(|event| matches!(event, SchedulerEvent::Skipped(_))).count(), 999);
 }
 
 #[test]
-fn fail_fast_ends_the_run_and_ignores_what_comes_later() {
-    let mut run = Played::new(&diamond(), FailurePolicy::FailFast);
-    run.done("top", &[Some(value!(1))]).fail("left");
+fn fail_fast_ends_the_run_and_ignores_late_results() {
+    let mut run = TestDriver::new(&diamond(), FailurePolicy::FailFast);
+    run.complete("top", &[Some(value!(1))]).fail("left");
     assert!(run.schedule.is_done());
-    run.done("right", &[Some(value!(2))]).assert_ready(&[]);
+    run.complete("right", &[Some(value!(2))]).assert_ready(&[]);
     assert_eq!(run.schedule.failures().len(), 1);
     let (slots, status) = run.schedule.take_root();
-    assert_eq!(slots.iter().flatten().count(), 1, "the late result is not kept");
-    assert_eq!(status.iter().filter(|status| **status == Status::Failed).count(), 1);
+    assert_eq!(slots.iter().flatten().count(), 1, "the late result is discarded");
+    assert_eq!(status.iter().filter(|status| **status == MemberStatus::Failed).count(), 1);
 }
 
 #[test]
-fn an_answer_given_twice_or_to_a_frame_that_is_gone_changes_nothing() {
+fn result_for_a_closed_frame_is_ignored() {
     let flow = flow(|flow| {
         flow.node("turn", Node::add()).back("turn.out", "turn.a", CycleDraft::new(2));
     });
-    let mut run = Played::new(&flow, FailurePolicy::FailFast);
+    let mut run = TestDriver::new(&flow, FailurePolicy::FailFast);
     let first = run.ready[0].unit;
-    run.done("turn", &[Some(value!(1))]).assert_ready(&["turn#1"]);
+    run.complete("turn", &[Some(value!(1))]).assert_ready(&["turn#1"]);
     run.schedule.complete(first, Outputs::one(value!(99)));
     run.schedule.fail(first, Error::node("test.late", "late"));
-    run.collect();
+    run.collect_ready();
     run.assert_ready(&["turn#1"]);
-    run.done("turn#1", &[Some(value!(2))]);
+    run.complete("turn#1", &[Some(value!(2))]);
     assert!(run.schedule.is_done());
     assert!(run.schedule.failures().is_empty());
     assert_eq!(run.schedule.take_root().0, [Some(value!(2))]);
 }
 
 #[test]
-fn a_foreach_opens_as_many_items_as_allowed_and_gives_up_the_rest_when_one_fails() {
+fn foreach_respects_its_concurrency_and_abandons_items_after_a_failure() {
     let mut item = Flow::new();
     item.node("item", Node::pass());
     let flow = flow(|flow| {
@@ -232,18 +232,22 @@ fn a_foreach_opens_as_many_items_as_allowed_and_gives_up_the_rest_when_one_fails
             .wire("each.out", "after.x")
             .node("beside", Node::give(1));
     });
-    let mut run = Played::new(&flow, FailurePolicy::SkipDependents);
-    run.done("list", &[Some(value!([1, 2, 3, 4]))]).assert_ready(&["beside", "each/item", "each/item[1]"]);
-    run.done("each/item[1]", &[Some(value!(0))]).assert_ready(&["beside", "each/item", "each/item[2]"]);
+    let mut run = TestDriver::new(&flow, FailurePolicy::SkipDependents);
+    run.complete("list", &[Some(value!([1, 2, 3, 4]))]).assert_ready(&[
+        "beside",
+        "each/item",
+        "each/item[1]",
+    ]);
+    run.complete("each/item[1]", &[Some(value!(0))]).assert_ready(&["beside", "each/item", "each/item[2]"]);
     run.fail("each/item").fail("each/item[2]");
-    assert_eq!(run.schedule.failures().len(), 1, "the second was given up with the foreach");
+    assert_eq!(run.schedule.failures().len(), 1, "the second item was abandoned with the foreach");
     run.assert_ready(&["beside"]);
-    run.done("beside", &[Some(value!(1))]);
+    run.complete("beside", &[Some(value!(1))]);
     assert!(run.schedule.is_done());
 }
 
 #[test]
-fn a_failed_item_that_counts_as_null_makes_room_for_the_next() {
+fn failed_item_becomes_null_and_the_next_item_starts() {
     let mut item = Flow::new();
     item.node("item", Node::pass()).node("then", Node::pass()).wire("item.out", "then.x");
     let flow = flow(|flow| {
@@ -251,18 +255,18 @@ fn a_failed_item_that_counts_as_null_makes_room_for_the_next() {
             .node("each", item.each(&[(0, "item.x")], "then.out", 1, OnItemError::Null));
         flow.wire("list.out", "each.items");
     });
-    let mut run = Played::new(&flow, FailurePolicy::FailFast);
-    run.done("list", &[Some(value!([1, 2]))]).assert_ready(&["each/item"]);
+    let mut run = TestDriver::new(&flow, FailurePolicy::FailFast);
+    run.complete("list", &[Some(value!([1, 2]))]).assert_ready(&["each/item"]);
     run.fail("each/item").assert_ready(&["each/item[1]"]);
-    run.done("each/item[1]", &[Some(value!(5))]).done("each/then[1]", &[Some(value!(6))]);
+    run.complete("each/item[1]", &[Some(value!(5))]).complete("each/then[1]", &[Some(value!(6))]);
     assert!(run.schedule.is_done() && run.schedule.failures().is_empty());
     assert_eq!(run.schedule.take_root().0[1], Some(value!([null, 6])));
 }
 
 #[test]
-fn more_outputs_than_slots_fail_the_node_and_hurt_no_neighbour() {
-    let mut run = Played::new(&diamond(), FailurePolicy::SkipDependents);
-    run.done("top", &[Some(value!(1)), Some(value!(2))]);
+fn too_many_outputs_fail_the_node_without_writing_other_slots() {
+    let mut run = TestDriver::new(&diamond(), FailurePolicy::SkipDependents);
+    run.complete("top", &[Some(value!(1)), Some(value!(2))]);
     assert!(run.schedule.is_done(), "all others depend on it");
     assert_eq!(run.schedule.failures()[0].error.code(), "internal");
     assert_eq!(run.schedule.take_root().0.iter().flatten().count(), 0);
@@ -272,13 +276,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
-    fn completions_in_any_order_give_the_same_end(
+    fn final_state_is_independent_of_completion_order(
         choices in prop::collection::vec(any::<prop::sample::Index>(), 1..60),
         policy in prop_oneof![Just(FailurePolicy::SkipDependents), Just(FailurePolicy::Continue)],
     ) {
-        let flow = rich();
-        let in_order = Played::new(&flow, policy).play(&[]);
-        let drawn = Played::new(&flow, policy).play(&choices);
-        prop_assert_eq!(in_order, drawn);
+        let flow = complex_flow();
+        let in_order = TestDriver::new(&flow, policy).run_to_end(&[]);
+        let shuffled = TestDriver::new(&flow, policy).run_to_end(&choices);
+        prop_assert_eq!(in_order, shuffled);
     }
 }

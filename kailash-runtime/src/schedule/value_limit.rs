@@ -11,19 +11,20 @@ use kailash_core::{
 
 use super::{frame::Frame, state::Schedule};
 
-/// What a run keeps of each iteration and item until it ends, in bytes.
+/// The bytes that a run retains for each iteration and item until it ends.
 pub(super) const FRAME_BYTES: u64 = 48;
-/// Journals and answers write a shared part wherever it occurs. A value above this size
-/// may be at most [`MAX_REPETITION`] times its memory.
-pub(crate) const REPETITION_ABOVE: u64 = 64 << 20;
+/// Journals and responses write a shared part wherever it occurs. A value above this size may be at most
+/// [`MAX_REPETITION`] times its memory.
+pub(crate) const REPETITION_CHECK_BYTES: u64 = 64 << 20;
 pub(crate) const MAX_REPETITION: u64 = 64;
 
-/// The memory of the values of one run.
+/// Tracks the memory of the values of one run.
 pub(super) struct ValueMeter {
     limit: u64,
-    /// At least what the run holds.
+    /// An upper bound on the memory that the run holds.
     estimate: u64,
-    /// The estimate at which the values are counted. Close to the limit it lies above that, so that counts stay rare.
+    /// The estimate that triggers an exact count. Near the limit it is raised above the limit, so that counts stay
+    /// rare.
     count_at: u64,
     cache: SizeCache,
     /// The address and length of the last text or buffer that was an output by itself.
@@ -53,8 +54,8 @@ impl ValueMeter {
             _ => None,
         };
         if let Some(buffer) = buffer.filter(|buffer| buffer.len() > 1024) {
-            let place = (buffer.as_ptr().addr(), buffer.len());
-            if std::mem::replace(&mut self.last_buffer, place) == place {
+            let identity = (buffer.as_ptr().addr(), buffer.len());
+            if std::mem::replace(&mut self.last_buffer, identity) == identity {
                 return Ok(());
             }
         }
@@ -72,7 +73,7 @@ impl ValueMeter {
             return Err(Size::exceeded("the output", self.limit));
         }
         // A value without new bytes has passed this check before.
-        if new > 0 && size.bytes > REPETITION_ABOVE {
+        if new > 0 && size.bytes > REPETITION_CHECK_BYTES {
             return self.check_repetition(value, size);
         }
         Ok(())
@@ -107,7 +108,7 @@ impl Schedule {
         self.meter = ValueMeter::new(bytes);
     }
 
-    /// Counts `outputs`, before they are journalled or stored.
+    /// Counts `outputs` before they are journaled or stored.
     ///
     /// # Errors
     /// Kind `Limit`, code `value.memory`, `value.repeated` or `value.depth`.
@@ -154,5 +155,5 @@ impl Frame {
 
 #[inline]
 fn values(outputs: &Outputs) -> impl Iterator<Item = &Value> {
-    (0..outputs.len()).filter_map(|at| outputs.get(at))
+    (0..outputs.len()).filter_map(|index| outputs.get(index))
 }

@@ -19,7 +19,7 @@ use super::{
     suspension::{for_go, in_ms, waits},
     tools::{Counter, Gate},
 };
-use crate::{Journal, NodeStatus, RunError, Start, Wait};
+use crate::{Journal, NodeStatus, ResumeCondition, RunError, StartOptions};
 
 /// A lab whose runs are put aside, with the journal that knows them.
 fn parking(make: &Make) -> (Lab, Journal) {
@@ -30,7 +30,7 @@ fn parking(make: &Make) -> (Lab, Journal) {
     (lab, journal)
 }
 
-fn parked(outcome: crate::Outcome) -> Wait {
+fn parked(outcome: crate::Outcome) -> ResumeCondition {
     match outcome {
         Err(RunError::Suspended { wait, .. }) => wait,
         other => panic!("the run is put aside, but: {other:?}"),
@@ -54,16 +54,16 @@ pub(super) async fn a_run_is_put_aside_and_goes_on_where_it_was(make: Make) {
         let handle = runtime.start(&workflow, Params::new()).expect("it starts");
         let (run, late) = (handle.id(), handle.control());
         let wait = parked(handle.await);
-        assert_eq!(wait, Wait { until: None, signals: vec!["go".into()] });
+        assert_eq!(wait, ResumeCondition { until: None, signals: vec!["go".into()] });
         assert_eq!(late.signal("go", 0).await.expect_err("it is aside").code(), "run.over");
         assert_eq!(journal.summary(run).await.expect("known").wait, Some(wait.clone()));
 
-        let past = journal.past(run).await.expect("known");
+        let past = journal.load(run).await.expect("known");
         let again = runtime.resume(&workflow, past).expect("it goes on");
         assert_eq!(parked(again.await), wait, "nothing woke it");
 
-        let past = journal.past(run).await.expect("known");
-        let start = Start { signal: Some(("go".into(), value!(5))), ..Start::default() };
+        let past = journal.load(run).await.expect("known");
+        let start = StartOptions { signal: Some(("go".into(), value!(5))), ..StartOptions::default() };
         let handle = runtime.resume_with(&workflow, past, start).expect("it goes on");
         let (results, _) = handle.await.expect("the run completes");
         assert_eq!(*out(&results, "waits"), value!(5), "{flavour:?}");
@@ -81,7 +81,7 @@ pub(super) async fn a_run_put_aside_is_woken_by_time_that_came_meanwhile(make: M
     let run = handle.id();
     let until = parked(handle.await).until.expect("a time");
     tokio::time::sleep(until.saturating_since(SystemClock::default().now())).await;
-    let past = journal.past(run).await.expect("known");
+    let past = journal.load(run).await.expect("known");
     let handle = runtime.resume(&workflow, past).expect("it goes on");
     assert_eq!(*out(&handle.await.expect("the run completes").0, "waits"), value!("time"));
 }
@@ -110,8 +110,8 @@ pub(super) async fn a_signal_sent_before_a_run_was_put_aside_is_not_lost(make: M
     handle.control().signal("later", 2).await.expect("it is kept");
     signalled.open(1);
     assert_eq!(parked(handle.await).signals, ["go"]);
-    let past = journal.past(run).await.expect("known");
-    let start = Start { signal: Some(("go".into(), value!(1))), ..Start::default() };
+    let past = journal.load(run).await.expect("known");
+    let start = StartOptions { signal: Some(("go".into(), value!(1))), ..StartOptions::default() };
     let handle = runtime.resume_with(&workflow, past, start).expect("it goes on");
     let (results, _) = handle.await.expect("the run completes");
     assert_eq!((out(&results, "first"), out(&results, "second")), (&value!(1), &value!(2)));
@@ -139,13 +139,14 @@ pub(super) async fn a_run_that_can_keep_no_more_signals_still_takes_the_one_it_w
     while control.signal("other", 0).await.is_ok() {}
     full.open(1);
     assert_eq!(parked(handle.await).signals, ["go"]);
-    let with = |name: &str| Start { signal: Some((name.into(), value!(5))), ..Start::default() };
-    let past = journal.past(run).await.expect("known");
+    let with =
+        |name: &str| StartOptions { signal: Some((name.into(), value!(5))), ..StartOptions::default() };
+    let past = journal.load(run).await.expect("known");
     match runtime.resume_with(&workflow, past, with("other")) {
         Err(RunError::Refused(issues)) => assert_eq!(issues.0[0].code, "run.signals"),
         other => panic!("there is no room, but: {:?}", other.map(|handle| handle.id())),
     }
-    let past = journal.past(run).await.expect("known");
+    let past = journal.load(run).await.expect("known");
     let handle = runtime.resume_with(&workflow, past, with("go")).expect("it goes on");
     assert_eq!(*out(&handle.await.expect("the run completes").0, "waits"), value!(5));
 }
@@ -162,7 +163,7 @@ pub(super) async fn a_signal_that_nobody_waits_for_is_kept_without_letting_the_r
     let wait = parked(handle.await);
     let keep = |name: &str, value: Value| {
         let (name, journal) = (name.into(), journal.clone());
-        async move { journal.keep_signal(run, &name, &value).await }
+        async move { journal.buffer_signal(run, &name, &value).await }
     };
     assert!(keep("later", value!(2)).await.expect("it is kept"));
     assert!(!keep("go", value!(1)).await.expect("known"), "the run is to be resumed with this one");
@@ -171,8 +172,8 @@ pub(super) async fn a_signal_that_nobody_waits_for_is_kept_without_letting_the_r
     let refused = keep("later", huge).await.expect_err("it is too large to be kept");
     assert_eq!((refused.kind(), refused.code()), (ErrorKind::Limit, "run.signals"));
 
-    let past = journal.past(run).await.expect("known");
-    let start = Start { signal: Some(("go".into(), value!(1))), ..Start::default() };
+    let past = journal.load(run).await.expect("known");
+    let start = StartOptions { signal: Some(("go".into(), value!(1))), ..StartOptions::default() };
     let handle = runtime.resume_with(&workflow, past, start).expect("it goes on");
     let (results, _) = handle.await.expect("the run completes");
     assert_eq!((out(&results, "first"), out(&results, "second")), (&value!(1), &value!(2)));
@@ -193,8 +194,8 @@ pub(super) async fn events_of_a_run_that_was_put_aside_are_numbered_on(make: Mak
         if let Some(until) = wait.until {
             tokio::time::sleep(until.saturating_since(SystemClock::default().now())).await;
         }
-        let past = journal.past(run).await.expect("known");
-        let start = Start { signal: signal.take(), ..Start::listened() };
+        let past = journal.load(run).await.expect("known");
+        let start = StartOptions { signal: signal.take(), ..StartOptions::with_events() };
         let mut handle = runtime.resume_with(&workflow, past, start).expect("it goes on");
         told.extend(record(handle.events().expect("nobody took them")).await);
         match handle.await {
@@ -225,11 +226,11 @@ pub(super) async fn events_of_a_run_that_was_cut_off_never_have_a_number_again(m
     let (runtime, workflow) = lab.ready();
     let (run, mut last) = (RunId::from_u128(7), None);
     for part in 0..3 {
-        let start = Start { id: Some(run), ..Start::listened() };
+        let start = StartOptions { id: Some(run), ..StartOptions::with_events() };
         let mut prepared = match part {
             0 => runtime.prepare(&workflow, Params::new(), start).expect("it begins"),
             _ => {
-                let past = journal.past(run).await.expect("known");
+                let past = journal.load(run).await.expect("known");
                 runtime.prepare_resumed(&workflow, past, start).expect("it goes on")
             }
         };
@@ -277,11 +278,11 @@ pub(super) async fn a_run_that_is_wound_down_ends_what_is_under_way_and_goes_on_
     let handle = runtime.start(&workflow, Params::new()).expect("it starts");
     let run = handle.id();
     begun.pass().await;
-    handle.control().wind_down().expect("it has a journal");
+    handle.control().suspend().expect("it has a journal");
     go.open(1);
     assert!(parked(handle.await).until.is_some(), "it can go on at once");
     assert_eq!(calls.get(), 1, "what was under way came to its end, and nothing more began");
-    let past = journal.past(run).await.expect("known");
+    let past = journal.load(run).await.expect("known");
     let (results, _) = runtime.resume(&workflow, past).expect("it goes on").await.expect("it completes");
     assert_eq!((out(&results, "last"), calls.get()), (&value!(2), 2));
 }
@@ -291,7 +292,7 @@ pub(super) async fn a_run_without_a_journal_cannot_be_wound_down(make: Make) {
     lab.node("waits", waits(Flavour::Inline, &Counter::default(), for_go));
     let (runtime, workflow) = lab.ready();
     let handle = runtime.start(&workflow, Params::new()).expect("it starts");
-    assert_eq!(handle.control().wind_down().expect_err("nothing knows it").code(), "journal.none");
+    assert_eq!(handle.control().suspend().expect_err("nothing knows it").code(), "journal.none");
     handle.cancel();
 }
 
@@ -308,14 +309,14 @@ pub(super) async fn a_run_is_recorded_before_it_is_admitted_and_holds_its_permit
     );
     let (runtime, workflow) = lab.ready();
     let (admitted, permit) = (go.clone(), given_back.clone());
-    let start = Start {
+    let start = StartOptions {
         id: Some(RunId::from_u128(7)),
         labels: [("who".into(), value!("me"))].into_iter().collect(),
         admission: Some(Box::pin(async move {
             admitted.pass().await;
             Box::new(permit.on_drop()) as crate::Permit
         })),
-        ..Start::default()
+        ..StartOptions::default()
     };
     let handle = runtime.start_with(&workflow, Params::new(), start).expect("it starts");
     handle.control().recorded().await.expect("the journal takes it");
@@ -339,7 +340,7 @@ pub(super) async fn a_run_cancelled_before_it_is_admitted_runs_nothing(make: Mak
         }),
     );
     let (runtime, workflow) = lab.ready();
-    let start = Start { admission: Some(Box::pin(std::future::pending())), ..Start::default() };
+    let start = StartOptions { admission: Some(Box::pin(std::future::pending())), ..StartOptions::default() };
     let handle = runtime.start_with(&workflow, Params::new(), start).expect("it starts");
     handle.cancel();
     assert_eq!(super::lab::unfinished(handle.await).status, RunStatus::Cancelled);
@@ -357,7 +358,7 @@ pub(super) async fn what_a_run_gave_is_recalled_from_its_journal(make: Make) {
     let (runtime, workflow) = lab.ready();
     let outcome = runtime.execute_async(&workflow, Params::new()).await;
     let ended = super::lab::unfinished(outcome);
-    let recalled = runtime.recall(&workflow, journal.past(ended.run).await.expect("known")).expect("it is");
+    let recalled = runtime.recall(&workflow, journal.load(ended.run).await.expect("known")).expect("it is");
     assert_eq!(recalled.to_map(), ended.results.to_map());
     let names = |failures: &[crate::NodeError]| failures.iter().map(|f| f.node.clone()).collect::<Vec<_>>();
     assert_eq!(names(recalled.failures()), ["fails"], "not what a node around it handled");

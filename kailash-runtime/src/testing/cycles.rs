@@ -155,7 +155,7 @@ pub(super) async fn a_value_from_outside_stays_for_each_turn(make: Make) {
     let mut lab = Lab::new(&make);
     lab.node("outside", Node::give(value!({"by": 10}))).node("step", Node::add());
     lab.wire("outside.out.by", "step.a").back("step.out", "step.b", CycleDraft::new(4));
-    lab.settings.keep = crate::Keep::Leaves;
+    lab.settings.keep = crate::OutputRetention::Leaves;
     assert_eq!(*out(&lab.ok().await, "step"), value!(40));
 }
 

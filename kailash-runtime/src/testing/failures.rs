@@ -143,7 +143,7 @@ pub(super) async fn a_workflows_own_policy_goes_before_the_settings(make: Make) 
 pub(super) async fn consumed_values_are_dropped_on_failure_too(make: Make) {
     let mut lab = Lab::new(&make);
     lab.settings.on_failure = FailurePolicy::Continue;
-    lab.settings.keep = crate::Keep::Leaves;
+    lab.settings.keep = crate::OutputRetention::Leaves;
     lab.node("value", Node::give(5)).node("fails", Node::fail("test.fails")).node("pass", Node::pass());
     lab.wire("value.out", "fails.x").wire("value.out", "pass.x");
     let ended = lab.unfinished().await;

@@ -8,12 +8,12 @@ use super::{
     node::{FLAVOURS, Node, one},
     tools::{Gauge, address, watched_bytes},
 };
-use crate::Keep;
+use crate::OutputRetention;
 
 pub(super) async fn consumed_outputs_are_dropped_where_only_leaves_are_kept(make: Make) {
     for flavour in FLAVOURS {
         let mut lab = Lab::new(&make);
-        lab.settings.keep = Keep::Leaves;
+        lab.settings.keep = OutputRetention::Leaves;
         let held = Gauge::default();
         let made = held.clone();
         lab.node("n0", Node::with(flavour, move |_, _| one(watched_bytes(&made, 10))));
@@ -56,7 +56,7 @@ pub(super) async fn everything_is_kept_by_default_and_dropped_with_the_results(m
 
 pub(super) async fn an_output_with_several_readers_lives_until_the_last(make: Make) {
     let mut lab = Lab::new(&make);
-    lab.settings.keep = Keep::Leaves;
+    lab.settings.keep = OutputRetention::Leaves;
     let held = Gauge::default();
     let (made, watched) = (held.clone(), held.clone());
     lab.node("payload", Node::inline(move |_, _| one(watched_bytes(&made, 10))));
@@ -81,8 +81,9 @@ pub(super) async fn an_output_with_several_readers_lives_until_the_last(make: Ma
 }
 
 pub(super) async fn a_payload_goes_through_a_hundred_nodes_without_a_copy(make: Make) {
-    for (flavour, keep) in
-        FLAVOURS.into_iter().flat_map(|flavour| [(flavour, Keep::All), (flavour, Keep::Leaves)])
+    for (flavour, keep) in FLAVOURS
+        .into_iter()
+        .flat_map(|flavour| [(flavour, OutputRetention::All), (flavour, OutputRetention::Leaves)])
     {
         let mut lab = Lab::new(&make);
         lab.settings.keep = keep;
@@ -100,7 +101,7 @@ pub(super) async fn a_payload_goes_through_a_hundred_nodes_without_a_copy(make: 
 
 pub(super) async fn the_last_reader_of_a_list_may_change_it_in_place(make: Make) {
     let mut lab = Lab::new(&make);
-    lab.settings.keep = Keep::Leaves;
+    lab.settings.keep = OutputRetention::Leaves;
     lab.node("list", Node::inline(|_, _| one(Value::list((0..1000_i64).map(Value::from).collect()))));
     let grow = Node::inline(|mut inputs, _| {
         let Value::List(list) = inputs.value(0)? else { panic!("a list comes in") };

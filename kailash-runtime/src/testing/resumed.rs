@@ -20,7 +20,7 @@ use super::{
     suspension::{for_go, waits},
     tools::Counter,
 };
-use crate::{Journal, RunError, Runtime, Settings, Start, Wait};
+use crate::{Journal, ResumeCondition, RunError, Runtime, Settings, StartOptions};
 
 /// Keeps the numbers that it was given, and restores them.
 #[derive(Clone, Default)]
@@ -62,7 +62,7 @@ fn suspending(make: &Make) -> (Lab, Journal) {
 }
 
 /// Starts the workflow and waits until its run is suspended.
-async fn suspend(lab: &Lab, runtime: &Arc<dyn Runtime>) -> (kailash_core::RunId, Wait) {
+async fn suspend(lab: &Lab, runtime: &Arc<dyn Runtime>) -> (kailash_core::RunId, ResumeCondition) {
     let handle = runtime.start(&lab.workflow(), Params::new()).expect("it starts");
     let run = handle.id();
     match handle.await {
@@ -71,8 +71,8 @@ async fn suspend(lab: &Lab, runtime: &Arc<dyn Runtime>) -> (kailash_core::RunId,
     }
 }
 
-fn go() -> Start {
-    Start { signal: Some(("go".into(), 1.into())), ..Start::default() }
+fn go() -> StartOptions {
+    StartOptions { signal: Some(("go".into(), 1.into())), ..StartOptions::default() }
 }
 
 pub(super) async fn memory_of_another_process_is_restored(make: Make) {
@@ -89,7 +89,7 @@ pub(super) async fn memory_of_another_process_is_restored(make: Make) {
         let (run, _) = suspend(&lab, &runtime).await;
         // A runtime of its own stands for another process.
         let runtime = if other { lab.runtime() } else { runtime };
-        let past = journal.past(run).await.expect("known");
+        let past = journal.load(run).await.expect("known");
         runtime.resume_with(&lab.workflow(), past, go()).expect("it resumes").await.expect("it completes");
         assert_eq!(std::mem::take(&mut *keeps.memory.lock().expect("no panic")), expected);
     }
@@ -102,7 +102,7 @@ pub(super) async fn a_failed_node_of_a_stream_is_named_after_a_restart(make: Mak
     lab.node("fails", failing_after(2, || Err(Error::node("test.stage", "two are enough"))));
     lab.stream("count.out", "fails.items").node("waits", waits(Flavour::Inline, &Counter::default(), for_go));
     let (run, _) = suspend(&lab, &lab.runtime()).await;
-    let past = journal.past(run).await.expect("known");
+    let past = journal.load(run).await.expect("known");
     assert_eq!(past.failures()[0].node, "fails");
     let handle = lab.runtime().resume_with(&lab.workflow(), past, go()).expect("it resumes");
     assert_eq!(failures(&unfinished(handle.await)), [("fails", "test.stage")]);
@@ -116,7 +116,7 @@ pub(super) async fn a_time_limit_ends_a_wait_over_a_restart(make: Make) {
     let left = until.saturating_since(SystemClock::default().now());
     assert!(left <= Duration::from_millis(40), "{left:?}");
     tokio::time::sleep(left).await;
-    let past = journal.past(run).await.expect("known");
+    let past = journal.load(run).await.expect("known");
     let handle = lab.runtime().resume(&lab.workflow(), past).expect("it resumes");
     assert_eq!(failures(&unfinished(handle.await)), [("waits", "node.timeout")]);
 }

@@ -7,7 +7,7 @@ use kailash_core::{
     workflow::Params,
 };
 use kailash_runtime::{
-    DistributedRuntime, Journal, Route, Runtime, Settings, Start,
+    DistributedRuntime, Journal, Route, Runtime, Settings, StartOptions,
     testing::{Flow, Node, one},
 };
 
@@ -36,13 +36,13 @@ async fn a_run_that_goes_on_is_as_urgent_as_when_it_began_and_a_node_may_say_oth
     };
 
     let first = driver().await;
-    let start = Start { priority: Priority::High, ..Start::default() };
+    let start = StartOptions { priority: Priority::High, ..StartOptions::default() };
     let begun = first.start_with(&workflow, Params::new(), start).expect("it waits for a worker");
     waiting([0, 1, 1]).await;
     begun.control().recorded().await.expect("the journal has it");
     first.leave().await;
 
-    let past = journal.past(begun.id()).await.expect("it is known");
+    let past = journal.load(begun.id()).await.expect("it is known");
     let second = driver().await;
     let _goes_on = second.resume(&workflow, past).expect("it waits for a worker");
     waiting([0, 2, 2]).await;

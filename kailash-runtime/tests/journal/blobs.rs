@@ -57,7 +57,7 @@ async fn large(which: usize, times: u32, error: Error) -> (std::result::Result<(
     let handle = runtime.start(&workflow, Params::new()).expect("it begins");
     let run = handle.id();
     let outcome = handle.await.map(drop).map_err(|error| error.to_string());
-    let past = journal.past(run).await.expect("it is known");
+    let past = journal.load(run).await.expect("it is known");
     (outcome, past.end().map_or(RunStatus::Running, |end| end.status))
 }
 

@@ -39,9 +39,9 @@ async fn a_run_that_ends_leaves_a_journal_that_says_so() {
         let (results, run) =
             runtime.execute_async(&workflow("Send"), Params::new()).await.expect("the run completes");
         assert_eq!(results.get("last", "out").and_then(Value::as_i64), Some(END));
-        let past = journal.past(run).await.expect("the journal knows it");
+        let past = journal.load(run).await.expect("the journal knows it");
         assert_eq!(past.end().map(|end| end.status), Some(RunStatus::Completed));
-        assert_eq!((past.answered(), past.document().name.as_str()), (9, "journal"));
+        assert_eq!((past.finished_units(), past.document().name.as_str()), (9, "journal"));
         let refused = runtime.resume(&workflow("Send"), past).err().expect("it has ended");
         assert_eq!(refused.kind(), ErrorKind::Conflict);
     }
@@ -57,7 +57,7 @@ async fn a_failure_is_kept_and_told_again() {
     let ended = runtimes(&world, &journal, false)[0].execute_async(&workflow, Params::new()).await;
     let Err(RunError::Unfinished(ended)) = ended else { panic!("the run fails") };
     let Unfinished { run, .. } = *ended;
-    let end = journal.past(run).await.expect("known").end().cloned().expect("ended");
+    let end = journal.load(run).await.expect("known").end().cloned().expect("ended");
     assert_eq!(end.status, RunStatus::Failed);
     let error = end.error.expect("why");
     assert_eq!((error.code(), error.hint()), ("test.broken", Some("mend it")));
@@ -106,7 +106,7 @@ async fn with_power_losses(
         control.cancel();
         drop(outcome.await);
         kept = journal(&disk);
-        let past = match kept.past(run).await {
+        let past = match kept.load(run).await {
             Ok(past) if past.end().is_none() => past,
             Ok(past) => {
                 let completed = past.end().is_some_and(|end| end.status == RunStatus::Completed);
@@ -167,18 +167,18 @@ async fn while_the_disk_is_full_a_run_waits_and_goes_on_when_there_is_room() {
         disk.set_capacity(Some(64));
         let handle = runtime.start(&workflow("Send"), Params::new()).expect("it begins");
         let run = handle.id();
-        while journal.past(run).await.is_ok() || !world.calls().contains_key("first") {
+        while journal.load(run).await.is_ok() || !world.calls().contains_key("first") {
             tokio::task::yield_now().await;
         }
         assert!(!world.calls().contains_key("act"), "nothing acts before the journal knows of it");
-        while !journal.is_waited_for() {
+        while !journal.is_blocked() {
             tokio::task::yield_now().await;
         }
         disk.set_capacity(None);
         let (results, _) = handle.await.expect("the run completes without being started again");
         assert_eq!(results.get("last", "out").and_then(Value::as_i64), Some(END));
-        assert_eq!(journal.past(run).await.expect("known").answered(), 9);
-        assert!(!journal.is_waited_for(), "nobody waits any more");
+        assert_eq!(journal.load(run).await.expect("known").finished_units(), 9);
+        assert!(!journal.is_blocked(), "nobody waits any more");
     }
 }
 

@@ -63,7 +63,7 @@ async fn signalled_with_power_losses(
                 until = moments.next().map(|moment| disk.syncs() + moment);
             }
         }
-        let Ok(past) = kept.past(run).await else {
+        let Ok(past) = kept.load(run).await else {
             assert!(!answered, "seed {seed}: a run whose signal was answered is known");
             return (world, None, losses);
         };

@@ -52,14 +52,14 @@ async fn a_run_is_refused_when_a_type_has_another_version_and_goes_on_with_the_o
         let run = handle.id();
         assert!(matches!(handle.await, Err(RunError::Suspended { .. })));
 
-        let past = kept.past(run).await.expect("it is known");
+        let past = kept.load(run).await.expect("it is known");
         let Err(RunError::Refused(issues)) = runtime.resume(&waits(other), past) else {
             panic!("another version is refused")
         };
         let told = issues.to_string();
         assert!(told.contains("run.versions") && told.contains("Aging had version"), "{told}");
 
-        let past = kept.past(run).await.expect("it is as it was");
+        let past = kept.load(run).await.expect("it is as it was");
         let handle = runtime.resume(&waits(began), past).expect("the same version goes on");
         handle.control().signal("go", 7).await.expect("it is heard");
         let (results, _) = handle.await.expect("it ends well");

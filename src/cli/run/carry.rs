@@ -14,7 +14,7 @@ use kailash_core::{
     validate::{Issue, Issues},
     workflow::Params,
 };
-use kailash_runtime::{Journal, Past, RunError, RunHandle, Settings, Start};
+use kailash_runtime::{Journal, JournaledRun, RunError, RunHandle, Settings, StartOptions};
 
 use super::{How, listen::Listener, runtime::Chosen, summary};
 use crate::cli::{
@@ -35,7 +35,7 @@ pub(in crate::cli) enum Work {
     /// A run that begins.
     Begin { params: Params, priority: Priority, journal: Option<Journal> },
     /// A run that goes on.
-    Resume { past: Box<Past>, journal: Journal },
+    Resume { past: Box<JournaledRun>, journal: Journal },
 }
 
 /// The limit for the values of a run that has the machine to itself. Only a build with the monitor can read its memory.
@@ -78,7 +78,7 @@ pub(in crate::cli) fn out(
     };
     let (control, on_hang_up) = (handle.control(), handle.control());
     // A lost terminal does not mean that the run is unwanted: one with a journal can be resumed.
-    signals.hang_up_with(move || on_hang_up.wind_down().unwrap_or_else(|_| on_hang_up.cancel()));
+    signals.hang_up_with(move || on_hang_up.suspend().unwrap_or_else(|_| on_hang_up.cancel()));
     signals.cancel_with(move || control.cancel());
     if !how.quiet && !how.events {
         warn(workflow)?;
@@ -141,7 +141,7 @@ fn begin(
     let handle = match past {
         Some(past) => chosen.runtime().resume(workflow, *past),
         None => {
-            let start = Start { labels: journal::labels(), priority, ..Start::listened() };
+            let start = StartOptions { labels: journal::labels(), priority, ..StartOptions::with_events() };
             chosen.runtime().start_with(workflow, params, start)
         }
     }?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kailash_core::{Result, Services};
 #[cfg(feature = "redis")]
 use kailash_runtime::DistributedRuntime;
-use kailash_runtime::{Runtime, Settings, by_name};
+use kailash_runtime::{Runtime, Settings, runtime_by_name};
 
 use super::How;
 
@@ -36,7 +36,7 @@ impl Chosen {
         match how.runtime.as_str() {
             #[cfg(feature = "redis")]
             "distributed" => how.away.runtime(services, settings).await.map(Self::Away),
-            name => by_name(name, services, settings).map(Self::Here),
+            name => runtime_by_name(name, services, settings).map(Self::Here),
         }
     }
 

@@ -4,7 +4,7 @@ use std::{fmt::Write as _, io::Write as _, path::Path};
 
 use anyhow::Result;
 use kailash_core::log::Salvage;
-use kailash_runtime::{Fate, Salvaged};
+use kailash_runtime::{SalvageOutcome, Salvaged};
 use serde_json::json;
 
 use crate::cli::term::{Paint, clean, err, out};
@@ -20,7 +20,7 @@ pub(super) struct Report<'r> {
 impl Report<'_> {
     /// Whether not everything was saved.
     pub(super) fn lost_something(&self) -> bool {
-        self.lost() != (0, true) || self.runs.iter().any(|run| run.fate != Fate::Whole)
+        self.lost() != (0, true) || self.runs.iter().any(|run| run.fate != SalvageOutcome::Whole)
     }
 
     /// How many records are lost, and whether there are no others.
@@ -29,7 +29,7 @@ impl Report<'_> {
         lost.fold((0, true), |(sum, sure), lost| (sum + lost.unwrap_or(0), sure && lost.is_some()))
     }
 
-    fn count(&self, fate: Fate) -> usize {
+    fn count(&self, fate: SalvageOutcome) -> usize {
         self.runs.iter().filter(|run| run.fate == fate).count()
     }
 
@@ -58,7 +58,7 @@ impl Report<'_> {
             "segments": self.found.segments(),
             "records": {"read": self.found.records(), "kept": self.kept(), "lost": lost, "more_lost": !sure},
             "fates": {
-                "whole": self.count(Fate::Whole), "cut": self.count(Fate::Cut), "lost": self.count(Fate::Lost),
+                "whole": self.count(SalvageOutcome::Whole), "cut": self.count(SalvageOutcome::Cut), "lost": self.count(SalvageOutcome::Lost),
             },
             "damages": damages.collect::<Vec<_>>(),
             "runs": runs.collect::<Vec<_>>(),
@@ -76,14 +76,15 @@ impl Report<'_> {
         writeln!(table, "segments  {} read", self.found.segments())?;
         let (read, kept) = (self.found.records(), self.kept());
         writeln!(table, "records   {read} read, {kept} kept, {lost}{more} lost")?;
-        let counts = [Fate::Whole, Fate::Cut, Fate::Lost].map(|fate| self.count(fate));
+        let counts =
+            [SalvageOutcome::Whole, SalvageOutcome::Cut, SalvageOutcome::Lost].map(|fate| self.count(fate));
         writeln!(table, "runs      {} whole, {} cut, {} lost", counts[0], counts[1], counts[2])?;
         let paint = Paint::stdout();
         for damage in self.found.damages() {
             let lost = damage.lost.map_or("unknown".to_owned(), |lost| lost.to_string());
             writeln!(table, "{}    {damage} ({lost} lost)", paint.red("damage"))?;
         }
-        for run in self.runs.iter().filter(|run| run.fate != Fate::Whole) {
+        for run in self.runs.iter().filter(|run| run.fate != SalvageOutcome::Whole) {
             let name = run.workflow.as_ref().map_or_else(String::new, |name| format!("{name}, "));
             let kept = format!("{} of {} records kept: {}", run.kept, run.found, run.problems.join("; "));
             let fate = paint.yellow(format!("{:<8}", run.fate.as_str()));

@@ -15,7 +15,7 @@ use kailash_core::{
     exec::{Clock, SystemClock, Timestamp},
 };
 use kailash_edge::coordinate::{Coordination, Coordinator};
-use kailash_runtime::{ClockReading, TimerClock, Wait};
+use kailash_runtime::{ClockReading, ResumeCondition, TimerClock};
 use tokio_util::sync::CancellationToken;
 
 use self::local::{Checkpoint, LocalTime, uptime};
@@ -122,8 +122,8 @@ impl HostClock {
     }
 
     /// `wait` with its deadline in wall-clock time, for display.
-    pub(super) fn shown(&self, wait: Option<Wait>) -> Option<Wait> {
-        wait.map(|wait| Wait { until: wait.until.map(|until| self.read().to_wall(until)), ..wait })
+    pub(super) fn shown(&self, wait: Option<ResumeCondition>) -> Option<ResumeCondition> {
+        wait.map(|wait| ResumeCondition { until: wait.until.map(|until| self.read().to_wall(until)), ..wait })
     }
 
     /// Which ended runs are older than `keep`.

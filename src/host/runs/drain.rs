@@ -51,7 +51,7 @@ impl Runs {
 
 /// Puts a run aside; one without a journal is cancelled.
 pub(super) fn put_aside(run: &RunControl) {
-    if run.wind_down().is_err() {
+    if run.suspend().is_err() {
         run.cancel();
     }
 }

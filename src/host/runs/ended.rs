@@ -1,7 +1,7 @@
 //! How a run ended or stands still, as those who asked for it are told.
 
 use kailash_core::{Error, RunId, RunStatus, Text, exec::Timestamp};
-use kailash_runtime::{NodeError, Results, RunError, Wait};
+use kailash_runtime::{NodeError, Results, ResumeCondition, RunError};
 
 /// A run that ended, or that was put aside.
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ pub struct Ended {
     /// The nodes that failed.
     pub errors: Vec<NodeError>,
     /// What it waits for, if it was put aside.
-    pub wait: Option<Wait>,
+    pub wait: Option<ResumeCondition>,
 }
 
 /// The parts of an outcome.
@@ -34,7 +34,7 @@ pub(super) struct Told {
     pub(super) results: Option<Results>,
     pub(super) error: Option<Error>,
     pub(super) errors: Vec<NodeError>,
-    pub(super) wait: Option<Wait>,
+    pub(super) wait: Option<ResumeCondition>,
 }
 
 impl From<kailash_runtime::Outcome> for Told {

@@ -17,7 +17,7 @@ use kailash_core::{
     exec::{Clock, RunLog, SystemClock},
     log::{Folder, FolderBlobStore, LogSettings, ReadOnlyFolder, Salvage, SegmentRunLog},
 };
-use kailash_runtime::{Fate, Journal};
+use kailash_runtime::{Journal, SalvageOutcome};
 
 use crate::host::{
     config::JournalSection,
@@ -142,7 +142,7 @@ async fn salvage(
     let journal = Journal::new(Arc::new(open(copy)?), Arc::clone(blobs) as _);
     let runs = journal.salvage(&found, &**blobs, SystemClock::default().now()).await?;
     let count = |fate| runs.iter().filter(|run| run.fate == fate).count();
-    Ok((count(Fate::Cut), count(Fate::Lost)))
+    Ok((count(SalvageOutcome::Cut), count(SalvageOutcome::Lost)))
 }
 
 fn rename_durably(from: &Path, to: &Path) -> Result<()> {

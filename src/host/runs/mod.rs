@@ -42,7 +42,7 @@ use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId, RunStatus, Text,
     exec::{Priority, Timestamp},
 };
-use kailash_runtime::{Happened, RunControl, Runtime, Wait};
+use kailash_runtime::{HistoryEntry, ResumeCondition, RunControl, Runtime};
 use tokio::sync::{Notify, watch};
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
@@ -200,7 +200,7 @@ impl Runs {
     ///
     /// # Errors
     /// Kind `Missing` for an unknown run; damage in storage.
-    pub async fn waits_for(&self, run: RunId) -> Result<Option<Wait>> {
+    pub async fn waits_for(&self, run: RunId) -> Result<Option<ResumeCondition>> {
         match &self.0.kept {
             Some(kept) => Ok(self.0.clock.shown(kept.journal.summary(run).await?.wait)),
             None => Ok(None),
@@ -211,7 +211,7 @@ impl Runs {
     ///
     /// # Errors
     /// Kind `Missing` for an unknown run; damage in storage.
-    pub async fn history(&self, run: RunId, from: u64, limit: usize) -> Result<Vec<Happened>> {
+    pub async fn history(&self, run: RunId, from: u64, limit: usize) -> Result<Vec<HistoryEntry>> {
         self.head(run)?;
         match &self.0.kept {
             Some(kept) => kept.journal.history_page(run, from, limit).await,
@@ -222,7 +222,7 @@ impl Runs {
     /// Whether runs wait because the journal takes nothing for now, most often because its disk is full.
     #[must_use]
     pub fn wait_for_journal(&self) -> bool {
-        self.0.kept.as_ref().is_some_and(|kept| kept.journal.is_waited_for())
+        self.0.kept.as_ref().is_some_and(|kept| kept.journal.is_blocked())
     }
 
     /// Whether no more runs are taken, because the host stops.

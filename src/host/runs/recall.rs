@@ -20,7 +20,7 @@ impl Runs {
             return remembered.cloned().ok_or_else(|| unknown(run));
         };
         let wait = self.0.clock.shown(kept.journal.summary(run).await?.wait);
-        let past = kept.journal.past(run).await?;
+        let past = kept.journal.load(run).await?;
         let workflow = self.workflow_of(&past, head.version);
         let recorded = past.failures();
         let error = past.end().and_then(|end| end.error.clone());

@@ -44,7 +44,7 @@ impl Runs {
         }
         match (self.0.workflows.version(&head.workflow, head.version), &self.0.kept) {
             (Ok(registered), _) => Ok(Some(registered.workflow)),
-            (Err(_), Some(kept)) => self.workflow_of(&kept.journal.past(run).await?, head.version).map(Some),
+            (Err(_), Some(kept)) => self.workflow_of(&kept.journal.load(run).await?, head.version).map(Some),
             (Err(_), None) => Ok(None),
         }
     }
@@ -100,7 +100,7 @@ impl Runs {
     ) -> Result<Option<Live>> {
         let kept = match (&self.0.kept, self.take_over(run).await) {
             (_, Err(error)) => Err(error),
-            (Some(kept), Ok(())) => kept.journal.keep_signal(run, &signal.0, &signal.1).await,
+            (Some(kept), Ok(())) => kept.journal.buffer_signal(run, &signal.0, &signal.1).await,
             (None, Ok(())) => Ok(false),
         };
         if let Ok(false) = kept {

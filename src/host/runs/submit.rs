@@ -5,7 +5,7 @@ use std::sync::{Arc, atomic::Ordering};
 use kailash_core::{
     Error, ErrorKind, Map, Result, Retry, RunId, RunStatus, Value, Workflow, exec::Priority, workflow::Params,
 };
-use kailash_runtime::{Events, Permit, RunError, Start};
+use kailash_runtime::{Events, Permit, RunError, StartOptions};
 
 use super::{
     Ended, Head, Live, Runs, SubmitKey, Submitter,
@@ -261,7 +261,7 @@ impl Runs {
         let labels = if self.0.kept.is_some() { labels(&request, submitter) } else { Map::new() };
         let Request { workflow, version, params, priority, listened, .. } = request;
         let begun = self.admission(run).map_err(Refused::from).and_then(|admission| {
-            let start = Start { id: Some(run), labels, priority, listened, admission, signal: None };
+            let start = StartOptions { id: Some(run), labels, priority, listened, admission, signal: None };
             Ok(self.0.runtime.prepare(&workflow, params, start)?)
         });
         match begun {

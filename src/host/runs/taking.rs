@@ -7,7 +7,7 @@ use kailash_core::{
     node::BoxFuture,
 };
 use kailash_edge::coordinate::{Driver, RunAsk, RunDriver};
-use kailash_runtime::Wait;
+use kailash_runtime::ResumeCondition;
 
 use super::{
     Runs, WeakRuns,
@@ -133,7 +133,7 @@ impl Runs {
         if known {
             // If nobody else takes it, it goes on here.
             let until = Timestamp::from_unix_millis(self.timer_now().unix_millis() + LATER_MS);
-            let wait = Some(Wait { until: Some(until), signals: Vec::new() });
+            let wait = Some(ResumeCondition { until: Some(until), signals: Vec::new() });
             return Told { status: RunStatus::Suspended, error: None, wait, ..nothing };
         }
         let message =

@@ -8,7 +8,7 @@ use kailash_core::{
     node::BoxFuture,
     validate::Issue,
 };
-use kailash_runtime::{Past, Permit, RunError, Start};
+use kailash_runtime::{JournaledRun, Permit, RunError, StartOptions};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::{sync::CancellationToken, task::task_tracker::TaskTrackerToken};
 
@@ -132,7 +132,13 @@ impl Runs {
             (_, Err(refused)) => Err(refused),
             (None, _) => Err(unknown(run)),
             (Some(kept), Ok(admission)) => {
-                self.resume_from(kept, run, Start { signal, admission, ..Start::default() }, token).await
+                self.resume_from(
+                    kept,
+                    run,
+                    StartOptions { signal, admission, ..StartOptions::default() },
+                    token,
+                )
+                .await
             }
         };
         if let (Err(_), Some(kept)) = (&resumed, &self.0.kept) {
@@ -169,14 +175,14 @@ impl Runs {
         &self,
         kept: &Kept,
         run: RunId,
-        start: Start,
+        start: StartOptions,
         token: TaskTrackerToken,
     ) -> Result<Live> {
         self.take_over(run).await?;
         self.0.clock.synchronized().await;
         // Before the journal is loaded: that alone may be what exhausts the memory.
         kept.crashes.begin(run, kept.journal.tail(run).await?.wait.is_none())?;
-        let past = kept.journal.past(run).await?;
+        let past = kept.journal.load(run).await?;
         let version = self.head(run)?.version;
         let workflow = self.workflow_of(&past, version).map_err(|error| unbuildable(&error))?;
         self.lock().table.set(run, RunStatus::Running, None, None);
@@ -187,7 +193,7 @@ impl Runs {
     }
 
     /// The workflow of a run: the registered one, if it has not changed since, else one made of the run's own document.
-    pub(super) fn workflow_of(&self, past: &Past, version: u32) -> Result<Workflow> {
+    pub(super) fn workflow_of(&self, past: &JournaledRun, version: u32) -> Result<Workflow> {
         let registered = self.0.workflows.version(&past.document().name, version);
         if let Ok(registered) = registered
             && registered.workflow.document() == past.document()

@@ -82,7 +82,7 @@ async fn with_power_losses(
         control.cancel();
         drop(outcome.await);
         kept = journal(&disk);
-        match kept.past(run).await {
+        match kept.load(run).await {
             Ok(past) if past.end().is_none() => {
                 handle = runtime(which, world, &kept).resume(workflow, past).expect("it goes on");
             }

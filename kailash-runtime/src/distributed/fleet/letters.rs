@@ -18,7 +18,7 @@ use crate::{
         format::{decode_stored, encode_for},
         wire::{Recipe, Task, call_name, encode, marks_name},
     },
-    journal::{KeptError, Payload},
+    journal::{Payload, StoredError},
 };
 
 /// How many are kept at about most.
@@ -51,7 +51,7 @@ pub(in super::super) struct Letter {
     /// How many workers had it.
     pub(in super::super) workers: u64,
     /// What its driver is told.
-    pub(in super::super) error: KeptError,
+    pub(in super::super) error: StoredError,
 }
 
 impl Letter {
@@ -143,7 +143,7 @@ impl Fleet {
         let task: Task = decode_stored(&decode_stored::<Letter>(&entry.body)?.task)?;
         let recipe: Recipe = decode_stored(&task.recipe)?;
         let given = recipe.inputs.iter().zip(task.inputs);
-        let given = given.filter_map(|(name, input)| Some((name.clone(), input?.here()?)));
+        let given = given.filter_map(|(name, input)| Some((name.clone(), input?.into_inline()?)));
         let inputs: Map = given.collect();
         Ok((self.told(&entry)?, value!({"config": (recipe.config), "inputs": (inputs)})))
     }

@@ -34,7 +34,7 @@ pub use self::{
     settings::{Queue, WorkerSettings},
 };
 use super::broker::{Blobs, Broker};
-use crate::run::Lane;
+use crate::run::TimeoutPool;
 
 /// Runs the bodies of nodes for drivers elsewhere.
 pub struct Worker(Arc<Shared>);
@@ -54,7 +54,7 @@ struct Shared {
     answers: Answers,
     pool: rayon::ThreadPool,
     /// Threads for compute with a time limit.
-    lane: Lane,
+    lane: TimeoutPool,
 }
 
 impl Worker {
@@ -81,7 +81,7 @@ impl Worker {
             .thread_name(|thread| format!("kailash-task-{thread}"))
             .build()
             .map_err(|error| kailash_core::Error::internal(format!("threads for tasks: {error}")))?;
-        let lane = Lane::new(threads, settings.max_stuck);
+        let lane = TimeoutPool::new(threads, settings.max_stuck);
         let (blobs, answers) = (Blobs(broker.clone()), Answers::default());
         let bodies = Bodies::new(registry, services);
         let declined = Declined::default();

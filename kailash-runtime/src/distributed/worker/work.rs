@@ -26,7 +26,7 @@ use crate::{
         broker::{BEGIN, Entry, GROUP},
         wire::{LOST_INPUTS, Reply, Task, Told, call_name, marks_name},
     },
-    run::{Flight, guarded, timed_out},
+    run::{BodyFuture, catch_panic, timeout_error},
 };
 
 /// How long a task counts that was not run: it is no reason to take more ahead.
@@ -80,7 +80,7 @@ impl Shared {
                 self.pool.spawn(move || {
                     let cx = running.context(&task, None, None);
                     let outcome = match running.cancelled.is_cancelled() {
-                        false => guarded(|| run.run(inputs, &cx)),
+                        false => catch_panic(|| run.run(inputs, &cx)),
                         true => Err(given_up()),
                     };
                     running.end(Reply::to(&task, outcome), &task, span);
@@ -200,37 +200,37 @@ impl Running {
         let run = match body {
             Whole::Future(run) => {
                 let cx = self.context(task, node, limit);
-                let future = guarded(|| Ok(run.run(inputs, cx)))?;
-                let flight = Flight::new(UnitKey::default(), future);
+                let future = catch_panic(|| Ok(run.run(inputs, cx)))?;
+                let flight = BodyFuture::new(UnitKey::default(), future);
                 return match limit {
                     None => flight.await.1,
                     Some(limit) => tokio::time::timeout(limit, flight)
                         .await
-                        .map_or_else(|_| Err(timed_out(limit)), |end| end.1),
+                        .map_or_else(|_| Err(timeout_error(limit)), |end| end.1),
                 };
             }
             Whole::Compute(run) => run,
             Whole::Inline(run) => {
                 let cx = self.context(task, node, limit);
-                return guarded(|| run.run(inputs, &cx));
+                return catch_panic(|| run.run(inputs, &cx));
             }
             Whole::Scope(_) => return Err(Error::internal("a scope is no body")),
         };
         if limit.is_some() || task.left_ms.is_some() {
             // On a thread that can be left behind. Its time begins when there is one.
-            let seat = self.shared.lane.seat().await?;
+            let seat = self.shared.lane.acquire().await?;
             let work = self.shared.lane.run(seat, run, inputs, self.context(task, node, limit));
             return match limit {
                 None => work.await,
                 Some(limit) => {
-                    tokio::time::timeout(limit, work).await.unwrap_or_else(|_| Err(timed_out(limit)))
+                    tokio::time::timeout(limit, work).await.unwrap_or_else(|_| Err(timeout_error(limit)))
                 }
             };
         }
         let cx = self.context(task, node, limit);
         let (sender, answer) = oneshot::channel();
         // Who waits for it may have been dropped with its executor.
-        self.shared.pool.spawn(move || drop(sender.send(guarded(|| run.run(inputs, &cx)))));
+        self.shared.pool.spawn(move || drop(sender.send(catch_panic(|| run.run(inputs, &cx)))));
         answer.await.unwrap_or_else(|_| Err(Error::internal("a thread for tasks ended")))
     }
 

@@ -19,7 +19,7 @@ use crate::{
         Flow, FlowControl, FlowRuntime, Peers, SocketFolder,
         remote::{read, write},
     },
-    plan::companions,
+    plan::colocation_groups,
 };
 
 /// How often it tells how its node stands.
@@ -75,7 +75,7 @@ impl FlowPart {
         folder: Option<PathBuf>,
     ) -> Result<(Flow, Vec<UnixListener>)> {
         let workflow = WorkflowBuilder::from(document_of(&document)?).build(registry)?;
-        let (nodes, companions) = (workflow.nodes(), companions(&workflow));
+        let (nodes, companions) = (workflow.nodes(), colocation_groups(&workflow));
         let lead = nodes.iter().position(|node| node.id == self.node);
         let here = nodes.iter().zip(companions).filter(|(_, companion)| Some(*companion) == lead);
         let here: Vec<Text> = here.map(|(node, _)| node.id.clone()).collect();

@@ -17,7 +17,7 @@ use tokio::{sync::watch, task::JoinSet};
 use super::{attend::attend, here::Here, words::Order};
 use crate::{
     flow::{FlowFolder, FlowRuntime, NodeFigures, SocketFolder, member::cancelled},
-    plan::companions,
+    plan::colocation_groups,
 };
 
 /// Runs workflows without end, each node in a process of its own. Those that are on a cycle together share one, and those that act on what
@@ -54,7 +54,7 @@ impl IsolatedRuntime {
         let absolute = |folder: &Path| std::path::absolute(folder).map_err(|error| Error::io(folder, error));
         let folder = self.runtime.folder().map(absolute).transpose()?;
         let nodes = workflow.nodes();
-        let mut leads = companions(workflow);
+        let mut leads = colocation_groups(workflow);
         let stays = |lead: usize| {
             let mut group = nodes.iter().zip(&leads).filter(|(_, other)| **other == lead);
             group.any(|(node, _)| node.registered.spec().stays)

@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use kailash_core::{Map, Text, Value, workflow::Params};
 use serde::{Deserialize, Serialize};
 
-use crate::{flow::NodeFigures, journal::KeptError};
+use crate::{flow::NodeFigures, journal::StoredError};
 
 /// The variables that tell a process where its orders come from, and which node it is; with others, if that is on a cycle.
 pub(super) const FOLDER: &str = "KAILASH_FLOW_SOCKETS";
@@ -73,7 +73,7 @@ pub(super) enum News {
         for_good: bool,
     },
     /// It cannot go on, and neither can the flow.
-    Failed(KeptError),
+    Failed(StoredError),
 }
 
 /// How a node stands.
@@ -86,14 +86,14 @@ pub(super) struct Stands {
     missed: u64,
     waiting: usize,
     age: [Duration; 2],
-    error: Option<KeptError>,
+    error: Option<StoredError>,
     ended: bool,
 }
 
 impl From<NodeFigures> for Stands {
     fn from(figures: NodeFigures) -> Self {
         let NodeFigures { node, taken, given, failed, missed, waiting, age, error, ended } = figures;
-        let error = error.as_ref().map(KeptError::from);
+        let error = error.as_ref().map(StoredError::from);
         Self { node, taken, given, failed, missed, waiting, age, error, ended }
     }
 }

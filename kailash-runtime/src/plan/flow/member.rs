@@ -1,4 +1,4 @@
-//! A node of a flow: how it works there.
+//! Plans one node of a flow: its stream form, replicas and linked inputs.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -9,32 +9,32 @@ use kailash_core::{
     workflow::{Edge, Qos},
 };
 
-use super::{joined::joined, refused};
-use crate::plan::{bind::Extra, compile::position, model::Form};
+use super::{join::validate_join, node_error};
+use crate::plan::{bind::ExtraParams, compile::position, model::StreamForm};
 
 /// A node of a flow.
 pub(crate) struct FlowMember {
     pub(crate) id: Text,
-    /// Its type and config, as its author wrote them.
+    /// The type name and config as written in the document.
     type_name: Text,
     config: Map,
-    /// How it works; none if it does so elsewhere.
-    pub(crate) form: Option<Form>,
-    /// The values of the inputs that no link leads to.
+    /// How the node processes items; `None` if it runs in another process.
+    pub(crate) form: Option<StreamForm>,
+    /// The values of the inputs that have no link.
     pub(crate) inputs: Inputs,
     pub(crate) options: NodeOptions,
     pub(crate) flow: FlowOptions,
-    /// Whether running it shows outside.
-    pub(crate) acts: bool,
-    /// Whether its whole form may suspend, as `Delay` does.
+    /// Whether the node has externally visible effects.
+    pub(crate) has_effects: bool,
+    /// Whether its whole-value form may suspend, as `Delay` does.
     pub(crate) suspends: bool,
-    /// Whether it has a thread of its own, because it computes or blocks.
+    /// Whether it has a dedicated thread, because it computes or blocks.
     pub(crate) has_thread: bool,
-    /// The cycle that it is on, if it is on one: the same number for all of its nodes.
-    pub(crate) circle: Option<usize>,
-    /// The inputs that links lead to.
+    /// The cycle that the node belongs to, if any. All nodes of a cycle have the same number.
+    pub(crate) cycle: Option<usize>,
+    /// The inputs that have links.
     pub(crate) ports: Vec<usize>,
-    /// How many of it work, and what of an item decides which of them takes it.
+    /// The number of replicas, and the path of the item field that selects a replica.
     pub(crate) replicas: usize,
     pub(crate) partition_by: Option<Path>,
     /// The names of its inputs and outputs.
@@ -43,144 +43,151 @@ pub(crate) struct FlowMember {
 }
 
 impl FlowMember {
-    /// What one of its replicas is called: the node, if there is one only.
+    /// Returns the name of a replica, which is the node id if there is only one.
     pub(crate) fn name(&self, replica: usize) -> Text {
         if self.replicas == 1 { self.id.clone() } else { format!("{}#{}", self.id, replica + 1).into() }
     }
 
-    /// Whether its replicas take items from each other.
+    /// Returns whether the replicas compete for items.
     pub(crate) fn competes(&self) -> bool {
         self.replicas > 1 && self.partition_by.is_none()
     }
 
-    /// What it is given beside items, as a text.
-    pub(crate) fn given(&self) -> String {
+    /// Formats the values of the inputs that have no link.
+    pub(crate) fn inputs_debug(&self) -> String {
         format!("{:?}", self.inputs)
     }
 
-    /// Whether `other` does the same as this.
-    pub(crate) fn does_the_same(&self, other: &Self) -> bool {
+    /// Returns whether `other` has the same type, config, options and inputs.
+    pub(crate) fn same_behavior(&self, other: &Self) -> bool {
         (&self.type_name, &self.config, &self.options) == (&other.type_name, &other.config, &other.options)
             && self.inputs == other.inputs
     }
 
-    /// Whether it needs its thread only while its calls are slow. Replicas are there to compute in parallel.
+    /// Returns whether the node needs its thread only while its calls are slow. Replicas exist to compute in parallel.
     pub(crate) fn is_bounded(&self) -> bool {
         self.replicas == 1
-            && matches!(&self.form, Some(Form::Lifted { body: Whole::Compute(body), .. }) if body.is_bounded())
+            && matches!(&self.form, Some(StreamForm::Adapted { body: Whole::Compute(body), .. }) if body.is_bounded())
     }
 
-    /// Whether `other` can work in its place, at the same links.
-    pub(super) fn has_place_for(&self, other: &Self) -> bool {
-        let place = |node: &Self| {
+    /// Returns whether `other` can replace this node on the same links.
+    pub(super) fn is_replaceable_by(&self, other: &Self) -> bool {
+        let topology = |node: &Self| {
             let (ports, names) = (node.ports.clone(), (node.input_names.clone(), node.outputs.clone()));
-            (node.id.clone(), node.has_thread, node.is_bounded(), node.circle, ports, names)
+            (node.id.clone(), node.has_thread, node.is_bounded(), node.cycle, ports, names)
         };
-        place(self) == place(other) && self.flow == other.flow
+        topology(self) == topology(other) && self.flow == other.flow
     }
 }
 
-/// The node at `at`, whose inputs have the values `given`.
+/// Plans the node at `index`. `values` holds the values of its inputs.
 ///
 /// # Errors
-/// Why it cannot work in a flow.
-pub(super) fn member(
+/// The node is not valid in a flow.
+pub(super) fn plan_member(
     workflow: &Workflow,
-    (at, circles): (usize, &[Option<usize>]),
+    (index, cycles): (usize, &[Option<usize>]),
     body: Option<Body>,
-    given: &[Option<Value>],
-    extra: &Extra,
+    values: &[Option<Value>],
+    extra: &ExtraParams,
 ) -> Result<FlowMember> {
-    let node = &workflow.nodes()[at];
-    let mut inputs: Inputs = given.iter().cloned().collect();
-    if let Some(extra) = extra.as_ref().and_then(|extra| extra.get(&position(at))) {
+    let node = &workflow.nodes()[index];
+    let mut inputs: Inputs = values.iter().cloned().collect();
+    if let Some(extra) = extra.as_ref().and_then(|extra| extra.get(&position(index))) {
         inputs.set_extra(Arc::clone(extra));
     }
     let blocks = body.as_ref().is_some_and(|body| body.blocks);
     let suspends = body.as_ref().is_some_and(|body| body.suspends);
-    let form = body.map(|body| form(workflow, (at, circles), body)).transpose()?;
-    let (ports, flow) = (ports(workflow, at), node.options.flow.clone().unwrap_or_default());
+    let form = body.map(|body| stream_form(workflow, (index, cycles), body)).transpose()?;
+    let (ports, flow) = (linked_inputs(workflow, index), node.options.flow.clone().unwrap_or_default());
     Ok(FlowMember {
-        replicas: replicas(workflow, at, &flow, &ports)?,
+        replicas: replica_count(workflow, index, &flow, &ports)?,
         ports,
-        circle: circles[at],
+        cycle: cycles[index],
         partition_by: flow.partition_by.as_ref().map(|key| Path::parse(key)),
         id: node.id.clone(),
-        type_name: workflow.document().nodes[at].type_name.clone(),
-        config: workflow.document().nodes[at].config.clone(),
-        has_thread: blocks || matches!(form, Some(Form::Lifted { body: Whole::Compute(_), .. })),
+        type_name: workflow.document().nodes[index].type_name.clone(),
+        config: workflow.document().nodes[index].config.clone(),
+        has_thread: blocks || matches!(form, Some(StreamForm::Adapted { body: Whole::Compute(_), .. })),
         form,
         inputs,
         options: node.options.clone(),
         flow,
-        acts: node.config.effect != Effect::Pure,
+        has_effects: node.config.effect != Effect::Pure,
         suspends,
         input_names: node.inputs.clone(),
         outputs: node.config.ports.outputs.iter().map(|output| output.name.clone()).collect(),
     })
 }
 
-/// How many replicas the node at `at` has, whose inputs `ports` links lead to.
-fn replicas(workflow: &Workflow, at: usize, flow: &FlowOptions, ports: &[usize]) -> Result<usize> {
-    let node = &workflow.nodes()[at];
+/// Returns the number of replicas of the node at `index`, whose linked inputs are `ports`.
+fn replica_count(workflow: &Workflow, index: usize, flow: &FlowOptions, ports: &[usize]) -> Result<usize> {
+    let node = &workflow.nodes()[index];
     let count = flow.replicas.unwrap_or(1) as usize;
     if count > 1 && ports.is_empty() {
-        let message = "each replica of a source would make all of its items";
-        return Err(refused(node, "flow.replicas", message));
+        let message = "a source cannot have replicas: each replica would emit all items";
+        return Err(node_error(node, "flow.replicas", message));
     }
     if count > 1 && ports.len() > 1 && flow.partition_by.is_none() {
-        let message = "items of several inputs that belong together would go to different replicas";
-        let error = refused(node, "flow.replicas", message);
-        return Err(error.with_hint("`partition_by` says by what they belong together"));
+        let message = "items of several inputs that must be joined would reach different replicas";
+        let error = node_error(node, "flow.replicas", message);
+        return Err(error.with_hint("set `partition_by` to the key that these items share"));
     }
     let is_durable = |edge: &Edge| {
-        (edge.from == at || edge.to == at) && edge.stream.is_some_and(|link| link.qos == Qos::Durable)
+        (edge.from == index || edge.to == index) && edge.stream.is_some_and(|link| link.qos == Qos::Durable)
     };
     if flow.in_order && workflow.edges().iter().any(is_durable) {
-        let message = "replicas at durable links have a ledger each, and no common order";
-        return Err(refused(node, "flow.order", message));
+        let message = "replicas on durable links each have their own ledger and no common order";
+        return Err(node_error(node, "flow.order", message));
     }
     Ok(count)
 }
 
-/// How the node at `at` works.
-fn form(workflow: &Workflow, (at, circles): (usize, &[Option<usize>]), body: Body) -> Result<Form> {
-    let node = &workflow.nodes()[at];
-    let refuse = |code, message: &str| Err(refused(node, code, message));
-    let links: Vec<&Edge> = workflow.edges().iter().filter(|edge| edge.to == at).collect();
-    let takes_items = |edge: &&Edge| {
+/// Selects the stream form of the node at `index`.
+fn stream_form(
+    workflow: &Workflow,
+    (index, cycles): (usize, &[Option<usize>]),
+    body: Body,
+) -> Result<StreamForm> {
+    let node = &workflow.nodes()[index];
+    let reject = |code, message: &str| Err(node_error(node, code, message));
+    let links: Vec<&Edge> = workflow.edges().iter().filter(|edge| edge.to == index).collect();
+    let is_streamed = |edge: &&Edge| {
         edge.stream.is_some() && node.config.ports.inputs.get(edge.input).is_some_and(|input| input.streams)
     };
-    let items = links.iter().filter(|edge| takes_items(edge)).count();
+    let streamed_count = links.iter().filter(|edge| is_streamed(edge)).count();
     match (body.streaming, body.whole, links.first()) {
         (Some(source @ Streaming::Source(_)), _, None) => {
-            let gives_list = |edge: &&Edge| {
-                edge.from == at
+            let emits_list = |edge: &&Edge| {
+                edge.from == index
                     && edge.stream.is_none()
                     && node.config.ports.outputs[edge.output].kind == Kind::List
             };
-            if workflow.edges().iter().any(|edge| gives_list(&edge)) {
-                let error = refused(node, "flow.list", "it would give all its items at once, as a list");
+            if workflow.edges().iter().any(|edge| emits_list(&edge)) {
+                let error = node_error(node, "flow.list", "it would emit all its items at once, as a list");
                 return Err(error.with_hint("make it a stream connection: `stream: true`"));
             }
-            Ok(Form::Own(source))
+            Ok(StreamForm::Native(source))
         }
-        (_, _, None) => refuse("flow.source", "nothing leads to it, and it makes no items itself"),
-        (Some(stage @ Streaming::Stage(_)), ..) if items == links.len() => Ok(Form::Own(stage)),
-        (_, None | Some(Whole::Scope(_)), _) => refuse("flow.stage", "it cannot take items"),
+        (_, _, None) => reject("flow.source", "it has no incoming link and is not a source"),
+        (Some(stage @ Streaming::Stage(_)), ..) if streamed_count == links.len() => {
+            Ok(StreamForm::Native(stage))
+        }
+        (_, None | Some(Whole::Scope(_)), _) => reject("flow.stage", "it cannot process items"),
         (_, Some(body_whole), Some(first)) => {
             let is_joined = links.iter().any(|edge| edge.input != first.input);
             if is_joined {
-                joined(workflow, (at, circles), &links)?;
+                validate_join(workflow, (index, cycles), &links)?;
             }
-            let lift = body.lift.filter(|_| items > 0 && !is_joined).unwrap_or(StreamAdapter::PerItem);
-            Ok(Form::Lifted { body: body_whole, lift, port: first.input })
+            let adapter =
+                body.lift.filter(|_| streamed_count > 0 && !is_joined).unwrap_or(StreamAdapter::PerItem);
+            Ok(StreamForm::Adapted { body: body_whole, adapter, port: first.input })
         }
     }
 }
 
-/// The inputs of the node at `at` that links lead to.
-fn ports(workflow: &Workflow, at: usize) -> Vec<usize> {
-    let ports = workflow.edges().iter().filter(|edge| edge.to == at).map(|edge| edge.input);
+/// Returns the inputs of the node at `index` that have links.
+fn linked_inputs(workflow: &Workflow, index: usize) -> Vec<usize> {
+    let ports = workflow.edges().iter().filter(|edge| edge.to == index).map(|edge| edge.input);
     ports.collect::<BTreeSet<_>>().into_iter().collect()
 }

@@ -1,15 +1,15 @@
-//! A workflow as a flow: every connection is a link, and every node takes items.
+//! Plans a workflow as a flow, in which every connection is a link and every node processes items.
 //!
 //! ```text
-//! nothing leads to it                 a source
-//! streams lead to inputs that stream  a stage, if it has that form
-//! links lead to one input             its whole form, called with each item
-//! links lead to several               the same, with the items that belong together
+//! no incoming link                   a source
+//! streams into streaming inputs      a stage, if the node has that form
+//! links into one input               its whole-value form, called for each item
+//! links into several inputs          the same, called for each set of joined items
 //! ```
-//! An ordinary connection carries the values that it carries in a run, one after the other.
+//! An ordinary connection carries the same values as in a run, one after the other.
 
-mod circles;
-mod joined;
+mod cycles;
+mod join;
 mod member;
 
 use std::sync::Arc;
@@ -21,22 +21,22 @@ use kailash_core::{
     workflow::{Link, Node, Params},
 };
 
-pub(crate) use self::{circles::companions, member::FlowMember};
+pub(crate) use self::{cycles::colocation_groups, member::FlowMember};
 use self::{
-    circles::{circles, link},
-    member::member,
+    cycles::{cycle_membership, link_settings},
+    member::plan_member,
 };
 use super::{
-    bind::{missing_inputs, parameters},
-    compile::{build, missing_services, position, template, unsupplied},
-    scope::place,
+    bind::{bind_params, missing_inputs},
+    compile::{build_body, default_inputs, missing_services, position, unsupplied_inputs},
+    scope::node_location,
 };
 
-/// A workflow that runs without end.
+/// The plan of a workflow that runs continuously.
 pub(crate) struct FlowPlan {
     pub(crate) members: Vec<Arc<FlowMember>>,
     pub(crate) links: Vec<FlowLink>,
-    /// What becomes of the flow when a node fails that does not say so itself.
+    /// The failure policy for nodes that do not set their own.
     pub(crate) on_failure: Option<FailurePolicy>,
 }
 
@@ -52,38 +52,38 @@ pub(crate) struct FlowLink {
 }
 
 impl FlowPlan {
-    /// Builds the bodies of those nodes of `workflow` that work `here`, with the services of a host.
+    /// Plans `workflow` and builds the bodies of its local nodes with `services`.
     ///
     /// # Errors
-    /// Every missing service, wrong parameter and missing input; else a body that cannot be built, or a node that cannot
-    /// work in a flow.
+    /// Every missing service, invalid parameter and missing input. Otherwise, a body that cannot be built or a node
+    /// that is not valid in a flow.
     pub(crate) fn new(
         workflow: &Workflow,
         services: &Services,
         params: &Params,
-        here: impl Fn(&Text) -> bool,
+        is_local: impl Fn(&Text) -> bool,
     ) -> Result<Self, Issues> {
-        let missing = missing_services(workflow, services, &here);
+        let missing = missing_services(workflow, services, &is_local);
         if !missing.is_empty() {
             return Err(Issues(missing));
         }
-        let circles = circles(workflow, &here)?;
-        let (mut values, mut bound_at) = (Vec::new(), Vec::new());
+        let cycles = cycle_membership(workflow, &is_local)?;
+        let (mut values, mut input_offsets) = (Vec::new(), Vec::new());
         for node in workflow.nodes() {
-            bound_at.push(position(values.len()));
-            values.extend(template(node));
+            input_offsets.push(position(values.len()));
+            values.extend(default_inputs(node));
         }
-        let (extra, mut issues) = parameters(workflow, &bound_at, &mut values, params);
-        let missing = unsupplied(workflow, &values, &bound_at);
-        issues.extend(missing_inputs(workflow, &missing, &values, &bound_at));
+        let (extra, mut issues) = bind_params(workflow, &input_offsets, &mut values, params);
+        let missing = unsupplied_inputs(workflow, &values, &input_offsets);
+        issues.extend(missing_inputs(workflow, &missing, &values, &input_offsets));
         if !issues.is_empty() {
             return Err(Issues(issues));
         }
-        let members = workflow.nodes().iter().enumerate().map(|(at, node)| {
-            let first = bound_at[at] as usize;
-            let given = &values[first..first + node.inputs.len()];
-            let body = here(&node.id).then(|| build(node, services)).transpose()?;
-            member(workflow, (at, &circles), body, given, &extra).map(Arc::new)
+        let members = workflow.nodes().iter().enumerate().map(|(index, node)| {
+            let first = input_offsets[index] as usize;
+            let inputs = &values[first..first + node.inputs.len()];
+            let body = is_local(&node.id).then(|| build_body(node, services)).transpose()?;
+            plan_member(workflow, (index, &cycles), body, inputs, &extra).map(Arc::new)
         });
         let links = workflow.edges().iter().map(|edge| FlowLink {
             from: edge.from,
@@ -91,21 +91,21 @@ impl FlowPlan {
             path: edge.path.clone(),
             to: edge.to,
             input: edge.input,
-            link: link(edge),
+            link: link_settings(edge),
         });
         let on_failure = workflow.document().on_failure;
         Ok(Self { members: members.collect::<Result<_>>()?, links: links.collect(), on_failure })
     }
 
-    /// Whether the nodes of `other` can take the places of those here, with the same links.
-    pub(crate) fn has_place_for(&self, other: &Self) -> bool {
+    /// Returns whether the nodes of `other` can replace these nodes without any change to the links.
+    pub(crate) fn is_replaceable_by(&self, other: &Self) -> bool {
         let members = self.members.iter().zip(&other.members);
         self.members.len() == other.members.len()
             && (&self.links, self.on_failure) == (&other.links, other.on_failure)
-            && members.into_iter().all(|(here, other)| here.has_place_for(other))
+            && members.into_iter().all(|(current, other)| current.is_replaceable_by(other))
     }
 }
 
-fn refused(node: &Node, code: &'static str, message: &str) -> Error {
-    Error::invalid(code, message.to_owned()).at(place(node))
+fn node_error(node: &Node, code: &'static str, message: &str) -> Error {
+    Error::invalid(code, message.to_owned()).at(node_location(node))
 }

@@ -11,7 +11,7 @@ use kailash_core::{
     value,
     workflow::Params,
 };
-use kailash_runtime::{Runtime, Start};
+use kailash_runtime::{Runtime, StartOptions};
 
 use super::{
     process::{Process, Told},
@@ -60,7 +60,7 @@ async fn workers_that_find_thousands_of_tasks_take_no_more_than_they_can_do_and_
     let begin = |workflow: &Workflow, priority: Priority, bytes: usize| {
         let mut params = Params::new();
         params.set_everywhere("x", Value::bytes(vec![7; bytes]));
-        let start = Start { priority, ..Start::default() };
+        let start = StartOptions { priority, ..StartOptions::default() };
         runtime.start_with(workflow, params, start).expect("it waits for workers")
     };
     let waiting = async |count: usize| {

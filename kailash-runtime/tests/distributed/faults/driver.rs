@@ -79,7 +79,7 @@ async fn drives() {
     }
     // What is under way ends, and nothing more begins: the next driver goes on.
     for control in running.controls {
-        control.wind_down().expect("it has a journal");
+        control.suspend().expect("it has a journal");
     }
     running.ends.join_all().await;
     runtime.leave().await;
@@ -101,7 +101,7 @@ impl Running {
 }
 
 async fn resume(runtime: &DistributedRuntime, journal: &Journal, run: RunId) -> RunHandle {
-    let past = journal.past(run).await.expect("a sound journal");
+    let past = journal.load(run).await.expect("a sound journal");
     let workflow =
         WorkflowBuilder::from(past.document().clone()).build(&registry()).expect("it was built before");
     runtime.resume(&workflow, past).expect("it goes on")

@@ -1,7 +1,7 @@
 //! A task that ends every worker that takes it (R6).
 
 use kailash_core::{exec::Priority, workflow::Params};
-use kailash_runtime::{Fleet, Runtime, Start};
+use kailash_runtime::{Fleet, Runtime, StartOptions};
 
 use super::{
     load::{Load, code},
@@ -22,7 +22,7 @@ async fn a_task_that_ends_its_workers_is_put_aside_and_those_beside_it_are_done(
     let beside = Load::begin(&runtime, &flow("Keyed", 20), 12);
     beside.more(5).await;
     let (driver, deadly) = (runtime.clone(), alone("Deadly"));
-    let start = Start { priority: Priority::High, ..Start::default() };
+    let start = StartOptions { priority: Priority::High, ..StartOptions::default() };
     let ending = driver.start_with(&deadly, Params::new(), start).expect("it begins");
     let ending = tokio::spawn(async move { ending.await });
     while !ending.is_finished() {

@@ -1,4 +1,4 @@
-//! An async unit under way: polled by the driver, or a task of its own.
+//! An async unit in flight, either polled by the driver or spawned as a task.
 
 use std::{
     future::Future,
@@ -12,20 +12,20 @@ use kailash_core::{
 };
 use tokio::task::JoinHandle;
 
-use super::body::Flight;
+use super::body_guard::BodyFuture;
 
-/// A future under way: polled by the driver, or a task of its own. Dropping it ends it.
-pub(crate) enum Flying {
-    Here(Flight),
+/// A pending future that the driver polls or that runs as a task. Dropping it cancels the future.
+pub(crate) enum InFlight {
+    Local(BodyFuture),
     Task { unit: UnitKey, handle: JoinHandle<(UnitKey, Result<Outcome>)> },
 }
 
-impl Future for Flying {
+impl Future for InFlight {
     type Output = (UnitKey, Result<Outcome>);
 
     fn poll(self: Pin<&mut Self>, task: &mut Task<'_>) -> Poll<Self::Output> {
         match self.get_mut() {
-            Self::Here(flight) => Pin::new(flight).poll(task),
+            Self::Local(future) => Pin::new(future).poll(task),
             Self::Task { unit, handle } => Pin::new(handle).poll(task).map(|joined| {
                 joined.unwrap_or_else(|error| {
                     (
@@ -33,7 +33,7 @@ impl Future for Flying {
                         Err(Error::new(
                             ErrorKind::Internal,
                             "node.task",
-                            format!("the node's task: {error}"),
+                            format!("the node's task failed: {error}"),
                         )),
                     )
                 })
@@ -42,7 +42,7 @@ impl Future for Flying {
     }
 }
 
-impl Drop for Flying {
+impl Drop for InFlight {
     fn drop(&mut self) {
         if let Self::Task { handle, .. } = self {
             handle.abort();

@@ -1,4 +1,4 @@
-//! What the bodies of one run may reach through their context.
+//! The state of a run that its node bodies access through their context.
 
 use std::sync::{
     Arc, OnceLock,
@@ -15,98 +15,98 @@ use tokio::{runtime::Handle, sync::Notify};
 
 use super::events::EventHub;
 use crate::{
-    journal::{Before, UnitPath},
-    plan::{Plan, Unit},
-    schedule::Lineage,
+    journal::{PriorRun, UnitPath},
+    plan::{Plan, UnitPlan},
+    schedule::FrameLineage,
 };
 
-/// The executor around.
+/// Returns a handle to the current tokio executor.
 ///
 /// # Errors
 /// Kind `Invalid`, code `runtime.executor`, if there is none.
-pub(super) fn executor_around() -> Result<Handle> {
+pub(super) fn current_executor() -> Result<Handle> {
     Handle::try_current().map_err(|_| {
-        Error::invalid("runtime.executor", "a run needs a tokio executor around it")
+        Error::invalid("runtime.executor", "a run must be started inside a tokio executor")
             .with_hint("call it from async code under tokio, or use `execute`")
     })
 }
 
-/// The part of a run that its bodies share.
-pub(crate) struct Shared {
+/// The part of a run's state that its bodies share.
+pub(crate) struct SharedRunState {
     pub(crate) run: RunId,
-    /// What it was before, if it goes on.
-    pub(crate) before: Option<Before>,
-    /// When it began and ended, as its journal says; nothing without one.
-    pub(crate) began: Option<Timestamp>,
-    pub(crate) ended: OnceLock<Timestamp>,
+    /// The state from the earlier execution, if the run was resumed.
+    pub(crate) prior: Option<PriorRun>,
+    /// The start and end times in the journal. Unset without a journal.
+    pub(crate) started_at: Option<Timestamp>,
+    pub(crate) ended_at: OnceLock<Timestamp>,
     pub(crate) priority: Priority,
     pub(crate) max_value_bytes: u64,
     pub(crate) plan: Arc<Plan>,
-    pub(crate) lineage: Arc<Lineage>,
+    pub(crate) lineage: Arc<FrameLineage>,
     pub(crate) cancelled: AtomicBool,
-    /// Whether nothing more is to begin, because the run is to be put aside.
-    pub(crate) winding_down: AtomicBool,
-    /// Told when the run was cancelled.
+    /// Whether the run is to be suspended, so that no further unit may start.
+    pub(crate) suspend_requested: AtomicBool,
+    /// Notified when the run is cancelled.
     pub(crate) cancel: Notify,
     pub(crate) clock: Arc<dyn Clock>,
-    /// Absent while nobody listens.
+    /// `None` if the run has no hooks and no listener.
     pub(crate) events: Option<EventHub>,
     pub(crate) tokio: Handle,
 }
 
-impl Shared {
-    /// Asks the run to stop.
+impl SharedRunState {
+    /// Cancels the run.
     pub(crate) fn cancel(&self) {
         self.cancelled.store(true, Ordering::Release);
         self.cancel.notify_one();
     }
 
-    /// Tells no more than one last event from now on: the number that comes after it.
-    pub(crate) fn seal(&self) -> u64 {
+    /// Drops all further events except the final one. Returns the number that follows the final event.
+    pub(crate) fn seal_events(&self) -> u64 {
         match &self.events {
             Some(events) => events.seal(),
-            None => self.before.map_or(0, |before| before.events),
+            None => self.prior.map_or(0, |prior| prior.next_event),
         }
     }
 
-    /// Tells listeners of one unit.
-    pub(crate) fn tell(&self, unit: UnitKey, attempt: Option<u32>, what: EventKind) {
+    /// Emits an event for one unit.
+    pub(crate) fn emit_unit(&self, unit: UnitKey, attempt: Option<u32>, kind: EventKind) {
         if let Some(events) = &self.events {
-            events.emit(Some(self.unit_name(unit)), attempt, what);
+            events.emit(Some(self.unit_name(unit)), attempt, kind);
         }
     }
 
-    /// What a unit is called in events.
+    /// Returns the name of a unit in events.
     fn unit_name(&self, unit: UnitKey) -> Text {
-        // Of the workflow itself a unit is called by its node alone.
+        // In the root frame, the node id alone names the unit.
         match unit.frame {
             0 => self.plan.scopes[0].unit_name(unit.node).clone(),
             _ => self.unit_id(unit).to_string().into(),
         }
     }
 
-    /// Tells listeners of every node of a unit.
-    pub(crate) fn tell_each(&self, unit: UnitKey, attempt: Option<u32>, what: &EventKind) {
+    /// Emits an event for every node of a unit.
+    pub(crate) fn emit_members(&self, unit: UnitKey, attempt: Option<u32>, kind: &EventKind) {
         if self.events.is_some() {
             for member in self.members(unit) {
-                self.tell(member, attempt, what.clone());
+                self.emit_unit(member, attempt, kind.clone());
             }
         }
     }
 
-    /// The id of the node a unit is called by.
+    /// Returns the id of the node that names a unit.
     pub(crate) fn node_of(&self, unit: UnitKey) -> Option<Text> {
         let scope = self.lineage.scope(unit.frame)?;
         Some(self.plan.scopes[scope as usize].unit_name(unit.node).clone())
     }
 
-    /// What the plan says of a unit.
-    pub(crate) fn planned(&self, unit: UnitKey) -> Option<&Unit> {
+    /// Returns the plan of a unit.
+    pub(crate) fn planned(&self, unit: UnitKey) -> Option<&UnitPlan> {
         let scope = self.lineage.scope(unit.frame)?;
         self.plan.scopes[scope as usize].units.get(unit.node as usize)
     }
 
-    /// The nodes of a unit, as units with an id of their own.
+    /// Returns a separate key for each node of a unit.
     pub(crate) fn members(&self, unit: UnitKey) -> Vec<UnitKey> {
         let scope = self.lineage.scope(unit.frame).map(|scope| &self.plan.scopes[scope as usize]);
         match scope.and_then(|scope| Some((scope, scope.units.get(unit.node as usize)?))) {
@@ -119,14 +119,14 @@ impl Shared {
     }
 }
 
-impl Shared {
-    /// The way to a unit.
+impl SharedRunState {
+    /// Returns the path of a unit.
     pub(crate) fn unit_path(&self, unit: UnitKey) -> UnitPath {
         self.unit_id(unit).path
     }
 }
 
-impl RunScope for Shared {
+impl RunScope for SharedRunState {
     fn unit_id(&self, unit: UnitKey) -> UnitId {
         self.lineage.unit_id(self.run, &self.plan, unit)
     }
@@ -147,8 +147,8 @@ impl RunScope for Shared {
         self.max_value_bytes
     }
 
-    fn emit(&self, unit: UnitKey, attempt: u32, what: EventKind) {
-        self.tell(unit, Some(attempt), what);
+    fn emit(&self, unit: UnitKey, attempt: u32, kind: EventKind) {
+        self.emit_unit(unit, Some(attempt), kind);
     }
 
     fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>) {

@@ -1,4 +1,4 @@
-//! The `enum` limits that the declared inputs of an inner workflow put on the inputs of the node around it.
+//! Applies the `enum` constraints of an inner workflow's declared inputs to the inputs of the enclosing node.
 
 use kailash_core::{
     Result, Value,
@@ -10,8 +10,8 @@ use kailash_core::{
 pub(crate) struct EnumChecks(Vec<(usize, InputDraft)>);
 
 impl EnumChecks {
-    /// The limits of the workflow in `scope`.
-    pub(super) fn of(scope: &Scope) -> Self {
+    /// Collects the constraints of the workflow in `scope`.
+    pub(super) fn from_scope(scope: &Scope) -> Self {
         let drafts = scope.workflow.inputs().unwrap_or_default().iter().map(|input| &input.draft);
         let mut checks = Vec::new();
         for draft in drafts.filter(|draft| !draft.one_of.is_empty()) {
@@ -32,7 +32,7 @@ impl EnumChecks {
     /// # Errors
     /// Kind `Invalid`, code `param.enum`.
     pub(crate) fn check(&self, outer: &[Option<Value>]) -> Result<()> {
-        self.0.iter().try_for_each(|(at, draft)| match outer.get(*at) {
+        self.0.iter().try_for_each(|(index, draft)| match outer.get(*index) {
             Some(Some(value)) if !value.is_null() => draft.check(value),
             _ => Ok(()),
         })

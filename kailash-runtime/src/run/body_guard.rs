@@ -1,4 +1,4 @@
-//! Calling bodies: whatever they do, only their node fails.
+//! Guards calls to node bodies, so that a panic or an invalid outcome fails only that node.
 
 use std::{
     future::Future,
@@ -12,33 +12,33 @@ use kailash_core::{
     node::{BoxFuture, Outcome, UnitKey},
 };
 
-use crate::plan::Unit;
+use crate::plan::UnitPlan;
 
-/// Calls `body` and makes an error of its panic.
-pub(crate) fn guarded<T>(body: impl FnOnce() -> Result<T>) -> Result<T> {
+/// Calls `body` and converts a panic into an error.
+pub(crate) fn catch_panic<T>(body: impl FnOnce() -> Result<T>) -> Result<T> {
     catch_unwind(AssertUnwindSafe(body)).unwrap_or_else(|panic| Err(Error::panicked(&*panic)))
 }
 
-/// A body wants to be suspended, and nothing keeps its inputs until it is woken.
-pub(crate) fn no_suspension() -> Error {
-    let message = "the node asks to be suspended where that cannot be";
+/// The error for a body that suspends although its inputs are not retained for the wakeup.
+pub(crate) fn cannot_suspend_error() -> Error {
+    let message = "the node tried to suspend where suspension is not supported";
     Error::internal(message)
         .with_hint("its body must be declared as suspending, and it may not be part of a stream")
 }
 
-/// Refuses an outcome that the scheduler could not take, so that no such node is ever called finished.
-pub(crate) fn checked(outcome: Outcome, planned: &Unit) -> Result<Outcome> {
+/// Rejects an outcome that the scheduler cannot accept, so that the node is never reported as finished.
+pub(crate) fn validate_outcome(outcome: Outcome, planned: &UnitPlan) -> Result<Outcome> {
     match &outcome {
-        Outcome::Suspend(_) if !planned.suspends => Err(no_suspension()),
+        Outcome::Suspend(_) if !planned.suspends => Err(cannot_suspend_error()),
         Outcome::Done(outputs) if outputs.len() > planned.slots.len() => {
-            Err(crate::schedule::too_many(outputs.len(), planned.slots.len()))
+            Err(crate::schedule::too_many_outputs_error(outputs.len(), planned.slots.len()))
         }
         Outcome::Done(_) | Outcome::Suspend(_) => Ok(outcome),
     }
 }
 
-/// Polls an async body and makes an error of its panic.
-pub(crate) fn poll_guarded(
+/// Polls an async body and converts a panic into an error.
+pub(crate) fn poll_catching_panic(
     future: &mut BoxFuture<'static, Result<Outcome>>,
     task: &mut Task<'_>,
 ) -> Poll<Result<Outcome>> {
@@ -46,23 +46,23 @@ pub(crate) fn poll_guarded(
         .unwrap_or_else(|panic| Poll::Ready(Err(Error::panicked(&*panic))))
 }
 
-/// An async body under way. Its panic fails its node alone.
-pub(crate) struct Flight {
+/// The future of an async body, tagged with its unit. A panic fails only that node.
+pub(crate) struct BodyFuture {
     pub(crate) unit: UnitKey,
     future: BoxFuture<'static, Result<Outcome>>,
 }
 
-impl Flight {
+impl BodyFuture {
     pub(crate) fn new(unit: UnitKey, future: BoxFuture<'static, Result<Outcome>>) -> Self {
         Self { unit, future }
     }
 }
 
-impl Future for Flight {
+impl Future for BodyFuture {
     type Output = (UnitKey, Result<Outcome>);
 
     fn poll(mut self: Pin<&mut Self>, task: &mut Task<'_>) -> Poll<Self::Output> {
         let unit = self.unit;
-        poll_guarded(&mut self.future, task).map(|outcome| (unit, outcome))
+        poll_catching_panic(&mut self.future, task).map(|outcome| (unit, outcome))
     }
 }

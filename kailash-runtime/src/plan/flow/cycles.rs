@@ -1,0 +1,76 @@
+//! Finds and validates the cycles of a flow.
+
+use kailash_core::{
+    Result, Text, Workflow,
+    workflow::{Cycle, CycleDraft, Edge, Link, Qos},
+};
+
+use super::node_error;
+use crate::plan::group::components;
+
+/// The default capacity, in items, of a link that closes a cycle.
+const BACK_EDGE_CAPACITY: u32 = 1 << 20;
+
+/// Returns the link settings of a connection. A link that closes a cycle gets a large capacity, because a node that
+/// blocked on it would deadlock.
+pub(super) fn link_settings(edge: &Edge) -> Link {
+    let link = edge.stream.unwrap_or_default();
+    match edge.cycle {
+        Some(_) if link.qos.waits() && link.capacity.is_none() => {
+            Link { capacity: Some(BACK_EDGE_CAPACITY), ..link }
+        }
+        _ => link,
+    }
+}
+
+/// Returns, for each node, the first node of its cycle or the node itself. Nodes with the same entry run in the same
+/// process.
+pub(crate) fn colocation_groups(workflow: &Workflow) -> Vec<usize> {
+    let (edges, all) =
+        (workflow.edges().iter().collect::<Vec<_>>(), (0..workflow.nodes().len()).collect::<Vec<_>>());
+    let component = components(all.len(), &all, &edges);
+    all.iter()
+        .map(|index| component.iter().position(|other| *other == component[*index]).unwrap_or(*index))
+        .collect()
+}
+
+/// Returns, for each node, the cycle that it belongs to.
+pub(super) fn cycle_membership(
+    workflow: &Workflow,
+    is_local: &impl Fn(&Text) -> bool,
+) -> Result<Vec<Option<usize>>> {
+    let (nodes, edges) = (workflow.nodes(), workflow.edges().iter().collect::<Vec<_>>());
+    if edges.iter().all(|edge| edge.cycle.is_none()) {
+        return Ok(vec![None; nodes.len()]);
+    }
+    let has_limits = |cycle: &Cycle| {
+        cycle.convergence.is_some()
+            || cycle.condition.is_some()
+            || cycle.max_iterations != CycleDraft::default().max_iterations
+    };
+    if let Some(edge) =
+        edges.iter().find(|edge| edge.cycle.is_some_and(|index| has_limits(&workflow.cycles()[index])))
+    {
+        let message = "a cycle in a flow cannot have limits or conditions: an item circulates until a node routes it out";
+        return Err(node_error(&nodes[edge.from], "flow.cycle", message)
+            .with_hint("use `cycle: {}` with a Switch or Filter"));
+    }
+    let component = colocation_groups(workflow);
+    let is_internal = |edge: &&&Edge| component[edge.from] == component[edge.to];
+    let mut cycles = vec![None; nodes.len()];
+    for edge in edges.iter().filter(is_internal) {
+        let [from, to] = [edge.from, edge.to].map(|index| &nodes[index]);
+        if edge.stream.is_some_and(|link| link.qos == Qos::Durable) {
+            return Err(node_error(from, "flow.cycle", "a cycle cannot contain a durable link"));
+        }
+        if is_local(&from.id) != is_local(&to.id) {
+            return Err(node_error(from, "flow.cycle", "all nodes of a cycle must run in the same process"));
+        }
+        let cycle_id = component[edge.from];
+        if !edges.iter().any(|edge| component[edge.to] == cycle_id && component[edge.from] != cycle_id) {
+            return Err(node_error(from, "flow.source", "no link enters the cycle"));
+        }
+        (cycles[edge.from], cycles[edge.to]) = (Some(cycle_id), Some(cycle_id));
+    }
+    Ok(cycles)
+}

@@ -1,0 +1,381 @@
+//! The lifecycle of one run: prepare or resume it, drive it, journal its end and return the outcome.
+
+use std::sync::{Arc, OnceLock, atomic::AtomicBool};
+
+use bytes::Bytes;
+use kailash_core::{
+    Error, ErrorKind, Map, RunId, RunStatus, Workflow,
+    event::EventKind,
+    exec::{Monotonic, Priority, TAKEN_OVER, Timestamp},
+    format::write,
+    node::BoxFuture,
+    workflow::{Dialect, Params},
+};
+use tokio::{runtime::Handle, sync::Notify};
+
+use super::{
+    Engine, Events, OutputRetention, Permit, Prepared, Results, Run, RunError, StartOptions, StopReason,
+    Unfinished,
+    events::EventHub,
+    shared_state::{SharedRunState, current_executor},
+};
+use crate::{
+    journal::{
+        FORMAT, JournalRecord, JournalWriter, JournaledRun, PRIORITY_LABEL, Payload, PriorRun,
+        ResumeCondition, SignalBuffer, priority_of, run_ended_error,
+    },
+    plan::Plan,
+    schedule::Schedule,
+};
+
+/// The outcome of a run: its results and id, or an error.
+pub type Outcome = Result<(Results, RunId), RunError>;
+
+/// Runs a workflow on the task that awaits this.
+pub(crate) async fn execute(engine: &Arc<Engine>, workflow: &Workflow, params: Params) -> Outcome {
+    let (run, _) = build_run(engine, workflow, &params, &StartOptions::default(), None)?;
+    run_to_end(&run, None).await
+}
+
+/// Runs a workflow on the calling thread with a dedicated executor.
+pub(crate) fn execute_blocking(
+    engine: &Arc<Engine>,
+    workflow: &Workflow,
+    params: Params,
+    executor: fn() -> std::io::Result<tokio::runtime::Runtime>,
+) -> Outcome {
+    let block_on = || {
+        let executor =
+            executor().map_err(|error| Error::internal(format!("cannot start an executor: {error}")))?;
+        let outcome = executor.block_on(execute(engine, workflow, params));
+        executor.shutdown_background();
+        outcome
+    };
+    if Handle::try_current().is_err() {
+        return block_on();
+    }
+    // A thread that drives an executor cannot block on another one.
+    std::thread::scope(|threads| {
+        let thread = std::thread::Builder::new().name("kailash-run".into()).spawn_scoped(threads, block_on);
+        let thread =
+            thread.map_err(|error| Error::internal(format!("cannot spawn a thread for the run: {error}")))?;
+        thread.join().unwrap_or_else(|_| Err(Error::internal("the run's thread panicked").into()))
+    })
+}
+
+/// Prepares a new run.
+pub(crate) fn prepare_new(
+    engine: &Arc<Engine>,
+    workflow: &Workflow,
+    params: &Params,
+    start: StartOptions,
+) -> Result<Prepared, RunError> {
+    let (run, events) = build_run(engine, workflow, params, &start, None)?;
+    Ok(Prepared::new(run, events, start.admission))
+}
+
+/// Prepares a run that resumes from its journal.
+pub(crate) fn prepare_resumed(
+    engine: &Arc<Engine>,
+    workflow: &Workflow,
+    journaled: JournaledRun,
+    start: StartOptions,
+) -> Result<Prepared, RunError> {
+    if engine.settings.journal.is_none() {
+        return Err(Error::invalid("journal.none", "this runtime has no journal to resume from").into());
+    }
+    if journaled.end().is_some() {
+        return Err(run_ended_error(journaled.run()).into());
+    }
+    journaled.versions().check(&engine.plan(workflow)?.versions)?;
+    let (run, record_count, prior, priority) =
+        (journaled.run(), journaled.record_count, journaled.prior_run(), priority_of(journaled.labels()));
+    let (params, units, signals) = journaled.into_parts();
+    let awaited = start.signal.as_ref().is_some_and(|(name, _)| units.awaits_signal(name));
+    let mut writer = JournalWriter::resume(units, record_count);
+    writer
+        .record_resumed(JournalRecord::Resumed { at: engine.settings.clock.now(), events: prior.next_event });
+    let resumed = ResumeState { run, prior, writer, signals, awaited };
+    let start = StartOptions { priority, ..start };
+    let (run, events) = build_run(engine, workflow, &params, &start, Some(resumed))?;
+    Ok(Prepared::new(run, events, start.admission))
+}
+
+/// The state that a run resumes with.
+struct ResumeState {
+    run: RunId,
+    prior: PriorRun,
+    writer: JournalWriter,
+    /// Signals that no unit has consumed.
+    signals: SignalBuffer,
+    /// Whether a unit waits for the signal that the run is resumed with.
+    awaited: bool,
+}
+
+fn build_run(
+    engine: &Arc<Engine>,
+    workflow: &Workflow,
+    params: &Params,
+    start: &StartOptions,
+    resumed: Option<ResumeState>,
+) -> Result<(Arc<Run>, Option<Events>), RunError> {
+    let tokio = current_executor()?;
+    let plan = engine.plan(workflow)?;
+    if resumed.is_none() {
+        // Only new runs are checked: a resumed run waits for its workers.
+        engine.check_remote(&plan)?;
+    }
+    let bound = plan.bind(params)?;
+    let settings = &engine.settings;
+    let prior = resumed.as_ref().map(|resumed| resumed.prior);
+    let started_at = match prior {
+        Some(prior) => Some(prior.started_at),
+        None => settings.journal.as_ref().map(|_| settings.clock.now()),
+    };
+    let (id, mut writer, mut signals, awaited) = match resumed {
+        Some(ResumeState { run, writer, signals, awaited, .. }) => (run, Some(writer), signals, awaited),
+        None => {
+            let first_record =
+                started_at.map(|at| run_started_record(&plan, params, at, start)).transpose()?;
+            (
+                start.id.unwrap_or_else(RunId::generate),
+                first_record.map(JournalWriter::start),
+                SignalBuffer::default(),
+                false,
+            )
+        }
+    };
+    if let Some((name, value)) = &start.signal {
+        if awaited {
+            signals.force_push(name.clone(), value.clone());
+        } else {
+            signals.try_push(name.clone(), value.clone())?;
+        }
+        if let Some(writer) = &mut writer {
+            writer.record_signal(name.clone(), value.clone());
+        }
+    }
+    let has_listeners = start.listened || !settings.hooks.is_empty();
+    let (hub, events) = if has_listeners {
+        let (clock, hooks) = (Arc::clone(&settings.clock), settings.hooks.clone());
+        let next = prior.map_or(0, |prior| prior.next_event);
+        let (hub, events) = EventHub::new(id, clock, hooks, start.listened, next);
+        (Some(hub), events)
+    } else {
+        (None, None)
+    };
+    let document = workflow.document();
+    let lineage = Arc::default();
+    let policy = document.on_failure.unwrap_or(settings.on_failure);
+    let reads = match settings.keep {
+        OutputRetention::All => Vec::new(),
+        OutputRetention::Leaves => plan.reads_until_dropped(),
+    };
+    let mut schedule =
+        Schedule::new(Arc::clone(&plan), bound, Arc::clone(&lineage), policy, reads, has_listeners);
+    schedule.limit_values(settings.max_value_bytes);
+    let limits = [document.timeout_ms.map(std::time::Duration::from_millis), settings.timeout];
+    let limit = limits.into_iter().flatten().min();
+    let clock = Arc::clone(&settings.clock);
+    let deadline = limit.map(|limit| clock.monotonic().after(limit));
+    let (cancelled, suspend_requested) = (AtomicBool::new(false), AtomicBool::new(false));
+    let cancel = Notify::new();
+    let shared = Arc::new(SharedRunState {
+        run: id,
+        prior,
+        started_at,
+        ended_at: OnceLock::new(),
+        priority: start.priority,
+        max_value_bytes: settings.max_value_bytes,
+        plan,
+        lineage,
+        cancelled,
+        suspend_requested,
+        cancel,
+        clock,
+        events: hub,
+        tokio,
+    });
+    Ok((Arc::new(Run::new(Arc::clone(engine), shared, schedule, deadline, writer, signals)), events))
+}
+
+/// Builds the first journal record of a run.
+fn run_started_record(
+    plan: &Plan,
+    params: &Params,
+    at: Timestamp,
+    start: &StartOptions,
+) -> Result<JournalRecord, Error> {
+    let mut labels = start.labels.clone();
+    if start.priority != Priority::default() {
+        labels.insert(PRIORITY_LABEL, start.priority.as_str());
+    }
+    let document = plan.encoded_document()?;
+    let nodes: Map = params.nodes().map(|(id, inputs)| (id.clone(), inputs.clone().into())).collect();
+    Ok(JournalRecord::RunStarted {
+        format: FORMAT,
+        kailash: env!("CARGO_PKG_VERSION").into(),
+        at,
+        name: plan.workflow.name().clone(),
+        document: Payload::Encoded(document),
+        nodes: Payload::Inline(nodes.into()),
+        everywhere: Payload::Inline(params.everywhere().clone().into()),
+        versions: plan.versions.clone(),
+        labels,
+    })
+}
+
+pub(super) async fn run_to_end(run: &Arc<Run>, admission: Option<BoxFuture<'static, Permit>>) -> Outcome {
+    let shared = &run.shared;
+    if run.computes_on_driver() {
+        run.start_journal();
+    }
+    let _permit = match admission {
+        Some(admission) => run.wait_for_admission(admission).await,
+        None => None,
+    };
+    let guard = RunGuard { run, started: shared.clock.monotonic() };
+    if let Some(events) = &shared.events {
+        let (workflow, nodes) = (shared.plan.workflow.name().clone(), shared.plan.workflow.nodes().len());
+        let first = if shared.prior.is_some() {
+            // Boxed, as below, because most runs are not resumed.
+            Box::pin(run.persist_resume()).await;
+            EventKind::RunResumed { workflow, nodes }
+        } else {
+            EventKind::RunStarted { workflow, nodes }
+        };
+        events.emit(None, None, first);
+    }
+    let reason = run.drive().await;
+    let errors = if matches!(reason, StopReason::Finished) && run.with_schedule(|s| s.failures().is_empty()) {
+        Vec::new()
+    } else {
+        run.errors()
+    };
+    let (slots, status) = run.with_schedule(Schedule::take_root);
+    run.abandon();
+    let results =
+        Results::new(Arc::clone(&shared.plan), slots, status, errors.clone(), shared.max_value_bytes);
+    let (status, error) = match reason {
+        StopReason::Cancelled => {
+            let error = Error::new(ErrorKind::Cancelled, "run.cancelled", "the run was cancelled");
+            (RunStatus::Cancelled, Some(error))
+        }
+        StopReason::TimedOut => {
+            let error =
+                Error::new(ErrorKind::Timeout, "run.timeout", "the run took longer than its time limit");
+            (RunStatus::Failed, Some(error))
+        }
+        StopReason::JournalFailed(error) => (RunStatus::Failed, Some(error)),
+        // Boxed, like the call below, because most runs never get here and a future is as large as its largest branch.
+        StopReason::Suspended(wait) => return Box::pin(guard.suspend(wait)).await,
+        StopReason::Finished => match errors.first() {
+            Some(first) => (RunStatus::Failed, Some(first.error.clone())),
+            None => (RunStatus::Completed, None),
+        },
+    };
+    // The end is persisted before it is reported.
+    let written = match run.is_journaled() {
+        true => Box::pin(run.end_journal(status, error.as_ref())).await,
+        false => Ok(()),
+    };
+    let (status, error) = match (written, error) {
+        // An end that is not durable is not reported, because the run may resume after a restart.
+        (Err(journal_error), _) => (RunStatus::Failed, Some(journal_error)),
+        (Ok(()), error) => (status, error),
+    };
+    let error = match error {
+        Some(error) if error.code() == TAKEN_OVER => return guard.release(error),
+        error => error,
+    };
+    guard.finish(status);
+    match error {
+        None => Ok((results, shared.run)),
+        Some(error) => Err(RunError::Unfinished(Box::new(Unfinished {
+            run: shared.run,
+            status,
+            error,
+            errors,
+            results,
+        }))),
+    }
+}
+
+/// Ends a run on drop, even if its future is dropped early. No further unit starts, and bodies that still run on other
+/// threads are cancelled.
+struct RunGuard<'r> {
+    run: &'r Arc<Run>,
+    started: Monotonic,
+}
+
+impl RunGuard<'_> {
+    /// Journals and reports the suspension of the run.
+    async fn suspend(self, wait: ResumeCondition) -> Outcome {
+        let id = self.run.shared.run;
+        match self.run.suspend_journal(wait.clone()).await {
+            Err(error) if error.code() == TAKEN_OVER => return self.release(error),
+            Err(error) => return Err(RunError::Lost { run: id, error }),
+            Ok(()) => {}
+        }
+        let until = wait.until.map(|until| self.run.timer_now(&mut self.run.lock()).to_wall(until));
+        self.emit_final(EventKind::RunSuspended { until, signals: wait.signals.clone() });
+        Err(RunError::Suspended { run: id, wait })
+    }
+
+    /// Releases a run that another driver took over. Local listeners see it as suspended.
+    fn release(self, error: Error) -> Outcome {
+        self.emit_final(EventKind::RunSuspended { until: None, signals: Vec::new() });
+        Err(RunError::Lost { run: self.run.shared.run, error })
+    }
+
+    fn finish(&self, status: RunStatus) {
+        let shared = &self.run.shared;
+        let elapsed = match shared.prior {
+            Some(prior) => shared.clock.now().saturating_since(prior.started_at),
+            None => shared.clock.monotonic().saturating_since(self.started),
+        };
+        self.emit_final(EventKind::RunFinished { status, duration_ms: elapsed.as_secs_f64() * 1e3 });
+    }
+
+    /// Emits the final event.
+    fn emit_final(&self, event: EventKind) {
+        if let Some(events) = &self.run.shared.events {
+            events.end(event);
+        }
+    }
+}
+
+impl Drop for RunGuard<'_> {
+    fn drop(&mut self) {
+        self.run.abandon();
+        self.run.close_journal(None);
+        // Has no effect unless the run's future was dropped before the final event.
+        self.finish(RunStatus::Cancelled);
+    }
+}
+
+impl Plan {
+    /// Returns the workflow's document in the journal's encoding. It is encoded only once.
+    fn encoded_document(&self) -> Result<Bytes, Error> {
+        if let Some(encoded) = self.encoded_document.get() {
+            return Ok(encoded.clone());
+        }
+        let encoded = Payload::encode_value(&write(self.workflow.document(), Dialect::Own)?)?;
+        Ok(self.encoded_document.get_or_init(|| encoded).clone())
+    }
+
+    /// Returns, for each slot, the number of reads after which its value may be dropped. Outputs of leaf nodes are
+    /// never dropped.
+    fn reads_until_dropped(&self) -> Vec<u32> {
+        let scope = &self.scopes[0];
+        let mut reads = scope.reads.clone();
+        for member in &scope.members {
+            let slots = member.slots.start as usize..member.slots.end as usize;
+            let leaf = reads[slots.clone()].iter().all(|count| *count == 0);
+            if leaf {
+                reads[slots].fill(u32::MAX);
+            }
+        }
+        reads
+    }
+}

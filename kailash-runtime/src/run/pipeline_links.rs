@@ -1,0 +1,86 @@
+//! Sends the items of one pipeline node to its outgoing links and collects them into lists where needed.
+
+use async_trait::async_trait;
+use kailash_core::{
+    Error, ErrorKind, Result, Retry, Value,
+    columns::Columns,
+    node::{Emit, Item, Outputs},
+};
+use tokio::sync::mpsc::Sender;
+
+use super::stream_warnings::CollectedSize;
+use crate::schedule::too_many_outputs_error;
+
+/// The error code of a producer whose consumer has stopped. The consumer reports the actual cause.
+pub(super) const LINK_CLOSED: &str = "link.closed";
+
+/// A batch on a link, as rows or as columns.
+#[derive(Clone)]
+pub(super) enum LinkBatch {
+    Items(Vec<Item>),
+    Columns(Columns),
+}
+
+/// A batch with its target input.
+pub(super) type LinkDelivery = (usize, LinkBatch);
+
+/// The output side of one pipeline node.
+pub(super) struct PipelineEmitter {
+    /// The outgoing links: (output, target input, sender).
+    pub(super) links: Vec<(usize, usize, Sender<LinkDelivery>)>,
+    /// For each output, the items so far, if they are collected into a list.
+    pub(super) collected: Vec<Option<Vec<Value>>>,
+    pub(super) size: CollectedSize,
+}
+
+impl PipelineEmitter {
+    /// Returns the outputs of the node: its values in `whole`, or the collected items for outputs without one.
+    pub(super) fn into_outputs(self, mut whole: Outputs) -> Result<Outputs> {
+        if whole.len() > self.collected.len() {
+            return Err(too_many_outputs_error(whole.len(), self.collected.len()));
+        }
+        let outputs = self.collected.into_iter().enumerate();
+        Ok(outputs.map(|(port, items)| whole.take(port).or_else(|| items.map(Value::list))).collect())
+    }
+
+    async fn send(&mut self, port: usize, batch: LinkBatch) -> Result<()> {
+        if let Some(Some(collected)) = self.collected.get_mut(port) {
+            let previous_len = collected.len();
+            match &batch {
+                LinkBatch::Items(items) => collected.extend(items.iter().map(|item| item.value.clone())),
+                LinkBatch::Columns(columns) => columns.shared_rows(collected),
+            }
+            self.size.add(&collected[previous_len..])?;
+        }
+        let Some(last) = self.links.iter().rposition(|(output, ..)| *output == port) else { return Ok(()) };
+        for index in 0..last {
+            if self.links[index].0 == port {
+                self.deliver(index, batch.clone()).await?;
+            }
+        }
+        self.deliver(last, batch).await
+    }
+
+    async fn deliver(&self, index: usize, batch: LinkBatch) -> Result<()> {
+        let (_, input, link) = &self.links[index];
+        link.send((*input, batch)).await.map_err(|_| {
+            Error::new(ErrorKind::Cancelled, LINK_CLOSED, "the downstream node of the link has stopped")
+                .with_retry(Retry::Never)
+        })
+    }
+}
+
+#[async_trait]
+impl Emit for PipelineEmitter {
+    async fn emit(&mut self, port: usize, items: Vec<Item>) -> Result<()> {
+        if items.is_empty() { Ok(()) } else { self.send(port, LinkBatch::Items(items)).await }
+    }
+
+    fn carries_columns(&self) -> bool {
+        true
+    }
+
+    async fn emit_columns(&mut self, port: usize, columns: Columns) -> Result<()> {
+        if columns.is_empty() { Ok(()) } else { self.send(port, LinkBatch::Columns(columns)).await }
+    }
+}

@@ -1,0 +1,34 @@
+//! Options for starting or resuming a run.
+
+use std::any::Any;
+
+use kailash_core::{Map, RunId, Text, Value, exec::Priority, node::BoxFuture};
+
+/// Options for starting or resuming a run.
+#[derive(Default)]
+pub struct StartOptions {
+    /// The id of the run; generated if `None`. A resumed run keeps its id.
+    pub id: Option<RunId>,
+    /// Labels that are stored in the journal and returned by [`Past::labels`](crate::Past::labels).
+    pub labels: Map,
+    /// The priority of the run's nodes in worker queues. A resumed run keeps its priority.
+    pub priority: Priority,
+    /// Whether the run's events are buffered for [`RunHandle::events`](crate::RunHandle::events).
+    pub listened: bool,
+    /// A signal that is delivered before any unit runs, for a run that resumes because of it.
+    pub signal: Option<(Text, Value)>,
+    /// A future that the run awaits before it does anything except write its first journal record. The resulting permit
+    /// is dropped when the run ends. Use it to limit the number of concurrent runs.
+    pub admission: Option<BoxFuture<'static, Permit>>,
+}
+
+/// The permit that an admission future returns.
+pub type Permit = Box<dyn Any + Send>;
+
+impl StartOptions {
+    /// Returns the default options with the event stream enabled.
+    #[must_use]
+    pub fn with_events() -> Self {
+        Self { listened: true, ..Self::default() }
+    }
+}

@@ -1,0 +1,119 @@
+//! Runs compute bodies that have a timeout on threads that can be abandoned.
+//!
+//! A stuck thread is counted and replaced, up to a limit.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
+};
+
+use kailash_core::{
+    Error, ErrorKind, Result, Retry,
+    expr::MemoryCeiling,
+    node::{Context, Inputs, Outcome, Run},
+};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::body_guard;
+
+/// The threads for compute nodes with a timeout. All runs of a runtime share them.
+pub(crate) struct TimeoutPool {
+    permits: Arc<Semaphore>,
+    stuck: Arc<AtomicUsize>,
+    max_stuck: usize,
+}
+
+impl TimeoutPool {
+    pub(crate) fn new(threads: usize, max_stuck: usize) -> Self {
+        Self { permits: Arc::new(Semaphore::new(threads)), stuck: Arc::default(), max_stuck }
+    }
+
+    /// Returns the number of threads that are still running abandoned bodies.
+    pub(crate) fn stuck(&self) -> usize {
+        self.stuck.load(Ordering::Acquire)
+    }
+
+    /// Waits for a free thread. The timeout of a node starts afterwards.
+    pub(crate) async fn acquire(&self) -> Result<ThreadPermit> {
+        self.check_stuck_limit()?;
+        let permit = Arc::clone(&self.permits).acquire_owned().await;
+        let permit = permit.map_err(|_| Error::internal("the timeout pool is closed"))?;
+        self.check_stuck_limit()?;
+        Ok(ThreadPermit(permit))
+    }
+
+    fn check_stuck_limit(&self) -> Result<()> {
+        let stuck = self.stuck();
+        if stuck < self.max_stuck {
+            return Ok(());
+        }
+        let message = format!("{stuck} compute threads are stuck in nodes past their time limit");
+        Err(Error::new(ErrorKind::Limit, "compute.stuck", message).with_retry(Retry::Never))
+    }
+
+    /// Runs a body on a thread. Dropping the future abandons the thread.
+    pub(crate) async fn run(
+        &self,
+        permit: ThreadPermit,
+        run: Arc<dyn Run>,
+        inputs: Inputs,
+        cx: Context,
+    ) -> Result<Outcome> {
+        let job = move || {
+            let _ceiling = MemoryCeiling::set(cx.max_value_bytes());
+            run.run(inputs, &cx)
+        };
+        self.run_job(permit, job).await
+    }
+
+    /// Runs `job` on a thread. Dropping the future abandons the thread.
+    pub(crate) async fn run_job<T: Send + 'static>(
+        &self,
+        permit: ThreadPermit,
+        job: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let mut guard = StuckThreadGuard {
+            stuck: Arc::clone(&self.stuck),
+            state: Arc::default(),
+            permit: Some(permit.0),
+        };
+        let (stuck, state) = (Arc::clone(&self.stuck), Arc::clone(&guard.state));
+        let thread = tokio::task::spawn_blocking(move || {
+            let outcome = body_guard::catch_panic(job);
+            if state.swap(DONE, Ordering::AcqRel) == ABANDONED {
+                stuck.fetch_sub(1, Ordering::AcqRel);
+            }
+            outcome
+        });
+        let outcome = thread
+            .await
+            .unwrap_or_else(|error| Err(Error::internal(format!("a compute thread failed: {error}"))));
+        guard.permit = None;
+        outcome
+    }
+}
+
+/// A permit to run one body on a thread.
+pub(crate) struct ThreadPermit(OwnedSemaphorePermit);
+
+const DONE: usize = 1;
+const ABANDONED: usize = 2;
+
+/// Counts a thread as stuck if the future is dropped while the body still runs.
+struct StuckThreadGuard {
+    stuck: Arc<AtomicUsize>,
+    state: Arc<AtomicUsize>,
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Drop for StuckThreadGuard {
+    fn drop(&mut self) {
+        if self.permit.is_some() {
+            // Increment before marking the thread as abandoned, so that the count never underflows.
+            self.stuck.fetch_add(1, Ordering::AcqRel);
+            if self.state.swap(ABANDONED, Ordering::AcqRel) == DONE {
+                self.stuck.fetch_sub(1, Ordering::AcqRel);
+            }
+        }
+    }
+}
