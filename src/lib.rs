@@ -9,11 +9,11 @@ pub use kailash_core::{
     workflow::{self, CycleDraft, Params},
 };
 pub use kailash_runtime::{
-    ClockReading, Events, Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, Given, HistoryEntry,
-    Hook, Journal, JournaledRun, Linker, LocalRuntime, NodeError, NodeFigures, NodeRef, NodeStatus,
-    OutputRetention, Peers, Permit, Plan, Prepared, Results, ResumeCondition, RunControl, RunEnd, RunError,
-    RunHandle, Runtime, SalvageOutcome, Salvaged, Settings, StartOptions, SteadyTime, Summary, System, Taken,
-    TimerClock, Unfinished, WarmupReport, Wire, runtime_by_name,
+    ClockReading, Events, Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, HistoryEntry, Hook,
+    IntoItems, IntoSinkResult, Journal, JournaledRun, LinkTransport, Linker, LocalRuntime, NodeError,
+    NodeRef, NodeStats, NodeStatus, OutputRetention, PeerConnector, Permit, Plan, Prepared, Results,
+    ResumeCondition, RunControl, RunEnd, RunError, RunHandle, Runtime, SalvageOutcome, Salvaged, Settings,
+    StartOptions, SteadyTime, Summary, System, TimerClock, Unfinished, WarmupReport, runtime_by_name,
 };
 
 #[cfg(feature = "isolated")]

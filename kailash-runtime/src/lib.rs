@@ -23,7 +23,9 @@ pub use distributed::{
     Attached, DeadLetter, DistributedRuntime, Ended, Fleet, Presence, PriorityState, Queue, QueueState,
     QueueWork, RateLimit, Route, Worker, WorkerFigures, WorkerSettings,
 };
-pub use flow::{Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, NodeFigures, Peers, Wire};
+pub use flow::{
+    Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, LinkTransport, NodeStats, PeerConnector,
+};
 #[cfg(feature = "isolated")]
 pub use flow::{FlowPart, IsolatedControl, IsolatedFlow, IsolatedRuntime, SocketFolder};
 #[cfg(feature = "redis")]
@@ -41,5 +43,5 @@ pub use run::{
 #[cfg(feature = "parallel")]
 pub use runtime::ParallelRuntime;
 pub use runtime::{LocalRuntime, Runtime, runtime_by_name};
-pub use system::{Given, Linker, NodeRef, System, Taken};
+pub use system::{IntoItems, IntoSinkResult, Linker, NodeRef, System};
 pub use trace::{Tracer, Work};

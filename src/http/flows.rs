@@ -10,7 +10,7 @@ use axum::{
 };
 use hyper_util::rt::TokioIo;
 use kailash_core::{Error, Map, Text};
-use kailash_runtime::NodeFigures;
+use kailash_runtime::NodeStats;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
@@ -160,7 +160,7 @@ fn shown(flow: &FlowState) -> Result<Response, Problem> {
     json_answer(StatusCode::OK, &told)
 }
 
-fn node(node: &NodeFigures) -> Json {
+fn node(node: &NodeStats) -> Json {
     let [half, most] = node.age.map(|age| age.as_secs_f64() * 1e3);
     json!({
         "node": node.node, "taken": node.taken, "given": node.given, "missed": node.missed, "failed": node.failed,

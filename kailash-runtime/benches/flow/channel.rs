@@ -1,17 +1,17 @@
-//! The floor: the same items through a channel of tokio, as many at a time.
+//! The in-process baseline: the same items and batch sizes through a tokio channel.
 
 use std::time::{Duration, Instant};
 
 use kailash_core::{Value, node::Item};
 use tokio::sync::mpsc::channel;
 
-use super::{Done, Load, nodes::wait};
+use super::{BenchResult, Workload, nodes::wait};
 
-/// As many batches as a link holds.
+/// The same capacity as a link.
 const CAPACITY: usize = 256;
 
-/// Items a second: by themselves, or as many together as the load says.
-pub(super) async fn rate(load: Load, time: Duration) -> Done<f64> {
+/// Measures items per second, sent singly or in the batches of `load`.
+pub(super) async fn rate(load: Workload, time: Duration) -> BenchResult<f64> {
     let payload = Value::bytes(vec![7_u8; load.bytes]);
     let messages = match load.batch {
         1 => flood(CAPACITY, time, move || Item::from(payload.clone())).await?,
@@ -20,21 +20,21 @@ pub(super) async fn rate(load: Load, time: Duration) -> Done<f64> {
             flood(CAPACITY / batch, time, items).await?
         }
     };
-    #[expect(clippy::cast_precision_loss, reason = "a rate for people")]
+    #[expect(clippy::cast_precision_loss, reason = "the rate is only displayed")]
     let rate = (messages * load.batch) as f64 / time.as_secs_f64();
     Ok(rate)
 }
 
-/// How many messages arrive in a time.
+/// Returns how many messages arrive within `time`.
 async fn flood<M: Send + 'static>(
     capacity: usize,
     time: Duration,
     make: impl Fn() -> M + Send + 'static,
-) -> Done<usize> {
+) -> BenchResult<usize> {
     let (sender, mut receiver) = channel::<M>(capacity);
     let sending = tokio::spawn(async move { while sender.send(make()).await.is_ok() {} });
-    let (began, mut count) = (Instant::now(), 0);
-    while count % 256 != 0 || began.elapsed() < time {
+    let (started, mut count) = (Instant::now(), 0);
+    while count % 256 != 0 || started.elapsed() < time {
         count += usize::from(receiver.recv().await.is_some());
     }
     drop(receiver);
@@ -42,8 +42,8 @@ async fn flood<M: Send + 'static>(
     Ok(count)
 }
 
-/// How old items are when they arrive, in µs: half of them at most so much, and 99 of 100.
-pub(super) async fn ages(load: Load, time: Duration) -> Done<[f64; 2]> {
+/// Measures the p50 and p99 of the item age on arrival, in µs.
+pub(super) async fn ages(load: Workload, time: Duration) -> BenchResult<[f64; 2]> {
     let (sender, mut receiver) = channel::<(Instant, Item)>(CAPACITY);
     let payload = Value::bytes(vec![7_u8; load.bytes]);
     let sending = tokio::spawn(async move {
@@ -54,8 +54,8 @@ pub(super) async fn ages(load: Load, time: Duration) -> Done<[f64; 2]> {
             }
         }
     });
-    let (began, mut ages) = (Instant::now(), Vec::new());
-    while began.elapsed() < time
+    let (started, mut ages) = (Instant::now(), Vec::new());
+    while started.elapsed() < time
         && let Some((sent, _)) = receiver.recv().await
     {
         ages.push(sent.elapsed().as_secs_f64() * 1e6);

@@ -13,58 +13,61 @@ use kailash_core::{
     node::{Context, Emit, Item, Outputs, Stage},
     workflow::Qos,
 };
-use kailash_runtime::{Peers, Wire};
+use kailash_runtime::{LinkTransport, PeerConnector};
 
 use super::{
-    Done, Load, apart,
-    arrived::{Arrived, Arriving, WARM_UP},
+    BenchResult, Workload,
+    arrival_stats::{ArrivalRecorder, ArrivalStats, WARM_UP},
     nodes,
-    sender::Sender,
+    sender::SenderProcess,
+    split_flow,
 };
 
-/// A link, and what flows over it.
+/// A link's quality of service and its workload.
 #[derive(Clone, Copy)]
-pub(super) struct Hop {
-    pub(super) load: Load,
+pub(super) struct HopConfig {
+    pub(super) load: Workload,
     pub(super) qos: Qos,
 }
 
-/// A camera: 30 pictures a second.
-pub(super) const CAMERA: Hop =
-    Hop { load: Load { bytes: 50_000, batch: 1, pause: Duration::from_millis(33) }, qos: Qos::Realtime };
+/// A camera: 30 pictures per second.
+pub(super) const CAMERA: HopConfig = HopConfig {
+    load: Workload { bytes: 50_000, batch: 1, pause: Duration::from_millis(33) },
+    qos: Qos::Realtime,
+};
 
-impl Hop {
-    /// Has the source work, and gives what it makes to the other process until that is gone.
-    pub(super) async fn send(self, wire: Box<dyn Wire>, folder: &Path) -> Done {
+impl HopConfig {
+    /// Runs the source and serves its items to the other process until that disconnects.
+    pub(super) async fn send(self, transport: Box<dyn LinkTransport>, folder: &Path) -> BenchResult {
         let mut registry = Registry::new();
         nodes::register(&mut registry, self.load, Duration::ZERO)?;
-        apart::send(&nodes::hop(self.qos).build(&registry)?, "from", wire, folder).await
+        split_flow::send(&nodes::hop(self.qos).build(&registry)?, "from", transport, folder).await
     }
 
-    /// Has the stage work for a time. It reaches `sender` by `peers`.
+    /// Runs the stage for `time`. It connects to `sender` through `peers`.
     pub(super) async fn receive(
         self,
-        sender: Sender,
-        peers: impl Peers + 'static,
+        sender: SenderProcess,
+        peers: impl PeerConnector + 'static,
         folder: &Path,
         time: Duration,
-    ) -> Done<Arrived> {
-        let notes = Notes(Arc::new(Mutex::new(Arriving::new(self.load))));
-        let (mut registry, stage) = (Registry::new(), notes.clone());
+    ) -> BenchResult<ArrivalStats> {
+        let recorder = RecordingStage(Arc::new(Mutex::new(ArrivalRecorder::new(self.load))));
+        let (mut registry, stage) = (Registry::new(), recorder.clone());
         nodes::register_with(&mut registry, self.load, move || Box::new(stage.clone()))?;
-        let flow = apart::start(&nodes::hop(self.qos).build(&registry)?, &["to"], peers, folder)?;
+        let flow = split_flow::start(&nodes::hop(self.qos).build(&registry)?, &["to"], peers, folder)?;
         tokio::time::sleep(WARM_UP).await;
-        *notes.lock() = Arriving::new(self.load);
+        *recorder.lock() = ArrivalRecorder::new(self.load);
         tokio::time::sleep(time).await;
-        let arrived = notes.lock().until_now();
-        apart::end(sender, flow).await?;
-        arrived
+        let stats = recorder.lock().stats();
+        split_flow::shutdown(sender, flow).await?;
+        stats
     }
 }
 
-impl fmt::Display for Hop {
+impl fmt::Display for HopConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { load: Load { bytes, batch, pause }, qos } = self;
+        let Self { load: Workload { bytes, batch, pause }, qos } = self;
         if pause.is_zero() {
             write!(f, "{bytes} B, {batch} at a time")
         } else {
@@ -73,21 +76,21 @@ impl fmt::Display for Hop {
     }
 }
 
-/// A stage that notes what it takes.
+/// A stage that records the items that it receives.
 #[derive(Clone)]
-struct Notes(Arc<Mutex<Arriving>>);
+struct RecordingStage(Arc<Mutex<ArrivalRecorder>>);
 
-impl Notes {
-    fn lock(&self) -> MutexGuard<'_, Arriving> {
+impl RecordingStage {
+    fn lock(&self) -> MutexGuard<'_, ArrivalRecorder> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 #[async_trait]
-impl Stage for Notes {
+impl Stage for RecordingStage {
     async fn process(&mut self, _: usize, items: Vec<Item>, _: &Context, _: &mut dyn Emit) -> Result<()> {
-        let made = items.iter().filter_map(|item| item.origin).map(|origin| origin.at);
-        self.lock().note(items.len(), made);
+        let created = items.iter().filter_map(|item| item.origin).map(|origin| origin.at);
+        self.lock().record(items.len(), created);
         Ok(())
     }
 

@@ -1,7 +1,8 @@
-//! Keyed events between two processes: replicas of a stage remember how hot each machine was, and give only what changes.
+//! Benchmarks keyed events between two processes. Stage replicas store the heat level of each machine and emit only
+//! changes.
 //!
 //! ```text
-//! this program, begun again: machines ═══ Unix socket ═══> changes (2, by machine) ──> nothing: this process
+//! sender process: machines ═══ Unix socket ═══> changes (2, by machine) ──> nothing: this process
 //! ```
 
 use std::{
@@ -15,90 +16,97 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::Runtime;
 
 use super::{
-    Done, Options, apart,
-    arrived::WARM_UP,
+    BenchOptions, BenchResult,
+    arrival_stats::WARM_UP,
     medians,
-    sender::Sender,
-    socket::{Connection, Place, Socket},
+    sender::SenderProcess,
+    socket::{RawConnection, SenderAddress, SocketKind},
+    split_flow,
 };
 
-/// How many machines there are.
+/// The number of machines.
 const MACHINES: u32 = 100;
 
-/// What a machine measured.
+/// A temperature reading of a machine.
 #[derive(Serialize, Deserialize)]
-struct Reading {
+struct MachineReading {
     machine: String,
     celsius: f64,
 }
 
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
-enum Heat {
+enum HeatLevel {
     Cold,
     Nominal,
     Hot,
 }
 
-/// Every machine grows hot slowly, and is cold again at once.
-fn readings() -> impl Iterator<Item = Reading> {
-    (0..).map(|n: u32| Reading {
+/// Every machine heats up slowly and then cools down at once.
+fn readings() -> impl Iterator<Item = MachineReading> {
+    (0..).map(|n: u32| MachineReading {
         machine: format!("machine-{}", n % MACHINES),
         celsius: f64::from(n / MACHINES % 120),
     })
 }
 
-/// How hot a machine is, if that is other than before.
-fn changed(last: &mut Option<Heat>, Reading { machine, celsius }: Reading) -> Option<(String, Heat)> {
+/// Returns the heat level of a machine if it has changed.
+fn changed(
+    last: &mut Option<HeatLevel>,
+    MachineReading { machine, celsius }: MachineReading,
+) -> Option<(String, HeatLevel)> {
     let heat = match celsius {
-        ..20.0 => Heat::Cold,
-        ..80.0 => Heat::Nominal,
-        _ => Heat::Hot,
+        ..20.0 => HeatLevel::Cold,
+        ..80.0 => HeatLevel::Nominal,
+        _ => HeatLevel::Hot,
     };
     (last.replace(heat) != Some(heat)).then_some((machine, heat))
 }
 
-/// The flow of which both processes have a part.
-fn monitor() -> Done<Workflow> {
+/// Builds the workflow that the two processes share.
+fn monitor() -> BenchResult<Workflow> {
     let mut system = System::new("temperatures", Registry::new());
     let machines = system.source("machines", readings);
-    let changes = system.stage_by("changes", |reading: &Reading| reading.machine.clone(), None, changed);
-    let nothing = system.sink("nothing", |_: (String, Heat)| ());
+    let changes =
+        system.stage_by("changes", |reading: &MachineReading| reading.machine.clone(), None, changed);
+    let discard = system.sink("nothing", |_: (String, HeatLevel)| ());
     system.replicas(&changes, 2, Some("machine"));
-    system.link(&machines).to(&changes).to(&nothing);
+    system.link(&machines).to(&changes).to(&discard);
     Ok(system.workflow()?)
 }
 
-/// Prints the figure.
-pub(super) fn measure(options: &Options) -> Done {
+/// Runs the benchmark and prints the result.
+pub(super) fn measure(options: &BenchOptions) -> BenchResult {
     let [rate] = medians(options, || {
         let folder = tempfile::tempdir()?;
-        let sender = Sender::begin(&["keyed"], folder.path())?;
-        Ok([Runtime::new()?.block_on(receive(sender, folder.path(), options.time))?])
+        let sender = SenderProcess::spawn(&["keyed"], folder.path())?;
+        Ok([Runtime::new()?.block_on(receive(sender, folder.path(), options.duration))?])
     })?;
     println!("\n| keyed events between two processes | events/s |\n|---|---|");
     println!("| changes of {MACHINES} machines, 2 replicas | {rate:.0} |");
-    println!("\nwanted: 240000, ten times those of REFlow between two engines");
+    println!("\ntarget: 240000, ten times the rate of REFlow between two engines");
     Ok(())
 }
 
-/// How many events a second reach the stage.
-async fn receive(sender: Sender, folder: &Path, time: Duration) -> Done<f64> {
-    let place = Place { socket: Socket::Unix, address: sender.address.clone() };
-    let flow = apart::start(&monitor()?, &["changes", "nothing"], place, folder)?;
+/// Measures how many events per second reach the stage.
+async fn receive(sender: SenderProcess, folder: &Path, time: Duration) -> BenchResult<f64> {
+    let address = SenderAddress { socket: SocketKind::Unix, address: sender.address.clone() };
+    let flow = split_flow::start(&monitor()?, &["changes", "nothing"], address, folder)?;
     let control = flow.control();
-    let taken = || control.figures().first().map_or(0, |changes| changes.taken);
+    let received = || control.stats().first().map_or(0, |changes| changes.taken);
     tokio::time::sleep(WARM_UP).await;
-    let (began, before) = (Instant::now(), taken());
+    let (started, before) = (Instant::now(), received());
     tokio::time::sleep(time).await;
-    #[expect(clippy::cast_precision_loss, reason = "a rate for people")]
-    let rate = (taken() - before) as f64 / began.elapsed().as_secs_f64();
-    apart::end(sender, flow).await?;
+    #[expect(clippy::cast_precision_loss, reason = "the rate is only displayed")]
+    let rate = (received() - before) as f64 / started.elapsed().as_secs_f64();
+    split_flow::shutdown(sender, flow).await?;
     Ok(rate)
 }
 
-/// Is the other process: has the machines send until it is ended.
-pub(super) fn send(folder: &str) -> Done {
-    let (workflow, connection) = (monitor()?, Connection::accept(Socket::Unix, folder)?);
+/// Runs the sender process: emits readings until the process is terminated.
+pub(super) fn send(folder: &str) -> BenchResult {
+    let (workflow, connection) = (monitor()?, RawConnection::accept(SocketKind::Unix, folder)?);
     let folder = Path::new(folder);
-    Runtime::new()?.block_on(async { apart::send(&workflow, "machines", connection.wire()?, folder).await })
+    Runtime::new()?.block_on(async {
+        split_flow::send(&workflow, "machines", connection.into_transport()?, folder).await
+    })
 }

@@ -1,15 +1,18 @@
-//! What links of flows cost: in one process, beside a bare channel of tokio that carries the same items; between two processes,
-//! beside raw sockets or plain commands of Redis that carry the same bytes.
+//! Benchmarks of flow links.
+//!
+//! Within one process, the baseline is a bare tokio channel with the same items. Between two processes, it is a raw
+//! socket or plain Redis commands with the same bytes.
 //!
 //! ```sh
 //! cargo bench -p kailash-runtime --bench flow [-- --only PART --seconds N --rounds N --folder FOLDER]
 //! ```
-//! The parts are `in_process`, `sockets`, `round_trip`, `keyed` and with `--features redis`, which needs `redis-server`, also `redis`. Each figure is
-//! a median over rounds in which both take turns. Durable links lie in `FOLDER` (the current one; it must be on a disk).
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "a bench prints its figures")]
+//! The parts are `in_process`, `sockets`, `round_trip`, `keyed` and `redis`. The last needs `--features redis` and
+//! `redis-server`. Each result is the median of rounds that alternate between flow and baseline. Durable links are
+//! stored in `FOLDER`, which must be on a disk (default: the current folder).
+#![expect(clippy::print_stdout, clippy::print_stderr, reason = "a benchmark prints its results")]
 
-mod apart;
-mod arrived;
+mod arrival_stats;
+mod baseline;
 mod channel;
 #[cfg(feature = "redis")]
 #[path = "../distributed/floor.rs"]
@@ -18,10 +21,9 @@ mod hop;
 mod in_process;
 mod keyed;
 mod nodes;
-mod plain;
 #[cfg(feature = "redis")]
 #[path = "../distributed/process.rs"]
-#[expect(dead_code, reason = "its workers are for the other bench")]
+#[expect(dead_code, reason = "only the other benchmark uses its workers")]
 mod process;
 #[cfg(feature = "redis")]
 mod redis;
@@ -30,17 +32,18 @@ mod round_trip;
 mod sender;
 mod socket;
 mod sockets;
+mod split_flow;
 
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
-/// What a step of the bench gives.
-type Done<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+/// The result of a benchmark step.
+type BenchResult<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-/// Measures something, and prints it.
-type Part = fn(&Options) -> Done;
+/// Runs one part of the benchmark and prints its results.
+type BenchFn = fn(&BenchOptions) -> BenchResult;
 
-/// The parts of the bench, by the names that `--only` knows.
-const PARTS: &[(&str, Part)] = &[
+/// The parts of the benchmark, by the names that `--only` accepts.
+const PARTS: &[(&str, BenchFn)] = &[
     ("in_process", in_process::measure),
     ("sockets", sockets::measure),
     #[cfg(feature = "isolated")]
@@ -50,39 +53,39 @@ const PARTS: &[(&str, Part)] = &[
     ("redis", redis::measure),
 ];
 
-/// What the command line says.
-struct Options {
-    /// The only part that is measured.
+/// The command-line options.
+struct BenchOptions {
+    /// The only part to run.
     only: Option<String>,
-    /// How long a measurement lasts.
-    time: Duration,
+    /// The duration of one measurement.
+    duration: Duration,
     rounds: usize,
     folder: PathBuf,
 }
 
-/// What flows: `batch` items of `bytes` at a time, which is sent again after `pause`.
+/// The traffic on a link: `batch` items of `bytes` each, repeated after every `pause`.
 #[derive(Clone, Copy)]
-struct Load {
+struct Workload {
     bytes: usize,
     batch: usize,
     pause: Duration,
 }
 
-impl Load {
-    /// How long it is measured: enough items for one of 100 to be late.
-    fn time(self, options: &Options) -> Duration {
-        options.time.max(self.pause * 100)
+impl Workload {
+    /// Returns how long to measure: long enough for the 100 items that a p99 needs.
+    fn measurement_time(self, options: &BenchOptions) -> Duration {
+        options.duration.max(self.pause * 100)
     }
 }
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).filter(|word| word != "--bench").collect();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let done = match &words[..] {
-        ["send", words @ ..] => send(words),
-        _ => options(&words).and_then(|options| measure(&options)),
+    let args: Vec<String> = std::env::args().skip(1).filter(|arg| arg != "--bench").collect();
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    let result = match &args[..] {
+        ["send", args @ ..] => send(args),
+        _ => parse_options(&args).and_then(|options| measure(&options)),
     };
-    match done {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{error}");
@@ -91,37 +94,38 @@ fn main() -> ExitCode {
     }
 }
 
-/// Is the process that sends for a part of the bench.
-fn send(words: &[&str]) -> Done {
-    std::thread::spawn(sender::end_with_input);
-    match words {
-        ["sockets", how, case, folder] => sockets::send(how, case, folder),
+/// Runs the sender process for a part of the benchmark.
+fn send(args: &[&str]) -> BenchResult {
+    std::thread::spawn(sender::exit_on_stdin_eof);
+    match args {
+        ["sockets", mode, case, folder] => sockets::send(mode, case, folder),
         #[cfg(feature = "isolated")]
-        ["round_trip", how, folder] => round_trip::send(how, folder),
+        ["round_trip", mode, folder] => round_trip::send(mode, folder),
         ["keyed", folder] => keyed::send(folder),
         #[cfg(feature = "redis")]
-        ["redis", what, url, folder] => redis::send(what, url, folder),
-        _ => Err(format!("nobody sends `{}`", words.join(" ")).into()),
+        ["redis", payload, url, folder] => redis::send(payload, url, folder),
+        _ => Err(format!("unknown sender arguments `{}`", args.join(" ")).into()),
     }
 }
 
-fn options(words: &[&str]) -> Done<Options> {
-    let mut options = Options { only: None, time: Duration::from_secs(1), rounds: 5, folder: ".".into() };
-    for pair in words.chunks(2) {
+fn parse_options(args: &[&str]) -> BenchResult<BenchOptions> {
+    let mut options =
+        BenchOptions { only: None, duration: Duration::from_secs(1), rounds: 5, folder: ".".into() };
+    for pair in args.chunks(2) {
         match pair {
             ["--only", part] if PARTS.iter().any(|(name, _)| name == part) => {
                 options.only = Some((*part).to_owned());
             }
-            ["--seconds", seconds] => options.time = Duration::from_secs_f64(seconds.parse()?),
+            ["--seconds", seconds] => options.duration = Duration::from_secs_f64(seconds.parse()?),
             ["--rounds", count] => options.rounds = count.parse()?,
             ["--folder", folder] => options.folder = folder.into(),
-            _ => return Err(format!("`{}` is no option with a value that it takes", pair.join(" ")).into()),
+            _ => return Err(format!("unknown option or invalid value `{}`", pair.join(" ")).into()),
         }
     }
     Ok(options)
 }
 
-fn measure(options: &Options) -> Done {
+fn measure(options: &BenchOptions) -> BenchResult {
     for (name, measure) in PARTS {
         if options.only.as_deref().is_none_or(|only| only == *name) {
             measure(options)?;
@@ -130,16 +134,19 @@ fn measure(options: &Options) -> Done {
     Ok(())
 }
 
-/// The medians of what several rounds give.
-fn medians<const N: usize>(options: &Options, mut round: impl FnMut() -> Done<[f64; N]>) -> Done<[f64; N]> {
+/// Runs `round` repeatedly and returns the median of each of its results.
+fn medians<const N: usize>(
+    options: &BenchOptions,
+    mut round: impl FnMut() -> BenchResult<[f64; N]>,
+) -> BenchResult<[f64; N]> {
     let mut rounds = Vec::new();
     for _ in 0..options.rounds.max(1) {
         rounds.push(round()?);
     }
     let mut medians = [0.0; N];
-    for (at, median) in medians.iter_mut().enumerate() {
-        rounds.sort_by(|a, b| a[at].total_cmp(&b[at]));
-        *median = rounds[rounds.len() / 2][at];
+    for (index, median) in medians.iter_mut().enumerate() {
+        rounds.sort_by(|a, b| a[index].total_cmp(&b[index]));
+        *median = rounds[rounds.len() / 2][index];
     }
     Ok(medians)
 }

@@ -1,4 +1,4 @@
-//! A source that sends as fast as it may, a stage that only takes, and the workflow of both.
+//! The benchmark's nodes: a source that emits as fast as it can and a stage that discards its items.
 
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use kailash_core::{
     workflow::Qos,
 };
 
-use super::Load;
+use super::Workload;
 
-/// One hop: a link from `Sends` to `Counts`.
+/// Builds a workflow with one link, from `Sends` to `Counts`.
 pub(super) fn hop(qos: Qos) -> WorkflowBuilder {
     let mut builder = WorkflowBuilder::new("hop");
     builder.add_node("Sends", "from", Value::Null).add_node("Counts", "to", Value::Null);
@@ -22,22 +22,22 @@ pub(super) fn hop(qos: Qos) -> WorkflowBuilder {
     builder
 }
 
-/// Registers `Sends` and `Counts`, which takes `pause` for each item.
-pub(super) fn register(registry: &mut Registry, load: Load, pause: Duration) -> Result<()> {
-    register_with(registry, load, move || Box::new(Counts(pause)))
+/// Registers the node types `Sends` and `Counts`. `Counts` waits for `pause` on each call.
+pub(super) fn register(registry: &mut Registry, load: Workload, pause: Duration) -> Result<()> {
+    register_with(registry, load, move || Box::new(DiscardStage(pause)))
 }
 
-/// Registers `Sends`, and as `Counts` what `open` gives.
+/// Registers `Sends`, and the stage that `open` returns as `Counts`.
 pub(super) fn register_with(
     registry: &mut Registry,
-    load: Load,
+    load: Workload,
     open: impl Fn() -> Box<dyn Stage> + Clone + Send + Sync + 'static,
 ) -> Result<()> {
     let output = Output::new("out", Kind::Any, "").streaming();
     registry.register_body(Spec::new("Sends", "bench", "").outputs([output]), move |_| {
         let payload = Value::bytes(vec![7_u8; load.bytes]);
         Ok(Body::source(move |_: Inputs, _: &Context| {
-            Ok(Box::new(Sends { payload: payload.clone(), load }) as Box<dyn Source>)
+            Ok(Box::new(PayloadSource { payload: payload.clone(), load }) as Box<dyn Source>)
         }))
     })?;
     let input = Input::required("items", Kind::Any, "").streaming();
@@ -47,13 +47,13 @@ pub(super) fn register_with(
     })
 }
 
-struct Sends {
+struct PayloadSource {
     payload: Value,
-    load: Load,
+    load: Workload,
 }
 
 #[async_trait]
-impl Source for Sends {
+impl Source for PayloadSource {
     async fn pull(&mut self, _: &Context, out: &mut dyn Emit) -> Result<Progress> {
         wait(self.load.pause).await;
         let items = (0..self.load.batch).map(|_| Item::from(self.payload.clone())).collect();
@@ -66,10 +66,10 @@ impl Source for Sends {
     }
 }
 
-struct Counts(Duration);
+struct DiscardStage(Duration);
 
 #[async_trait]
-impl Stage for Counts {
+impl Stage for DiscardStage {
     async fn process(&mut self, _: usize, _: Vec<Item>, _: &Context, _: &mut dyn Emit) -> Result<()> {
         wait(self.0).await;
         Ok(())
@@ -84,13 +84,13 @@ impl Stage for Counts {
     }
 }
 
-/// Waits: tokio's timers are too coarse for microseconds.
+/// Waits for `pause`. It spins below 1 ms, because tokio's timers are too coarse for microseconds.
 pub(super) async fn wait(pause: Duration) {
     if pause >= Duration::from_millis(1) {
         return tokio::time::sleep(pause).await;
     }
-    let began = std::time::Instant::now();
-    while began.elapsed() < pause {
+    let started = std::time::Instant::now();
+    while started.elapsed() < pause {
         tokio::task::yield_now().await;
     }
 }

@@ -1,8 +1,8 @@
-//! There and back: an item to another process, and what comes of it back to this one, before the next item leaves.
+//! Benchmarks the round trip of an item between two processes, with one item in flight.
 //!
 //! ```text
-//! ping ═══ Unix socket ═══> echo: this program, begun again
-//! pong <══ Unix socket ═══════┘                              the floor: a byte string over one socket, both ways
+//! ping ═══ Unix socket ═══> echo: child process
+//! pong <══ Unix socket ═══════┘                              baseline: a byte string over one socket, both ways
 //! ```
 
 use std::{
@@ -25,116 +25,122 @@ use kailash_runtime::{FlowRuntime, SocketFolder};
 use tokio::{sync::Notify, task::JoinHandle};
 
 use super::{
-    Done, Options,
-    arrived::WARM_UP,
+    BenchOptions, BenchResult,
+    arrival_stats::WARM_UP,
     medians,
-    sender::Sender,
-    socket::{Connection, Place, Socket},
+    sender::SenderProcess,
+    socket::{RawConnection, SenderAddress, SocketKind},
 };
 
 /// The size of an item, in bytes.
-const BYTES: usize = 100;
+const ITEM_BYTES: usize = 100;
 
-/// How items travel, as the other process is told.
+/// The modes, as passed to the other process.
 const FLOW: &str = "flow";
 const RAW: &str = "raw";
 
-/// Prints the figures.
-pub(super) fn measure(options: &Options) -> Done {
-    let [half, most, raw_half, raw_most] = medians(options, || {
-        let ([half, most], [raw_half, raw_most]) = (trips(FLOW, options)?, trips(RAW, options)?);
-        Ok([half, most, raw_half, raw_most])
+/// Runs the benchmark and prints the results.
+pub(super) fn measure(options: &BenchOptions) -> BenchResult {
+    let [p50, p99, raw_p50, raw_p99] = medians(options, || {
+        let ([p50, p99], [raw_p50, raw_p99]) = (measure_trips(FLOW, options)?, measure_trips(RAW, options)?);
+        Ok([p50, p99, raw_p50, raw_p99])
     })?;
-    println!("\n| there and back between two processes | p50, µs | p99, µs | raw p50 | raw p99 |");
+    println!("\n| round trip between two processes | p50, µs | p99, µs | raw p50 | raw p99 |");
     println!("|---|---|---|---|---|");
-    println!("| Unix, {BYTES} B | {half:.1} | {most:.1} | {raw_half:.1} | {raw_most:.1} |");
-    println!("\nwanted: 20 µs");
+    println!("| Unix, {ITEM_BYTES} B | {p50:.1} | {p99:.1} | {raw_p50:.1} | {raw_p99:.1} |");
+    println!("\ntarget: 20 µs");
     Ok(())
 }
 
-/// How long items take there and back, in µs: half of them at most so much, and 99 of 100.
-fn trips(how: &str, options: &Options) -> Done<[f64; 2]> {
+/// Measures the p50 and p99 of the round-trip time, in µs.
+fn measure_trips(mode: &str, options: &BenchOptions) -> BenchResult<[f64; 2]> {
     let folder = tempfile::tempdir()?;
-    let other = Sender::begin(&["round_trip", how], folder.path())?;
-    let mut trips = match how {
-        FLOW => executor()?.block_on(flow(folder.path(), options.time))?,
-        _ => raw(&other.address, options.time)?,
+    let echo = SenderProcess::spawn(&["round_trip", mode], folder.path())?;
+    let mut trips = match mode {
+        FLOW => executor()?.block_on(flow(folder.path(), options.duration))?,
+        _ => raw(&echo.address, options.duration)?,
     };
-    other.end()?;
+    echo.terminate()?;
     trips.sort_unstable();
-    let at = |percent: usize| trips.get(trips.len() * percent / 100).copied().unwrap_or_default();
-    Ok([50, 99].map(|percent| at(percent).as_secs_f64() * 1e6))
+    let percentile = |percent: usize| trips.get(trips.len() * percent / 100).copied().unwrap_or_default();
+    Ok([50, 99].map(|percent| percentile(percent).as_secs_f64() * 1e6))
 }
 
-/// Is the other process: sends back what comes until it is ended.
-pub(super) fn send(how: &str, folder: &str) -> Done {
-    if how == FLOW {
+/// Runs the other process: echoes items until the process is terminated.
+pub(super) fn send(mode: &str, folder: &str) -> BenchResult {
+    if mode == FLOW {
         return executor()?.block_on(async {
-            let working = work(Path::new(folder), &["echo"], &Trips::default())?;
+            let task = start_nodes(Path::new(folder), &["echo"], &RoundTripProbe::default())?;
             println!("{folder}");
-            Ok(working.await??)
+            Ok(task.await??)
         });
     }
-    let Connection::Unix(mut socket) = Connection::accept(Socket::Unix, folder)? else {
-        return Err("it is another socket".into());
+    let RawConnection::Unix(mut socket) = RawConnection::accept(SocketKind::Unix, folder)? else {
+        return Err("expected a Unix socket".into());
     };
-    let mut item = [0; BYTES];
+    let mut item = [0; ITEM_BYTES];
     loop {
         socket.read_exact(&mut item)?;
         socket.write_all(&item)?;
     }
 }
 
-/// As `kailash flow part` has it.
-fn executor() -> Done<tokio::runtime::Runtime> {
+/// Builds the same executor as `kailash flow part`.
+fn executor() -> BenchResult<tokio::runtime::Runtime> {
     Ok(tokio::runtime::Builder::new_current_thread().enable_all().build()?)
 }
 
-fn raw(address: &str, time: Duration) -> Done<Vec<Duration>> {
-    let place = Place { socket: Socket::Unix, address: address.to_owned() };
-    let Connection::Unix(mut socket) = place.connect()? else { return Err("it is another socket".into()) };
-    let (mut item, mut trips, began) = ([7; BYTES], Vec::new(), Instant::now());
-    while began.elapsed() < WARM_UP + time {
-        let left = Instant::now();
+fn raw(address: &str, time: Duration) -> BenchResult<Vec<Duration>> {
+    let peer = SenderAddress { socket: SocketKind::Unix, address: address.to_owned() };
+    let RawConnection::Unix(mut socket) = peer.connect()? else {
+        return Err("expected a Unix socket".into());
+    };
+    let (mut item, mut trips, started) = ([7; ITEM_BYTES], Vec::new(), Instant::now());
+    while started.elapsed() < WARM_UP + time {
+        let sent_at = Instant::now();
         socket.write_all(&item)?;
         socket.read_exact(&mut item)?;
-        if began.elapsed() > WARM_UP {
-            trips.push(left.elapsed());
+        if started.elapsed() > WARM_UP {
+            trips.push(sent_at.elapsed());
         }
     }
     Ok(trips)
 }
 
-/// Has items go there and back for a time.
-async fn flow(folder: &Path, time: Duration) -> Done<Vec<Duration>> {
-    let trips = Trips::default();
-    let working = work(folder, &["ping", "pong"], &trips)?;
+/// Measures round trips through a flow for `time`.
+async fn flow(folder: &Path, time: Duration) -> BenchResult<Vec<Duration>> {
+    let trips = RoundTripProbe::default();
+    let task = start_nodes(folder, &["ping", "pong"], &trips)?;
     tokio::time::sleep(WARM_UP).await;
     trips.take();
     tokio::time::sleep(time).await;
-    working.abort();
+    task.abort();
     Ok(trips.take())
 }
 
-/// Has those nodes work that are `here`; the others are found by their sockets in `folder`.
-fn work(folder: &Path, here: &[&'static str], trips: &Trips) -> Done<JoinHandle<Result<()>>> {
+/// Starts `local_nodes`. They find the other nodes through the sockets in `folder`.
+fn start_nodes(
+    folder: &Path,
+    local_nodes: &[&'static str],
+    trips: &RoundTripProbe,
+) -> BenchResult<JoinHandle<Result<()>>> {
     let sockets = SocketFolder::new(folder);
-    let nodes = here.iter().map(|node| Text::from(*node));
+    let nodes = local_nodes.iter().map(|node| Text::from(*node));
     let runtime = FlowRuntime::new(Services::default()).only(nodes, Arc::new(sockets.clone()));
-    let flow = runtime.start(&circuit(trips)?, &Params::new())?;
-    for node in here {
+    let flow = runtime.start(&build_workflow(trips)?, &Params::new())?;
+    for node in local_nodes {
         let (listener, control) = (sockets.listen(node)?, flow.control());
         tokio::spawn(async move {
-            while let Ok(wire) = SocketFolder::accept(&listener).await {
+            while let Ok(transport) = SocketFolder::accept(&listener).await {
                 let control = control.clone();
-                tokio::spawn(async move { control.serve(wire).await });
+                tokio::spawn(async move { control.serve(transport).await });
             }
         });
     }
     Ok(tokio::spawn(async { flow.wait().await.map(drop) }))
 }
 
-fn circuit(trips: &Trips) -> Done<Workflow> {
+fn build_workflow(trips: &RoundTripProbe) -> BenchResult<Workflow> {
     let (mut registry, ping, pong) = (Registry::new(), trips.clone(), trips.clone());
     let output = || [Output::new("out", Kind::Any, "").streaming()];
     let input = || [Input::required("items", Kind::Any, "").streaming()];
@@ -144,7 +150,7 @@ fn circuit(trips: &Trips) -> Done<Workflow> {
     })?;
     let echo = Spec::new("Echo", "bench", "").inputs(input()).outputs(output());
     registry.register_body(echo, |_| {
-        Ok(Body::stage(|_: Inputs, _: &Context| Ok(Box::new(Echo) as Box<dyn Stage>)))
+        Ok(Body::stage(|_: Inputs, _: &Context| Ok(Box::new(EchoStage) as Box<dyn Stage>)))
     })?;
     registry.register_body(Spec::new("Pong", "bench", "").inputs(input()), move |_| {
         let trips = pong.clone();
@@ -158,20 +164,20 @@ fn circuit(trips: &Trips) -> Done<Workflow> {
     Ok(builder.build(&registry)?)
 }
 
-/// What the source and the last stage share: how long items took.
+/// The source and the last stage, which share the round-trip times.
 #[derive(Clone, Default)]
-struct Trips(Arc<Shared>);
+struct RoundTripProbe(Arc<ProbeState>);
 
 #[derive(Default)]
-struct Shared {
-    /// Rung when an item is back.
-    back: Notify,
-    took: Mutex<Vec<Duration>>,
+struct ProbeState {
+    /// Notified when an item has returned.
+    returned: Notify,
+    durations: Mutex<Vec<Duration>>,
 }
 
-impl Trips {
+impl RoundTripProbe {
     fn lock(&self) -> MutexGuard<'_, Vec<Duration>> {
-        self.0.took.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.durations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn take(&self) -> Vec<Duration> {
@@ -180,12 +186,12 @@ impl Trips {
 }
 
 #[async_trait]
-impl Source for Trips {
+impl Source for RoundTripProbe {
     async fn pull(&mut self, _: &Context, out: &mut dyn Emit) -> Result<Progress> {
-        let left = Instant::now();
-        out.emit(0, vec![Value::bytes(vec![7_u8; BYTES]).into()]).await?;
-        self.0.back.notified().await;
-        self.lock().push(left.elapsed());
+        let sent_at = Instant::now();
+        out.emit(0, vec![Value::bytes(vec![7_u8; ITEM_BYTES]).into()]).await?;
+        self.0.returned.notified().await;
+        self.lock().push(sent_at.elapsed());
         Ok(Progress::More)
     }
 
@@ -195,9 +201,9 @@ impl Source for Trips {
 }
 
 #[async_trait]
-impl Stage for Trips {
+impl Stage for RoundTripProbe {
     async fn process(&mut self, _: usize, _: Vec<Item>, _: &Context, _: &mut dyn Emit) -> Result<()> {
-        self.0.back.notify_one();
+        self.0.returned.notify_one();
         Ok(())
     }
 
@@ -210,11 +216,11 @@ impl Stage for Trips {
     }
 }
 
-/// Sends on what comes.
-struct Echo;
+/// Forwards its items unchanged.
+struct EchoStage;
 
 #[async_trait]
-impl Stage for Echo {
+impl Stage for EchoStage {
     async fn process(&mut self, _: usize, items: Vec<Item>, _: &Context, out: &mut dyn Emit) -> Result<()> {
         out.emit(0, items).await
     }

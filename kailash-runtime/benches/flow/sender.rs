@@ -1,4 +1,4 @@
-//! The process that sends: this program, begun again. It ends with what holds it, and by itself if that is gone.
+//! The sender process: a child that runs this program. It exits when its handle is dropped or its parent dies.
 
 use std::{
     io::{BufRead, BufReader, Read},
@@ -6,50 +6,50 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use super::Done;
+use super::BenchResult;
 
-/// The process, as this one holds it.
-pub(super) struct Sender {
+/// A handle to the sender process.
+pub(super) struct SenderProcess {
     child: Child,
-    /// Where it is found, as it has said.
+    /// The address that the process printed.
     pub(super) address: String,
 }
 
-impl Sender {
-    /// Begins one that is told `words` and a folder for both, and waits until it says where it is found.
-    pub(super) fn begin(words: &[&str], folder: &Path) -> Done<Self> {
+impl SenderProcess {
+    /// Spawns the process with `args` and a shared folder, and waits until it prints its address.
+    pub(super) fn spawn(args: &[&str], folder: &Path) -> BenchResult<Self> {
         let mut command = Command::new(std::env::current_exe()?);
-        command.arg("send").args(words).arg(folder).stdin(Stdio::piped()).stdout(Stdio::piped());
-        // Held from here on, so that it ends also if it says nothing.
+        command.arg("send").args(args).arg(folder).stdin(Stdio::piped()).stdout(Stdio::piped());
+        // Create the handle now, so that the process is also killed if it prints nothing.
         let mut sender = Self { child: command.spawn()?, address: String::new() };
-        let output = sender.child.stdout.take().ok_or("the process that sends has no output")?;
-        let said = BufReader::new(output).lines().next();
-        sender.address = said.ok_or("the process that sends does not begin")??;
+        let output = sender.child.stdout.take().ok_or("the sender process has no stdout")?;
+        let first_line = BufReader::new(output).lines().next();
+        sender.address = first_line.ok_or("the sender process printed no address")??;
         Ok(sender)
     }
 
-    /// Ends it.
+    /// Terminates the process.
     ///
     /// # Errors
-    /// It has ended before: what was measured means nothing.
-    pub(super) fn end(mut self) -> Done {
+    /// The process had already exited, so the measurement is invalid.
+    pub(super) fn terminate(mut self) -> BenchResult {
         match self.child.try_wait()? {
-            Some(status) => Err(format!("the process that sends ended too soon: {status}").into()),
+            Some(status) => Err(format!("the sender process exited early: {status}").into()),
             None => Ok(()),
         }
     }
 }
 
-impl Drop for Sender {
+impl Drop for SenderProcess {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // It may have exited already.
         drop(self.child.kill());
         drop(self.child.wait());
     }
 }
 
-/// Ends this process once its input does: whoever began it holds the other end, also if that is killed.
-pub(super) fn end_with_input() {
+/// Exits when stdin closes. The parent holds the other end, so this also happens when the parent is killed.
+pub(super) fn exit_on_stdin_eof() {
     drop(std::io::stdin().read_to_end(&mut Vec::new()));
     std::process::exit(0);
 }

@@ -1,4 +1,4 @@
-//! The connection between two processes, as the kernel gives it.
+//! Raw Unix and TCP connections between two processes.
 
 use std::{
     io,
@@ -7,55 +7,55 @@ use std::{
 };
 
 use async_trait::async_trait;
-use kailash_runtime::{Peers, Wire};
+use kailash_runtime::{LinkTransport, PeerConnector};
 
-/// The sockets that are compared.
+/// The kinds of socket to compare.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Socket {
+pub(super) enum SocketKind {
     Unix,
     Tcp,
 }
 
-/// Where the process that sends listens.
+/// The address on which the sender process listens.
 #[derive(Clone)]
-pub(super) struct Place {
-    pub(super) socket: Socket,
+pub(super) struct SenderAddress {
+    pub(super) socket: SocketKind,
     pub(super) address: String,
 }
 
 /// One end of a connection.
-pub(super) enum Connection {
+pub(super) enum RawConnection {
     Unix(UnixStream),
     Tcp(TcpStream),
 }
 
-impl Place {
-    pub(super) fn connect(&self) -> io::Result<Connection> {
+impl SenderAddress {
+    pub(super) fn connect(&self) -> io::Result<RawConnection> {
         match self.socket {
-            Socket::Unix => Ok(Connection::Unix(UnixStream::connect(&self.address)?)),
-            Socket::Tcp => Connection::tcp(TcpStream::connect(&self.address)?),
+            SocketKind::Unix => Ok(RawConnection::Unix(UnixStream::connect(&self.address)?)),
+            SocketKind::Tcp => RawConnection::tcp(TcpStream::connect(&self.address)?),
         }
     }
 }
 
 #[async_trait]
-impl Peers for Place {
-    async fn reach(&self, _: &str) -> io::Result<Box<dyn Wire>> {
-        self.connect()?.wire()
+impl PeerConnector for SenderAddress {
+    async fn reach(&self, _: &str) -> io::Result<Box<dyn LinkTransport>> {
+        self.connect()?.into_transport()
     }
 }
 
-impl Connection {
-    /// Says in a line where this process listens, and waits for the other one.
-    pub(super) fn accept(socket: Socket, folder: &str) -> io::Result<Self> {
+impl RawConnection {
+    /// Listens, prints the address as one line, and waits for the other process.
+    pub(super) fn accept(socket: SocketKind, folder: &str) -> io::Result<Self> {
         match socket {
-            Socket::Unix => {
+            SocketKind::Unix => {
                 let address = format!("{folder}/socket");
                 let listener = UnixListener::bind(&address)?;
                 println!("{address}");
                 Ok(Self::Unix(listener.accept()?.0))
             }
-            Socket::Tcp => {
+            SocketKind::Tcp => {
                 let listener = TcpListener::bind("127.0.0.1:0")?;
                 println!("{}", listener.local_addr()?);
                 Self::tcp(listener.accept()?.0)
@@ -68,8 +68,8 @@ impl Connection {
         Ok(Self::Tcp(stream))
     }
 
-    /// The same for a flow, on the tokio executor around.
-    pub(super) fn wire(self) -> io::Result<Box<dyn Wire>> {
+    /// Converts the connection into a link transport on the current tokio executor.
+    pub(super) fn into_transport(self) -> io::Result<Box<dyn LinkTransport>> {
         match self {
             Self::Unix(stream) => {
                 stream.set_nonblocking(true)?;

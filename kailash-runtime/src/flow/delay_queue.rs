@@ -1,7 +1,7 @@
-//! The items that a suspending node such as `Delay` holds until their time has come.
+//! The queue in which a suspending node such as `Delay` holds items until they are due.
 //!
-//! Waits run on the monotonic clock. At durable links each item is also an entry of the node's state, with the wall-clock time at
-//! which it is due; only a restart reads that time.
+//! Waits use the monotonic clock. If the node has durable links, each item is also an entry of its state, with the
+//! wall-clock time at which it is due. Only a restart reads that time.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -12,25 +12,25 @@ use kailash_core::{
 };
 use tokio::time::Instant;
 
-use super::{joined::weight, packed};
+use super::{codec, input_join::estimate_bytes};
 
-/// How many items are held, and about how many bytes, before the node takes no more.
+/// The number of items, and the approximate number of bytes, at which the node stops accepting items.
 const MAX_ITEMS: usize = 1 << 16;
 const MAX_BYTES: usize = 64 << 20;
 
-/// How far apart two readings of the clocks can be without one of the clocks having been set.
-const JITTER: Duration = Duration::from_secs(1);
+/// The largest difference between readings of the two clocks that does not indicate a clock adjustment.
+const MAX_CLOCK_JITTER: Duration = Duration::from_secs(1);
 
-/// What the keys of the state begin with; the sequence number of an item follows.
-const PREFIX: &str = "delayed/";
+/// The prefix of the state keys. The sequence number of an item follows it.
+const STATE_KEY_PREFIX: &str = "delayed/";
 
-/// The values of all inputs of a node that has links to several.
+/// The values of all inputs, for a node with several linked inputs.
 type JoinedValues = Vec<(usize, Value)>;
 
-/// An entry of the state: when the item is due and how long its whole wait is, both in microseconds, and the item.
-type Saved = (i64, u64, packed::Known<Map>, Value, Option<JoinedValues>);
+/// A state entry: the due time and the total wait, both in microseconds, followed by the item.
+type StoredItem = (i64, u64, codec::ItemMetadata<Map>, Value, Option<JoinedValues>);
 
-/// An item that waits.
+/// An item that is not due yet.
 pub(super) struct DelayedItem {
     pub(super) item: Item,
     pub(super) joined: Option<JoinedValues>,
@@ -38,40 +38,45 @@ pub(super) struct DelayedItem {
 
 impl DelayedItem {
     fn bytes(&self) -> usize {
-        weight(&self.item.value) + self.joined.iter().flatten().map(|(_, value)| weight(value)).sum::<usize>()
+        estimate_bytes(&self.item.value)
+            + self.joined.iter().flatten().map(|(_, value)| estimate_bytes(value)).sum::<usize>()
     }
 }
 
-/// Items by their deadlines. Those with the same wait leave in the order in which they came.
+/// Items ordered by deadline. Items with the same wait leave in arrival order.
 #[derive(Default)]
 pub(super) struct DelayQueue {
-    /// By deadline and sequence number.
+    /// Keyed by deadline and sequence number.
     items: BTreeMap<(Instant, u64), DelayedItem>,
     bytes: usize,
     next_sequence: u64,
-    /// When the newest item is due, by both clocks.
+    /// The due time of the newest item, on both clocks.
     newest: Option<(Timestamp, Instant)>,
-    /// None for a node that is at no durable link.
+    /// `None` for a node without durable links.
     state: Option<StageState>,
 }
 
 impl DelayQueue {
-    /// A queue with the items that `state` holds.
+    /// Restores a queue from the items in `state`.
     ///
     /// # Errors
-    /// Damage.
+    /// A corrupt entry.
     pub(super) fn restore(state: Option<StageState>, now: Timestamp) -> Result<Self> {
         let mut queue = Self::default();
         let entries = state.iter().flat_map(StageState::iter).filter_map(|(key, value)| {
-            Some((key.strip_prefix(PREFIX)?.parse::<u64>().ok()?, value.as_bytes()?))
+            Some((key.strip_prefix(STATE_KEY_PREFIX)?.parse::<u64>().ok()?, value.as_bytes()?))
         });
         for (sequence, bytes) in entries.collect::<BTreeMap<_, _>>() {
-            let (due, wait, known, value, joined): Saved = packed::next(&mut &bytes[..])?;
+            let (due, wait, metadata, value, joined): StoredItem = codec::decode(&mut &bytes[..])?;
             let due = Timestamp::from_unix_micros(due);
             // A clock that was set back must not make the wait longer than it was.
-            let left = due.saturating_since(now).min(Duration::from_micros(wait));
+            let remaining = due.saturating_since(now).min(Duration::from_micros(wait));
             queue.next_sequence = sequence;
-            queue.insert(DelayedItem { item: packed::item(known, value), joined }, due, left);
+            queue.insert(
+                DelayedItem { item: codec::item_from_parts(metadata, value), joined },
+                due,
+                remaining,
+            );
         }
         Ok(Self { state, ..queue })
     }
@@ -85,19 +90,22 @@ impl DelayQueue {
         if let Some(state) = &mut self.state {
             let (DelayedItem { item, joined }, mut bytes) = (&delayed, Vec::new());
             let micros = u64::try_from(wait.as_micros()).unwrap_or(u64::MAX);
-            packed::put(&mut bytes, &(due.unix_micros(), micros, packed::known(item), &item.value, joined))?;
-            state.set(format!("{PREFIX}{}", self.next_sequence), Value::bytes(bytes));
+            codec::encode(
+                &mut bytes,
+                &(due.unix_micros(), micros, codec::metadata(item), &item.value, joined),
+            )?;
+            state.set(format!("{STATE_KEY_PREFIX}{}", self.next_sequence), Value::bytes(bytes));
         }
         self.insert(delayed, due, wait);
         Ok(())
     }
 
-    fn insert(&mut self, delayed: DelayedItem, due: Timestamp, left: Duration) {
-        let mut deadline = Instant::now() + left;
+    fn insert(&mut self, delayed: DelayedItem, due: Timestamp, remaining: Duration) {
+        let mut deadline = Instant::now() + remaining;
         // The two clocks are not read at the same moment, which must not let an item overtake the one before it.
         if let Some((previous_due, previous)) = self.newest
             && due >= previous_due
-            && previous.saturating_duration_since(deadline) < JITTER
+            && previous.saturating_duration_since(deadline) < MAX_CLOCK_JITTER
         {
             deadline = deadline.max(previous);
         }
@@ -107,18 +115,18 @@ impl DelayQueue {
         self.next_sequence += 1;
     }
 
-    /// Takes out the next item whose time has come.
+    /// Removes and returns the next item that is due.
     pub(super) fn pop_due(&mut self) -> Option<DelayedItem> {
         let first = self.items.first_entry().filter(|first| first.key().0 <= Instant::now())?;
         let ((_, sequence), delayed) = first.remove_entry();
         self.bytes -= delayed.bytes();
         if let Some(state) = &mut self.state {
-            state.remove(&format!("{PREFIX}{sequence}"));
+            state.remove(&format!("{STATE_KEY_PREFIX}{sequence}"));
         }
         Some(delayed)
     }
 
-    /// When the next item is due; none if the queue is empty.
+    /// Returns when the next item is due, or `None` if the queue is empty.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         self.items.first_key_value().map(|((deadline, _), _)| *deadline)
     }
@@ -127,7 +135,7 @@ impl DelayQueue {
         self.items.len() >= MAX_ITEMS || self.bytes >= MAX_BYTES
     }
 
-    /// The items as entries, for the ledger.
+    /// Returns the items as state entries, for the next checkpoint.
     pub(super) fn state(&mut self) -> Option<&mut StageState> {
         self.state.as_mut()
     }
@@ -143,7 +151,7 @@ mod tests {
         Timestamp::from_unix_millis(number * 60_000)
     }
 
-    /// The state of a queue that got items at minute 100, each with its wait in minutes as its value.
+    /// Returns the state of a queue that received items at minute 100. The value of each item is its wait in minutes.
     fn saved(waits: &[i64]) -> Option<StageState> {
         let mut queue = DelayQueue::restore(Some(StageState::default()), minute(100)).unwrap();
         for wait in waits {
@@ -158,7 +166,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn restored_items_wait_for_the_rest_of_their_time() {
+    async fn restored_items_wait_for_their_remaining_time() {
         let mut queue = DelayQueue::restore(saved(&[9, 1, 5]), minute(104)).unwrap();
         assert_eq!(queue.pop_due().unwrap().item, Item::from(1).with_meta("m", 1));
         assert_eq!(queue.next_deadline(), Some(Instant::now() + MINUTE));

@@ -1,4 +1,4 @@
-//! What arrives at a node, over all links that lead to it.
+//! The inbox of a node, which receives items from all its incoming links.
 
 use std::sync::Arc;
 
@@ -6,215 +6,228 @@ use kailash_core::{Result, RunId, node::Item};
 use tokio::sync::Notify;
 
 use super::{
-    circle::Seat,
-    durable::{Look, Subscription},
-    link::Consumer,
-    order::Turn,
-    partitions::Partitions,
-    remote::Arrivals,
-    renewal::Renewal,
+    cycle_termination::CycleMember,
+    durable::{LedgerPoll, LedgerSubscription},
+    memory_link::LinkConsumer,
+    partitioning::Partitioner,
+    reload::NodeReload,
+    remote::RemoteLinkBuffer,
+    replica_order::OrderTicket,
 };
 
-/// The end of a link in memory, wherever the other end is.
-pub(super) enum Incoming {
-    Here(Consumer),
-    Elsewhere(Arc<Arrivals>),
+/// The receiving end of an in-memory link whose producer is in this process or in another.
+pub(super) enum MemoryReceiver {
+    Local(LinkConsumer),
+    Remote(Arc<RemoteLinkBuffer>),
 }
 
-impl Incoming {
-    /// Takes `most` items at most, and how many were left out before them. None if there are none.
-    pub(super) fn take(&self, most: usize) -> Option<(Vec<Item>, u64)> {
+impl MemoryReceiver {
+    /// Removes up to `max` items, and returns them with the number of items dropped before them. Returns `None` if the
+    /// link is empty.
+    pub(super) fn take(&self, max: usize) -> Option<(Vec<Item>, u64)> {
         match self {
-            Self::Here(link) => link.take(most),
-            Self::Elsewhere(arrivals) => arrivals.take(most),
+            Self::Local(link) => link.take(max),
+            Self::Remote(buffer) => buffer.take(max),
         }
     }
 
-    /// Whether it comes from a node on the same cycle.
-    pub(super) fn leads_back(&self) -> bool {
-        matches!(self, Self::Here(link) if link.leads_back())
+    /// Whether the producer is on the same cycle.
+    pub(super) fn is_on_cycle(&self) -> bool {
+        matches!(self, Self::Local(link) if link.is_on_cycle())
     }
 
-    /// Whether nothing will come any more.
+    /// Whether the link is empty and its producers have ended.
     pub(super) fn has_ended(&self) -> bool {
         match self {
-            Self::Here(link) => link.has_ended(),
-            Self::Elsewhere(arrivals) => arrivals.has_ended(),
+            Self::Local(link) => link.has_ended(),
+            Self::Remote(buffer) => buffer.has_ended(),
         }
     }
 }
 
-/// The end of a link at the node behind it.
-pub(super) enum Arriving {
-    Memory(Incoming),
-    /// What is for one of several replicas.
-    Partition(Arc<Partitions>, usize),
-    Durable(Box<Subscription>),
+/// The receiving end of a link of any kind.
+pub(super) enum InputLink {
+    Memory(MemoryReceiver),
+    /// The partition of one replica.
+    Partition(Arc<Partitioner>, usize),
+    Durable(Box<LedgerSubscription>),
 }
 
-impl Arriving {
-    /// Whether it comes from a node on the same cycle.
-    fn leads_back(&self) -> bool {
+impl InputLink {
+    /// Whether the producer is on the same cycle.
+    fn is_on_cycle(&self) -> bool {
         match self {
-            Self::Memory(link) => link.leads_back(),
-            Self::Partition(partitions, _) => partitions.leads_back(),
+            Self::Memory(link) => link.is_on_cycle(),
+            Self::Partition(partitioner, _) => partitioner.is_on_cycle(),
             Self::Durable(_) => false,
         }
     }
 }
 
-/// What was taken from a link.
-pub(super) struct Taken {
+/// A batch of items received from one link.
+pub(super) struct ReceivedBatch {
     /// The input that the link leads to.
     pub(super) input: usize,
     pub(super) items: Vec<Item>,
-    /// How many were left out before them.
-    pub(super) missed: u64,
-    /// Which durable link it was.
-    pub(super) from: Option<From>,
+    /// The number of items that the link dropped before these.
+    pub(super) dropped: u64,
+    /// Set if the link is durable.
+    pub(super) origin: Option<DurableOrigin>,
 }
 
-/// Where the items of a durable link come from.
+/// The position of a batch on a durable link.
 #[derive(Clone, Copy)]
-pub(super) struct From {
+pub(super) struct DurableOrigin {
     /// The number of the link, from 1.
     pub(super) link: u32,
-    /// How many items had been taken from it before.
-    pub(super) before: u64,
-    /// The flow whose ledger it is: another one than here if the node before it works elsewhere.
+    /// The number of items consumed from the link before the batch.
+    pub(super) offset: u64,
+    /// The flow that owns the ledger. It can differ from this flow if the upstream node is remote.
     pub(super) flow: Option<RunId>,
 }
 
-/// All links that lead to a node.
+/// All incoming links of a node.
 pub(super) struct Inbox {
     /// The links, each with the input that it leads to.
-    links: Vec<(usize, Arriving)>,
-    bell: Arc<Notify>,
-    /// The link whose turn is next.
-    next: usize,
-    /// Whether durable links are left as they are.
+    links: Vec<(usize, InputLink)>,
+    wakeup: Arc<Notify>,
+    /// The link to poll next.
+    next_link: usize,
+    /// Whether the inbox has stopped reading durable links.
     paused: bool,
-    /// The node's place on a cycle, if it is on one.
-    pub(super) seat: Option<Seat>,
-    /// Whether the node holds items that it will still send, so that its cycle is not over.
+    /// The node's membership in a cycle, if it is on one.
+    pub(super) cycle: Option<CycleMember>,
+    /// Whether the node holds items that it will still emit, so that its cycle must not terminate.
     pub(super) holds_items: bool,
-    /// Its place among replicas that keep an order.
-    pub(super) turn: Option<Arc<Turn>>,
-    /// What it is to be next.
-    pub(super) renewal: Arc<Renewal>,
+    /// The replica's ticket, if the replicas preserve the item order.
+    pub(super) ticket: Option<Arc<OrderTicket>>,
+    /// The node's pending reload, if any.
+    pub(super) reload: Arc<NodeReload>,
 }
 
 impl Inbox {
-    /// The inbox at `links`, whose bell is `bell`.
-    pub(super) fn new(links: Vec<(usize, Arriving)>, bell: &Arc<Notify>) -> Self {
-        let (bell, renewal) = (Arc::clone(bell), Arc::default());
-        Self { links, bell, next: 0, paused: false, seat: None, holds_items: false, turn: None, renewal }
+    /// Creates an inbox for `links`, which notify `wakeup`.
+    pub(super) fn new(links: Vec<(usize, InputLink)>, wakeup: &Arc<Notify>) -> Self {
+        let (wakeup, reload) = (Arc::clone(wakeup), Arc::default());
+        Self {
+            links,
+            wakeup,
+            next_link: 0,
+            paused: false,
+            cycle: None,
+            holds_items: false,
+            ticket: None,
+            reload,
+        }
     }
 
-    /// The durable links.
-    pub(super) fn durable(&mut self) -> impl Iterator<Item = &mut Subscription> {
+    /// Returns the durable links.
+    pub(super) fn durable_links(&mut self) -> impl Iterator<Item = &mut LedgerSubscription> {
         self.links.iter_mut().filter_map(|(_, link)| match link {
-            Arriving::Durable(link) => Some(&mut **link),
-            Arriving::Memory(_) | Arriving::Partition(..) => None,
+            InputLink::Durable(link) => Some(&mut **link),
+            InputLink::Memory(_) | InputLink::Partition(..) => None,
         })
     }
 
     /// Whether there are durable links.
-    pub(super) fn is_durable(&self) -> bool {
-        self.links.iter().any(|(_, link)| matches!(link, Arriving::Durable(_)))
+    pub(super) fn has_durable_links(&self) -> bool {
+        self.links.iter().any(|(_, link)| matches!(link, InputLink::Durable(_)))
     }
 
     /// Whether there are links, and all of them are durable.
-    pub(super) fn is_all_durable(&self) -> bool {
-        !self.links.is_empty() && self.links.iter().all(|(_, link)| matches!(link, Arriving::Durable(_)))
+    pub(super) fn has_only_durable_links(&self) -> bool {
+        !self.links.is_empty() && self.links.iter().all(|(_, link)| matches!(link, InputLink::Durable(_)))
     }
 
     /// Whether the node is on a cycle.
     pub(super) fn is_on_cycle(&self) -> bool {
-        self.seat.is_some()
+        self.cycle.is_some()
     }
 
-    /// Takes nothing more from durable links: what is there stays.
+    /// Stops reading durable links. Their items stay in the ledgers.
     pub(super) fn pause(&mut self) {
         self.paused = true;
     }
 
-    /// Whether all that arrives is taken until the end, also when the flow stops.
-    pub(super) fn takes_all(&self) -> bool {
-        self.paused || !self.is_durable()
+    /// Whether the inbox reads its active links to their end, even when the flow stops.
+    pub(super) fn drains_on_stop(&self) -> bool {
+        self.paused || !self.has_durable_links()
     }
 
-    /// The next items, `most` at most, all of one link; none when every link has ended, or the node is to be another one. The links take
-    /// turns.
+    /// Receives up to `max` items from one link, polling the links round-robin. Returns `None` when all links have
+    /// ended or a reload is pending.
     ///
     /// # Errors
-    /// What keeps a durable link from being read.
-    pub(super) async fn next(&mut self, most: usize) -> Result<Option<Taken>> {
-        if let Some(turn) = &self.turn {
-            turn.end();
+    /// A durable link cannot be read.
+    pub(super) async fn recv(&mut self, max: usize) -> Result<Option<ReceivedBatch>> {
+        if let Some(ticket) = &self.ticket {
+            ticket.release();
         }
         loop {
-            // Made before the look, so that no ring is missed.
-            let bell = self.bell.notified();
-            if self.renewal.is_due() {
+            // Register before checking, so that no notification is lost.
+            let wakeup = self.wakeup.notified();
+            if self.reload.is_pending() {
                 return Ok(None);
             }
-            let is_crowded = self.seat.as_ref().is_some_and(Seat::look);
+            let is_congested = self.cycle.as_ref().is_some_and(CycleMember::mark_active);
             let (mut ended, mut open) = (0, 0);
             for _ in 0..self.links.len() {
-                let at = self.next;
-                self.next = (at + 1) % self.links.len();
-                let (input, link) = &mut self.links[at];
+                let index = self.next_link;
+                self.next_link = (index + 1) % self.links.len();
+                let (input, link) = &mut self.links[index];
                 let input = *input;
-                let in_memory = |(items, missed)| Ok(Some(Taken { input, items, missed, from: None }));
-                if is_crowded && !link.leads_back() {
+                let in_memory =
+                    |(items, dropped)| Ok(Some(ReceivedBatch { input, items, dropped, origin: None }));
+                if is_congested && !link.is_on_cycle() {
                     open += 1;
                     continue;
                 }
                 match link {
-                    Arriving::Memory(link) => match taken(self.turn.as_deref(), || link.take(most)) {
-                        Some(taken) => return in_memory(taken),
+                    InputLink::Memory(link) => match take_in_order(self.ticket.as_deref(), || link.take(max))
+                    {
+                        Some(batch) => return in_memory(batch),
                         None if link.has_ended() => ended += 1,
-                        None => open += usize::from(!link.leads_back()),
+                        None => open += usize::from(!link.is_on_cycle()),
                     },
-                    Arriving::Partition(partitions, replica) => match partitions.take(*replica, most) {
-                        Some(taken) => return in_memory(taken),
-                        None if partitions.has_ended(*replica) => ended += 1,
-                        None => open += usize::from(!partitions.leads_back()),
+                    InputLink::Partition(partitioner, replica) => match partitioner.take(*replica, max) {
+                        Some(batch) => return in_memory(batch),
+                        None if partitioner.has_ended(*replica) => ended += 1,
+                        None => open += usize::from(!partitioner.is_on_cycle()),
                     },
-                    Arriving::Durable(_) if self.paused => ended += 1,
-                    Arriving::Durable(link) => {
-                        let mut look = link.take(most);
-                        while matches!(look, Look::Behind) {
+                    InputLink::Durable(_) if self.paused => ended += 1,
+                    InputLink::Durable(link) => {
+                        let mut polled = link.poll(max);
+                        while matches!(polled, LedgerPoll::NeedsLoad) {
                             link.load().await?;
-                            look = link.take(most);
+                            polled = link.poll(max);
                         }
-                        match look {
-                            Look::Items(items) => {
-                                let before = link.taken() - items.len() as u64;
-                                let from = Some(From { link: link.number(), before, flow: link.flow() });
-                                return Ok(Some(Taken { input, items, missed: 0, from }));
+                        match polled {
+                            LedgerPoll::Items(items) => {
+                                let offset = link.consumed() - items.len() as u64;
+                                let origin =
+                                    Some(DurableOrigin { link: link.number(), offset, flow: link.flow() });
+                                return Ok(Some(ReceivedBatch { input, items, dropped: 0, origin }));
                             }
-                            Look::Ended => ended += 1,
-                            Look::Nothing | Look::Behind => open += 1,
+                            LedgerPoll::Ended => ended += 1,
+                            LedgerPoll::Pending | LedgerPoll::NeedsLoad => open += 1,
                         }
                     }
                 }
             }
             if ended == self.links.len()
-                || self.seat.as_ref().is_some_and(|seat| seat.found_nothing(open == 0 && !self.holds_items))
+                || self.cycle.as_ref().is_some_and(|cycle| cycle.mark_idle(open == 0 && !self.holds_items))
             {
                 return Ok(None);
             }
-            bell.await;
+            wakeup.await;
         }
     }
 }
 
-/// What `take` gives, as the turn of a replica that keeps an order.
-fn taken<T>(turn: Option<&Turn>, take: impl FnOnce() -> Option<T>) -> Option<T> {
-    match turn {
-        Some(turn) => turn.begin(take),
+/// Calls `take`, and assigns the batch a position in the replica order if there is a `ticket`.
+fn take_in_order<T>(ticket: Option<&OrderTicket>, take: impl FnOnce() -> Option<T>) -> Option<T> {
+    match ticket {
+        Some(ticket) => ticket.acquire(take),
         None => take(),
     }
 }
@@ -222,71 +235,71 @@ fn taken<T>(turn: Option<&Turn>, take: impl FnOnce() -> Option<T>) -> Option<T> 
 #[cfg(test)]
 mod tests {
     use futures_util::{FutureExt, future::join};
-    use kailash_core::workflow::{Link as Planned, Qos};
+    use kailash_core::workflow::{Link as LinkConfig, Qos};
     use proptest::prelude::*;
 
     use super::{
-        super::link::{Link, Producer},
+        super::memory_link::{LinkProducer, MemoryLink},
         *,
     };
 
-    fn link(qos: Qos, capacity: Option<u32>) -> (Producer, Inbox) {
-        let bell = Arc::default();
-        let link = Link::new(Planned { qos, capacity }, false, &bell);
-        let incoming = Arriving::Memory(Incoming::Here(Consumer::of(&link)));
-        (Producer::of(&link), Inbox::new(vec![(0, incoming)], &bell))
+    fn link(qos: Qos, capacity: Option<u32>) -> (LinkProducer, Inbox) {
+        let wakeup = Arc::default();
+        let link = MemoryLink::new(LinkConfig { qos, capacity }, false, &wakeup);
+        let input_link = InputLink::Memory(MemoryReceiver::Local(LinkConsumer::new(&link)));
+        (LinkProducer::new(&link), Inbox::new(vec![(0, input_link)], &wakeup))
     }
 
-    fn numbers(taken: &Taken) -> Vec<i64> {
-        taken.items.iter().filter_map(|item| item.value.as_i64()).collect()
+    fn numbers(batch: &ReceivedBatch) -> Vec<i64> {
+        batch.items.iter().filter_map(|item| item.value.as_i64()).collect()
     }
 
     #[tokio::test]
-    async fn who_takes_from_a_realtime_link_has_the_newest_item_and_is_told_what_it_missed() {
+    async fn realtime_link_delivers_the_newest_item_and_counts_the_dropped_ones() {
         let (producer, mut inbox) = link(Qos::Realtime, None);
         for number in 1..=5 {
-            producer.send(vec![number.into()]).now_or_never().expect("nobody waits").unwrap();
+            producer.send(vec![number.into()]).now_or_never().expect("a realtime link never blocks").unwrap();
         }
-        let taken = inbox.next(10).await.unwrap().unwrap();
-        assert_eq!((numbers(&taken), taken.missed), (vec![5], 4));
+        let batch = inbox.recv(10).await.unwrap().unwrap();
+        assert_eq!((numbers(&batch), batch.dropped), (vec![5], 4));
         drop(producer);
-        assert!(inbox.next(10).await.unwrap().is_none());
+        assert!(inbox.recv(10).await.unwrap().is_none());
     }
 
     #[tokio::test]
-    async fn a_producer_waits_at_a_full_link_and_hears_when_nobody_takes_any_more() {
+    async fn producer_blocks_on_a_full_link_and_fails_when_the_consumer_is_dropped() {
         let (producer, mut inbox) = link(Qos::Reliable, Some(2));
         producer.send(vec![1.into(), 2.into()]).await.unwrap();
         let mut third = Box::pin(producer.send(vec![3.into()]));
         assert!((&mut third).now_or_never().is_none());
-        assert_eq!(numbers(&inbox.next(1).await.unwrap().unwrap()), [1]);
+        assert_eq!(numbers(&inbox.recv(1).await.unwrap().unwrap()), [1]);
         third.await.unwrap();
-        assert_eq!(numbers(&inbox.next(9).await.unwrap().unwrap()), [2, 3]);
+        assert_eq!(numbers(&inbox.recv(9).await.unwrap().unwrap()), [2, 3]);
         drop(inbox);
         assert_eq!(producer.send(vec![4.into()]).await.unwrap_err().code(), "link.closed");
     }
 
     #[tokio::test]
-    async fn a_batch_that_is_larger_than_the_link_goes_in_piece_by_piece() {
+    async fn batch_larger_than_the_link_is_sent_in_parts() {
         let (producer, mut inbox) = link(Qos::Reliable, Some(2));
         let mut sending = Box::pin(producer.send((1..=5).map(Item::from).collect()));
         for expected in [[1, 2], [3, 4]] {
             assert!((&mut sending).now_or_never().is_none());
-            assert_eq!(numbers(&inbox.next(9).await.unwrap().unwrap()), expected);
+            assert_eq!(numbers(&inbox.recv(9).await.unwrap().unwrap()), expected);
         }
         sending.await.unwrap();
-        assert_eq!(numbers(&inbox.next(9).await.unwrap().unwrap()), [5]);
+        assert_eq!(numbers(&inbox.recv(9).await.unwrap().unwrap()), [5]);
     }
 
     proptest! {
         #[test]
-        fn nothing_is_lost_unless_it_is_counted(
+        fn every_item_is_delivered_or_counted_as_dropped(
             batches in prop::collection::vec(1..7_usize, 0..40),
             capacity in 1..9_u32,
-            most in 1..9_usize,
-            waits: bool,
+            max in 1..9_usize,
+            is_blocking: bool,
         ) {
-            let qos = if waits { Qos::Reliable } else { Qos::Balanced };
+            let qos = if is_blocking { Qos::Reliable } else { Qos::Balanced };
             let (producer, mut inbox) = link(qos, Some(capacity));
             let sent: usize = batches.iter().sum();
             let send = async move {
@@ -297,21 +310,21 @@ mod tests {
                     tokio::task::yield_now().await;
                 }
             };
-            let take = async {
-                let (mut seen, mut missed) = (Vec::new(), 0);
-                while let Some(taken) = inbox.next(most).await.unwrap() {
-                    assert!(taken.items.len() <= most);
-                    missed += taken.missed;
-                    seen.extend(numbers(&taken));
+            let receive = async {
+                let (mut received, mut dropped) = (Vec::new(), 0);
+                while let Some(batch) = inbox.recv(max).await.unwrap() {
+                    assert!(batch.items.len() <= max);
+                    dropped += batch.dropped;
+                    received.extend(numbers(&batch));
                     tokio::task::yield_now().await;
                 }
-                (seen, missed)
+                (received, dropped)
             };
             let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-            let ((), (seen, missed)) = runtime.block_on(join(send, take));
-            prop_assert!(seen.is_sorted());
-            prop_assert_eq!(seen.len() as u64 + missed, sent as u64);
-            prop_assert!(!waits || missed == 0);
+            let ((), (received, dropped)) = runtime.block_on(join(send, receive));
+            prop_assert!(received.is_sorted());
+            prop_assert_eq!(received.len() as u64 + dropped, sent as u64);
+            prop_assert!(!is_blocking || dropped == 0);
         }
     }
 }

@@ -1,49 +1,52 @@
-//! Flows: a workflow that runs without end. Each node is a task of its own, each connection a link with a quality of service.
+//! Flows: workflows that process streams continuously. Each node is a task, and each connection is a link with a
+//! quality of service.
 //!
 //! ```text
 //! camera ──[ realtime ]──> detect ──[ reliable ]──> store
 //!                             └────[ balanced ]──> gateway
 //! ```
-//! [`FlowRuntime::start`] ──> `plan/flow.rs` (once) ──> `wiring.rs` ──> [`Member::run`](member::Member::run) (a loop for each node)
+//! [`FlowRuntime::start`] plans the workflow once (`plan/flow`), connects the nodes (`wiring.rs`) and spawns
+//! [`NodeTask::run`](node_task::NodeTask::run) for each node. `durable/` persists links, `remote/` carries links
+//! between processes, and `isolated/` runs each node in its own process.
 
-mod circle;
+mod adapted_body;
+mod batch_sizer;
+mod codec;
 mod completion;
+mod cycle_termination;
+mod dedup;
+mod delay_loop;
 mod delay_queue;
-mod distinct;
 mod durable;
-mod failure;
-mod figures;
+mod error_handling;
+mod handle;
 mod inbox;
+mod input_join;
 #[cfg(feature = "isolated")]
 mod isolated;
-mod joined;
-mod lifted;
-mod link;
-mod member;
-mod order;
-mod outlets;
-mod packed;
-mod partitions;
-mod placement;
-mod portion;
+mod memory_link;
+mod node_task;
+mod outbox;
+mod partitioning;
+mod reload;
 mod remote;
-mod renewal;
+mod replica_order;
 mod runtime;
 mod scope;
-mod source;
-mod stage;
-mod suspending;
-mod under_way;
+mod source_loop;
+mod stage_loop;
+mod stats;
+mod thread_placement;
 mod wiring;
 
 pub use completion::FlowCompletion;
-pub use figures::NodeFigures;
+pub use handle::{Flow, FlowControl, FlowFolder};
 #[cfg(feature = "isolated")]
 pub use isolated::{FlowPart, IsolatedControl, IsolatedFlow, IsolatedRuntime};
 #[cfg(feature = "isolated")]
 pub use remote::SocketFolder;
-pub use remote::{Peers, Wire};
+pub use remote::{LinkTransport, PeerConnector};
 #[cfg(feature = "redis")]
 pub use remote::{RedisListener, RedisSockets};
 pub use runtime::FlowRuntime;
-pub use under_way::{Flow, FlowControl, FlowFolder};
+pub use stats::NodeStats;

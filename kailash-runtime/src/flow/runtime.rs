@@ -1,4 +1,4 @@
-//! Starting a flow.
+//! [`FlowRuntime`]: configures, validates and starts flows.
 
 use std::{
     path::{Path, PathBuf},
@@ -16,249 +16,262 @@ use kailash_core::{
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
 use super::{
-    durable::Store,
-    placement::{on_a_thread, run_bounded},
-    remote::Peers,
-    scope::{FlowScope, Phase},
-    under_way::{Flow, FlowControl, FlowFolder},
-    wiring::{self, Wiring},
+    durable::LedgerStore,
+    handle::{Flow, FlowControl, FlowFolder},
+    remote::PeerConnector,
+    scope::{FlowPhase, FlowScope},
+    thread_placement::{run_bounded, spawn_on_thread},
+    wiring::{self, FlowWiring},
 };
 use crate::plan::{FlowPlan, colocation_groups};
 
-/// How long nodes have to end what they are at when they are to do something else.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// How long a node may take to finish its current batch for a reload.
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs workflows without end.
+/// Runs workflows continuously, as flows.
 #[derive(Clone)]
 pub struct FlowRuntime {
     services: Services,
     clock: Arc<dyn Clock>,
     folder: Option<PathBuf>,
-    /// Whether what a flow kept stays when it has ended.
-    keeps: bool,
-    /// Whether the flow had ended before.
-    is_over: bool,
-    part: Option<Part>,
+    /// Whether the ledgers stay on disk after the flow has ended.
+    retains_ledgers: bool,
+    /// Whether the flow ended before this start.
+    has_ended: bool,
+    part: Option<LocalPart>,
 }
 
-/// The nodes that work in this process, and how it reaches the others.
+/// The nodes that run in this process, and the connector to the other nodes.
 #[derive(Clone)]
-struct Part {
+struct LocalPart {
     nodes: Arc<[Text]>,
-    peers: Arc<dyn Peers>,
-    /// Whether it is started and stopped by itself.
-    alone: bool,
+    peers: Arc<dyn PeerConnector>,
+    /// Whether these nodes start and stop independently of the others.
+    is_standalone: bool,
 }
 
 impl FlowRuntime {
-    /// A runtime with the services of a host.
+    /// Creates a runtime with the services of a host.
     #[must_use]
     pub fn new(services: Services) -> Self {
         Self {
             services,
             clock: Arc::new(SystemClock::default()),
             folder: None,
-            keeps: false,
-            is_over: false,
+            retains_ledgers: false,
+            has_ended: false,
             part: None,
         }
     }
 
-    /// The same, for one workflow whose durable links lie in `folder`: started there again, it goes on where it was. Once it
-    /// has ended, nothing but a lock is left there.
+    /// Stores the durable links of one workflow in `folder`. A flow that is restarted there resumes where it stopped.
+    /// After the flow has ended, only a lock file remains.
     #[must_use]
     pub fn in_folder(mut self, folder: impl Into<PathBuf>) -> Self {
         self.folder = Some(folder.into());
         self
     }
 
-    /// The same, but what durable links hold stays when the flow has ended, until somebody removes the folder: started again before
-    /// that, it is where it was, at its end.
+    /// Retains the ledgers after the flow has ended, until the folder is removed. A flow that is restarted before then
+    /// resumes at its end.
     #[must_use]
-    pub fn keeping(mut self) -> Self {
-        self.keeps = true;
+    pub fn retain_ledgers(mut self) -> Self {
+        self.retains_ledgers = true;
         self
     }
 
-    /// The same for a flow that had ended: its nodes do nothing more, and others get what is on its durable links still.
+    /// Marks the flow as already ended. Its nodes do not run, but other processes can still read its durable links.
     #[must_use]
-    pub fn over(mut self) -> Self {
-        self.is_over = true;
-        self.keeping()
+    pub fn already_ended(mut self) -> Self {
+        self.has_ended = true;
+        self.retain_ledgers()
     }
 
-    /// The same, for these nodes only: the others work in other processes, which `peers` reaches. One process has to [open](Self::open)
-    /// the folder for all of them first; each hands whoever connects to it to [`FlowControl::serve`].
+    /// Runs only `nodes`; the others run in other processes, which `peers` connects to. One process must first
+    /// [open](Self::open) the folder for all of them. Each process passes its incoming connections to
+    /// [`FlowControl::serve`].
     #[must_use]
-    pub fn only(mut self, nodes: impl IntoIterator<Item = Text>, peers: Arc<dyn Peers>) -> Self {
-        self.part = Some(Part { nodes: nodes.into_iter().collect(), peers, alone: false });
+    pub fn only(mut self, nodes: impl IntoIterator<Item = Text>, peers: Arc<dyn PeerConnector>) -> Self {
+        self.part = Some(LocalPart { nodes: nodes.into_iter().collect(), peers, is_standalone: false });
         self
     }
 
-    /// The same, for nodes that are started and stopped by themselves, as on a host of their own: the other nodes may come and go
-    /// meanwhile. Their folder is theirs alone, and is [kept](Self::keeping), because those behind them may not have everything when
-    /// they have ended.
-    /// Call it after [`only`](Self::only): without that it is [`keeping`](Self::keeping).
+    /// Starts and stops the local nodes independently, as on a separate host. The other nodes may stop and restart
+    /// meanwhile.
+    ///
+    /// The local nodes do not share their folder. It is [retained](Self::retain_ledgers), because downstream nodes may
+    /// still need its items after these nodes have ended.
+    ///
+    /// Call this after [`only`](Self::only). Otherwise it is the same as [`retain_ledgers`](Self::retain_ledgers).
     #[must_use]
-    pub fn alone(mut self) -> Self {
+    pub fn standalone(mut self) -> Self {
         if let Some(part) = &mut self.part {
-            part.alone = true;
+            part.is_standalone = true;
         }
-        self.keeping()
+        self.retain_ledgers()
     }
 
-    /// For each node of `workflow` the position of the first one with which it is on a cycle, else its own: nodes with the same one
-    /// work in the same process.
+    /// Returns, for each node of `workflow`, the index of the first node on its cycle, or its own index if it is on
+    /// none. Nodes with the same result must run in the same process.
     #[must_use]
-    pub fn companions(workflow: &Workflow) -> Vec<usize> {
+    pub fn cycle_groups(workflow: &Workflow) -> Vec<usize> {
         colocation_groups(workflow)
     }
 
-    /// Opens what the durable links of `workflow` hold, for processes that have a part of it each.
+    /// Opens the ledger folder of `workflow` for several processes that each run a part of it.
     ///
     /// # Errors
     /// As [`FlowRuntime::start`].
     pub fn open(&self, workflow: &Workflow, params: &Params) -> Result<FlowFolder, Issues> {
         let plan = self.plan(workflow, params)?;
-        Ok(FlowFolder(self.store(&plan)?))
+        Ok(FlowFolder(self.open_store(&plan)?))
     }
 
-    /// Whether `workflow` can be started here.
+    /// Checks whether this runtime can start `workflow`.
     ///
     /// # Errors
-    /// What [`FlowRuntime::start`] finds without opening what durable links hold.
+    /// The errors that [`FlowRuntime::start`] finds without opening the ledgers.
     pub fn check(&self, workflow: &Workflow, params: &Params) -> Result<(), Issues> {
         let plan = self.plan(workflow, params)?;
-        Ok(self.folder_of(&plan).map(drop)?)
+        Ok(self.ledger_folder(&plan).map(drop)?)
     }
 
-    /// Has the nodes of a flow under way go on as `workflow` says, if that has the same links: each that is to do something else ends what
-    /// it is at, and begins anew with what it keeps. What is on its way stays there. Returns whether they all did within 5 s; if not, also
-    /// because one of them would lose what it holds, the flow has to be started again.
+    /// Applies `workflow` to a running flow that has the same links. Each changed node finishes its current batch and
+    /// restarts with its saved state. Items on links stay there.
+    ///
+    /// Returns whether all changed nodes reloaded within 5 s. It also returns `false` if a node would lose data. In
+    /// both cases, the caller must restart the flow.
     ///
     /// # Errors
     /// As [`FlowRuntime::start`].
-    pub async fn renew(
+    pub async fn reload(
         &self,
         flow: &FlowControl,
         workflow: &Workflow,
         params: &Params,
     ) -> Result<bool, Issues> {
         let plan = self.plan(workflow, params)?;
-        if !flow.scope.plan.is_replaceable_by(&plan) || *flow.scope.phase.borrow() != Phase::Running {
+        if !flow.scope.plan.is_replaceable_by(&plan) || *flow.scope.phase.borrow() != FlowPhase::Running {
             return Ok(false);
         }
-        if !flow.renewals.iter().all(|node| node.can_be(&plan.members[node.at])) {
+        if !flow.reloaders.iter().all(|node| node.can_reload(&plan.members[node.node_index])) {
             return Ok(false);
         }
-        let renewed = flow.renewals.iter().map(|node| node.give(&plan.members[node.at], PATIENCE));
-        Ok(join_all(renewed).await.into_iter().all(|is_renewed| is_renewed))
+        let reloads =
+            flow.reloaders.iter().map(|node| node.reload(&plan.members[node.node_index], RELOAD_TIMEOUT));
+        Ok(join_all(reloads).await.into_iter().all(|is_reloaded| is_reloaded))
     }
 
-    /// Starts `workflow` on the tokio executor around: every node as a task of its own, one that computes on a thread of its
-    /// own. It blocks while it reads what durable links hold.
+    /// Starts `workflow` on the current tokio executor. Each node runs as a task, or on a dedicated thread if it
+    /// computes. The call blocks while it reads the ledgers.
     ///
     /// # Errors
-    /// Every missing service and wrong parameter; a node that cannot work in a flow; code `flow.folder` for durable links without
-    /// [a folder](Self::in_folder), `log.locked` while another process has that, else failing storage.
+    /// Every missing service and invalid parameter; a node that cannot run in a flow; code `flow.folder` for durable
+    /// links without [a folder](Self::in_folder); `log.locked` while another process uses the folder; storage errors.
     ///
     /// # Panics
     /// Outside of a tokio executor.
     pub fn start(&self, workflow: &Workflow, params: &Params) -> Result<Flow, Issues> {
         let plan = self.plan(workflow, params)?;
         let clock = Arc::clone(&self.clock);
-        let store = self.store(&plan)?;
+        let store = self.open_store(&plan)?;
         let scope = Arc::new(FlowScope {
             id: RunId::generate(),
-            lasting: store.as_ref().map(Store::id),
-            others: Mutex::default(),
+            durable_id: store.as_ref().map(LedgerStore::id),
+            upstream_flows: Mutex::default(),
             fingerprint: format!("{:032x}", workflow.fingerprint()).into(),
-            names: plan.members.iter().flat_map(|node| (0..node.replicas).map(|at| node.name(at))).collect(),
-            is_over: self.is_over,
-            here: plan.members.iter().map(|member| self.has(&member.id)).collect(),
-            alone: self.part.as_ref().is_some_and(|part| part.alone),
+            names: plan
+                .members
+                .iter()
+                .flat_map(|node| (0..node.replicas).map(|index| node.name(index)))
+                .collect(),
+            has_ended: self.has_ended,
+            is_local: plan.members.iter().map(|member| self.is_local(&member.id)).collect(),
+            is_standalone: self.part.as_ref().is_some_and(|part| part.is_standalone),
             plan,
             clock,
-            phase: watch::Sender::new(Phase::Running),
-            goes_on: AtomicBool::new(false),
+            phase: watch::Sender::new(FlowPhase::Running),
+            is_resumable: AtomicBool::new(false),
             tokio: Handle::current(),
         });
         let members = &scope.plan.members;
-        let wiring = Wiring::new(&scope, store.as_ref())?;
-        let Wiring { nodes, gauges, offers, fetches, renewals, .. } = wiring;
-        let mut figures: Vec<_> =
-            nodes.iter().map(|node| (node.at, Arc::clone(&node.losses.figures))).collect();
+        let wiring = FlowWiring::new(&scope, store.as_ref())?;
+        let FlowWiring { nodes, gauges, servers, clients, reloaders, .. } = wiring;
+        let mut counters: Vec<_> =
+            nodes.iter().map(|node| (node.node_index, Arc::clone(&node.errors.counters))).collect();
         // Replicas are counted together.
-        figures.dedup_by_key(|(at, _)| *at);
-        let offers = Arc::new(offers);
+        counters.dedup_by_key(|(index, _)| *index);
+        let servers = Arc::new(servers);
         let (mut tasks, mut links) = (JoinSet::new(), JoinSet::new());
-        for (fetch, part) in fetches.into_iter().zip(self.part.iter().cycle()) {
-            links.spawn(fetch.run(Arc::clone(&part.peers)));
+        for (client, part) in clients.into_iter().zip(self.part.iter().cycle()) {
+            links.spawn(client.run(Arc::clone(&part.peers)));
         }
-        for member in nodes {
-            let (at, name) = (member.at, scope.names[member.slot].clone());
-            if let Some(cost) = member.cost.clone() {
-                tasks.spawn(async move { (at, name.clone(), run_bounded(name, member, cost).await) });
-            } else if members[at].has_thread {
-                let done = on_a_thread(&name, member.run())?;
-                tasks.spawn(async move { (at, name, done.await) });
+        for task in nodes {
+            let (index, name) = (task.node_index, scope.names[task.slot].clone());
+            if let Some(cost) = task.cost.clone() {
+                tasks.spawn(async move { (index, name.clone(), run_bounded(name, task, cost).await) });
+            } else if members[index].has_thread {
+                let result = spawn_on_thread(&name, task.run())?;
+                tasks.spawn(async move { (index, name, result.await) });
             } else {
-                tasks.spawn(async move { (at, name, member.run().await) });
+                tasks.spawn(async move { (index, name, task.run().await) });
             }
         }
-        let (gauges, figures, renewals) = (gauges.into(), figures.into(), renewals.into());
-        let control = FlowControl { scope, gauges, figures, offers, renewals };
-        Ok(Flow { control, tasks, store, keeps: self.keeps, links })
+        let (gauges, counters, reloaders) = (gauges.into(), counters.into(), reloaders.into());
+        let control = FlowControl { scope, gauges, counters, servers, reloaders };
+        Ok(Flow { control, tasks, store, retains_ledgers: self.retains_ledgers, link_clients: links })
     }
 }
 
 impl FlowRuntime {
-    /// Where the durable links of its workflow lie.
+    /// Returns the folder of the ledgers.
     #[cfg(feature = "isolated")]
     pub(super) fn folder(&self) -> Option<&Path> {
         self.folder.as_deref()
     }
 
-    /// Whether what a flow kept stays when it has ended.
+    /// Whether the ledgers stay on disk after the flow has ended.
     #[cfg(feature = "isolated")]
-    pub(super) fn keeps(&self) -> bool {
-        self.keeps
+    pub(super) fn retains_ledgers(&self) -> bool {
+        self.retains_ledgers
     }
 
-    /// Whether `node` works in this process.
-    fn has(&self, node: &Text) -> bool {
+    /// Whether `node` runs in this process.
+    fn is_local(&self, node: &Text) -> bool {
         self.part.as_ref().is_none_or(|part| part.nodes.contains(node))
     }
 
     fn plan(&self, workflow: &Workflow, params: &Params) -> Result<FlowPlan, Issues> {
-        FlowPlan::new(workflow, &self.services, params, |node| self.has(node))
+        FlowPlan::new(workflow, &self.services, params, |node| self.is_local(node))
     }
 
-    /// The durable links of a flow, and for nodes that are alone which of them are here: what others hold is not here either.
-    fn described(&self, plan: &FlowPlan) -> String {
-        let part = self.part.iter().filter(|part| part.alone).flat_map(|part| part.nodes.iter());
-        let here: String = part.map(|node| format!("{node:?} here\n")).collect();
-        wiring::described(plan) + &here
+    /// Describes the durable links and, for a standalone part, its nodes, because the folder holds only their ledgers.
+    /// The text is hashed into a folder name and must not change.
+    fn link_signature(&self, plan: &FlowPlan) -> String {
+        let part = self.part.iter().filter(|part| part.is_standalone).flat_map(|part| part.nodes.iter());
+        let local_nodes: String = part.map(|node| format!("{node:?} here\n")).collect();
+        wiring::link_signature(plan) + &local_nodes
     }
 
-    /// What the durable links of a flow hold, if it has any.
-    fn store(&self, plan: &FlowPlan) -> Result<Option<Store>> {
-        let joins = self.part.as_ref().is_some_and(|part| !part.alone);
-        let open = if joins { Store::join } else { Store::open };
-        self.folder_of(plan)?.map(|folder| open(folder, &self.described(plan))).transpose()
+    /// Opens the ledger store, if the flow has durable links.
+    fn open_store(&self, plan: &FlowPlan) -> Result<Option<LedgerStore>> {
+        let joins = self.part.as_ref().is_some_and(|part| !part.is_standalone);
+        let open = if joins { LedgerStore::join } else { LedgerStore::open };
+        self.ledger_folder(plan)?.map(|folder| open(folder, &self.link_signature(plan))).transpose()
     }
 
-    /// Where the durable links of a flow lie, if it has any. Other ones that lie there are not forgotten in silence.
-    fn folder_of(&self, plan: &FlowPlan) -> Result<Option<&Path>> {
+    /// Returns the ledger folder, if the flow has durable links. Rejects a folder with ledgers of other links instead
+    /// of ignoring them.
+    fn ledger_folder(&self, plan: &FlowPlan) -> Result<Option<&Path>> {
         if let Some(folder) = &self.folder {
-            Store::check(folder, &self.described(plan))?;
+            LedgerStore::check(folder, &self.link_signature(plan))?;
         }
         let Some(link) = plan.links.iter().find(|link| link.link.qos == Qos::Durable) else {
             return Ok(None);
         };
         let Some(folder) = &self.folder else {
             let node = &plan.members[link.to].id;
-            let error = Error::invalid("flow.folder", "a durable link needs a folder for what it holds");
+            let error = Error::invalid("flow.folder", "a durable link needs a folder for its ledger");
             return Err(error.at(format!("the link to node `{node}`")).with_hint("`FlowRuntime::in_folder`"));
         };
         Ok(Some(folder))

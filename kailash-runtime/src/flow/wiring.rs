@@ -1,4 +1,4 @@
-//! The nodes of a flow and the links between them, made of its plan.
+//! Builds the node tasks of a flow and the links between them from its plan.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -11,307 +11,348 @@ use kailash_core::{
 use tokio::sync::Notify;
 
 use super::{
-    circle::{Circle, Seat},
-    distinct::Known,
-    durable::{Book, Copied, Keeper, Pick, Store, Subscription, Supply, Way},
-    failure::Losses,
-    inbox::{Arriving, Inbox, Incoming},
-    link::{Consumer, Link, Producer},
-    member::Member,
-    order::Turn,
-    outlets::{Outlet, Outlets},
-    partitions::Partitions,
-    remote::{Arrivals, Destination, Fetch, Offer},
-    renewal::Renewals,
+    cycle_termination::{CycleMember, CycleTermination},
+    dedup::Deduplicator,
+    durable::{
+        CheckpointWriter, DurableLinkId, ItemFilter, LedgerIndex, LedgerReplica, LedgerSource, LedgerStore,
+        LedgerSubscription,
+    },
+    error_handling::ErrorHandler,
+    inbox::{Inbox, InputLink, MemoryReceiver},
+    memory_link::{LinkConsumer, LinkProducer, MemoryLink},
+    node_task::NodeTask,
+    outbox::{Outbox, OutputLink},
+    partitioning::Partitioner,
+    reload::NodeReloader,
+    remote::{LinkClient, LinkDestination, LinkServer, RemoteLinkBuffer},
+    replica_order::OrderTicket,
     scope::FlowScope,
 };
 use crate::plan::{FlowLink, FlowPlan};
 
-/// The part of a flow that works in this process, ready to begin.
+/// The local part of a flow, ready to start.
 #[derive(Default)]
-pub(super) struct Wiring {
-    pub(super) nodes: Vec<Member>,
-    /// For each link to a node here, that node.
-    pub(super) gauges: Vec<(usize, Gauge)>,
-    /// The links to nodes elsewhere, by their numbers, and those from there.
-    pub(super) offers: BTreeMap<u32, Offer>,
-    pub(super) fetches: Vec<Fetch>,
-    /// What gives nodes something else to do.
-    pub(super) renewals: Vec<Renewals>,
-    /// The cycles, by one of their nodes.
-    circles: BTreeMap<usize, Arc<Circle>>,
+pub(super) struct FlowWiring {
+    pub(super) nodes: Vec<NodeTask>,
+    /// A gauge for each link to a local node, with the index of that node.
+    pub(super) gauges: Vec<(usize, LinkGauge)>,
+    /// The servers of links to remote nodes, by link number, and the clients of links from remote nodes.
+    pub(super) servers: BTreeMap<u32, LinkServer>,
+    pub(super) clients: Vec<LinkClient>,
+    /// One reloader for each local node.
+    pub(super) reloaders: Vec<NodeReloader>,
+    /// The cycles, by the index of one of their nodes.
+    cycles: BTreeMap<usize, Arc<CycleTermination>>,
 }
 
-/// Tells how many items are on their way over a link.
-pub(super) enum Gauge {
-    Memory(Arc<Link>),
-    Remote(Arc<Arrivals>),
-    /// What a ledger knows, and its reader there: the ledger itself can be opened again once the flow has ended.
-    Durable(Arc<Book>, usize),
-    Copied(Arc<Copied>),
+/// Reports the number of items in flight on a link.
+pub(super) enum LinkGauge {
+    Memory(Arc<MemoryLink>),
+    Remote(Arc<RemoteLinkBuffer>),
+    /// A ledger's index and a reader in it. It does not hold the ledger, so that this can be reopened after the flow
+    /// has ended.
+    Durable(Arc<LedgerIndex>, usize),
+    Replicated(Arc<LedgerReplica>),
 }
 
-impl Gauge {
-    pub(super) fn waiting(&self) -> usize {
+impl LinkGauge {
+    pub(super) fn backlog(&self) -> usize {
         match self {
             Self::Memory(link) => link.len(),
-            Self::Remote(arrivals) => arrivals.len(),
-            Self::Durable(book, reader) => book.waiting(*reader),
-            Self::Copied(copied) => copied.waiting(),
+            Self::Remote(buffer) => buffer.len(),
+            Self::Durable(ledger_index, reader) => ledger_index.backlog(*reader),
+            Self::Replicated(ledger_replica) => ledger_replica.backlog(),
         }
     }
 }
 
-/// What a node has before it is made: all of its replicas wait at one bell, which is rung when something arrives.
-struct Ends {
-    bell: Arc<Notify>,
-    replicas: Vec<Replica>,
+/// The link ends of a node during wiring. All its replicas wait on one `wakeup`, which arriving items notify.
+struct NodeEndpoints {
+    wakeup: Arc<Notify>,
+    replicas: Vec<ReplicaEndpoints>,
 }
 
-/// What one replica has; without any others it is the node.
+/// The link ends and the checkpoint writer of one replica.
 #[derive(Default)]
-struct Replica {
-    keeper: Option<Keeper>,
-    arriving: Vec<(usize, Arriving)>,
-    leaving: Vec<Outlet>,
+struct ReplicaEndpoints {
+    checkpoints: Option<CheckpointWriter>,
+    inputs: Vec<(usize, InputLink)>,
+    outputs: Vec<OutputLink>,
 }
 
-impl Wiring {
-    /// Wires the nodes of `flow` that work here. What its durable links hold lies in `store`.
+impl FlowWiring {
+    /// Wires the local nodes of `flow`. Their ledgers are in `store`.
     ///
     /// # Errors
-    /// What keeps a durable link from being read.
-    pub(super) fn new(flow: &Arc<FlowScope>, store: Option<&Store>) -> Result<Self> {
-        let (plan, mut this) = (&flow.plan, Self::default());
-        let ends = (0..plan.members.len()).map(|at| {
+    /// A durable link cannot be read.
+    pub(super) fn new(flow: &Arc<FlowScope>, store: Option<&LedgerStore>) -> Result<Self> {
+        let (plan, mut wiring) = (&flow.plan, Self::default());
+        let endpoints = (0..plan.members.len()).map(|index| {
             let replica = |number| {
-                let keeper = if flow.here[at] { keeper(plan, at, number, store)? } else { None };
-                Ok(Replica { keeper, ..Replica::default() })
+                let checkpoints =
+                    if flow.is_local[index] { open_checkpoints(plan, index, number, store)? } else { None };
+                Ok(ReplicaEndpoints { checkpoints, ..ReplicaEndpoints::default() })
             };
-            let replicas = (0..plan.members[at].replicas).map(replica).collect::<Result<_>>()?;
-            Ok(Ends { bell: Arc::default(), replicas })
+            let replicas = (0..plan.members[index].replicas).map(replica).collect::<Result<_>>()?;
+            Ok(NodeEndpoints { wakeup: Arc::default(), replicas })
         });
-        let mut ends = ends.collect::<Result<Vec<_>>>()?;
+        let mut endpoints = endpoints.collect::<Result<Vec<_>>>()?;
         for (number, link) in (0..).zip(&plan.links) {
-            match (flow.here[link.from], flow.here[link.to]) {
+            match (flow.is_local[link.from], flow.is_local[link.to]) {
                 (false, false) => {}
-                _ if link.link.qos == Qos::Durable => this.durable(flow, number, link, &mut ends)?,
-                _ => this.in_memory(flow, number, link, &mut ends),
+                _ if link.link.qos == Qos::Durable => {
+                    wiring.connect_durable(flow, number, link, &mut endpoints)?
+                }
+                _ => wiring.connect_in_memory(flow, number, link, &mut endpoints),
             }
         }
         let mut slots = 0..;
-        for (at, ends) in ends.into_iter().enumerate() {
-            let slots = slots.by_ref().take(ends.replicas.len()).collect();
-            if flow.here[at] {
-                let losses = Arc::new(Losses::new(&plan.members[at], plan.on_failure));
-                this.node(flow, at, &losses, slots, ends);
+        for (index, endpoints) in endpoints.into_iter().enumerate() {
+            let slots = slots.by_ref().take(endpoints.replicas.len()).collect();
+            if flow.is_local[index] {
+                let errors = Arc::new(ErrorHandler::new(&plan.members[index], plan.on_failure));
+                wiring.add_node(flow, index, &errors, slots, endpoints);
             }
         }
-        Ok(this)
+        Ok(wiring)
     }
 
-    /// Adds the replicas of the node at `at`, which have the numbers `slots`.
-    fn node(
+    /// Adds the replicas of the node at `index`, numbered by `slots`.
+    fn add_node(
         &mut self,
         flow: &Arc<FlowScope>,
-        at: usize,
-        losses: &Arc<Losses>,
+        index: usize,
+        errors: &Arc<ErrorHandler>,
         slots: Vec<usize>,
-        Ends { bell, replicas }: Ends,
+        NodeEndpoints { wakeup, replicas }: NodeEndpoints,
     ) {
-        let plan = &flow.plan.members[at];
-        losses.figures.begin(slots.len());
-        let admitted = replicas.iter().flat_map(|replica| &replica.keeper).flat_map(Keeper::admitted);
-        let known = Known::new(plan.flow.distinct.as_ref(), admitted).map(Arc::new);
+        let plan = &flow.plan.members[index];
+        errors.counters.replicas_started(slots.len());
+        let admitted =
+            replicas.iter().flat_map(|replica| &replica.checkpoints).flat_map(CheckpointWriter::admitted);
+        let dedup = Deduplicator::new(plan.flow.distinct.as_ref(), admitted).map(Arc::new);
         let order = plan.flow.in_order.then(Arc::default);
-        let errors = (plan.flow.on_error == OnError::Output).then(|| plan.outputs.len() - 1);
-        let mut renewals = Vec::new();
-        for (slot, Replica { keeper, arriving, leaving }) in slots.into_iter().zip(replicas) {
+        let error_port = (plan.flow.on_error == OnError::Output).then(|| plan.outputs.len() - 1);
+        let mut reloads = Vec::new();
+        for (slot, ReplicaEndpoints { checkpoints, inputs, outputs }) in slots.into_iter().zip(replicas) {
             let run: Arc<dyn RunScope> = Arc::clone(flow) as _;
             let unit = UnitKey { frame: 0, node: flow.node_key(slot, 0) };
-            let turn = order.as_ref().map(|order| Arc::new(Turn::new(order)));
-            let circle = plan.cycle.and_then(|circle| self.circles.get(&circle));
-            let seat = circle.map(|circle| Seat::new(circle, &bell));
-            let mut inbox = Inbox::new(arriving, &bell);
-            (inbox.seat, inbox.turn) = (seat, turn.clone());
-            renewals.push(Arc::clone(&inbox.renewal));
-            let mut out = Outlets::new(leaving, durable_outputs(&flow.plan, at), losses, &flow.clock, slot);
-            (out.errors, out.turn) = (errors, turn);
-            self.nodes.push(Member {
+            let ticket = order.as_ref().map(|order| Arc::new(OrderTicket::new(order)));
+            let cycle = plan.cycle.and_then(|cycle| self.cycles.get(&cycle));
+            let cycle_member = cycle.map(|cycle| CycleMember::new(cycle, &wakeup));
+            let mut inbox = Inbox::new(inputs, &wakeup);
+            (inbox.cycle, inbox.ticket) = (cycle_member, ticket.clone());
+            reloads.push(Arc::clone(&inbox.reload));
+            let mut outbox =
+                Outbox::new(outputs, durable_outputs(&flow.plan, index), errors, &flow.clock, slot);
+            (outbox.error_port, outbox.ticket) = (error_port, ticket);
+            self.nodes.push(NodeTask {
                 flow: Arc::clone(flow),
-                at,
+                node_index: index,
                 plan: Arc::clone(plan),
                 slot,
                 cx: Context::new(run, unit, 1, None),
                 inbox,
-                out,
-                losses: Arc::clone(losses),
+                outbox,
+                errors: Arc::clone(errors),
                 calls: 0,
                 cost: plan.is_bounded().then(Arc::default),
-                keeper,
-                known: known.clone(),
+                checkpoints,
+                dedup: dedup.clone(),
             });
         }
-        self.renewals.push(Renewals::new(at, plan, bell, renewals));
+        self.reloaders.push(NodeReloader::new(index, plan, wakeup, reloads));
     }
 
-    /// A link in memory: all replicas before it send, and of those behind it one takes an item.
-    fn in_memory(&mut self, flow: &Arc<FlowScope>, number: u32, link: &FlowLink, ends: &mut [Ends]) {
-        let bell = Arc::clone(&ends[link.to].bell);
-        let (is_before_here, is_behind_here) = (flow.here[link.from], flow.here[link.to]);
-        let arrivals = (!is_before_here).then(|| Arrivals::new(link.link, &bell));
-        let circle =
-            flow.plan.members[link.from].cycle.filter(|at| flow.plan.members[link.to].cycle == Some(*at));
-        let made = Link::new(link.link, circle.is_some(), &bell);
-        let circle = circle.map(|at| Arc::clone(self.circles.entry(at).or_default()));
-        if let Some(circle) = &circle {
-            let link = Arc::clone(&made);
-            circle.add_link(move || link.len());
-        }
-        for replica in ends[link.from].replicas.iter_mut().filter(|_| is_before_here) {
-            let (output, path) = (link.output, link.path.clone());
-            replica.leaving.push(Outlet { output, path, link: Producer::of(&made) });
-        }
-        if !is_behind_here {
-            let offer = Offer::of_link(Consumer::of(&made), link.link, bell);
-            self.offers.insert(link_number(number, 0, 0), offer);
-            return;
-        }
-        self.gauges.push((
-            link.to,
-            match &arrivals {
-                Some(arrivals) => Gauge::Remote(Arc::clone(arrivals)),
-                None => Gauge::Memory(Arc::clone(&made)),
-            },
-        ));
-        if let Some(arrivals) = &arrivals {
-            let to = Destination::Memory(Arc::clone(arrivals));
-            self.fetches.push(fetch(flow, link_number(number, 0, 0), link, to));
-        }
-        let incoming = || match &arrivals {
-            Some(arrivals) => Incoming::Elsewhere(Arc::clone(arrivals)),
-            None => Incoming::Here(Consumer::of(&made)),
-        };
-        let replicas = &mut ends[link.to].replicas;
-        let key = flow.plan.members[link.to].partition_by.as_ref().filter(|_| replicas.len() > 1);
-        let partitions = key.map(|key| Partitions::new((incoming(), link.link), key, replicas.len(), &bell));
-        if let (Some(circle), Some(partitions)) = (&circle, &partitions) {
-            // Which end when nobody takes from them any more.
-            let partitions = Arc::downgrade(partitions);
-            circle.add_link(move || partitions.upgrade().map_or(0, |partitions| partitions.len()));
-        }
-        for (at, replica) in replicas.iter_mut().enumerate() {
-            let arriving = match &partitions {
-                Some(partitions) => Arriving::Partition(Arc::clone(partitions), at),
-                None => Arriving::Memory(incoming()),
-            };
-            replica.arriving.push((link.input, arriving));
-        }
-    }
-
-    /// A durable link: each replica behind it takes its own items from the ledger of each before it.
-    fn durable(
+    /// Connects an in-memory link. All upstream replicas send to it, and one downstream replica receives each item.
+    fn connect_in_memory(
         &mut self,
         flow: &Arc<FlowScope>,
         number: u32,
         link: &FlowLink,
-        ends: &mut [Ends],
+        endpoints: &mut [NodeEndpoints],
+    ) {
+        let wakeup = Arc::clone(&endpoints[link.to].wakeup);
+        let (is_upstream_local, is_downstream_local) = (flow.is_local[link.from], flow.is_local[link.to]);
+        let buffer = (!is_upstream_local).then(|| RemoteLinkBuffer::new(link.link, &wakeup));
+        let cycle = flow.plan.members[link.from]
+            .cycle
+            .filter(|index| flow.plan.members[link.to].cycle == Some(*index));
+        let queue = MemoryLink::new(link.link, cycle.is_some(), &wakeup);
+        let cycle = cycle.map(|index| Arc::clone(self.cycles.entry(index).or_default()));
+        if let Some(cycle) = &cycle {
+            let link = Arc::clone(&queue);
+            cycle.add_link(move || link.len());
+        }
+        for replica in endpoints[link.from].replicas.iter_mut().filter(|_| is_upstream_local) {
+            let (output, path) = (link.output, link.path.clone());
+            replica.outputs.push(OutputLink { output, path, producer: LinkProducer::new(&queue) });
+        }
+        if !is_downstream_local {
+            let server = LinkServer::for_memory_link(LinkConsumer::new(&queue), link.link, wakeup);
+            self.servers.insert(link_number(number, 0, 0), server);
+            return;
+        }
+        self.gauges.push((
+            link.to,
+            match &buffer {
+                Some(buffer) => LinkGauge::Remote(Arc::clone(buffer)),
+                None => LinkGauge::Memory(Arc::clone(&queue)),
+            },
+        ));
+        if let Some(buffer) = &buffer {
+            let to = LinkDestination::Memory(Arc::clone(buffer));
+            self.clients.push(link_client(flow, link_number(number, 0, 0), link, to));
+        }
+        let receiver = || match &buffer {
+            Some(buffer) => MemoryReceiver::Remote(Arc::clone(buffer)),
+            None => MemoryReceiver::Local(LinkConsumer::new(&queue)),
+        };
+        let replicas = &mut endpoints[link.to].replicas;
+        let key = flow.plan.members[link.to].partition_by.as_ref().filter(|_| replicas.len() > 1);
+        let partitioner =
+            key.map(|key| Partitioner::new((receiver(), link.link), key, replicas.len(), &wakeup));
+        if let (Some(cycle), Some(partitioner)) = (&cycle, &partitioner) {
+            // A weak reference, so that the partitions are dropped with their last consumer.
+            let partitioner = Arc::downgrade(partitioner);
+            cycle.add_link(move || partitioner.upgrade().map_or(0, |partitioner| partitioner.len()));
+        }
+        for (index, replica) in replicas.iter_mut().enumerate() {
+            let input = match &partitioner {
+                Some(partitioner) => InputLink::Partition(Arc::clone(partitioner), index),
+                None => InputLink::Memory(receiver()),
+            };
+            replica.inputs.push((link.input, input));
+        }
+    }
+
+    /// Connects a durable link. Each downstream replica reads its share of the items from the ledger of each upstream
+    /// replica.
+    fn connect_durable(
+        &mut self,
+        flow: &Arc<FlowScope>,
+        number: u32,
+        link: &FlowLink,
+        endpoints: &mut [NodeEndpoints],
     ) -> Result<()> {
         let (plan, output, capacity) = (&flow.plan, link.output, link.link.holds());
-        for before in 0..ends[link.from].replicas.len() {
-            let ledger = ends[link.from].replicas[before].keeper.as_ref().map(Keeper::ledger).cloned();
-            let way = way(plan, link, before);
-            let Ends { bell, replicas } = &mut ends[link.to];
+        for upstream in 0..endpoints[link.from].replicas.len() {
+            let ledger = endpoints[link.from].replicas[upstream]
+                .checkpoints
+                .as_ref()
+                .map(CheckpointWriter::ledger)
+                .cloned();
+            let id = link_id(plan, link, upstream);
+            let NodeEndpoints { wakeup, replicas } = &mut endpoints[link.to];
             let count = replicas.len();
-            for (behind, replica) in replicas.iter_mut().enumerate() {
-                let number = link_number(number, before, behind);
-                let Some(keeper) = &replica.keeper else {
+            for (downstream, replica) in replicas.iter_mut().enumerate() {
+                let number = link_number(number, upstream, downstream);
+                let Some(checkpoints) = &replica.checkpoints else {
                     if let Some(ledger) = &ledger {
-                        self.offers.insert(number, Offer::of_ledger(ledger, output, capacity)?);
+                        self.servers.insert(number, LinkServer::for_ledger(ledger, output, capacity)?);
                     }
                     continue;
                 };
-                let place = keeper.place(&way);
-                let (supply, place) = if let Some(ledger) = &ledger {
-                    Supply::here(ledger, (output, capacity), place, bell)?
+                let offset = checkpoints.offset(&id);
+                let (source, offset) = if let Some(ledger) = &ledger {
+                    LedgerSource::local(ledger, (output, capacity), offset, wakeup)?
                 } else {
-                    let copied = Copied::new(output, place, bell);
-                    let to = Destination::Ledger(Arc::clone(&copied));
-                    self.fetches.push(fetch(flow, number, link, to));
-                    (Supply::Elsewhere(copied), place)
+                    let ledger_replica = LedgerReplica::new(output, offset, wakeup);
+                    let to = LinkDestination::Ledger(Arc::clone(&ledger_replica));
+                    self.clients.push(link_client(flow, number, link, to));
+                    (LedgerSource::Remote(ledger_replica), offset)
                 };
-                let gauge = match &supply {
-                    Supply::Here(ledger, reader) => Gauge::Durable(Arc::clone(ledger.book()), *reader),
-                    Supply::Elsewhere(copied) => Gauge::Copied(Arc::clone(copied)),
+                let gauge = match &source {
+                    LedgerSource::Local(ledger, reader) => {
+                        LinkGauge::Durable(Arc::clone(ledger.index()), *reader)
+                    }
+                    LedgerSource::Remote(ledger_replica) => LinkGauge::Replicated(Arc::clone(ledger_replica)),
                 };
                 self.gauges.push((link.to, gauge));
                 let key = plan.members[link.to].partition_by.clone();
-                let pick = Pick { output, key, replicas: count, replica: behind };
-                let durable = |(_, link): &&(usize, Arriving)| matches!(link, Arriving::Durable(_));
-                let first = replica.arriving.iter().filter(durable).count() + 1;
-                let subscription = Subscription::new(way.clone(), (supply, place), (pick, capacity), first);
-                replica.arriving.push((link.input, Arriving::Durable(Box::new(subscription))));
+                let filter = ItemFilter { output, key, replicas: count, replica: downstream };
+                let durable = |(_, link): &&(usize, InputLink)| matches!(link, InputLink::Durable(_));
+                let link_position = replica.inputs.iter().filter(durable).count() + 1;
+                let subscription =
+                    LedgerSubscription::new(id.clone(), (source, offset), (filter, capacity), link_position);
+                replica.inputs.push((link.input, InputLink::Durable(Box::new(subscription))));
             }
         }
         Ok(())
     }
 }
 
-/// What gets the items of a link from the process of the node before it.
-fn fetch(flow: &Arc<FlowScope>, link: u32, planned: &FlowLink, to: Destination) -> Fetch {
-    Fetch { scope: Arc::clone(flow), link, node: flow.plan.members[planned.from].id.clone(), to }
+/// Creates the client that receives a link's items from the process of the upstream node.
+fn link_client(flow: &Arc<FlowScope>, link: u32, link_plan: &FlowLink, to: LinkDestination) -> LinkClient {
+    LinkClient {
+        scope: Arc::clone(flow),
+        link,
+        node: flow.plan.members[link_plan.from].id.clone(),
+        destination: to,
+    }
 }
 
-/// The number of a link from one replica to another, by which processes know it. There are 64 replicas at most.
-fn link_number(link: u32, before: usize, behind: usize) -> u32 {
-    link << 12 | number_of(before) << 6 | number_of(behind)
+/// Returns the number by which processes identify a link between two replicas. A node has at most 64 replicas.
+fn link_number(link: u32, upstream: usize, downstream: usize) -> u32 {
+    link << 12 | to_u32(upstream) << 6 | to_u32(downstream)
 }
 
-fn number_of(at: usize) -> u32 {
-    u32::try_from(at).unwrap_or(u32::MAX)
+fn to_u32(index: usize) -> u32 {
+    u32::try_from(index).unwrap_or(u32::MAX)
 }
 
-/// The durable links of a flow, as a text that is another one if what lies on disk would be misunderstood.
-pub(super) fn described(plan: &FlowPlan) -> String {
+/// Describes the durable links of a flow. The text differs whenever the stored ledgers would be misread.
+///
+/// Its hash names the ledger folder, so the format must not change, including the literal `Way`.
+pub(super) fn link_signature(plan: &FlowPlan) -> String {
     let durable = plan.links.iter().filter(|link| link.link.qos == Qos::Durable);
-    let described = |link: &FlowLink| {
-        let [from, to] = [link.from, link.to].map(|at| &plan.members[at]);
+    let describe = |link: &FlowLink| {
+        let [from, to] = [link.from, link.to].map(|index| &plan.members[index]);
         let replicas = [from, to].into_iter().filter(|node| node.replicas > 1);
         let partitions: String =
             replicas.map(|node| format!(" {} {} {:?}", node.id, node.replicas, node.partition_by)).collect();
-        format!("{:?} {} {:?}{partitions}\n", way(plan, link, 0), link.output, to.id)
+        let key = link_id(plan, link, 0);
+        let prefix =
+            format!("Way {{ from: {:?}, output: {:?}, input: {:?} }}", key.from, key.output, key.input);
+        format!("{prefix} {} {:?}{partitions}\n", link.output, to.id)
     };
-    durable.map(described).collect()
+    durable.map(describe).collect()
 }
 
-/// What keeps the turns of a replica of the node at `at`, if it is at a durable link, or a source: what is behind one goes on with
-/// its state.
-fn keeper(plan: &FlowPlan, at: usize, replica: usize, store: Option<&Store>) -> Result<Option<Keeper>> {
-    let member = &plan.members[at];
-    let is_durable = |link: &FlowLink| link.link.qos == Qos::Durable && (link.from == at || link.to == at);
-    let is_source = !plan.links.iter().any(|link| link.to == at);
+/// Opens the checkpoint writer for a replica of the node at `index`, if the node has a durable link or is a source. A
+/// source needs one because its downstream nodes resume with their state.
+fn open_checkpoints(
+    plan: &FlowPlan,
+    index: usize,
+    replica: usize,
+    store: Option<&LedgerStore>,
+) -> Result<Option<CheckpointWriter>> {
+    let member = &plan.members[index];
+    let is_durable =
+        |link: &FlowLink| link.link.qos == Qos::Durable && (link.from == index || link.to == index);
+    let is_source = !plan.links.iter().any(|link| link.to == index);
     match store {
         Some(store) if is_source || plan.links.iter().any(is_durable) => {
             let inputs = if is_source { member.inputs_debug() } else { String::new() };
-            store.keeper(&member.name(replica), member.outputs.len(), &inputs).map(Some)
+            store.open_checkpoints(&member.name(replica), member.outputs.len(), &inputs).map(Some)
         }
         _ => Ok(None),
     }
 }
 
-/// Which outputs of the node at `at` have durable links.
-fn durable_outputs(plan: &FlowPlan, at: usize) -> Vec<bool> {
+/// Returns which outputs of the node at `index` have durable links.
+fn durable_outputs(plan: &FlowPlan, index: usize) -> Vec<bool> {
     let is_durable = |output| {
-        let leaves =
-            |link: &FlowLink| link.from == at && link.output == output && link.link.qos == Qos::Durable;
-        plan.links.iter().any(leaves)
+        let is_durable_output =
+            |link: &FlowLink| link.from == index && link.output == output && link.link.qos == Qos::Durable;
+        plan.links.iter().any(is_durable_output)
     };
-    (0..plan.members[at].outputs.len()).map(is_durable).collect()
+    (0..plan.members[index].outputs.len()).map(is_durable).collect()
 }
 
-/// What a durable link from a replica is known by over all processes.
-fn way(plan: &FlowPlan, link: &FlowLink, before: usize) -> Way {
+/// Returns the id of a durable link from replica `upstream`. It is stable across processes.
+fn link_id(plan: &FlowPlan, link: &FlowLink, upstream: usize) -> DurableLinkId {
     let (from, to) = (&plan.members[link.from], &plan.members[link.to]);
     let (output, input) = (from.outputs[link.output].clone(), to.input_names[link.input].clone());
-    Way { from: from.name(before), output, input }
+    DurableLinkId { from: from.name(upstream), output, input }
 }

@@ -1,4 +1,4 @@
-//! Plain functions as sources and stages. Each works on a thread of its own, because it may block.
+//! Adapts plain functions to sources and stages. Each runs on a dedicated thread, because it may block.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -20,53 +20,57 @@ use tokio::{
     time::timeout,
 };
 
-use super::given::Given;
+use super::return_types::IntoItems;
 
-/// How many items a source gives at once at most, and how long a pull waits for the first one.
-const BATCH: usize = 256;
-const PAUSE: Duration = Duration::from_millis(500);
+/// The maximum number of items in one pull, and how long a pull waits for the first item.
+const MAX_BATCH_ITEMS: usize = 256;
+const PULL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The key of a source's state.
-const STATE: &str = "state";
+const STATE_KEY: &str = "state";
 
-/// A source of what an iterator gives.
+/// Returns a source that emits the items of an iterator.
 pub(super) fn source<I>(open: impl Fn() -> I + Send + Sync + 'static) -> Body
 where
     I: IntoIterator<Item: Serialize> + 'static,
 {
     let open = Arc::new(open);
-    Body::source(move |_: Inputs, _: &Context| Ok(Box::new(Iterates(drained(&open)?)) as Box<dyn Source>))
+    Body::source(move |_: Inputs, _: &Context| {
+        Ok(Box::new(IteratorSource(spawn_iterator(&open)?)) as Box<dyn Source>)
+    })
 }
 
-/// What a thread of its own takes of an iterator: one that has nothing now keeps nobody waiting who has something.
-fn drained<I>(open: &Arc<impl Fn() -> I + Send + Sync + 'static>) -> Result<Receiver<Result<Value>>>
+/// Runs the iterator on a dedicated thread, so that a blocked iterator does not delay the items that it has already
+/// produced.
+fn spawn_iterator<I>(open: &Arc<impl Fn() -> I + Send + Sync + 'static>) -> Result<Receiver<Result<Value>>>
 where
     I: IntoIterator<Item: Serialize>,
 {
-    let ((sender, receiver), open) = (channel(BATCH), Arc::clone(open));
+    let ((sender, receiver), open) = (channel(MAX_BATCH_ITEMS), Arc::clone(open));
     let thread = std::thread::Builder::new().name("flow-iterator".into());
     let drain = move || {
-        let drained = catch_unwind(AssertUnwindSafe(|| {
+        let result = catch_unwind(AssertUnwindSafe(|| {
             open().into_iter().try_for_each(|item| sender.blocking_send(to_value(&item)))
         }));
-        if let Err(panic) = drained {
-            // Where nobody takes anything any more, nobody wants to know.
+        if let Err(panic) = result {
+            // If the receiver is gone, the error is irrelevant.
             drop(sender.blocking_send(Err(Error::panicked(&*panic))));
         }
     };
-    let lost = |error: std::io::Error| Error::new(ErrorKind::Unavailable, "flow.thread", error.to_string());
-    thread.spawn(drain).map_err(lost)?;
+    let spawn_error =
+        |error: std::io::Error| Error::new(ErrorKind::Unavailable, "flow.thread", error.to_string());
+    thread.spawn(drain).map_err(spawn_error)?;
     Ok(receiver)
 }
 
-struct Iterates(Receiver<Result<Value>>);
+struct IteratorSource(Receiver<Result<Value>>);
 
 #[async_trait]
-impl Source for Iterates {
+impl Source for IteratorSource {
     async fn pull(&mut self, _: &Context, out: &mut dyn Emit) -> Result<Progress> {
         let mut batch = Vec::new();
-        match timeout(PAUSE, self.0.recv_many(&mut batch, BATCH.min(out.room()))).await {
-            // Whoever stops the flow does not wait for the next item.
+        match timeout(PULL_TIMEOUT, self.0.recv_many(&mut batch, MAX_BATCH_ITEMS.min(out.room()))).await {
+            // Return regularly, so that stopping the flow does not wait for the next item.
             Err(_) => return Ok(Progress::More),
             Ok(0) => return Ok(Progress::End),
             Ok(_) => {}
@@ -76,7 +80,7 @@ impl Source for Iterates {
     }
 }
 
-/// A source that makes its items of a state, which is kept.
+/// Returns a source that generates its items from a saved state.
 pub(super) fn source_from<S, T>(state: S, next: impl Fn(&mut S) -> Option<T> + Send + Sync + 'static) -> Body
 where
     S: Serialize + DeserializeOwned + Clone + Send + Sync + 'static,
@@ -84,82 +88,90 @@ where
 {
     let next = Arc::new(next);
     let open = move |_: Inputs, _: &Context| {
-        let kept = StageState::default();
-        Ok(Box::new(Steps { state: state.clone(), next: Arc::clone(&next), kept, has_begun: false })
-            as Box<dyn Source>)
+        let saved = StageState::default();
+        Ok(Box::new(StatefulSource {
+            state: state.clone(),
+            next: Arc::clone(&next),
+            saved,
+            has_started: false,
+        }) as Box<dyn Source>)
     };
     Body::source(open).blocking()
 }
 
-struct Steps<S, F> {
+struct StatefulSource<S, F> {
     state: S,
     next: Arc<F>,
-    kept: StageState,
-    has_begun: bool,
+    saved: StageState,
+    has_started: bool,
 }
 
 #[async_trait]
-impl<S, T, F> Source for Steps<S, F>
+impl<S, T, F> Source for StatefulSource<S, F>
 where
     S: Serialize + DeserializeOwned + Send,
     T: Serialize,
     F: Fn(&mut S) -> Option<T> + Send + Sync,
 {
     async fn pull(&mut self, _: &Context, out: &mut dyn Emit) -> Result<Progress> {
-        if let Some(kept) = self.kept.get(STATE).filter(|_| !self.has_begun) {
-            self.state = from_value(kept)?;
+        if let Some(saved) = self.saved.get(STATE_KEY).filter(|_| !self.has_started) {
+            self.state = from_value(saved)?;
         }
-        self.has_begun = true;
+        self.has_started = true;
         let next = (self.next)(&mut self.state).map(|item| to_value(&item)).transpose()?;
         let Some(value) = next else { return Ok(Progress::End) };
-        // By itself: the state is kept with it, and nobody knows when the next one comes.
+        // Emit one item at a time: the state is saved with it, and the next call may block.
         out.emit(0, vec![value.into()]).await?;
         Ok(Progress::More)
     }
 
     fn state(&mut self) -> Option<&mut StageState> {
-        if self.has_begun {
-            keep(&mut self.kept, STATE.into(), &self.state);
+        if self.has_started {
+            save_state(&mut self.saved, STATE_KEY.into(), &self.state);
         }
-        Some(&mut self.kept)
+        Some(&mut self.saved)
     }
 }
 
-fn keep(kept: &mut StageState, key: Text, state: &impl Serialize) {
+fn save_state(saved: &mut StageState, key: Text, state: &impl Serialize) {
     match to_value(state) {
-        Ok(state) => kept.set(key, state),
-        // What cannot be written is not there after a crash.
-        Err(error) => tracing::warn!(%key, %error, "the state of a function cannot be kept"),
+        Ok(state) => saved.set(key, state),
+        // A state that cannot be serialized is lost in a crash.
+        Err(error) => tracing::warn!(%key, %error, "cannot save the state of a function"),
     }
 }
 
-/// A stage that remembers nothing.
-pub(super) fn stage<T, G>(work: impl Fn(T) -> G + Send + Sync + 'static) -> Body
+/// Returns a stateless stage.
+pub(super) fn stage<T, G>(function: impl Fn(T) -> G + Send + Sync + 'static) -> Body
 where
     T: DeserializeOwned + 'static,
-    G: Given<Item: Serialize>,
+    G: IntoItems<Item: Serialize>,
 {
-    let work = Arc::new(work);
+    let function = Arc::new(function);
     let open = move |_: Inputs, _: &Context| {
-        Ok(Box::new(Each { work: Arc::clone(&work), takes: PhantomData::<fn(T)> }) as Box<dyn Stage>)
+        Ok(Box::new(StatelessStage { function: Arc::clone(&function), input_type: PhantomData::<fn(T)> })
+            as Box<dyn Stage>)
     };
     Body::stage(open).blocking()
 }
 
-struct Each<F, T> {
-    work: Arc<F>,
-    takes: PhantomData<fn(T)>,
+struct StatelessStage<F, T> {
+    function: Arc<F>,
+    input_type: PhantomData<fn(T)>,
 }
 
 #[async_trait]
-impl<T, G, F> Stage for Each<F, T>
+impl<T, G, F> Stage for StatelessStage<F, T>
 where
     T: DeserializeOwned + 'static,
-    G: Given<Item: Serialize>,
+    G: IntoItems<Item: Serialize>,
     F: Fn(T) -> G + Send + Sync,
 {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
-        each(items, cx, out, |item, given| called(item, given, |value| (self.work)(value))).await
+        process_each(items, cx, out, |item, emitted| {
+            decode_and_call(item, emitted, |value| (self.function)(value))
+        })
+        .await
     }
 
     fn keeps_state(&self) -> bool {
@@ -171,92 +183,92 @@ where
     }
 }
 
-/// Emits what `call` makes of each item. One that it fails with is left out.
-async fn each(
+/// Calls `call` for each item and emits the results. Drops the items on which it fails.
+async fn process_each(
     items: Vec<Item>,
     cx: &Context,
     out: &mut dyn Emit,
     mut call: impl FnMut(&Item, &mut Vec<Item>) -> Result<()> + Send,
 ) -> Result<()> {
-    let mut given = Vec::with_capacity(items.len());
+    let mut emitted = Vec::with_capacity(items.len());
     for item in items {
-        // A function may block, so this is the only place to notice that the flow was cancelled.
+        // A function may block, so this is the only point at which the stage notices a cancellation.
         cx.check()?;
-        let before = given.len();
-        if let Err(error) = call(&item, &mut given) {
-            given.truncate(before);
+        let before = emitted.len();
+        if let Err(error) = call(&item, &mut emitted) {
+            emitted.truncate(before);
             out.leave_out(item, error).await?;
         }
     }
-    out.emit(0, given).await
+    out.emit(0, emitted).await
 }
 
-/// Adds to `given` what `work` makes of an item.
-fn called<T: DeserializeOwned, G: Given<Item: Serialize>>(
+/// Deserializes `item`, calls `function` with it and appends the results to `emitted`.
+fn decode_and_call<T: DeserializeOwned, G: IntoItems<Item: Serialize>>(
     item: &Item,
-    given: &mut Vec<Item>,
-    work: impl FnOnce(T) -> G,
+    emitted: &mut Vec<Item>,
+    function: impl FnOnce(T) -> G,
 ) -> Result<()> {
     let value = from_value(&item.value)?;
-    made(item, given, || work(value))
+    call_and_collect(item, emitted, || function(value))
 }
 
-/// Adds to `given` what `work` gives, as items that are `item` still.
-fn made<G: Given<Item: Serialize>>(
+/// Calls `function` and appends its results to `emitted`, with the origin and metadata of `item`.
+fn call_and_collect<G: IntoItems<Item: Serialize>>(
     item: &Item,
-    given: &mut Vec<Item>,
-    work: impl FnOnce() -> G,
+    emitted: &mut Vec<Item>,
+    function: impl FnOnce() -> G,
 ) -> Result<()> {
-    let made = catch_unwind(AssertUnwindSafe(work)).map_err(|panic| Error::panicked(&*panic))?;
-    for made in made.given().map_err(|message| Error::node("function.failed", message))? {
-        given.push(item.with_value(to_value(&made)?));
+    let returned = catch_unwind(AssertUnwindSafe(function)).map_err(|panic| Error::panicked(&*panic))?;
+    for value in returned.given().map_err(|message| Error::node("function.failed", message))? {
+        emitted.push(item.with_value(to_value(&value)?));
     }
     Ok(())
 }
 
-/// A stage with a state for each key, which is kept.
+/// Returns a stage with a saved state for each key.
 pub(super) fn stage_by<T, K, S, G>(
     key: impl Fn(&T) -> K + Send + Sync + 'static,
     state: S,
-    work: impl Fn(&mut S, T) -> G + Send + Sync + 'static,
+    function: impl Fn(&mut S, T) -> G + Send + Sync + 'static,
 ) -> Body
 where
     T: DeserializeOwned + 'static,
     K: Into<Text>,
     S: Serialize + DeserializeOwned + Clone + Send + Sync + 'static,
-    G: Given<Item: Serialize>,
+    G: IntoItems<Item: Serialize>,
 {
-    let function = Arc::new((move |item: &T| key(item).into(), work));
+    let functions = Arc::new((move |item: &T| key(item).into(), function));
     let open = move |_: Inputs, _: &Context| {
-        let (live, touched) = (HashMap::new(), HashSet::new());
-        let (function, initial, kept) = (Arc::clone(&function), state.clone(), StageState::default());
-        let takes = PhantomData::<fn(T)>;
-        Ok(Box::new(Keyed { function, initial, live, touched, kept, takes }) as Box<dyn Stage>)
+        let (states, dirty) = (HashMap::new(), HashSet::new());
+        let (functions, initial, saved) = (Arc::clone(&functions), state.clone(), StageState::default());
+        let input_type = PhantomData::<fn(T)>;
+        Ok(Box::new(KeyedStage { functions, initial, states, dirty, saved, input_type }) as Box<dyn Stage>)
     };
     Body::stage(open).blocking()
 }
 
-struct Keyed<K, F, S, T> {
-    function: Arc<(K, F)>,
+struct KeyedStage<K, F, S, T> {
+    functions: Arc<(K, F)>,
     initial: S,
-    live: HashMap<Text, S>,
-    /// The keys whose states are not kept as they are.
-    touched: HashSet<Text>,
-    kept: StageState,
-    takes: PhantomData<fn(T)>,
+    states: HashMap<Text, S>,
+    /// The keys whose states have changed since they were saved.
+    dirty: HashSet<Text>,
+    saved: StageState,
+    input_type: PhantomData<fn(T)>,
 }
 
 #[async_trait]
-impl<T, S, G, K, F> Stage for Keyed<K, F, S, T>
+impl<T, S, G, K, F> Stage for KeyedStage<K, F, S, T>
 where
     T: DeserializeOwned + 'static,
     S: Serialize + DeserializeOwned + Clone + Send + Sync,
-    G: Given<Item: Serialize>,
+    G: IntoItems<Item: Serialize>,
     K: Fn(&T) -> Text + Send + Sync,
     F: Fn(&mut S, T) -> G + Send + Sync,
 {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
-        each(items, cx, out, |item, given| self.call(item, given)).await
+        process_each(items, cx, out, |item, emitted| self.call(item, emitted)).await
     }
 
     async fn finish(&mut self, _: &Context, _: &mut dyn Emit) -> Result<Outputs> {
@@ -264,33 +276,33 @@ where
     }
 
     fn state(&mut self) -> Option<&mut StageState> {
-        for key in self.touched.drain() {
-            if let Some(state) = self.live.get(&key) {
-                keep(&mut self.kept, key, state);
+        for key in self.dirty.drain() {
+            if let Some(state) = self.states.get(&key) {
+                save_state(&mut self.saved, key, state);
             }
         }
-        Some(&mut self.kept)
+        Some(&mut self.saved)
     }
 }
 
-impl<T, S, G, K, F> Keyed<K, F, S, T>
+impl<T, S, G, K, F> KeyedStage<K, F, S, T>
 where
     T: DeserializeOwned,
     S: DeserializeOwned + Clone,
-    G: Given<Item: Serialize>,
+    G: IntoItems<Item: Serialize>,
     K: Fn(&T) -> Text,
     F: Fn(&mut S, T) -> G,
 {
-    fn call(&mut self, item: &Item, given: &mut Vec<Item>) -> Result<()> {
-        let (key_of, work) = &*self.function;
+    fn call(&mut self, item: &Item, emitted: &mut Vec<Item>) -> Result<()> {
+        let (key_of, function) = &*self.functions;
         let value: T = from_value(&item.value)?;
         let key = key_of(&value);
-        if !self.live.contains_key(&key) {
-            let kept = self.kept.get(&key).map(from_value).transpose()?;
-            self.live.insert(key.clone(), kept.unwrap_or_else(|| self.initial.clone()));
+        if !self.states.contains_key(&key) {
+            let saved = self.saved.get(&key).map(from_value).transpose()?;
+            self.states.insert(key.clone(), saved.unwrap_or_else(|| self.initial.clone()));
         }
-        let Some(state) = self.live.get_mut(&key) else { return Ok(()) };
-        self.touched.insert(key);
-        made(item, given, || work(state, value))
+        let Some(state) = self.states.get_mut(&key) else { return Ok(()) };
+        self.dirty.insert(key);
+        call_and_collect(item, emitted, || function(state, value))
     }
 }

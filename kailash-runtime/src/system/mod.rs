@@ -1,16 +1,16 @@
-//! Flows of plain functions, and of node types that are linked one after the other.
+//! [`System`]: a builder for flows of plain functions and registered node types.
 //!
 //! ```text
 //! let camera = system.source("camera", frames);
 //! let faces = system.stage("faces", detect);
 //! system.link(&camera).to(&faces).qos(Qos::Realtime).to(&gateway);
 //! ```
-//! Functions and structs never name this crate. What comes of it is a [`Workflow`] like any other, whose functions are node types
-//! of the program.
+//! The functions and their structs need not depend on this crate. The result is an ordinary [`Workflow`] in which each
+//! function is a node type.
 
 mod function;
-mod given;
-mod link;
+mod linker;
+mod return_types;
 
 use std::collections::HashSet;
 
@@ -23,14 +23,14 @@ use kailash_core::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-pub use given::{Given, Taken};
-pub use link::Linker;
+pub use linker::Linker;
+pub use return_types::{IntoItems, IntoSinkResult};
 
 use crate::{Flow, FlowRuntime};
 
-/// The input and the output of a function.
-const ITEMS: &str = "items";
-const OUT: &str = "out";
+/// The names of the input and the output of a function node.
+const INPUT_PORT: &str = "items";
+const OUTPUT_PORT: &str = "out";
 
 /// Assembles a flow.
 pub struct System {
@@ -40,23 +40,23 @@ pub struct System {
     issues: Vec<Issue>,
 }
 
-/// A node of a [`System`], to be linked.
+/// A reference to a node of a [`System`], for linking.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeRef {
     id: Text,
     type_name: Text,
-    /// The port that links use, if it is not the first one that streams.
+    /// The port to link, if it is not the first streaming port.
     port: Option<Text>,
 }
 
 impl NodeRef {
-    /// Its id in the workflow.
+    /// Returns the id of the node in the workflow.
     #[must_use]
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// The same node, whose input or output `name` is linked.
+    /// Returns a reference to the input or output `name` of the same node.
     #[must_use]
     pub fn port(&self, name: impl Into<Text>) -> Self {
         Self { port: Some(name.into()), ..self.clone() }
@@ -64,7 +64,7 @@ impl NodeRef {
 }
 
 impl System {
-    /// A flow without nodes, which may have those of `registry`.
+    /// Creates an empty system that can use the node types of `registry`.
     #[must_use]
     pub fn new(name: impl Into<Text>, registry: Registry) -> Self {
         Self { builder: WorkflowBuilder::new(name), registry, ids: HashSet::new(), issues: Vec::new() }
@@ -74,24 +74,24 @@ impl System {
     pub fn node(&mut self, type_name: impl Into<Text>, config: impl Into<Value>) -> NodeRef {
         let type_name = type_name.into();
         let numbered = (2..).map(|number| Text::from(format!("{type_name}-{number}")));
-        let free = |id: &Text| !self.ids.contains(id);
-        let id = std::iter::once(type_name.clone()).chain(numbered).find(free).unwrap_or_default();
+        let is_unused = |id: &Text| !self.ids.contains(id);
+        let id = std::iter::once(type_name.clone()).chain(numbered).find(is_unused).unwrap_or_default();
         self.ids.insert(id.clone());
         self.builder.add_node(type_name.clone(), id.clone(), config);
         NodeRef { id, type_name, port: None }
     }
 
-    /// Adds a source of what the iterator gives that `open` makes. It may block. What it gave and nobody took yet, 256 items at
-    /// most, ends with the flow.
+    /// Adds a source that emits the items of the iterator that `open` returns. The iterator may block. Up to 256 items
+    /// are read ahead, and they are lost when the flow ends.
     pub fn source<I>(&mut self, name: &'static str, open: impl Fn() -> I + Send + Sync + 'static) -> NodeRef
     where
         I: IntoIterator<Item: Serialize> + 'static,
     {
-        self.function(name, false, true, function::source(open))
+        self.add_function(name, false, true, function::source(open))
     }
 
-    /// Adds a source that begins with `state` and gives what `next` does, until that is nothing. A flow with durable links keeps the
-    /// state, and goes on with it after a crash. It may block, but whoever stops the flow waits for it.
+    /// Adds a source that calls `next` on `state` and emits the results until it returns `None`. A flow with durable
+    /// links saves the state and resumes from it after a crash. `next` may block, but stopping the flow waits for it.
     pub fn source_from<S, T>(
         &mut self,
         name: &'static str,
@@ -102,80 +102,96 @@ impl System {
         S: Serialize + DeserializeOwned + Clone + Send + Sync + 'static,
         T: Serialize + 'static,
     {
-        self.function(name, false, true, function::source_from(state, next))
+        self.add_function(name, false, true, function::source_from(state, next))
     }
 
-    /// Adds a stage: `work` gives for each item none, one or many (`Option`, `Vec`), or an error that leaves it out.
+    /// Adds a stage. For each item, `function` returns zero, one or many items (`Option`, `Vec`), or an error that
+    /// drops the item.
     pub fn stage<T, G>(
         &mut self,
         name: &'static str,
-        work: impl Fn(T) -> G + Send + Sync + 'static,
+        function: impl Fn(T) -> G + Send + Sync + 'static,
     ) -> NodeRef
     where
         T: DeserializeOwned + 'static,
-        G: Given<Item: Serialize + 'static>,
+        G: IntoItems<Item: Serialize + 'static>,
     {
-        self.function(name, true, true, function::stage(work))
+        self.add_function(name, true, true, function::stage(function))
     }
 
-    /// Adds a stage that remembers: `work` gets a state of its own for each key, which begins as `state`. A flow with durable links
-    /// keeps them, so that each item has its effect there once. What `work` did to the state before it failed stays.
+    /// Adds a stateful stage. `function` gets a separate state for each key, initially a clone of `state`. A flow with
+    /// durable links saves the states, so that each item affects them exactly once. Changes that `function` made before
+    /// it failed are not rolled back.
     pub fn stage_by<T, K, S, G>(
         &mut self,
         name: &'static str,
         key: impl Fn(&T) -> K + Send + Sync + 'static,
         state: S,
-        work: impl Fn(&mut S, T) -> G + Send + Sync + 'static,
+        function: impl Fn(&mut S, T) -> G + Send + Sync + 'static,
     ) -> NodeRef
     where
         T: DeserializeOwned + 'static,
         K: Into<Text>,
         S: Serialize + DeserializeOwned + Clone + Send + Sync + 'static,
-        G: Given<Item: Serialize + 'static>,
+        G: IntoItems<Item: Serialize + 'static>,
     {
-        self.function(name, true, true, function::stage_by(key, state, work))
+        self.add_function(name, true, true, function::stage_by(key, state, function))
     }
 
-    /// Adds a sink. `take` may fail, which leaves the item out.
-    pub fn sink<T, R>(&mut self, name: &'static str, take: impl Fn(T) -> R + Send + Sync + 'static) -> NodeRef
+    /// Adds a sink. If `consume` fails, the item is dropped.
+    pub fn sink<T, R>(
+        &mut self,
+        name: &'static str,
+        consume: impl Fn(T) -> R + Send + Sync + 'static,
+    ) -> NodeRef
     where
         T: DeserializeOwned + 'static,
-        R: Taken,
+        R: IntoSinkResult,
     {
-        self.function(name, true, false, function::stage(move |item| take(item).taken().map(|()| None::<()>)))
+        self.add_function(
+            name,
+            true,
+            false,
+            function::stage(move |item| consume(item).taken().map(|()| None::<()>)),
+        )
     }
 
-    fn function(&mut self, name: &'static str, takes: bool, gives: bool, body: Body) -> NodeRef {
+    fn add_function(&mut self, name: &'static str, has_input: bool, has_output: bool, body: Body) -> NodeRef {
         let spec = Spec::new(name, "function", "A function of this program.")
-            .inputs(takes.then(|| Input::required(ITEMS, Kind::Any, "What it takes.").streaming()))
-            .outputs(gives.then(|| Output::new(OUT, Kind::Any, "What it gives.").streaming()));
-        // What a sink does is seen outside.
-        let spec = if gives { spec } else { spec.effect(Effect::Effectful) };
+            .inputs(has_input.then(|| {
+                Input::required(INPUT_PORT, Kind::Any, "The items that the function receives.").streaming()
+            }))
+            .outputs(has_output.then(|| {
+                Output::new(OUTPUT_PORT, Kind::Any, "The items that the function returns.").streaming()
+            }));
+        // A sink has side effects.
+        let spec = if has_output { spec } else { spec.effect(Effect::Effectful) };
         if let Err(error) = self.registry.register_body(spec, move |_| Ok(body.clone())) {
             self.issues.push(Issue::from_error(&error));
         }
         self.node(name, Value::Null)
     }
 
-    /// Has `count` replicas of `node` work side by side, 64 at most: each item goes to one of them. With `partition_by`, a dot path,
-    /// items in which that is the same go to the same one, which a stage needs that remembers something for each key.
+    /// Runs `count` replicas of `node` in parallel, at most 64. Each item goes to one replica. With `partition_by`, a
+    /// dot path, items with the same value at that path go to the same replica. A stage with state for each key needs
+    /// this.
     pub fn replicas(&mut self, node: &NodeRef, count: u32, partition_by: Option<&str>) {
         let partition_by = partition_by.map(str::to_owned);
         self.options(node, FlowOptions { replicas: Some(count), partition_by, ..FlowOptions::default() });
     }
 
-    /// Says how `node` works, in place of what was said before.
+    /// Sets the flow options of `node`, replacing any earlier ones.
     pub fn options(&mut self, node: &NodeRef, options: FlowOptions) {
-        if let Some(of_node) = self.builder.options_of(&node.id) {
-            of_node.flow = Some(options);
+        if let Some(node_options) = self.builder.options_of(&node.id) {
+            node_options.flow = Some(options);
         }
     }
 
-    /// Adds a stream called `name` to a node that takes several, such as `Gateway`, and gives its end for links.
+    /// Adds a stream called `name` to a node that accepts several, such as `Gateway`. Returns its port for linking.
     pub fn channel(&mut self, node: &NodeRef, name: &str) -> NodeRef {
         if let Some(config) = self.builder.config_of(&node.id) {
             let mut streams = config.get("streams").and_then(Value::as_list).unwrap_or_default().to_vec();
-            if !streams.iter().any(|known| known.as_str() == Some(name)) {
+            if !streams.iter().any(|stream| stream.as_str() == Some(name)) {
                 streams.push(name.into());
             }
             config.insert("streams", streams);
@@ -183,8 +199,8 @@ impl System {
         node.port(name)
     }
 
-    /// Takes in the nodes and links of `other`, which can be linked with those here: so a system that shows a camera shares it with one
-    /// that looks for faces. No node of one may be called like one of the other.
+    /// Adds the nodes and links of `other`, which can then be linked to those of this system. For example, a system
+    /// that displays a camera can share it with one that detects faces. Node ids must be unique across both systems.
     pub fn share(&mut self, other: &Self) {
         self.registry.extend(&other.registry);
         self.builder.extend(&other.builder);
@@ -192,25 +208,25 @@ impl System {
         self.issues.extend(other.issues.iter().cloned());
     }
 
-    /// Begins to link from `node` on.
+    /// Starts a chain of links at `node`.
     #[must_use = "nothing is linked before `to`"]
     pub fn link(&mut self, node: &NodeRef) -> Linker<'_> {
         Linker::new(self, node.clone())
     }
 
-    /// The node types that the flow may have: those it was given, and its functions.
+    /// Returns the available node types: those of the initial registry, and the functions.
     #[must_use]
     pub fn registry(&self) -> &Registry {
         &self.registry
     }
 
-    /// The document so far, also one that no workflow can be made of yet.
+    /// Returns the document so far, even if it is not a valid workflow yet.
     #[must_use]
     pub fn document(&self) -> &Document {
         self.builder.document()
     }
 
-    /// The workflow.
+    /// Builds the workflow.
     ///
     /// # Errors
     /// Every problem found.
@@ -223,7 +239,7 @@ impl System {
         Err(Issues(self.issues.iter().cloned().chain(others).collect()))
     }
 
-    /// Starts it with the services of a host. Use a [`FlowRuntime`] for anything more.
+    /// Starts the flow with the services of a host. Use a [`FlowRuntime`] for more options.
     ///
     /// # Errors
     /// As [`System::workflow`] and [`FlowRuntime::start`].

@@ -1,4 +1,4 @@
-//! Sources and stages of the tests, and what flows through every kind of node.
+//! Shared test sources and stages, and tests of every kind of node body in a flow.
 
 use std::{
     sync::{Arc, Mutex},
@@ -14,19 +14,19 @@ use kailash_core::{
     workflow::{CycleDraft, Params},
 };
 use kailash_runtime::{
-    Flow as Started, FlowRuntime,
+    Flow as RunningFlow, FlowRuntime,
     testing::{FLAVOURS, Flow, Node, one, only},
 };
 
-/// Makes the numbers from 1 to `to`, each `pause` after the one before it.
-struct Count {
+/// Emits the numbers from 1 to `to`, with `pause` before each.
+struct CountSource {
     next: i64,
     to: i64,
     pause: Duration,
 }
 
 #[async_trait]
-impl Source for Count {
+impl Source for CountSource {
     async fn pull(&mut self, _: &Context, out: &mut dyn Emit) -> Result<Progress> {
         if self.next > self.to {
             return Ok(Progress::End);
@@ -41,14 +41,16 @@ impl Source for Count {
 }
 
 pub(crate) fn count(to: i64, pause: Duration) -> Node {
-    Node::source(move |_: Inputs, _: &Context| Ok(Box::new(Count { next: 1, to, pause }) as Box<dyn Source>))
+    Node::source(move |_: Inputs, _: &Context| {
+        Ok(Box::new(CountSource { next: 1, to, pause }) as Box<dyn Source>)
+    })
 }
 
-/// What arrived somewhere.
+/// The items that a stage has received.
 #[derive(Clone, Default)]
-pub(crate) struct Seen(Arc<Mutex<Vec<Item>>>);
+pub(crate) struct ItemLog(Arc<Mutex<Vec<Item>>>);
 
-impl Seen {
+impl ItemLog {
     pub(crate) fn items(&self) -> Vec<Item> {
         self.0.lock().expect("no panic").clone()
     }
@@ -58,13 +60,13 @@ impl Seen {
     }
 }
 
-struct Sees {
-    seen: Seen,
+struct RecordingStage {
+    seen: ItemLog,
     pause: Duration,
 }
 
 #[async_trait]
-impl Stage for Sees {
+impl Stage for RecordingStage {
     async fn process(&mut self, _: usize, items: Vec<Item>, _: &Context, _: &mut dyn Emit) -> Result<()> {
         for item in items {
             self.seen.0.lock().expect("no panic").push(item);
@@ -80,15 +82,15 @@ impl Stage for Sees {
     }
 }
 
-/// A stage that takes `pause` for each item that it sees; its whole output is their count.
-pub(crate) fn see(seen: &Seen, pause: Duration) -> Node {
+/// Returns a stage that records each item and then waits for `pause`. Its final output is the item count.
+pub(crate) fn record_items(seen: &ItemLog, pause: Duration) -> Node {
     let seen = seen.clone();
     Node::stage(move |_: Inputs, _: &Context| {
-        Ok(Box::new(Sees { seen: seen.clone(), pause }) as Box<dyn Stage>)
+        Ok(Box::new(RecordingStage { seen: seen.clone(), pause }) as Box<dyn Stage>)
     })
 }
 
-pub(crate) fn start(flow: &Flow) -> Started {
+pub(crate) fn start(flow: &Flow) -> RunningFlow {
     FlowRuntime::new(flow.services()).start(&flow.workflow(), &Params::new()).expect("it starts")
 }
 
@@ -97,16 +99,16 @@ pub(crate) async fn run(flow: &Flow) -> Result<Map> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_kind_of_node_takes_items_and_what_is_known_of_them_stays() {
+async fn every_kind_of_node_processes_items_and_preserves_their_metadata() {
     for flavour in FLAVOURS {
-        let seen = Seen::default();
+        let seen = ItemLog::default();
         let mut flow = Flow::new();
         flow.node("count", count(1000, Duration::ZERO))
             .node(
                 "double",
                 Node::with(flavour, |inputs, _| one(inputs.int(0)?.unwrap_or(0) * 2)).needs(&["x"]),
             )
-            .node("see", see(&seen, Duration::ZERO))
+            .node("see", record_items(&seen, Duration::ZERO))
             .wire("count.out", "double.x")
             .stream("double.out", "see.items");
         let results = run(&flow).await.expect("it runs");
@@ -123,8 +125,8 @@ async fn every_kind_of_node_takes_items_and_what_is_known_of_them_stays() {
 }
 
 #[tokio::test]
-async fn a_node_that_works_on_lists_filters_and_splits_a_stream() {
-    let seen = Seen::default();
+async fn list_node_filters_and_splits_a_stream() {
+    let seen = ItemLog::default();
     let twice_odd = |mut inputs: Inputs, _: &Context| {
         let odd = inputs.list(0)?.into_iter().filter(|n| n.as_i64().is_some_and(|n| n % 2 == 1));
         one(Value::list(odd.flat_map(|n| [n.clone(), n]).collect()))
@@ -132,7 +134,7 @@ async fn a_node_that_works_on_lists_filters_and_splits_a_stream() {
     let mut flow = Flow::new();
     flow.node("count", count(6, Duration::ZERO))
         .node("odd", Node::inline(twice_odd).needs(&["list"]).lifted(StreamAdapter::PerBatch))
-        .node("see", see(&seen, Duration::ZERO))
+        .node("see", record_items(&seen, Duration::ZERO))
         .stream("count.out", "odd.list")
         .stream("odd.out", "see.items");
     run(&flow).await.expect("it runs");
@@ -140,8 +142,8 @@ async fn a_node_that_works_on_lists_filters_and_splits_a_stream() {
 }
 
 #[tokio::test]
-async fn several_links_leave_and_enter_a_node_and_a_path_leads_into_values() {
-    let (all, tens) = (Seen::default(), Seen::default());
+async fn nodes_support_fan_out_and_fan_in_but_not_mixed_link_kinds() {
+    let (all, tens) = (ItemLog::default(), ItemLog::default());
     let mut flow = Flow::new();
     flow.node("count", count(50, Duration::ZERO))
         .node(
@@ -149,21 +151,21 @@ async fn several_links_leave_and_enter_a_node_and_a_path_leads_into_values() {
             Node::inline(|inputs, _| one(value!({"n": {"ten": (inputs.int(0)?.unwrap_or(0) * 10)}})))
                 .needs(&["x"]),
         )
-        .node("all", see(&all, Duration::ZERO))
-        .node("tens", see(&tens, Duration::ZERO))
+        .node("all", record_items(&all, Duration::ZERO))
+        .node("tens", record_items(&tens, Duration::ZERO))
         .wire("count.out", "map.x")
         .stream("count.out", "all.items")
         .wire("map.out.n.ten", "tens.items")
         .stream("count.out", "tens.items");
-    // One of the two ways into `tens` carries whole values: the node has no form for that.
-    let refused = FlowRuntime::new(flow.services()).start(&flow.workflow(), &Params::new());
-    assert!(refused.is_err());
+    // One of the two links into `tens` carries whole values, and the node has no body for those.
+    let rejected = FlowRuntime::new(flow.services()).start(&flow.workflow(), &Params::new());
+    assert!(rejected.is_err());
     let mut flow = Flow::new();
     flow.node("count", count(50, Duration::ZERO))
         .node("more", count(50, Duration::ZERO))
-        .node("all", see(&all, Duration::ZERO))
+        .node("all", record_items(&all, Duration::ZERO))
         .node("copy", Node::pass())
-        .node("tens", see(&tens, Duration::ZERO))
+        .node("tens", record_items(&tens, Duration::ZERO))
         .stream("count.out", "all.items")
         .stream("more.out", "all.items")
         .wire("count.out", "copy.x")
@@ -173,19 +175,19 @@ async fn several_links_leave_and_enter_a_node_and_a_path_leads_into_values() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_came_of_the_same_item_meets_again_whichever_way_it_took() {
-    let seen = Seen::default();
+async fn origin_join_matches_items_across_paths_of_different_latency() {
+    let seen = ItemLog::default();
     let mut flow = Flow::new();
     let double = Node::future(|inputs: Inputs, _: Context| async move {
         let number = inputs.int(0)?.unwrap_or(0);
-        // The longer way, for some longer still.
+        // The slower path, with a delay that varies by item.
         tokio::time::sleep(Duration::from_micros(number.unsigned_abs() % 7 * 100)).await;
         one(number * 2)
     });
     flow.node("count", count(500, Duration::ZERO))
         .node("double", double.needs(&["x"]))
         .node("add", Node::add())
-        .node("see", see(&seen, Duration::ZERO));
+        .node("see", record_items(&seen, Duration::ZERO));
     flow.wire("count.out", "double.x").wire("double.out", "add.a").wire("count.out", "add.b");
     flow.stream("add.out", "see.items");
     run(&flow).await.expect("it runs");
@@ -193,13 +195,13 @@ async fn what_came_of_the_same_item_meets_again_whichever_way_it_took() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn items_of_several_sources_meet_the_newest_of_each_other() {
-    let (seen, latest) = (Seen::default(), FlowOptions { join: Join::Latest, ..FlowOptions::default() });
+async fn latest_join_combines_the_newest_items_of_several_sources() {
+    let (seen, latest) = (ItemLog::default(), FlowOptions { join: Join::Latest, ..FlowOptions::default() });
     let mut flow = Flow::new();
     flow.node("once", count(1, Duration::ZERO))
         .node("often", count(50, Duration::from_millis(5)))
         .node("add", Node::add().flow(latest))
-        .node("see", see(&seen, Duration::ZERO));
+        .node("see", record_items(&seen, Duration::ZERO));
     flow.wire("once.out", "add.a").wire("often.out", "add.b").stream("add.out", "see.items");
     run(&flow).await.expect("it runs");
     let numbers = seen.numbers();
@@ -207,9 +209,9 @@ async fn items_of_several_sources_meet_the_newest_of_each_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_goes_round_comes_out_and_the_flow_ends_after_it() {
+async fn cycle_emits_all_items_and_then_terminates() {
     for replicas in [1, 3] {
-        let seen = Seen::default();
+        let seen = ItemLog::default();
         let mut flow = Flow::new();
         let halve = Node::compute(|inputs: Inputs, _| match inputs.int(0)?.unwrap_or(0) {
             number if number % 2 == 0 => only(1, number / 2),
@@ -219,7 +221,7 @@ async fn what_goes_round_comes_out_and_the_flow_ends_after_it() {
         flow.node("count", count(2000, Duration::ZERO))
             .node("halve", halve.needs(&["x"]).gives(&["odd", "even"]).flow(options))
             .node("pass", Node::pass())
-            .node("see", see(&seen, Duration::ZERO));
+            .node("see", record_items(&seen, Duration::ZERO));
         flow.stream("count.out", "halve.x").stream("halve.odd", "see.items").stream("halve.even", "pass.x");
         flow.back("pass.out", "halve.x", CycleDraft::default());
         run(&flow).await.expect("it runs");

@@ -1,4 +1,4 @@
-//! Durable links: what was sent survives the process, and has its effect on what nodes keep once.
+//! Durable links: items survive a crash and affect the saved state of nodes exactly once.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,20 +17,20 @@ use kailash_core::{
     workflow::{Link, Params, Qos},
 };
 use kailash_runtime::{
-    Flow as Started, FlowRuntime,
+    Flow as RunningFlow, FlowRuntime,
     testing::{Flow, Node, one},
 };
 
-use super::bodies::{Seen, count, see};
+use super::bodies::{ItemLog, count, record_items};
 
-/// Gives the numbers from 1 to `to`, and knows how far it is.
-struct Steps {
+/// Emits the numbers from 1 to `to` and saves its position.
+struct ResumableSource {
     to: i64,
     state: StageState,
 }
 
 #[async_trait]
-impl Source for Steps {
+impl Source for ResumableSource {
     async fn pull(&mut self, _: &Context, out: &mut dyn Emit) -> Result<Progress> {
         let last = self.state.get("last").and_then(Value::as_i64).unwrap_or(0);
         if last == self.to {
@@ -48,22 +48,22 @@ impl Source for Steps {
 
 pub(crate) fn steps(to: i64) -> Node {
     Node::source(move |_: Inputs, _: &Context| {
-        Ok(Box::new(Steps { to, state: StageState::default() }) as Box<dyn Source>)
+        Ok(Box::new(ResumableSource { to, state: StageState::default() }) as Box<dyn Source>)
     })
 }
 
-/// Adds up what comes, by its last digit, and passes it on. It cannot stand the number `bad`.
-struct Sums {
+/// Sums its items by their last digit and forwards them. Fails on the number `bad`.
+struct DigitSumStage {
     bad: i64,
     state: StageState,
 }
 
 #[async_trait]
-impl Stage for Sums {
+impl Stage for DigitSumStage {
     async fn process(&mut self, _: usize, items: Vec<Item>, _: &Context, out: &mut dyn Emit) -> Result<()> {
         for item in items {
             let number = item.value.as_i64().unwrap_or(0);
-            // After it was added and sent, so that it matters whether that is taken back.
+            // The failure comes after the state change and the emit, so that both must be rolled back.
             let digit = (number % 10).to_string();
             let sum = self.state.get(&digit).and_then(Value::as_i64).unwrap_or(0);
             self.state.set(digit, sum + number);
@@ -87,12 +87,12 @@ impl Stage for Sums {
 
 pub(crate) fn sums(bad: i64) -> Node {
     Node::stage(move |_: Inputs, _: &Context| {
-        Ok(Box::new(Sums { bad, state: StageState::default() }) as Box<dyn Stage>)
+        Ok(Box::new(DigitSumStage { bad, state: StageState::default() }) as Box<dyn Stage>)
     })
 }
 
-/// What [`Sums`] gives for the numbers from 1 to `to`.
-pub(crate) fn summed(to: i64) -> Value {
+/// Returns the output of [`DigitSumStage`] for the numbers from 1 to `to`.
+pub(crate) fn expected_sums(to: i64) -> Value {
     let sum = |digit: i64| (1..=to).filter(|n| n % 10 == digit).sum::<i64>();
     Value::from((0..10).map(|digit| (digit.to_string().into(), sum(digit).into())).collect::<Map>())
 }
@@ -101,23 +101,24 @@ fn durable(capacity: u32) -> Link {
     Link { qos: Qos::Durable, capacity: Some(capacity) }
 }
 
-fn start(flow: &Flow, folder: &Path) -> Started {
+fn start(flow: &Flow, folder: &Path) -> RunningFlow {
     let runtime = FlowRuntime::new(flow.services()).in_folder(folder);
     runtime.start(&flow.workflow(), &Params::new()).expect("it starts")
 }
 
-/// Numbers, their sums, a node that notes them in a file under its key, and their sums again.
+/// Builds a chain: a source, a sum, a node that appends each number and its idempotency key to `file`, and a second
+/// sum.
 fn chain(to: i64, file: PathBuf) -> Flow {
-    let note = move |inputs: Inputs, cx: &Context| {
+    let append_line = move |inputs: Inputs, cx: &Context| {
         let number = inputs.int(0)?.unwrap_or(0);
-        let noted = OpenOptions::new().create(true).append(true).open(&file);
+        let opened = OpenOptions::new().create(true).append(true).open(&file);
         let line = format!("{} {number}\n", cx.idempotency_key());
-        noted.and_then(|mut file| file.write_all(line.as_bytes())).expect("a file of the test");
+        opened.and_then(|mut file| file.write_all(line.as_bytes())).expect("the file is writable");
         one(number)
     };
     let mut flow = Flow::new();
     flow.node("steps", steps(to)).node("sums", sums(-1));
-    flow.node("note", Node::compute(note).needs(&["x"]).acts()).node("again", sums(-1));
+    flow.node("note", Node::compute(append_line).needs(&["x"]).acts()).node("again", sums(-1));
     flow.builder.connect("steps.out", "sums.items").link(durable(1000));
     flow.builder.connect("sums.out", "note.x").link(durable(1000));
     flow.builder.connect("note.out", "again.items").link(durable(1000));
@@ -126,60 +127,62 @@ fn chain(to: i64, file: PathBuf) -> Flow {
 
 const NUMBERS: i64 = 6000;
 
-/// Not a test by itself: the process that is killed.
+/// The child process that another test kills. It is not a test.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "lives for another test"]
-async fn lives() {
-    let folder = PathBuf::from(std::env::var_os("FLOW_FOLDER").expect("whoever begins it says where"));
+#[ignore = "runs as the child process of another test"]
+async fn child_process() {
+    let folder = PathBuf::from(std::env::var_os("FLOW_FOLDER").expect("the parent sets the folder"));
     let flow = start(&chain(NUMBERS, folder.join("noted")), &folder.join("flow"));
     let results = Value::from(flow.wait().await.expect("it runs"));
-    fs::write(folder.join("results"), results.to_json().expect("it has a form")).expect("a file");
+    fs::write(folder.join("results"), results.to_json().expect("the results serialize")).expect("a file");
 }
 
-fn begin(folder: &Path) -> Child {
+fn spawn_child(folder: &Path) -> Child {
     let mut command = Command::new(std::env::current_exe().expect("this program"));
-    command.args(["durable::lives", "--exact", "--ignored", "--nocapture"]).env("FLOW_FOLDER", folder);
-    command.stdout(Stdio::null()).stderr(Stdio::inherit()).spawn().expect("it begins")
+    command
+        .args(["durable::child_process", "--exact", "--ignored", "--nocapture"])
+        .env("FLOW_FOLDER", folder);
+    command.stdout(Stdio::null()).stderr(Stdio::inherit()).spawn().expect("the child starts")
 }
 
 #[tokio::test]
-async fn each_item_has_its_effect_once_however_often_the_process_is_killed() {
+async fn each_item_takes_effect_exactly_once_despite_repeated_kills() {
     let folder = tempfile::tempdir().expect("a folder");
-    let began = Instant::now();
+    let started = Instant::now();
     let (mut kills, mut wait) = (0, Duration::from_millis(60));
     let results = loop {
-        let mut process = begin(folder.path());
+        let mut process = spawn_child(folder.path());
         tokio::time::sleep(wait).await;
-        if process.try_wait().expect("a process of this one").is_none() && kills < 25 {
+        if process.try_wait().expect("the child can be polled").is_none() && kills < 25 {
             process.kill().expect("it runs");
             kills += 1;
-            // So that it is killed at ever other places.
+            // Vary the point at which the process is killed.
             wait += Duration::from_millis(7);
         }
         let ended = process.wait().expect("it ends");
         if ended.success() {
-            break fs::read_to_string(folder.path().join("results")).expect("it ended well");
+            break fs::read_to_string(folder.path().join("results")).expect("the child wrote its results");
         }
-        assert!(ended.code().is_none(), "nothing but the signal ends it: {ended}");
+        assert!(ended.code().is_none(), "only the signal may end the child: {ended}");
     };
-    println!("{kills} kills in {:?}", began.elapsed());
-    assert!(kills >= 5, "{kills} kills are no test");
-    let sums = value!({"out": (summed(NUMBERS))});
+    println!("{kills} kills in {:?}", started.elapsed());
+    assert!(kills >= 5, "too few kills: {kills}");
+    let sums = value!({"out": (expected_sums(NUMBERS))});
     assert_eq!(Value::from_json(&results).expect("JSON"), value!({"sums": (sums.clone()), "again": sums}));
-    // An effect in the world may come again, under the same key.
-    let noted = fs::read_to_string(folder.path().join("noted")).expect("it was written");
-    let keys: BTreeSet<&str> = noted.lines().collect();
-    let again = noted.lines().count() - keys.len();
-    println!("{again} of {NUMBERS} items acted on the world twice");
+    // A side effect may be repeated, with the same idempotency key.
+    let lines = fs::read_to_string(folder.path().join("noted")).expect("it was written");
+    let keys: BTreeSet<&str> = lines.lines().collect();
+    let repeated = lines.lines().count() - keys.len();
+    println!("the side effect of {repeated} of {NUMBERS} items was repeated");
     assert_eq!(keys.len(), usize::try_from(NUMBERS).expect("a count"));
-    assert!(again <= kills, "one item at most was under way in each crash");
-    let left = fs::read_dir(folder.path().join("flow")).expect("a folder");
-    let left: Vec<_> = left.map(|entry| entry.expect("a name").file_name()).collect();
-    assert_eq!(left, ["lock"], "nothing is left of a flow that has ended");
+    assert!(repeated <= kills, "each crash repeats at most one item");
+    let remaining = fs::read_dir(folder.path().join("flow")).expect("a folder");
+    let remaining: Vec<_> = remaining.map(|entry| entry.expect("a name").file_name()).collect();
+    assert_eq!(remaining, ["lock"], "a finished flow leaves only its lock file");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_flow_that_was_stopped_goes_on_where_it_was() {
+async fn stopped_flow_resumes_from_its_checkpoint() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut stops = 0;
     let results = loop {
@@ -195,40 +198,42 @@ async fn a_flow_that_was_stopped_goes_on_where_it_was() {
         }
         stops += 1;
     };
-    assert!(stops > 1, "{stops} stops are no test");
-    assert_eq!(results.get("again"), Some(&value!({"out": (summed(400))})));
-    let noted = fs::read_to_string(folder.path().join("noted")).expect("it was written");
-    assert_eq!(noted.lines().count(), 400, "nothing is done twice if nothing crashes");
+    assert!(stops > 1, "too few stops: {stops}");
+    assert_eq!(results.get("again"), Some(&value!({"out": (expected_sums(400))})));
+    let lines = fs::read_to_string(folder.path().join("noted")).expect("it was written");
+    assert_eq!(lines.lines().count(), 400, "no item is repeated without a crash");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_producer_waits_for_a_consumer_that_is_slow_and_for_one_that_is_not_there() {
+async fn durable_link_applies_backpressure_to_the_producer() {
     let folder = tempfile::tempdir().expect("a folder");
-    let seen = Seen::default();
+    let seen = ItemLog::default();
     let mut flow = Flow::new();
-    flow.node("steps", steps(200)).node("slow", sums(-1)).node("see", see(&seen, Duration::from_millis(2)));
+    flow.node("steps", steps(200))
+        .node("slow", sums(-1))
+        .node("see", record_items(&seen, Duration::from_millis(2)));
     flow.builder.connect("steps.out", "slow.items").link(durable(10));
     flow.builder.connect("slow.out", "see.items").link(Link { qos: Qos::Reliable, capacity: Some(1) });
     let started = start(&flow, folder.path());
     let control = started.control();
     let watch = tokio::spawn(async move {
-        let mut most = 0;
-        while let [_, slow, see] = &control.figures()[..]
+        let mut peak = 0;
+        while let [_, slow, see] = &control.stats()[..]
             && !see.ended
         {
-            most = most.max(slow.waiting);
+            peak = peak.max(slow.waiting);
             tokio::task::yield_now().await;
         }
-        most
+        peak
     });
     started.wait().await.expect("it runs");
     assert_eq!(seen.numbers(), (1..=200).collect::<Vec<_>>());
-    let most = watch.await.expect("no panic");
-    assert!((5..=10).contains(&most), "{most} items waited");
+    let peak = watch.await.expect("no panic");
+    assert!((5..=10).contains(&peak), "{peak} items waited");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_bad_item_among_many_is_left_out_with_all_that_it_did() {
+async fn failed_item_is_dropped_and_its_changes_are_rolled_back() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut flow = Flow::new();
     flow.node("steps", steps(1000)).node("picky", sums(500)).node("sums", sums(-1));
@@ -237,18 +242,18 @@ async fn one_bad_item_among_many_is_left_out_with_all_that_it_did() {
     let started = start(&flow, folder.path());
     let control = started.control();
     let results = started.wait().await.expect("it runs");
-    let mut expected = summed(1000);
+    let mut expected = expected_sums(1000);
     if let Value::Map(sums) = &mut expected {
         let tens = sums.get("0").and_then(Value::as_i64).expect("a sum");
         std::sync::Arc::make_mut(sums).insert("0", tens - 500);
     }
     let expected = value!({"out": expected});
     assert_eq!((results.get("picky"), results.get("sums")), (Some(&expected), Some(&expected)));
-    assert_eq!(control.figures()[1].failed, 1);
+    assert_eq!(control.stats()[1].failed, 1);
 }
 
 #[tokio::test]
-async fn other_durable_links_than_those_that_hold_something_are_refused() {
+async fn changed_durable_links_are_rejected() {
     let folder = tempfile::tempdir().expect("a folder");
     let linked = |input: &str| {
         let mut flow = Flow::new();
@@ -260,21 +265,23 @@ async fn other_durable_links_than_those_that_hold_something_are_refused() {
     flow.control().stop();
     flow.wait().await.expect("it stops");
     let other = linked("more");
-    let refused = FlowRuntime::new(other.services()).in_folder(folder.path());
-    let issues = refused.start(&other.workflow(), &Params::new()).err().expect("others wait there");
+    let rejected = FlowRuntime::new(other.services()).in_folder(folder.path());
+    let issues =
+        rejected.start(&other.workflow(), &Params::new()).err().expect("the folder holds other links");
     assert_eq!(issues.errors().map(|issue| &*issue.code).collect::<Vec<_>>(), ["flow.changed"]);
 }
 
 #[tokio::test]
-async fn what_could_not_keep_its_promise_is_refused() {
+async fn missing_folder_unsaved_state_and_locked_folder_are_rejected() {
     let mut flow = Flow::new();
-    flow.node("count", count(10, Duration::ZERO)).node("see", see(&Seen::default(), Duration::ZERO));
+    flow.node("count", count(10, Duration::ZERO))
+        .node("see", record_items(&ItemLog::default(), Duration::ZERO));
     flow.builder.connect("count.out", "see.items").link(durable(10));
-    let refused = FlowRuntime::new(flow.services()).start(&flow.workflow(), &Params::new());
-    let issues = refused.err().expect("there is no folder");
+    let rejected = FlowRuntime::new(flow.services()).start(&flow.workflow(), &Params::new());
+    let issues = rejected.err().expect("there is no folder");
     assert_eq!(issues.errors().map(|issue| &*issue.code).collect::<Vec<_>>(), ["flow.folder"]);
     let folder = tempfile::tempdir().expect("a folder");
-    // It holds what it saw where no flow can find it.
+    // The stage stores its items outside of its saved state.
     let error = start(&flow, folder.path()).wait().await.expect_err("its state would be lost");
     assert_eq!((error.code(), error.place()), ("flow.state", Some("node `see`")));
     let first = start(&flow, folder.path());
@@ -284,11 +291,11 @@ async fn what_could_not_keep_its_promise_is_refused() {
     drop(first);
 }
 
-/// Takes an item and never comes back.
-struct Stuck;
+/// Never returns from its first batch.
+struct StuckStage;
 
 #[async_trait]
-impl Stage for Stuck {
+impl Stage for StuckStage {
     async fn process(&mut self, _: usize, _: Vec<Item>, _: &Context, _: &mut dyn Emit) -> Result<()> {
         std::future::pending().await
     }
@@ -303,28 +310,32 @@ impl Stage for Stuck {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_consumer_that_never_acknowledges_holds_up_nobody_else_and_its_items_wait() {
-    let (folder, [beside, other, late]) = (tempfile::tempdir().expect("a folder"), <[Seen; 3]>::default());
+async fn stuck_consumer_blocks_only_its_producer_and_loses_no_items() {
+    let (folder, [beside, other, late]) = (tempfile::tempdir().expect("a folder"), <[ItemLog; 3]>::default());
     let flow = |last: Node| {
         let mut flow = Flow::new();
-        flow.node("steps", steps(500)).node("last", last).node("beside", see(&beside, Duration::ZERO));
+        flow.node("steps", steps(500))
+            .node("last", last)
+            .node("beside", record_items(&beside, Duration::ZERO));
         flow.builder.connect("steps.out", "last.items").link(durable(10));
         flow.stream("steps.out", "beside.items");
-        flow.node("late", see(&late, Duration::ZERO)).stream("last.out", "late.items");
-        flow.node("others", steps(500)).node("sums", sums(-1)).node("other", see(&other, Duration::ZERO));
+        flow.node("late", record_items(&late, Duration::ZERO)).stream("last.out", "late.items");
+        flow.node("others", steps(500))
+            .node("sums", sums(-1))
+            .node("other", record_items(&other, Duration::ZERO));
         flow.builder.connect("others.out", "sums.items").link(durable(10));
         flow.stream("sums.out", "other.items");
         flow
     };
-    let stuck = Node::stage(|_: Inputs, _: &Context| Ok(Box::new(Stuck) as Box<dyn Stage>));
+    let stuck = Node::stage(|_: Inputs, _: &Context| Ok(Box::new(StuckStage) as Box<dyn Stage>));
     let started = start(&flow(stuck), folder.path());
     let control = started.control();
-    while !control.figures().iter().any(|node| &*node.node == "other" && node.ended) {
+    while !control.stats().iter().any(|node| &*node.node == "other" && node.ended) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     assert_eq!(other.numbers().len(), 500);
-    let (given, waiting) = (control.figures()[0].given, control.figures()[1].waiting);
-    assert!((10..=12).contains(&given) && waiting <= 10, "{given} were given, {waiting} wait");
+    let (emitted, waiting) = (control.stats()[0].given, control.stats()[1].waiting);
+    assert!((10..=12).contains(&emitted) && waiting <= 10, "{emitted} emitted, {waiting} queued");
     assert!(beside.numbers().len() <= 12);
     control.stop();
     control.cancel();

@@ -1,4 +1,4 @@
-//! What fails is tried again, or left out and counted; the rest of the flow goes on.
+//! A failed item is retried, or dropped and counted, while the rest of the flow continues.
 
 use std::{
     collections::BTreeSet,
@@ -17,50 +17,50 @@ use kailash_core::{
 };
 use kailash_runtime::testing::{Flow, Node, one};
 
-use super::bodies::{Seen, count, run, see, start};
+use super::bodies::{ItemLog, count, record_items, run, start};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn items_that_a_node_fails_with_are_left_out_and_counted() {
-    let seen = Seen::default();
-    let picky = |inputs: Inputs, _: &Context| match inputs.int(0)?.unwrap_or(0) {
+async fn failed_items_are_dropped_and_counted() {
+    let seen = ItemLog::default();
+    let failing = |inputs: Inputs, _: &Context| match inputs.int(0)?.unwrap_or(0) {
         n if n % 10 == 0 => Err(Error::node("test.ten", "it does not like tens")),
         n if n % 10 == 5 => panic!("nor fives"),
         n => one(n),
     };
     let mut flow = Flow::new();
     flow.node("count", count(100, Duration::ZERO))
-        .node("picky", Node::inline(picky).needs(&["x"]))
-        .node("see", see(&seen, Duration::ZERO))
+        .node("picky", Node::inline(failing).needs(&["x"]))
+        .node("see", record_items(&seen, Duration::ZERO))
         .wire("count.out", "picky.x")
         .stream("picky.out", "see.items");
     let started = start(&flow);
     let control = started.control();
     started.wait().await.expect("it runs");
     assert_eq!(seen.numbers().len(), 80);
-    let picky = &control.figures()[1];
-    assert_eq!((picky.taken, picky.failed, picky.given), (100, 20, 80));
-    assert_eq!(picky.error.as_ref().map(Error::code), Some("test.ten"));
+    let failing = &control.stats()[1];
+    assert_eq!((failing.taken, failing.failed, failing.given), (100, 20, 80));
+    assert_eq!(failing.error.as_ref().map(Error::code), Some("test.ten"));
     flow.builder.on_failure(FailurePolicy::FailFast);
     let error = run(&flow).await.expect_err("it ends with the first failure");
     assert_eq!((error.code(), error.place()), ("node.panic", Some("node `picky`")));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_may_pass_is_tried_until_it_does_under_the_same_key() {
-    let (seen, keys) = (Seen::default(), Arc::new(Mutex::new(BTreeSet::new())));
-    let (calls, noted) = (AtomicUsize::new(0), Arc::clone(&keys));
-    let away = move |inputs: Inputs, cx: &Context| {
-        noted.lock().expect("no panic").insert(cx.idempotency_key());
-        // Every third call meets nobody.
+async fn transient_error_is_retried_with_the_same_idempotency_key() {
+    let (seen, keys) = (ItemLog::default(), Arc::new(Mutex::new(BTreeSet::new())));
+    let (calls, recorded) = (AtomicUsize::new(0), Arc::clone(&keys));
+    let flaky = move |inputs: Inputs, cx: &Context| {
+        recorded.lock().expect("no panic").insert(cx.idempotency_key());
+        // Every third call fails with a transient error.
         match calls.fetch_add(1, Ordering::SeqCst) % 3 {
-            0 => Err(Error::new(ErrorKind::Unavailable, "test.away", "nobody is there")),
+            0 => Err(Error::new(ErrorKind::Unavailable, "test.away", "connection refused")),
             _ => one(inputs.int(0)?.unwrap_or(0)),
         }
     };
     let mut flow = Flow::new();
     flow.node("count", count(10, Duration::ZERO))
-        .node("away", Node::inline(away).needs(&["x"]))
-        .node("see", see(&seen, Duration::ZERO))
+        .node("away", Node::inline(flaky).needs(&["x"]))
+        .node("see", record_items(&seen, Duration::ZERO))
         .wire("count.out", "away.x")
         .stream("away.out", "see.items");
     run(&flow).await.expect("it runs");
@@ -69,7 +69,7 @@ async fn what_may_pass_is_tried_until_it_does_under_the_same_key() {
 }
 
 #[tokio::test]
-async fn a_node_says_itself_how_often_an_item_is_tried() {
+async fn retry_policy_of_the_node_limits_the_attempts() {
     let calls = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&calls);
     let never = move |_: Inputs, _: &Context| {
@@ -85,11 +85,11 @@ async fn a_node_says_itself_how_often_an_item_is_tried() {
     assert_eq!(calls.load(Ordering::SeqCst), 12);
 }
 
-/// Gives the next number and fails at every third pull.
-struct Shaky(Arc<AtomicUsize>);
+/// Emits a number on every third pull. The other pulls fail or panic.
+struct FlakySource(Arc<AtomicUsize>);
 
 #[async_trait]
-impl Source for Shaky {
+impl Source for FlakySource {
     async fn pull(&mut self, _: &Context, out: &mut dyn Emit) -> Result<Progress> {
         let next = self.0.fetch_add(1, Ordering::SeqCst);
         match next {
@@ -108,33 +108,34 @@ impl Source for Shaky {
 }
 
 #[tokio::test]
-async fn a_source_that_fails_is_opened_anew_unless_that_would_not_help() {
-    let (seen, pulls) = (Seen::default(), Arc::new(AtomicUsize::new(0)));
-    let source =
-        Node::source(
-            move |_: Inputs, _: &Context| Ok(Box::new(Shaky(Arc::clone(&pulls))) as Box<dyn Source>),
-        );
+async fn failed_source_is_reopened_unless_the_error_is_permanent() {
+    let (seen, pulls) = (ItemLog::default(), Arc::new(AtomicUsize::new(0)));
+    let source = Node::source(move |_: Inputs, _: &Context| {
+        Ok(Box::new(FlakySource(Arc::clone(&pulls))) as Box<dyn Source>)
+    });
     let mut flow = Flow::new();
-    flow.node("shaky", source).node("see", see(&seen, Duration::ZERO)).stream("shaky.out", "see.items");
+    flow.node("shaky", source)
+        .node("see", record_items(&seen, Duration::ZERO))
+        .stream("shaky.out", "see.items");
     run(&flow).await.expect("it runs");
     assert_eq!(seen.numbers(), [0, 3, 6]);
-    let wrong = Node::source(|_: Inputs, _: &Context| -> Result<Box<dyn Source>> {
+    let misconfigured = Node::source(|_: Inputs, _: &Context| -> Result<Box<dyn Source>> {
         Err(Error::invalid("test.address", "no such address"))
     });
     let mut flow = Flow::new();
-    flow.node("wrong", wrong)
+    flow.node("wrong", misconfigured)
         .node("count", count(i64::MAX, Duration::from_millis(1)))
-        .node("see", see(&seen, Duration::ZERO))
+        .node("see", record_items(&seen, Duration::ZERO))
         .stream("wrong.out", "see.items")
         .stream("count.out", "see.items");
-    assert_eq!(run(&flow).await.expect_err("it cannot go on").code(), "test.address");
+    assert_eq!(run(&flow).await.expect_err("the error is permanent").code(), "test.address");
 }
 
-/// Sums what it takes, and has no use for fives.
-struct Sum(i64);
+/// Sums its items and fails on the number 5.
+struct SumStage(i64);
 
 #[async_trait]
-impl Stage for Sum {
+impl Stage for SumStage {
     async fn process(&mut self, _: usize, items: Vec<Item>, _: &Context, _: &mut dyn Emit) -> Result<()> {
         for number in Item::values(items).iter().filter_map(|value| value.as_i64()) {
             if number == 5 {
@@ -151,15 +152,15 @@ impl Stage for Sum {
 }
 
 #[tokio::test]
-async fn a_stage_that_would_lose_what_it_took_ends_the_flow_and_so_does_a_file_that_would_be_read_again() {
-    let sum = || Node::stage(|_: Inputs, _: &Context| Ok(Box::new(Sum(0)) as Box<dyn Stage>));
+async fn flow_fails_if_reopening_would_lose_state_or_repeat_items() {
+    let sum = || Node::stage(|_: Inputs, _: &Context| Ok(Box::new(SumStage(0)) as Box<dyn Stage>));
     let mut flow = Flow::new();
     flow.node("count", count(9, Duration::ZERO)).node("sum", sum()).stream("count.out", "sum.items");
     assert_eq!(run(&flow).await.expect_err("its sum would be wrong").code(), "test.five");
 
-    struct File(i64);
+    struct FileSource(i64);
     #[async_trait]
-    impl Source for File {
+    impl Source for FileSource {
         async fn pull(&mut self, _: &Context, out: &mut dyn Emit) -> Result<Progress> {
             self.0 += 1;
             if self.0 > 3 {
@@ -168,24 +169,24 @@ async fn a_stage_that_would_lose_what_it_took_ends_the_flow_and_so_does_a_file_t
             out.emit(0, vec![self.0.into()]).await.map(|()| Progress::More)
         }
     }
-    let file = Node::source(|_: Inputs, _: &Context| Ok(Box::new(File(0)) as Box<dyn Source>));
-    let seen = Seen::default();
+    let file = Node::source(|_: Inputs, _: &Context| Ok(Box::new(FileSource(0)) as Box<dyn Source>));
+    let seen = ItemLog::default();
     let mut flow = Flow::new();
-    flow.node("file", file).node("see", see(&seen, Duration::ZERO)).stream("file.out", "see.items");
-    assert_eq!(run(&flow).await.expect_err("it would begin anew").code(), "test.disk");
+    flow.node("file", file).node("see", record_items(&seen, Duration::ZERO)).stream("file.out", "see.items");
+    assert_eq!(run(&flow).await.expect_err("reopening would repeat its items").code(), "test.disk");
     assert!(seen.numbers().len() <= 3);
 }
 
 #[tokio::test]
-async fn a_panic_in_a_future_costs_its_item_alone_and_results_do_not_wait_for_the_next_item() {
-    let seen = Seen::default();
-    let looked = seen.clone();
+async fn panic_in_a_future_drops_only_its_item_and_results_are_emitted_immediately() {
+    let seen = ItemLog::default();
+    let shared = seen.clone();
     let slow = move |inputs: Inputs, _: Context| {
-        let seen = looked.clone();
+        let seen = shared.clone();
         async move {
             let number = inputs.int(0)?.unwrap_or(0);
             assert!(number != 2, "no twos");
-            // The one before has arrived before this one is done.
+            // The previous result must arrive before this call returns.
             while number == 4 && !seen.numbers().contains(&3) {
                 tokio::task::yield_now().await;
             }
@@ -195,7 +196,7 @@ async fn a_panic_in_a_future_costs_its_item_alone_and_results_do_not_wait_for_th
     let mut flow = Flow::new();
     flow.node("count", count(4, Duration::ZERO))
         .node("slow", Node::future(slow).needs(&["x"]))
-        .node("see", see(&seen, Duration::ZERO))
+        .node("see", record_items(&seen, Duration::ZERO))
         .wire("count.out", "slow.x")
         .stream("slow.out", "see.items");
     run(&flow).await.expect("it runs");

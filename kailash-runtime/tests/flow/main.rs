@@ -1,23 +1,23 @@
-//! Flows: what arrives where, how late, and what becomes of failures.
+//! Integration tests of flows: delivery, latency and failure handling.
 
-#![expect(clippy::expect_used, reason = "a test stops where something it needs is missing")]
+#![expect(clippy::expect_used, reason = "a test fails when its setup fails")]
 
 mod bodies;
-mod delayed;
+mod delay;
 mod durable;
-mod ends;
 mod failures;
 mod options;
-mod parts;
-mod placement;
 mod qos;
 #[cfg(feature = "redis")]
 mod redis;
-mod refused;
-mod renewed;
+mod reload;
+mod remote_links;
 mod replicas;
 #[cfg(feature = "redis")]
 #[path = "../distributed/server.rs"]
 mod server;
+mod shutdown;
 mod sources;
 mod system;
+mod thread_placement;
+mod validation;

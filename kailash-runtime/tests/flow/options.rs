@@ -1,4 +1,4 @@
-//! What nodes say of themselves: their order, what they fail with, what comes again, when they took something.
+//! The flow options of a node: `in_order`, `on_error`, `distinct` and `trace`.
 
 use std::time::Duration;
 
@@ -14,85 +14,85 @@ use kailash_runtime::{
     testing::{Flow, Node, one},
 };
 
-use super::bodies::{Seen, count, run, see, start};
+use super::bodies::{ItemLog, count, record_items, run, start};
 
 fn options() -> FlowOptions {
     FlowOptions::default()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn replicas_that_keep_the_order_work_side_by_side() {
+async fn ordered_replicas_run_in_parallel_and_preserve_the_order() {
     /// Every third item takes longer, so that others overtake it.
     async fn uneven(inputs: Inputs, _: Context) -> Result<kailash_core::node::Outcome> {
         let number = inputs.int(0)?.unwrap_or(0);
         tokio::time::sleep(Duration::from_millis(if number % 3 == 0 { 12 } else { 3 })).await;
-        // Some give nothing, and hold up nobody.
+        // Some items fail, which must not block the others.
         if number % 10 == 0 { Err(Error::node("test.ten", "no tens")) } else { one(number) }
     }
     for in_order in [true, false] {
-        let seen = Seen::default();
+        let seen = ItemLog::default();
         let mut flow = Flow::new();
         let options = FlowOptions { replicas: Some(4), in_order, ..options() };
         flow.node("count", count(200, Duration::ZERO))
             .node("uneven", Node::future(uneven).needs(&["x"]).flow(options))
-            .node("see", see(&seen, Duration::ZERO))
+            .node("see", record_items(&seen, Duration::ZERO))
             .wire("count.out", "uneven.x")
             .stream("uneven.out", "see.items");
-        let began = std::time::Instant::now();
+        let started = std::time::Instant::now();
         run(&flow).await.expect("it runs");
-        println!("in order: {in_order}: {:?} for 1200 ms of work at 4 replicas", began.elapsed());
+        println!("in order: {in_order}: {:?} for 1200 ms of work at 4 replicas", started.elapsed());
         let mut numbers = seen.numbers();
         assert_eq!(numbers.is_sorted(), in_order);
         numbers.sort_unstable();
         assert_eq!(numbers, (1..=200).filter(|n| n % 10 > 0).collect::<Vec<_>>());
         if in_order {
             flow.builder.connect("uneven.out", "see.items").link(Qos::Durable);
-            let refused = FlowRuntime::new(flow.services()).check(&flow.workflow(), &<_>::default());
-            assert!(refused.expect_err("it is refused").to_string().contains("ledger"));
+            let rejected = FlowRuntime::new(flow.services()).check(&flow.workflow(), &<_>::default());
+            assert!(rejected.expect_err("it is rejected").to_string().contains("ledger"));
         }
     }
 }
 
-/// Fails with every third number.
-fn picky() -> Node {
-    let picky = |inputs: Inputs, _: &Context| match inputs.int(0)?.unwrap_or(0) {
+/// Returns a node that fails on every third number.
+fn failing() -> Node {
+    let failing = |inputs: Inputs, _: &Context| match inputs.int(0)?.unwrap_or(0) {
         n if n % 3 == 0 => Err(Error::node("test.three", "no threes")),
         n => one(n),
     };
-    Node::inline(picky).needs(&["x"])
+    Node::inline(failing).needs(&["x"])
 }
 
 #[tokio::test]
-async fn what_a_node_fails_with_leaves_it_by_an_output_of_its_own() {
-    let (seen, failed) = (Seen::default(), Seen::default());
+async fn failed_items_are_sent_to_the_error_output() {
+    let (seen, failed) = (ItemLog::default(), ItemLog::default());
     let mut flow = Flow::new();
     flow.node("count", count(9, Duration::ZERO))
-        .node("picky", picky().flow(FlowOptions { on_error: OnError::Output, ..options() }))
-        .node("see", see(&seen, Duration::ZERO))
-        .node("failed", see(&failed, Duration::ZERO))
+        .node("picky", failing().flow(FlowOptions { on_error: OnError::Output, ..options() }))
+        .node("see", record_items(&seen, Duration::ZERO))
+        .node("failed", record_items(&failed, Duration::ZERO))
         .wire("count.out", "picky.x")
         .stream("picky.out", "see.items")
         .stream("picky.error", "failed.items");
-    // Who tells of its failures does not end the flow with them.
+    // A node with an error output does not fail the flow.
     flow.builder.on_failure(FailurePolicy::FailFast);
     run(&flow).await.expect("it runs");
     assert_eq!(seen.numbers(), [1, 2, 4, 5, 7, 8]);
-    let told = |n: i64| value!({"code": "test.three", "message": "no threes", "node": "picky", "item": n});
+    let report = |n: i64| value!({"code": "test.three", "message": "no threes", "node": "picky", "item": n});
     let items = failed.items();
     let values: Vec<_> = items.iter().map(|item| item.value.clone()).collect();
-    assert_eq!(values, [3, 6, 9].map(told));
+    assert_eq!(values, [3, 6, 9].map(report));
     assert!(items.iter().all(|item| item.origin.is_some() && item.meta.is_some()), "it is the same item");
 }
 
 #[tokio::test]
-async fn a_source_that_is_away_is_told_of_and_a_node_may_end_the_flow() {
-    let failed = Seen::default();
-    let away = Node::source(|_: Inputs, _: &Context| -> Result<Box<dyn kailash_core::node::Source>> {
-        Err(Error::new(ErrorKind::Unavailable, "test.away", "nobody is there"))
+async fn source_errors_reach_the_error_output_and_on_error_stop_fails_the_flow() {
+    let failed = ItemLog::default();
+    let unreachable = Node::source(|_: Inputs, _: &Context| -> Result<Box<dyn kailash_core::node::Source>> {
+        Err(Error::new(ErrorKind::Unavailable, "test.away", "connection refused"))
     });
     let mut flow = Flow::new();
-    flow.node("away", away.flow(FlowOptions { on_error: OnError::Output, ..options() }))
-        .node("failed", see(&failed, Duration::ZERO))
+    flow.node("away", unreachable.flow(FlowOptions { on_error: OnError::Output, ..options() }))
+        .node("failed", record_items(&failed, Duration::ZERO))
         .stream("away.error", "failed.items");
     let started = start(&flow);
     while failed.items().is_empty() {
@@ -104,21 +104,21 @@ async fn a_source_that_is_away_is_told_of_and_a_node_may_end_the_flow() {
 
     let mut flow = Flow::new();
     flow.node("count", count(i64::MAX, Duration::ZERO))
-        .node("picky", picky().flow(FlowOptions { on_error: OnError::Stop, ..options() }))
+        .node("picky", failing().flow(FlowOptions { on_error: OnError::Stop, ..options() }))
         .wire("count.out", "picky.x");
-    assert_eq!(run(&flow).await.expect_err("the node says so").code(), "test.three");
+    assert_eq!(run(&flow).await.expect_err("`on_error` is `stop`").code(), "test.three");
 }
 
 #[tokio::test]
-async fn an_item_that_comes_twice_is_taken_once_where_a_node_wants_that_and_says_where_it_was() {
-    let seen = Seen::default();
+async fn distinct_drops_duplicates_and_trace_records_the_path() {
+    let seen = ItemLog::default();
     let mut flow = Flow::new();
     let distinct = FlowOptions { distinct: Some(Distinct::Number(true)), trace: true, ..options() };
     let trace = FlowOptions { trace: true, ..options() };
     flow.node("count", count(500, Duration::ZERO))
         .node("left", Node::pass().flow(trace))
         .node("right", Node::pass())
-        .node("see", see(&seen, Duration::ZERO).flow(distinct));
+        .node("see", record_items(&seen, Duration::ZERO).flow(distinct));
     flow.wire("count.out", "left.x").wire("count.out", "right.x");
     flow.stream("left.out", "see.items").stream("right.out", "see.items");
     let started = start(&flow);
@@ -127,26 +127,26 @@ async fn an_item_that_comes_twice_is_taken_once_where_a_node_wants_that_and_says
     let mut numbers = seen.numbers();
     numbers.sort_unstable();
     assert_eq!(numbers, (1..=500).collect::<Vec<_>>());
-    assert_eq!(control.figures()[3].missed, 500, "the others are counted");
+    assert_eq!(control.stats()[3].missed, 500, "the others are counted");
     let mut both = 0;
     for item in seen.items() {
-        let meta = item.meta.expect("count knows something");
+        let meta = item.meta.expect("the source sets metadata");
         let trace = meta.get("trace").and_then(Value::as_map).expect("it was marked");
-        let [left, here] = ["left", "see"].map(|node| trace.get(node).and_then(Value::as_i64));
-        assert!(here.expect("it was here") >= left.unwrap_or(0));
+        let [left, last] = ["left", "see"].map(|node| trace.get(node).and_then(Value::as_i64));
+        assert!(last.expect("the last node traced it") >= left.unwrap_or(0));
         both += usize::from(left.is_some());
     }
-    assert!(both > 0, "some came by the left");
+    assert!(both > 0, "some items took the left path");
 }
 
 #[tokio::test]
-async fn what_belongs_together_is_no_duplicate_of_its_counterpart() {
-    let seen = Seen::default();
+async fn distinct_treats_each_input_separately() {
+    let seen = ItemLog::default();
     let mut flow = Flow::new();
     let distinct = FlowOptions { distinct: Some(Distinct::Number(true)), ..options() };
     flow.node("count", count(9, Duration::ZERO))
         .node("add", Node::add().flow(distinct))
-        .node("see", see(&seen, Duration::ZERO))
+        .node("see", record_items(&seen, Duration::ZERO))
         .wire("count.out", "add.a")
         .wire("count.out", "add.b")
         .stream("add.out", "see.items");

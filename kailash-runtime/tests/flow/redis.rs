@@ -1,4 +1,4 @@
-//! Links over Redis: they promise what others do, also when it is killed and has forgotten everything.
+//! Links over Redis keep their guarantees, even when Redis is killed and loses all data.
 
 use std::{
     path::Path,
@@ -10,115 +10,120 @@ use kailash_core::{
     Value,
     workflow::{Link, Params, Qos},
 };
-use kailash_runtime::{Flow as Started, FlowRuntime, Peers, RedisSockets, Wire, testing::Flow};
+use kailash_runtime::{
+    Flow as RunningFlow, FlowRuntime, LinkTransport, PeerConnector, RedisSockets, testing::Flow,
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::timeout,
 };
 
 use super::{
-    bodies::{Seen, count, see},
-    durable::{steps, summed, sums},
-    parts::reaches,
+    bodies::{ItemLog, count, record_items},
+    durable::{expected_sums, steps, sums},
+    remote_links::wait_for_items,
     server::Server,
 };
 
-/// How long anything may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The timeout for every wait.
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Both ends of a connection.
-async fn connected(server: &Server) -> [Box<dyn Wire>; 2] {
+/// Returns both ends of a connection.
+async fn connected(server: &Server) -> [Box<dyn LinkTransport>; 2] {
     let sockets = RedisSockets::connect(&server.url(), None, "test").await.expect("it runs");
     let mut listener = sockets.listen("node");
-    let (reached, accepted) = tokio::join!(sockets.reach("node"), listener.accept());
-    [reached.expect("somebody listens"), accepted.expect("somebody calls")]
+    let (dialed, accepted) = tokio::join!(sockets.reach("node"), listener.accept());
+    [dialed.expect("the client connects"), accepted.expect("the listener accepts")]
 }
 
-/// Starts one node of `flow` as a host would that reaches the others over Redis only.
-fn start(flow: &Flow, node: &str, folder: &Path, sockets: &RedisSockets) -> Started {
+/// Starts one node of `flow` as a host that connects to the others only through Redis.
+fn start(flow: &Flow, node: &str, folder: &Path, sockets: &RedisSockets) -> RunningFlow {
     let runtime = FlowRuntime::new(flow.services()).in_folder(folder.join(node));
-    let runtime = runtime.only([node.into()], Arc::new(sockets.clone())).alone();
+    let runtime = runtime.only([node.into()], Arc::new(sockets.clone())).standalone();
     let started = runtime.start(&flow.workflow(), &Params::new()).expect("it starts");
     let (mut listener, control) = (sockets.listen(node), started.control());
     tokio::spawn(async move {
-        while let Ok(wire) = listener.accept().await {
+        while let Ok(transport) = listener.accept().await {
             let control = control.clone();
-            tokio::spawn(async move { drop(control.serve(wire).await) });
+            tokio::spawn(async move { drop(control.serve(transport).await) });
         }
     });
     started
 }
 
-/// Kills the server when `part` has taken so many items, and begins it again: it keeps nothing on the disk.
-async fn kill_at(items: u64, part: &Started, server: &mut Server) {
-    timeout(PATIENCE, reaches(part, items)).await.expect("it goes on");
+/// Kills the server once `part` has received `items` items, and restarts it without its data.
+async fn kill_at(items: u64, part: &RunningFlow, server: &mut Server) {
+    timeout(TEST_TIMEOUT, wait_for_items(part, items)).await.expect("the flow makes progress");
     server.kill();
     server.begin_again(true);
 }
 
-/// Whether everything in Redis goes by itself.
-fn passes(server: &Server) -> bool {
+/// Whether all keys in Redis have a TTL.
+fn all_keys_expire(server: &Server) -> bool {
     let keys: Vec<String> = server.ask("KEYS *");
     keys.iter().all(|key| server.ask::<i64>(&format!("TTL {key}")) != -1)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_carries_more_than_may_be_on_its_way_and_leaves_nothing() {
+async fn connection_applies_backpressure_and_leaves_no_keys() {
     let server = Server::start();
-    let [mut here, mut there] = connected(&server).await;
+    let [mut client, mut peer] = connected(&server).await;
     let part: Vec<u8> = (0..=250).cycle().take(1 << 20).collect();
     let sent = part.clone();
     let mut sending = tokio::spawn(async move {
         for _ in 0..24 {
-            here.write_all(&sent).await.expect("the other end is there");
+            client.write_all(&sent).await.expect("the peer is connected");
         }
-        here.flush().await.expect("the other end is there");
+        client.flush().await.expect("the peer is connected");
     });
     let waited = timeout(Duration::from_millis(500), &mut sending).await;
-    assert!(waited.is_err(), "nobody has read anything");
-    let mut got = vec![0; part.len()];
+    assert!(waited.is_err(), "the sender blocks until the peer reads");
+    let mut received = vec![0; part.len()];
     for _ in 0..24 {
-        timeout(PATIENCE, there.read_exact(&mut got)).await.expect("it goes on").expect("it was sent");
-        assert!(got == part);
+        timeout(TEST_TIMEOUT, peer.read_exact(&mut received))
+            .await
+            .expect("the read makes progress")
+            .expect("it was sent");
+        assert!(received == part);
     }
-    assert_eq!(there.read(&mut got).await.expect("an end"), 0);
+    assert_eq!(peer.read(&mut received).await.expect("an end"), 0);
     sending.await.expect("no panic");
-    drop(there);
+    drop(peer);
     let emptied = async {
         while !server.ask::<Vec<String>>("KEYS *").is_empty() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
-    timeout(PATIENCE, emptied).await.expect("nothing is left");
+    timeout(TEST_TIMEOUT, emptied).await.expect("all keys are removed");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_picture_is_there_at_once() {
+async fn picture_is_sent_without_delay() {
     let server = Server::start();
-    let [mut here, mut there] = connected(&server).await;
+    let [mut client, mut peer] = connected(&server).await;
     tokio::spawn(async move {
         let mut picture = vec![0; 50_000];
-        while there.read_exact(&mut picture).await.is_ok() {
-            there.write_all(&picture).await.expect("the other end is there");
-            there.flush().await.expect("the other end is there");
+        while peer.read_exact(&mut picture).await.is_ok() {
+            peer.write_all(&picture).await.expect("the peer is connected");
+            peer.flush().await.expect("the peer is connected");
         }
     });
     let (mut picture, mut times) = (vec![7; 50_000], Vec::new());
     for _ in 0..200 {
-        let began = Instant::now();
-        here.write_all(&picture).await.expect("the other end is there");
-        here.flush().await.expect("the other end is there");
-        here.read_exact(&mut picture).await.expect("it comes back");
-        times.push(began.elapsed());
+        let started = Instant::now();
+        client.write_all(&picture).await.expect("the peer is connected");
+        client.flush().await.expect("the peer is connected");
+        client.read_exact(&mut picture).await.expect("the peer echoes it");
+        times.push(started.elapsed());
     }
     times.sort_unstable();
-    println!("there and back in {:?}, the slowest in {:?}", times[100], times[199]);
-    // Waiting for more to send would cost 40 ms nearly every time; busy cores only do so now and then.
-    assert!(times[50] < Duration::from_millis(20), "something waits for more to send");
+    println!("median round trip {:?}, slowest {:?}", times[100], times[199]);
+    // Delaying small writes would cost 40 ms nearly every time. Busy cores cause such delays only occasionally.
+    assert!(times[50] < Duration::from_millis(20), "small writes are delayed");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_durable_link_has_each_item_processed_once_though_redis_forgets_everything() {
+async fn durable_link_processes_each_item_exactly_once_despite_redis_data_loss() {
     let mut flow = Flow::new();
     flow.node("steps", steps(20_000)).node("sums", sums(-1));
     flow.builder.connect("steps.out", "sums.items").link(Link { qos: Qos::Durable, capacity: Some(1000) });
@@ -128,34 +133,36 @@ async fn a_durable_link_has_each_item_processed_once_though_redis_forgets_everyt
     for items in [1000, 4000, 8000] {
         kill_at(items, &sums, &mut server).await;
     }
-    let ended = timeout(PATIENCE, async { tokio::join!(steps.wait(), sums.wait()) });
+    let ended = timeout(TEST_TIMEOUT, async { tokio::join!(steps.wait(), sums.wait()) });
     let (steps, sums) = ended.await.expect("they end");
-    steps.expect("it ends well");
-    let sums = Value::from(sums.expect("it ends well"));
-    assert_eq!(sums.get("sums").and_then(|sums| sums.get("out")), Some(&summed(20_000)));
-    assert!(passes(&server));
+    steps.expect("it ends without an error");
+    let sums = Value::from(sums.expect("it ends without an error"));
+    assert_eq!(sums.get("sums").and_then(|sums| sums.get("out")), Some(&expected_sums(20_000)));
+    assert!(all_keys_expire(&server));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_realtime_link_goes_on_after_redis_and_counts_what_was_missed() {
-    let seen = Seen::default();
+async fn realtime_link_resumes_after_a_redis_restart_and_counts_dropped_items() {
+    let seen = ItemLog::default();
     let mut flow = Flow::new();
     flow.node("count", count(2000, Duration::from_micros(100)))
-        .node("see", see(&seen, Duration::from_millis(3)));
+        .node("see", record_items(&seen, Duration::from_millis(3)));
     flow.builder.connect("count.out", "see.items").link(Qos::Realtime);
-    let (calls, mut chunks) = (Server::start(), Server::start());
+    let (control_server, mut payload_server) = (Server::start(), Server::start());
     let folder = tempfile::tempdir().expect("a folder");
-    let sockets = RedisSockets::connect(&calls.url(), Some(&chunks.url()), "test").await.expect("they run");
+    let sockets = RedisSockets::connect(&control_server.url(), Some(&payload_server.url()), "test")
+        .await
+        .expect("they run");
     let [count, see] = ["count", "see"].map(|node| start(&flow, node, folder.path(), &sockets));
     let control = see.control();
-    kill_at(100, &see, &mut chunks).await;
-    let ended = timeout(PATIENCE, async { tokio::join!(count.wait(), see.wait()) });
+    kill_at(100, &see, &mut payload_server).await;
+    let ended = timeout(TEST_TIMEOUT, async { tokio::join!(count.wait(), see.wait()) });
     let (count, see) = ended.await.expect("they end");
-    count.and(see).expect("they end well");
-    let see = &control.figures()[0];
-    println!("{} taken, {} missed, age {:?}", see.taken, see.missed, see.age);
+    count.and(see).expect("they end without an error");
+    let see = &control.stats()[0];
+    println!("{} received, {} dropped, age {:?}", see.taken, see.missed, see.age);
     assert!(seen.numbers().is_sorted());
     assert_eq!((see.taken + see.missed, seen.numbers().last()), (2000, Some(&2000)));
     assert!(see.missed > 100);
-    assert!(passes(&calls) && passes(&chunks));
+    assert!(all_keys_expire(&control_server) && all_keys_expire(&payload_server));
 }

@@ -27,25 +27,26 @@ use super::{
     durable::steps,
 };
 
-/// What replicas took: which one, what, and how many with the same key it remembers.
-type Taken = Arc<Mutex<Vec<(usize, Value, i64)>>>;
+/// The items that replicas received: the replica, the value, and the number of earlier items with the same key in its
+/// state.
+type ReplicaLog = Arc<Mutex<Vec<(usize, Value, i64)>>>;
 
-/// Notes what it takes, and how many with the same key were before it.
-struct Notes {
+/// Records each item with the number of earlier items that had the same key.
+struct KeyCountingStage {
     replica: usize,
-    taken: Taken,
+    log: ReplicaLog,
     pause: Duration,
     state: StageState,
 }
 
 #[async_trait]
-impl Stage for Notes {
+impl Stage for KeyCountingStage {
     async fn process(&mut self, _: usize, items: Vec<Item>, _: &Context, out: &mut dyn Emit) -> Result<()> {
         for item in items {
             let key = format!("{:?}", item.value.get("key"));
             let before = self.state.get(&key).and_then(Value::as_i64).unwrap_or(0);
             self.state.set(key, before + 1);
-            self.taken.lock().expect("no panic").push((self.replica, item.value.clone(), before));
+            self.log.lock().expect("no panic").push((self.replica, item.value.clone(), before));
             tokio::time::sleep(self.pause).await;
             out.emit(0, vec![item]).await?;
         }
@@ -61,46 +62,46 @@ impl Stage for Notes {
     }
 }
 
-fn notes(taken: &Taken, pause: Duration, replicas: u32, partition_by: Option<&str>) -> Node {
-    let (taken, next) = (Arc::clone(taken), AtomicUsize::new(0));
+fn key_counter(log: &ReplicaLog, pause: Duration, replicas: u32, partition_by: Option<&str>) -> Node {
+    let (log, next) = (Arc::clone(log), AtomicUsize::new(0));
     let node = Node::stage(move |_: Inputs, _: &Context| {
-        let (replica, taken) = (next.fetch_add(1, Relaxed), Arc::clone(&taken));
-        Ok(Box::new(Notes { replica, taken, pause, state: StageState::default() }) as Box<dyn Stage>)
+        let (replica, log) = (next.fetch_add(1, Relaxed), Arc::clone(&log));
+        Ok(Box::new(KeyCountingStage { replica, log, pause, state: StageState::default() }) as Box<dyn Stage>)
     });
     let partition_by = partition_by.map(str::to_owned);
     node.flow(FlowOptions { replicas: Some(replicas), partition_by, ..FlowOptions::default() })
 }
 
-fn numbers(taken: &Taken) -> Vec<i64> {
-    let taken = taken.lock().expect("no panic");
-    let mut numbers: Vec<_> = taken.iter().filter_map(|(_, value, _)| value.as_i64()).collect();
+fn numbers(log: &ReplicaLog) -> Vec<i64> {
+    let log = log.lock().expect("no panic");
+    let mut numbers: Vec<_> = log.iter().filter_map(|(_, value, _)| value.as_i64()).collect();
     numbers.sort_unstable();
     numbers
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_is_free_takes_the_next_item() {
+async fn replicas_without_a_key_share_the_items() {
     for qos in [Qos::Reliable, Qos::Durable] {
-        let (taken, folder) = (Taken::default(), tempfile::tempdir().expect("a folder"));
+        let (log, folder) = (ReplicaLog::default(), tempfile::tempdir().expect("a folder"));
         let mut flow = Flow::new();
         flow.node("count", count(200, Duration::ZERO))
-            .node("notes", notes(&taken, Duration::from_millis(5), 4, None));
+            .node("notes", key_counter(&log, Duration::from_millis(5), 4, None));
         flow.builder.connect("count.out", "notes.items").link(Link { qos, capacity: Some(10) });
-        let began = Instant::now();
+        let started = Instant::now();
         let runtime = FlowRuntime::new(flow.services()).in_folder(folder.path());
         runtime.start(&flow.workflow(), &Params::new()).expect("it starts").wait().await.expect("it ends");
-        println!("{qos:?}: {:?} for 200 times 5 ms at 4 replicas", began.elapsed());
-        assert_eq!(numbers(&taken), (1..=200).collect::<Vec<_>>());
+        println!("{qos:?}: {:?} for 200 times 5 ms at 4 replicas", started.elapsed());
+        assert_eq!(numbers(&log), (1..=200).collect::<Vec<_>>());
         let by_replica =
-            |replica| taken.lock().expect("no panic").iter().filter(|(at, ..)| *at == replica).count();
+            |replica| log.lock().expect("no panic").iter().filter(|(index, ..)| *index == replica).count();
         assert!((0..4).all(|replica| by_replica(replica) > 20), "{:?}", [0, 1, 2, 3].map(by_replica));
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_has_the_same_key_stays_with_one_replica_and_its_state() {
+async fn items_with_the_same_key_stay_with_one_replica_and_its_state() {
     for qos in [Qos::Reliable, Qos::Durable] {
-        let (taken, folder) = (Taken::default(), tempfile::tempdir().expect("a folder"));
+        let (log, folder) = (ReplicaLog::default(), tempfile::tempdir().expect("a folder"));
         let mut flow = Flow::new();
         let keyed = |inputs: Inputs, _: &Context| {
             let number = inputs.int(0)?.unwrap_or(0);
@@ -108,19 +109,19 @@ async fn what_has_the_same_key_stays_with_one_replica_and_its_state() {
         };
         flow.node("steps", steps(3000))
             .node("keyed", Node::compute(keyed).needs(&["x"]))
-            .node("notes", notes(&taken, Duration::ZERO, 3, Some("key")))
+            .node("notes", key_counter(&log, Duration::ZERO, 3, Some("key")))
             .node("last", Node::pass().needs(&["x"]));
         let link = Link { qos, capacity: Some(50) };
         flow.builder.connect("steps.out", "keyed.x").link(link);
         flow.builder.connect("keyed.out", "notes.items").link(link);
         flow.builder.connect("notes.out", "last.x").link(link);
-        // Stopped and started again in the midst, where something is kept.
+        // With durable links, stop the flow halfway and restart it.
         for stops in [qos == Qos::Durable, false] {
             let runtime = FlowRuntime::new(flow.services()).in_folder(folder.path());
             let started = runtime.start(&flow.workflow(), &Params::new()).expect("it starts");
             let control = started.control();
             if stops {
-                while taken.lock().expect("no panic").len() < 500 {
+                while log.lock().expect("no panic").len() < 500 {
                     tokio::time::sleep(Duration::from_millis(1)).await;
                 }
                 control.stop();
@@ -130,28 +131,28 @@ async fn what_has_the_same_key_stays_with_one_replica_and_its_state() {
                 break;
             }
         }
-        let taken = taken.lock().expect("no panic");
-        assert_eq!(taken.len(), 3000, "{qos:?}");
+        let log = log.lock().expect("no panic");
+        assert_eq!(log.len(), 3000, "{qos:?}");
         let mut last: HashMap<_, (Option<i64>, i64)> = HashMap::new();
-        for (_, value, before) in taken.iter() {
+        for (_, value, before) in log.iter() {
             let [key, number] = ["key", "number"].map(|name| value.get(name).and_then(Value::as_i64));
             let (earlier, count) = last.insert(key, (number, before + 1)).unwrap_or_default();
-            assert!(earlier < number && count == *before, "{qos:?}: {value:?} behind {earlier:?}");
+            assert!(earlier < number && count == *before, "{qos:?}: {value:?} after {earlier:?}");
         }
         assert!(last.len() == 10 && last.values().all(|(_, count)| *count == 300), "{last:?}");
     }
 }
 
 #[tokio::test]
-async fn a_source_has_no_replicas() {
+async fn source_cannot_have_replicas() {
     let mut flow = Flow::new();
     let options = FlowOptions { replicas: Some(2), ..FlowOptions::default() };
     flow.node("count", count(1, Duration::ZERO).flow(options)).node("last", Node::pass().needs(&["x"]));
     flow.stream("count.out", "last.x");
-    let refused = FlowRuntime::new(flow.services()).start(&flow.workflow(), &Params::new());
-    assert!(refused.err().expect("it is refused").to_string().contains("source"));
-    let mut alone = Flow::new();
-    alone.node("count", count(1, Duration::ZERO)).node("last", Node::pass().needs(&["x"]));
-    alone.stream("count.out", "last.x");
-    run(&alone).await.expect("without them it runs");
+    let rejected = FlowRuntime::new(flow.services()).start(&flow.workflow(), &Params::new());
+    assert!(rejected.err().expect("it is rejected").to_string().contains("source"));
+    let mut single = Flow::new();
+    single.node("count", count(1, Duration::ZERO)).node("last", Node::pass().needs(&["x"]));
+    single.stream("count.out", "last.x");
+    run(&single).await.expect("it runs without replicas");
 }

@@ -11,13 +11,13 @@ use kailash_core::{
 };
 use kailash_runtime::testing::{Flow, Node};
 
-use super::bodies::{Seen, run, see, start};
+use super::bodies::{ItemLog, record_items, run, start};
 
-/// Emits 1 and 3, and cannot read what is between them.
-struct Garbled;
+/// Emits 1 and 3, and fails to read the item between them.
+struct GarbledSource;
 
 #[async_trait]
-impl Source for Garbled {
+impl Source for GarbledSource {
     async fn pull(&mut self, _: &Context, out: &mut dyn Emit) -> Result<Progress> {
         out.emit(0, vec![1.into()]).await?;
         out.leave_out("two".into(), Error::invalid("test.garbled", "no number")).await?;
@@ -26,31 +26,31 @@ impl Source for Garbled {
     }
 }
 
-fn garbled(on_error: OnError, seen: &Seen) -> Flow {
-    let source = Node::source(|_: Inputs, _: &Context| Ok(Box::new(Garbled) as Box<dyn Source>));
+fn garbled(on_error: OnError, seen: &ItemLog) -> Flow {
+    let source = Node::source(|_: Inputs, _: &Context| Ok(Box::new(GarbledSource) as Box<dyn Source>));
     let mut flow = Flow::new();
     flow.node("in", source.flow(FlowOptions { on_error, ..FlowOptions::default() }))
-        .node("see", see(seen, Duration::ZERO))
+        .node("see", record_items(seen, Duration::ZERO))
         .stream("in.out", "see.items");
     flow
 }
 
 #[tokio::test]
 async fn an_unreadable_item_is_counted_and_blocks_no_other() {
-    let seen = Seen::default();
+    let seen = ItemLog::default();
     let started = start(&garbled(OnError::Continue, &seen));
     let control = started.control();
     started.wait().await.expect("it runs");
-    let source = &control.figures()[0];
+    let source = &control.stats()[0];
     assert_eq!((seen.numbers(), source.failed), (vec![1, 3], 1));
     assert_eq!(source.error.as_ref().map(Error::code), Some("test.garbled"));
 }
 
 #[tokio::test]
-async fn an_unreadable_item_leaves_the_error_output_or_stops_the_flow() {
-    let (seen, failed) = (Seen::default(), Seen::default());
+async fn unreadable_item_goes_to_the_error_output_or_stops_the_flow() {
+    let (seen, failed) = (ItemLog::default(), ItemLog::default());
     let mut flow = garbled(OnError::Output, &seen);
-    flow.node("failed", see(&failed, Duration::ZERO)).stream("in.error", "failed.items");
+    flow.node("failed", record_items(&failed, Duration::ZERO)).stream("in.error", "failed.items");
     run(&flow).await.expect("it runs");
     let reported: Vec<_> = failed.items().into_iter().map(|item| item.value).collect();
     assert_eq!(

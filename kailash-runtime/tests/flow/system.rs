@@ -1,4 +1,4 @@
-//! Plain functions and structs as flows: nothing of them names Kailash.
+//! Flows of plain functions and structs that do not depend on Kailash.
 
 use std::{
     collections::BTreeMap,
@@ -9,56 +9,60 @@ use kailash_core::{Registry, Services, format, value, workflow::Qos};
 use kailash_runtime::{FlowRuntime, System, testing};
 use serde::{Deserialize, Serialize};
 
-/// What a machine measured.
+/// A temperature reading of a machine.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct Reading {
+struct MachineReading {
     machine: String,
     celsius: f64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum Heat {
+enum HeatLevel {
     Cold,
     Nominal,
     Hot,
 }
 
-fn readings() -> impl Iterator<Item = Reading> {
+fn readings() -> impl Iterator<Item = MachineReading> {
     let celsius = |n: u32| f64::from(n * 37 % 120);
-    (0..1000).map(move |n| Reading { machine: format!("m{}", n % 5), celsius: celsius(n / 5) })
+    (0..1000).map(move |n| MachineReading { machine: format!("m{}", n % 5), celsius: celsius(n / 5) })
 }
 
-fn categorised(reading: Reading) -> Result<Option<(String, Heat)>, String> {
+fn categorised(reading: MachineReading) -> Result<Option<(String, HeatLevel)>, String> {
     let heat = match reading.celsius {
         111.0 => return Err("a broken sensor".to_owned()),
-        celsius if celsius < 20.0 => Heat::Cold,
-        celsius if celsius < 80.0 => Heat::Nominal,
-        _ => Heat::Hot,
+        celsius if celsius < 20.0 => HeatLevel::Cold,
+        celsius if celsius < 80.0 => HeatLevel::Nominal,
+        _ => HeatLevel::Hot,
     };
     Ok(Some((reading.machine, heat)))
 }
 
-/// Only what is other than before.
-fn changed(last: &mut Option<Heat>, (machine, heat): (String, Heat)) -> Option<(String, Heat)> {
+/// Returns the heat level only if it has changed.
+fn changed(
+    last: &mut Option<HeatLevel>,
+    (machine, heat): (String, HeatLevel),
+) -> Option<(String, HeatLevel)> {
     (last.replace(heat) != Some(heat)).then_some((machine, heat))
 }
 
-type Log = Arc<Mutex<Vec<(String, Heat)>>>;
+type ChangeLog = Arc<Mutex<Vec<(String, HeatLevel)>>>;
 
-fn monitor(log: &Log) -> System {
+fn monitor(log: &ChangeLog) -> System {
     let mut system = System::new("temperatures", Registry::new());
     let machines = system.source("machines", readings);
     let categories = system.stage("categories", categorised);
-    let changes = system.stage_by("changes", |(machine, _): &(String, Heat)| machine.clone(), None, changed);
+    let changes =
+        system.stage_by("changes", |(machine, _): &(String, HeatLevel)| machine.clone(), None, changed);
     let log = Arc::clone(log);
     let print = system.sink("print", move |change| log.lock().expect("no panic").push(change));
     system.link(&machines).to(&categories).to(&changes).to(&print);
     system
 }
 
-/// The same without a flow.
-fn expected() -> BTreeMap<String, Vec<Heat>> {
-    let (mut last, mut changes) = (BTreeMap::new(), BTreeMap::<String, Vec<Heat>>::new());
+/// Computes the same result without a flow.
+fn expected() -> BTreeMap<String, Vec<HeatLevel>> {
+    let (mut last, mut changes) = (BTreeMap::new(), BTreeMap::<String, Vec<HeatLevel>>::new());
     for (machine, heat) in readings().filter_map(|reading| categorised(reading).ok().flatten()) {
         if let Some((machine, heat)) = changed(last.entry(machine.clone()).or_default(), (machine, heat)) {
             changes.entry(machine).or_default().push(heat);
@@ -67,8 +71,8 @@ fn expected() -> BTreeMap<String, Vec<Heat>> {
     changes
 }
 
-fn by_machine(log: &Log) -> BTreeMap<String, Vec<Heat>> {
-    let mut machines = BTreeMap::<String, Vec<Heat>>::new();
+fn by_machine(log: &ChangeLog) -> BTreeMap<String, Vec<HeatLevel>> {
+    let mut machines = BTreeMap::<String, Vec<HeatLevel>>::new();
     for (machine, heat) in log.lock().expect("no panic").iter() {
         machines.entry(machine.clone()).or_default().push(*heat);
     }
@@ -76,32 +80,32 @@ fn by_machine(log: &Log) -> BTreeMap<String, Vec<Heat>> {
 }
 
 #[tokio::test]
-async fn a_monitor_of_plain_functions_tells_what_changes() {
-    let log = Log::default();
+async fn monitor_of_plain_functions_reports_changes() {
+    let log = ChangeLog::default();
     let flow = monitor(&log).start(Services::default()).expect("it starts");
     let control = flow.control();
     flow.wait().await.expect("it runs");
     assert_eq!(by_machine(&log), expected());
-    let categories = &control.figures()[1];
-    assert_eq!((categories.taken, categories.failed), (1000, 10), "an item that fails costs itself alone");
+    let categories = &control.stats()[1];
+    assert_eq!((categories.taken, categories.failed), (1000, 10), "a failure drops only its own item");
     assert_eq!(categories.error.as_ref().map(|error| error.message()), Some("a broken sensor"));
 }
 
 #[tokio::test]
-async fn functions_are_node_types_of_a_workflow_like_any_other() {
-    let log = Log::default();
+async fn functions_are_ordinary_node_types() {
+    let log = ChangeLog::default();
     let system = monitor(&log);
-    let document = system.workflow().expect("it is sound").document().clone();
-    let text = format::to_text(&document, document.dialect, format::Syntax::Json).expect("it has a form");
+    let document = system.workflow().expect("it is valid").document().clone();
+    let text = format::to_text(&document, document.dialect, format::Syntax::Json).expect("it serializes");
     let read = format::read(&text, format::Syntax::Json).expect("it is read");
-    let again = kailash_core::WorkflowBuilder::from(read).build(system.registry()).expect("it is sound");
-    let flow = FlowRuntime::new(Services::default()).start(&again, &Default::default()).expect("it starts");
+    let rebuilt = kailash_core::WorkflowBuilder::from(read).build(system.registry()).expect("it is valid");
+    let flow = FlowRuntime::new(Services::default()).start(&rebuilt, &Default::default()).expect("it starts");
     flow.wait().await.expect("it runs");
     assert_eq!(by_machine(&log), expected());
 }
 
 #[tokio::test]
-async fn nodes_of_the_registry_are_linked_with_functions_both_ways_and_twice() {
+async fn source_function_feeds_two_links_with_different_qos() {
     let mut system = System::new("both", testing::registry());
     let (all, newest) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Mutex::new(Vec::new())));
     let numbers = system.source_from("numbers", 0, |last: &mut i64| {
@@ -119,27 +123,27 @@ async fn nodes_of_the_registry_are_linked_with_functions_both_ways_and_twice() {
 }
 
 #[tokio::test]
-async fn systems_share_a_source_and_a_node_takes_several_streams() {
+async fn systems_share_a_source_and_reject_duplicate_ids() {
     let mut camera = System::new("camera", testing::registry());
     let frames = camera.source("frames", || 0_i64..100);
     let mut shown = System::new("shown", testing::registry());
     let seen = Arc::new(Mutex::new([0; 2]));
     shown.share(&camera);
-    for (at, name) in ["faces", "plates"].into_iter().enumerate() {
+    for (index, name) in ["faces", "plates"].into_iter().enumerate() {
         let (mut finder, seen) = (System::new(name, Registry::new()), Arc::clone(&seen));
-        let found = finder.sink(name, move |_: i64| seen.lock().expect("no panic")[at] += 1);
+        let found = finder.sink(name, move |_: i64| seen.lock().expect("no panic")[index] += 1);
         shown.share(&finder);
         shown.link(&frames).to(&found);
     }
     shown.start(Services::default()).expect("it starts").wait().await.expect("it runs");
     assert_eq!(*seen.lock().expect("no panic"), [100, 100]);
     shown.share(&camera);
-    let issues = shown.workflow().expect_err("two nodes are called so");
+    let issues = shown.workflow().expect_err("two nodes have the same id");
     assert!(issues.errors().any(|issue| issue.code == "node.id.duplicate"));
 }
 
 #[test]
-fn a_channel_is_a_stream_of_its_own_at_a_node_that_takes_several() {
+fn channel_adds_each_stream_name_once() {
     let mut system = System::new("channels", Registry::new());
     let gateway = system.node("Gateway", value!({"listen": "127.0.0.1:0"}));
     for name in ["front", "back", "front"] {
@@ -149,14 +153,14 @@ fn a_channel_is_a_stream_of_its_own_at_a_node_that_takes_several() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_with_a_system_is_told_with_all_the_rest() {
+async fn system_reports_all_issues_together() {
     let mut system = System::new("wrong", Registry::new());
     let twice = system.source("twice", || [1]);
-    let again = system.source("twice", || [1]);
-    assert_eq!((twice.id(), again.id()), ("twice", "twice-2"));
+    let duplicate = system.source("twice", || [1]);
+    assert_eq!((twice.id(), duplicate.id()), ("twice", "twice-2"));
     let unknown = system.node("Unknown", value!({}));
     system.link(&twice).to(&unknown);
-    let issues = system.workflow().expect_err("it is refused");
+    let issues = system.workflow().expect_err("it is rejected");
     let codes: Vec<_> = issues.errors().map(|issue| &*issue.code).collect();
     assert!(codes.contains(&"registry.duplicate") && codes.contains(&"node.type.unknown"), "{codes:?}");
 }

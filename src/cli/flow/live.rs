@@ -6,7 +6,7 @@ use std::{
 };
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use kailash_runtime::NodeFigures;
+use kailash_runtime::NodeStats;
 
 use super::table;
 use crate::cli::term::{Paint, width};
@@ -17,7 +17,7 @@ pub(super) const TICK: Duration = Duration::from_secs(1);
 /// A table that changes; it is gone when this is dropped.
 pub(super) struct Live {
     bar: ProgressBar,
-    before: Vec<NodeFigures>,
+    before: Vec<NodeStats>,
     looked: Instant,
 }
 
@@ -34,7 +34,7 @@ impl Live {
     }
 
     /// Shows how they stand, below `head` if there is one.
-    pub(super) fn show(&mut self, now: Vec<NodeFigures>, head: &str) {
+    pub(super) fn show(&mut self, now: Vec<NodeStats>, head: &str) {
         let mut lines = table::lines(&now, &self.before, self.looked.elapsed(), Paint::stderr(), width());
         if !head.is_empty() {
             lines.insert(0, head.to_owned());

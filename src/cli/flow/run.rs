@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context, Result};
 use kailash::json::Lenient;
 use kailash_core::{Error, Map, Value, Workflow, node::BoxFuture, validate::Issues, workflow::Params};
-use kailash_runtime::{FlowCompletion, FlowRuntime, NodeFigures};
+use kailash_runtime::{FlowCompletion, FlowRuntime, NodeStats};
 use serde_json::json;
 
 use super::{
@@ -110,7 +110,7 @@ fn carry(
         let _inside = executor.enter();
         let services = kailash_nodes::default_services().map_err(Issues::from);
         services.and_then(|services| {
-            let runtime = FlowRuntime::new(services).in_folder(keep).keeping();
+            let runtime = FlowRuntime::new(services).in_folder(keep).retain_ledgers();
             match args.isolate {
                 None => Started::here(&runtime, workflow, params),
                 Some(Isolate::Process) => Started::isolated(runtime, workflow, params, verbose),
@@ -150,7 +150,7 @@ fn exit_after(completion: &FlowCompletion, printed: Result<()>) -> Result<ExitCo
 fn report(
     args: &Args,
     ended: &kailash_core::Result<Map>,
-    figures: &[NodeFigures],
+    figures: &[NodeStats],
     took: Duration,
 ) -> Result<()> {
     if args.json { print_json(ended, figures, took) } else { print(ended, figures, took) }
@@ -166,7 +166,7 @@ fn kept_of(name: &str) -> PathBuf {
 /// Waits for the end, and shows meanwhile how it stands if somebody looks on.
 async fn watched(
     mut ended: BoxFuture<'static, kailash_core::Result<Map>>,
-    figures: &(dyn Fn() -> Vec<NodeFigures> + Send + Sync),
+    figures: &(dyn Fn() -> Vec<NodeStats> + Send + Sync),
     shown: bool,
 ) -> kailash_core::Result<Map> {
     let mut live = Live::new().filter(|_| shown);
@@ -182,7 +182,7 @@ async fn watched(
 }
 
 /// Prints how it went: a table, the results, and what ended it.
-fn print(ended: &kailash_core::Result<Map>, figures: &[NodeFigures], took: Duration) -> Result<()> {
+fn print(ended: &kailash_core::Result<Map>, figures: &[NodeStats], took: Duration) -> Result<()> {
     let mut out = out();
     for line in table::lines(figures, &[], took, Paint::stdout(), width()) {
         writeln!(out, "{line}")?;
@@ -208,7 +208,7 @@ fn tell(error: &Error) -> std::io::Result<()> {
 }
 
 /// Prints one object: `{status, results, nodes, error?, duration_ms}`.
-fn print_json(ended: &kailash_core::Result<Map>, figures: &[NodeFigures], took: Duration) -> Result<()> {
+fn print_json(ended: &kailash_core::Result<Map>, figures: &[NodeStats], took: Duration) -> Result<()> {
     let failure = |error: &Error| {
         json!({"kind": error.kind().as_str(), "code": error.code(),
         "message": error.message(), "place": error.place()})

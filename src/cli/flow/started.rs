@@ -7,7 +7,7 @@ use std::{
 
 use kailash_core::{Error, Map, Result, Workflow, node::BoxFuture, validate::Issues, workflow::Params};
 use kailash_nodes::{TemporaryFolder, policy::NodePolicy};
-use kailash_runtime::{FlowPart, FlowRuntime, IsolatedRuntime, NodeFigures};
+use kailash_runtime::{FlowPart, FlowRuntime, IsolatedRuntime, NodeStats};
 
 use crate::cli::load::confined;
 
@@ -15,7 +15,7 @@ use crate::cli::load::confined;
 pub(super) struct Started {
     pub(super) ended: BoxFuture<'static, Result<Map>>,
     /// Tells how its nodes stand.
-    pub(super) figures: Arc<dyn Fn() -> Vec<NodeFigures> + Send + Sync>,
+    pub(super) figures: Arc<dyn Fn() -> Vec<NodeStats> + Send + Sync>,
     /// Asks its sources to end.
     pub(super) stop: Arc<dyn Fn() + Send + Sync>,
     /// Whether every node came to its end by itself, so that nothing is left for another start.
@@ -27,7 +27,7 @@ impl Started {
     pub(super) fn here(runtime: &FlowRuntime, workflow: &Workflow, params: &Params) -> Result<Self, Issues> {
         let flow = runtime.start(workflow, params)?;
         let (looks, stops) = (flow.control(), flow.control());
-        let (figures, stop) = (Arc::new(move || looks.figures()), Arc::new(move || stops.stop()));
+        let (figures, stop) = (Arc::new(move || looks.stats()), Arc::new(move || stops.stop()));
         let control = flow.control();
         let has_ended = Box::new(move || control.has_ended());
         Ok(Self { ended: Box::pin(flow.wait()), figures, stop, has_ended })
@@ -51,7 +51,7 @@ impl Started {
         };
         let flow = IsolatedRuntime::new(runtime, command).start(workflow, params, sockets.path())?;
         let (looks, stops) = (flow.control(), flow.control());
-        let (figures, stop) = (Arc::new(move || looks.figures()), Arc::new(move || stops.stop()));
+        let (figures, stop) = (Arc::new(move || looks.stats()), Arc::new(move || stops.stop()));
         let control = flow.control();
         let has_ended = Box::new(move || control.has_ended());
         let ended = Box::pin(async move {

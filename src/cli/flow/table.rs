@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kailash_runtime::NodeFigures;
+use kailash_runtime::NodeStats;
 
 use crate::cli::term::{Paint, clean, columns, one_line, padded};
 
@@ -10,14 +10,14 @@ use crate::cli::term::{Paint, clean, columns, one_line, padded};
 const HEAD: [&str; 8] = ["node", "taken", "/s", "given", "missed", "failed", "waiting", "age p50 / p99"];
 
 /// The lines of the table for whoever looks once: without rates.
-pub(super) fn totals(now: &[NodeFigures], paint: Paint, width: usize) -> Vec<String> {
+pub(super) fn totals(now: &[NodeStats], paint: Paint, width: usize) -> Vec<String> {
     lines(now, now, Duration::ZERO, paint, width)
 }
 
 /// The lines of the table. Rates are those since `before`, which was `since` ago.
 pub(super) fn lines(
-    now: &[NodeFigures],
-    before: &[NodeFigures],
+    now: &[NodeStats],
+    before: &[NodeStats],
     since: Duration,
     paint: Paint,
     width: usize,
@@ -30,7 +30,7 @@ pub(super) fn lines(
     };
     let mut lines = vec![paint.dim(row(&HEAD.map(str::to_owned)).trim_end())];
     for (at, node) in now.iter().enumerate() {
-        let moved = |node: &NodeFigures| if node.taken > 0 { node.taken } else { node.given };
+        let moved = |node: &NodeStats| if node.taken > 0 { node.taken } else { node.given };
         let earlier = before.get(at).map_or(0, moved);
         let age = match node.age {
             [Duration::ZERO, Duration::ZERO] => String::new(),
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn rates_are_those_since_the_last_look_and_the_last_error_stands_below() {
-        let node = |name: &str, taken, given| NodeFigures {
+        let node = |name: &str, taken, given| NodeStats {
             node: name.into(),
             taken,
             given,

@@ -12,7 +12,7 @@ use kailash_core::{
     validate::Issue,
     workflow::Params,
 };
-use kailash_runtime::{FlowControl, NodeFigures};
+use kailash_runtime::{FlowControl, NodeStats};
 use tokio::{
     sync::watch,
     task::{JoinSet, spawn_blocking},
@@ -67,12 +67,12 @@ struct Told {
     /// What gives other hosts what they want, where they do not ask for it over HTTP.
     serving: JoinSet<()>,
     /// What its nodes had counted when it was last started again.
-    before: Vec<NodeFigures>,
+    before: Vec<NodeStats>,
     notes: VecDeque<Noted>,
 }
 
 impl Told {
-    fn nodes(&self) -> Vec<NodeFigures> {
+    fn nodes(&self) -> Vec<NodeStats> {
         self.control.as_ref().map(Control::figures).unwrap_or_default()
     }
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use kailash_core::Text;
-use kailash_runtime::NodeFigures;
+use kailash_runtime::NodeStats;
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric},
@@ -28,11 +28,11 @@ pub(super) struct FlowFigures {
     pub(super) runs: bool,
     pub(super) restarts: u32,
     /// Its nodes, with what they counted in all of its starts.
-    pub(super) nodes: Vec<NodeFigures>,
+    pub(super) nodes: Vec<NodeStats>,
 }
 
 /// Adds what the nodes of a flow had counted `before` it was started again: each start counts from 0, and counters never go back.
-pub(super) fn added(mut nodes: Vec<NodeFigures>, before: &[NodeFigures]) -> Vec<NodeFigures> {
+pub(super) fn added(mut nodes: Vec<NodeStats>, before: &[NodeStats]) -> Vec<NodeStats> {
     // Every start has the same nodes in the same order.
     for (node, before) in nodes.iter_mut().zip(before) {
         node.taken += before.taken;
@@ -86,7 +86,7 @@ impl Collector for FlowMetrics {
 }
 
 /// Tells of nodes, each with the name of its flow.
-fn encode_nodes(nodes: &[(&str, &NodeFigures)], mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+fn encode_nodes(nodes: &[(&str, &NodeStats)], mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
     let help = "Items by what became of them at a node";
     let mut items = encoder.encode_descriptor("flow_items", help, None, MetricType::Counter)?;
     for (flow, node) in nodes {

@@ -312,7 +312,8 @@ impl Flows {
 
     /// What starts a flow, and its way to other hosts if it has nodes there.
     fn starter(&self, name: &str, version: &Version, order: &Order) -> Result<Starting> {
-        let runtime = FlowRuntime::new(self.0.services.clone()).in_folder(self.0.store.links(name)).keeping();
+        let runtime =
+            FlowRuntime::new(self.0.services.clone()).in_folder(self.0.store.links(name)).retain_ledgers();
         match (order.is_shared(), order.isolate) {
             (false, None) => return Ok((Starter::here(runtime), None)),
             (false, Some(Isolate::Process)) => return Ok((Starter::apart(runtime, &self.0.parts)?, None)),
@@ -322,12 +323,12 @@ impl Flows {
                 return Err(Error::new(ErrorKind::Conflict, "flow.isolate", message).with_retry(Retry::Never));
             }
         }
-        let runtime = if order.wanted == Wanted::Ended { runtime.over() } else { runtime };
+        let runtime = if order.wanted == Wanted::Ended { runtime.already_ended() } else { runtime };
         let nodes = version.workflow.nodes().iter().map(|node| node.id.clone());
         let here = nodes.filter(|node| !order.elsewhere.hosts.contains_key(node));
         let peers =
             Arc::new(HostPeers::new(name, &order.elsewhere, self.0.parts.policy.clone(), &self.0.redis)?);
-        Ok((Starter::here(runtime.only(here, Arc::clone(&peers) as _).alone()), Some(peers)))
+        Ok((Starter::here(runtime.only(here, Arc::clone(&peers) as _).standalone()), Some(peers)))
     }
 
     fn version(&self, name: &str, number: Option<u32>) -> Result<Version> {

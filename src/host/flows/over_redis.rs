@@ -4,7 +4,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use kailash_core::{Result, Text};
-use kailash_runtime::{FlowControl, Peers, RedisSockets, Wire};
+use kailash_runtime::{FlowControl, LinkTransport, PeerConnector, RedisSockets};
 use tokio::sync::OnceCell;
 
 use crate::host::config::DistributedSection;
@@ -61,8 +61,8 @@ impl OverRedis {
 }
 
 #[async_trait]
-impl Peers for OverRedis {
-    async fn reach(&self, node: &str) -> io::Result<Box<dyn Wire>> {
+impl PeerConnector for OverRedis {
+    async fn reach(&self, node: &str) -> io::Result<Box<dyn LinkTransport>> {
         self.sockets().await.map_err(io::Error::other)?.reach(node).await
     }
 }

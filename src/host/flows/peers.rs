@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, fmt, io, time::Duration};
 use async_trait::async_trait;
 use kailash_core::{Error, ErrorKind, Result, Retry, Text};
 use kailash_nodes::policy::NodePolicy;
-use kailash_runtime::{FlowControl, Peers, Wire};
+use kailash_runtime::{FlowControl, LinkTransport, PeerConnector};
 use reqwest::{
     Client, Url,
     header::{CONNECTION, HeaderValue, UPGRADE},
@@ -176,7 +176,7 @@ impl HostPeers {
         #[cfg_attr(not(feature = "redis"), expect(unused_mut, reason = "only links over Redis need it"))]
         let mut serving = JoinSet::new();
         #[cfg(feature = "redis")]
-        for node in self.redis.iter().flat_map(|_| control.figures()) {
+        for node in self.redis.iter().flat_map(|_| control.stats()) {
             if let Some(redis) = &self.redis {
                 serving.spawn(Arc::clone(redis).serve(node.node, control.clone()));
             }
@@ -186,8 +186,8 @@ impl HostPeers {
 }
 
 #[async_trait]
-impl Peers for HostPeers {
-    async fn reach(&self, node: &str) -> io::Result<Box<dyn Wire>> {
+impl PeerConnector for HostPeers {
+    async fn reach(&self, node: &str) -> io::Result<Box<dyn LinkTransport>> {
         #[cfg(feature = "redis")]
         if let (Some(redis), None) = (&self.redis, self.links.get(node)) {
             return redis.reach(node).await;

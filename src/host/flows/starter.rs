@@ -10,7 +10,7 @@ use kailash_core::{
     Error, ErrorKind, Map, Result, Retry, Workflow, node::BoxFuture, validate::Issues, workflow::Params,
 };
 use kailash_nodes::policy::NodePolicy;
-use kailash_runtime::{FlowControl, FlowRuntime, IsolatedControl, IsolatedRuntime, NodeFigures};
+use kailash_runtime::{FlowControl, FlowRuntime, IsolatedControl, IsolatedRuntime, NodeStats};
 
 /// How the flows of a host begin processes for their nodes.
 #[derive(Clone)]
@@ -88,10 +88,10 @@ impl Starter {
         Ok((control, Box::pin(ended)))
     }
 
-    /// As [`FlowRuntime::renew`]; nodes with processes of their own are started again.
+    /// As [`FlowRuntime::reload`]; nodes with processes of their own are started again.
     pub(super) async fn renew(&self, flow: &Control, workflow: &Workflow, params: &Params) -> bool {
         match (flow, &self.parts) {
-            (Control::Here(flow), None) => self.runtime.renew(flow, workflow, params).await.unwrap_or(false),
+            (Control::Here(flow), None) => self.runtime.reload(flow, workflow, params).await.unwrap_or(false),
             _ => false,
         }
     }
@@ -111,10 +111,10 @@ impl Parts {
 }
 
 impl Control {
-    pub(super) fn figures(&self) -> Vec<NodeFigures> {
+    pub(super) fn figures(&self) -> Vec<NodeStats> {
         match self {
-            Self::Here(flow) => flow.figures(),
-            Self::Apart(flow) => flow.figures(),
+            Self::Here(flow) => flow.stats(),
+            Self::Apart(flow) => flow.stats(),
         }
     }
 

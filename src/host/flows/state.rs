@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kailash_core::{Map, Text, exec::Timestamp};
-use kailash_runtime::NodeFigures;
+use kailash_runtime::NodeStats;
 
 /// How a flow stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub struct FlowState {
     /// What it gave, if it has ended.
     pub results: Map,
     /// How its nodes stand, or stood last.
-    pub nodes: Vec<NodeFigures>,
+    pub nodes: Vec<NodeStats>,
     /// What happened to it, the oldest first.
     pub notes: Vec<Noted>,
 }

@@ -92,7 +92,7 @@ fn tell(monitoring: &Monitoring, tags: &[(&str, &str)], values: [(&str, f64); 3]
 #[cfg(test)]
 mod tests {
     use kailash_edge::monitor::{MonitorSettings, Query, Severity, alerts::Asked, series::Selector};
-    use kailash_runtime::NodeFigures;
+    use kailash_runtime::NodeStats;
 
     use super::*;
 
@@ -109,7 +109,7 @@ mod tests {
         }
 
         fn look_at(&mut self, taken: u64, failed: u64, waiting: usize) -> (Option<f64>, Option<Severity>) {
-            let node = NodeFigures {
+            let node = NodeStats {
                 node: "scale".into(),
                 taken,
                 given: taken - failed,

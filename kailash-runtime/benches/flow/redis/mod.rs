@@ -1,7 +1,7 @@
-//! Links between nodes of two processes that reach each other through Redis, beside plain commands.
+//! Benchmarks links over Redis between two processes against plain Redis commands.
 //!
 //! ```text
-//! this program, begun again: source ═══ Redis ═══> stage: this process       the floor: the same without a flow
+//! sender process: source ═══ Redis ═══> stage: this process       baseline: the same without a flow
 //! ```
 
 mod raw;
@@ -13,61 +13,62 @@ use kailash_runtime::RedisSockets;
 use tokio::runtime::Runtime;
 
 use super::{
-    Done, Load, Options,
-    arrived::Arrived,
+    BenchOptions, BenchResult, Workload,
+    arrival_stats::ArrivalStats,
     floor,
-    hop::{CAMERA, Hop},
+    hop::{CAMERA, HopConfig},
     medians,
     process::Redis,
-    sender::Sender,
+    sender::SenderProcess,
 };
 
-/// Items that are on disk before they are sent, and until they were processed.
-const STORED: Hop = Hop { load: Load { bytes: 100, batch: 64, pause: Duration::ZERO }, qos: Qos::Durable };
+/// A durable link: items are on disk before they are sent, and stay there until they are processed.
+const DURABLE_HOP: HopConfig =
+    HopConfig { load: Workload { bytes: 100, batch: 64, pause: Duration::ZERO }, qos: Qos::Durable };
 
-/// How many items go through the bare cycles.
-const CYCLED: usize = 100_000;
+/// The number of items in the baseline of bare Redis cycles.
+const BASELINE_ITEMS: usize = 100_000;
 
-/// What is sent, as the other process is told.
+/// The kinds of payload, as passed to the sender process.
 const PICTURES: &str = "pictures";
 const RAW: &str = "raw";
 const ITEMS: &str = "items";
 
-/// The link over which `what` flows.
-fn hop(what: &str) -> Hop {
-    if what == ITEMS { STORED } else { CAMERA }
+/// Returns the link configuration for `payload`.
+fn hop(payload: &str) -> HopConfig {
+    if payload == ITEMS { DURABLE_HOP } else { CAMERA }
 }
 
-/// Prints the figures.
-pub(super) fn measure(options: &Options) -> Done {
+/// Runs the benchmark and prints the results.
+pub(super) fn measure(options: &BenchOptions) -> BenchResult {
     let redis = Redis::start()?;
     println!("\n| one hop over Redis | p50, µs | p99, µs | raw p50 | raw p99 |\n|---|---|---|---|---|");
-    let [half, most, raw_half, raw_most] = medians(options, || {
+    let [p50, p99, raw_p50, raw_p99] = medians(options, || {
         let [ours, raw] = [receive(PICTURES, &redis, options)?.ages, receive(RAW, &redis, options)?.ages];
         Ok([ours[0], ours[1], raw[0], raw[1]])
     })?;
-    println!("| {CAMERA} | {half:.0} | {most:.0} | {raw_half:.0} | {raw_most:.0} |");
-    println!("\nwanted: a p50 of 1000 µs");
+    println!("| {CAMERA} | {p50:.0} | {p99:.0} | {raw_p50:.0} | {raw_p99:.0} |");
+    println!("\ntarget: a p50 of 1000 µs");
 
     println!("\n| durable link over Redis | items/s | bare cycle | ratio |\n|---|---|---|---|");
     let executor = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let [ours, bare] = medians(options, || {
         let ours = receive(ITEMS, &redis, options)?.rate;
-        // Each item there goes through two.
-        let (bare, _) = executor.block_on(floor::cycles(&redis, CYCLED, STORED.load.batch))?;
+        // The baseline passes each item through two cycles.
+        let (bare, _) = executor.block_on(floor::cycles(&redis, BASELINE_ITEMS, DURABLE_HOP.load.batch))?;
         Ok([ours, 2.0 * bare])
     })?;
-    println!("| {STORED} | {ours:.0} | {bare:.0} | {:.2} |", ours / bare);
+    println!("| {DURABLE_HOP} | {ours:.0} | {bare:.0} | {:.2} |", ours / bare);
     Ok(())
 }
 
-/// Takes for a time what another process sends.
-fn receive(what: &str, redis: &Redis, options: &Options) -> Done<Arrived> {
+/// Receives from a sender process for the measurement time.
+fn receive(payload: &str, redis: &Redis, options: &BenchOptions) -> BenchResult<ArrivalStats> {
     let (url, folder) = (redis.url(), tempfile::tempdir_in(&options.folder)?);
-    let sender = Sender::begin(&["redis", what, &url], folder.path())?;
-    let hop = hop(what);
-    let time = hop.load.time(options);
-    if what == RAW {
+    let sender = SenderProcess::spawn(&["redis", payload, &url], folder.path())?;
+    let hop = hop(payload);
+    let time = hop.load.measurement_time(options);
+    if payload == RAW {
         return raw::receive(hop.load, &url, sender, time);
     }
     Runtime::new()?.block_on(async {
@@ -76,18 +77,18 @@ fn receive(what: &str, redis: &Redis, options: &Options) -> Done<Arrived> {
     })
 }
 
-/// Is the other process: sends until it is ended.
-pub(super) fn send(what: &str, url: &str, folder: &str) -> Done {
-    // Another one for each process, so that none finds what another has left.
+/// Runs the sender process until it is terminated.
+pub(super) fn send(payload: &str, url: &str, folder: &str) -> BenchResult {
+    // A unique name for each process, so that it finds no keys of an earlier one.
     let name = format!("bench-{}", std::process::id());
     println!("{name}");
-    let hop = hop(what);
-    if what == RAW {
+    let hop = hop(payload);
+    if payload == RAW {
         return raw::send(hop.load, url, &name);
     }
     Runtime::new()?.block_on(async {
         let sockets = RedisSockets::connect(url, None, &name).await?;
-        let wire = sockets.listen("from").accept().await?;
-        hop.send(wire, Path::new(folder)).await
+        let transport = sockets.listen("from").accept().await?;
+        hop.send(transport, Path::new(folder)).await
     })
 }

@@ -1,7 +1,7 @@
-//! Links between nodes of two processes, beside raw sockets.
+//! Benchmarks links between two processes against raw sockets.
 //!
 //! ```text
-//! this program, begun again: source ═══ Unix socket or TCP ═══> stage: this process       the floor: the same without a flow
+//! sender process: source ═══ Unix socket or TCP ═══> stage: this process       baseline: the same without a flow
 //! ```
 
 mod raw;
@@ -12,98 +12,105 @@ use kailash_core::workflow::Qos;
 use tokio::runtime::Runtime;
 
 use super::{
-    Done, Load, Options,
-    arrived::Arrived,
-    hop::{CAMERA, Hop},
+    BenchOptions, BenchResult, Workload,
+    arrival_stats::ArrivalStats,
+    hop::{CAMERA, HopConfig},
     medians,
-    sender::Sender,
-    socket::{Connection, Place, Socket},
+    sender::SenderProcess,
+    socket::{RawConnection, SenderAddress, SocketKind},
 };
 
-/// How items are sent, as the other process is told.
+/// The modes, as passed to the sender process.
 const FLOW: &str = "flow";
 const RAW: &str = "raw";
 
-/// What flows between the processes.
-struct Case {
-    socket: Socket,
-    hop: Hop,
+/// A kind of socket and the link that runs over it.
+struct SocketCase {
+    socket: SocketKind,
+    hop: HopConfig,
 }
 
-/// Both processes have this list: the other one is only told the place in it.
-const CASES: &[Case] = &[
-    Case::flood(Socket::Unix, 100, 1),
-    Case::flood(Socket::Unix, 100, 64),
-    Case::flood(Socket::Unix, 100 << 10, 1),
-    Case::flood(Socket::Unix, 1 << 20, 1),
-    Case::flood(Socket::Tcp, 100, 1),
-    Case::flood(Socket::Tcp, 100, 64),
-    Case::flood(Socket::Tcp, 100 << 10, 1),
-    Case::flood(Socket::Tcp, 1 << 20, 1),
-    Case { socket: Socket::Unix, hop: PACED },
-    Case { socket: Socket::Tcp, hop: PACED },
-    Case { socket: Socket::Tcp, hop: CAMERA },
+/// Both processes have this list, so the sender needs only an index into it.
+const CASES: &[SocketCase] = &[
+    SocketCase::flood(SocketKind::Unix, 100, 1),
+    SocketCase::flood(SocketKind::Unix, 100, 64),
+    SocketCase::flood(SocketKind::Unix, 100 << 10, 1),
+    SocketCase::flood(SocketKind::Unix, 1 << 20, 1),
+    SocketCase::flood(SocketKind::Tcp, 100, 1),
+    SocketCase::flood(SocketKind::Tcp, 100, 64),
+    SocketCase::flood(SocketKind::Tcp, 100 << 10, 1),
+    SocketCase::flood(SocketKind::Tcp, 1 << 20, 1),
+    SocketCase { socket: SocketKind::Unix, hop: PACED },
+    SocketCase { socket: SocketKind::Tcp, hop: PACED },
+    SocketCase { socket: SocketKind::Tcp, hop: CAMERA },
 ];
 
-/// Small items, each by itself.
-const PACED: Hop =
-    Hop { load: Load { bytes: 100, batch: 1, pause: Duration::from_micros(200) }, qos: Qos::Reliable };
+/// Small items, sent one at a time.
+const PACED: HopConfig = HopConfig {
+    load: Workload { bytes: 100, batch: 1, pause: Duration::from_micros(200) },
+    qos: Qos::Reliable,
+};
 
-impl Case {
-    const fn flood(socket: Socket, bytes: usize, batch: usize) -> Self {
-        Self { socket, hop: Hop { load: Load { bytes, batch, pause: Duration::ZERO }, qos: Qos::Reliable } }
+impl SocketCase {
+    const fn flood(socket: SocketKind, bytes: usize, batch: usize) -> Self {
+        Self {
+            socket,
+            hop: HopConfig { load: Workload { bytes, batch, pause: Duration::ZERO }, qos: Qos::Reliable },
+        }
     }
 }
 
-/// Prints the figures.
-pub(super) fn measure(options: &Options) -> Done {
+/// Runs the benchmark and prints the results.
+pub(super) fn measure(options: &BenchOptions) -> BenchResult {
     let cases = |is_paced: bool| {
         let cases = CASES.iter().enumerate();
         cases.filter(move |(_, case)| case.hop.load.pause.is_zero() != is_paced)
     };
     println!("\n| one hop between two processes | items/s | raw socket | ratio |\n|---|---|---|---|");
-    for (at, Case { socket, hop }) in cases(false) {
-        let [ours, raw] =
-            medians(options, || Ok([receive(FLOW, at, options)?.rate, receive(RAW, at, options)?.rate]))?;
+    for (index, SocketCase { socket, hop }) in cases(false) {
+        let [ours, raw] = medians(options, || {
+            Ok([receive(FLOW, index, options)?.rate, receive(RAW, index, options)?.rate])
+        })?;
         println!("| {socket:?}, {hop} | {ours:.0} | {raw:.0} | {:.2} |", ours / raw);
     }
-    println!("\nwanted at 1 MiB: a ratio of 0.70 over Unix sockets, 0.85 over TCP");
+    println!("\ntarget at 1 MiB: a ratio of 0.70 over Unix sockets, 0.85 over TCP");
 
-    println!("\nage of items when they arrive, so one way; a round trip is taken for twice the p50");
+    println!("\nitem age on arrival (one way); the round trip is estimated as twice the p50");
     println!("\n| one hop between two processes | p50, µs | p99, µs | round trip, µs | raw p50 | raw p99 |");
     println!("|---|---|---|---|---|---|");
-    for (at, Case { socket, hop }) in cases(true) {
-        let [half, most, raw_half, raw_most] = medians(options, || {
-            let [ours, raw] = [receive(FLOW, at, options)?.ages, receive(RAW, at, options)?.ages];
+    for (index, SocketCase { socket, hop }) in cases(true) {
+        let [p50, p99, raw_p50, raw_p99] = medians(options, || {
+            let [ours, raw] = [receive(FLOW, index, options)?.ages, receive(RAW, index, options)?.ages];
             Ok([ours[0], ours[1], raw[0], raw[1]])
         })?;
-        let both_ways = 2.0 * half;
+        let round_trip = 2.0 * p50;
         println!(
-            "| {socket:?}, {hop} | {half:.1} | {most:.1} | {both_ways:.1} | {raw_half:.1} | {raw_most:.1} |"
+            "| {socket:?}, {hop} | {p50:.1} | {p99:.1} | {round_trip:.1} | {raw_p50:.1} | {raw_p99:.1} |"
         );
     }
-    println!("\nwanted: round trips of 15 µs at 100 B, a p50 of 300 µs for the camera (50000 B)");
+    println!("\ntarget: round trips of 15 µs at 100 B, a p50 of 300 µs for the camera (50000 B)");
     Ok(())
 }
 
-/// Takes for a time what another process sends in case `at`.
-fn receive(how: &str, at: usize, options: &Options) -> Done<Arrived> {
-    let (Case { socket, hop }, folder) = (&CASES[at], tempfile::tempdir()?);
-    let sender = Sender::begin(&["sockets", how, &at.to_string()], folder.path())?;
-    let place = Place { socket: *socket, address: sender.address.clone() };
-    let time = hop.load.time(options);
-    match how {
-        FLOW => Runtime::new()?.block_on(hop.receive(sender, place, folder.path(), time)),
-        _ => raw::receive(hop.load, &place, sender, time),
+/// Receives from a sender process for the measurement time, in case `index`.
+fn receive(mode: &str, index: usize, options: &BenchOptions) -> BenchResult<ArrivalStats> {
+    let (SocketCase { socket, hop }, folder) = (&CASES[index], tempfile::tempdir()?);
+    let sender = SenderProcess::spawn(&["sockets", mode, &index.to_string()], folder.path())?;
+    let address = SenderAddress { socket: *socket, address: sender.address.clone() };
+    let time = hop.load.measurement_time(options);
+    match mode {
+        FLOW => Runtime::new()?.block_on(hop.receive(sender, address, folder.path(), time)),
+        _ => raw::receive(hop.load, &address, sender, time),
     }
 }
 
-/// Is the other process: sends until it is ended.
-pub(super) fn send(how: &str, case: &str, folder: &str) -> Done {
-    let Case { socket, hop } = CASES.get(case.parse::<usize>()?).ok_or("there is no such case")?;
-    let connection = Connection::accept(*socket, folder)?;
-    match how {
-        FLOW => Runtime::new()?.block_on(async { hop.send(connection.wire()?, Path::new(folder)).await }),
+/// Runs the sender process until it is terminated.
+pub(super) fn send(mode: &str, case: &str, folder: &str) -> BenchResult {
+    let SocketCase { socket, hop } = CASES.get(case.parse::<usize>()?).ok_or("unknown case")?;
+    let connection = RawConnection::accept(*socket, folder)?;
+    match mode {
+        FLOW => Runtime::new()?
+            .block_on(async { hop.send(connection.into_transport()?, Path::new(folder)).await }),
         _ => raw::send(hop.load, connection),
     }
 }

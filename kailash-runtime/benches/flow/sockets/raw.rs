@@ -1,7 +1,7 @@
-//! The floor: a plain loop at each end of a blocking socket.
+//! The socket baseline: a plain loop at each end of a blocking socket.
 //!
 //! ```text
-//! │ length │ when it was sent │ bytes │      read into the same memory again and again
+//! │ length │ send time │ bytes │      the reader reuses one buffer
 //!   4        8 bytes
 //! ```
 
@@ -14,54 +14,64 @@ use std::{
 use kailash_core::exec::Timestamp;
 
 use crate::{
-    Done, Load,
-    arrived::Arrived,
-    plain,
-    sender::Sender,
-    socket::{Connection, Place},
+    BenchResult, Workload,
+    arrival_stats::ArrivalStats,
+    baseline,
+    sender::SenderProcess,
+    socket::{RawConnection, SenderAddress},
 };
 
-/// What is before the bytes of a message.
-const HEAD: usize = 12;
+/// The length of a message header.
+const HEADER_BYTES: usize = 12;
 
-/// Sends until the other process is gone.
-pub(super) fn send(load: Load, connection: Connection) -> Done {
+/// Sends until the other process disconnects.
+pub(super) fn send(load: Workload, connection: RawConnection) -> BenchResult {
     match connection {
-        Connection::Unix(socket) => write(socket, load),
-        Connection::Tcp(socket) => write(socket, load),
+        RawConnection::Unix(socket) => write(socket, load),
+        RawConnection::Tcp(socket) => write(socket, load),
     }
 }
 
-fn write(mut socket: impl Write, load: Load) -> Done {
+fn write(mut socket: impl Write, load: Workload) -> BenchResult {
     let mut message = u32::try_from(load.bytes)?.to_le_bytes().to_vec();
-    message.resize(HEAD + load.bytes, 7);
+    message.resize(HEADER_BYTES + load.bytes, 7);
     let mut messages = message.repeat(load.batch);
-    plain::send(load, |now| {
-        for message in messages.chunks_mut(HEAD + load.bytes) {
-            message[4..HEAD].copy_from_slice(&now.to_le_bytes());
+    baseline::send(load, |now| {
+        for message in messages.chunks_mut(HEADER_BYTES + load.bytes) {
+            message[4..HEADER_BYTES].copy_from_slice(&now.to_le_bytes());
         }
         Ok(socket.write_all(&messages)?)
     })
 }
 
-/// Takes messages for a time.
-pub(super) fn receive(load: Load, place: &Place, sender: Sender, time: Duration) -> Done<Arrived> {
-    match place.connect()? {
-        Connection::Unix(socket) => read(socket, load, sender, time),
-        Connection::Tcp(socket) => read(socket, load, sender, time),
+/// Receives messages for `time`.
+pub(super) fn receive(
+    load: Workload,
+    address: &SenderAddress,
+    sender: SenderProcess,
+    time: Duration,
+) -> BenchResult<ArrivalStats> {
+    match address.connect()? {
+        RawConnection::Unix(socket) => read(socket, load, sender, time),
+        RawConnection::Tcp(socket) => read(socket, load, sender, time),
     }
 }
 
-fn read(socket: impl Read, load: Load, sender: Sender, time: Duration) -> Done<Arrived> {
+fn read(
+    socket: impl Read,
+    load: Workload,
+    sender: SenderProcess,
+    time: Duration,
+) -> BenchResult<ArrivalStats> {
     let mut socket = BufReader::new(socket);
-    let (mut length, mut made, mut message) = ([0; 4], [0; 8], Vec::new());
-    plain::receive(load, sender, time, |arriving| {
+    let (mut length, mut created, mut message) = ([0; 4], [0; 8], Vec::new());
+    baseline::receive(load, sender, time, |recorder| {
         for _ in 0..load.batch {
             socket.read_exact(&mut length)?;
-            socket.read_exact(&mut made)?;
+            socket.read_exact(&mut created)?;
             message.resize(u32::from_le_bytes(length) as usize, 0);
             socket.read_exact(&mut message)?;
-            arriving.note(1, once(Timestamp::from_unix_micros(i64::from_le_bytes(made))));
+            recorder.record(1, once(Timestamp::from_unix_micros(i64::from_le_bytes(created))));
         }
         Ok(())
     })

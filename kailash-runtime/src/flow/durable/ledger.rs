@@ -1,8 +1,8 @@
-//! The ledger of a node: the log of its turns, and of what it gave the newest part in memory.
+//! The ledger of a node: an append-only log of its checkpoints, with recovery and purging.
 //!
 //! ```text
-//! append ──> log ──on disk──> book: batches that somebody may not have taken ──> subscriptions
-//!                               │ too many of them: the oldest are read from the log again
+//! append ──> log ──on disk──> index: cache of batches that a reader still needs ──> subscriptions
+//!                               │ cache full: the oldest batches are read from the log again
 //! ```
 
 use std::{
@@ -23,49 +23,54 @@ use kailash_core::{
 use tokio::sync::Notify;
 
 use super::{
-    book::{Book, RECENT},
-    record::{self, Place, Record, Way},
-    subscription::Ack,
+    index::{LedgerIndex, MAX_CACHED_BYTES},
+    record::{self, DurableLinkId, EncodedRecord, LedgerOffset},
+    subscription::OffsetAck,
 };
-use crate::flow::distinct::{Admitted, REMEMBERED};
+use crate::flow::dedup::{DEDUP_WINDOW, DedupEntry};
 
-/// The log of a node's turns.
+/// The log of a node's checkpoints.
 pub(in crate::flow) struct Ledger {
-    /// The id of the flow whose node it is.
+    /// The id of the flow that the node belongs to.
     flow: RunId,
     log: SegmentLog,
-    book: Arc<Book>,
-    /// The records before this one are forgotten, or on their way to be.
+    index: Arc<LedgerIndex>,
+    /// The records before this index are purged or being purged.
     purged: AtomicU64,
 }
 
-/// What a ledger says of its node's past.
+/// The last complete checkpoint of a node, as recovered from its ledger.
 #[derive(Default)]
-pub(super) struct Past {
-    pub(super) taken: Vec<(Way, Place)>,
+pub(super) struct RecoveredCheckpoint {
+    pub(super) offsets: Vec<(DurableLinkId, LedgerOffset)>,
     pub(super) state: HashMap<Text, Value>,
-    /// What `distinct` admitted last, the oldest first.
-    pub(super) admitted: VecDeque<Admitted>,
-    /// From which record on the state is told.
-    pub(super) since: u64,
-    /// The bytes of all records from there on.
-    pub(super) behind: usize,
-    /// The whole outputs of a node that has ended.
-    pub(super) ended: Option<Outputs>,
-    /// What it was given then.
-    pub(super) inputs: Text,
-    /// How many items have left each output.
-    pub(super) given: Vec<u64>,
+    /// The recent deduplication entries, oldest first.
+    pub(super) admitted: VecDeque<DedupEntry>,
+    /// The record at which the last snapshot of the state starts.
+    pub(super) snapshot_record: u64,
+    /// The size of all records from the snapshot on.
+    pub(super) bytes_since_snapshot: usize,
+    /// The final outputs, if the node has ended.
+    pub(super) final_outputs: Option<Outputs>,
+    /// The hash of the node's inputs when it ended.
+    pub(super) inputs_hash: Text,
+    /// The number of items that each output has emitted.
+    pub(super) emitted: Vec<u64>,
     /// The index of the next record.
-    pub(super) next: u64,
+    pub(super) next_record: u64,
 }
 
 impl Ledger {
-    /// Opens the ledger on `disk` of a node of `flow` with so many outputs. A turn that is not there as a whole is forgotten.
+    /// Opens the ledger on `disk` for a node of `flow` with the given number of `outputs`. Truncates an incomplete
+    /// checkpoint.
     ///
     /// # Errors
-    /// Damage, a later format, failing storage; kind `Conflict` while another process uses it.
-    pub(super) fn open(disk: impl Disk + 'static, flow: RunId, outputs: usize) -> Result<(Arc<Self>, Past)> {
+    /// A corrupt record, a newer format, storage errors; kind `Conflict` while another process uses the ledger.
+    pub(super) fn open(
+        disk: impl Disk + 'static,
+        flow: RunId,
+        outputs: usize,
+    ) -> Result<(Arc<Self>, RecoveredCheckpoint)> {
         let settings = LogSettings {
             wait_for_room: true,
             patience: Duration::ZERO,
@@ -73,159 +78,176 @@ impl Ledger {
             ..LogSettings::default()
         };
         let log = SegmentLog::open(disk, settings)?;
-        let (first, mut next) = (log.first(), log.next());
-        let mut past = Past::default();
-        while next > first {
-            let mut last = record::read(&log_record(&log, next - 1)?)?;
-            if last.head.more {
-                next -= 1;
+        let (first, mut next_record) = (log.first(), log.next());
+        let mut recovered = RecoveredCheckpoint::default();
+        while next_record > first {
+            let mut last = record::decode(&log_record(&log, next_record - 1)?)?;
+            if last.header.is_continued {
+                next_record -= 1;
                 continue;
             }
-            past.ended = last.head.ended();
-            past.inputs = last.head.inputs;
-            past.given = last.head.before;
+            recovered.final_outputs = last.header.take_final_outputs();
+            recovered.inputs_hash = last.header.inputs_hash;
+            recovered.emitted = last.header.emitted_before;
             for (output, _) in &last.items {
-                past.given[*output] += 1;
+                recovered.emitted[*output] += 1;
             }
-            (past.taken, past.since) = (last.head.taken, last.head.since);
+            (recovered.offsets, recovered.snapshot_record) =
+                (last.header.offsets, last.header.snapshot_record);
             break;
         }
-        log.scan(past.since.max(first), next, |_, bytes| {
-            past.behind += bytes.len();
-            let (entries, admitted) = record::read_state(bytes)?;
-            past.admitted.extend(admitted);
-            past.admitted.drain(..past.admitted.len().saturating_sub(REMEMBERED));
+        log.scan(recovered.snapshot_record.max(first), next_record, |_, bytes| {
+            recovered.bytes_since_snapshot += bytes.len();
+            let (entries, admitted) = record::decode_state(bytes)?;
+            recovered.admitted.extend(admitted);
+            recovered.admitted.drain(..recovered.admitted.len().saturating_sub(DEDUP_WINDOW));
             for (key, value) in entries {
                 match value {
-                    Some(value) => past.state.insert(key, value),
-                    None => past.state.remove(&key),
+                    Some(value) => recovered.state.insert(key, value),
+                    None => recovered.state.remove(&key),
                 };
             }
             Ok(())
         })?;
-        if next < log.next() {
-            pollster::block_on(log.truncate(next)?)?;
+        if next_record < log.next() {
+            pollster::block_on(log.truncate(next_record)?)?;
         }
-        past.given.resize(outputs, 0);
-        past.next = next;
-        let book = Arc::new(Book::new(next, past.given.clone(), past.since, past.ended.is_some()));
-        Ok((Arc::new(Self { flow, log, book, purged: AtomicU64::new(first) }), past))
+        recovered.emitted.resize(outputs, 0);
+        recovered.next_record = next_record;
+        let index = Arc::new(LedgerIndex::new(
+            next_record,
+            recovered.emitted.clone(),
+            recovered.snapshot_record,
+            recovered.final_outputs.is_some(),
+        ));
+        Ok((Arc::new(Self { flow, log, index, purged: AtomicU64::new(first) }), recovered))
     }
 
-    pub(in crate::flow) fn book(&self) -> &Arc<Book> {
-        &self.book
+    pub(in crate::flow) fn index(&self) -> &Arc<LedgerIndex> {
+        &self.index
     }
 
-    /// The index behind the last record on disk.
-    pub(in crate::flow) fn next(&self) -> u64 {
-        self.book.next()
+    /// Returns the index after the last record on disk.
+    pub(in crate::flow) fn next_record(&self) -> u64 {
+        self.index.next_record()
     }
 
-    /// Whether nothing will come behind record `next`.
-    pub(in crate::flow) fn has_ended_at(&self, next: u64) -> bool {
-        self.book.has_ended_at(next)
+    /// Whether the node has ended and `next_record` is the end of the ledger.
+    pub(in crate::flow) fn has_ended_at(&self, next_record: u64) -> bool {
+        self.index.has_ended_at(next_record)
     }
 
-    /// Adds somebody who takes what leaves `output`, and is at `place`. Returns its number.
+    /// Registers a reader of `output` that is at `offset`. Returns its number.
     pub(in crate::flow) fn add_reader(
         &self,
         output: usize,
         capacity: usize,
-        place: Place,
-        bell: &Arc<Notify>,
+        offset: LedgerOffset,
+        wakeup: &Arc<Notify>,
     ) -> usize {
-        self.book.add_reader(output, capacity as u64, place, bell)
+        self.index.add_reader(output, capacity as u64, offset, wakeup)
     }
 
-    /// Where somebody goes on who was at `place` of what leaves `output`: there, or at the start of what this ledger has if it was in
-    /// another one.
+    /// Returns the offset at which a reader of `output` resumes: `offset`, or the start of this ledger if `offset`
+    /// belongs to another one.
     ///
     /// # Errors
-    /// Damage.
-    pub(in crate::flow) fn resume(&self, output: usize, place: Place) -> Result<Place> {
-        // What was forgotten had been taken; what is not there yet never was.
-        let is_known = place.of.is_none_or(|flow| flow == self.flow)
-            && (self.log.first()..=self.next()).contains(&place.record);
-        if is_known { Ok(Place { of: Some(self.flow), ..place }) } else { self.start(output) }
-    }
-
-    /// [The start](Self::start) for somebody elsewhere who has not said yet how far it is, and may have taken everything.
-    ///
-    /// # Errors
-    /// Damage.
-    pub(in crate::flow) fn start_for_others(&self, output: usize) -> Result<Place> {
-        Ok(Place { taken: self.book.given(output), ..self.start(output)? })
-    }
-
-    /// The place before everything that has left `output` and is still there.
-    ///
-    /// # Errors
-    /// Damage.
-    pub(in crate::flow) fn start(&self, output: usize) -> Result<Place> {
-        let (record, next) = (self.log.first(), self.next());
-        let taken = if record == next {
-            self.book.given(output)
+    /// A corrupt record.
+    pub(in crate::flow) fn resume_offset(&self, output: usize, offset: LedgerOffset) -> Result<LedgerOffset> {
+        // Purged records were consumed and future ones were not, so an offset outside the log is invalid.
+        let is_valid = offset.flow.is_none_or(|flow| flow == self.flow)
+            && (self.log.first()..=self.next_record()).contains(&offset.record);
+        if is_valid {
+            Ok(LedgerOffset { flow: Some(self.flow), ..offset })
         } else {
-            let head = record::read(&log_record(&self.log, record)?)?.head;
-            head.before.get(output).copied().unwrap_or(0)
-        };
-        Ok(Place { of: Some(self.flow), record, item: 0, taken })
+            self.start_offset(output)
+        }
     }
 
-    /// Writes the records of a turn behind the others. Once they are on disk others may take their items, and `acks` are
-    /// given.
+    /// Returns the [start offset](Self::start_offset) for a remote reader that has not reported its offset yet, and may
+    /// have consumed all items.
     ///
     /// # Errors
-    /// Why the log takes nothing any more.
-    pub(super) fn append(&self, records: Vec<Record>, since: u64, ended: bool, acks: Vec<Ack>) -> Result<()> {
-        self.forget(self.book.send(&records)?);
-        let written = records.iter().map(|record| record.bytes.clone()).collect();
-        let book = Arc::clone(&self.book);
-        let answer = move |first: Result<u64>| {
+    /// A corrupt record.
+    pub(in crate::flow) fn start_offset_for_remote(&self, output: usize) -> Result<LedgerOffset> {
+        Ok(LedgerOffset { consumed: self.index.emitted(output), ..self.start_offset(output)? })
+    }
+
+    /// Returns the offset before the oldest retained item of `output`.
+    ///
+    /// # Errors
+    /// A corrupt record.
+    pub(in crate::flow) fn start_offset(&self, output: usize) -> Result<LedgerOffset> {
+        let (record, next_record) = (self.log.first(), self.next_record());
+        let consumed = if record == next_record {
+            self.index.emitted(output)
+        } else {
+            let header = record::decode(&log_record(&self.log, record)?)?.header;
+            header.emitted_before.get(output).copied().unwrap_or(0)
+        };
+        Ok(LedgerOffset { flow: Some(self.flow), record, item: 0, consumed })
+    }
+
+    /// Appends the records of a checkpoint. Once they are on disk, readers can consume their items and the `acks` are
+    /// sent.
+    ///
+    /// # Errors
+    /// The error that failed the log.
+    pub(super) fn append(
+        &self,
+        records: Vec<EncodedRecord>,
+        snapshot_record: u64,
+        ended: bool,
+        acks: Vec<OffsetAck>,
+    ) -> Result<()> {
+        self.purge(self.index.begin_append(&records)?);
+        let payloads = records.iter().map(|record| record.bytes.clone()).collect();
+        let index = Arc::clone(&self.index);
+        let on_written = move |first: Result<u64>| {
             let is_written = first.is_ok();
-            book.settle(first, records, since, ended);
+            index.complete_append(first, records, snapshot_record, ended);
             if is_written {
-                acks.iter().for_each(Ack::give);
+                acks.iter().for_each(OffsetAck::send);
             }
         };
-        let appended = self.log.append_with(written, Box::new(answer));
-        // What was to be in this turn is in none that follows.
-        appended.inspect_err(|error| self.book.fail(error))
+        let appended = self.log.append_with(payloads, Box::new(on_written));
+        // Fail the ledger, because no later checkpoint contains the changes of this one.
+        appended.inspect_err(|error| self.index.fail(error))
     }
 
-    /// The records from `from` on, as they lie on disk: about a megabyte. It blocks.
-    pub(in crate::flow) fn records(&self, from: u64) -> Result<Vec<Bytes>> {
+    /// Reads about a megabyte of encoded records, starting at `from`. Blocks.
+    pub(in crate::flow) fn read_records(&self, from: u64) -> Result<Vec<Bytes>> {
         let (mut records, mut bytes) = (Vec::new(), 0);
-        for index in from..self.next() {
-            let record = log_record(&self.log, index)?;
+        for record_index in from..self.next_record() {
+            let record = log_record(&self.log, record_index)?;
             bytes += record.len();
             records.push(record);
-            if bytes >= RECENT / 4 {
+            if bytes >= MAX_CACHED_BYTES / 4 {
                 break;
             }
         }
         Ok(records)
     }
 
-    /// Notes that a reader has what is before `place` in a ledger of its own.
-    pub(in crate::flow) fn done(&self, reader: usize, place: Place) {
-        // A reader elsewhere may not know yet that this is another ledger than before.
-        if place.of == Some(self.flow) {
-            self.forget(self.book.done(reader, place));
+    /// Records that a reader has committed `offset` to its own ledger.
+    pub(in crate::flow) fn commit_reader(&self, reader: usize, offset: LedgerOffset) {
+        // A remote reader may still report an offset in a previous ledger.
+        if offset.flow == Some(self.flow) {
+            self.purge(self.index.commit_reader(reader, offset));
         }
     }
 
-    /// Lets the log free what nobody needs any more.
-    fn forget(&self, needed: u64) {
-        let left = self.log.left_by_purge(needed);
-        if self.purged.fetch_max(left, Relaxed) < left {
-            // If the log takes nothing any more, the next turn says so.
-            drop(self.log.purge(left));
+    /// Purges the records that are no longer needed.
+    fn purge(&self, first_needed: u64) {
+        let first_retained = self.log.left_by_purge(first_needed);
+        if self.purged.fetch_max(first_retained, Relaxed) < first_retained {
+            // If the log has failed, the next checkpoint reports it.
+            drop(self.log.purge(first_retained));
         }
     }
 }
 
-fn log_record(log: &SegmentLog, index: u64) -> Result<Bytes> {
-    let lost = || Error::internal(format!("record {index} of a ledger is not there"));
-    log.read(index)?.ok_or_else(lost)
+fn log_record(log: &SegmentLog, record_index: u64) -> Result<Bytes> {
+    let missing = || Error::internal(format!("record {record_index} of a ledger is missing"));
+    log.read(record_index)?.ok_or_else(missing)
 }

@@ -1,30 +1,30 @@
-//! Durable links: what was sent over them survives the process, and has its effect on what nodes keep once.
+//! Durable links: items survive a crash and affect the saved state of nodes exactly once.
 //!
 //! ```text
 //! count ──> [ ledger of count ] ──> sum ──> [ ledger of sum ] ──> store ──> [ ledger of store ]
-//!                   ^                │               │ one record for a turn: how far it is in the ledger before it,
-//!                   └── may forget ──┘               │ what changed of its state, and what it gave
+//!                   ^                │               │ one checkpoint for each batch: the offset in the upstream ledger,
+//!                   └───── ack ──────┘               │ the state changes and the emitted items
 //! ```
-//! A node at a durable link has a ledger, a log of its turns. What it gave lies there for whoever is behind it; a turn is on disk as
-//! a whole or not at all, so that after a crash it never happened, or is over. Nobody takes what is not on disk yet. A ledger forgets
-//! what all nodes behind it have in ledgers of their own.
+//! A node with a durable link has a ledger: a log of its checkpoints, from which downstream nodes read its items. A
+//! checkpoint is atomic, so after a crash a batch is either complete or never happened. Consumers read only what is on
+//! disk. A ledger purges records once all downstream nodes have checkpointed past them.
 
-mod book;
-mod copied;
-mod keeper;
+mod checkpoint;
+mod index;
+mod item_filter;
 mod ledger;
-mod pick;
+mod ledger_source;
 mod record;
+mod replica;
 mod store;
 mod subscription;
-mod supply;
 
-pub(super) use book::Book;
-pub(super) use copied::Copied;
-pub(super) use keeper::Keeper;
+pub(super) use checkpoint::CheckpointWriter;
+pub(super) use index::LedgerIndex;
+pub(super) use item_filter::ItemFilter;
 pub(super) use ledger::Ledger;
-pub(super) use pick::Pick;
-pub(super) use record::{Place, Way};
-pub(super) use store::{GONE, Store, folder_error, hash_of};
-pub(super) use subscription::{Look, Subscription};
-pub(super) use supply::Supply;
+pub(super) use ledger_source::LedgerSource;
+pub(super) use record::{DurableLinkId, LedgerOffset};
+pub(super) use replica::LedgerReplica;
+pub(super) use store::{LedgerStore, REMOVED_SUFFIX, folder_error, hash_of};
+pub(super) use subscription::{LedgerPoll, LedgerSubscription};

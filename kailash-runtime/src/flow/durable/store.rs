@@ -1,8 +1,8 @@
-//! The folder of a flow with durable links.
+//! The folder that holds the ledgers of a flow.
 //!
 //! ```text
 //! lock                                             one process at a time
-//! <id of the flow>.<hash of its durable links>/    what lies there means nothing to other links
+//! <id of the flow>.<hash of its durable links>/    valid only for these links
 //!     <hash of a node's id>/                       its ledger
 //! ended.gone/                                      see `completion.rs`
 //! ```
@@ -19,92 +19,99 @@ use kailash_core::{
     log::{Folder, disk_error},
 };
 
-use super::{Keeper, ledger::Ledger};
+use super::{CheckpointWriter, ledger::Ledger};
 
-/// What the name of a folder ends with that is being removed.
-pub(in crate::flow) const GONE: &str = ".gone";
+/// The suffix of a folder that is being removed.
+pub(in crate::flow) const REMOVED_SUFFIX: &str = ".gone";
 
-/// Where the ledgers of a flow lie.
-pub(in crate::flow) struct Store {
+/// The ledger folder of a flow.
+pub(in crate::flow) struct LedgerStore {
     folder: PathBuf,
     id: RunId,
-    /// None in a process that has a part of the flow only.
+    /// `None` in a process that runs only a part of the flow.
     lock: Option<Folder>,
 }
 
-impl Store {
-    /// The flow that `root` holds; a new one if it holds none that has not ended. `links` describes its durable links.
+impl LedgerStore {
+    /// Opens the unfinished flow in `root`, or creates a new one. `links` describes its durable links.
     ///
     /// # Errors
-    /// Code `flow.changed` if it had other links when it was started last; kind `Conflict` while somebody else has the
-    /// folder; failing storage.
+    /// Code `flow.changed` if the flow had other links at its last start; kind `Conflict` while another process uses
+    /// the folder; storage errors.
     pub(in crate::flow) fn open(root: &Path, links: &str) -> Result<Self> {
         let lock = Folder::open(root)?;
-        let failed = |error| folder_error(&error, root);
-        remove_gone(root).map_err(failed)?;
+        let io_error = |error| folder_error(&error, root);
+        finish_removals(root).map_err(io_error)?;
         let hash = hash_of(links);
-        let id = known(root, &hash)?.unwrap_or_else(RunId::generate);
+        let id = find_flow(root, &hash)?.unwrap_or_else(RunId::generate);
         let folder = root.join(format!("{id}.{hash}"));
-        fs::create_dir_all(&folder).map_err(failed)?;
+        fs::create_dir_all(&folder).map_err(io_error)?;
         Ok(Self { folder, id, lock: Some(lock) })
     }
 
-    /// A part of the flow that somebody else has opened in `root`.
+    /// Joins a flow that another process has opened in `root`, to run a part of it.
     ///
     /// # Errors
-    /// Kind `Missing`, code `flow.parts`, if nobody has.
+    /// Kind `Missing`, code `flow.parts`, if no process has opened it.
     pub(in crate::flow) fn join(root: &Path, links: &str) -> Result<Self> {
         let hash = hash_of(links);
-        let none = || Error::missing("flow.parts", "nobody has opened the folder for all parts of the flow");
-        let id = known(root, &hash)?.ok_or_else(|| none().at(root.display().to_string()))?;
+        let not_opened =
+            || Error::missing("flow.parts", "no process has opened the folder for the whole flow");
+        let id = find_flow(root, &hash)?.ok_or_else(|| not_opened().at(root.display().to_string()))?;
         Ok(Self { folder: root.join(format!("{id}.{hash}")), id, lock: None })
     }
 
-    /// Whether a flow with these `links` may begin or go on in `root`.
+    /// Checks whether a flow with these `links` can start or resume in `root`.
     ///
     /// # Errors
-    /// As [`Store::open`], but for who has the folder.
+    /// As [`LedgerStore::open`], except that the lock is not checked.
     pub(in crate::flow) fn check(root: &Path, links: &str) -> Result<()> {
-        if root.exists() { known(root, &hash_of(links)).map(drop) } else { Ok(()) }
+        if root.exists() { find_flow(root, &hash_of(links)).map(drop) } else { Ok(()) }
     }
 
-    /// The flow's id: the same until it has ended, whatever happens to its process.
+    /// Returns the id of the flow. It survives restarts until the flow has ended.
     pub(in crate::flow) fn id(&self) -> RunId {
         self.id
     }
 
-    /// What a node with so many outputs keeps.
+    /// Opens the ledger of `node`, which has the given number of `outputs`, and returns its checkpoint writer.
     ///
     /// # Errors
-    /// Code `flow.changed` if it is a source that had ended with other `inputs`; damage, a later format, failing storage.
-    pub(in crate::flow) fn keeper(&self, node: &Text, outputs: usize, inputs: &str) -> Result<Keeper> {
+    /// Code `flow.changed` for a source that ended with other `inputs`; a corrupt record, a newer format, storage
+    /// errors.
+    pub(in crate::flow) fn open_checkpoints(
+        &self,
+        node: &Text,
+        outputs: usize,
+        inputs: &str,
+    ) -> Result<CheckpointWriter> {
         let inputs = Text::from(hash_of(inputs));
         let path = vec![Step { node: node.clone(), iteration: 0, item: 0 }];
         let name = UnitId { run: self.id, path }.idempotency_key();
-        let (ledger, past) = Ledger::open(Folder::open(self.folder.join(name))?, self.id, outputs)?;
-        if past.ended.is_some() && past.inputs != inputs {
-            let error = changed(&self.folder, "one of its sources had ended, and has other inputs now");
+        let (ledger, recovered) = Ledger::open(Folder::open(self.folder.join(name))?, self.id, outputs)?;
+        if recovered.final_outputs.is_some() && recovered.inputs_hash != inputs {
+            let error = changed_error(&self.folder, "the inputs of a source changed after it had ended");
             return Err(error.at(format!("node `{node}`")));
         }
-        Ok(Keeper::new(ledger, past, inputs))
+        Ok(CheckpointWriter::new(ledger, recovered, inputs))
     }
 
-    /// Forgets a flow that has ended; only who has the whole of it does.
+    /// Removes the ledgers of a flow that has ended. Does nothing in a process that only joined the flow.
     ///
     /// # Errors
-    /// Failing storage.
-    pub(in crate::flow) fn forget(&self) -> Result<()> {
+    /// Storage errors.
+    pub(in crate::flow) fn remove(&self) -> Result<()> {
         if self.lock.is_none() {
             return Ok(());
         }
-        remove(&self.folder)
+        remove_atomically(&self.folder)
     }
 
-    /// The folders of ledgers in `root`, also those that are being removed.
+    /// Lists the ledger folders in `root`, including those that are being removed.
     ///
     /// # Errors
-    /// Failing storage.
-    pub(in crate::flow) fn all(root: &Path) -> Result<Vec<PathBuf>> {
+    /// Storage errors.
+    pub(in crate::flow) fn ledger_folders(root: &Path) -> Result<Vec<PathBuf>> {
         if !root.exists() {
             return Ok(Vec::new());
         }
@@ -123,40 +130,40 @@ impl Store {
     /// Removes the ledgers in `root`, whose lock the caller holds.
     ///
     /// # Errors
-    /// Failing storage.
-    pub(in crate::flow) fn forget_all(root: &Path) -> Result<()> {
-        Self::all(root)?.iter().try_for_each(|folder| remove(folder))
+    /// Storage errors.
+    pub(in crate::flow) fn remove_all(root: &Path) -> Result<()> {
+        Self::ledger_folders(root)?.iter().try_for_each(|folder| remove_atomically(folder))
     }
 }
 
 /// Removes the ledgers in `folder` all at once: otherwise half of a flow could restart after the other half has ended.
-fn remove(folder: &Path) -> Result<()> {
-    let mut gone = folder.as_os_str().to_owned();
-    gone.push(GONE);
-    let removed = fs::rename(folder, &gone).and_then(|()| fs::remove_dir_all(&gone));
+fn remove_atomically(folder: &Path) -> Result<()> {
+    let mut renamed = folder.as_os_str().to_owned();
+    renamed.push(REMOVED_SUFFIX);
+    let removed = fs::rename(folder, &renamed).and_then(|()| fs::remove_dir_all(&renamed));
     removed.map_err(|error| disk_error(&error, &format!("removing {}", folder.display())))
 }
 
-/// The error of a failed operation on `folder`.
+/// Wraps the error of a failed operation on `folder`.
 pub(in crate::flow) fn folder_error(error: &io::Error, folder: &Path) -> Error {
     disk_error(error, &format!("the folder {}", folder.display()))
 }
 
-/// A short text that is another one for another text.
+/// Returns a short hash of `text`.
 pub(in crate::flow) fn hash_of(text: &str) -> String {
     BlobRef::of(text.as_bytes(), "").hash[..16].to_owned()
 }
 
-/// The flow in a folder, whose links must have this hash.
-fn known(root: &Path, hash: &str) -> Result<Option<RunId>> {
-    let failed = |error| folder_error(&error, root);
-    for entry in fs::read_dir(root).map_err(failed)? {
-        let name = entry.map_err(failed)?.file_name();
-        let Some((id, of)) = name.to_str().and_then(|name| name.split_once('.')) else { continue };
+/// Returns the id of the flow in `root`, if there is one. Its links must have this `hash`.
+fn find_flow(root: &Path, hash: &str) -> Result<Option<RunId>> {
+    let io_error = |error| folder_error(&error, root);
+    for entry in fs::read_dir(root).map_err(io_error)? {
+        let name = entry.map_err(io_error)?.file_name();
+        let Some((id, links_hash)) = name.to_str().and_then(|name| name.split_once('.')) else { continue };
         match RunId::from_str(id) {
-            Ok(id) if of == hash => return Ok(Some(id)),
-            Ok(_) if !of.ends_with(GONE) => {
-                return Err(changed(root, "its durable links are others than when it was started last"));
+            Ok(id) if links_hash == hash => return Ok(Some(id)),
+            Ok(_) if !links_hash.ends_with(REMOVED_SUFFIX) => {
+                return Err(changed_error(root, "the durable links differ from those of the last start"));
             }
             _ => {}
         }
@@ -164,20 +171,24 @@ fn known(root: &Path, hash: &str) -> Result<Option<RunId>> {
     Ok(None)
 }
 
-/// Goes on removing what was being removed.
-fn remove_gone(root: &Path) -> io::Result<()> {
+/// Completes interrupted removals.
+fn finish_removals(root: &Path) -> io::Result<()> {
     for entry in fs::read_dir(root)? {
         let entry = entry?;
-        if entry.file_name().to_str().is_some_and(|name| name.ends_with(GONE)) {
+        if entry.file_name().to_str().is_some_and(|name| name.ends_with(REMOVED_SUFFIX)) {
             fs::remove_dir_all(entry.path())?;
         }
     }
     Ok(())
 }
 
-fn changed(root: &Path, what: &str) -> Error {
-    Error::new(ErrorKind::Conflict, "flow.changed", format!("{what}, and items may wait there"))
-        .with_retry(Retry::Never)
-        .at(root.display().to_string())
-        .with_hint("let it end with the document that it had, or begin anew in another folder")
+fn changed_error(root: &Path, reason: &str) -> Error {
+    Error::new(
+        ErrorKind::Conflict,
+        "flow.changed",
+        format!("{reason}, and the folder may hold unprocessed items"),
+    )
+    .with_retry(Retry::Never)
+    .at(root.display().to_string())
+    .with_hint("finish the flow with its previous document, or start it in another folder")
 }

@@ -1,4 +1,4 @@
-//! The way of a node into the ledger of the node before it.
+//! Reads the items of a durable link from the ledger of the upstream node, and tracks the offset.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -6,167 +6,178 @@ use kailash_core::{Error, Result, RunId, node::Item};
 use tokio::task::JoinHandle;
 
 use super::{
-    book::{Batch, Behind},
-    pick::Pick,
-    record::{Place, Way},
-    supply::Supply,
+    index::{CacheMiss, LedgerBatch},
+    item_filter::ItemFilter,
+    ledger_source::LedgerSource,
+    record::{DurableLinkId, LedgerOffset},
 };
 
-/// How many bytes of items that are not for it a node passes over at most before it notes how far it is.
-const PASSED: usize = 1 << 20;
+/// The number of bytes of other consumers' items that a node skips before it checkpoints its offset.
+const MAX_SKIPPED_BYTES: usize = 1 << 20;
 
-/// How many bytes of records are taken at once, unless one is larger.
-const MOST: usize = 1 << 20;
+/// The number of record bytes to read in one poll, unless a single record is larger.
+const MAX_READ_BYTES: usize = 1 << 20;
 
-/// Takes what left one output of a node.
-pub(in crate::flow) struct Subscription {
-    pub(in crate::flow) way: Way,
-    supply: Supply,
-    pick: Pick,
-    /// How many items the link holds.
+/// A consumer of one output of an upstream node.
+pub(in crate::flow) struct LedgerSubscription {
+    pub(in crate::flow) link_id: DurableLinkId,
+    source: LedgerSource,
+    filter: ItemFilter,
+    /// The capacity of the link, in items.
     capacity: u64,
-    /// Which durable link of the node behind it this is, from 1.
+    /// The number of this link among the durable inputs of the consumer, from 1.
     number: u32,
-    place: Place,
-    /// How far the node was when it noted it last.
-    noted: Place,
-    /// The bytes of the records since.
-    unnoted: usize,
-    /// What was read from disk, and what is being read.
-    loaded: VecDeque<Arc<Batch>>,
-    loading: Option<JoinHandle<Result<VecDeque<Arc<Batch>>>>>,
+    offset: LedgerOffset,
+    /// The offset in the last checkpoint.
+    checkpointed: LedgerOffset,
+    /// The size of the records read since the last checkpoint.
+    bytes_since_checkpoint: usize,
+    /// The batches read from disk, and the read in progress.
+    loaded: VecDeque<Arc<LedgerBatch>>,
+    loading: Option<JoinHandle<Result<VecDeque<Arc<LedgerBatch>>>>>,
 }
 
-/// What there is to take.
-pub(in crate::flow) enum Look {
-    /// Items; none if it is only worth noting how far the node is.
+/// The result of polling a subscription.
+pub(in crate::flow) enum LedgerPoll {
+    /// The next items. Empty if the node only needs to checkpoint its offset.
     Items(Vec<Item>),
-    /// Nothing now.
-    Nothing,
-    /// Nothing until something is read from disk.
-    Behind,
-    /// Nothing any more.
+    /// No items are available yet.
+    Pending,
+    /// The next items must be loaded from disk.
+    NeedsLoad,
+    /// The link has ended.
     Ended,
 }
 
-impl Subscription {
-    /// The way of a node that is at `place` of what `supply` has.
+impl LedgerSubscription {
+    /// Creates a subscription that reads `source` from `offset`.
     pub(in crate::flow) fn new(
-        way: Way,
-        (supply, place): (Supply, Place),
-        (pick, capacity): (Pick, usize),
+        link_id: DurableLinkId,
+        (source, offset): (LedgerSource, LedgerOffset),
+        (filter, capacity): (ItemFilter, usize),
         number: usize,
     ) -> Self {
-        let (noted, loaded, loading) = (place, VecDeque::new(), None);
+        let (checkpointed, loaded, loading) = (offset, VecDeque::new(), None);
         let number = u32::try_from(number).unwrap_or(u32::MAX);
         let capacity = capacity as u64;
-        Self { way, supply, pick, capacity, number, place, noted, unnoted: 0, loaded, loading }
+        Self {
+            link_id,
+            source,
+            filter,
+            capacity,
+            number,
+            offset,
+            checkpointed,
+            bytes_since_checkpoint: 0,
+            loaded,
+            loading,
+        }
     }
 
-    /// Which durable link of the node behind it this is, from 1.
+    /// Returns the number of this link among the durable inputs of the consumer, from 1.
     pub(in crate::flow) fn number(&self) -> u32 {
         self.number
     }
 
-    /// The flow whose ledger it leads into.
+    /// Returns the flow that owns the ledger.
     pub(in crate::flow) fn flow(&self) -> Option<RunId> {
-        self.place.of
+        self.offset.flow
     }
 
-    /// How many items of the link were taken so far, ever.
-    pub(in crate::flow) fn taken(&self) -> u64 {
-        self.place.taken
+    /// Returns the total number of items consumed from the link.
+    pub(in crate::flow) fn consumed(&self) -> u64 {
+        self.offset.consumed
     }
 
-    /// The next items, `most` at most.
-    pub(in crate::flow) fn take(&mut self, most: usize) -> Look {
+    /// Returns up to `max` items without waiting.
+    pub(in crate::flow) fn poll(&mut self, max: usize) -> LedgerPoll {
         let (mut items, mut bytes) = (Vec::new(), 0);
-        if let Some(place) = self.supply.restarted() {
-            self.place = place;
+        if let Some(offset) = self.source.take_reset() {
+            self.offset = offset;
         }
-        while items.len() < most && bytes < MOST {
-            let batch = match self.batch() {
+        while items.len() < max && bytes < MAX_READ_BYTES {
+            let batch = match self.current_batch() {
                 Ok(Some(batch)) => batch,
                 Ok(None) if items.is_empty() && self.has_ended() => {
-                    // Whoever waits to forget it must hear that the node has everything.
-                    return if self.has_moved() { Look::Items(items) } else { Look::Ended };
+                    // The upstream ledger needs the final offset before it can purge its records.
+                    return if self.has_moved() { LedgerPoll::Items(items) } else { LedgerPoll::Ended };
                 }
                 Ok(None) => break,
-                Err(Behind) if items.is_empty() => return Look::Behind,
-                Err(Behind) => break,
+                Err(CacheMiss) if items.is_empty() => return LedgerPoll::NeedsLoad,
+                Err(CacheMiss) => break,
             };
-            for (output, item) in batch.items.get(self.place.item as usize..).unwrap_or_default() {
-                if items.len() == most {
-                    return Look::Items(items);
+            for (output, item) in batch.items.get(self.offset.item as usize..).unwrap_or_default() {
+                if items.len() == max {
+                    return LedgerPoll::Items(items);
                 }
-                self.place.item += 1;
-                if *output == self.pick.output {
-                    items.extend(self.pick.own(item, self.place.taken));
-                    self.place.taken += 1;
+                self.offset.item += 1;
+                if *output == self.filter.output {
+                    items.extend(self.filter.select(item, self.offset.consumed));
+                    self.offset.consumed += 1;
                 }
             }
-            self.place = Place { record: self.place.record + 1, item: 0, ..self.place };
+            self.offset = LedgerOffset { record: self.offset.record + 1, item: 0, ..self.offset };
             bytes += batch.bytes();
-            self.unnoted += batch.bytes();
+            self.bytes_since_checkpoint += batch.bytes();
         }
-        // The node before it waits until it is noted that others took what the link holds.
-        let is_worth_it =
-            self.unnoted >= PASSED || 2 * self.place.taken.saturating_sub(self.noted.taken) > self.capacity;
-        if items.is_empty() && !is_worth_it { Look::Nothing } else { Look::Items(items) }
+        // The upstream node blocks until the offset is committed, even past items that belong to other replicas.
+        let needs_checkpoint = self.bytes_since_checkpoint >= MAX_SKIPPED_BYTES
+            || 2 * self.offset.consumed.saturating_sub(self.checkpointed.consumed) > self.capacity;
+        if items.is_empty() && !needs_checkpoint { LedgerPoll::Pending } else { LedgerPoll::Items(items) }
     }
 
-    /// Whether nothing will come any more.
+    /// Whether the upstream node has ended and all its items were consumed.
     pub(in crate::flow) fn has_ended(&self) -> bool {
-        self.supply.has_ended_at(self.place)
+        self.source.has_ended_at(self.offset)
     }
 
-    /// The batch at the place.
-    fn batch(&mut self) -> Result<Option<Arc<Batch>>, Behind> {
-        while self.loaded.pop_front_if(|batch| batch.index() < self.place.record).is_some() {}
+    /// Returns the batch at the current offset.
+    fn current_batch(&mut self) -> Result<Option<Arc<LedgerBatch>>, CacheMiss> {
+        while self.loaded.pop_front_if(|batch| batch.index() < self.offset.record).is_some() {}
         match self.loaded.front() {
-            Some(batch) if batch.index() == self.place.record => Ok(Some(Arc::clone(batch))),
-            _ => self.supply.batch(self.place),
+            Some(batch) if batch.index() == self.offset.record => Ok(Some(Arc::clone(batch))),
+            _ => self.source.batch(self.offset),
         }
     }
 
-    /// Reads from disk what is next. If this is dropped before it is done, the next call goes on with it.
+    /// Loads the next batches from disk. Cancel-safe: the next call continues an interrupted read.
     ///
     /// # Errors
-    /// Damage, failing storage.
+    /// A corrupt record; storage errors.
     pub(in crate::flow) async fn load(&mut self) -> Result<()> {
-        let loading = self.loading.get_or_insert_with(|| self.supply.load(self.place.record));
+        let loading = self.loading.get_or_insert_with(|| self.source.load(self.offset.record));
         let read = loading.await;
         self.loading = None;
-        self.loaded = read.map_err(|error| Error::internal(format!("reading a ledger: {error}")))??;
+        self.loaded = read.map_err(|error| Error::internal(format!("cannot read a ledger: {error}")))??;
         Ok(())
     }
 
-    /// Waits until nothing is being read any more: the ledger can only be opened again then.
+    /// Waits for the read in progress. The ledger cannot be reopened before that ends.
     pub(in crate::flow) async fn close(&mut self) {
         if self.loading.is_some()
             && let Err(error) = self.load().await
         {
-            tracing::debug!(%error, "what nobody waits for cannot be read");
+            tracing::debug!(%error, "ledger read failed during close");
         }
     }
 
-    /// Whether the node is further than it noted last.
+    /// Whether the offset has advanced since the last checkpoint.
     pub(super) fn has_moved(&self) -> bool {
-        self.place != self.noted
+        self.offset != self.checkpointed
     }
 
-    /// How far the node is, and what says so to the ledger once that is on disk.
-    pub(super) fn note(&mut self) -> (Way, Place, Ack) {
-        (self.noted, self.unnoted) = (self.place, 0);
-        (self.way.clone(), self.place, Ack(self.supply.clone(), self.place))
+    /// Returns the offset for a checkpoint, and the acknowledgement to send once that is on disk.
+    pub(super) fn checkpoint(&mut self) -> (DurableLinkId, LedgerOffset, OffsetAck) {
+        (self.checkpointed, self.bytes_since_checkpoint) = (self.offset, 0);
+        (self.link_id.clone(), self.offset, OffsetAck(self.source.clone(), self.offset))
     }
 }
 
-/// Says to a ledger how far a node behind it is.
-pub(super) struct Ack(Supply, Place);
+/// Acknowledges a committed offset to the upstream ledger.
+pub(super) struct OffsetAck(LedgerSource, LedgerOffset);
 
-impl Ack {
-    pub(super) fn give(&self) {
-        self.0.done(self.1);
+impl OffsetAck {
+    pub(super) fn send(&self) {
+        self.0.commit(self.1);
     }
 }

@@ -1,20 +1,20 @@
-//! Flows whose nodes each work in a process of their own: one that crashes, or takes all memory, takes no other with it.
+//! Process isolation: each node runs in its own process, so that a crash or memory exhaustion affects no other node.
 //!
 //! ```text
-//!                      ┌──orders──> FlowPart: camera ═══ link ═══╗
-//! IsolatedRuntime ─────┤ <──news──                               ║      over Unix sockets, as in `remote/`
-//!                      └──orders──> FlowPart: detect <═══════════╝
+//!                      ┌─commands─> FlowPart: camera ═══ link ═══╗
+//! IsolatedRuntime ─────┤ <─events─                               ║      over Unix sockets, as in `remote/`
+//!                      └─commands─> FlowPart: detect <═══════════╝
 //! ```
-//! Nodes that act on what only the process of the runtime has, such as a cache, work there (`here.rs`).
+//! Nodes that use in-process state, such as a cache, run in the parent process (`local_nodes.rs`).
 //!
-//! A process that dies is started again, and goes on where its durable links say. All of them stay until every node has ended, because
-//! what is on their links may still be wanted.
+//! A process that dies is restarted and resumes from its last checkpoint. All processes stay alive until every node has
+//! ended, because their links may still hold items.
 
-mod attend;
-mod here;
-mod part;
+mod child_process;
+mod ipc;
+mod local_nodes;
 mod runtime;
-mod words;
+mod supervisor;
 
-pub use part::FlowPart;
+pub use child_process::FlowPart;
 pub use runtime::{IsolatedControl, IsolatedFlow, IsolatedRuntime};

@@ -1,4 +1,4 @@
-//! Starting, watching and ending a flow whose nodes have processes of their own.
+//! [`IsolatedRuntime`] and its handles: start, monitor and stop a flow whose nodes run in separate processes.
 
 use std::{
     path::{Path, PathBuf},
@@ -14,29 +14,31 @@ use kailash_core::{
 };
 use tokio::{sync::watch, task::JoinSet};
 
-use super::{attend::attend, here::Here, words::Order};
+use super::{ipc::ParentCommand, local_nodes::LocalNodes, supervisor::supervise};
 use crate::{
-    flow::{FlowFolder, FlowRuntime, NodeFigures, SocketFolder, member::cancelled},
+    flow::{FlowFolder, FlowRuntime, NodeStats, SocketFolder, node_task::cancelled},
     plan::colocation_groups,
 };
 
-/// Runs workflows without end, each node in a process of its own. Those that are on a cycle together share one, and those that act on what
-/// only this process has work here.
+/// Runs flows with each node in its own process. The nodes of a cycle share a process, and nodes that use in-process
+/// state run in this one.
 pub struct IsolatedRuntime {
     runtime: FlowRuntime,
     command: Arc<dyn Fn() -> Command + Send + Sync>,
 }
 
 impl IsolatedRuntime {
-    /// One that begins processes as `command` says; each has to call [`FlowPart::work`](super::FlowPart::work). `runtime` says where
-    /// durable links lie, and needs the services of all nodes, because the workflow is checked with them.
+    /// Creates a runtime that spawns processes with `command`. Each process must call
+    /// [`FlowPart::work`](super::FlowPart::work).
+    ///
+    /// `runtime` provides the ledger folder. It needs the services of all nodes, because it validates the workflow.
     #[must_use]
     pub fn new(runtime: FlowRuntime, command: impl Fn() -> Command + Send + Sync + 'static) -> Self {
         Self { runtime, command: Arc::new(command) }
     }
 
-    /// Starts `workflow` on the tokio executor around. The processes reach each other in `sockets`, a folder that nobody else may
-    /// enter, whose path has 80 bytes at most.
+    /// Starts `workflow` on the current tokio executor. The processes connect through the folder `sockets`. No other
+    /// user may have access to it, and its path must not exceed 80 bytes.
     ///
     /// # Errors
     /// As [`FlowRuntime::start`].
@@ -49,136 +51,144 @@ impl IsolatedRuntime {
         params: &Params,
         sockets: impl Into<PathBuf>,
     ) -> Result<IsolatedFlow, Issues> {
-        let held = self.runtime.open(workflow, params)?;
-        // From here, wherever the processes begin.
+        let ledgers = self.runtime.open(workflow, params)?;
+        // Resolve the path here, because the children may have another working directory.
         let absolute = |folder: &Path| std::path::absolute(folder).map_err(|error| Error::io(folder, error));
         let folder = self.runtime.folder().map(absolute).transpose()?;
         let nodes = workflow.nodes();
         let mut leads = colocation_groups(workflow);
-        let stays = |lead: usize| {
+        let is_host_local = |lead: usize| {
             let mut group = nodes.iter().zip(&leads).filter(|(_, other)| **other == lead);
             group.any(|(node, _)| node.registered.spec().stays)
         };
-        let staying: Vec<usize> = (0..nodes.len()).filter(|at| stays(leads[*at])).collect();
-        staying.iter().for_each(|at| leads[*at] = staying[0]);
-        let standing = nodes.iter().zip(&leads).map(|(node, lead)| Standing {
+        let local_nodes: Vec<usize> = (0..nodes.len()).filter(|index| is_host_local(leads[*index])).collect();
+        local_nodes.iter().for_each(|index| leads[*index] = local_nodes[0]);
+        let states = nodes.iter().zip(&leads).map(|(node, lead)| IsolatedNodeState {
             lead: nodes[*lead].id.clone(),
-            figures: NodeFigures::new(node.id.clone()),
-            ended: None,
+            stats: NodeStats::new(node.id.clone()),
+            outcome: None,
         });
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(SupervisorState {
             command: Arc::clone(&self.command),
             sockets: SocketFolder::new(sockets),
             document: write(workflow.document(), Dialect::Own)?,
             params: params.clone(),
             folder,
-            nodes: Mutex::new(standing.collect()),
-            phase: watch::Sender::new(Phase::Running),
+            nodes: Mutex::new(states.collect()),
+            phase: watch::Sender::new(IsolatedPhase::Running),
         });
         let mut tasks = JoinSet::new();
-        if !staying.is_empty() {
-            let ids = staying.iter().map(|at| nodes[*at].id.clone()).collect();
+        if !local_nodes.is_empty() {
+            let ids = local_nodes.iter().map(|index| nodes[*index].id.clone()).collect();
             tasks.spawn(
-                Here::start(&shared, &self.runtime, (workflow, params), ids)?.attend(Arc::clone(&shared)),
+                LocalNodes::start(&shared, &self.runtime, (workflow, params), ids)?.run(Arc::clone(&shared)),
             );
         }
-        let leads = nodes.iter().enumerate().filter(|(at, _)| leads[*at] == *at && !staying.contains(at));
+        let leads = nodes
+            .iter()
+            .enumerate()
+            .filter(|(index, _)| leads[*index] == *index && !local_nodes.contains(index));
         for (_, node) in leads {
             let (shared, id) = (Arc::clone(&shared), node.id.clone());
             tasks.spawn(async move {
-                attend(shared, id.clone()).await.map_err(|error| match error.place() {
+                supervise(shared, id.clone()).await.map_err(|error| match error.place() {
                     Some(_) => error,
                     None => error.at(format!("node `{id}`")),
                 })
             });
         }
-        Ok(IsolatedFlow { control: IsolatedControl(shared), tasks, held, keeps: self.runtime.keeps() })
+        Ok(IsolatedFlow {
+            control: IsolatedControl(shared),
+            tasks,
+            ledgers,
+            retains_ledgers: self.runtime.retains_ledgers(),
+        })
     }
 }
 
-/// How far a flow is.
+/// The lifecycle phase of an isolated flow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Phase {
+pub(super) enum IsolatedPhase {
     Running,
     Stopping,
     /// No process is needed any more.
-    Over,
+    Ended,
 }
 
-/// What is known of a node.
-struct Standing {
-    /// The node after which its process is called.
+/// The last reported state of a node.
+struct IsolatedNodeState {
+    /// The node whose id identifies its process.
     lead: Text,
-    figures: NodeFigures,
-    /// What it gave, and whether it has ended for good.
-    ended: Option<(Map, bool)>,
+    stats: NodeStats,
+    /// Its final outputs, and whether it finished rather than paused.
+    outcome: Option<(Map, bool)>,
 }
 
-/// What those who attend to processes share.
-pub(super) struct Shared {
+/// The state that the supervisors of all processes share.
+pub(super) struct SupervisorState {
     pub(super) command: Arc<dyn Fn() -> Command + Send + Sync>,
     pub(super) sockets: SocketFolder,
     document: Value,
     params: Params,
     folder: Option<PathBuf>,
-    nodes: Mutex<Vec<Standing>>,
-    phase: watch::Sender<Phase>,
+    nodes: Mutex<Vec<IsolatedNodeState>>,
+    phase: watch::Sender<IsolatedPhase>,
 }
 
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Vec<Standing>> {
+impl SupervisorState {
+    fn lock(&self) -> MutexGuard<'_, Vec<IsolatedNodeState>> {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The first order of every process.
-    pub(super) fn begin(&self) -> Order {
+    /// Returns the first command for every process.
+    pub(super) fn start_command(&self) -> ParentCommand {
         let (document, folder) = (self.document.clone(), self.folder.clone());
-        Order::Begin { document, params: (&self.params).into(), folder }
+        ParentCommand::Start { document, params: (&self.params).into(), folder }
     }
 
-    pub(super) fn stands(&self, figures: NodeFigures) {
-        if let Some(node) = self.lock().iter_mut().find(|node| node.figures.node == figures.node) {
-            node.figures = figures;
+    pub(super) fn update_stats(&self, stats: NodeStats) {
+        if let Some(node) = self.lock().iter_mut().find(|node| node.stats.node == stats.node) {
+            node.stats = stats;
         }
     }
 
-    /// Takes in that the nodes of a process have ended; with the last ones the flow is over.
-    pub(super) fn ended(&self, lead: &str, mut results: Map, for_good: bool) {
+    /// Records that the nodes of a process have ended. The flow ends with the last of them.
+    pub(super) fn record_ended(&self, lead: &str, mut results: Map, is_finished: bool) {
         let mut nodes = self.lock();
         for node in nodes.iter_mut().filter(|node| *node.lead == *lead) {
-            node.ended = Some((std::mem::take(&mut results), for_good));
+            node.outcome = Some((std::mem::take(&mut results), is_finished));
         }
-        if nodes.iter().all(|node| node.ended.is_some()) {
-            self.turn_to(Phase::Over);
+        if nodes.iter().all(|node| node.outcome.is_some()) {
+            self.advance_to(IsolatedPhase::Ended);
         }
     }
 
-    fn turn_to(&self, phase: Phase) {
-        self.phase.send_modify(|now| *now = phase.max(*now));
+    fn advance_to(&self, phase: IsolatedPhase) {
+        self.phase.send_modify(|current| *current = phase.max(*current));
     }
 
-    /// Waits until the flow is as far as `phase`.
-    pub(super) async fn reached(&self, phase: Phase) {
-        // The sender is a part of this.
-        drop(self.phase.subscribe().wait_for(|now| *now >= phase).await);
+    /// Waits until the flow has reached `phase`.
+    pub(super) async fn wait_for_phase(&self, phase: IsolatedPhase) {
+        // This cannot fail, because `self` owns the sender.
+        drop(self.phase.subscribe().wait_for(|current| *current >= phase).await);
     }
 
-    pub(super) fn is_over(&self) -> bool {
-        *self.phase.borrow() == Phase::Over
+    pub(super) fn has_ended(&self) -> bool {
+        *self.phase.borrow() == IsolatedPhase::Ended
     }
 }
 
-/// A flow under way in several processes. Dropping it ends them.
+/// A flow that runs in several processes. Dropping it kills them.
 pub struct IsolatedFlow {
     control: IsolatedControl,
     tasks: JoinSet<Result<()>>,
-    held: FlowFolder,
-    /// Whether what durable links hold stays when the flow has ended.
-    keeps: bool,
+    ledgers: FlowFolder,
+    /// Whether the ledgers stay on disk after the flow has ended.
+    retains_ledgers: bool,
 }
 
 impl IsolatedFlow {
-    /// What watches and ends the flow, to be kept while it is awaited.
+    /// Returns a handle that monitors and stops the flow while it is awaited.
     #[must_use]
     pub fn control(&self) -> IsolatedControl {
         self.control.clone()
@@ -187,47 +197,47 @@ impl IsolatedFlow {
     /// Waits until the flow has ended, as [`Flow::wait`](crate::Flow::wait) does.
     ///
     /// # Errors
-    /// What kept a node from going on; kind `Cancelled` if the flow was cancelled.
+    /// The error that stopped a node; kind `Cancelled` if the flow was cancelled.
     pub async fn wait(mut self) -> Result<Map> {
         while let Some(joined) = self.tasks.join_next().await {
-            joined.map_err(|error| Error::internal(format!("a task of a flow: {error}")))??;
+            joined.map_err(|error| Error::internal(format!("a flow task failed: {error}")))??;
         }
         let mut results = Map::new();
         for node in &mut *self.control.0.lock() {
-            let (given, _) = node.ended.as_mut().ok_or_else(cancelled)?;
-            results.extend(std::mem::take(given));
+            let (outputs, _) = node.outcome.as_mut().ok_or_else(cancelled)?;
+            results.extend(std::mem::take(outputs));
         }
-        if self.control.has_ended() && !self.keeps {
-            self.held.forget()?;
+        if self.control.has_ended() && !self.retains_ledgers {
+            self.ledgers.remove()?;
         }
         Ok(results)
     }
 }
 
-/// Reaches a flow under way in several processes from elsewhere.
+/// A cloneable handle that monitors and stops a flow in several processes.
 #[derive(Clone)]
-pub struct IsolatedControl(Arc<Shared>);
+pub struct IsolatedControl(Arc<SupervisorState>);
 
 impl IsolatedControl {
-    /// Asks the sources to end. What is on its way arrives, then the flow ends.
+    /// Stops the sources. The flow ends after the items in flight have arrived.
     pub fn stop(&self) {
-        self.0.turn_to(Phase::Stopping);
+        self.0.advance_to(IsolatedPhase::Stopping);
     }
 
-    /// Ends all processes.
+    /// Terminates all processes.
     pub fn cancel(&self) {
-        self.0.turn_to(Phase::Over);
+        self.0.advance_to(IsolatedPhase::Ended);
     }
 
-    /// Whether every node came to its end by itself, so that nothing is left to do for another start.
+    /// Whether all nodes have finished, so that no work remains for another start.
     #[must_use]
     pub fn has_ended(&self) -> bool {
-        self.0.lock().iter().all(|node| node.ended.as_ref().is_some_and(|(_, for_good)| *for_good))
+        self.0.lock().iter().all(|node| node.outcome.as_ref().is_some_and(|(_, is_finished)| *is_finished))
     }
 
-    /// How every node stood a moment ago, in the order of the workflow.
+    /// Returns the last reported statistics of all nodes, in workflow order.
     #[must_use]
-    pub fn figures(&self) -> Vec<NodeFigures> {
-        self.0.lock().iter().map(|node| node.figures.clone()).collect()
+    pub fn stats(&self) -> Vec<NodeStats> {
+        self.0.lock().iter().map(|node| node.stats.clone()).collect()
     }
 }

@@ -1,41 +1,41 @@
-//! Links whose nodes work in different processes.
+//! Links between nodes in different processes.
 //!
 //! ```text
-//! camera ──> link ──> Offer ═══ items ═══════> Fetch ──> Arrivals ──> detect
-//!                       ^                        │
-//!                       └── how many may come ───┘      the node behind a link connects to the one before it, and again
+//! camera ──> link ──> LinkServer ═══ items ═══> LinkClient ──> RemoteLinkBuffer ──> detect
+//!                         ^                         │
+//!                         └──────── credit ─────────┘      the downstream node connects, and reconnects after a failure
 //! ```
-//! What waits, waits before the wire, where the quality of service of the link decides what becomes of it: an item of a realtime link
-//! is sent when the node behind it asks for one. Nothing is lost with a connection. Over durable links travel the records of the
-//! ledger before them.
+//! Items queue on the sending side, where the link's quality of service decides whether to block or drop. An item of a
+//! realtime link is sent only when the downstream node requests one. A broken connection loses no items. A durable link
+//! carries the records of the upstream ledger.
 
-mod arrivals;
-mod fetch;
+mod durable_sender;
 mod frame;
-mod items;
-mod lending;
-mod offer;
-mod peers;
+mod item_codec;
+mod lazy_poll;
+mod link_buffer;
+mod link_client;
+mod link_server;
+mod link_writer;
+mod memory_sender;
+mod protocol;
 mod read_timeout;
 #[cfg(feature = "redis")]
 mod redis;
-mod said;
-mod sending;
 #[cfg(feature = "isolated")]
-mod sockets;
+mod socket_folder;
+mod transport;
 #[cfg(feature = "isolated")]
-mod unix;
-mod voice;
-mod when_woken;
+mod unix_transport;
 
 #[cfg(feature = "redis")]
 pub use self::redis::{RedisListener, RedisSockets};
-pub(super) use arrivals::Arrivals;
-pub(super) use fetch::{Destination, Fetch};
 #[cfg(feature = "isolated")]
 pub(super) use frame::{read, write};
-pub(super) use offer::{Offer, serve};
-pub use peers::{Peers, Wire};
+pub(super) use lazy_poll::when_woken;
+pub(super) use link_buffer::RemoteLinkBuffer;
+pub(super) use link_client::{LinkClient, LinkDestination};
+pub(super) use link_server::{LinkServer, serve};
 #[cfg(feature = "isolated")]
-pub use sockets::SocketFolder;
-pub(super) use when_woken::when_woken;
+pub use socket_folder::SocketFolder;
+pub use transport::{LinkTransport, PeerConnector};

@@ -1,4 +1,4 @@
-//! A time limit for the reads of a connection, with one timer for all of them.
+//! A read timeout for a connection, with one timer for all reads.
 
 use std::{
     io,
@@ -12,18 +12,18 @@ use tokio::{
     time::{Instant, Sleep, sleep},
 };
 
-/// A reader that fails with `TimedOut` when a read has waited for `limit`. The timer is moved only when it fires: moving
-/// it for each read would cost as much as decoding a small frame.
+/// A reader that fails with `TimedOut` when a read has waited for `limit`. The timer is reset only when it fires:
+/// resetting it for each read would cost as much as decoding a small frame.
 pub(super) struct ReadTimeout<R> {
     reader: R,
     limit: Duration,
     timer: Pin<Box<Sleep>>,
-    waits_since: Option<Instant>,
+    pending_since: Option<Instant>,
 }
 
 impl<R> ReadTimeout<R> {
     pub(super) fn new(reader: R, limit: Duration) -> Self {
-        Self { reader, limit, timer: Box::pin(sleep(limit)), waits_since: None }
+        Self { reader, limit, timer: Box::pin(sleep(limit)), pending_since: None }
     }
 }
 
@@ -34,10 +34,10 @@ impl<R: AsyncRead + Unpin> AsyncRead for ReadTimeout<R> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if let read @ Poll::Ready(_) = Pin::new(&mut self.reader).poll_read(cx, buffer) {
-            self.waits_since = None;
+            self.pending_since = None;
             return read;
         }
-        let since = *self.waits_since.get_or_insert_with(Instant::now);
+        let since = *self.pending_since.get_or_insert_with(Instant::now);
         loop {
             ready!(self.timer.as_mut().poll(cx));
             let deadline = since + self.limit;
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn only_the_time_that_one_read_waits_counts() {
+    async fn timeout_applies_to_each_read_separately() {
         let seconds = Duration::from_secs;
         let (mut writer, reader) = duplex(8);
         let mut reader = ReadTimeout::new(reader, seconds(10));
@@ -68,8 +68,8 @@ mod tests {
             };
             assert_eq!(tokio::join!(reader.read_u8(), late).0.unwrap(), 7);
         }
-        let began = Instant::now();
+        let started = Instant::now();
         assert_eq!(reader.read_u8().await.unwrap_err().kind(), io::ErrorKind::TimedOut);
-        assert_eq!(began.elapsed().as_secs(), 10);
+        assert_eq!(started.elapsed().as_secs(), 10);
     }
 }

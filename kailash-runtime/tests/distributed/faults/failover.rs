@@ -3,7 +3,7 @@
 use std::{net::TcpListener, time::Duration};
 
 use kailash_core::{RunStatus, workflow::Params};
-use kailash_runtime::{Fleet, Peers, RedisSockets};
+use kailash_runtime::{Fleet, PeerConnector, RedisSockets};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::{sleep, timeout},

@@ -125,7 +125,7 @@ fn deploy(args: &Deploy) -> Result<()> {
 
     let nodes: Vec<Text> = workflow.nodes().iter().map(|node| node.id.clone()).collect();
     let shared =
-        args.engines.share(&nodes, &FlowRuntime::companions(&workflow), &args.at).map_err(Refusal::from)?;
+        args.engines.share(&nodes, &FlowRuntime::cycle_groups(&workflow), &args.at).map_err(Refusal::from)?;
     let (clients, secret) = (args.engines.clients()?, random_hex::<32>().map_err(Refusal::from)?);
     let name = part_of_path(workflow.name());
     let deployed = async {

@@ -7,7 +7,7 @@ mod told;
 use std::{io::Write, process::ExitCode};
 
 use anyhow::Result;
-use kailash_runtime::NodeFigures;
+use kailash_runtime::NodeStats;
 use reqwest::Method;
 use serde_json::json;
 
@@ -161,7 +161,7 @@ pub(super) fn top(args: &One) -> Result<ExitCode> {
             let standing: Vec<String> = flows.iter().map(stands).collect();
             let head = format!("{}: {}", clean(&args.name), standing.join(", "));
             let nodes: Vec<_> =
-                flows.into_iter().flatten().flat_map(|flow| flow.nodes).map(NodeFigures::from).collect();
+                flows.into_iter().flatten().flat_map(|flow| flow.nodes).map(NodeStats::from).collect();
             let Some(live) = &mut live else {
                 let mut out = out();
                 writeln!(out, "{head}")?;

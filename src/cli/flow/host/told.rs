@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kailash_core::{Error, Text};
-use kailash_runtime::NodeFigures;
+use kailash_runtime::NodeStats;
 use serde::{Deserialize, Serialize};
 
 #[derive(Deserialize, Serialize)]
@@ -50,7 +50,7 @@ pub(super) struct Node {
     pub(super) error: Option<String>,
 }
 
-impl From<Node> for NodeFigures {
+impl From<Node> for NodeStats {
     fn from(node: Node) -> Self {
         let time = |ms: f64| Duration::try_from_secs_f64(ms / 1e3).unwrap_or_default();
         let age = [time(node.age_p50_ms), time(node.age_p99_ms)];

@@ -1,35 +1,35 @@
-//! A chunk: what one end of a connection sends the other at a time.
+//! The format and limits of a chunk, the unit of transfer of a connection over Redis.
 //!
 //! ```text
-//! │ how many bytes its sender has taken │ bytes │      one without anything, not even a head, is the last
+//! │ bytes that the sender has received │ payload │      an empty chunk without a header closes the connection
 //!   8 bytes, little-endian
 //! ```
 
 use tokio::sync::watch;
 
-/// The length of the head, in bytes.
-pub(super) const HEAD: usize = 8;
+/// The size of the header.
+pub(super) const HEADER_BYTES: usize = 8;
 
-/// The most bytes behind a head: a chunk has 256 KiB at most.
-pub(super) const MOST: usize = (256 << 10) - HEAD;
+/// The maximum payload size, so that a chunk has at most 256 KiB.
+pub(super) const MAX_PAYLOAD_BYTES: usize = (256 << 10) - HEADER_BYTES;
 
-/// From how many bytes on that the other end has not taken a sender waits.
-pub(super) const WINDOW: u64 = 16 << 20;
+/// The number of unacknowledged bytes at which a sender waits.
+pub(super) const WINDOW_BYTES: u64 = 16 << 20;
 
-/// The field of a stream's entry that has the chunk.
+/// The field of a stream entry that holds the chunk.
 pub(super) const FIELD: &str = "c";
 
-/// How long the keys of a process stay that is gone, in s.
-pub(super) const KEEP: u64 = 60;
+/// How long the keys of a dead process remain.
+pub(super) const KEY_TTL_SECS: u64 = 60;
 
-/// The id of chunk `number` in its stream. They have no gaps, so that a chunk that Redis has lost is noticed.
-pub(super) fn id(number: u64) -> String {
+/// Returns the stream entry id of chunk `number`. Ids are consecutive, so that the reader detects a lost chunk.
+pub(super) fn entry_id(number: u64) -> String {
     format!("{number}-0")
 }
 
-/// How many bytes each end of a connection has taken, as it tells the other.
+/// The number of bytes that each endpoint has acknowledged to the other.
 #[derive(Default)]
-pub(super) struct Taken {
-    pub(super) here: watch::Sender<u64>,
-    pub(super) there: watch::Sender<u64>,
+pub(super) struct ReceivedBytes {
+    pub(super) local: watch::Sender<u64>,
+    pub(super) remote: watch::Sender<u64>,
 }

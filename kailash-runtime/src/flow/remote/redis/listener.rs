@@ -1,63 +1,64 @@
-//! Takes the calls for a node.
+//! Accepts connections over Redis for one node.
 
 use std::time::Duration;
 
 use kailash_core::{Result, Retry};
 use redis::Value as Reply;
 
-use super::end::{End, Side};
+use super::endpoint::{EndpointRole, RedisEndpoint};
 use crate::{
     distributed::broker::{Broker, accepted, text},
-    flow::remote::Wire,
+    flow::remote::LinkTransport,
 };
 
-/// How long to wait for a call before the next look, in s.
-const WAIT: u64 = 5;
+/// The timeout of one blocking pop.
+const BLOCK_SECS: u64 = 5;
 
-/// How long until a Redis that is away is tried again.
-const AGAIN: Duration = Duration::from_millis(100);
+/// The delay before an unreachable Redis is retried.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Listens for the processes behind a node.
+/// Accepts connections from the processes downstream of a node.
 pub struct RedisListener {
-    /// With a connection of its own, because it waits there.
-    calls: Broker,
-    /// The list of calls.
+    /// A dedicated connection, because the listener blocks on it.
+    control: Broker,
+    /// The key of the list of connection requests.
     list: String,
-    /// Where the chunks of connections lie.
-    chunks: Broker,
+    /// The server that carries the chunks.
+    payload: Broker,
 }
 
 impl RedisListener {
-    pub(super) fn new(calls: Broker, list: String, chunks: Broker) -> Self {
-        Self { calls, list, chunks }
+    pub(super) fn new(control: Broker, list: String, payload: Broker) -> Self {
+        Self { control, list, payload }
     }
 
-    /// Waits for the next process, also while Redis is away. If this is given up halfway, a process may have to call again.
+    /// Waits for the next connection, and retries while Redis is unreachable. If this future is dropped, a client may
+    /// have to reconnect.
     ///
     /// # Errors
     /// Kind `Denied`, code `broker.denied`.
-    pub async fn accept(&mut self) -> Result<Box<dyn Wire>> {
+    pub async fn accept(&mut self) -> Result<Box<dyn LinkTransport>> {
         loop {
-            match self.next().await {
-                Ok(Some(end)) => return Ok(end.wire()),
+            match self.try_accept().await {
+                Ok(Some(endpoint)) => return Ok(endpoint.into_transport()),
                 Ok(None) => {}
                 Err(error) if error.retry() == Retry::Never => return Err(error),
                 Err(error) => {
-                    tracing::debug!(%error, "calls for a node are not heard");
-                    tokio::time::sleep(AGAIN).await;
+                    tracing::debug!(%error, "cannot read connection requests from Redis");
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             }
         }
     }
 
-    /// Takes a call, so that nobody else does. Waits a while if there is none.
-    async fn next(&self) -> Result<Option<End>> {
-        let mut take = redis::pipe();
-        take.cmd("BLPOP").arg(&self.list).arg(WAIT);
-        let Some(Reply::Array(taken)) = accepted(self.calls.ask(&take).await?)?.pop() else {
+    /// Pops a connection request, so that no other listener accepts it. Blocks for a limited time if there is none.
+    async fn try_accept(&self) -> Result<Option<RedisEndpoint>> {
+        let mut pop = redis::pipe();
+        pop.cmd("BLPOP").arg(&self.list).arg(BLOCK_SECS);
+        let Some(Reply::Array(popped)) = accepted(self.control.ask(&pop).await?)?.pop() else {
             return Ok(None);
         };
-        let Some(id) = taken.last().and_then(text) else { return Ok(None) };
-        End::open(&self.chunks, id, Side::Listener).await.map(Some)
+        let Some(id) = popped.last().and_then(text) else { return Ok(None) };
+        RedisEndpoint::open(&self.payload, id, EndpointRole::Server).await.map(Some)
     }
 }

@@ -1,18 +1,18 @@
-//! Connections between processes that cannot reach each other, but can both reach a Redis.
+//! A link transport over Redis, for processes that cannot connect to each other directly.
 //!
 //! ```text
-//! reach ──RPUSH──> reach:NODE ──BLPOP──> accept      a call: the id of a new connection
-//! End ──XADD──> wire:ID:there ──XREAD──> End         a stream of chunks for each direction, removed as they are read
-//!     <──XREAD── wire:ID:back <──XADD──
+//! reach ──RPUSH──> reach:NODE ──BLPOP──> accept              a connection request: the id of a new connection
+//! endpoint ──XADD──> wire:ID:there ──XREAD──> endpoint       a stream of chunks for each direction, trimmed as they are read
+//!          <──XREAD── wire:ID:back <──XADD──
 //! ```
-//! Both ends add a chunk every few seconds: whoever is not heard of any more is gone, and so are its keys after a while.
+//! Both endpoints add a heartbeat chunk every few seconds. A silent endpoint is declared dead, and its keys expire.
 
 mod chunk;
-mod end;
-mod incoming;
+mod chunk_reader;
+mod chunk_writer;
+mod connector;
+mod endpoint;
 mod listener;
-mod outgoing;
-mod sockets;
 
+pub use connector::RedisSockets;
 pub use listener::RedisListener;
-pub use sockets::RedisSockets;

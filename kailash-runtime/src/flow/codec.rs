@@ -1,0 +1,60 @@
+//! The MessagePack encoding of items, shared by ledgers and by links between processes.
+
+use std::sync::Arc;
+
+use kailash_core::{
+    Error, Map, Result, Value,
+    exec::Timestamp,
+    node::{Item, Origin},
+};
+use serde::{Serialize, de::DeserializeOwned};
+
+/// The maximum nesting depth when decoding. It exceeds the depth of any value.
+const MAX_DEPTH: usize = 256;
+
+/// The parts of an item other than its value: its id, its time in microseconds, and its metadata map.
+pub(super) type ItemMetadata<M> = (Option<(u64, i64)>, Option<M>);
+
+/// Returns the origin and metadata of `item`.
+pub(super) fn metadata(item: &Item) -> ItemMetadata<&Map> {
+    (item.origin.map(|origin| (origin.id, origin.at.unix_micros())), item.meta.as_deref())
+}
+
+/// Builds an item from its metadata and its value.
+pub(super) fn item_from_parts((origin, meta): ItemMetadata<Map>, value: Value) -> Item {
+    let origin = origin.map(|(id, at)| Origin { id, at: Timestamp::from_unix_micros(at) });
+    Item { value, origin, meta: meta.map(Arc::new) }
+}
+
+/// Appends the encoding of `content` to `bytes`.
+///
+/// # Errors
+/// Kind `Internal` if `content` cannot be serialized.
+pub(super) fn encode<T: Serialize>(bytes: &mut Vec<u8>, content: &T) -> Result<()> {
+    rmp_serde::encode::write_named(bytes, content)
+        .map_err(|error| Error::internal(format!("cannot encode flow data: {error}")))
+}
+
+/// Decodes the value at the start of `bytes` and advances the slice past it.
+///
+/// # Errors
+/// Kind `Internal` if the bytes are not a valid `T`.
+pub(super) fn decode<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<T> {
+    let mut decoder = rmp_serde::Deserializer::new(*bytes);
+    decoder.set_max_depth(MAX_DEPTH);
+    let value = T::deserialize(&mut decoder).map_err(|error| decode_error(&error))?;
+    *bytes = decoder.into_inner();
+    Ok(value)
+}
+
+/// Returns a function that decodes the next value of `bytes`. It copies less than [`decode`], but does not report where
+/// a value ends.
+pub(super) fn decoder<T: DeserializeOwned>(bytes: &[u8]) -> impl FnMut() -> Result<T> {
+    let mut decoder = rmp_serde::Deserializer::from_read_ref(bytes);
+    decoder.set_max_depth(MAX_DEPTH);
+    move || T::deserialize(&mut decoder).map_err(|error| decode_error(&error))
+}
+
+fn decode_error(error: &rmp_serde::decode::Error) -> Error {
+    Error::internal(format!("cannot decode flow data: {error}"))
+}

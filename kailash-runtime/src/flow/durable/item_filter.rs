@@ -1,0 +1,27 @@
+//! Selects the items of a ledger that belong to one replica of the consumer.
+
+use kailash_core::{Path, node::Item};
+
+use crate::flow::partitioning::partition_of;
+
+/// Selects the items for one replica of a node. It is deterministic, so a redelivered item reaches the same replica.
+pub(in crate::flow) struct ItemFilter {
+    pub(in crate::flow) output: usize,
+    /// The partition key. Without it, items are assigned round-robin.
+    pub(in crate::flow) key: Option<Path>,
+    pub(in crate::flow) replicas: usize,
+    /// The index of this replica.
+    pub(in crate::flow) replica: usize,
+}
+
+impl ItemFilter {
+    /// Returns `item` if it belongs to this replica. `position` is the item's position on the link.
+    pub(super) fn select(&self, item: &Item, position: u64) -> Option<Item> {
+        let replica = match &self.key {
+            _ if self.replicas == 1 => 0,
+            Some(key) => partition_of(key, &item.value, self.replicas),
+            None => usize::try_from(position % self.replicas as u64).unwrap_or(0),
+        };
+        (replica == self.replica).then(|| item.clone())
+    }
+}

@@ -1,0 +1,83 @@
+//! The source of a durable link: a local ledger, or the replica of a remote one.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use kailash_core::{Error, Result};
+use tokio::{
+    sync::Notify,
+    task::{JoinHandle, spawn_blocking},
+};
+
+use super::{
+    index::{CacheMiss, LedgerBatch},
+    ledger::Ledger,
+    record::LedgerOffset,
+    replica::LedgerReplica,
+};
+
+/// The ledger that a subscription reads.
+#[derive(Clone)]
+pub(in crate::flow) enum LedgerSource {
+    /// A ledger in this process, and the consumer's reader number in it.
+    Local(Arc<Ledger>, usize),
+    Remote(Arc<LedgerReplica>),
+}
+
+impl LedgerSource {
+    /// Registers a reader of `output` at `offset`, for a link with `capacity`. Also returns the effective offset: the
+    /// start of the ledger if it does not contain `offset`.
+    ///
+    /// # Errors
+    /// A corrupt record.
+    pub(in crate::flow) fn local(
+        ledger: &Arc<Ledger>,
+        (output, capacity): (usize, usize),
+        offset: LedgerOffset,
+        wakeup: &Arc<Notify>,
+    ) -> Result<(Self, LedgerOffset)> {
+        let offset = ledger.resume_offset(output, offset)?;
+        let reader = ledger.add_reader(output, capacity, offset, wakeup);
+        Ok((Self::Local(Arc::clone(ledger), reader), offset))
+    }
+
+    /// Returns the offset at which the consumer must resume, if the remote ledger was replaced.
+    pub(super) fn take_reset(&self) -> Option<LedgerOffset> {
+        match self {
+            Self::Local(..) => None,
+            Self::Remote(replica) => replica.take_reset(),
+        }
+    }
+
+    /// Returns the batch at `offset`, if it exists yet. An error means that it must be loaded from disk.
+    pub(super) fn batch(&self, offset: LedgerOffset) -> Result<Option<Arc<LedgerBatch>>, CacheMiss> {
+        match self {
+            Self::Local(ledger, _) => ledger.index().batch(offset.record),
+            Self::Remote(replica) => Ok(replica.batch(offset)),
+        }
+    }
+
+    /// Starts reading batches from disk, from record `from` on.
+    pub(super) fn load(&self, from: u64) -> JoinHandle<Result<VecDeque<Arc<LedgerBatch>>>> {
+        let source = self.clone();
+        spawn_blocking(move || match source {
+            Self::Local(ledger, _) => LedgerBatch::decode_all(from, &ledger.read_records(from)?),
+            Self::Remote(_) => Err(Error::internal("a ledger replica has no records on disk")),
+        })
+    }
+
+    /// Whether the ledger ends at `offset`.
+    pub(super) fn has_ended_at(&self, offset: LedgerOffset) -> bool {
+        match self {
+            Self::Local(ledger, _) => ledger.index().has_ended_at(offset.record),
+            Self::Remote(replica) => replica.has_ended_at(offset),
+        }
+    }
+
+    /// Reports that the consumer has committed `offset` to its own ledger.
+    pub(super) fn commit(&self, offset: LedgerOffset) {
+        match self {
+            Self::Local(ledger, reader) => ledger.commit_reader(*reader, offset),
+            Self::Remote(replica) => replica.commit(offset),
+        }
+    }
+}

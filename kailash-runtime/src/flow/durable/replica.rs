@@ -1,0 +1,169 @@
+//! The local replica of a remote ledger: the records that the local consumer has not committed yet.
+//!
+//! ```text
+//! ledger ──records──> [ 7 8 9 ] ──> subscription
+//!    ^                                  │
+//!    └─────── committed offset ─────────┘
+//! ```
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use bytes::Bytes;
+use kailash_core::{Result, RunId};
+use tokio::sync::{Notify, watch};
+
+use super::{index::LedgerBatch, record::LedgerOffset};
+
+/// The records received from a ledger in another process.
+pub(in crate::flow) struct LedgerReplica {
+    /// The output to consume.
+    output: usize,
+    state: Mutex<ReplicaState>,
+    /// The offset that the consumer has committed to its own ledger.
+    committed: watch::Sender<LedgerOffset>,
+    /// Notified when records arrive or the ledger ends.
+    wakeup: Arc<Notify>,
+}
+
+/// The size of the buffer. One frame may exceed it.
+const MAX_BUFFERED_BYTES: usize = 4 << 20;
+
+struct ReplicaState {
+    /// The flow that owns the ledger, once it is known.
+    flow: Option<RunId>,
+    batches: VecDeque<Arc<LedgerBatch>>,
+    /// The first record that has not arrived.
+    next_record: u64,
+    /// The offset after a reset, until the consumer has picked it up.
+    reset_offset: Option<LedgerOffset>,
+    ended: bool,
+}
+
+impl LedgerReplica {
+    /// Creates an empty replica for a consumer of `output` that is at `offset` and waits on `wakeup`.
+    pub(in crate::flow) fn new(output: usize, offset: LedgerOffset, wakeup: &Arc<Notify>) -> Arc<Self> {
+        let state = ReplicaState {
+            flow: offset.flow,
+            batches: VecDeque::new(),
+            next_record: offset.record,
+            reset_offset: None,
+            ended: false,
+        };
+        let (state, committed) = (Mutex::new(state), watch::Sender::new(offset));
+        Arc::new(Self { output, state, committed, wakeup: Arc::clone(wakeup) })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, ReplicaState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the first record that has not arrived.
+    pub(in crate::flow) fn next_record(&self) -> u64 {
+        self.lock().next_record
+    }
+
+    /// Returns the committed offset of the consumer.
+    pub(in crate::flow) fn committed_offset(&self) -> LedgerOffset {
+        *self.committed.borrow()
+    }
+
+    /// Discards all records and restarts at `offset`, because the remote ledger was replaced.
+    pub(in crate::flow) fn reset(&self, offset: LedgerOffset) {
+        let mut state = self.lock();
+        (state.flow, state.next_record, state.reset_offset) = (offset.flow, offset.record, Some(offset));
+        (state.batches, state.ended) = (VecDeque::new(), false);
+        self.committed.send_replace(offset);
+        drop(state);
+        self.wakeup.notify_waiters();
+    }
+
+    /// Returns the offset at which the consumer must resume, once after each [reset](Self::reset).
+    pub(super) fn take_reset(&self) -> Option<LedgerOffset> {
+        self.lock().reset_offset.take()
+    }
+
+    /// Waits until the consumer has committed all received records.
+    pub(in crate::flow) async fn wait_until_committed(&self) {
+        let mut committed = self.committed.subscribe();
+        loop {
+            let offset = *committed.borrow_and_update();
+            if offset.record >= self.next_record() {
+                return;
+            }
+            // This cannot fail, because `self` owns the sender.
+            drop(committed.changed().await);
+        }
+    }
+
+    /// Subscribes to the committed offset.
+    pub(in crate::flow) fn watch_committed(&self) -> watch::Receiver<LedgerOffset> {
+        self.committed.subscribe()
+    }
+
+    /// Waits until the buffer has space for more records.
+    pub(in crate::flow) async fn wait_for_capacity(&self) {
+        let mut committed = self.committed.subscribe();
+        while self.lock().batches.iter().map(|batch| batch.bytes()).sum::<usize>() > MAX_BUFFERED_BYTES {
+            // This cannot fail, because `self` owns the sender.
+            drop(committed.changed().await);
+        }
+    }
+
+    /// Appends the next records.
+    ///
+    /// # Errors
+    /// A record cannot be decoded.
+    pub(in crate::flow) fn append(&self, records: &[Bytes]) -> Result<()> {
+        let mut state = self.lock();
+        let batches = LedgerBatch::decode_all(state.next_record, records)?;
+        state.next_record += batches.len() as u64;
+        state.batches.extend(batches);
+        drop(state);
+        self.wakeup.notify_waiters();
+        Ok(())
+    }
+
+    /// Marks the end of the ledger.
+    pub(in crate::flow) fn end(&self) {
+        self.lock().ended = true;
+        self.wakeup.notify_waiters();
+    }
+
+    /// Returns the batch at `offset`, if it has arrived.
+    pub(super) fn batch(&self, offset: LedgerOffset) -> Option<Arc<LedgerBatch>> {
+        let state = self.lock();
+        let first = state.next_record - state.batches.len() as u64;
+        let position = usize::try_from(offset.record.checked_sub(first)?).ok()?;
+        state.batches.get(position).filter(|_| state.flow == offset.flow).cloned()
+    }
+
+    /// Whether the ledger ends at `offset`.
+    pub(super) fn has_ended_at(&self, offset: LedgerOffset) -> bool {
+        let state = self.lock();
+        state.ended && (state.flow, state.next_record) == (offset.flow, offset.record)
+    }
+
+    /// Records that the consumer has committed `offset`, and frees the records before it.
+    pub(super) fn commit(&self, offset: LedgerOffset) {
+        let mut state = self.lock();
+        if offset.flow != state.flow {
+            return;
+        }
+        while state.batches.pop_front_if(|batch| batch.index() < offset.record).is_some() {}
+        self.committed.send_replace(offset);
+    }
+
+    /// Returns the number of received items that the consumer has not committed.
+    pub(in crate::flow) fn backlog(&self) -> usize {
+        let offset = self.committed_offset();
+        let state = self.lock();
+        let count_items = |batch: &Arc<LedgerBatch>| {
+            let skipped = if batch.index() == offset.record { offset.item as usize } else { 0 };
+            batch.items.iter().skip(skipped).filter(|(output, _)| *output == self.output).count()
+        };
+        state.batches.iter().map(count_items).sum()
+    }
+}

@@ -1,0 +1,189 @@
+//! Handles to a running flow: wait for it, stop it, read its statistics and serve its links.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
+
+use futures_util::future::join_all;
+use kailash_core::{
+    Error, ErrorKind, Map, Result, Text, Value,
+    node::{Outputs, RunScope},
+};
+use tokio::task::JoinSet;
+
+use super::{
+    durable::LedgerStore,
+    node_task::cancelled,
+    reload::NodeReloader,
+    remote::{LinkServer, LinkTransport, serve, when_woken},
+    scope::{FlowPhase, FlowScope},
+    stats::{NodeCounters, NodeStats},
+    wiring::LinkGauge,
+};
+
+/// A running flow. Dropping it cancels the flow.
+pub struct Flow {
+    pub(super) control: FlowControl,
+    pub(super) tasks: JoinSet<(usize, Text, Result<Outputs>)>,
+    /// The ledgers, and whether they stay on disk after the flow has ended.
+    pub(super) store: Option<LedgerStore>,
+    pub(super) retains_ledgers: bool,
+    /// The tasks that receive items from remote nodes.
+    pub(super) link_clients: JoinSet<Result<()>>,
+}
+
+/// The ledger folder of a flow that runs in several processes. It stays locked while this value exists.
+pub struct FlowFolder(pub(super) Option<LedgerStore>);
+
+impl FlowFolder {
+    /// Removes the ledgers. Call it after all nodes have ended; the next start runs the flow from the beginning.
+    ///
+    /// # Errors
+    /// Storage errors.
+    pub fn remove(self) -> Result<()> {
+        self.0.map_or(Ok(()), |store| store.remove())
+    }
+}
+
+impl Flow {
+    /// Returns a handle that monitors and stops the flow while it is awaited.
+    #[must_use]
+    pub fn control(&self) -> FlowControl {
+        self.control.clone()
+    }
+
+    /// Waits until the sources have ended or the flow was stopped, and all items in flight have arrived. Returns the
+    /// final outputs, such as counts, by node and output. Replicas are named `NODE#1`, `NODE#2` and so on.
+    ///
+    /// # Errors
+    /// The error that stopped a node; kind `Cancelled` if the flow was cancelled.
+    pub async fn wait(mut self) -> Result<Map> {
+        let scope = Arc::clone(&self.control.scope);
+        let results = self.join_nodes().await?;
+        let is_resumable = scope.is_resumable.load(Relaxed);
+        if scope.is_standalone && is_resumable {
+            let drained = join_all(self.control.servers.values().map(LinkServer::drain));
+            tokio::select! {
+                _ = drained => {}
+                () = scope.wait_for_phase(FlowPhase::Cancelled) => return Err(cancelled()),
+            }
+        }
+        if let (Some(store), false, false) = (&self.store, self.retains_ledgers, is_resumable) {
+            store.remove()?;
+        }
+        Ok(results)
+    }
+
+    /// Waits until all local nodes have ended, and returns their final outputs.
+    async fn join_nodes(&mut self) -> Result<Map> {
+        let mut results = Map::new();
+        let mut failed: Option<Error> = None;
+        loop {
+            let joined = tokio::select! {
+                joined = self.tasks.join_next() => joined,
+                Some(link) = self.link_clients.join_next() => {
+                    let ended = link.unwrap_or_else(|error| Err(Error::internal(format!("a link task failed: {error}"))));
+                    if let Err(error) = ended {
+                        self.control.cancel();
+                        failed.get_or_insert(error);
+                    }
+                    continue;
+                }
+            };
+            let Some(joined) = joined else { break };
+            let (index, name, result) =
+                joined.map_err(|error| Error::internal(format!("a flow task failed: {error}")))?;
+            let member = &self.control.scope.plan.members[index];
+            match result {
+                Ok(outputs) => {
+                    let named = member.outputs.iter().cloned().zip(outputs);
+                    let values: Map = named.filter_map(|(name, value)| Some((name, value?))).collect();
+                    if !values.is_empty() {
+                        results.insert(name, Value::from(values));
+                    }
+                }
+                // Cancellations and closed links are only consequences of the first failure.
+                Err(error) if error.kind() == ErrorKind::Cancelled => {}
+                Err(error) if failed.is_some() => {
+                    tracing::warn!(node = %name, %error, "another flow node failed");
+                }
+                Err(error) => failed = Some(error.at(format!("node `{name}`"))),
+            }
+        }
+        match failed {
+            Some(error) => Err(error),
+            None if self.control.scope.is_cancelled() => Err(cancelled()),
+            None => Ok(results),
+        }
+    }
+}
+
+impl Drop for Flow {
+    fn drop(&mut self) {
+        // After the nodes have ended, other processes may still need their items.
+        if !self.tasks.is_empty() {
+            self.control.cancel();
+        }
+    }
+}
+
+/// A cloneable handle that monitors and stops a running flow.
+#[derive(Clone)]
+pub struct FlowControl {
+    pub(super) scope: Arc<FlowScope>,
+    pub(super) gauges: Arc<[(usize, LinkGauge)]>,
+    pub(super) counters: Arc<[(usize, Arc<NodeCounters>)]>,
+    /// The servers of the links to remote nodes, by link number.
+    pub(super) servers: Arc<BTreeMap<u32, LinkServer>>,
+    /// One reloader for each local node.
+    pub(super) reloaders: Arc<[NodeReloader]>,
+}
+
+impl FlowControl {
+    /// Stops the sources. The flow ends after the items in flight have arrived.
+    pub fn stop(&self) {
+        self.scope.advance_to(FlowPhase::Stopping);
+    }
+
+    /// Abandons all work in progress. A node that computes continues until it calls
+    /// [`Context::check`](kailash_core::node::Context::check).
+    pub fn cancel(&self) {
+        self.scope.advance_to(FlowPhase::Cancelled);
+    }
+
+    /// Stops serving links to other processes. The ledgers can then be reopened.
+    pub async fn close(&self) {
+        join_all(self.servers.values().map(LinkServer::close)).await;
+    }
+
+    /// Whether all local nodes have finished, so that no work remains for another start.
+    #[must_use]
+    pub fn has_ended(&self) -> bool {
+        self.counters.iter().all(|(_, counters)| counters.has_ended())
+            && !self.scope.is_resumable.load(Relaxed)
+    }
+
+    /// Returns the statistics of all local nodes, in workflow order.
+    #[must_use]
+    pub fn stats(&self) -> Vec<NodeStats> {
+        let stats_of = |(index, counters): &(usize, Arc<NodeCounters>)| {
+            let incoming = self.gauges.iter().filter(|(to, _)| to == index);
+            let waiting = incoming.map(|(_, gauge)| gauge.backlog()).sum();
+            counters.snapshot(&self.scope.plan.members[*index].id, waiting)
+        };
+        self.counters.iter().map(stats_of).collect()
+    }
+
+    /// Serves a link to the process at the other end of `transport` until it disconnects. This also works after the
+    /// local nodes have ended, because their links may still hold items.
+    ///
+    /// # Errors
+    /// The reason for the disconnect; kind `Cancelled` if the flow was cancelled.
+    pub async fn serve(&self, transport: Box<dyn LinkTransport>) -> Result<()> {
+        tokio::select! {
+            () = when_woken(self.scope.wait_for_phase(FlowPhase::Cancelled)) => Err(cancelled()),
+            served = serve(&self.servers, &self.scope, transport) => served,
+        }
+    }
+}

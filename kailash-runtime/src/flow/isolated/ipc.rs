@@ -1,0 +1,111 @@
+//! The messages between the parent process of an isolated flow and its children.
+
+use std::{path::PathBuf, time::Duration};
+
+use kailash_core::{Map, Text, Value, workflow::Params};
+use serde::{Deserialize, Serialize};
+
+use crate::{flow::NodeStats, journal::StoredError};
+
+/// The environment variables that give a child its socket folder and its node. The child also runs the other nodes on
+/// that node's cycle.
+pub(super) const SOCKET_FOLDER_VAR: &str = "KAILASH_FLOW_SOCKETS";
+pub(super) const NODE_VAR: &str = "KAILASH_FLOW_NODE";
+
+/// Returns the name of the socket on which the process of `node` receives commands.
+pub(super) fn control_socket_name(node: &str) -> String {
+    format!("orders of {node}")
+}
+
+/// A command from the parent to a child.
+#[derive(Serialize, Deserialize)]
+pub(super) enum ParentCommand {
+    /// The first command: start the nodes.
+    #[serde(rename = "Begin")]
+    Start {
+        /// The workflow document, in Kailash's native format.
+        document: Value,
+        params: EncodedParams,
+        /// The folder of the ledgers.
+        #[serde(default, with = "kailash_core::path_text::optional")]
+        folder: Option<PathBuf>,
+    },
+    /// Stop the sources and drain the links.
+    Stop,
+    /// Exit, because all nodes have ended.
+    #[serde(rename = "Over")]
+    Shutdown,
+}
+
+/// The serializable form of [`Params`].
+#[derive(Serialize, Deserialize)]
+pub(super) struct EncodedParams {
+    everywhere: Map,
+    nodes: Vec<(Text, Map)>,
+}
+
+impl From<&Params> for EncodedParams {
+    fn from(params: &Params) -> Self {
+        let nodes = params.nodes().map(|(node, inputs)| (node.clone(), inputs.clone()));
+        Self { everywhere: params.everywhere().clone(), nodes: nodes.collect() }
+    }
+}
+
+impl From<EncodedParams> for Params {
+    fn from(encoded: EncodedParams) -> Self {
+        let mut params = Self::new();
+        for (name, value) in encoded.everywhere {
+            params.set_everywhere(name, value);
+        }
+        for (node, inputs) in encoded.nodes {
+            for (name, value) in inputs {
+                params.set(node.clone(), name, value);
+            }
+        }
+        params
+    }
+}
+
+/// An event from a child to the parent.
+#[derive(Serialize, Deserialize)]
+pub(super) enum ChildEvent {
+    #[serde(rename = "Stands")]
+    Stats(NodeReport),
+    /// The child's nodes have ended with these results. `is_finished` is true if no work remains for another start.
+    Ended {
+        results: Map,
+        #[serde(rename = "for_good")]
+        is_finished: bool,
+    },
+    /// The child failed permanently, which fails the flow.
+    Failed(StoredError),
+}
+
+/// The serializable form of [`NodeStats`].
+#[derive(Serialize, Deserialize)]
+pub(super) struct NodeReport {
+    node: Text,
+    taken: u64,
+    given: u64,
+    failed: u64,
+    missed: u64,
+    waiting: usize,
+    age: [Duration; 2],
+    error: Option<StoredError>,
+    ended: bool,
+}
+
+impl From<NodeStats> for NodeReport {
+    fn from(stats: NodeStats) -> Self {
+        let NodeStats { node, taken, given, failed, missed, waiting, age, error, ended } = stats;
+        let error = error.as_ref().map(StoredError::from);
+        Self { node, taken, given, failed, missed, waiting, age, error, ended }
+    }
+}
+
+impl From<NodeReport> for NodeStats {
+    fn from(report: NodeReport) -> Self {
+        let NodeReport { node, taken, given, failed, missed, waiting, age, error, ended } = report;
+        Self { node, taken, given, failed, missed, waiting, age, error: error.map(Into::into), ended }
+    }
+}

@@ -1,0 +1,343 @@
+//! The task that runs one replica of a node: it receives items, processes them and emits the results until its inputs
+//! end.
+//!
+//! ```text
+//! source    pull ──> pull ──> ... until the flow stops            on error: reopened, unless it would repeat its items
+//! stage     process(items) ──> process(items) ──> ... ──> finish  on error: reopened, unless it would lose state
+//! adapted   call(item) ──> call(item) ──> ...                     on error: the item is retried or dropped
+//! Delay     as adapted, and held items are called again when they are due (`delay_loop.rs`)
+//! ```
+//! A node with durable links commits a checkpoint at each arrow. If a node cannot continue, the flow fails.
+
+use std::{
+    future::Future,
+    panic::AssertUnwindSafe,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use futures_util::FutureExt;
+use kailash_core::{
+    Error, ErrorKind, Result,
+    node::{Context, Emit, Item, Outputs, Streaming, UnitKey},
+};
+use tokio::task::coop::consume_budget;
+
+use super::{
+    adapted_body::AdaptedBody,
+    batch_sizer::MAX_BATCH_ITEMS,
+    dedup::Deduplicator,
+    durable::CheckpointWriter,
+    error_handling::{ErrorHandler, reopen_delay},
+    inbox::{DurableOrigin, Inbox},
+    outbox::Outbox,
+    scope::{FlowPhase, FlowScope},
+    thread_placement::CallCost,
+};
+use crate::{
+    plan::{FlowMember, StreamForm},
+    run::jitter,
+};
+
+/// How a node exited, with its final outputs.
+pub(super) enum NodeExit {
+    /// The node's input has ended.
+    Finished(Outputs),
+    /// The flow is stopping, and the node resumes at the next start.
+    Paused(Outputs),
+}
+
+/// One running replica of a node.
+pub(super) struct NodeTask {
+    pub(super) flow: Arc<FlowScope>,
+    pub(super) node_index: usize,
+    /// The node's plan, which a reload replaces.
+    pub(super) plan: Arc<FlowMember>,
+    /// The index of this replica among all replicas of all nodes.
+    pub(super) slot: usize,
+    pub(super) cx: Context,
+    pub(super) inbox: Inbox,
+    pub(super) outbox: Outbox,
+    pub(super) errors: Arc<ErrorHandler>,
+    /// The number of calls so far.
+    pub(super) calls: u32,
+    /// The cost of recent calls, if it decides which thread runs the node.
+    pub(super) cost: Option<Arc<CallCost>>,
+    /// Writes the checkpoints of a node with durable links.
+    pub(super) checkpoints: Option<CheckpointWriter>,
+    /// Drops duplicate items. Replicas share it.
+    pub(super) dedup: Option<Arc<Deduplicator>>,
+}
+
+impl NodeTask {
+    /// Runs the node to its end and returns its final outputs.
+    ///
+    /// # Errors
+    /// The error that stops the node, and with it the flow; kind `Cancelled` if the flow was cancelled.
+    pub(super) async fn run(mut self) -> Result<Outputs> {
+        let flow = Arc::clone(&self.flow);
+        let result = tokio::select! {
+            biased;
+            () = flow.wait_for_phase(FlowPhase::Cancelled) => Err(cancelled()),
+            result = self.run_to_end() => result,
+        };
+        if result.as_ref().is_err_and(|error| error.kind() != ErrorKind::Cancelled) {
+            flow.advance_to(FlowPhase::Cancelled);
+        }
+        for link in self.inbox.durable_links() {
+            link.close().await;
+        }
+        self.errors.counters.replica_ended();
+        result
+    }
+
+    /// Runs the node, unless it had finished before this process started.
+    async fn run_to_end(&mut self) -> Result<Outputs> {
+        if self.flow.has_ended {
+            return Ok(Outputs::default());
+        }
+        if let Some(outputs) =
+            self.checkpoints.as_mut().map(CheckpointWriter::take_final_outputs).transpose()?.flatten()
+        {
+            // Nothing may be written after the final checkpoint.
+            self.dedup = None;
+            // Keep draining the inputs, because their producers also feed other nodes.
+            self.inbox.pause();
+            while self.recv(MAX_BATCH_ITEMS).await?.is_some() {}
+            return Ok(outputs);
+        }
+        let exit = match self.run_with_reloads().await {
+            Err(error) if error.code() == DEFERRED_CODE => {
+                self.flow.is_resumable.store(true, Relaxed);
+                return Ok(Outputs::default());
+            }
+            exit => exit?,
+        };
+        let (NodeExit::Finished(outputs) | NodeExit::Paused(outputs)) = &exit;
+        self.send_final(outputs).await?;
+        self.commit(if let NodeExit::Finished(outputs) = &exit { Some(outputs) } else { None })?;
+        self.flush().await?;
+        match exit {
+            NodeExit::Finished(outputs) => Ok(outputs),
+            NodeExit::Paused(outputs) => {
+                self.flow.is_resumable.store(true, Relaxed);
+                Ok(outputs)
+            }
+        }
+    }
+
+    /// Sends each final output over its links as one item.
+    async fn send_final(&mut self, outputs: &Outputs) -> Result<()> {
+        // The other nodes of a cycle end at the same time.
+        if self.inbox.is_on_cycle() {
+            return Ok(());
+        }
+        for port in 0..outputs.len() {
+            if let Some(value) = outputs.get(port).filter(|_| self.outbox.is_linked(port)) {
+                self.outbox.emit(port, vec![value.clone().into()]).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs the loop for the node's kind of body, and restarts it with the new plan after each reload.
+    async fn run_with_reloads(&mut self) -> Result<NodeExit> {
+        loop {
+            let plan = &*Arc::clone(&self.plan);
+            let exit = match &plan.form {
+                None => return Err(Error::internal("the node runs in another process")),
+                Some(StreamForm::Native(Streaming::Source(factory))) => {
+                    self.run_source(plan, &**factory).await
+                }
+                Some(StreamForm::Native(Streaming::Stage(factory))) => self.run_stage(plan, &**factory).await,
+                Some(StreamForm::Adapted { body, adapter, port }) => {
+                    let adapted =
+                        AdaptedBody { plan, body, adapter: *adapter, port: *port, cost: self.cost.clone() };
+                    if plan.suspends {
+                        self.run_suspending(&adapted).await
+                    } else {
+                        self.run_adapted(&adapted).await
+                    }
+                }
+            }?;
+            let Some(plan) = self.inbox.reload.take() else { return Ok(exit) };
+            if let Some(checkpoints) = self.checkpoints.as_mut().filter(|_| plan.ports.is_empty()) {
+                checkpoints.set_inputs(&plan.inputs_debug());
+            }
+            self.plan = plan;
+        }
+    }
+
+    /// Whether a node whose input has ended will resume later: at the next start of the flow, or after a reload.
+    pub(super) fn is_pausing(&self) -> bool {
+        self.checkpoints.is_some() && !self.should_continue()
+    }
+
+    /// Whether the flow is running and no reload is pending.
+    pub(super) fn should_continue(&self) -> bool {
+        *self.flow.phase.borrow() == FlowPhase::Running && !self.inbox.reload.is_pending()
+    }
+
+    /// Limits the batch size `max` to the free capacity of the node's outgoing durable links.
+    pub(super) fn limit_to_capacity(&self, max: usize) -> usize {
+        // While the flow stops, those links are not read, and the items in memory must still be written to them.
+        self.checkpoints
+            .as_ref()
+            .filter(|_| self.should_continue())
+            .map_or(max, |checkpoints| max.min(checkpoints.free_capacity()))
+    }
+
+    /// Waits for the next batch of up to `max` items. Returns it with its input, or `None` at the end.
+    pub(super) async fn recv(&mut self, max: usize) -> Result<Option<(usize, Vec<Item>)>> {
+        loop {
+            consume_budget().await;
+            let limit = self.limit_to_capacity(max);
+            let batch = if self.inbox.drains_on_stop() {
+                self.inbox.recv(limit).await?
+            } else {
+                let flow = Arc::clone(&self.flow);
+                tokio::select! {
+                    biased;
+                    () = flow.wait_for_phase(FlowPhase::Stopping) => {
+                        self.inbox.pause();
+                        continue;
+                    }
+                    batch = self.inbox.recv(limit) => batch?,
+                }
+            };
+            let Some(mut batch) = batch else { return Ok(None) };
+            let now = self.flow.clock.now();
+            self.errors.counters.record_received(&batch.items, batch.dropped, now);
+            if let Some(dedup) = &self.dedup {
+                let admit =
+                    |item| self.checkpoints.iter_mut().for_each(|checkpoints| checkpoints.admit(item));
+                self.errors.counters.record_dropped(dedup.retain_new(batch.input, &mut batch.items, admit));
+            }
+            if batch.items.is_empty() {
+                self.commit(None)?;
+                continue;
+            }
+            if self.plan.flow.trace {
+                let marked = batch.items.into_iter().map(|item| item.marked(&self.plan.id, now));
+                batch.items = marked.collect();
+            }
+            // A redelivered batch may contain other items, so only a single item gets a stable idempotency key.
+            self.next_call(batch.origin.filter(|_| max == 1));
+            return Ok(Some((batch.input, batch.items)));
+        }
+    }
+
+    /// Commits a checkpoint if the node has durable links, then waits while they apply backpressure.
+    pub(super) async fn checkpoint(&mut self) -> Result<()> {
+        self.commit(None)?;
+        let Some(checkpoints) = &self.checkpoints else { return Ok(()) };
+        match checkpoints.wait_for_capacity().now_or_never() {
+            Some(result) => result,
+            None => tokio::select! {
+                result = checkpoints.wait_for_capacity() => result,
+                // Consumers free no more capacity, and few items are still to come.
+                () = self.flow.wait_for_phase(FlowPhase::Stopping) => checkpoints.flush().await,
+            },
+        }
+    }
+
+    /// Waits until all checkpoints are on disk, so that a crash repeats only the next batch.
+    pub(super) async fn flush(&self) -> Result<()> {
+        match &self.checkpoints {
+            Some(checkpoints) => checkpoints.flush().await,
+            None => Ok(()),
+        }
+    }
+
+    /// Commits a checkpoint without waiting for the disk. Does nothing for a node without durable links.
+    pub(super) fn commit(&mut self, final_outputs: Option<&Outputs>) -> Result<()> {
+        let Some(checkpoints) = &mut self.checkpoints else { return Ok(()) };
+        let errors = &self.errors;
+        checkpoints.commit(
+            self.inbox.durable_links(),
+            self.outbox.take_uncommitted(),
+            final_outputs,
+            |error| errors.record_failure(1, error),
+        )
+    }
+
+    /// Opens a source or a stage, and retries as long as that may help.
+    pub(super) async fn open_with_retry<T>(&mut self, open: impl Fn(&Context) -> Result<T>) -> Result<T> {
+        let mut attempt = 0;
+        loop {
+            match crate::run::catch_panic(|| open(&self.cx)) {
+                Ok(opened) => return Ok(opened),
+                Err(error) => {
+                    attempt += 1;
+                    self.wait_to_reopen(error, attempt).await?;
+                }
+            }
+        }
+    }
+
+    /// Reports `error` and waits until the failed node may be reopened.
+    ///
+    /// # Errors
+    /// `error`, if reopening would not help or the first failure must fail the flow.
+    pub(super) async fn wait_to_reopen(&mut self, error: Error, attempt: u32) -> Result<()> {
+        self.errors.record_failure(0, &error)?;
+        self.outbox.send_error(Item::default(), &error).await?;
+        if self.plan.ports.is_empty() {
+            // Commit the error item now, not after the recovery. A source has no half-processed input.
+            self.commit(None)?;
+        }
+        let delay = reopen_delay(&error, attempt, self.jitter(attempt)).ok_or(error)?;
+        self.wait_to_retry(delay).await
+    }
+
+    /// Waits for `delay` before a retry.
+    ///
+    /// # Errors
+    /// Code `flow.left` if the flow stops meanwhile and all inputs are durable: the next start delivers the items
+    /// again.
+    pub(super) async fn wait_to_retry(&self, delay: Duration) -> Result<()> {
+        let stopping = async {
+            self.flow.wait_for_phase(FlowPhase::Stopping).await;
+            if !self.inbox.has_only_durable_links() {
+                std::future::pending::<()>().await;
+            }
+        };
+        tokio::select! {
+            () = tokio::time::sleep(delay) => Ok(()),
+            () = stopping => Err(Error::new(ErrorKind::Cancelled, DEFERRED_CODE, "the flow is stopping")),
+        }
+    }
+
+    pub(super) fn jitter(&self, attempt: u32) -> f64 {
+        jitter(self.flow.id, self.cx.key(), attempt)
+    }
+
+    /// Gives the next call its own idempotency key. With an `origin`, the key derives from the offset of the first
+    /// item.
+    pub(super) fn next_call(&mut self, origin: Option<DurableOrigin>) {
+        self.calls = self.calls.wrapping_add(1);
+        let (link, frame) = match origin {
+            // Offsets repeat after 2^32 items.
+            #[expect(clippy::cast_possible_truncation, reason = "the low 32 bits of the offset")]
+            Some(DurableOrigin { link, offset, .. }) => (link, offset as u32),
+            None => (0, self.calls),
+        };
+        let unit = UnitKey { frame, node: self.flow.node_key(self.slot, link) };
+        if let Some(flow) = origin.and_then(|origin| origin.flow) {
+            self.flow.record_upstream_flow(unit.node, flow);
+        }
+        self.cx.set_unit(unit, 1, None);
+    }
+}
+
+/// The error code with which a node defers its items to the next start of the flow.
+const DEFERRED_CODE: &str = "flow.left";
+
+/// Converts a panic of `future` into an error.
+pub(super) async fn catch_panic<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
+    AssertUnwindSafe(future).catch_unwind().await.unwrap_or_else(|panic| Err(Error::panicked(&*panic)))
+}
+
+pub(super) fn cancelled() -> Error {
+    Error::new(ErrorKind::Cancelled, "flow.cancelled", "the flow was cancelled")
+}

@@ -1,0 +1,162 @@
+//! The outbox of a node, which sends its items to all outgoing links.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use kailash_core::{
+    Error, Map, Path, Result, Value,
+    exec::Clock,
+    node::{Emit, Item, Origin},
+};
+
+use super::{error_handling::ErrorHandler, memory_link::LinkProducer, replica_order::OrderTicket};
+
+/// An in-memory link from an output to a downstream node.
+pub(super) struct OutputLink {
+    pub(super) output: usize,
+    /// The part of each value to send, or `None` for the whole value.
+    pub(super) path: Option<Path>,
+    pub(super) producer: LinkProducer,
+}
+
+/// All outgoing links of a node.
+///
+/// Non-blocking links come first, so that a slow consumer cannot delay them. Items for durable links are buffered until
+/// the next checkpoint.
+pub(super) struct Outbox {
+    links: Vec<OutputLink>,
+    /// Which outputs have durable links, and the items that they emitted since the last checkpoint.
+    durable: Vec<bool>,
+    uncommitted: Vec<(usize, Item)>,
+    errors: Arc<ErrorHandler>,
+    clock: Arc<dyn Clock>,
+    /// The id for the next item that has no origin.
+    next_id: u64,
+    /// The node's error output, if it has one.
+    pub(super) error_port: Option<usize>,
+    /// The replica's ticket, if the replicas preserve the item order.
+    pub(super) ticket: Option<Arc<OrderTicket>>,
+}
+
+impl Outbox {
+    pub(super) fn new(
+        mut links: Vec<OutputLink>,
+        durable: Vec<bool>,
+        errors: &Arc<ErrorHandler>,
+        clock: &Arc<dyn Clock>,
+        slot: usize,
+    ) -> Self {
+        links.sort_by_key(|link| link.producer.is_blocking());
+        // Ids exceed those of the same node before the last restart, and differ from those of the next 8192 nodes.
+        let now = u64::try_from(clock.now().unix_millis()).unwrap_or(0);
+        let next_id = ((slot as u64) << 51).wrapping_add(now * 1000);
+        let (errors, clock) = (Arc::clone(errors), Arc::clone(clock));
+        Self {
+            links,
+            durable,
+            uncommitted: Vec::new(),
+            errors,
+            clock,
+            next_id,
+            error_port: None,
+            ticket: None,
+        }
+    }
+
+    /// Whether output `port` has a link.
+    pub(super) fn is_linked(&self, port: usize) -> bool {
+        self.durable.get(port) == Some(&true) || self.links.iter().any(|link| link.output == port)
+    }
+
+    /// Returns the number of items buffered since the last checkpoint.
+    pub(super) fn uncommitted_len(&self) -> usize {
+        self.uncommitted.len()
+    }
+
+    /// Discards the buffered items after the first `len`.
+    pub(super) fn truncate_uncommitted(&mut self, len: usize) {
+        self.uncommitted.truncate(len);
+    }
+
+    /// Removes and returns the buffered items, each with its output.
+    pub(super) fn take_uncommitted(&mut self) -> Vec<(usize, Item)> {
+        std::mem::take(&mut self.uncommitted)
+    }
+
+    /// Assigns an id and a creation time to items that have no origin.
+    fn assign_origins(&mut self, items: &mut [Item]) {
+        let mut now = None;
+        for item in items.iter_mut().filter(|item| item.origin.is_none()) {
+            let at = *now.get_or_insert_with(|| self.clock.now());
+            item.origin = Some(Origin { id: self.next_id, at });
+            self.next_id += 1;
+        }
+    }
+}
+
+impl Outbox {
+    /// Sends `error` and the failed item to the error output, if there is one. A source passes an empty item.
+    pub(super) async fn send_error(&mut self, item: Item, error: &Error) -> Result<()> {
+        let Some(port) = self.error_port else { return Ok(()) };
+        let entries = [
+            ("code", Value::from(error.code())),
+            ("message", error.message().into()),
+            ("node", self.errors.node.clone().into()),
+            ("item", item.value.clone()),
+        ];
+        let report: Map = entries.map(|(name, value)| (name.into(), value)).into_iter().collect();
+        self.send(port, vec![item.with_value(report)]).await
+    }
+
+    /// Sends items over all links of `port`.
+    async fn send(&mut self, port: usize, mut items: Vec<Item>) -> Result<()> {
+        if let Some(ticket) = &self.ticket {
+            ticket.wait_until_first().await;
+        }
+        self.assign_origins(&mut items);
+        if self.durable.get(port) == Some(&true) {
+            self.uncommitted.extend(items.iter().map(|item| (port, item.clone())));
+        }
+        let last = self.links.iter().rposition(|link| link.output == port);
+        for (index, link) in self.links.iter().enumerate().filter(|(_, link)| link.output == port) {
+            let batch = if Some(index) == last { std::mem::take(&mut items) } else { items.clone() };
+            let projected = link.project(batch);
+            if !projected.is_empty() {
+                link.producer.send(projected).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Emit for Outbox {
+    async fn leave_out(&mut self, item: Item, error: Error) -> Result<()> {
+        self.errors.record_failure(1, &error)?;
+        self.send_error(item, &error).await
+    }
+
+    async fn emit(&mut self, port: usize, items: Vec<Item>) -> Result<()> {
+        if items.is_empty() {
+            return Ok(());
+        }
+        self.errors.counters.record_emitted(items.len());
+        self.send(port, items).await
+    }
+}
+
+impl OutputLink {
+    /// Replaces each value with its part at the link's path. Drops items that have no such part.
+    fn project(&self, mut items: Vec<Item>) -> Vec<Item> {
+        if let Some(path) = &self.path {
+            items.retain_mut(|item| match path.resolve(&item.value) {
+                Ok(value) => {
+                    item.value = value;
+                    true
+                }
+                Err(_) => false,
+            });
+        }
+        items
+    }
+}

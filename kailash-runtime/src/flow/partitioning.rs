@@ -1,0 +1,182 @@
+//! Partitions the items of a link by key among the replicas of a node.
+//!
+//! ```text
+//!                   ┌──> replica 1
+//! link ─────────────┤             without a key: an idle replica receives the next item
+//!                   └──> replica 2
+//!
+//!        ┌ a a ──> replica 1
+//! link ──┤                        with a partition key: the same key, the same replica
+//!        └ b ────> replica 2
+//! ```
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use kailash_core::{Path, Value, node::Item, workflow::Link as LinkConfig};
+use tokio::sync::Notify;
+
+use super::{batch_sizer::MAX_BATCH_ITEMS, codec, inbox::MemoryReceiver};
+
+/// Returns which of `count` replicas receives `value`, by its part at `key`. The result is stable across processes and
+/// restarts.
+pub(super) fn partition_of(key: &Path, value: &Value, count: usize) -> usize {
+    let (mut bytes, key) = (Vec::new(), key.resolve(value).unwrap_or_default());
+    // A key that cannot be encoded maps to the first replica. A missing key counts as null.
+    if codec::encode(&mut bytes, &key).is_err() {
+        return 0;
+    }
+    crc32fast::hash(&bytes) as usize % count
+}
+
+/// Distributes the items of an in-memory link to one queue for each replica.
+pub(super) struct Partitioner {
+    link: MemoryReceiver,
+    key: Path,
+    partitions: Mutex<Vec<Partition>>,
+    capacity: usize,
+    is_blocking: bool,
+    /// Notified when another partition receives items or capacity becomes free.
+    wakeup: Arc<Notify>,
+}
+
+#[derive(Default)]
+struct Partition {
+    items: VecDeque<Item>,
+    /// The number of items dropped since the last `take`.
+    dropped: u64,
+}
+
+impl Partitioner {
+    /// Creates the partitions of `link` for `count` replicas that wait on `wakeup`.
+    pub(super) fn new(
+        (link, config): (MemoryReceiver, LinkConfig),
+        key: &Path,
+        count: usize,
+        wakeup: &Arc<Notify>,
+    ) -> Arc<Self> {
+        let partitions = Mutex::new((0..count).map(|_| Partition::default()).collect());
+        let (capacity, is_blocking) = (config.holds(), config.qos.waits());
+        Arc::new(Self {
+            link,
+            key: key.clone(),
+            partitions,
+            capacity,
+            is_blocking,
+            wakeup: Arc::clone(wakeup),
+        })
+    }
+
+    /// Removes the items for `replica`, as [`MemoryReceiver::take`] does. A blocking link is not read while any
+    /// partition is full.
+    pub(super) fn take(&self, replica: usize, max: usize) -> Option<(Vec<Item>, u64)> {
+        let mut partitions = self.partitions.lock().unwrap_or_else(PoisonError::into_inner);
+        // A non-blocking link is drained completely, so that the replica gets the newest items.
+        while partitions[replica].items.is_empty() || !self.is_blocking {
+            let fullest = partitions.iter().map(|partition| partition.items.len()).max().unwrap_or(0);
+            let free = if self.is_blocking { self.capacity.saturating_sub(fullest) } else { MAX_BATCH_ITEMS };
+            if free == 0 {
+                return None;
+            }
+            let Some((items, dropped)) = self.link.take(free.min(MAX_BATCH_ITEMS)) else { break };
+            self.distribute(&mut partitions, items);
+            partitions[replica].dropped += dropped;
+            self.wakeup.notify_waiters();
+        }
+        if partitions[replica].items.is_empty() {
+            return None;
+        }
+        let partition = &mut partitions[replica];
+        let (was_full, max) = (partition.items.len() >= self.capacity, max.min(partition.items.len()));
+        let batch = (partition.items.drain(..max).collect(), std::mem::take(&mut partition.dropped));
+        if was_full {
+            self.wakeup.notify_waiters();
+        }
+        Some(batch)
+    }
+
+    fn distribute(&self, partitions: &mut [Partition], items: Vec<Item>) {
+        let count = partitions.len();
+        for item in items {
+            partitions[partition_of(&self.key, &item.value, count)].items.push_back(item);
+        }
+        for partition in partitions.iter_mut().filter(|_| !self.is_blocking) {
+            let surplus = partition.items.len().saturating_sub(self.capacity);
+            partition.items.drain(..surplus);
+            partition.dropped += surplus as u64;
+        }
+    }
+
+    /// Returns the number of queued items in all partitions.
+    pub(super) fn len(&self) -> usize {
+        let partitions = self.partitions.lock().unwrap_or_else(PoisonError::into_inner);
+        partitions.iter().map(|partition| partition.items.len()).sum()
+    }
+
+    /// Whether the producer is on the same cycle.
+    pub(super) fn is_on_cycle(&self) -> bool {
+        self.link.is_on_cycle()
+    }
+
+    /// Whether the partition of `replica` is empty and the link has ended.
+    pub(super) fn has_ended(&self, replica: usize) -> bool {
+        let partitions = self.partitions.lock().unwrap_or_else(PoisonError::into_inner);
+        partitions[replica].items.is_empty() && self.link.has_ended()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::{value, workflow::Qos};
+
+    use super::*;
+    use crate::flow::memory_link::{LinkConsumer, LinkProducer, MemoryLink};
+
+    #[tokio::test]
+    async fn items_with_the_same_key_reach_the_same_replica_in_order() {
+        let (config, wakeup) = (LinkConfig { qos: Qos::Reliable, capacity: Some(100) }, Arc::default());
+        let link = MemoryLink::new(config, false, &wakeup);
+        let (producer, receiver) =
+            (LinkProducer::new(&link), MemoryReceiver::Local(LinkConsumer::new(&link)));
+        let partitioner = Partitioner::new((receiver, config), &Path::new(["k"]), 3, &wakeup);
+        let items = (0..60).map(|n| Item::from(value!({"k": (n % 7), "n": n}))).collect();
+        producer.send(items).await.unwrap();
+        drop(producer);
+        let mut seen = [None; 7];
+        for replica in 0..3 {
+            while let Some((items, 0)) = partitioner.take(replica, 10) {
+                for item in items {
+                    let [key, number] =
+                        ["k", "n"].map(|name| item.value.get(name).unwrap().as_i64().unwrap());
+                    let (owner, last) = seen[key as usize].unwrap_or((replica, -1));
+                    assert!(owner == replica && last < number);
+                    seen[key as usize] = Some((replica, number));
+                }
+            }
+            assert!(partitioner.has_ended(replica));
+        }
+        assert_eq!(seen.iter().flatten().map(|(_, last)| last).sum::<i64>(), (53..60).sum::<i64>());
+    }
+
+    #[tokio::test]
+    async fn full_partition_blocks_the_others_only_on_a_reliable_link() {
+        for (qos, others) in [(Qos::Reliable, 0), (Qos::Balanced, 1)] {
+            let (config, wakeup) = (LinkConfig { qos, capacity: Some(2) }, Arc::default());
+            let link = MemoryLink::new(config, false, &wakeup);
+            let (producer, receiver) =
+                (LinkProducer::new(&link), MemoryReceiver::Local(LinkConsumer::new(&link)));
+            let partitioner = Partitioner::new((receiver, config), &Path::new([]), 2, &wakeup);
+            let [slow, quick] =
+                [0, 1].map(|replica| (0..).find(|n| partition_of(&Path::new([]), &value!(*n), 2) == replica));
+            let [slow, quick] = [slow, quick].map(|n: Option<i64>| n.unwrap());
+            producer.send(vec![slow.into(), slow.into()]).await.unwrap();
+            assert!(partitioner.take(1, 9).is_none());
+            producer.send(vec![slow.into(), quick.into()]).await.unwrap();
+            assert_eq!(partitioner.take(1, 9).map_or(0, |(items, _)| items.len()), others);
+            let (items, dropped) = partitioner.take(0, 9).unwrap();
+            assert_eq!((items.len(), dropped), (2, others as u64));
+        }
+    }
+}

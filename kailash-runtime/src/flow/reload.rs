@@ -1,0 +1,121 @@
+//! Reloads a node with a new config while its flow runs. Its links and their items are unaffected.
+//!
+//! ```text
+//! new plan ──> NodeReload ──> the node finishes its batch ──> is closed ──> is opened with the new plan
+//! ```
+//! A node is not reloaded if it would lose data, such as the rows of a file that it writes at the end, or items that
+//! wait for a join.
+
+use std::{
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use tokio::{
+    sync::{
+        Notify,
+        mpsc::{UnboundedSender, unbounded_channel},
+    },
+    time::timeout,
+};
+
+use crate::plan::FlowMember;
+
+/// The pending reload of one replica, which takes effect before its next batch.
+#[derive(Default)]
+pub(super) struct NodeReload {
+    /// Whether the replica can restart without losing data.
+    is_allowed: AtomicBool,
+    /// Changes together with `pending`.
+    is_pending: AtomicBool,
+    /// The new plan, and the channel on which the replica acknowledges it.
+    pending: Mutex<Option<(Arc<FlowMember>, UnboundedSender<()>)>>,
+}
+
+impl NodeReload {
+    fn set(&self, plan: &Arc<FlowMember>, ack: &UnboundedSender<()>) {
+        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        *pending = Some((Arc::clone(plan), ack.clone()));
+        self.is_pending.store(true, Relaxed);
+    }
+
+    /// Records whether the opened node can restart without losing data.
+    pub(super) fn set_allowed(&self, is_allowed: bool) {
+        self.is_allowed.store(is_allowed, Relaxed);
+    }
+
+    /// Whether a new plan is waiting.
+    pub(super) fn is_pending(&self) -> bool {
+        self.is_pending.load(Relaxed)
+    }
+
+    /// Removes and acknowledges the new plan, if there is one.
+    pub(super) fn take(&self) -> Option<Arc<FlowMember>> {
+        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        let (plan, ack) = pending.take()?;
+        self.is_pending.store(false, Relaxed);
+        // The caller may have stopped waiting.
+        let _sent = ack.send(());
+        Some(plan)
+    }
+}
+
+/// Reloads all replicas of a node.
+pub(super) struct NodeReloader {
+    /// The index of the node in the plan.
+    pub(super) node_index: usize,
+    /// The node's current plan.
+    plan: Mutex<Arc<FlowMember>>,
+    /// Wakes the replicas.
+    wakeup: Arc<Notify>,
+    replicas: Vec<Arc<NodeReload>>,
+}
+
+impl NodeReloader {
+    pub(super) fn new(
+        node_index: usize,
+        plan: &Arc<FlowMember>,
+        wakeup: Arc<Notify>,
+        replicas: Vec<Arc<NodeReload>>,
+    ) -> Self {
+        Self { node_index, plan: Mutex::new(Arc::clone(plan)), wakeup, replicas }
+    }
+
+    fn plan(&self) -> MutexGuard<'_, Arc<FlowMember>> {
+        self.plan.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether the node can switch to `plan`.
+    pub(super) fn can_reload(&self, plan: &FlowMember) -> bool {
+        self.plan().same_behavior(plan)
+            || self.replicas.iter().all(|replica| replica.is_allowed.load(Relaxed))
+    }
+
+    /// Switches the node to `plan`, unless it is unchanged. Returns whether all replicas switched within `limit`. A
+    /// replica that has ended, or that keeps retrying, does not switch.
+    pub(super) async fn reload(&self, plan: &Arc<FlowMember>, limit: Duration) -> bool {
+        if self.plan().same_behavior(plan) {
+            return true;
+        }
+        let (ack, mut acks) = unbounded_channel();
+        self.replicas.iter().for_each(|replica| replica.set(plan, &ack));
+        drop(ack);
+        self.wakeup.notify_waiters();
+        let all_acked = async {
+            for _ in &self.replicas {
+                if acks.recv().await.is_none() {
+                    return false;
+                }
+            }
+            true
+        };
+        let is_reloaded = timeout(limit, all_acked).await.unwrap_or(false);
+        if is_reloaded {
+            *self.plan() = Arc::clone(plan);
+        }
+        is_reloaded
+    }
+}

@@ -1,0 +1,134 @@
+//! The loop that runs a source node: it pulls items and reopens the source after a failure.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use kailash_core::{
+    Error, ErrorKind, Result,
+    node::{Backpressure, Emit, Item, Outputs, Progress, Source, SourceFactory},
+};
+use tokio::task::coop::consume_budget;
+
+use super::{
+    durable::CheckpointWriter,
+    error_handling::ErrorHandler,
+    node_task::{NodeExit, NodeTask, catch_panic},
+    outbox::Outbox,
+    scope::FlowPhase,
+};
+use crate::plan::FlowMember;
+
+/// Why the pull loop exited.
+enum PullExit {
+    /// The source has no more items.
+    Exhausted,
+    /// The flow is stopping, or a reload is pending.
+    Stopped,
+    Failed(Error),
+}
+
+impl NodeTask {
+    /// Runs a source until it is exhausted or the flow stops.
+    pub(super) async fn run_source(
+        &mut self,
+        plan: &FlowMember,
+        factory: &dyn SourceFactory,
+    ) -> Result<NodeExit> {
+        let (flow, mut attempt) = (Arc::clone(&self.flow), 0);
+        loop {
+            let mut source = tokio::select! {
+                opened = self.open_with_retry(|cx| factory.open(plan.inputs.clone(), cx)) => opened?,
+                () = flow.wait_for_phase(FlowPhase::Stopping) => return Ok(NodeExit::Paused(Outputs::default())),
+            };
+            // A source that cannot resume restarts from its first item.
+            let can_resume = match self
+                .checkpoints
+                .as_ref()
+                .and_then(|checkpoints| Some((source.state()?, checkpoints)))
+            {
+                Some((state, checkpoints)) => {
+                    *state = checkpoints.state();
+                    true
+                }
+                None => source.pressure() == Backpressure::Lossy,
+            };
+            self.inbox.reload.set_allowed(can_resume);
+            let emitted_before = self.errors.counters.emitted();
+            let error = match self.pull_until_exit(&mut *source, &mut attempt).await? {
+                PullExit::Exhausted => {
+                    return catch_panic(source.finish(&self.cx)).await.map(NodeExit::Finished);
+                }
+                PullExit::Stopped => return catch_panic(source.finish(&self.cx)).await.map(NodeExit::Paused),
+                PullExit::Failed(error) => error,
+            };
+            self.outbox.truncate_uncommitted(0);
+            let would_repeat_items = !can_resume && self.errors.counters.emitted() > emitted_before;
+            if would_repeat_items || error.kind() == ErrorKind::Cancelled {
+                return Err(error);
+            }
+            attempt += 1;
+            tokio::select! {
+                waited = self.wait_to_reopen(error, attempt) => waited?,
+                () = flow.wait_for_phase(FlowPhase::Stopping) => return Ok(NodeExit::Paused(Outputs::default())),
+            }
+        }
+    }
+
+    /// Pulls from a source until it is exhausted, fails or must stop.
+    ///
+    /// # Errors
+    /// A checkpoint cannot be written.
+    async fn pull_until_exit(&mut self, source: &mut dyn Source, attempt: &mut u32) -> Result<PullExit> {
+        while self.should_continue() {
+            self.next_call(None);
+            let mut out = SourceEmitter {
+                outbox: &mut self.outbox,
+                checkpoints: self.checkpoints.as_mut(),
+                errors: &self.errors,
+            };
+            let progress = match catch_panic(source.pull(&self.cx, &mut out)).await {
+                Ok(progress) => progress,
+                Err(error) => return Ok(PullExit::Failed(error)),
+            };
+            if let Some(checkpoints) = &mut self.checkpoints {
+                checkpoints.record_changes(source.state());
+                self.checkpoint().await?;
+            }
+            if progress == Progress::End {
+                return Ok(PullExit::Exhausted);
+            }
+            *attempt = 0;
+            consume_budget().await;
+        }
+        Ok(PullExit::Stopped)
+    }
+}
+
+/// The emitter of a source. It lets the source wait until its items are durable.
+struct SourceEmitter<'m> {
+    outbox: &'m mut Outbox,
+    checkpoints: Option<&'m mut CheckpointWriter>,
+    errors: &'m ErrorHandler,
+}
+
+#[async_trait]
+impl Emit for SourceEmitter<'_> {
+    async fn emit(&mut self, port: usize, items: Vec<Item>) -> Result<()> {
+        self.outbox.emit(port, items).await
+    }
+
+    fn room(&self) -> usize {
+        self.checkpoints.as_ref().map_or(usize::MAX, |checkpoints| checkpoints.free_capacity())
+    }
+
+    async fn leave_out(&mut self, item: Item, error: Error) -> Result<()> {
+        self.outbox.leave_out(item, error).await
+    }
+
+    async fn flush(&mut self) -> Result<()> {
+        let Some(checkpoints) = &mut self.checkpoints else { return Ok(()) };
+        let reject = |error: &Error| self.errors.record_failure(1, error);
+        checkpoints.commit(std::iter::empty(), self.outbox.take_uncommitted(), None, reject)?;
+        checkpoints.flush().await
+    }
+}

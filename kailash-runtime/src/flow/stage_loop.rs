@@ -1,0 +1,224 @@
+//! The loops that run a stage node or an adapted body, with retries and rollback.
+
+use std::{collections::VecDeque, time::Instant};
+
+use kailash_core::{
+    Error, ErrorKind, Result, Value,
+    node::{Emit, Item, Outputs, Stage, StageFactory, Wake},
+};
+
+use super::{
+    adapted_body::AdaptedBody,
+    batch_sizer::{BatchSizer, TARGET_BATCH_TIME},
+    error_handling::item_retry_delay,
+    input_join::InputJoiner,
+    node_task::{NodeExit, NodeTask, catch_panic},
+};
+use crate::{plan::FlowMember, run::log_deferred_warning};
+
+impl NodeTask {
+    /// Runs a stage on batches of items until its input ends.
+    pub(super) async fn run_stage(
+        &mut self,
+        plan: &FlowMember,
+        factory: &dyn StageFactory,
+    ) -> Result<NodeExit> {
+        let mut stage = self.open_stage(plan, factory).await?;
+        self.inbox.reload.set_allowed(self.can_roll_back(&mut *stage));
+        // Persist what the stage prepared on resume, such as a new file, in case it crashes during its first batch.
+        self.commit(None)?;
+        self.flush().await?;
+        let competes = plan.competes() && !self.inbox.has_durable_links();
+        let mut sizer = if competes { BatchSizer::ADAPTIVE } else { BatchSizer::MAX };
+        while let Some((port, items)) = self.recv(sizer.size).await? {
+            sizer.start_batch();
+            if self.can_roll_back(&mut *stage) {
+                if let Err(error) = self.try_process(&mut *stage, port, items.clone()).await {
+                    self.recover(&mut stage, (plan, factory), (port, items), error).await?;
+                }
+            } else {
+                self.cx.check()?;
+                catch_panic(stage.process(port, items, &self.cx, &mut self.outbox)).await?;
+            }
+            sizer.finish_batch();
+            self.checkpoint().await?;
+            if plan.has_effects {
+                self.flush().await?;
+            }
+        }
+        match (self.is_pausing(), stage.state().is_some()) {
+            // Its saved state stays in the ledger for the next start.
+            (true, true) => Ok(NodeExit::Paused(Outputs::default())),
+            (true, false) => {
+                catch_panic(stage.finish(&self.cx, &mut self.outbox)).await.map(NodeExit::Paused)
+            }
+            (false, _) => catch_panic(stage.finish(&self.cx, &mut self.outbox)).await.map(NodeExit::Finished),
+        }
+    }
+
+    /// Opens a stage and restores its state from the last checkpoint.
+    async fn open_stage(&mut self, plan: &FlowMember, factory: &dyn StageFactory) -> Result<Box<dyn Stage>> {
+        let mut stage = self.open_with_retry(|cx| factory.open(plan.inputs.clone(), cx)).await?;
+        if self.inbox.is_on_cycle() && stage.keeps_state() && stage.state().is_none() {
+            let message =
+                "this node emits its result when its input ends, and on a cycle no node would receive it";
+            return Err(Error::invalid("flow.state", message).with_hint("take it out of the cycle"));
+        }
+        let Some(checkpoints) = &mut self.checkpoints else { return Ok(stage) };
+        if let Some(state) = stage.state() {
+            *state = checkpoints.state();
+            catch_panic(stage.resume(&self.cx)).await?;
+            checkpoints.record_changes(stage.state());
+        } else if stage.keeps_state() && self.inbox.has_durable_links() {
+            let message = "this node keeps unsaved state, which a crash would lose; a durable link does not deliver its items again";
+            return Err(Error::invalid("flow.state", message).with_hint("make its link `reliable`"));
+        }
+        Ok(stage)
+    }
+
+    /// Whether a reopened stage can continue from the state before a failed batch.
+    fn can_roll_back(&self, stage: &mut dyn Stage) -> bool {
+        !stage.keeps_state() || self.checkpoints.is_some() && stage.state().is_some()
+    }
+
+    /// Processes a batch. On failure, neither its state changes nor its durable outputs reach the checkpoint.
+    async fn try_process(&mut self, stage: &mut dyn Stage, port: usize, items: Vec<Item>) -> Result<()> {
+        self.cx.check()?;
+        let uncommitted = self.outbox.uncommitted_len();
+        let result = catch_panic(stage.process(port, items, &self.cx, &mut self.outbox)).await;
+        match (&result, &mut self.checkpoints) {
+            (Ok(()), Some(checkpoints)) => checkpoints.record_changes(stage.state()),
+            (Err(_), Some(_)) => self.outbox.truncate_uncommitted(uncommitted),
+            _ => {}
+        }
+        result
+    }
+
+    /// Recovers from a failed batch: retries transient errors, then processes the `items` one by one to drop only those
+    /// that fail.
+    async fn recover(
+        &mut self,
+        stage: &mut Box<dyn Stage>,
+        (plan, factory): (&FlowMember, &dyn StageFactory),
+        (port, items): (usize, Vec<Item>),
+        mut error: Error,
+    ) -> Result<()> {
+        let (mut remaining, mut attempt) = (VecDeque::from([items]), 1);
+        while !remaining.is_empty() {
+            if error.kind() == ErrorKind::Cancelled {
+                return Err(error);
+            }
+            match item_retry_delay(&error, attempt, plan.options.retry.as_ref(), self.jitter(attempt)) {
+                Some(delay) => self.wait_to_retry(delay).await?,
+                None => {
+                    let mut batch = remaining.pop_front().unwrap_or_default();
+                    if batch.len() == 1
+                        && let Some(item) = batch.pop()
+                    {
+                        self.outbox.leave_out(item, error.clone()).await?;
+                    }
+                    batch.into_iter().rev().for_each(|item| remaining.push_front(vec![item]));
+                    attempt = 0;
+                    self.next_call(None);
+                }
+            }
+            *stage = self.open_stage(plan, factory).await?;
+            while let Some(items) = remaining.front() {
+                match self.try_process(&mut **stage, port, items.clone()).await {
+                    Ok(()) => {
+                        (_, attempt) = (remaining.pop_front(), 0);
+                        self.next_call(None);
+                    }
+                    Err(failed) => {
+                        (error, attempt) = (failed, attempt + 1);
+                        break;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs an adapted body on each item until its input ends.
+    pub(super) async fn run_adapted(&mut self, adapted: &AdaptedBody<'_>) -> Result<NodeExit> {
+        self.cx = self.cx.clone().for_stream();
+        let mut emitted: Vec<Vec<Item>> = vec![Vec::new(); adapted.plan.outputs.len()];
+        // A crash repeats the side effects of the whole batch, so such a node gets batches of one item.
+        let has_side_effects = adapted.plan.has_effects;
+        // Offsets and fingerprints cover all received items, so such a batch must be committed as a whole.
+        let is_atomic = self.inbox.has_durable_links() || self.checkpoints.is_some() && self.dedup.is_some();
+        let mut sizer = match is_atomic {
+            true if has_side_effects => BatchSizer::SINGLE,
+            false if !adapted.plan.competes() => BatchSizer::MAX,
+            _ => BatchSizer::ADAPTIVE,
+        };
+        let ports = &adapted.plan.ports;
+        let mut joiner = (ports.len() > 1).then(|| InputJoiner::new(ports, adapted.plan.flow.join));
+        self.inbox.reload.set_allowed(joiner.is_none());
+        while let Some((port, items)) = self.recv(sizer.size).await? {
+            sizer.start_batch();
+            let mut started = Instant::now();
+            for item in items {
+                let joined = match joiner.as_mut().map(|joiner| joiner.add(port, &item)) {
+                    Some((joined, dropped)) => {
+                        self.errors.counters.record_dropped(dropped);
+                        let Some(joined) = joined else { continue };
+                        Some(joined)
+                    }
+                    None => None,
+                };
+                self.call_item(adapted, (&item, joined.as_deref()), false, &mut emitted).await?;
+                if self.checkpoints.is_some()
+                    && !is_atomic
+                    && (has_side_effects || started.elapsed() > TARGET_BATCH_TIME)
+                {
+                    self.checkpoint().await?;
+                    started = Instant::now();
+                }
+                self.next_call(None);
+            }
+            sizer.finish_batch();
+            self.checkpoint().await?;
+            if has_side_effects {
+                self.flush().await?;
+            }
+        }
+        self.errors.counters.record_dropped(joiner.map_or(0, |joiner| joiner.incomplete()));
+        log_deferred_warning(&self.cx);
+        let no_outputs = Outputs::default();
+        Ok(if self.is_pausing() { NodeExit::Paused(no_outputs) } else { NodeExit::Finished(no_outputs) })
+    }
+
+    /// Calls an adapted body with one item, retries failures as allowed, and emits the outputs. Returns the wake
+    /// condition if the node suspends. The arguments are those of [`AdaptedBody::call`].
+    pub(super) async fn call_item(
+        &mut self,
+        adapted: &AdaptedBody<'_>,
+        (item, joined): (&Item, Option<&[(usize, Value)]>),
+        is_due: bool,
+        outputs: &mut [Vec<Item>],
+    ) -> Result<Option<Wake>> {
+        let mut attempt = 0;
+        let wake = loop {
+            // A body that computes or blocks never yields, so the task would not notice by itself that the flow was cancelled.
+            self.cx.check()?;
+            let error = match catch_panic(adapted.call(item, joined, is_due, &self.cx, outputs)).await {
+                Ok(wake) => break wake,
+                Err(error) if error.kind() == ErrorKind::Cancelled => return Err(error),
+                Err(error) => error,
+            };
+            attempt += 1;
+            let retry = adapted.plan.options.retry.as_ref();
+            let Some(delay) = item_retry_delay(&error, attempt, retry, self.jitter(attempt)) else {
+                self.outbox.leave_out(item.clone(), error).await?;
+                break None;
+            };
+            self.wait_to_retry(delay).await?;
+        };
+        // Emit now, because the next item may be slow.
+        for (port, items) in outputs.iter_mut().enumerate().filter(|(_, items)| !items.is_empty()) {
+            self.outbox.emit(port, std::mem::take(items)).await?;
+        }
+        Ok(wake)
+    }
+}

@@ -1,0 +1,197 @@
+//! Statistics for each node of a flow: item counters and a histogram of item ages.
+
+use std::{
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use kailash_core::{Error, Text, exec::Timestamp, node::Item};
+
+/// The statistics of one node of a flow.
+#[derive(Clone, Debug)]
+pub struct NodeStats {
+    /// The id of the node.
+    pub node: Text,
+    /// The number of items that the node has received.
+    pub taken: u64,
+    /// The number of items that the node has emitted.
+    pub given: u64,
+    /// The number of items that were dropped because the node failed on them.
+    pub failed: u64,
+    /// The number of items that were dropped because newer ones arrived while the node was busy, or because no matching
+    /// item arrived at its other inputs.
+    pub missed: u64,
+    /// The number of items that are queued for the node.
+    pub waiting: usize,
+    /// The p50 and p99 of the age of items when the node received them. Each is at most 25 % too high.
+    pub age: [Duration; 2],
+    /// The node's last error.
+    pub error: Option<Error>,
+    /// Whether the node has ended.
+    pub ended: bool,
+}
+
+impl NodeStats {
+    /// Returns the statistics of a node that has done nothing yet.
+    #[cfg(feature = "isolated")]
+    pub(super) fn new(node: Text) -> Self {
+        let age = [Duration::ZERO; 2];
+        Self { node, taken: 0, given: 0, failed: 0, missed: 0, waiting: 0, age, error: None, ended: false }
+    }
+}
+
+/// The live counters of one node, shared by its replicas.
+#[derive(Default)]
+pub(super) struct NodeCounters {
+    received: AtomicU64,
+    emitted: AtomicU64,
+    failed: AtomicU64,
+    dropped: AtomicU64,
+    ages: AgeHistogram,
+    error: Mutex<Option<Error>>,
+    running_replicas: AtomicUsize,
+}
+
+impl NodeCounters {
+    /// Counts `items` as received at `now`, and `dropped` items before them as dropped.
+    pub(super) fn record_received(&self, items: &[Item], dropped: u64, now: Timestamp) {
+        self.received.fetch_add(items.len() as u64, Relaxed);
+        self.dropped.fetch_add(dropped, Relaxed);
+        for origin in items.iter().filter_map(|item| item.origin) {
+            self.ages.record(now.saturating_since(origin.at));
+        }
+    }
+
+    /// Counts dropped items.
+    pub(super) fn record_dropped(&self, items: u64) {
+        self.dropped.fetch_add(items, Relaxed);
+    }
+
+    /// Returns the number of emitted items.
+    pub(super) fn emitted(&self) -> u64 {
+        self.emitted.load(Relaxed)
+    }
+
+    pub(super) fn record_emitted(&self, items: usize) {
+        self.emitted.fetch_add(items as u64, Relaxed);
+    }
+
+    /// Counts failed items and stores their error. Returns the new total.
+    pub(super) fn record_failed(&self, items: usize, error: &Error) -> u64 {
+        *self.error.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.clone());
+        self.failed.fetch_add(items as u64, Relaxed) + items as u64
+    }
+
+    /// Records how many replicas have started.
+    pub(super) fn replicas_started(&self, replicas: usize) {
+        self.running_replicas.store(replicas, Relaxed);
+    }
+
+    /// Records that one replica has ended.
+    pub(super) fn replica_ended(&self) {
+        self.running_replicas.fetch_sub(1, Relaxed);
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.running_replicas.load(Relaxed) == 0
+    }
+
+    pub(super) fn snapshot(&self, node: &Text, waiting: usize) -> NodeStats {
+        NodeStats {
+            node: node.clone(),
+            taken: self.received.load(Relaxed),
+            given: self.emitted.load(Relaxed),
+            failed: self.failed.load(Relaxed),
+            missed: self.dropped.load(Relaxed),
+            waiting,
+            age: [0.5, 0.99].map(|quantile| self.ages.quantile(quantile)),
+            error: self.error.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+            ended: self.has_ended(),
+        }
+    }
+}
+
+/// Four buckets for each power of two of microseconds.
+const BUCKETS: usize = 4 * 40;
+
+/// A histogram of item ages.
+struct AgeHistogram([AtomicU64; BUCKETS]);
+
+impl Default for AgeHistogram {
+    fn default() -> Self {
+        Self([const { AtomicU64::new(0) }; BUCKETS])
+    }
+}
+
+impl AgeHistogram {
+    fn record(&self, age: Duration) {
+        let micros = u64::try_from(age.as_micros()).unwrap_or(u64::MAX);
+        self.0[bucket_of(micros).min(BUCKETS - 1)].fetch_add(1, Relaxed);
+    }
+
+    /// Returns an age that `fraction` of all items did not exceed.
+    fn quantile(&self, fraction: f64) -> Duration {
+        let counts: Vec<u64> = self.0.iter().map(|count| count.load(Relaxed)).collect();
+        let total: u64 = counts.iter().sum();
+        #[expect(
+            clippy::cast_precision_loss,
+            clippy::cast_possible_truncation,
+            clippy::cast_sign_loss,
+            reason = "a fraction of a count"
+        )]
+        let rank = (total as f64 * fraction).ceil() as u64;
+        let mut cumulative = 0;
+        let bucket = counts.iter().position(|count| {
+            cumulative += count;
+            cumulative >= rank.max(1)
+        });
+        bucket.map_or(Duration::ZERO, |bucket| Duration::from_micros(upper_bound(bucket)))
+    }
+}
+
+/// Returns the bucket of an age, from its highest set bit and the next two bits.
+fn bucket_of(micros: u64) -> usize {
+    if micros < 4 {
+        return usize::try_from(micros).unwrap_or(0);
+    }
+    let exponent = micros.ilog2();
+    ((exponent as usize - 1) << 2) | usize::try_from((micros >> (exponent - 2)) & 3).unwrap_or(0)
+}
+
+/// Returns the highest age in a bucket.
+fn upper_bound(bucket: usize) -> u64 {
+    if bucket < 4 {
+        return bucket as u64;
+    }
+    let (exponent, sub_bucket) = ((bucket >> 2) + 1, (bucket & 3) as u64);
+    ((4 + sub_bucket + 1) << (exponent - 2)) - 1
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn reported_age_is_at_most_a_quarter_too_high(micros in 0..1_u64 << 38) {
+            let reported = upper_bound(bucket_of(micros));
+            prop_assert!(reported >= micros && reported <= micros + micros / 4, "{micros} reported as {reported}");
+        }
+    }
+
+    #[test]
+    fn quantiles_match_the_recorded_ages() {
+        let ages = AgeHistogram::default();
+        assert_eq!(ages.quantile(0.5), Duration::ZERO);
+        for millis in 1..=100 {
+            ages.record(Duration::from_millis(millis));
+        }
+        let [p50, p99] = [0.5, 0.99].map(|quantile| ages.quantile(quantile).as_millis());
+        assert!((50..=63).contains(&p50) && (99..=124).contains(&p99), "{p50} {p99}");
+    }
+}

@@ -1,0 +1,148 @@
+//! Decides whether a node runs as a task on the executor or on a dedicated thread.
+//!
+//! ```text
+//! computes or blocks      thread
+//! computes, bounded       executor ── calls are slow ──> thread ── calls are quick again ──> executor
+//! anything else           executor
+//! ```
+//! A thread costs two context switches for each single item, many times the work of a filter.
+
+use std::{
+    future::poll_fn,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+    task::Poll,
+    time::Duration,
+};
+
+use kailash_core::{
+    Error, ErrorKind, Result, Text,
+    node::{BoxFuture, Outputs},
+};
+use tokio::{
+    runtime::Handle,
+    sync::oneshot,
+    task::{coop::consume_budget, yield_now},
+};
+
+use super::node_task::NodeTask;
+
+/// The average time that a call may take on the executor: about the cost of the context switches.
+const CALL_BUDGET_US: u64 = 20;
+/// The accumulated time over budget that moves a node to a thread. It is longer than a preemption by the kernel.
+const MAX_EXCESS_US: u64 = 5000;
+/// The cap on the accumulated excess: 50,000 quick calls offset it.
+const EXCESS_CAP_US: u64 = 1_000_000;
+
+type NodeFuture = BoxFuture<'static, Result<Outputs>>;
+
+/// The cost of the recent calls of a bounded node. Only that node writes it.
+#[derive(Default)]
+pub(super) struct CallCost {
+    excess_us: AtomicU64,
+    is_slow: AtomicBool,
+}
+
+impl CallCost {
+    /// Records a call, and lets [`run_bounded`] move the node if necessary.
+    pub(super) async fn record(&self, elapsed: Duration) {
+        if self.add(elapsed) {
+            yield_now().await;
+        } else {
+            consume_budget().await;
+        }
+    }
+
+    /// Returns whether the node has to move.
+    fn add(&self, elapsed: Duration) -> bool {
+        let elapsed = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
+        let excess = self.excess_us.load(Relaxed).saturating_add(elapsed).saturating_sub(CALL_BUDGET_US);
+        self.excess_us.store(excess.min(EXCESS_CAP_US), Relaxed);
+        let was_slow = self.is_slow.load(Relaxed);
+        let is_slow = excess > if was_slow { 0 } else { MAX_EXCESS_US };
+        self.is_slow.store(is_slow, Relaxed);
+        is_slow != was_slow
+    }
+
+    /// Runs `future` to completion, or until `is_slow` no longer describes the calls.
+    async fn run_while(&self, is_slow: bool, future: &mut NodeFuture) -> Option<Result<Outputs>> {
+        poll_fn(|cx| match self.is_slow.load(Relaxed) == is_slow {
+            true => future.as_mut().poll(cx).map(Some),
+            false => Poll::Ready(None),
+        })
+        .await
+    }
+}
+
+/// Runs `task` on the executor while its calls are quick, and on a thread while they are slow.
+pub(super) async fn run_bounded(name: Text, task: NodeTask, cost: Arc<CallCost>) -> Result<Outputs> {
+    let mut future: NodeFuture = Box::pin(task.run());
+    loop {
+        if let Some(result) = cost.run_while(false, &mut future).await {
+            return result;
+        }
+        // Send the future only once the thread exists, so that a failed spawn does not lose the node.
+        let ((sender, receiver), slow) = (oneshot::channel::<NodeFuture>(), Arc::clone(&cost));
+        let thread = spawn_on_thread(&name, async move {
+            let mut future = receiver.await.map_err(|_| thread_ended())?;
+            Ok((slow.run_while(true, &mut future).await, future))
+        });
+        let thread = match thread {
+            Ok(thread) => thread,
+            Err(error) => {
+                tracing::warn!(node = %name, %error, "cannot start a thread for a slow node");
+                return future.await;
+            }
+        };
+        sender.send(future).map_err(|_| thread_ended())?;
+        future = match thread.await? {
+            (Some(result), _) => return result,
+            (None, future) => future,
+        };
+    }
+}
+
+/// Runs `future` of `node` on a dedicated thread. Tokio's blocking pool is meant for short jobs.
+///
+/// # Errors
+/// Kind `Unavailable`, code `flow.thread`.
+pub(super) fn spawn_on_thread<T, F>(
+    node: &str,
+    future: F,
+) -> Result<impl Future<Output = Result<T>> + use<T, F>>
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T>> + Send + 'static,
+{
+    let (executor, (sender, receiver)) = (Handle::current(), oneshot::channel());
+    let run = move || drop(sender.send(executor.block_on(future)));
+    let thread = std::thread::Builder::new().name(format!("flow-{node}").chars().take(15).collect());
+    let spawn_error =
+        |error: std::io::Error| Error::new(ErrorKind::Unavailable, "flow.thread", error.to_string());
+    thread.spawn(run).map_err(spawn_error)?;
+    Ok(async { receiver.await.unwrap_or_else(|_| Err(thread_ended())) })
+}
+
+fn thread_ended() -> Error {
+    Error::internal("the thread of a node exited unexpectedly")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_moves_when_its_calls_are_slow_on_average() {
+        let cost = CallCost::default();
+        let calls_until_move = |micros| (1..100_000).find(|_| cost.add(Duration::from_micros(micros)));
+        assert_eq!(calls_until_move(CALL_BUDGET_US), None);
+        assert!(!cost.add(Duration::from_millis(4)), "one preemption");
+        assert_eq!(calls_until_move(0), None);
+        assert_eq!(calls_until_move(CALL_BUDGET_US + 100), Some(51));
+        assert_eq!(calls_until_move(CALL_BUDGET_US - 10), Some(510));
+        assert!(cost.add(Duration::from_secs(3600)));
+        assert_eq!(calls_until_move(0), Some(50_000));
+    }
+}

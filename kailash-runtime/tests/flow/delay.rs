@@ -1,0 +1,102 @@
+//! Suspending nodes such as `Delay` hold their items until they are due.
+
+use std::time::Duration;
+
+use kailash_core::{
+    exec::FlowOptions,
+    node::{Context, Inputs, Outcome, Wake},
+    workflow::{CycleDraft, Params, Qos},
+};
+use kailash_runtime::{
+    FlowRuntime,
+    testing::{Flow, Node, one, only},
+};
+
+use super::{
+    bodies::{ItemLog, count, record_items, run},
+    durable::steps,
+};
+
+/// Holds each number for the milliseconds that `millis` returns.
+fn delay(millis: fn(u64) -> u64) -> Node {
+    let body = move |inputs: Inputs, cx: &Context| {
+        let number = inputs.int(0)?.unwrap_or(0);
+        if inputs.woken().is_some() {
+            return one(number);
+        }
+        let wait = Duration::from_millis(millis(number.unsigned_abs()));
+        Ok(Outcome::Suspend(Wake::At(cx.clock().now().after(wait))))
+    };
+    Node::inline(body).needs(&["x"]).suspending()
+}
+
+async fn run_through(node: Node, items: i64) -> Vec<i64> {
+    let (seen, mut flow) = (ItemLog::default(), Flow::new());
+    flow.node("count", count(items, Duration::ZERO))
+        .node("delay", node)
+        .node("see", record_items(&seen, Duration::ZERO));
+    flow.stream("count.out", "delay.x").stream("delay.out", "see.items");
+    run(&flow).await.expect("it runs");
+    seen.numbers()
+}
+
+#[tokio::test(start_paused = true)]
+async fn items_wait_concurrently_and_keep_their_order() {
+    let started = tokio::time::Instant::now();
+    assert_eq!(run_through(delay(|_| 10_000), 5000).await, (1..=5000).collect::<Vec<_>>());
+    assert!((9..20).contains(&started.elapsed().as_secs()), "{:?}", started.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shorter_wait_overtakes_a_longer_one_unless_replicas_keep_the_order() {
+    let shorter = || delay(|number| 8000 - 2000 * number);
+    assert_eq!(run_through(shorter(), 3).await, [3, 2, 1]);
+    let in_order = FlowOptions { replicas: Some(2), in_order: true, ..FlowOptions::default() };
+    assert_eq!(run_through(shorter().flow(in_order), 3).await, [1, 2, 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cycle_does_not_end_while_items_wait_on_it() {
+    let (seen, mut flow) = (ItemLog::default(), Flow::new());
+    let halve = Node::inline(|inputs: Inputs, _| match inputs.int(0)?.unwrap_or(0) {
+        number if number % 2 == 0 => only(1, number / 2),
+        number => only(0, number),
+    });
+    flow.node("count", count(8, Duration::ZERO)).node("halve", halve.needs(&["x"]).gives(&["odd", "even"]));
+    flow.node("delay", delay(|_| 1000)).node("see", record_items(&seen, Duration::ZERO));
+    flow.stream("count.out", "halve.x").stream("halve.odd", "see.items").stream("halve.even", "delay.x");
+    flow.back("delay.out", "halve.x", CycleDraft::default());
+    run(&flow).await.expect("it runs");
+    assert_eq!(seen.numbers(), [1, 3, 5, 7, 1, 3, 1, 1]);
+}
+
+#[tokio::test]
+async fn a_flow_stops_without_waiting_for_items_that_are_on_disk() {
+    let (folder, seen, mut flow) = (tempfile::tempdir().expect("a folder"), ItemLog::default(), Flow::new());
+    flow.node("steps", steps(10))
+        .node("delay", delay(|_| 3_600_000))
+        .node("see", record_items(&seen, Duration::ZERO));
+    flow.builder.connect("steps.out", "delay.x").link(Qos::Durable);
+    flow.stream("delay.out", "see.items");
+    let runtime = FlowRuntime::new(flow.services()).in_folder(folder.path());
+    let started = runtime.start(&flow.workflow(), &Params::new()).expect("it starts");
+    let control = started.control();
+    while control.stats()[1].taken < 10 {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    control.stop();
+    tokio::time::timeout(Duration::from_secs(60), started.wait())
+        .await
+        .expect("it stops")
+        .expect("without an error");
+    assert!(!control.has_ended() && seen.numbers().is_empty() && control.stats()[1].failed == 0);
+}
+
+#[tokio::test]
+async fn a_node_that_waits_for_a_signal_fails_the_flow() {
+    let mut flow = Flow::new();
+    let waits = Node::inline(|_, _| Ok(Outcome::Suspend(Wake::Signal("go".into()))));
+    flow.node("count", count(3, Duration::ZERO)).node("waits", waits.needs(&["x"]).suspending());
+    flow.stream("count.out", "waits.x");
+    assert_eq!(run(&flow).await.expect_err("a flow receives no signals").code(), "flow.stage");
+}
