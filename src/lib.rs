@@ -24,8 +24,8 @@ pub use kailash_runtime::ParallelRuntime;
 
 #[cfg(feature = "redis")]
 pub use kailash_runtime::{
-    DeadLetter, DistributedRuntime, Fleet, Presence, PriorityState, Queue, QueueState, RateLimit,
-    RedisListener, RedisSockets, Route, Worker, WorkerSettings,
+    DeadLetter, DistributedRuntime, Fleet, PriorityState, Queue, QueueState, RateLimit, RedisListener,
+    RedisSockets, Route, Worker, WorkerInfo, WorkerSettings,
 };
 
 pub use kailash_nodes::{policy, register_all};

@@ -20,8 +20,8 @@ mod trace;
 
 #[cfg(feature = "redis")]
 pub use distributed::{
-    Attached, DeadLetter, DistributedRuntime, Ended, Fleet, Presence, PriorityState, Queue, QueueState,
-    QueueWork, RateLimit, Route, Worker, WorkerFigures, WorkerSettings,
+    AttachedRun, DeadLetter, DistributedRuntime, FinishedRun, Fleet, PriorityState, Queue, QueueState,
+    QueueWork, RateLimit, Route, Worker, WorkerInfo, WorkerSettings, WorkerStats,
 };
 pub use flow::{
     Flow, FlowCompletion, FlowControl, FlowFolder, FlowRuntime, LinkTransport, NodeStats, PeerConnector,

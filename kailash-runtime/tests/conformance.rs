@@ -1,4 +1,4 @@
-//! The conformance suite of runtimes, each check a test of its own for each runtime, and what only one of them promises.
+//! Runs the conformance suite on the local and the parallel runtime, and tests the guarantees specific to each.
 
 use std::{
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -8,33 +8,36 @@ use std::{
 use kailash_core::{RunStatus, workflow::Params};
 use kailash_runtime::{
     RunError, Settings,
-    testing::{Lab, Node, maker, one},
+    testing::{Harness, TestNode, one, runtime_factory},
 };
 
-/// Spins until `holds`, but no longer than half a minute.
-fn spin_until(holds: impl Fn() -> bool) -> bool {
-    let began = Instant::now();
-    while !holds() && began.elapsed() < Duration::from_secs(30) {
+/// Spins until `condition` is true, for at most 30 seconds.
+fn spin_until(condition: impl Fn() -> bool) -> bool {
+    let started = Instant::now();
+    while !condition() && started.elapsed() < Duration::from_secs(30) {
         std::hint::spin_loop();
     }
-    holds()
+    condition()
 }
 
-/// Threads that are stuck are counted, and counted down when they end.
+/// Generates a test that stuck threads are counted until they exit.
 macro_rules! stuck_threads_are_counted {
     ($runtime:ty) => {
         #[tokio::test]
-        async fn threads_left_behind_are_counted_while_they_last() {
+        async fn abandoned_threads_are_counted_until_they_exit() {
             static STOP: AtomicBool = AtomicBool::new(false);
-            let mut lab = lab();
-            let busy = Node::compute(|_, _| {
+            let mut harness = new_harness();
+            let busy = TestNode::compute(|_, _| {
                 spin_until(|| STOP.load(Ordering::SeqCst));
                 one(1)
             });
-            lab.node("busy", busy.timeout_ms(50));
+            harness.node("busy", busy.timeout_ms(50));
             let runtime =
-                <$runtime>::with_settings(lab.services(), Settings::default()).expect("good settings");
-            runtime.execute_async(&lab.workflow(), Params::new()).await.expect_err("it is past its limit");
+                <$runtime>::with_settings(harness.services(), Settings::default()).expect("valid settings");
+            runtime
+                .execute_async(&harness.workflow(), Params::new())
+                .await
+                .expect_err("it is past its limit");
             assert_eq!(runtime.stuck_threads(), 1);
             STOP.store(true, Ordering::SeqCst);
             while runtime.stuck_threads() > 0 {
@@ -52,25 +55,26 @@ mod local {
     kailash_runtime::runtime_conformance!(LocalRuntime::with_settings);
     kailash_runtime::shared_memory_conformance!(LocalRuntime::with_settings);
 
-    fn lab() -> Lab {
-        Lab::new(&maker(LocalRuntime::with_settings))
+    fn new_harness() -> Harness {
+        Harness::new(&runtime_factory(LocalRuntime::with_settings))
     }
 
     stuck_threads_are_counted!(LocalRuntime);
 
     #[test]
     fn inline_and_compute_nodes_stay_on_the_thread_that_awaits_the_run() {
-        let mut lab = lab();
-        let here = std::thread::current().id();
+        let mut harness = new_harness();
+        let test_thread = std::thread::current().id();
         for n in 0..20 {
             let check = move |_, _: &kailash_core::node::Context| {
-                assert_eq!(std::thread::current().id(), here);
+                assert_eq!(std::thread::current().id(), test_thread);
                 one(1)
             };
-            lab.node(&format!("compute{n}"), Node::compute(check))
-                .node(&format!("inline{n}"), Node::inline(check));
+            harness
+                .node(&format!("compute{n}"), TestNode::compute(check))
+                .node(&format!("inline{n}"), TestNode::inline(check));
         }
-        let (runtime, workflow) = lab.ready();
+        let (runtime, workflow) = harness.ready();
         runtime.execute(&workflow, Params::new()).expect("every node is on this thread");
     }
 }
@@ -83,8 +87,8 @@ mod parallel {
     kailash_runtime::runtime_conformance!(ParallelRuntime::with_settings);
     kailash_runtime::shared_memory_conformance!(ParallelRuntime::with_settings);
 
-    fn lab() -> Lab {
-        Lab::new(&maker(ParallelRuntime::with_settings))
+    fn new_harness() -> Harness {
+        Harness::new(&runtime_factory(ParallelRuntime::with_settings))
     }
 
     stuck_threads_are_counted!(ParallelRuntime);
@@ -93,86 +97,87 @@ mod parallel {
     fn compute_nodes_run_at_the_same_time_on_all_cores() {
         static INSIDE: AtomicUsize = AtomicUsize::new(0);
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let mut lab = lab();
-        lab.node("start", Node::give(1));
+        let mut harness = new_harness();
+        harness.node("start", TestNode::constant(1));
         for n in 0..cores {
-            let meets = Node::compute(move |_, _| {
+            let meets = TestNode::compute(move |_, _| {
                 INSIDE.fetch_add(1, Ordering::SeqCst);
                 assert!(
                     spin_until(|| INSIDE.load(Ordering::SeqCst) == cores),
-                    "{n} waits in vain for the others"
+                    "node {n} timed out waiting for the others"
                 );
                 one(1)
             });
-            lab.node(&format!("n{n}"), meets.needs(&["x"])).wire("start.out", &format!("n{n}.x"));
+            harness.node(&format!("n{n}"), meets.required(&["x"])).wire("start.out", &format!("n{n}.x"));
         }
-        let (runtime, workflow) = lab.ready();
-        runtime.execute(&workflow, Params::new()).expect("all meet");
+        let (runtime, workflow) = harness.ready();
+        runtime.execute(&workflow, Params::new()).expect("all nodes run at once");
     }
 
     #[tokio::test]
-    async fn a_run_is_cancelled_at_once_while_compute_is_at_work_and_the_body_is_told() {
-        static BEGUN: AtomicBool = AtomicBool::new(false);
-        static TOLD: AtomicBool = AtomicBool::new(false);
-        let mut lab = lab();
-        let asks = Node::compute(|_, cx| {
-            BEGUN.store(true, Ordering::SeqCst);
+    async fn cancellation_returns_at_once_and_reaches_a_running_compute_body() {
+        static STARTED: AtomicBool = AtomicBool::new(false);
+        static CANCELLED: AtomicBool = AtomicBool::new(false);
+        let mut harness = new_harness();
+        let polls = TestNode::compute(|_, cx| {
+            STARTED.store(true, Ordering::SeqCst);
             spin_until(|| cx.check().is_err());
-            TOLD.store(true, Ordering::SeqCst);
+            CANCELLED.store(true, Ordering::SeqCst);
             one(1)
         });
-        lab.node("asks", asks);
-        let (runtime, workflow) = lab.ready();
+        harness.node("asks", polls);
+        let (runtime, workflow) = harness.ready();
         let handle = runtime.start(&workflow, Params::new()).expect("it starts");
-        while !BEGUN.load(Ordering::SeqCst) {
+        while !STARTED.load(Ordering::SeqCst) {
             tokio::task::yield_now().await;
         }
         let cancelled = Instant::now();
         handle.cancel();
         let outcome = handle.await;
-        println!("answered after {:?}", cancelled.elapsed());
+        println!("returned after {:?}", cancelled.elapsed());
         assert!(cancelled.elapsed() < Duration::from_millis(300));
         assert!(matches!(outcome, Err(RunError::Unfinished(ended)) if ended.status == RunStatus::Cancelled));
-        while !TOLD.load(Ordering::SeqCst) {
+        while !CANCELLED.load(Ordering::SeqCst) {
             tokio::task::yield_now().await;
         }
     }
 
     #[test]
-    fn a_dropped_run_starts_no_more_compute() {
+    fn dropped_run_starts_no_more_compute() {
         static CALLS: AtomicUsize = AtomicUsize::new(0);
-        let mut lab = lab();
-        lab.node("n0", Node::give(1));
+        let mut harness = new_harness();
+        harness.node("n0", TestNode::constant(1));
         for n in 1..10_000 {
-            let counts = Node::compute(|_, _| {
-                let began = Instant::now();
+            let counts = TestNode::compute(|_, _| {
+                let started = Instant::now();
                 CALLS.fetch_add(1, Ordering::SeqCst);
-                spin_until(|| began.elapsed() > Duration::from_millis(1));
+                spin_until(|| started.elapsed() > Duration::from_millis(1));
                 one(1)
             });
-            lab.node(&format!("n{n}"), counts.needs(&["x"]))
+            harness
+                .node(&format!("n{n}"), counts.required(&["x"]))
                 .wire(&format!("n{}.out", n - 1), &format!("n{n}.x"));
         }
-        let (runtime, workflow) = lab.ready();
+        let (runtime, workflow) = harness.ready();
         let executor =
             tokio::runtime::Builder::new_current_thread().enable_all().build().expect("an executor");
         executor.block_on(async {
             let run = runtime.execute_async(&workflow, Params::new());
-            let begun = async {
+            let three_started = async {
                 while CALLS.load(Ordering::SeqCst) < 3 {
                     tokio::task::yield_now().await;
                 }
             };
             tokio::select! {
                 _ = run => panic!("10,000 nodes take longer than three"),
-                () = begun => {}
+                () = three_started => {}
             }
         });
-        // Whoever was at work may end the node it is in, and no more.
+        // A busy thread may finish its current node, but starts no other.
         let at_drop = CALLS.load(Ordering::SeqCst);
-        let began = Instant::now();
-        spin_until(|| began.elapsed() > Duration::from_millis(50));
+        let started = Instant::now();
+        spin_until(|| started.elapsed() > Duration::from_millis(50));
         let after = CALLS.load(Ordering::SeqCst);
-        assert!(after <= at_drop + 1, "{at_drop} began before it was dropped, {after} in all");
+        assert!(after <= at_drop + 1, "{at_drop} nodes started before the drop, {after} in total");
     }
 }

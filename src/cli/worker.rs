@@ -154,7 +154,7 @@ async fn work(args: &Args, policy: NodePolicy) -> Result<ExitCode> {
     let (stop, ended) = (CancellationToken::new(), CancellationToken::new());
     let _ended = ended.clone().drop_guard();
     if let Some(address) = args.listen {
-        let listener = Listener::of_worker(address, worker.figures()).await.map_err(Refusal::from)?;
+        let listener = Listener::of_worker(address, worker.stats()).await.map_err(Refusal::from)?;
         writeln!(err(), "metrics are at {}/metrics", listener.url())?;
         tokio::spawn(listener.serve(ended, Duration::ZERO));
     }

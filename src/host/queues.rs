@@ -7,7 +7,7 @@ use std::{
 };
 
 use kailash_core::{Error, ErrorKind, Result};
-use kailash_runtime::{Fleet, Presence, QueueState};
+use kailash_runtime::{Fleet, QueueState, WorkerInfo};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric},
@@ -37,7 +37,7 @@ type Figure<'f> = (&'static str, &'static str, &'f dyn Fn(&QueueState) -> f64);
 
 struct Seen {
     queues: Vec<QueueState>,
-    workers: Vec<Presence>,
+    workers: Vec<WorkerInfo>,
     dead_letters: u64,
 }
 
@@ -62,7 +62,7 @@ impl Queues {
         let seen = tokio::time::timeout(PATIENCE, Seen::of(&self.0.fleet)).await;
         if seen.is_err() {
             // It may lead to a server that is gone, and nobody would hear of that for long.
-            self.0.fleet.part().await;
+            self.0.fleet.reset_connection().await;
         }
         let late = |_| Err(Error::new(ErrorKind::Timeout, "broker.late", "Redis does not answer in time"));
         let seen =

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use kailash_core::{Error, Result};
-use kailash_runtime::{QueueWork, WorkerFigures};
+use kailash_runtime::{QueueWork, WorkerStats};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric, text::encode},
@@ -15,7 +15,7 @@ use prometheus_client::{
 pub(crate) struct WorkerMetrics(Registry);
 
 impl WorkerMetrics {
-    pub(crate) fn new(figures: WorkerFigures) -> Self {
+    pub(crate) fn new(figures: WorkerStats) -> Self {
         let mut registry = Registry::default();
         registry.register_collector(Box::new(Work(figures)));
         Self(registry)
@@ -32,7 +32,7 @@ impl WorkerMetrics {
     }
 }
 
-struct Work(WorkerFigures);
+struct Work(WorkerStats);
 
 /// A counter of each queue: its name, what it is, and how it is made.
 type Count = (&'static str, &'static str, fn(&QueueWork) -> f64);

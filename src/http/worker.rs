@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use axum::{Router, extract::State, response::Response, routing::get};
 use kailash_core::Result;
-use kailash_runtime::WorkerFigures;
+use kailash_runtime::WorkerStats;
 
 use super::{
     Listener,
@@ -19,7 +19,7 @@ impl Listener {
     ///
     /// # Errors
     /// An address that cannot be bound.
-    pub async fn of_worker(address: SocketAddr, figures: WorkerFigures) -> Result<Self> {
+    pub async fn of_worker(address: SocketAddr, figures: WorkerStats) -> Result<Self> {
         let metrics = Arc::new(WorkerMetrics::new(figures));
         let router = Router::new().route("/health", get(health)).route("/metrics", get(told));
         Self::open(address, router.with_state(metrics)).await

@@ -1,19 +1,19 @@
-//! Celery beside it, where it is installed: one worker, results in Redis.
+//! Celery as a comparison, if it is installed: one worker, with results in Redis.
 
 use std::process::{Command, Stdio};
 
-use crate::{Done, process::Redis};
+use crate::{BenchResult, process::RedisProcess};
 
-/// What Python does: begins a worker, sends tasks, waits for their results, and prints three figures.
+/// The Python script: starts a worker, sends tasks, waits for their results and prints three numbers.
 const SCRIPT: &str = include_str!("celery_bench.py");
 
-/// Tasks a second, p50 and p99 in ms; none where Celery is not installed.
-pub(crate) fn measure(redis: &Redis) -> Done<Option<(f64, f64, f64)>> {
-    let found = Command::new("python3")
+/// Returns tasks per second, and p50 and p99 in ms. Returns `None` if Celery is not installed.
+pub(crate) fn measure(redis: &RedisProcess) -> BenchResult<Option<(f64, f64, f64)>> {
+    let import_status = Command::new("python3")
         .args(["-c", "import celery, redis, packaging"])
         .stderr(Stdio::null())
         .status();
-    if !found.is_ok_and(|status| status.success()) {
+    if !import_status.is_ok_and(|status| status.success()) {
         return Ok(None);
     }
     let folder = tempfile::tempdir()?;
@@ -24,10 +24,10 @@ pub(crate) fn measure(redis: &Redis) -> Done<Option<(f64, f64, f64)>> {
         .current_dir(folder.path())
         .stderr(Stdio::inherit())
         .output()?;
-    let told = String::from_utf8(output.stdout)?;
-    let figures: Vec<f64> = told.split_whitespace().map(str::parse).collect::<Result<_, _>>()?;
-    match figures[..] {
+    let stdout = String::from_utf8(output.stdout)?;
+    let numbers: Vec<f64> = stdout.split_whitespace().map(str::parse).collect::<Result<_, _>>()?;
+    match numbers[..] {
         [rate, p50, p99] => Ok(Some((rate, p50, p99))),
-        _ => Err(format!("Celery tells `{told}`").into()),
+        _ => Err(format!("unexpected output of the Celery script: `{stdout}`").into()),
     }
 }

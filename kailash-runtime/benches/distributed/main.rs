@@ -1,40 +1,43 @@
-//! What it costs to have nodes run elsewhere: tasks a second and the time from submission to result with 1, 2 and 4
-//! workers, beside a bare cycle through Redis Streams and beside Celery.
+//! Benchmark of distributed execution.
+//!
+//! Measures tasks per second and the latency from submission to result with 1, 2 and 4 workers. Compares them with a
+//! bare round trip through Redis Streams and with Celery.
 //!
 //! ```sh
 //! cargo bench -p kailash-runtime --features redis --bench distributed [-- --tasks N --rounds N --folder FOLDER]
 //! ```
-//! Needs `redis-server`. Celery takes part if `python3` finds it with its client for Redis (`pip install celery redis packaging`).
-//! All use one Redis that syncs once a second. The journal lies in `FOLDER` (the current one; it must be on a disk).
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "a bench prints its figures")]
+//! Needs `redis-server`. Celery is included if `python3` can import it and its Redis client (`pip install celery redis
+//! packaging`). All cases use one Redis that syncs once per second. The journal is written to `FOLDER` (default: the
+//! current folder; it must be on a disk).
+#![expect(clippy::print_stdout, clippy::print_stderr, reason = "a benchmark prints its results")]
 
+mod baseline;
 mod celery;
-mod floor;
 mod node;
 mod process;
 mod runs;
 
 use std::process::ExitCode;
 
-use process::Redis;
+use process::RedisProcess;
 
-/// What a step of the bench gives.
-type Done<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+/// The result of a benchmark step.
+type BenchResult<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-/// What the command line says.
-struct Options {
+/// The command-line options.
+struct BenchOptions {
     tasks: usize,
     rounds: usize,
     folder: std::path::PathBuf,
 }
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).filter(|word| word != "--bench").collect();
-    let done = match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["worker", url] => node::work(url),
-        ref words => options(words).and_then(|options| measure(&options)),
+    let args: Vec<String> = std::env::args().skip(1).filter(|word| word != "--bench").collect();
+    let result = match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["worker", url] => node::run_worker(url),
+        ref args => parse_options(args).and_then(|options| measure(&options)),
     };
-    match done {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{error}");
@@ -43,47 +46,48 @@ fn main() -> ExitCode {
     }
 }
 
-fn options(words: &[&str]) -> Done<Options> {
-    let mut options = Options { tasks: 10_000, rounds: 3, folder: ".".into() };
-    for pair in words.chunks(2) {
+fn parse_options(args: &[&str]) -> BenchResult<BenchOptions> {
+    let mut options = BenchOptions { tasks: 10_000, rounds: 3, folder: ".".into() };
+    for pair in args.chunks(2) {
         match pair {
             ["--tasks", count] => options.tasks = count.parse()?,
             ["--rounds", count] => options.rounds = count.parse()?,
             ["--folder", folder] => options.folder = folder.into(),
-            _ => return Err(format!("`{}` is no option with a value", pair[0]).into()),
+            _ => return Err(format!("`{}` is not a known option, or its value is missing", pair[0]).into()),
         }
     }
     Ok(options)
 }
 
-fn measure(options: &Options) -> Done {
+fn measure(options: &BenchOptions) -> BenchResult {
     let executor = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let redis = Redis::start()?;
+    let redis = RedisProcess::start()?;
     println!("{} tasks, medians of {} rounds", options.tasks, options.rounds);
-    println!("\n| what | tasks/s | p50, ms | p99, ms | CPU, µs a task |\n|---|---|---|---|---|");
+    println!("\n| case | tasks/s | p50, ms | p99, ms | CPU, µs per task |\n|---|---|---|---|---|");
     for batch in [1, 64] {
         let (rate, cpu) =
-            median_of(options, || executor.block_on(floor::cycles(&redis, options.tasks, batch)))?;
-        println!("| two bare cycles, {batch} at a time | {rate:.0} | | | {cpu:.0} |");
+            median_of(options, || executor.block_on(baseline::measure(&redis, options.tasks, batch)))?;
+        println!("| two bare round trips, {batch} at a time | {rate:.0} | | | {cpu:.0} |");
     }
     for workers in [1, 2, 4] {
-        let running = process::workers(&redis, workers)?;
+        let running = process::spawn_workers(&redis, workers)?;
         let (rate, cpu) =
-            median_of(options, || executor.block_on(runs::fan(&redis, &running, options.tasks)))?;
+            median_of(options, || executor.block_on(runs::fan_out(&redis, &running, options.tasks)))?;
         for journal in [None, Some(&*options.folder)] {
-            let (p50, p99) = executor.block_on(runs::single(&redis, journal))?;
-            let how = if journal.is_some() { ", with a journal" } else { "" };
+            let (p50, p99) = executor.block_on(runs::single_task(&redis, journal))?;
+            let suffix = if journal.is_some() { ", with a journal" } else { "" };
             let rate = if journal.is_some() { String::new() } else { format!("{rate:.0}") };
             let cpu = if journal.is_some() { String::new() } else { format!("{cpu:.0}") };
-            println!("| Kailash, {workers} workers{how} | {rate} | {p50:.2} | {p99:.2} | {cpu} |");
+            println!("| Kailash, {workers} workers{suffix} | {rate} | {p50:.2} | {p99:.2} | {cpu} |");
         }
         if workers == 2 {
-            let took = executor.block_on(runs::layered(&redis))?;
+            let seconds = executor.block_on(runs::layered(&redis))?;
             println!(
                 "| Kailash, a graph of 10,000 nodes in 100 layers, 2 workers | {:.0} | | | |",
-                1e4 / took
+                1e4 / seconds
             );
-            let idle = running.first().map(process::Worker::resident_mb).transpose()?.unwrap_or(f64::NAN);
+            let idle =
+                running.first().map(process::WorkerProcess::resident_mb).transpose()?.unwrap_or(f64::NAN);
             println!("\nmemory of a worker: {idle:.1} MB\n\n| | | | | |\n|---|---|---|---|---|");
         }
     }
@@ -94,15 +98,18 @@ fn measure(options: &Options) -> Done {
     Ok(())
 }
 
-/// The medians of both figures over some rounds.
-fn median_of(options: &Options, mut measure: impl FnMut() -> Done<(f64, f64)>) -> Done<(f64, f64)> {
-    let measured = (0..options.rounds).map(|_| measure()).collect::<Done<Vec<_>>>()?;
+/// Returns the medians of both measurements over the configured number of rounds.
+fn median_of(
+    options: &BenchOptions,
+    mut measure: impl FnMut() -> BenchResult<(f64, f64)>,
+) -> BenchResult<(f64, f64)> {
+    let measured = (0..options.rounds).map(|_| measure()).collect::<BenchResult<Vec<_>>>()?;
     let (mut rates, mut costs): (Vec<_>, Vec<_>) = measured.into_iter().unzip();
-    Ok((middle(&mut rates, 0.5), middle(&mut costs, 0.5)))
+    Ok((quantile(&mut rates, 0.5), quantile(&mut costs, 0.5)))
 }
 
-/// The value below which `part` of `values` lies.
-fn middle(values: &mut [f64], part: f64) -> f64 {
+/// Returns the `fraction` quantile of `values`.
+fn quantile(values: &mut [f64], fraction: f64) -> f64 {
     values.sort_by(f64::total_cmp);
     #[expect(
         clippy::cast_possible_truncation,
@@ -110,6 +117,6 @@ fn middle(values: &mut [f64], part: f64) -> f64 {
         clippy::cast_precision_loss,
         reason = "few values"
     )]
-    let at = ((values.len() - 1) as f64 * part) as usize;
-    values[at]
+    let index = ((values.len() - 1) as f64 * fraction) as usize;
+    values[index]
 }

@@ -1,4 +1,4 @@
-//! The trivial node, and a worker that runs it.
+//! A trivial node type, and a worker that runs it.
 
 use std::sync::Arc;
 
@@ -11,18 +11,18 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio_util::sync::CancellationToken;
 
-use crate::Done;
+use crate::BenchResult;
 
-/// Gives its input.
+/// Returns its input.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Give {}
+struct PassThroughNode {}
 
-impl NodeType for Give {
+impl NodeType for PassThroughNode {
     fn spec() -> Spec {
-        Spec::new("Give", "bench", "Gives its input.")
+        Spec::new("Give", "bench", "Returns its input.")
             .inputs([Input::with_default("x", Kind::Any, 1, "Anything.")])
-            .outputs([Output::new("out", Kind::Any, "The same.")])
+            .outputs([Output::new("out", Kind::Any, "The input, unchanged.")])
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
@@ -32,12 +32,12 @@ impl NodeType for Give {
 
 pub(crate) fn registry() -> Result<Registry> {
     let mut registry = Registry::new();
-    registry.register::<Give>()?;
+    registry.register::<PassThroughNode>()?;
     Ok(registry)
 }
 
-/// Works until the process is killed.
-pub(crate) fn work(url: &str) -> Done {
+/// Runs a worker until the process is killed.
+pub(crate) fn run_worker(url: &str) -> BenchResult {
     let executor = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     executor.block_on(async {
         let worker =

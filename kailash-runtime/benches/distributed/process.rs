@@ -1,4 +1,4 @@
-//! The processes of the bench: Redis and workers. They end with what holds them.
+//! The child processes of the benchmark: Redis and workers. Each is killed on drop.
 
 use std::{
     net::{TcpListener, TcpStream},
@@ -6,18 +6,18 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::Done;
+use crate::BenchResult;
 
-pub(crate) struct Redis {
+pub(crate) struct RedisProcess {
     child: Child,
     port: u16,
     _folder: tempfile::TempDir,
 }
 
-pub(crate) struct Worker(Child);
+pub(crate) struct WorkerProcess(Child);
 
-impl Redis {
-    pub(crate) fn start() -> Done<Self> {
+impl RedisProcess {
+    pub(crate) fn start() -> BenchResult<Self> {
         let folder = tempfile::tempdir_in(".")?;
         let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
         let child = Command::new("redis-server")
@@ -28,10 +28,10 @@ impl Redis {
             .spawn()
             .map_err(|error| format!("redis-server: {error}"))?;
         let redis = Self { child, port, _folder: folder };
-        let began = Instant::now();
+        let started = Instant::now();
         while TcpStream::connect(("127.0.0.1", port)).is_err() {
-            if began.elapsed() > Duration::from_secs(10) {
-                return Err("redis-server does not begin".into());
+            if started.elapsed() > Duration::from_secs(10) {
+                return Err("redis-server did not start".into());
             }
             std::thread::yield_now();
         }
@@ -42,54 +42,54 @@ impl Redis {
         format!("redis://127.0.0.1:{}/0", self.port)
     }
 
-    pub(crate) fn cpu(&self) -> Done<f64> {
+    pub(crate) fn cpu(&self) -> BenchResult<f64> {
         cpu(self.child.id())
     }
 }
 
-/// Begins workers on all queues.
-pub(crate) fn workers(redis: &Redis, count: usize) -> Done<Vec<Worker>> {
-    let begin = |_| {
+/// Spawns workers that serve all queues.
+pub(crate) fn spawn_workers(redis: &RedisProcess, count: usize) -> BenchResult<Vec<WorkerProcess>> {
+    let spawn = |_| {
         let mut command = Command::new(std::env::current_exe()?);
-        Ok(Worker(command.args(["worker", &redis.url()]).stdout(Stdio::null()).spawn()?))
+        Ok(WorkerProcess(command.args(["worker", &redis.url()]).stdout(Stdio::null()).spawn()?))
     };
-    (0..count).map(begin).collect()
+    (0..count).map(spawn).collect()
 }
 
-impl Worker {
-    pub(crate) fn cpu(&self) -> Done<f64> {
+impl WorkerProcess {
+    pub(crate) fn cpu(&self) -> BenchResult<f64> {
         cpu(self.0.id())
     }
 
-    pub(crate) fn resident_mb(&self) -> Done<f64> {
+    pub(crate) fn resident_mb(&self) -> BenchResult<f64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.0.id()))?;
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).ok_or("no VmRSS")?;
         Ok(line.trim().trim_end_matches(" kB").parse::<f64>()? / 1024.0)
     }
 }
 
-/// The seconds that a process has had on processors: fields 14 and 15 of proc(5), in ticks of 10 ms.
-pub(crate) fn cpu(process: u32) -> Done<f64> {
+/// Returns the CPU time of a process in seconds, from fields 14 and 15 of proc(5) (ticks of 10 ms).
+pub(crate) fn cpu(process: u32) -> BenchResult<f64> {
     let stat = std::fs::read_to_string(format!("/proc/{process}/stat"))?;
     let after_name = stat.rsplit(')').next().unwrap_or_default();
     let ticks = after_name.split_whitespace().skip(11).take(2).map(str::parse::<f64>);
     Ok(ticks.sum::<Result<f64, _>>()? / 100.0)
 }
 
-impl Drop for Redis {
+impl Drop for RedisProcess {
     fn drop(&mut self) {
-        end(&mut self.child);
+        kill(&mut self.child);
     }
 }
 
-impl Drop for Worker {
+impl Drop for WorkerProcess {
     fn drop(&mut self) {
-        end(&mut self.0);
+        kill(&mut self.0);
     }
 }
 
-fn end(child: &mut Child) {
-    // It may have ended by itself.
+fn kill(child: &mut Child) {
+    // The process may have exited already.
     drop(child.kill());
     drop(child.wait());
 }

@@ -15,7 +15,7 @@ mod arrival_stats;
 mod baseline;
 mod channel;
 #[cfg(feature = "redis")]
-#[path = "../distributed/floor.rs"]
+#[path = "../distributed/baseline.rs"]
 mod floor;
 mod hop;
 mod in_process;

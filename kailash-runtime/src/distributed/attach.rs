@@ -1,4 +1,4 @@
-//! Follows a run that some process drives: its events from the first one, and how it ends.
+//! Follows a run that any process drives: replays its events and returns its result.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -7,89 +7,94 @@ use redis::{Pipeline, Value as Reply};
 
 use super::{
     DistributedRuntime,
-    broker::{Blobs, Connection, streams},
-    submit::{End, Word},
+    broker::{DedicatedConnection, RedisBlobStore, streams},
+    submit::{RunEndEntry, RunStreamEntry},
     wire::decode,
 };
 
-/// How long to wait for news before the next look, in ms, and how many are taken at once.
-const WAIT: (u64, usize) = (5000, 256);
-/// How long until a broker that cannot be reached is tried again.
-const AGAIN: Duration = Duration::from_millis(200);
+/// The timeout of one blocking read in ms, and the maximum number of entries per read.
+const READ_LIMITS: (u64, usize) = (5000, 256);
+/// The delay before retrying an unreachable broker.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// A run that some process drives.
-pub struct Attached {
+/// A subscription to a run that this or another process drives.
+pub struct AttachedRun {
     run: RunId,
     key: String,
-    connection: Connection,
-    blobs: Blobs,
-    /// The last word that was taken, and those that nobody has heard.
-    last: String,
-    words: VecDeque<Word>,
-    end: Option<End>,
-    /// Why it cannot be followed any further.
-    unreadable: Option<Error>,
+    connection: DedicatedConnection,
+    blobs: RedisBlobStore,
+    /// The id of the last entry read, and the entries that the caller has not consumed yet.
+    last_id: String,
+    buffered: VecDeque<RunStreamEntry>,
+    end: Option<RunEndEntry>,
+    /// The error that prevents reading further entries.
+    decode_error: Option<Error>,
 }
 
-/// How a run ended.
+/// The final status and results of an attached run.
 #[derive(Clone, Debug)]
-pub struct Ended {
-    /// `Completed`, `Failed`, `Cancelled`, or `Suspended` for one that was put aside.
+pub struct FinishedRun {
+    /// `Completed`, `Failed`, `Cancelled` or `Suspended`.
     pub status: RunStatus,
-    /// What the nodes that ran gave: `{node: {output: value}}`.
+    /// The outputs of the nodes that ran: `{node: {output: value}}`.
     pub results: Value,
-    /// Why it did not complete.
+    /// The reason why the run did not complete.
     pub error: Option<Error>,
     /// The units that failed.
     pub errors: Vec<(Text, Error)>,
 }
 
 impl DistributedRuntime {
-    /// Follows a run that was [submitted](DistributedRuntime::submit), by this process or another.
+    /// Attaches to a run that this or another process has [submitted](DistributedRuntime::submit).
     ///
     /// # Errors
-    /// Kind `Missing`, code `run.unknown`, for one that was never submitted or ended more than a day ago; a broker that
-    /// cannot be reached.
-    pub async fn attach(&self, run: RunId) -> Result<Attached> {
+    /// Kind `Missing`, code `run.unknown`, if the run was never submitted or ended more than a day ago. Also fails if
+    /// the broker is unreachable.
+    pub async fn attach(&self, run: RunId) -> Result<AttachedRun> {
         let key = self.broker().key("run", &run.to_string());
         let mut exists = Pipeline::new();
         exists.cmd("EXISTS").arg(&key);
-        if self.broker().ask(&exists).await?.first() != Some(&Reply::Int(1)) {
-            return Err(Error::missing("run.unknown", format!("nobody has submitted run {run}")));
+        if self.broker().query(&exists).await?.first() != Some(&Reply::Int(1)) {
+            return Err(Error::missing(
+                "run.unknown",
+                format!("run {run} was not submitted, or ended more than a day ago"),
+            ));
         }
-        Ok(Attached {
+        Ok(AttachedRun {
             run,
             key,
-            connection: self.broker().apart(),
-            blobs: Blobs(self.broker().clone()),
-            last: "0".into(),
-            words: VecDeque::new(),
+            connection: self.broker().dedicated_connection(),
+            blobs: RedisBlobStore(self.broker().clone()),
+            last_id: "0".into(),
+            buffered: VecDeque::new(),
             end: None,
-            unreadable: None,
+            decode_error: None,
         })
     }
 }
 
-impl Attached {
-    /// The run.
+impl AttachedRun {
+    /// Returns the id of the run.
     #[must_use]
     pub fn id(&self) -> RunId {
         self.run
     }
 
-    /// The next event, from the run's first one; none after the last, or after the last that this release can read. Waits as
-    /// long as the run lasts and the broker is away.
+    /// Returns the next event, starting with the first event of the run.
+    ///
+    /// Returns `None` after the last event, or after the last event that this release can decode. Keeps waiting while
+    /// the run is in progress or the broker is unreachable.
     pub async fn next(&mut self) -> Option<Arc<Event>> {
         while self.end.is_none() {
-            match self.words.pop_front() {
-                Some(Word::Event(event)) => return Some(Arc::new(event)),
-                Some(Word::Ended(end)) => self.end = Some(end),
-                Some(Word::Begun) => {}
-                None if self.unreadable.is_some() => return None,
+            match self.buffered.pop_front() {
+                Some(RunStreamEntry::Event(event)) => return Some(Arc::new(event)),
+                Some(RunStreamEntry::Ended(end)) => self.end = Some(end),
+                Some(RunStreamEntry::Started) => {}
+                None if self.decode_error.is_some() => return None,
                 None => {
-                    if let Err(error) = self.hear().await {
-                        tracing::debug!(run = %self.run, %error, "a run cannot be followed");
-                        tokio::time::sleep(AGAIN).await;
+                    if let Err(error) = self.read_entries().await {
+                        tracing::debug!(run = %self.run, %error, "cannot read the events of a run");
+                        tokio::time::sleep(RETRY_DELAY).await;
                     }
                 }
             }
@@ -97,15 +102,16 @@ impl Attached {
         None
     }
 
-    /// Waits for the end of the run. Events that nobody has taken are dropped.
+    /// Waits for the run to end. Discards events that were not consumed.
     ///
     /// # Errors
-    /// Results that are not there any more; code `format.newer` for a run that a later release drives.
-    pub async fn end(mut self) -> Result<Ended> {
+    /// Fails if the results are no longer stored, or with code `format.newer` if a later release drives the run.
+    pub async fn end(mut self) -> Result<FinishedRun> {
         while self.next().await.is_some() {}
-        let unheard = || self.unreadable.unwrap_or_else(|| Error::internal("a run ended without a word"));
-        let end = self.end.ok_or_else(unheard)?;
-        Ok(Ended {
+        let missing_end =
+            || self.decode_error.unwrap_or_else(|| Error::internal("the stream of a run has no end entry"));
+        let end = self.end.ok_or_else(missing_end)?;
+        Ok(FinishedRun {
             status: end.status,
             results: end.results.load(&self.blobs).await?,
             error: end.error.map(Error::from),
@@ -113,20 +119,20 @@ impl Attached {
         })
     }
 
-    async fn hear(&mut self) -> Result<()> {
+    async fn read_entries(&mut self) -> Result<()> {
         let mut read = Pipeline::new();
-        read.cmd("XREAD").arg("COUNT").arg(WAIT.1).arg("BLOCK").arg(WAIT.0);
-        read.arg("STREAMS").arg(&self.key).arg(&self.last);
+        read.cmd("XREAD").arg("COUNT").arg(READ_LIMITS.1).arg("BLOCK").arg(READ_LIMITS.0);
+        read.arg("STREAMS").arg(&self.key).arg(&self.last_id);
         let reply = self.connection.read(&read).await?;
         for entry in streams(reply).into_iter().flat_map(|(_, entries)| entries) {
             match decode(&entry.body) {
-                Ok(word) => self.words.push_back(word),
+                Ok(decoded) => self.buffered.push_back(decoded),
                 Err(error) => {
-                    self.unreadable = Some(error);
+                    self.decode_error = Some(error);
                     return Ok(());
                 }
             }
-            self.last = entry.id;
+            self.last_id = entry.id;
         }
         Ok(())
     }

@@ -1,11 +1,13 @@
-//! Nodes that follow each other and nothing else travel as one task: whoever runs the first runs those behind it too, and
-//! their outcomes are known before their driver asks for them.
+//! Task chaining: a linear chain of nodes is sent to a worker as one task.
+//!
+//! The worker that runs the first node also runs its successors, so the driver has their outcomes before it schedules
+//! them.
 //!
 //! ```text
-//! a ──> b ──> c      task a, then b, then c ──> outcomes of all three; b and c are answered from here when their turn comes
+//! a ──> b ──> c      one task runs a, b and c ──> three outcomes; those of b and c are cached until they are scheduled
 //! ```
-//! Only pure nodes follow: an outcome that nobody asks for, or that was made of other inputs than the driver has, is
-//! forgotten and costs nothing but the work.
+//! Only pure nodes are chained. The driver discards an outcome that it never needs, or that was computed from inputs
+//! other than its own. Only the work is lost.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -16,152 +18,159 @@ use kailash_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::wire::Recipe;
+use super::wire::NodeDefinition;
 use crate::journal::UnitPath;
 
-/// How many nodes follow a first one at most.
-const LONGEST: usize = 127;
-/// How many outcomes are kept that nobody has asked for.
-const MOST: usize = 65_536;
+/// The maximum number of nodes chained to a first node.
+const MAX_CHAIN_LENGTH: usize = 127;
+/// The maximum number of precomputed outcomes that wait to be used.
+const MAX_PRECOMPUTED: usize = 65_536;
 
-/// A node that follows the one before it.
+/// A node that runs in the same task as its predecessor.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Then {
+pub(super) struct ChainedNode {
     pub(super) node: Text,
-    pub(super) recipe: Bytes,
-    /// For each of its inputs, the output of the one before that it takes.
+    #[serde(rename = "recipe")]
+    pub(super) definition: Bytes,
+    /// For each input, the output of the predecessor that feeds it.
     pub(super) from: Vec<Option<u32>>,
-    /// Its place in the driver's workflow.
+    /// The index of the node in the workflow of the driver.
     #[serde(skip)]
-    place: usize,
+    node_index: usize,
 }
 
-impl Then {
-    /// What it takes its inputs to be that no connection gives.
-    pub(super) fn assumed(&self, workflow: &Workflow) -> Vec<(usize, Option<Value>)> {
-        let constants = constants(&workflow.nodes()[self.place].config);
+impl ChainedNode {
+    /// Returns the values that the worker assumes for the unconnected inputs.
+    pub(super) fn assumed_inputs(&self, workflow: &Workflow) -> Vec<(usize, Option<Value>)> {
+        let constants = constants(&workflow.nodes()[self.node_index].config);
         let unconnected = self.from.iter().enumerate().filter(|(_, from)| from.is_none());
-        unconnected.map(|(at, _)| (at, constants.get(at).cloned().flatten())).collect()
+        unconnected.map(|(index, _)| (index, constants.get(index).cloned().flatten())).collect()
     }
 
-    /// Its inputs, of what the one before gave and of `constants`. None if a branch was not taken.
-    pub(super) fn inputs(&self, given: &Outputs, constants: &[Option<Value>]) -> Option<Inputs> {
+    /// Builds the inputs from the outputs of the predecessor and from `constants`. Returns `None` if a branch was not
+    /// taken.
+    pub(super) fn inputs(&self, outputs: &Outputs, constants: &[Option<Value>]) -> Option<Inputs> {
         let mut inputs = Inputs::new();
-        for (at, from) in self.from.iter().enumerate() {
+        for (index, from) in self.from.iter().enumerate() {
             inputs.push(match from {
-                Some(output) => Some(given.get(*output as usize)?.clone()),
-                None => constants.get(at).cloned().flatten(),
+                Some(output) => Some(outputs.get(*output as usize)?.clone()),
+                None => constants.get(index).cloned().flatten(),
             });
         }
         Some(inputs)
     }
 }
 
-/// What the config and defaults of a node give to its inputs.
+/// Returns the input values that come from the config and the defaults of a node.
 pub(super) fn constants(config: &NodeConfig) -> Vec<Option<Value>> {
     let ports = config.ports.inputs.iter().zip(&config.inputs);
     ports.map(|(port, config)| config.clone().or_else(|| port.default.clone())).collect()
 }
 
-/// Which node hangs on which alone, for every node of a workflow.
-pub(super) struct Follows(Vec<Option<Follower>>);
+/// For every node of a workflow, the successor that can be chained to it.
+pub(super) struct NodeChains(Vec<Option<ChainSuccessor>>);
 
-/// The one node that hangs on another and on nothing else.
-struct Follower {
+/// The only successor of a node, which has no other predecessor.
+struct ChainSuccessor {
     node: usize,
-    /// For each of its inputs, the output that it takes.
+    /// For each input, the output that feeds it.
     from: Vec<Option<u32>>,
 }
 
-impl Follows {
-    pub(super) fn of(workflow: &Workflow) -> Self {
+impl NodeChains {
+    pub(super) fn new(workflow: &Workflow) -> Self {
         let nodes = workflow.nodes();
-        // Those with more than one neighbour on a side have none that counts.
+        // A node with several predecessors or several successors is not part of a chain.
         let mut next: Vec<Option<usize>> = vec![None; nodes.len()];
-        let mut spoilt = vec![false; nodes.len()];
-        let mut before: Vec<Option<usize>> = vec![None; nodes.len()];
+        let mut unchainable = vec![false; nodes.len()];
+        let mut previous: Vec<Option<usize>> = vec![None; nodes.len()];
         let mut from: Vec<Vec<Option<u32>>> =
             nodes.iter().map(|node| vec![None; node.inputs.len()]).collect();
         for edge in workflow.edges() {
             let output = u32::try_from(edge.output).ok();
             let is_plain =
                 edge.cycle.is_none() && edge.stream.is_none() && edge.path.is_none() && edge.from != edge.to;
-            spoilt[edge.from] |= next[edge.from].is_some_and(|known| known != edge.to);
-            spoilt[edge.to] |= !is_plain || before[edge.to].is_some_and(|known| known != edge.from);
-            spoilt[edge.to] |= std::mem::replace(&mut from[edge.to][edge.input], output).is_some();
-            (next[edge.from], before[edge.to]) = (Some(edge.to), Some(edge.from));
+            unchainable[edge.from] |= next[edge.from].is_some_and(|other| other != edge.to);
+            unchainable[edge.to] |= !is_plain || previous[edge.to].is_some_and(|other| other != edge.from);
+            unchainable[edge.to] |= std::mem::replace(&mut from[edge.to][edge.input], output).is_some();
+            (next[edge.from], previous[edge.to]) = (Some(edge.to), Some(edge.from));
         }
         // In a document of the SDK a run parameter can replace the value of a connection.
         let replaceable = workflow.document().is_translated();
-        let may_follow = |at: usize| {
-            let node = &nodes[at];
+        let can_chain = |index: usize| {
+            let node = &nodes[index];
             let (config, options) = (&node.config, &node.options);
-            let stays = node.registered.spec().stays || config.ports.open_inputs;
-            config.effect == Effect::Pure && options.is_default() && !stays && !spoilt[at] && !replaceable
+            let host_local = node.registered.spec().stays || config.ports.open_inputs;
+            config.effect == Effect::Pure
+                && options.is_default()
+                && !host_local
+                && !unchainable[index]
+                && !replaceable
         };
-        let follower = |at: usize| {
-            let node = next[at].filter(|next| !spoilt[at] && may_follow(*next))?;
-            Some(Follower { node, from: from[node].clone() })
+        let successor = |index: usize| {
+            let node = next[index].filter(|next| !unchainable[index] && can_chain(*next))?;
+            Some(ChainSuccessor { node, from: from[node].clone() })
         };
-        Self((0..nodes.len()).map(follower).collect())
+        Self((0..nodes.len()).map(successor).collect())
     }
 
-    /// The nodes that follow `first` and nothing else.
-    pub(super) fn behind(&self, workflow: &Workflow, first: usize) -> Result<Vec<Then>> {
-        let mut behind: Vec<Then> = Vec::new();
+    /// Returns the nodes that are chained to `first`, in order.
+    pub(super) fn chain_after(&self, workflow: &Workflow, first: usize) -> Result<Vec<ChainedNode>> {
+        let mut chain: Vec<ChainedNode> = Vec::new();
         let mut last = first;
-        while behind.len() < LONGEST
-            && let Some(Follower { node, from }) = &self.0[last]
+        while chain.len() < MAX_CHAIN_LENGTH
+            && let Some(ChainSuccessor { node, from }) = &self.0[last]
         {
-            let recipe = Recipe::of(workflow, *node)?.encode()?;
+            let definition = NodeDefinition::from_node(workflow, *node)?.encode()?;
             let id = workflow.nodes()[*node].id.clone();
-            behind.push(Then { node: id, recipe, from: from.clone(), place: *node });
+            chain.push(ChainedNode { node: id, definition, from: from.clone(), node_index: *node });
             last = *node;
         }
-        Ok(behind)
+        Ok(chain)
     }
 }
 
-/// Outcomes that are known before somebody asks for them.
+/// Outcomes of chained nodes that the driver has not scheduled yet.
 #[derive(Default)]
-pub(super) struct Ahead {
-    known: HashMap<(RunId, UnitPath), Known>,
+pub(super) struct PrecomputedOutcomes {
+    outcomes: HashMap<(RunId, UnitPath), PrecomputedOutcome>,
     order: VecDeque<(RunId, UnitPath)>,
 }
 
-/// An outcome, and what the worker took the inputs to be that no connection gives.
-struct Known {
-    assumed: Vec<(usize, Option<Value>)>,
+/// An outcome, with the values that the worker assumed for the unconnected inputs.
+struct PrecomputedOutcome {
+    assumed_inputs: Vec<(usize, Option<Value>)>,
     outcome: Result<Outcome>,
 }
 
-impl Ahead {
-    /// Keeps an outcome; of too many the oldest is forgotten.
-    pub(super) fn keep(
+impl PrecomputedOutcomes {
+    /// Stores an outcome. Evicts the oldest one when the cache is full.
+    pub(super) fn insert(
         &mut self,
         unit: UnitId,
-        assumed: Vec<(usize, Option<Value>)>,
+        assumed_inputs: Vec<(usize, Option<Value>)>,
         outcome: Result<Outcome>,
     ) {
         let key = (unit.run, unit.path);
         self.order.push_back(key.clone());
-        self.known.insert(key, Known { assumed, outcome });
-        if self.order.len() > MOST
+        self.outcomes.insert(key, PrecomputedOutcome { assumed_inputs, outcome });
+        if self.order.len() > MAX_PRECOMPUTED
             && let Some(oldest) = self.order.pop_front()
         {
-            self.known.remove(&oldest);
+            self.outcomes.remove(&oldest);
         }
     }
 
-    /// Takes the outcome of a unit with these inputs out, if it is known.
+    /// Removes and returns the outcome of a unit, if it was computed from these inputs.
     pub(super) fn take(&mut self, unit: &UnitId, inputs: &Inputs) -> Option<Result<Outcome>> {
-        if self.known.is_empty() {
-            // Whoever was asked for stands in the order still.
+        if self.outcomes.is_empty() {
+            // `order` still has the keys of the outcomes that were used.
             self.order.clear();
             return None;
         }
-        let known = self.known.remove(&(unit.run, unit.path.clone()))?;
-        let is_same = known.assumed.iter().all(|(at, value)| inputs.get(*at) == value.as_ref());
-        is_same.then_some(known.outcome)
+        let precomputed = self.outcomes.remove(&(unit.run, unit.path.clone()))?;
+        let is_same =
+            precomputed.assumed_inputs.iter().all(|(index, value)| inputs.get(*index) == value.as_ref());
+        is_same.then_some(precomputed.outcome)
     }
 }

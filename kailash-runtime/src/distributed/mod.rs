@@ -1,14 +1,15 @@
-//! Runs over many workers: the driver keeps schedule, policies and journal, and sends the bodies of nodes away over Redis
-//! Streams.
+//! The distributed runtime: a driver sends node bodies to workers over Redis Streams.
+//!
+//! The driver owns the schedule, the policies and the journal.
 //!
 //! ```text
-//! driver                                   Redis                                     worker
-//! stand-in body ──call──> Calls ──XADD──>  queue:NAME  ──XREADGROUP──>  fetch ──> run the body
-//!       ^                   ^                                                        │
-//!       └────outcome────────┴──XREAD──  replies:DRIVER  <──one script: still mine? reply, ack, delete──┘
+//! driver                                        Redis                            worker
+//! RemoteBody ──call──> TaskDispatcher ──XADD──> queue:NAME ──XREADGROUP──> fetch ──> run the body
+//!     ^                     ^                                                            │
+//!     └──────outcome────────┴──XREAD── replies:DRIVER <──script: check lease, ack, reply─┘
 //! ```
-//! A task needs nothing but itself: it carries the node's type and config with its inputs. A worker holds it under a lease
-//! that it renews; a task whose worker is gone is taken over by another one, and only who holds it can answer it.
+//! A task is self-contained: it carries the type, config and inputs of its node. A worker holds it under a lease that
+//! it renews. If the worker is lost, another worker reclaims the task. Only the current holder can reply.
 
 mod attach;
 pub(crate) mod broker;
@@ -16,17 +17,17 @@ mod calls;
 mod chain;
 mod fleet;
 mod format;
-mod hearing;
+mod remote_body;
+mod reply_reader;
 mod runtime;
-mod staff;
-mod stand_in;
 mod submit;
 mod wire;
 mod worker;
+mod worker_registry;
 
-pub use attach::{Attached, Ended};
-pub use fleet::{DeadLetter, Fleet, Presence, PriorityState, QueueState, RateLimit};
+pub use attach::{AttachedRun, FinishedRun};
+pub use fleet::{DeadLetter, Fleet, PriorityState, QueueState, RateLimit, WorkerInfo};
 #[cfg(feature = "testing")]
-pub use format::speak_as_of;
+pub use format::override_format;
 pub use runtime::{DistributedRuntime, Route};
-pub use worker::{Queue, QueueWork, Worker, WorkerFigures, WorkerSettings};
+pub use worker::{Queue, QueueWork, Worker, WorkerSettings, WorkerStats};

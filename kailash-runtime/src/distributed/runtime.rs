@@ -1,4 +1,4 @@
-//! The runtime whose nodes run on workers.
+//! The distributed runtime, which runs nodes on workers.
 
 use std::sync::Arc;
 
@@ -6,33 +6,33 @@ use kailash_core::{Result, RunId, Services};
 
 use super::{
     broker::Broker,
-    calls::Calls,
-    fleet::{Fleet, Presence},
-    staff::Staff,
-    stand_in::Sending,
+    calls::TaskDispatcher,
+    fleet::{Fleet, WorkerInfo},
+    remote_body::RemoteExecutor,
+    worker_registry::WorkerRegistry,
 };
 use crate::run::{ComputeMode, Engine, Settings};
 
-/// Drives runs here and has their compute and async nodes run by workers elsewhere, over Redis 7.0 or newer.
+/// Drives runs in this process and executes their compute and async nodes on remote workers. Needs Redis 7.0 or newer.
 ///
-/// Tiny nodes, those that wait for time or signals, and nodes joined by stream connections run here.
+/// Inline nodes, nodes that wait for time or signals, and nodes joined by stream connections run in this process.
 #[derive(Clone)]
-pub struct DistributedRuntime(pub(crate) Arc<Engine>, Driver);
+pub struct DistributedRuntime(pub(crate) Arc<Engine>, DriverParts);
 
-/// What a driver has beside its engine.
+/// The parts of a driver other than its engine.
 #[derive(Clone)]
-struct Driver {
+struct DriverParts {
     broker: Broker,
-    calls: Calls,
-    staff: Staff,
+    dispatcher: TaskDispatcher,
+    registry: WorkerRegistry,
 }
 
-/// Where a distributed runtime sends tasks.
+/// The key prefix and the queue to which a distributed runtime sends tasks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// What everything in Redis begins with: drivers and workers of one prefix work together.
+    /// The prefix of all keys in Redis. Drivers and workers need the same prefix to work together.
     pub prefix: String,
-    /// The queue of its tasks.
+    /// The queue for tasks whose node does not name one.
     pub queue: String,
 }
 
@@ -43,7 +43,7 @@ impl Default for Route {
 }
 
 impl DistributedRuntime {
-    /// A runtime over the Redis at `url`, with default settings. What it keeps under way lives on the tokio executor around.
+    /// Connects to the Redis at `url`, with default settings. Background tasks run on the current tokio executor.
     ///
     /// # Errors
     /// Kind `Invalid`, code `broker.url`; kind `Denied`, code `broker.denied`; kind `Unavailable`, codes
@@ -52,7 +52,7 @@ impl DistributedRuntime {
         Self::with_settings(url, &Route::default(), services, Self::settings()).await
     }
 
-    /// The default settings: what is under way waits elsewhere and costs little here.
+    /// Returns the default settings. The concurrency limit is high, because a task in flight costs the driver little.
     #[must_use]
     pub fn settings() -> Settings {
         Settings { max_concurrency: 10_000, ..Settings::default() }
@@ -61,7 +61,7 @@ impl DistributedRuntime {
     /// [`DistributedRuntime::connect`] with other settings.
     ///
     /// # Errors
-    /// As there, and settings that cannot work.
+    /// As [`DistributedRuntime::connect`], and invalid settings.
     pub async fn with_settings(
         url: &str,
         route: &Route,
@@ -71,31 +71,38 @@ impl DistributedRuntime {
         let tracer = settings.tracer.clone();
         let engine = Engine::new(services, settings, ComputeMode::DriverThread)?;
         let broker = Broker::connect(url, &route.prefix).await?;
-        let calls = Calls::new(broker.clone(), &RunId::generate().to_string());
-        let staff = Staff::watched(broker.clone(), calls.stopped()).await?;
-        let engine = engine.with_remote(Sending::new(calls.clone(), staff.clone(), &route.queue, tracer));
-        Ok(Self(Arc::new(engine), Driver { broker, calls, staff }))
+        let dispatcher = TaskDispatcher::new(broker.clone(), &RunId::generate().to_string());
+        let registry = WorkerRegistry::start(broker.clone(), dispatcher.stopped()).await?;
+        let engine = engine.with_remote(RemoteExecutor::new(
+            dispatcher.clone(),
+            registry.clone(),
+            &route.queue,
+            tracer,
+        ));
+        Ok(Self(Arc::new(engine), DriverParts { broker, dispatcher, registry }))
     }
 
     pub(super) fn broker(&self) -> &Broker {
         &self.1.broker
     }
 
-    /// The workers that it knows of.
+    /// Returns the workers that this driver currently sees.
     #[must_use]
-    pub fn workers(&self) -> Vec<Presence> {
-        self.1.staff.workers()
+    pub fn workers(&self) -> Vec<WorkerInfo> {
+        self.1.registry.workers()
     }
 
-    /// What stands in Redis beside the runs, asked for on a connection of its own.
+    /// Returns a handle for inspecting workers, queues and dead letters. It uses a separate connection.
     #[must_use]
     pub fn fleet(&self) -> Fleet {
-        Fleet::beside(&self.1.broker)
+        Fleet::from_broker(&self.1.broker)
     }
 
-    /// Ends the driver: workers give up what they do for it, and nothing of it stays in Redis. Runs that are under way
-    /// wait in vain from then on. Where the last clone is dropped this happens too, if the executor lives long enough.
+    /// Shuts the driver down: workers cancel its tasks, and its keys are deleted from Redis.
+    ///
+    /// Runs that are in progress receive no further replies. Dropping the last clone has the same effect, if the
+    /// executor lives long enough.
     pub async fn leave(&self) {
-        self.1.calls.leave().await;
+        self.1.dispatcher.shutdown().await;
     }
 }

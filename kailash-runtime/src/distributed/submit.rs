@@ -1,7 +1,7 @@
-//! Runs that others may follow: a driver tells the broker what happens in them, and how they ended.
+//! Submits runs and publishes their events and results to Redis, so that other processes can attach to them.
 //!
 //! ```text
-//! run:ID   Begun, Event, Event, ..., Ended with the results     a stream that is kept for a day
+//! run:ID   Started, Event, Event, ..., Ended with the results     a stream that expires after a day
 //! ```
 
 use std::{sync::Arc, time::Duration};
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     DistributedRuntime,
-    broker::{Blobs, Broker, refusal},
+    broker::{Broker, RedisBlobStore, server_error},
     wire::encode,
 };
 use crate::{
@@ -21,28 +21,29 @@ use crate::{
     journal::{Payload, StoredError},
 };
 
-/// How long a run can be followed after the last word of it, in s.
-const KEPT: u64 = 86_400;
-/// How many events are told at once.
-const BATCH: usize = 256;
-/// How long until a broker that takes nothing is tried again.
-const AGAIN: Duration = Duration::from_millis(200);
-/// Results beyond this size, in bytes, lie in a blob.
-const MAX_INLINE: usize = 256 << 10;
+/// How long the stream of a run stays after its last entry, in seconds.
+const RUN_STREAM_TTL_S: u64 = 86_400;
+/// The maximum number of events published in one round trip.
+const MAX_BATCH_EVENTS: usize = 256;
+/// The delay before retrying a failed write to the broker.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// Results larger than this many bytes are stored in a blob.
+const MAX_INLINE_BYTES: usize = 256 << 10;
 
-/// What is told of a run.
+/// An entry in the stream of a run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum Word {
-    Begun,
+pub(super) enum RunStreamEntry {
+    #[serde(rename = "Begun")]
+    Started,
     Event(Event),
-    Ended(End),
+    Ended(RunEndEntry),
 }
 
-/// How a run ended, for those who follow it.
+/// The final status and results of a run, as published for attached clients.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct End {
+pub(super) struct RunEndEntry {
     pub(super) status: RunStatus,
-    /// What the nodes that ran gave: `{node: {output: value}}`.
+    /// The outputs of the nodes that ran: `{node: {output: value}}`.
     pub(super) results: Payload,
     pub(super) error: Option<StoredError>,
     /// The nodes that failed.
@@ -50,100 +51,102 @@ pub(super) struct End {
 }
 
 impl DistributedRuntime {
-    /// Begins a run that is driven here, and returns its id as soon as its journal has it, if there is one. Whoever knows
-    /// the broker can [`attach`](DistributedRuntime::attach) to it, until a day after its end.
+    /// Starts a run that this process drives, and returns its id once the journal, if there is one, has recorded it.
+    ///
+    /// Any client of the broker can [`attach`](DistributedRuntime::attach) to the run until a day after it ends.
     ///
     /// # Errors
-    /// What keeps the run from beginning; a journal or a broker that does not take it.
+    /// Fails if the run cannot start, or if the journal or the broker rejects it.
     pub async fn submit(&self, workflow: &Workflow, params: Params) -> Result<RunId, RunError> {
         let mut handle = Runtime::start(self, workflow, params)?;
         let (run, events) = (handle.id(), handle.events());
-        let telling =
-            Telling { broker: self.broker().clone(), key: self.broker().key("run", &run.to_string()) };
-        let known = async {
+        let publisher =
+            RunPublisher { broker: self.broker().clone(), key: self.broker().key("run", &run.to_string()) };
+        let registered = async {
             handle.control().recorded().await?;
-            telling.tell(&[Word::Begun]).await
+            publisher.publish(&[RunStreamEntry::Started]).await
         };
-        if let Err(error) = known.await {
-            // Nobody would ever hear of it.
+        if let Err(error) = registered.await {
+            // No client could ever attach to this run.
             handle.cancel();
             return Err(error.into());
         }
-        tokio::spawn(telling.follow(handle, events));
+        tokio::spawn(publisher.publish_run(handle, events));
         Ok(run)
     }
 }
 
-/// Tells the broker of one run.
-struct Telling {
+/// Publishes the entries of one run to the broker.
+struct RunPublisher {
     broker: Broker,
     key: String,
 }
 
-impl Telling {
-    async fn follow(self, handle: RunHandle, events: Option<Events>) {
+impl RunPublisher {
+    async fn publish_run(self, handle: RunHandle, events: Option<Events>) {
         let run = handle.id();
         if let Some(mut events) = events {
             while let Some(first) = events.next().await {
-                let mut words = vec![Word::Event(Arc::unwrap_or_clone(first))];
-                while words.len() < BATCH
+                let mut entries = vec![RunStreamEntry::Event(Arc::unwrap_or_clone(first))];
+                while entries.len() < MAX_BATCH_EVENTS
                     && let Some(Some(next)) = events.next().now_or_never()
                 {
-                    words.push(Word::Event(Arc::unwrap_or_clone(next)));
+                    entries.push(RunStreamEntry::Event(Arc::unwrap_or_clone(next)));
                 }
-                self.insist(&words).await;
+                self.publish_with_retry(&entries).await;
             }
         }
-        let end = End::of(handle.await, run, &Blobs(self.broker.clone())).await;
-        self.insist(&[Word::Ended(end)]).await;
+        let end = RunEndEntry::from_outcome(handle.await, run, &RedisBlobStore(self.broker.clone())).await;
+        self.publish_with_retry(&[RunStreamEntry::Ended(end)]).await;
     }
 
-    /// Tells until the broker takes it: it may be away for a while. Events that pile up meanwhile are told as missed.
-    async fn insist(&self, words: &[Word]) {
-        while let Err(error) = self.tell(words).await {
-            tracing::debug!(%error, "those who follow a run wait for the broker");
-            tokio::time::sleep(AGAIN).await;
+    /// Publishes `entries`, and retries until the broker accepts them. Events that overflow the buffer in the meantime
+    /// are reported as missed.
+    async fn publish_with_retry(&self, entries: &[RunStreamEntry]) {
+        while let Err(error) = self.publish(entries).await {
+            tracing::debug!(%error, "cannot publish the events of a run; retrying");
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
-    async fn tell(&self, words: &[Word]) -> Result<()> {
+    async fn publish(&self, entries: &[RunStreamEntry]) -> Result<()> {
         let mut commands = Pipeline::new();
-        for word in words {
-            commands.cmd("XADD").arg(&self.key).arg("*").arg("w").arg(encode(word)?);
+        for entry in entries {
+            commands.cmd("XADD").arg(&self.key).arg("*").arg("w").arg(encode(entry)?);
         }
-        commands.cmd("EXPIRE").arg(&self.key).arg(KEPT);
-        self.broker.ask(&commands).await?.iter().find_map(refusal).map_or(Ok(()), Err)
+        commands.cmd("EXPIRE").arg(&self.key).arg(RUN_STREAM_TTL_S);
+        self.broker.query(&commands).await?.iter().find_map(server_error).map_or(Ok(()), Err)
     }
 }
 
-impl End {
-    async fn of(outcome: Outcome, run: RunId, blobs: &Blobs) -> Self {
-        let kept = |errors: &[crate::NodeError]| {
+impl RunEndEntry {
+    async fn from_outcome(outcome: Outcome, run: RunId, blobs: &RedisBlobStore) -> Self {
+        let to_stored = |errors: &[crate::NodeError]| {
             errors.iter().map(|failed| (failed.node.clone(), (&failed.error).into())).collect()
         };
         let (status, results, error, errors) = match outcome {
             Ok((results, _)) => (RunStatus::Completed, results.to_map(), None, Vec::new()),
             Err(RunError::Unfinished(ended)) => {
-                (ended.status, ended.results.to_map(), Some((&ended.error).into()), kept(&ended.errors))
+                (ended.status, ended.results.to_map(), Some((&ended.error).into()), to_stored(&ended.errors))
             }
             Err(RunError::Suspended { .. }) => (RunStatus::Suspended, Default::default(), None, Vec::new()),
             Err(error) => {
-                let told = kailash_core::Error::internal(error.to_string());
-                (RunStatus::Failed, Default::default(), Some((&told).into()), Vec::new())
+                let internal = kailash_core::Error::internal(error.to_string());
+                (RunStatus::Failed, Default::default(), Some((&internal).into()), Vec::new())
             }
         };
-        let results = apart(results.into(), run, blobs).await;
+        let results = to_payload(results.into(), run, blobs).await;
         Self { status, results, error, errors }
     }
 }
 
-/// The results, in a blob if they are large. Without one they are told as they are.
-async fn apart(results: Value, run: RunId, blobs: &Blobs) -> Payload {
+/// Wraps the results, in a blob if they are large. Falls back to inline results if the blob cannot be stored.
+async fn to_payload(results: Value, run: RunId, blobs: &RedisBlobStore) -> Payload {
     let payload = Payload::Inline(results);
     match encode(&payload) {
-        Ok(bytes) if bytes.len() > MAX_INLINE => {
-            let apart = payload.clone().into_blob(&format!("run/{run}"), blobs).await;
-            apart.unwrap_or(payload)
+        Ok(bytes) if bytes.len() > MAX_INLINE_BYTES => {
+            let blob = payload.clone().into_blob(&format!("run/{run}"), blobs).await;
+            blob.unwrap_or(payload)
         }
         _ => payload,
     }

@@ -1,4 +1,4 @@
-//! What travels between drivers and workers, in MessagePack: tasks one way, replies the other.
+//! The MessagePack messages between drivers and workers: tasks and replies.
 
 use std::sync::Arc;
 
@@ -13,21 +13,21 @@ use serde::{Deserialize, Serialize};
 
 pub(super) use super::format::{decode, encode};
 use super::{
-    chain::Then,
-    format::{decode_with_format, encode_for, spoken},
+    chain::ChainedNode,
+    format::{current_format, decode_with_format, encode_for},
 };
 use crate::journal::{Payload, StoredError, UnitPath};
 
-/// The size of a message, in bytes, beyond which its values go into blobs.
-const MAX_INLINE: usize = 256 << 10;
+/// The values of a message larger than this many bytes are stored in blobs.
+const MAX_INLINE_BYTES: usize = 256 << 10;
 
-/// The code of the error that a worker answers with if the large inputs of a task are not there any more: it did not begin.
+/// The error code that a worker replies with if the input blobs of a task are missing. The task did not start.
 pub(super) const LOST_INPUTS: &str = "task.lost_inputs";
 
-/// What a worker makes a body of.
+/// Everything that a worker needs to build the body of a node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Recipe {
-    /// The node type, and its version at the driver.
+pub(super) struct NodeDefinition {
+    /// The node type, and its version on the driver.
     pub(super) type_name: Text,
     pub(super) version: u32,
     /// The node's id, config, and the names of its inputs.
@@ -36,77 +36,87 @@ pub(super) struct Recipe {
     pub(super) inputs: Vec<Text>,
 }
 
-/// One attempt at one unit.
+/// One attempt to run one unit.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Task {
-    /// The stream that the answer goes to, and the number of the call there.
+pub(super) struct TaskMessage {
+    /// The stream that receives the reply, and the number of the call in that stream.
     pub(super) reply_to: Text,
     pub(super) call: u64,
     pub(super) run: RunId,
     pub(super) unit: UnitPath,
     pub(super) attempt: u32,
-    /// How long the run may last still, in ms, and how long the body may take from when it begins.
+    /// The remaining time of the run, and the time limit of the body from its start. Both in ms.
     pub(super) left_ms: Option<u64>,
     pub(super) timeout_ms: Option<u64>,
-    /// Whether it must not be done again if nobody knows whether it was done.
-    pub(super) once: bool,
-    /// An encoded [`Recipe`]: the same for all calls of a node.
-    pub(super) recipe: Bytes,
-    /// The nodes that follow it and nothing else.
+    /// Whether the task must not be repeated when it is in doubt.
+    #[serde(rename = "once")]
+    pub(super) at_most_once: bool,
+    /// An encoded [`NodeDefinition`], which is the same for all calls of a node.
+    #[serde(rename = "recipe")]
+    pub(super) definition: Bytes,
+    /// The nodes that are chained to this one.
     #[serde(default)]
-    pub(super) then: Arc<[Then]>,
+    #[serde(rename = "then")]
+    pub(super) chain: Arc<[ChainedNode]>,
     pub(super) inputs: Vec<Option<Payload>>,
-    /// Run parameters that go by name.
+    /// Run parameters that are passed by name.
     pub(super) extra: Vec<(Text, Value)>,
     /// The `traceparent` of the node's span, if it is traced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) trace: Option<String>,
-    /// What it was written in, and is answered in.
-    #[serde(skip, default = "spoken")]
+    /// The format version of the task, which the reply uses too.
+    #[serde(skip, default = "current_format")]
     pub(super) format: FormatVersion,
 }
 
-/// What is said of a call.
+/// A message from a worker about one call.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Reply {
+pub(super) struct TaskReply {
     pub(super) call: u64,
-    pub(super) told: Told,
-    /// What became of the nodes that follow, as far as they were run.
+    #[serde(rename = "told")]
+    pub(super) body: ReplyBody,
+    /// The outcomes of the chained nodes that the worker ran.
     #[serde(default)]
-    pub(super) ahead: Vec<Told>,
-    /// What its driver reads.
-    #[serde(skip, default = "spoken")]
+    #[serde(rename = "ahead")]
+    pub(super) chained: Vec<ReplyBody>,
+    /// The format version that the driver reads.
+    #[serde(skip, default = "current_format")]
     pub(super) format: FormatVersion,
 }
 
-/// What a worker tells.
+/// The content of a reply: an outcome or an event.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum Told {
-    /// The body gave its outputs.
+pub(super) enum ReplyBody {
+    /// The body returned these outputs.
     Done(Vec<Option<Payload>>),
-    /// It failed.
+    /// The body failed.
     Failed(StoredError),
-    /// It tells whoever listens to the run, and goes on.
+    /// The body emitted an event for the listeners of the run, and is still running.
     Event(EventKind),
 }
 
-/// What a call is known by: who holds its blobs, and whom a cancellation is for.
+/// Returns the name of a call. It identifies the holder of the call's blobs and the target of a cancellation.
 pub(super) fn call_name(reply_to: &str, call: u64) -> String {
     format!("{reply_to}/{call}")
 }
 
-/// Where it is marked which tasks of a driver were sent and begun that must not be done twice: by call the entry, and once
-/// it has begun a word of whoever did. A driver removes the mark of a call that is over.
-pub(super) fn marks_name(reply_to: &str) -> String {
+/// Returns the key of the hash that tracks the at-most-once tasks of a driver.
+///
+/// The hash maps each call to its stream entry, followed by a unique token once a worker has started the task. The
+/// driver removes the marker when the call ends.
+pub(super) fn markers_key(reply_to: &str) -> String {
     format!("{reply_to}/once")
 }
 
-impl Recipe {
-    /// How the body of node `node` of `workflow` is made.
-    pub(super) fn of(workflow: &Workflow, node: usize) -> Result<Self> {
+impl NodeDefinition {
+    /// Returns the definition of the node at index `node` of `workflow`.
+    pub(super) fn from_node(workflow: &Workflow, node: usize) -> Result<Self> {
         let planned = &workflow.nodes()[node];
-        let drafted = workflow.document().nodes.get(node);
-        let config = drafted.ok_or_else(|| Error::internal("a node that no document has"))?.config.clone();
+        let draft = workflow.document().nodes.get(node);
+        let config = draft
+            .ok_or_else(|| Error::internal("the node is missing from the workflow document"))?
+            .config
+            .clone();
         let spec = planned.registered.spec();
         let (node, inputs) = (planned.id.clone(), planned.inputs.clone());
         Ok(Self { type_name: spec.name.into(), version: spec.version, node, config, inputs })
@@ -117,8 +127,8 @@ impl Recipe {
     }
 }
 
-impl Task {
-    /// The task in `bytes`.
+impl TaskMessage {
+    /// Decodes the task in `bytes`.
     ///
     /// # Errors
     /// As [`decode`].
@@ -127,7 +137,7 @@ impl Task {
         Ok(Self { format, ..task })
     }
 
-    /// The inputs, with those that lie in blobs.
+    /// Takes the inputs out of the task, and fetches those that are stored in blobs.
     pub(super) async fn inputs(&mut self, blobs: &dyn BlobStore) -> Result<Inputs> {
         let mut inputs = Inputs::new();
         for value in std::mem::take(&mut self.inputs) {
@@ -142,16 +152,16 @@ impl Task {
         Ok(inputs)
     }
 
-    /// Whether all that it needs is here.
-    pub(super) fn is_plain(&self) -> bool {
+    /// Whether the task can run directly: it has no at-most-once marker, time limit, chained node or blob input.
+    pub(super) fn is_simple(&self) -> bool {
         let is_bounded = self.timeout_ms.is_some() || self.left_ms.is_some();
-        !self.once
+        !self.at_most_once
             && !is_bounded
-            && self.then.is_empty()
+            && self.chain.is_empty()
             && !self.inputs.iter().flatten().any(|input| matches!(input, Payload::Blob(_)))
     }
 
-    /// The inputs of a plain task, and the rest of it.
+    /// Splits a simple task into its inputs and the rest.
     pub(super) fn into_inputs(mut self) -> (Inputs, Self) {
         let mut inputs = Inputs::new();
         for value in std::mem::take(&mut self.inputs) {
@@ -163,70 +173,80 @@ impl Task {
         (inputs, self)
     }
 
-    /// The bytes of the task, and whether its inputs went into blobs that `holder` holds because they are large.
+    /// Encodes the task. Large inputs move to blobs that `holder` holds; the flag reports whether that happened.
     pub(super) async fn encode(&self, holder: &str, blobs: &dyn BlobStore) -> Result<(Vec<u8>, bool)> {
         let bytes = encode(self)?;
-        if bytes.len() <= MAX_INLINE {
+        if bytes.len() <= MAX_INLINE_BYTES {
             return Ok((bytes, false));
         }
-        let inputs = apart(self.inputs.clone(), holder, blobs).await?;
+        let inputs = move_to_blobs(self.inputs.clone(), holder, blobs).await?;
         Ok((encode(&Self { inputs, ..self.clone() })?, true))
     }
 }
 
-impl Reply {
-    /// What became of the body of a task.
-    pub(super) fn to(task: &Task, outcome: Result<Outcome>) -> Self {
-        Self { call: task.call, told: Told::of(outcome), ahead: Vec::new(), format: task.format }
+impl TaskReply {
+    /// Builds the reply that reports the outcome of a task.
+    pub(super) fn for_task(task: &TaskMessage, outcome: Result<Outcome>) -> Self {
+        Self {
+            call: task.call,
+            body: ReplyBody::from_outcome(outcome),
+            chained: Vec::new(),
+            format: task.format,
+        }
     }
 
-    /// The bytes of the reply, unless its outputs are so large that they must lie apart. What cannot be written says so.
-    pub(super) fn encode(self) -> Result<Encoded> {
+    /// Encodes the reply, unless its outputs are large enough to need blobs. An encoding error becomes a failure reply.
+    pub(super) fn encode(self) -> Result<EncodedReply> {
         let bytes = match encode_for(self.format, &self) {
             Ok(bytes) => bytes,
-            Err(error) => return self.failed(error).map(Encoded::Whole),
+            Err(error) => return self.encode_failure(error).map(EncodedReply::Inline),
         };
-        let is_large = bytes.len() > MAX_INLINE && matches!(self.told, Told::Done(_));
-        Ok(if is_large { Encoded::Large(self) } else { Encoded::Whole(bytes) })
+        let is_large = bytes.len() > MAX_INLINE_BYTES && matches!(self.body, ReplyBody::Done(_));
+        Ok(if is_large { EncodedReply::Large(self) } else { EncodedReply::Inline(bytes) })
     }
 
-    /// The bytes of a reply whose outputs go into blobs that `holder` holds. What cannot lie there says so.
-    pub(super) async fn encode_apart(mut self, holder: &str, blobs: &dyn BlobStore) -> Result<Vec<u8>> {
-        if let Told::Done(outputs) = self.told {
-            self.told = match apart(outputs, holder, blobs).await {
-                Ok(outputs) => Told::Done(outputs),
-                Err(error) => Told::of(Err(error)),
+    /// Encodes the reply with its outputs in blobs that `holder` holds. A storage error becomes a failure reply.
+    pub(super) async fn encode_with_blobs(mut self, holder: &str, blobs: &dyn BlobStore) -> Result<Vec<u8>> {
+        if let ReplyBody::Done(outputs) = self.body {
+            self.body = match move_to_blobs(outputs, holder, blobs).await {
+                Ok(outputs) => ReplyBody::Done(outputs),
+                Err(error) => ReplyBody::from_outcome(Err(error)),
             };
         }
-        // What was done ahead is done again then: it saves small steps, not large values.
-        encode_for(self.format, &Self { ahead: Vec::new(), ..self })
+        // The chained nodes run again in this case: chaining is meant for small steps, not for large values.
+        encode_for(self.format, &Self { chained: Vec::new(), ..self })
     }
 
-    fn failed(self, error: Error) -> Result<Vec<u8>> {
-        encode_for(self.format, &Self { told: Told::of(Err(error)), ahead: Vec::new(), ..self })
+    fn encode_failure(self, error: Error) -> Result<Vec<u8>> {
+        encode_for(
+            self.format,
+            &Self { body: ReplyBody::from_outcome(Err(error)), chained: Vec::new(), ..self },
+        )
     }
 }
 
-/// A reply on its way.
-pub(super) enum Encoded {
-    /// All of it.
-    Whole(Vec<u8>),
-    /// One whose outputs must lie apart.
-    Large(Reply),
+/// The result of encoding a reply.
+pub(super) enum EncodedReply {
+    /// The complete encoded reply.
+    Inline(Vec<u8>),
+    /// A reply whose outputs must be moved to blobs first.
+    Large(TaskReply),
 }
 
-impl Told {
-    pub(super) fn of(outcome: Result<Outcome>) -> Self {
+impl ReplyBody {
+    pub(super) fn from_outcome(outcome: Result<Outcome>) -> Self {
         match outcome {
             Ok(Outcome::Done(outputs)) => {
                 Self::Done(outputs.into_iter().map(|output| output.map(Payload::Inline)).collect())
             }
-            Ok(Outcome::Suspend(_)) => Self::Failed((&Error::internal("a body was suspended away")).into()),
+            Ok(Outcome::Suspend(_)) => Self::Failed(
+                (&Error::internal("a node suspended on a worker, which workers do not support")).into(),
+            ),
             Err(error) => Self::Failed((&error).into()),
         }
     }
 
-    /// The kind and code of a failure.
+    /// Returns the kind and code of a failure.
     pub(super) fn failure(&self) -> Option<(ErrorKind, &str)> {
         match self {
             Self::Failed(error) => Some(error.kind_and_code()),
@@ -234,12 +254,12 @@ impl Told {
         }
     }
 
-    /// What became of a body, if all of it is here.
-    pub(super) fn outcome(self) -> Option<Result<Outcome>> {
+    /// Returns the outcome, unless this is an event or an output is stored in a blob.
+    pub(super) fn into_inline_outcome(self) -> Option<Result<Outcome>> {
         match self {
             Self::Done(outputs) => {
-                let is_here = |output: &Option<Payload>| !matches!(output, Some(Payload::Blob(_)));
-                let outputs = outputs.iter().all(is_here).then_some(outputs)?;
+                let is_inline = |output: &Option<Payload>| !matches!(output, Some(Payload::Blob(_)));
+                let outputs = outputs.iter().all(is_inline).then_some(outputs)?;
                 let values = outputs.into_iter().map(|output| output.and_then(Payload::into_inline));
                 Some(Ok(Outcome::Done(values.collect())))
             }
@@ -249,33 +269,33 @@ impl Told {
     }
 }
 
-/// The outputs that a reply holds, and whether some lay in blobs.
+/// Resolves the outputs of a reply. The flag reports whether any was stored in a blob.
 pub(super) async fn outputs(outputs: Vec<Option<Payload>>, blobs: &dyn BlobStore) -> Result<(Outputs, bool)> {
     let mut values = Vec::with_capacity(outputs.len());
-    let mut held = false;
+    let mut has_blobs = false;
     for output in outputs {
-        held |= matches!(output, Some(Payload::Blob(_)));
+        has_blobs |= matches!(output, Some(Payload::Blob(_)));
         values.push(match output {
             Some(output) => Some(output.load(blobs).await?),
             None => None,
         });
     }
-    Ok((values.into_iter().collect(), held))
+    Ok((values.into_iter().collect(), has_blobs))
 }
 
-async fn apart(
+async fn move_to_blobs(
     values: Vec<Option<Payload>>,
     holder: &str,
     blobs: &dyn BlobStore,
 ) -> Result<Vec<Option<Payload>>> {
-    let mut apart = Vec::with_capacity(values.len());
+    let mut moved = Vec::with_capacity(values.len());
     for value in values {
-        apart.push(match value {
+        moved.push(match value {
             Some(value) => Some(value.into_blob(holder, blobs).await?),
             None => None,
         });
     }
-    Ok(apart)
+    Ok(moved)
 }
 
 #[cfg(test)]
@@ -284,8 +304,8 @@ mod tests {
 
     use super::*;
 
-    fn task(input: Value) -> Task {
-        Task {
+    fn task(input: Value) -> TaskMessage {
+        TaskMessage {
             reply_to: "r".into(),
             call: 7,
             run: RunId::from_u128(1),
@@ -293,54 +313,56 @@ mod tests {
             attempt: 1,
             left_ms: Some(5),
             timeout_ms: None,
-            then: Arc::default(),
-            once: true,
-            recipe: Bytes::from_static(b"recipe"),
+            chain: Arc::default(),
+            at_most_once: true,
+            definition: Bytes::from_static(b"recipe"),
             inputs: vec![None, Some(Payload::Inline(input))],
             extra: vec![("x".into(), value!(1))],
             trace: None,
-            format: spoken(),
+            format: current_format(),
         }
     }
 
     #[tokio::test]
-    async fn a_task_arrives_as_it_was_with_large_inputs_apart() {
+    async fn task_round_trips_with_large_inputs_in_blobs() {
         let blobs = MemoryBlobStore::default();
-        for (input, apart) in [(value!({"a": [1, 2.5, null]}), false), (Value::bytes(vec![3; 1 << 20]), true)]
+        for (input, expect_blobs) in
+            [(value!({"a": [1, 2.5, null]}), false), (Value::bytes(vec![3; 1 << 20]), true)]
         {
-            let (bytes, held) = task(input.clone()).encode("r/7", &blobs).await.unwrap();
-            assert_eq!(held, apart);
+            let (bytes, has_blobs) = task(input.clone()).encode("r/7", &blobs).await.unwrap();
+            assert_eq!(has_blobs, expect_blobs);
             assert!(bytes.len() < 1000, "{}", bytes.len());
-            let mut again: Task = decode(&bytes).unwrap();
-            assert_eq!((again.call, &*again.recipe), (7, &b"recipe"[..]));
-            assert_eq!(matches!(again.inputs[1], Some(Payload::Blob(_))), apart);
-            let inputs = again.inputs(&blobs).await.unwrap();
+            let mut decoded: TaskMessage = decode(&bytes).unwrap();
+            assert_eq!((decoded.call, &*decoded.definition), (7, &b"recipe"[..]));
+            assert_eq!(matches!(decoded.inputs[1], Some(Payload::Blob(_))), expect_blobs);
+            let inputs = decoded.inputs(&blobs).await.unwrap();
             assert_eq!((inputs.get(0), inputs.get(1)), (None, Some(&input)));
             assert_eq!(inputs.extra().count(), 1);
         }
     }
 
     #[tokio::test]
-    async fn an_answer_is_written_in_the_format_of_its_task() {
+    async fn reply_uses_the_format_of_its_task() {
         let blobs = MemoryBlobStore::default();
-        let format = FormatVersion::new(spoken().major - 1, 3);
-        let task = Task::decode(&encode_for(format, &task(value!(1))).unwrap()).unwrap();
+        let format = FormatVersion::new(current_format().major - 1, 3);
+        let task = TaskMessage::decode(&encode_for(format, &task(value!(1))).unwrap()).unwrap();
         assert_eq!(task.format, format);
         for size in [1, 1 << 20] {
-            let given = Value::bytes(vec![3; size]);
-            let answer = match Reply::to(&task, Ok(Outputs::one(given).into())).encode().unwrap() {
-                Encoded::Whole(bytes) => bytes,
-                Encoded::Large(reply) => reply.encode_apart("r/7", &blobs).await.unwrap(),
+            let output = Value::bytes(vec![3; size]);
+            let encoded = match TaskReply::for_task(&task, Ok(Outputs::one(output).into())).encode().unwrap()
+            {
+                EncodedReply::Inline(bytes) => bytes,
+                EncodedReply::Large(reply) => reply.encode_with_blobs("r/7", &blobs).await.unwrap(),
             };
-            assert_eq!(decode_with_format::<Reply>(&answer).unwrap().0, format);
+            assert_eq!(decode_with_format::<TaskReply>(&encoded).unwrap().0, format);
         }
     }
 
     #[test]
-    fn a_task_that_nobody_traces_says_nothing_of_it() {
+    fn untraced_task_omits_the_trace_field() {
         let plain = encode(&task(value!(1))).unwrap();
         assert!(!plain.windows(5).any(|bytes| bytes == b"trace"));
-        let traced = Task { trace: Some("00-1-2-01".into()), ..task(value!(1)) };
-        assert_eq!(Task::decode(&encode(&traced).unwrap()).unwrap().trace, traced.trace);
+        let traced = TaskMessage { trace: Some("00-1-2-01".into()), ..task(value!(1)) };
+        assert_eq!(TaskMessage::decode(&encode(&traced).unwrap()).unwrap().trace, traced.trace);
     }
 }

@@ -16,7 +16,7 @@ use proptest::prelude::*;
 use super::{FrameLineage, MemberStatus, ReadyUnit, Schedule, SchedulerEvent};
 use crate::{
     plan::Plan,
-    testing::{Flow, Node},
+    testing::{TestNode, TestWorkflow},
 };
 
 /// A run whose bodies the test simulates. By default, each body returns `[name, inputs...]`.
@@ -31,7 +31,7 @@ struct TestDriver {
 type FinalState = (Vec<Option<Value>>, Vec<MemberStatus>);
 
 impl TestDriver {
-    fn new(flow: &Flow, policy: FailurePolicy) -> Self {
+    fn new(flow: &TestWorkflow, policy: FailurePolicy) -> Self {
         let plan = Arc::new(Plan::new(&flow.workflow(), &flow.services()).expect("a plan"));
         let bound = plan.bind(&Params::new()).expect("nothing is missing");
         let lineage = Arc::<FrameLineage>::default();
@@ -104,18 +104,18 @@ impl TestDriver {
     }
 }
 
-fn flow(build: impl FnOnce(&mut Flow)) -> Flow {
-    let mut flow = Flow::new();
+fn flow(build: impl FnOnce(&mut TestWorkflow)) -> TestWorkflow {
+    let mut flow = TestWorkflow::new();
     build(&mut flow);
     flow
 }
 
-fn diamond() -> Flow {
+fn diamond() -> TestWorkflow {
     flow(|flow| {
-        flow.node("top", Node::give(0))
-            .node("left", Node::pass())
-            .node("right", Node::pass())
-            .node("join", Node::add());
+        flow.node("top", TestNode::constant(0))
+            .node("left", TestNode::pass())
+            .node("right", TestNode::pass())
+            .node("join", TestNode::add());
         flow.wire("top.out", "left.x")
             .wire("top.out", "right.x")
             .wire("left.out", "join.a")
@@ -124,42 +124,48 @@ fn diamond() -> Flow {
 }
 
 /// A workflow with branches, a failure, two caught failures, nested cycles, a foreach and a nested workflow.
-fn complex_flow() -> Flow {
-    let mut item = Flow::new();
-    item.node("one", Node::pass()).node("two", Node::pass()).wire("one.out", "two.x");
-    let mut nested = Flow::new();
-    nested.node("in1", Node::pass()).node("in2", Node::add()).wire("in1.out", "in2.a");
+fn complex_flow() -> TestWorkflow {
+    let mut item = TestWorkflow::new();
+    item.node("one", TestNode::pass()).node("two", TestNode::pass()).wire("one.out", "two.x");
+    let mut nested = TestWorkflow::new();
+    nested.node("in1", TestNode::pass()).node("in2", TestNode::add()).wire("in1.out", "in2.a");
     nested.back("in2.out", "in2.b", CycleDraft::new(3));
-    let mut tried = Flow::new();
-    tried.node("fails too", Node::pass()).node("fails again", Node::pass()).node("works", Node::pass());
+    let mut tried = TestWorkflow::new();
+    tried
+        .node("fails too", TestNode::pass())
+        .node("fails again", TestNode::pass())
+        .node("works", TestNode::pass());
     tried.wire("works.out", "fails again.x");
     flow(|flow| {
-        flow.node("start", Node::give(0).gives(&["out", "dead"]))
-            .node("dead", Node::pass())
+        flow.node("start", TestNode::constant(0).outputs(&["out", "dead"]))
+            .node("dead", TestNode::pass())
             .wire("start.dead", "dead.x");
-        flow.node("fails", Node::pass())
+        flow.node("fails", TestNode::pass())
             .wire("start.out", "fails.x")
-            .node("after", Node::add())
+            .node("after", TestNode::add())
             .wire("fails.out", "after.a");
-        flow.node("beside", Node::add()).wire("start.out", "beside.a").wire("dead.out", "beside.b");
+        flow.node("beside", TestNode::add()).wire("start.out", "beside.a").wire("dead.out", "beside.b");
         flow.node("each", item.each(&[(0, "one.x")], "two.out", 2, OnItemError::Fail))
             .wire("start.out", "each.items");
         flow.node(
             "tried",
-            tried.tried(&[(0, "fails too.x"), (0, "works.x")], "fails again.out").needs(&["x"]),
+            tried.catching(&[(0, "fails too.x"), (0, "works.x")], "fails again.out").required(&["x"]),
         )
         .wire("start.out", "tried.x");
-        flow.node("told", Node::pass()).wire("tried.error", "told.x");
-        flow.node("nest", nested.nested(&[(0, "in1.x")], &["in2.out"], None).needs(&["x"]))
+        flow.node("told", TestNode::pass()).wire("tried.error", "told.x");
+        flow.node("nest", nested.nested(&[(0, "in1.x")], &["in2.out"], None).required(&["x"]))
             .wire("beside.out", "nest.x");
-        flow.node("a", Node::add()).node("b", Node::add()).wire("nest.out", "a.a").wire("a.out", "b.a");
+        flow.node("a", TestNode::add())
+            .node("b", TestNode::add())
+            .wire("nest.out", "a.a")
+            .wire("a.out", "b.a");
         let inner = CycleDraft { id: Some("in".into()), parent: Some("out".into()), ..CycleDraft::new(2) };
         flow.back("a.out", "a.b", inner).back(
             "b.out",
             "a.a",
             CycleDraft { id: Some("out".into()), ..CycleDraft::new(3) },
         );
-        flow.node("last", Node::add()).wire("b.out", "last.a").wire("each.out", "last.b");
+        flow.node("last", TestNode::add()).wire("b.out", "last.a").wire("each.out", "last.b");
     })
 }
 
@@ -178,9 +184,10 @@ fn node_is_ready_when_its_last_dependency_completes() {
 #[test]
 fn untaken_branch_is_skipped_in_one_step() {
     let flow = flow(|flow| {
-        flow.node("n0", Node::give(0));
+        flow.node("n0", TestNode::constant(0));
         for n in 1..1000 {
-            flow.node(&format!("n{n}"), Node::pass()).wire(&format!("n{}.out", n - 1), &format!("n{n}.x"));
+            flow.node(&format!("n{n}"), TestNode::pass())
+                .wire(&format!("n{}.out", n - 1), &format!("n{n}.x"));
         }
     });
     let mut run = TestDriver::new(&flow, FailurePolicy::FailFast);
@@ -205,7 +212,7 @@ fn fail_fast_ends_the_run_and_ignores_late_results() {
 #[test]
 fn result_for_a_closed_frame_is_ignored() {
     let flow = flow(|flow| {
-        flow.node("turn", Node::add()).back("turn.out", "turn.a", CycleDraft::new(2));
+        flow.node("turn", TestNode::add()).back("turn.out", "turn.a", CycleDraft::new(2));
     });
     let mut run = TestDriver::new(&flow, FailurePolicy::FailFast);
     let first = run.ready[0].unit;
@@ -222,15 +229,15 @@ fn result_for_a_closed_frame_is_ignored() {
 
 #[test]
 fn foreach_respects_its_concurrency_and_abandons_items_after_a_failure() {
-    let mut item = Flow::new();
-    item.node("item", Node::pass());
+    let mut item = TestWorkflow::new();
+    item.node("item", TestNode::pass());
     let flow = flow(|flow| {
-        flow.node("list", Node::give(0))
+        flow.node("list", TestNode::constant(0))
             .node("each", item.each(&[(0, "item.x")], "item.out", 2, OnItemError::Fail));
         flow.wire("list.out", "each.items")
-            .node("after", Node::pass())
+            .node("after", TestNode::pass())
             .wire("each.out", "after.x")
-            .node("beside", Node::give(1));
+            .node("beside", TestNode::constant(1));
     });
     let mut run = TestDriver::new(&flow, FailurePolicy::SkipDependents);
     run.complete("list", &[Some(value!([1, 2, 3, 4]))]).assert_ready(&[
@@ -248,10 +255,10 @@ fn foreach_respects_its_concurrency_and_abandons_items_after_a_failure() {
 
 #[test]
 fn failed_item_becomes_null_and_the_next_item_starts() {
-    let mut item = Flow::new();
-    item.node("item", Node::pass()).node("then", Node::pass()).wire("item.out", "then.x");
+    let mut item = TestWorkflow::new();
+    item.node("item", TestNode::pass()).node("then", TestNode::pass()).wire("item.out", "then.x");
     let flow = flow(|flow| {
-        flow.node("list", Node::give(0))
+        flow.node("list", TestNode::constant(0))
             .node("each", item.each(&[(0, "item.x")], "then.out", 1, OnItemError::Null));
         flow.wire("list.out", "each.items");
     });

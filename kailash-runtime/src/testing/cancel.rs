@@ -8,41 +8,44 @@ use kailash_core::{
 };
 
 use super::{
-    Make,
-    lab::{Lab, out, unfinished},
-    node::{FLAVOURS, Node, one},
-    tools::{Counter, Gate},
+    RuntimeFactory,
+    harness::{Harness, out, unfinished},
+    node::{FLAVOURS, TestNode, one},
+    probes::{Counter, Gate},
 };
 use crate::RunError;
 
-/// A node that opens `begun`, waits for ever and opens `dropped` when it is dropped.
-fn endless(begun: &Gate, dropped: &Gate) -> Node {
-    let (begun, dropped) = (begun.clone(), dropped.clone());
-    Node::future(move |_, _| {
-        let (begun, guard) = (begun.clone(), dropped.on_drop());
+/// Returns a node that opens `started`, waits forever, and opens `dropped` when it is dropped.
+fn endless(started: &Gate, dropped: &Gate) -> TestNode {
+    let (started, dropped) = (started.clone(), dropped.clone());
+    TestNode::future(move |_, _| {
+        let (started, guard) = (started.clone(), dropped.on_drop());
         async move {
-            begun.open(1);
+            started.open(1);
             std::future::pending::<()>().await;
             drop(guard);
             one(1)
         }
     })
-    .takes(&["x"])
+    .optional(&["x"])
 }
 
-pub(super) async fn a_cancelled_run_answers_at_once_and_drops_its_bodies(make: Make) {
-    let mut lab = Lab::new(&make);
-    let (begun, dropped) = (Gate::default(), Gate::default());
-    lab.node("first", Node::give(1)).node("endless", endless(&begun, &dropped)).node("after", Node::pass());
-    lab.wire("first.out", "endless.x").wire("endless.out", "after.x");
-    let (runtime, workflow) = lab.ready();
+pub(super) async fn cancelled_run_returns_at_once_and_drops_its_bodies(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
+    let (started, dropped) = (Gate::default(), Gate::default());
+    harness
+        .node("first", TestNode::constant(1))
+        .node("endless", endless(&started, &dropped))
+        .node("after", TestNode::pass());
+    harness.wire("first.out", "endless.x").wire("endless.out", "after.x");
+    let (runtime, workflow) = harness.ready();
     let handle = runtime.start(&workflow, Params::new()).expect("it starts");
-    begun.pass().await;
+    started.pass().await;
     let id = handle.id();
     let cancelled = Instant::now();
     handle.cancel();
     let outcome = handle.await;
-    println!("answered {:?} after it was cancelled", cancelled.elapsed());
+    println!("returned {:?} after the cancellation", cancelled.elapsed());
     assert!(cancelled.elapsed() < Duration::from_millis(300));
     let ended = unfinished(outcome);
     assert_eq!((ended.status, ended.error.kind()), (RunStatus::Cancelled, ErrorKind::Cancelled));
@@ -52,40 +55,40 @@ pub(super) async fn a_cancelled_run_answers_at_once_and_drops_its_bodies(make: M
     dropped.pass().await;
 }
 
-pub(super) async fn a_cancelled_run_of_tiny_nodes_answers(make: Make) {
+pub(super) async fn cancelled_run_of_tiny_nodes_returns(make: RuntimeFactory) {
     for flavour in FLAVOURS {
-        let mut lab = Lab::new(&make);
-        let begun = Gate::default();
-        let opened = begun.clone();
-        lab.node(
+        let mut harness = Harness::new(&make);
+        let started = Gate::default();
+        let opened = started.clone();
+        harness.node(
             "turns",
-            Node::with(flavour, move |_, _| {
+            TestNode::with(flavour, move |_, _| {
                 opened.open(1);
                 one(1)
             })
-            .takes(&["x"]),
+            .optional(&["x"]),
         );
-        lab.back("turns.out", "turns.x", CycleDraft::new(u32::MAX));
-        let (runtime, workflow) = lab.ready();
+        harness.back("turns.out", "turns.x", CycleDraft::new(u32::MAX));
+        let (runtime, workflow) = harness.ready();
         let handle = runtime.start(&workflow, Params::new()).expect("it starts");
-        begun.pass().await;
+        started.pass().await;
         handle.control().cancel();
         assert_eq!(unfinished(handle.await).status, RunStatus::Cancelled, "{flavour:?}");
     }
 }
 
-pub(super) async fn a_body_that_asks_sees_that_its_run_was_cancelled(make: Make) {
-    let mut lab = Lab::new(&make);
-    let (begun, seen) = (Gate::default(), Gate::default());
-    let (opened, saw) = (begun.clone(), seen.clone());
-    let node = Node::future(move |_, cx| {
+pub(super) async fn body_that_polls_sees_the_cancellation(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
+    let (started, seen) = (Gate::default(), Gate::default());
+    let (opened, saw) = (started.clone(), seen.clone());
+    let node = TestNode::future(move |_, cx| {
         let (opened, saw) = (opened.clone(), saw.clone());
         async move {
-            let asking = cx.clone();
+            let context = cx.clone();
             cx.blocking(move || {
                 opened.open(1);
                 loop {
-                    if let Err(error) = asking.check() {
+                    if let Err(error) = context.check() {
                         assert_eq!(error.kind(), ErrorKind::Cancelled);
                         saw.open(1);
                         return Err(error);
@@ -97,21 +100,21 @@ pub(super) async fn a_body_that_asks_sees_that_its_run_was_cancelled(make: Make)
             one(1)
         }
     });
-    lab.node("asks", node);
-    let (runtime, workflow) = lab.ready();
+    harness.node("asks", node);
+    let (runtime, workflow) = harness.ready();
     let handle = runtime.start(&workflow, Params::new()).expect("it starts");
-    begun.pass().await;
+    started.pass().await;
     handle.cancel();
     assert_eq!(unfinished(handle.await).status, RunStatus::Cancelled);
     seen.pass().await;
 }
 
-/// A compute node with a time limit far away, so that it has a thread of its own in every runtime. It opens `begun`, asks
-/// until it is told to stop, and then opens `stopped`.
-fn asking(begun: &Gate, stopped: &Gate) -> Node {
-    let (begun, stopped) = (begun.clone(), stopped.clone());
-    Node::compute(move |_, cx| {
-        begun.open(1);
+/// Returns a compute node that opens `started`, polls for cancellation, and then opens `stopped`. Its long time limit
+/// gives it a separate thread in every runtime.
+fn polling_node(started: &Gate, stopped: &Gate) -> TestNode {
+    let (started, stopped) = (started.clone(), stopped.clone());
+    TestNode::compute(move |_, cx| {
+        started.open(1);
         loop {
             if let Err(error) = cx.check() {
                 stopped.open(1);
@@ -123,55 +126,55 @@ fn asking(begun: &Gate, stopped: &Gate) -> Node {
     .timeout_ms(60_000)
 }
 
-pub(super) async fn compute_at_work_is_told_when_its_run_has_failed(make: Make) {
-    let mut lab = Lab::new(&make);
-    let (begun, stopped) = (Gate::default(), Gate::default());
-    lab.node("asks", asking(&begun, &stopped));
-    lab.node(
+pub(super) async fn running_compute_node_is_cancelled_when_its_run_fails(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
+    let (started, stopped) = (Gate::default(), Gate::default());
+    harness.node("asks", polling_node(&started, &stopped));
+    harness.node(
         "fails",
-        Node::future(move |_, _| {
-            let begun = begun.clone();
+        TestNode::future(move |_, _| {
+            let started = started.clone();
             async move {
-                begun.pass().await;
+                started.pass().await;
                 Err(kailash_core::Error::node("test.fails", "on purpose"))
             }
         }),
     );
-    assert_eq!(lab.unfinished().await.error.code(), "test.fails");
+    assert_eq!(harness.unfinished().await.error.code(), "test.fails");
     stopped.pass().await;
 }
 
-pub(super) async fn a_run_whose_future_is_dropped_stops(make: Make) {
-    let mut lab = Lab::new(&make);
-    let (begun, stopped, calls) = (Gate::default(), Gate::default(), Counter::default());
+pub(super) async fn run_stops_when_its_future_is_dropped(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
+    let (started, stopped, calls) = (Gate::default(), Gate::default(), Counter::default());
     let counted = calls.clone();
-    lab.node("asks", asking(&begun, &stopped));
-    lab.node(
+    harness.node("asks", polling_node(&started, &stopped));
+    harness.node(
         "after",
-        Node::compute(move |_, _| {
+        TestNode::compute(move |_, _| {
             counted.hit();
             one(1)
         })
-        .takes(&["x"]),
+        .optional(&["x"]),
     );
-    lab.wire("asks.out", "after.x");
-    let (runtime, workflow) = lab.ready();
+    harness.wire("asks.out", "after.x");
+    let (runtime, workflow) = harness.ready();
     tokio::select! {
-        outcome = runtime.execute_async(&workflow, Params::new()) => panic!("it never ends by itself: {outcome:?}"),
-        () = begun.pass() => {}
+        outcome = runtime.execute_async(&workflow, Params::new()) => panic!("the run ended unexpectedly: {outcome:?}"),
+        () = started.pass() => {}
     }
     stopped.pass().await;
     assert_eq!(calls.get(), 0, "nothing more was started");
 }
 
-pub(super) async fn dropping_the_handle_lets_the_run_go_on(make: Make) {
-    let mut lab = Lab::new(&make);
+pub(super) async fn run_continues_when_its_handle_is_dropped(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
     let (go, done) = (Gate::default(), Gate::default());
-    let (gone, opened) = (go.clone(), done.clone());
-    lab.node(
+    let (node_go, opened) = (go.clone(), done.clone());
+    harness.node(
         "node",
-        Node::future(move |_, _| {
-            let (go, done) = (gone.clone(), opened.clone());
+        TestNode::future(move |_, _| {
+            let (go, done) = (node_go.clone(), opened.clone());
             async move {
                 go.pass().await;
                 done.open(1);
@@ -179,16 +182,16 @@ pub(super) async fn dropping_the_handle_lets_the_run_go_on(make: Make) {
             }
         }),
     );
-    let (runtime, workflow) = lab.ready();
+    let (runtime, workflow) = harness.ready();
     drop(runtime.start(&workflow, Params::new()).expect("it starts"));
     go.open(1);
     done.pass().await;
 }
 
-pub(super) async fn a_run_cancelled_before_it_began_runs_nothing(make: Make) {
-    let mut lab = Lab::new(&make);
-    lab.node("node", Node::future(|_, _| async { std::future::pending().await }));
-    let (runtime, workflow) = lab.ready();
+pub(super) async fn run_cancelled_before_it_starts_runs_nothing(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
+    harness.node("node", TestNode::future(|_, _| async { std::future::pending().await }));
+    let (runtime, workflow) = harness.ready();
     let handle = runtime.start(&workflow, Params::new()).expect("it starts");
     handle.cancel();
     let outcome = handle.await;

@@ -1,4 +1,4 @@
-//! What listeners and hooks are told.
+//! The events that listeners and hooks receive.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -14,15 +14,15 @@ use kailash_core::{
 };
 
 use super::{
-    Make,
-    lab::{Flow, Lab},
-    node::{FLAVOURS, Node, one, only},
+    RuntimeFactory,
+    harness::{Harness, TestWorkflow},
+    node::{FLAVOURS, TestNode, one, only},
     streams::{count_to, sum},
 };
 use crate::Events;
 
-/// All events of a run.
-pub(super) async fn record(mut events: Events) -> Vec<Arc<Event>> {
+/// Collects all events of a run.
+pub(super) async fn collect_events(mut events: Events) -> Vec<Arc<Event>> {
     let mut all = Vec::new();
     while let Some(event) = events.next().await {
         all.push(event);
@@ -30,67 +30,73 @@ pub(super) async fn record(mut events: Events) -> Vec<Arc<Event>> {
     all
 }
 
-/// What happened to each unit, in order.
+/// Returns the lifecycle events of each unit, in order.
 fn by_unit(events: &[Arc<Event>]) -> HashMap<&str, Vec<&'static str>> {
     let mut units: HashMap<&str, Vec<&'static str>> = HashMap::new();
     for event in events {
-        let what = match &event.what {
+        let kind = match &event.what {
             EventKind::NodeStarted => "started",
             EventKind::NodeFinished { .. } => "finished",
             EventKind::NodeFailed { .. } => "failed",
             EventKind::NodeSkipped => "skipped",
             _ => continue,
         };
-        units.entry(event.unit.as_deref().expect("events of nodes name the unit")).or_default().push(what);
+        units.entry(event.unit.as_deref().expect("events of nodes name the unit")).or_default().push(kind);
     }
     units
 }
 
-/// A run with something of everything. Both runtimes tell the same of it, if not in the same order.
-fn rich(make: &Make) -> Lab {
-    let mut lab = Lab::new(make);
-    lab.settings.on_failure = FailurePolicy::SkipDependents;
+/// Builds a workflow with every kind of node and outcome. Both runtimes emit the same events for it, though not in the
+/// same order.
+fn mixed_workflow(make: &RuntimeFactory) -> Harness {
+    let mut harness = Harness::new(make);
+    harness.settings.on_failure = FailurePolicy::SkipDependents;
     for flavour in FLAVOURS {
-        lab.node(&format!("{flavour:?}"), Node::with(flavour, |_, _| one(1)));
+        harness.node(&format!("{flavour:?}"), TestNode::with(flavour, |_, _| one(1)));
     }
-    lab.node("switch", Node::inline(|_, _| only(0, 1)).gives(&["yes", "no"])).node("dead", Node::pass());
-    lab.wire("switch.no", "dead.x");
-    lab.node("fails", Node::fail("test.fails"))
-        .node("poisoned", Node::pass())
+    harness
+        .node("switch", TestNode::inline(|_, _| only(0, 1)).outputs(&["yes", "no"]))
+        .node("dead", TestNode::pass());
+    harness.wire("switch.no", "dead.x");
+    harness
+        .node("fails", TestNode::fail("test.fails"))
+        .node("poisoned", TestNode::pass())
         .wire("fails.out", "poisoned.x");
-    lab.node("deadA", Node::add())
-        .node("deadB", Node::add())
+    harness
+        .node("deadA", TestNode::add())
+        .node("deadB", TestNode::add())
         .wire("switch.no", "deadA.a")
         .wire("deadA.out", "deadB.a");
-    lab.back("deadB.out", "deadA.b", CycleDraft::new(3));
-    lab.node("data", Node::give(kailash_core::value!({"list": [1, 2]})));
-    lab.node("path", Node::pass()).wire("data.out.nothing", "path.x");
-    lab.node("turn", Node::add()).back("turn.out", "turn.a", CycleDraft::new(2));
-    let mut inner = Flow::new();
-    inner.node("item", Node::pass());
-    lab.node("each", inner.each(&[(0, "item.x")], "item.out", 1, OnItemError::Fail))
+    harness.back("deadB.out", "deadA.b", CycleDraft::new(3));
+    harness.node("data", TestNode::constant(kailash_core::value!({"list": [1, 2]})));
+    harness.node("path", TestNode::pass()).wire("data.out.nothing", "path.x");
+    harness.node("turn", TestNode::add()).back("turn.out", "turn.a", CycleDraft::new(2));
+    let mut inner = TestWorkflow::new();
+    inner.node("item", TestNode::pass());
+    harness
+        .node("each", inner.each(&[(0, "item.x")], "item.out", 1, OnItemError::Fail))
         .wire("data.out.list", "each.items");
-    let mut inner = Flow::new();
-    inner.node("bad", Node::fail("test.bad"));
-    lab.node("nest", inner.nested(&[], &["bad.out"], None));
-    lab.node("count", count_to().set("to", 3)).node("sum", sum()).stream("count.out", "sum.items");
-    lab.node(
+    let mut inner = TestWorkflow::new();
+    inner.node("bad", TestNode::fail("test.bad"));
+    harness.node("nest", inner.nested(&[], &["bad.out"], None));
+    harness.node("count", count_to().set("to", 3)).node("sum", sum()).stream("count.out", "sum.items");
+    harness.node(
         "many",
-        Node::inline(|_, _| {
+        TestNode::inline(|_, _| {
             let mut outputs = kailash_core::node::Outputs::one(1);
             outputs.set(3, 1);
             Ok(outputs.into())
         }),
     );
-    lab
+    harness
 }
 
-pub(super) async fn every_node_is_told_of_once_and_in_order(make: Make) {
-    let lab = rich(&make);
-    let (runtime, workflow) = lab.ready();
+pub(super) async fn every_node_emits_its_events_once_and_in_order(make: RuntimeFactory) {
+    let harness = mixed_workflow(&make);
+    let (runtime, workflow) = harness.ready();
     let mut handle = runtime.start(&workflow, Params::new()).expect("it starts");
     let id = handle.id();
-    let events = record(handle.events().expect("the first call gets them")).await;
+    let events = collect_events(handle.events().expect("the first call gets them")).await;
     assert!(handle.events().is_none(), "only the first");
     handle.await.expect_err("a node fails");
     let seqs: Vec<u64> = events.iter().map(|event| event.seq).collect();
@@ -122,41 +128,42 @@ pub(super) async fn every_node_is_told_of_once_and_in_order(make: Make) {
     expected.extend(["fails", "nest", "nest/bad", "many"].map(|unit| (unit, vec!["started", "failed"])));
     expected.insert("path", vec!["failed"]);
     assert_eq!(by_unit(&events), expected);
-    let turns: Vec<_> =
+    let iterations: Vec<_> =
         events.iter().filter(|event| matches!(event.what, EventKind::CycleTurned { .. })).collect();
-    assert_eq!(turns.len(), 2);
+    assert_eq!(iterations.len(), 2);
 }
 
-pub(super) async fn a_scope_begins_before_and_ends_after_what_is_in_it(make: Make) {
-    let lab = rich(&make);
-    let (runtime, workflow) = lab.ready();
+pub(super) async fn scope_starts_before_and_ends_after_its_inner_nodes(make: RuntimeFactory) {
+    let harness = mixed_workflow(&make);
+    let (runtime, workflow) = harness.ready();
     let mut handle = runtime.start(&workflow, Params::new()).expect("it starts");
-    let events = record(handle.events().expect("the first call gets them")).await;
-    let at = |unit: &str, of: fn(&EventKind) -> bool| {
-        let found = events.iter().position(|event| event.unit.as_deref() == Some(unit) && of(&event.what));
-        found.unwrap_or_else(|| panic!("`{unit}` is told of: {events:#?}"))
+    let events = collect_events(handle.events().expect("the first call gets them")).await;
+    let position = |unit: &str, is_kind: fn(&EventKind) -> bool| {
+        let found =
+            events.iter().position(|event| event.unit.as_deref() == Some(unit) && is_kind(&event.what));
+        found.unwrap_or_else(|| panic!("no such event for `{unit}`: {events:#?}"))
     };
     let (started, finished) = (
-        |what: &EventKind| matches!(what, EventKind::NodeStarted),
-        |what: &EventKind| matches!(what, EventKind::NodeFinished { .. }),
+        |kind: &EventKind| matches!(kind, EventKind::NodeStarted),
+        |kind: &EventKind| matches!(kind, EventKind::NodeFinished { .. }),
     );
-    assert!(at("each", started) < at("each/item", started));
-    assert!(at("each/item", finished) < at("each/item[1]", started), "one item at a time");
-    assert!(at("each/item[1]", finished) < at("each", finished));
+    assert!(position("each", started) < position("each/item", started));
+    assert!(position("each/item", finished) < position("each/item[1]", started), "one item at a time");
+    assert!(position("each/item[1]", finished) < position("each", finished));
     drop(handle);
 }
 
-pub(super) async fn a_failure_in_a_stream_is_told_of_the_node_that_failed(make: Make) {
-    let mut lab = Lab::new(&make);
-    lab.node("count", count_to().set("to", 1_000_000));
-    lab.node(
+pub(super) async fn stream_failure_is_reported_for_the_failed_node(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
+    harness.node("count", count_to().set("to", 1_000_000));
+    harness.node(
         "fails",
         super::streams::failing_after(2, || Err(kailash_core::Error::node("test.stage", "two are enough"))),
     );
-    lab.stream("count.out", "fails.items");
-    let (runtime, workflow) = lab.ready();
+    harness.stream("count.out", "fails.items");
+    let (runtime, workflow) = harness.ready();
     let mut handle = runtime.start(&workflow, Params::new()).expect("it starts");
-    let events = record(handle.events().expect("the first call gets them")).await;
+    let events = collect_events(handle.events().expect("the first call gets them")).await;
     handle.await.expect_err("a stage fails");
     let failed: Vec<_> = events
         .iter()
@@ -168,37 +175,38 @@ pub(super) async fn a_failure_in_a_stream_is_told_of_the_node_that_failed(make: 
     assert_eq!(failed, [("count", "link.closed"), ("fails", "test.stage")]);
 }
 
-pub(super) async fn hooks_are_called_with_every_event_whether_or_not_somebody_listens(make: Make) {
-    let mut lab = rich(&make);
-    let heard = Arc::new(Mutex::new(Vec::<Arc<Event>>::new()));
-    let hook = Arc::clone(&heard);
-    lab.settings.hooks =
+pub(super) async fn hooks_receive_every_event_with_or_without_a_listener(make: RuntimeFactory) {
+    let mut harness = mixed_workflow(&make);
+    let hooked = Arc::new(Mutex::new(Vec::<Arc<Event>>::new()));
+    let hook = Arc::clone(&hooked);
+    harness.settings.hooks =
         vec![Arc::new(move |event| hook.lock().expect("no panic").push(Arc::new(event.clone())))];
-    let (runtime, workflow) = lab.ready();
+    let (runtime, workflow) = harness.ready();
     let mut handle = runtime.start(&workflow, Params::new()).expect("it starts");
-    let listened = record(handle.events().expect("the first call gets them")).await;
+    let received = collect_events(handle.events().expect("the first call gets them")).await;
     handle.await.expect_err("a node fails");
-    assert_eq!(*heard.lock().expect("no panic"), listened, "the same events in the same order");
-    heard.lock().expect("no panic").clear();
+    assert_eq!(*hooked.lock().expect("no panic"), received, "the same events in the same order");
+    hooked.lock().expect("no panic").clear();
     runtime.execute_async(&workflow, Params::new()).await.expect_err("a node fails");
-    let (alone, listened): (HashSet<_>, HashSet<_>) = {
-        let heard = heard.lock().expect("no panic");
+    let (without_listener, received): (HashSet<_>, HashSet<_>) = {
+        let hooked = hooked.lock().expect("no panic");
         (
-            by_unit(&heard).into_keys().map(str::to_owned).collect(),
-            by_unit(&listened).into_keys().map(str::to_owned).collect(),
+            by_unit(&hooked).into_keys().map(str::to_owned).collect(),
+            by_unit(&received).into_keys().map(str::to_owned).collect(),
         )
     };
-    assert_eq!(alone, listened);
+    assert_eq!(without_listener, received);
 }
 
-pub(super) async fn nothing_is_told_after_the_end(make: Make) {
-    let mut lab = Lab::new(&make);
-    let (begun, ended) = (super::Gate::default(), super::Gate::default());
-    let heard = Arc::new(Mutex::new(Vec::<EventKind>::new()));
-    let hook = Arc::clone(&heard);
-    lab.settings.hooks = vec![Arc::new(move |event| hook.lock().expect("no panic").push(event.what.clone()))];
-    let (opened, over) = (begun.clone(), ended.clone());
-    let talks = Node::compute(move |_, cx| {
+pub(super) async fn no_event_is_emitted_after_the_run_ends(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
+    let (started, ended) = (super::Gate::default(), super::Gate::default());
+    let hooked = Arc::new(Mutex::new(Vec::<EventKind>::new()));
+    let hook = Arc::clone(&hooked);
+    harness.settings.hooks =
+        vec![Arc::new(move |event| hook.lock().expect("no panic").push(event.what.clone()))];
+    let (opened, finished) = (started.clone(), ended.clone());
+    let emitter = TestNode::compute(move |_, cx| {
         opened.open(1);
         while cx.check().is_ok() {
             std::thread::yield_now();
@@ -206,33 +214,33 @@ pub(super) async fn nothing_is_told_after_the_end(make: Make) {
         for done in 0..10 {
             cx.emit(EventKind::NodeProgress { message: "still here".into(), done, total: None });
         }
-        over.open(1);
+        finished.open(1);
         one(1)
     });
-    lab.node("talks", talks.timeout_ms(60_000));
-    let (runtime, workflow) = lab.ready();
+    harness.node("talks", emitter.timeout_ms(60_000));
+    let (runtime, workflow) = harness.ready();
     let handle = runtime.start(&workflow, Params::new()).expect("it starts");
-    begun.pass().await;
+    started.pass().await;
     handle.cancel();
     handle.await.expect_err("it is cancelled");
     ended.pass().await;
-    let heard = heard.lock().expect("no panic");
+    let hooked = hooked.lock().expect("no panic");
     assert!(
-        matches!(heard.last(), Some(EventKind::RunFinished { status: RunStatus::Cancelled, .. })),
-        "{heard:?}"
+        matches!(hooked.last(), Some(EventKind::RunFinished { status: RunStatus::Cancelled, .. })),
+        "{hooked:?}"
     );
 }
 
-pub(super) async fn a_slow_listener_misses_events_and_slows_nobody(make: Make) {
-    let mut lab = Lab::new(&make);
-    lab.node("turn", Node::add().set("b", 1)).back("turn.out", "turn.a", CycleDraft::new(5_000));
-    let (runtime, workflow) = lab.ready();
+pub(super) async fn slow_listener_misses_events_and_does_not_slow_the_run(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
+    harness.node("turn", TestNode::add().set("b", 1)).back("turn.out", "turn.a", CycleDraft::new(5_000));
+    let (runtime, workflow) = harness.ready();
     let mut handle = runtime.start(&workflow, Params::new()).expect("it starts");
     let mut events = handle.events().expect("the first call gets them");
     handle.await.expect("the run does not wait for its listener");
-    let first = events.next().await.expect("something is left to hear");
-    let EventKind::Lagged { missed } = first.what else { panic!("it was too slow: {first:?}") };
-    let rest = record(events).await;
+    let first = events.next().await.expect("some events are still buffered");
+    let EventKind::Lagged { missed } = first.what else { panic!("expected a lag event, got {first:?}") };
+    let rest = collect_events(events).await;
     assert_eq!(rest[0].seq, missed, "the next event is the first that was not missed");
     assert!(matches!(
         rest.last().map(|event| &event.what),
@@ -240,18 +248,18 @@ pub(super) async fn a_slow_listener_misses_events_and_slows_nobody(make: Make) {
     ));
 }
 
-pub(super) async fn progress_names_its_node(make: Make) {
-    let mut lab = Lab::new(&make);
+pub(super) async fn progress_names_its_node(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
     for flavour in FLAVOURS {
-        let node = Node::with(flavour, |_, cx| {
+        let node = TestNode::with(flavour, |_, cx| {
             cx.emit(EventKind::NodeProgress { message: "half".into(), done: 1, total: Some(2) });
             one(1)
         });
-        lab.node(&format!("{flavour:?}"), node);
+        harness.node(&format!("{flavour:?}"), node);
     }
-    let (runtime, workflow) = lab.ready();
+    let (runtime, workflow) = harness.ready();
     let mut handle = runtime.start(&workflow, Params::new()).expect("it starts");
-    let events = record(handle.events().expect("the first call gets them")).await;
+    let events = collect_events(handle.events().expect("the first call gets them")).await;
     let progress = events.iter().filter(|event| matches!(event.what, EventKind::NodeProgress { .. }));
     let units: HashSet<_> = progress.map(|event| event.unit.as_deref().unwrap_or("")).collect();
     assert_eq!(units, ["Inline", "Compute", "Future", "Later"].into());

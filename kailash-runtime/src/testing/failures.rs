@@ -1,4 +1,4 @@
-//! What a failed node means for the rest of a run.
+//! Failure policies: how a failed node affects the rest of its run.
 
 use kailash_core::{
     RunStatus,
@@ -8,52 +8,52 @@ use kailash_core::{
 };
 
 use super::{
-    Make,
-    lab::{Lab, failures, out, skipped, unfinished},
-    node::{FLAVOURS, Node, one},
-    tools::{Counter, Gate},
+    RuntimeFactory,
+    harness::{Harness, failures, out, skipped, unfinished},
+    node::{FLAVOURS, TestNode, one},
+    probes::{Counter, Gate},
 };
 use crate::NodeStatus;
 
-pub(super) async fn fail_fast_gives_up_what_is_under_way_and_starts_nothing_more(make: Make) {
-    let mut lab = Lab::new(&make);
+pub(super) async fn fail_fast_cancels_running_nodes_and_starts_no_more(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
     let (dropped, after) = (Gate::default(), Counter::default());
-    let (on_drop, counted, begun) = (dropped.clone(), after.clone(), Gate::default());
-    let began = begun.clone();
-    lab.node("first", Node::give(1));
-    lab.node(
+    let (on_drop, counted, started) = (dropped.clone(), after.clone(), Gate::default());
+    let node_started = started.clone();
+    harness.node("first", TestNode::constant(1));
+    harness.node(
         "waits",
-        Node::future(move |_, _| {
+        TestNode::future(move |_, _| {
             let guard = on_drop.on_drop();
-            let began = began.clone();
+            let node_started = node_started.clone();
             async move {
-                began.open(1);
+                node_started.open(1);
                 std::future::pending::<()>().await;
                 drop(guard);
                 one(1)
             }
         }),
     );
-    lab.node(
+    harness.node(
         "fails",
-        Node::future(move |_, _| {
-            let begun = begun.clone();
+        TestNode::future(move |_, _| {
+            let started = started.clone();
             async move {
-                begun.pass().await;
+                started.pass().await;
                 Err(kailash_core::Error::node("test.fails", "on purpose"))
             }
         }),
     );
-    lab.node(
+    harness.node(
         "after",
-        Node::inline(move |_, _| {
+        TestNode::inline(move |_, _| {
             counted.hit();
             one(1)
         })
-        .takes(&["x"]),
+        .optional(&["x"]),
     );
-    lab.wire("fails.out", "after.x");
-    let ended = lab.unfinished().await;
+    harness.wire("fails.out", "after.x");
+    let ended = harness.unfinished().await;
     dropped.pass().await;
     assert_eq!(ended.status, RunStatus::Failed);
     assert_eq!(failures(&ended), [("fails", "test.fails")]);
@@ -63,16 +63,20 @@ pub(super) async fn fail_fast_gives_up_what_is_under_way_and_starts_nothing_more
     assert_eq!(after.get(), 0);
 }
 
-pub(super) async fn skip_dependents_skips_what_depends_and_runs_the_rest(make: Make) {
+pub(super) async fn skip_dependents_skips_the_dependents_and_runs_the_rest(make: RuntimeFactory) {
     for flavour in FLAVOURS {
-        let mut lab = Lab::new(&make);
-        lab.settings.on_failure = FailurePolicy::SkipDependents;
-        let fails = Node::with(flavour, |_, _| Err(kailash_core::Error::node("test.fails", "on purpose")));
-        lab.node("fails", fails).node("after", Node::add()).node("last", Node::add());
-        lab.node("beside", Node::give(1)).node("joined", Node::add()).node("free", Node::pass());
-        lab.wire("fails.out", "after.a").wire("after.out", "last.a").wire("beside.out", "free.x");
-        lab.wire("beside.out", "joined.a").wire("last.out", "joined.b");
-        let ended = lab.unfinished().await;
+        let mut harness = Harness::new(&make);
+        harness.settings.on_failure = FailurePolicy::SkipDependents;
+        let fails =
+            TestNode::with(flavour, |_, _| Err(kailash_core::Error::node("test.fails", "on purpose")));
+        harness.node("fails", fails).node("after", TestNode::add()).node("last", TestNode::add());
+        harness
+            .node("beside", TestNode::constant(1))
+            .node("joined", TestNode::add())
+            .node("free", TestNode::pass());
+        harness.wire("fails.out", "after.a").wire("after.out", "last.a").wire("beside.out", "free.x");
+        harness.wire("beside.out", "joined.a").wire("last.out", "joined.b");
+        let ended = harness.unfinished().await;
         assert_eq!(failures(&ended), [("fails", "test.fails")], "{flavour:?}");
         assert_eq!(skipped(&ended.results), ["after", "last", "joined"], "{flavour:?}");
         assert_eq!(*out(&ended.results, "free"), value!(1));
@@ -80,17 +84,17 @@ pub(super) async fn skip_dependents_skips_what_depends_and_runs_the_rest(make: M
     }
 }
 
-pub(super) async fn continue_runs_what_can_do_without_the_failed_node(make: Make) {
-    let mut lab = Lab::new(&make);
-    lab.settings.on_failure = FailurePolicy::Continue;
-    lab.node("fails", Node::fail("test.fails")).node("one", Node::give(1));
-    lab.node("optional", Node::add()).wire("fails.out", "optional.a").wire("one.out", "optional.b");
-    lab.node("alone", Node::add()).wire("fails.out", "alone.a");
-    lab.node("config", Node::pass().set("x", "config")).wire("fails.out", "config.x");
-    lab.node("required", Node::pass()).wire("fails.out", "required.x");
-    lab.node("behind", Node::add()).wire("required.out", "behind.a");
-    let ended = lab.unfinished().await;
-    assert_eq!(ended.status, RunStatus::Failed, "a run whose node failed is never called completed");
+pub(super) async fn continue_runs_nodes_that_do_not_need_the_failed_node(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
+    harness.settings.on_failure = FailurePolicy::Continue;
+    harness.node("fails", TestNode::fail("test.fails")).node("one", TestNode::constant(1));
+    harness.node("optional", TestNode::add()).wire("fails.out", "optional.a").wire("one.out", "optional.b");
+    harness.node("alone", TestNode::add()).wire("fails.out", "alone.a");
+    harness.node("config", TestNode::pass().set("x", "config")).wire("fails.out", "config.x");
+    harness.node("required", TestNode::pass()).wire("fails.out", "required.x");
+    harness.node("behind", TestNode::add()).wire("required.out", "behind.a");
+    let ended = harness.unfinished().await;
+    assert_eq!(ended.status, RunStatus::Failed, "a run with a failed node is never reported as completed");
     assert_eq!(failures(&ended), [("fails", "test.fails")]);
     assert_eq!(*out(&ended.results, "optional"), value!(1));
     assert_eq!(*out(&ended.results, "alone"), value!(0), "its only input is optional: it runs");
@@ -98,55 +102,71 @@ pub(super) async fn continue_runs_what_can_do_without_the_failed_node(make: Make
     assert_eq!(skipped(&ended.results), ["required", "behind"]);
 }
 
-pub(super) async fn continue_runs_a_cycle_behind_a_failed_node(make: Make) {
-    let mut lab = Lab::new(&make);
-    lab.settings.on_failure = FailurePolicy::Continue;
-    let step = Node::inline(|inputs, _| one(inputs.int(0)?.unwrap_or(0) + 1)).takes(&["x", "from"]);
-    lab.node("fails", Node::fail("test.fails")).node("step", step);
-    lab.wire("fails.out", "step.from").back("step.out", "step.x", CycleDraft::new(3));
-    let ended = lab.unfinished().await;
+pub(super) async fn continue_runs_a_cycle_after_a_failed_node(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
+    harness.settings.on_failure = FailurePolicy::Continue;
+    let step = TestNode::inline(|inputs, _| one(inputs.int(0)?.unwrap_or(0) + 1)).optional(&["x", "from"]);
+    harness.node("fails", TestNode::fail("test.fails")).node("step", step);
+    harness.wire("fails.out", "step.from").back("step.out", "step.x", CycleDraft::new(3));
+    let ended = harness.unfinished().await;
     assert_eq!(failures(&ended), [("fails", "test.fails")]);
-    assert_eq!(*out(&ended.results, "step"), value!(3), "it runs in every turn, as outside of a cycle");
+    assert_eq!(
+        *out(&ended.results, "step"),
+        value!(3),
+        "it runs in every iteration, as it would outside a cycle"
+    );
 }
 
-pub(super) async fn a_failing_leaf_fails_the_run(make: Make) {
+pub(super) async fn failing_leaf_fails_the_run(make: RuntimeFactory) {
     for policy in [FailurePolicy::FailFast, FailurePolicy::SkipDependents, FailurePolicy::Continue] {
-        let mut lab = Lab::new(&make);
-        lab.settings.on_failure = policy;
-        lab.node("fine", Node::give(1)).node("leaf", Node::fail("test.leaf")).wire("fine.out", "leaf.x");
-        let ended = lab.unfinished().await;
+        let mut harness = Harness::new(&make);
+        harness.settings.on_failure = policy;
+        harness
+            .node("fine", TestNode::constant(1))
+            .node("leaf", TestNode::fail("test.leaf"))
+            .wire("fine.out", "leaf.x");
+        let ended = harness.unfinished().await;
         assert_eq!((ended.status, ended.error.code()), (RunStatus::Failed, "test.leaf"), "{policy:?}");
         assert_eq!(*out(&ended.results, "fine"), value!(1));
     }
 }
 
-pub(super) async fn every_failure_is_told(make: Make) {
+pub(super) async fn every_failure_is_reported(make: RuntimeFactory) {
     for policy in [FailurePolicy::SkipDependents, FailurePolicy::Continue] {
-        let mut lab = Lab::new(&make);
-        lab.settings.on_failure = policy;
-        lab.node("a", Node::fail("test.a")).node("b", Node::fail("test.b")).node("c", Node::give(1));
-        let outcome = lab.run_with(Params::new()).await;
-        let shown = outcome.as_ref().expect_err("the run fails").to_string();
-        assert!(shown.contains("(and 1 more)"), "{shown}");
+        let mut harness = Harness::new(&make);
+        harness.settings.on_failure = policy;
+        harness
+            .node("a", TestNode::fail("test.a"))
+            .node("b", TestNode::fail("test.b"))
+            .node("c", TestNode::constant(1));
+        let outcome = harness.run_with(Params::new()).await;
+        let message = outcome.as_ref().expect_err("the run fails").to_string();
+        assert!(message.contains("(and 1 more)"), "{message}");
         assert_eq!(failures(&unfinished(outcome)), [("a", "test.a"), ("b", "test.b")], "{policy:?}");
     }
 }
 
-pub(super) async fn a_workflows_own_policy_goes_before_the_settings(make: Make) {
-    let mut lab = Lab::new(&make);
-    lab.node("fails", Node::fail("test.fails")).node("mid", Node::give(1)).node("after", Node::pass());
-    lab.wire("mid.out", "after.x");
-    lab.builder.on_failure(FailurePolicy::SkipDependents);
-    assert_eq!(*out(&lab.unfinished().await.results, "after"), value!(1));
+pub(super) async fn workflow_policy_overrides_the_settings(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
+    harness
+        .node("fails", TestNode::fail("test.fails"))
+        .node("mid", TestNode::constant(1))
+        .node("after", TestNode::pass());
+    harness.wire("mid.out", "after.x");
+    harness.builder.on_failure(FailurePolicy::SkipDependents);
+    assert_eq!(*out(&harness.unfinished().await.results, "after"), value!(1));
 }
 
-pub(super) async fn consumed_values_are_dropped_on_failure_too(make: Make) {
-    let mut lab = Lab::new(&make);
-    lab.settings.on_failure = FailurePolicy::Continue;
-    lab.settings.keep = crate::OutputRetention::Leaves;
-    lab.node("value", Node::give(5)).node("fails", Node::fail("test.fails")).node("pass", Node::pass());
-    lab.wire("value.out", "fails.x").wire("value.out", "pass.x");
-    let ended = lab.unfinished().await;
+pub(super) async fn consumed_values_are_dropped_on_failure_too(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
+    harness.settings.on_failure = FailurePolicy::Continue;
+    harness.settings.keep = crate::OutputRetention::Leaves;
+    harness
+        .node("value", TestNode::constant(5))
+        .node("fails", TestNode::fail("test.fails"))
+        .node("pass", TestNode::pass());
+    harness.wire("value.out", "fails.x").wire("value.out", "pass.x");
+    let ended = harness.unfinished().await;
     assert_eq!(*out(&ended.results, "pass"), value!(5));
     assert_eq!(ended.results.get("value", "out"), None, "consumed");
 }

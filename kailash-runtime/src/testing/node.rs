@@ -1,4 +1,4 @@
-//! A node whose ports come from its config and whose body from the check that uses it.
+//! A test node whose ports come from its config and whose body comes from the check that uses it.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -13,24 +13,24 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::{Deserialize, de::IgnoredAny};
 
-use super::lab::Bodies;
+use super::harness::TestBodies;
 
 /// The node type of every node in the suite.
 #[derive(Deserialize, JsonSchema)]
 #[serde(default)]
 #[derive(Default)]
-pub(super) struct Do {
-    /// Inputs that must be given.
+pub(super) struct ScriptedNode {
+    /// Required inputs.
     needs: Vec<String>,
-    /// Inputs that may be absent.
+    /// Optional inputs.
     takes: Vec<String>,
     /// Outputs.
     gives: Vec<String>,
-    /// Whether any other input may be connected or given.
+    /// Whether any other input may be connected or passed as a parameter.
     open: bool,
-    /// Whether running it shows outside, so that it must not be run before its turn.
+    /// Whether the node has a visible side effect, so that it must not run before it is scheduled.
     acts: bool,
-    /// Kinds of inputs; the others take anything.
+    /// Kinds of inputs; the other inputs accept any kind.
     #[schemars(with = "BTreeMap<String, String>")]
     kinds: BTreeMap<String, Kind>,
     /// Defaults of inputs.
@@ -38,13 +38,13 @@ pub(super) struct Do {
     defaults: BTreeMap<String, Value>,
     #[serde(flatten)]
     #[schemars(skip)]
-    #[expect(dead_code, reason = "lets the values of inputs pass, which only the config's reader sees")]
+    #[expect(dead_code, reason = "accepts the values of inputs, which only the config reader uses")]
     rest: BTreeMap<String, IgnoredAny>,
 }
 
-impl NodeType for Do {
+impl NodeType for ScriptedNode {
     fn spec() -> Spec {
-        Spec::new("Do", "testing", "does what the check says").requires::<Bodies>("bodies")
+        Spec::new("Do", "testing", "runs the body that the check provides").requires::<TestBodies>("bodies")
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -67,15 +67,15 @@ impl NodeType for Do {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        cx.services.require::<Bodies>("bodies")?.of(cx.node)
+        cx.services.require::<TestBodies>("bodies")?.get(cx.node)
     }
 }
 
-/// A node as a check describes it: by default it takes nothing and gives `out`.
-pub struct Node {
+/// A node as a check describes it. By default it has no inputs and the output `out`.
+pub struct TestNode {
     pub(super) body: Body,
-    /// The bodies of the nodes inside, for one that holds a workflow.
-    pub(super) within: HashMap<Text, Body>,
+    /// The bodies of the inner nodes, if this node contains a workflow.
+    pub(super) inner_bodies: HashMap<Text, Body>,
     pub(super) config: Map,
     pub(super) options: NodeOptions,
 }
@@ -96,34 +96,34 @@ pub enum Flavour {
 /// Every flavour.
 pub const FLAVOURS: [Flavour; 4] = [Flavour::Inline, Flavour::Compute, Flavour::Future, Flavour::Later];
 
-impl Node {
-    /// A node with `body`.
-    pub fn of(body: Body) -> Self {
+impl TestNode {
+    /// Creates a node with `body`.
+    pub fn from_body(body: Body) -> Self {
         let mut config = Map::new();
         config.insert("gives", Value::list(vec!["out".into()]));
-        Self { body, within: HashMap::new(), config, options: NodeOptions::default() }
+        Self { body, inner_bodies: HashMap::new(), config, options: NodeOptions::default() }
     }
 
-    /// A node that does `run` inline.
+    /// Creates a node that executes `run` inline.
     pub fn inline(run: impl Fn(Inputs, &Context) -> Result<Outcome> + Send + Sync + 'static) -> Self {
-        Self::of(Body::inline(run))
+        Self::from_body(Body::inline(run))
     }
 
-    /// A node that does `run` as compute.
+    /// Creates a node that executes `run` as a compute body.
     pub fn compute(run: impl Fn(Inputs, &Context) -> Result<Outcome> + Send + Sync + 'static) -> Self {
-        Self::of(Body::compute(run))
+        Self::from_body(Body::compute(run))
     }
 
-    /// A node that does `run` as a future.
+    /// Creates a node that executes `run` as a future.
     pub fn future<F, Fut>(run: F) -> Self
     where
         F: Fn(Inputs, Context) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Outcome>> + Send + 'static,
     {
-        Self::of(Body::future(run))
+        Self::from_body(Body::future(run))
     }
 
-    /// A node that does `run` as `flavour` says.
+    /// Creates a node that executes `run` in the way that `flavour` selects.
     pub fn with(
         flavour: Flavour,
         run: impl Fn(Inputs, &Context) -> Result<Outcome> + Send + Sync + Clone + 'static,
@@ -145,82 +145,82 @@ impl Node {
         }
     }
 
-    /// A node that gives `value`.
-    pub fn give(value: impl Into<Value>) -> Self {
+    /// Creates a node that outputs `value`.
+    pub fn constant(value: impl Into<Value>) -> Self {
         let value = value.into();
         Self::inline(move |_, _| one(value.clone()))
     }
 
-    /// A node that gives its one input `x`.
+    /// Creates a node that outputs its input `x`.
     pub fn pass() -> Self {
-        Self::inline(|mut inputs, _| one(inputs.value(0)?)).needs(&["x"])
+        Self::inline(|mut inputs, _| one(inputs.value(0)?)).required(&["x"])
     }
 
-    /// A node that gives the sum of its inputs `a` and `b`; what is absent counts as 0.
+    /// Creates a node that outputs the sum of its inputs `a` and `b`. An absent input counts as 0.
     pub fn add() -> Self {
         Self::inline(|inputs, _| one(inputs.int(0)?.unwrap_or(0) + inputs.int(1)?.unwrap_or(0)))
-            .takes(&["a", "b"])
+            .optional(&["a", "b"])
     }
 
-    /// A node that fails with code `code`.
+    /// Creates a node that fails with `code`.
     pub fn fail(code: &'static str) -> Self {
-        Self::inline(move |_, _| Err(kailash_core::Error::node(code, "it was told to fail"))).takes(&["x"])
+        Self::inline(move |_, _| Err(kailash_core::Error::node(code, "it fails on purpose"))).optional(&["x"])
     }
 
-    /// A node that only makes items.
+    /// Creates a stream source.
     pub fn source(factory: impl SourceFactory + 'static) -> Self {
-        Self::of(Body::source(factory))
+        Self::from_body(Body::source(factory))
     }
 
-    /// A node that only takes items.
+    /// Creates a stream stage.
     pub fn stage(factory: impl StageFactory + 'static) -> Self {
-        Self::of(Body::stage(factory)).takes(&["items"])
+        Self::from_body(Body::stage(factory)).optional(&["items"])
     }
 
-    /// The same node, whose body may serve as a stage.
+    /// Allows the body to serve as a stream stage.
     pub fn lifted(mut self, lift: StreamAdapter) -> Self {
         self.body = self.body.with_stream_adapter(lift);
         self
     }
 
-    /// The same node, whose body may be suspended.
+    /// Allows the body to suspend.
     pub fn suspending(mut self) -> Self {
         self.body = self.body.suspending();
         self
     }
 
-    /// Its inputs that must be given; those of [`Node::takes`] come behind them.
-    pub fn needs(self, names: &[&str]) -> Self {
+    /// Declares the required inputs. Those of [`TestNode::optional`] come after them.
+    pub fn required(self, names: &[&str]) -> Self {
         self.set("needs", names.iter().map(|name| Value::from(*name)).collect::<Value>())
     }
 
-    /// Its inputs that may be absent.
-    pub fn takes(self, names: &[&str]) -> Self {
+    /// Declares the optional inputs.
+    pub fn optional(self, names: &[&str]) -> Self {
         self.set("takes", names.iter().map(|name| Value::from(*name)).collect::<Value>())
     }
 
-    /// Its outputs.
-    pub fn gives(self, names: &[&str]) -> Self {
+    /// Declares the outputs.
+    pub fn outputs(self, names: &[&str]) -> Self {
         self.set("gives", names.iter().map(|name| Value::from(*name)).collect::<Value>())
     }
 
-    /// Any other input may be connected or given too.
+    /// Allows any other input to be connected or passed as a parameter.
     pub fn open(self) -> Self {
         self.set("open", true)
     }
 
-    /// Running it shows outside: by a count, say.
-    pub fn acts(self) -> Self {
+    /// Declares that the node has a visible side effect, such as incrementing a counter.
+    pub fn with_side_effect(self) -> Self {
         self.set("acts", true)
     }
 
-    /// Sets a value of its config.
+    /// Sets a config value.
     pub fn set(mut self, name: &str, value: impl Into<Value>) -> Self {
         self.config.insert(name, value);
         self
     }
 
-    /// Retries it.
+    /// Sets the retry policy.
     pub fn retry(mut self, retry: RetryPolicy) -> Self {
         self.options.retry = Some(retry);
         self
@@ -232,20 +232,20 @@ impl Node {
         self
     }
 
-    /// Says how it works in a flow.
+    /// Sets the flow options.
     pub fn flow(mut self, options: FlowOptions) -> Self {
         self.options.flow = Some(options);
         self
     }
 
-    /// Sets its options.
+    /// Sets the node options.
     pub fn options(mut self, options: NodeOptions) -> Self {
         self.options = options;
         self
     }
 }
 
-/// One output.
+/// Returns an outcome with one output.
 ///
 /// # Errors
 /// Never; for use at the end of bodies.
@@ -253,7 +253,7 @@ pub fn one(value: impl Into<Value>) -> Result<Outcome> {
     Ok(Outputs::one(value).into())
 }
 
-/// A value at one output port only: the branches of the others are not taken.
+/// Returns an outcome with a value at one output port only. The branches of the other ports are not taken.
 ///
 /// # Errors
 /// Never; for use at the end of bodies.

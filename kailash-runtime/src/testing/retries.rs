@@ -14,35 +14,36 @@ use kailash_core::{
 };
 
 use super::{
-    Make,
-    events::record,
-    lab::{Lab, failures, out},
-    node::{FLAVOURS, Node, one},
-    tools::Counter,
+    RuntimeFactory,
+    events::collect_events,
+    harness::{Harness, failures, out},
+    node::{FLAVOURS, TestNode, one},
+    probes::Counter,
 };
 
 fn policy(max_attempts: u32, delay_ms: u64, backoff: Backoff) -> RetryPolicy {
     RetryPolicy { max_attempts, delay_ms, backoff, jitter: Jitter::None, ..RetryPolicy::default() }
 }
 
-pub(super) async fn a_node_is_tried_until_it_succeeds(make: Make) {
+pub(super) async fn node_is_retried_until_it_succeeds(make: RuntimeFactory) {
     for flavour in FLAVOURS {
-        let mut lab = Lab::new(&make);
+        let mut harness = Harness::new(&make);
         let calls = Counter::default();
         let (counted, seen) = (calls.clone(), Arc::new(Mutex::new(Vec::new())));
-        let noted = Arc::clone(&seen);
-        let node = Node::with(flavour, move |inputs, cx| {
-            noted.lock().expect("no panic").push((
+        let recorded = Arc::clone(&seen);
+        let node = TestNode::with(flavour, move |inputs, cx| {
+            recorded.lock().expect("no panic").push((
                 cx.attempt(),
                 cx.idempotency_key(),
                 inputs.get(0).cloned(),
             ));
             if counted.hit() < 3 { Err(Error::node("test.early", "not yet")) } else { one(7) }
         });
-        lab.node("before", Node::give("given"))
-            .node("node", node.needs(&["x"]).retry(policy(5, 0, Backoff::Fixed)));
-        lab.wire("before.out", "node.x");
-        assert_eq!(*out(&lab.ok().await, "node"), value!(7), "{flavour:?}");
+        harness
+            .node("before", TestNode::constant("given"))
+            .node("node", node.required(&["x"]).retry(policy(5, 0, Backoff::Fixed)));
+        harness.wire("before.out", "node.x");
+        assert_eq!(*out(&harness.ok().await, "node"), value!(7), "{flavour:?}");
         assert_eq!(calls.get(), 3);
         let seen = seen.lock().expect("no panic");
         assert_eq!(seen.iter().map(|(attempt, ..)| *attempt).collect::<Vec<_>>(), [1, 2, 3]);
@@ -51,64 +52,64 @@ pub(super) async fn a_node_is_tried_until_it_succeeds(make: Make) {
     }
 }
 
-pub(super) async fn attempts_end_at_the_most_allowed(make: Make) {
-    let mut lab = Lab::new(&make);
+pub(super) async fn retries_stop_at_max_attempts(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
     let calls = Counter::default();
     let counted = calls.clone();
-    let node = Node::inline(move |_, cx| {
+    let node = TestNode::inline(move |_, cx| {
         counted.hit();
         Err(Error::node("test.again", format!("attempt {}", cx.attempt())))
     });
-    lab.node("node", node.retry(policy(3, 0, Backoff::Fixed)));
-    let ended = lab.unfinished().await;
+    harness.node("node", node.retry(policy(3, 0, Backoff::Fixed)));
+    let ended = harness.unfinished().await;
     assert_eq!(failures(&ended), [("node", "test.again")]);
-    assert_eq!(ended.error.message(), "attempt 3", "the last failure is told");
+    assert_eq!(ended.error.message(), "attempt 3", "the last failure is reported");
     assert_eq!(calls.get(), 3);
 }
 
-pub(super) async fn what_cannot_succeed_is_not_tried_again(make: Make) {
-    let mut lab = Lab::new(&make);
+pub(super) async fn permanent_failure_is_not_retried(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
     let calls = Counter::default();
     let counted = calls.clone();
-    let node = Node::compute(move |_, _| {
+    let node = TestNode::compute(move |_, _| {
         counted.hit();
         Err(Error::node("test.never", "never").with_retry(Retry::Never))
     });
-    lab.node("node", node.retry(policy(5, 0, Backoff::Fixed)));
-    lab.unfinished().await;
+    harness.node("node", node.retry(policy(5, 0, Backoff::Fixed)));
+    harness.unfinished().await;
     assert_eq!(calls.get(), 1);
 }
 
-pub(super) async fn waits_between_attempts_are_kept(make: Make) {
-    for (backoff, least) in [(Backoff::Fixed, 60), (Backoff::Exponential, 140)] {
-        let mut lab = Lab::new(&make);
-        lab.node("node", Node::fail("test.again").retry(policy(4, 20, backoff)));
-        let began = Instant::now();
-        lab.unfinished().await;
-        let took = began.elapsed();
-        println!("{backoff:?}: three waits took {took:?}, at least {least} ms");
-        assert!(took >= Duration::from_millis(least), "{backoff:?}: {took:?}");
+pub(super) async fn backoff_delays_are_honoured(make: RuntimeFactory) {
+    for (backoff, min_ms) in [(Backoff::Fixed, 60), (Backoff::Exponential, 140)] {
+        let mut harness = Harness::new(&make);
+        harness.node("node", TestNode::fail("test.again").retry(policy(4, 20, backoff)));
+        let started = Instant::now();
+        harness.unfinished().await;
+        let elapsed = started.elapsed();
+        println!("{backoff:?}: three waits took {elapsed:?}, at least {min_ms} ms");
+        assert!(elapsed >= Duration::from_millis(min_ms), "{backoff:?}: {elapsed:?}");
     }
 }
 
-pub(super) async fn a_wait_that_the_failure_asks_for_is_kept(make: Make) {
-    let mut lab = Lab::new(&make);
+pub(super) async fn retry_after_of_an_error_is_honoured(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
     let wait = Duration::from_millis(80);
     let node =
-        Node::inline(move |_, _| Err(Error::node("test.later", "later").with_retry(Retry::After(wait))));
-    lab.node("node", node.retry(policy(2, 1, Backoff::Fixed)));
-    let began = Instant::now();
-    lab.unfinished().await;
-    println!("took {:?}, at least {wait:?}", began.elapsed());
-    assert!(began.elapsed() >= wait);
+        TestNode::inline(move |_, _| Err(Error::node("test.later", "later").with_retry(Retry::After(wait))));
+    harness.node("node", node.retry(policy(2, 1, Backoff::Fixed)));
+    let started = Instant::now();
+    harness.unfinished().await;
+    println!("took {:?}, at least {wait:?}", started.elapsed());
+    assert!(started.elapsed() >= wait);
 }
 
-pub(super) async fn each_retry_is_told(make: Make) {
-    let mut lab = Lab::new(&make);
-    lab.node("node", Node::fail("test.again").retry(policy(3, 5, Backoff::Exponential)));
-    let (runtime, workflow) = lab.ready();
+pub(super) async fn each_retry_emits_an_event(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
+    harness.node("node", TestNode::fail("test.again").retry(policy(3, 5, Backoff::Exponential)));
+    let (runtime, workflow) = harness.ready();
     let mut handle = runtime.start(&workflow, Params::new()).expect("it starts");
-    let events = record(handle.events().expect("the first call gets them")).await;
+    let events = collect_events(handle.events().expect("the first call gets them")).await;
     let retrying: Vec<_> = events
         .iter()
         .filter_map(|event| match &event.what {
@@ -120,30 +121,30 @@ pub(super) async fn each_retry_is_told(make: Make) {
     handle.await.expect_err("it fails in the end");
 }
 
-pub(super) async fn a_breaker_that_opens_between_attempts_does_not_hide_the_failure(make: Make) {
-    let mut lab = Lab::new(&make);
+pub(super) async fn breaker_that_opens_between_attempts_does_not_hide_the_failure(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
     let breaker = BreakerPolicy { failure_threshold: 2, ..BreakerPolicy::default() };
     let retry = RetryPolicy { max_attempts: 5, delay_ms: 0, ..RetryPolicy::default() };
     let options = NodeOptions { breaker: Some(breaker), retry: Some(retry), ..NodeOptions::default() };
-    let down = Node::inline(|_, _| Err(Error::node("test.down", "down")));
-    lab.node("node", down.options(options));
-    assert_eq!(failures(&lab.unfinished().await), [("node", "test.down")]);
+    let down = TestNode::inline(|_, _| Err(Error::node("test.down", "down")));
+    harness.node("node", down.options(options));
+    assert_eq!(failures(&harness.unfinished().await), [("node", "test.down")]);
 }
 
-pub(super) async fn a_breaker_opens_over_runs_and_closes_after_a_trial(make: Make) {
-    let mut lab = Lab::new(&make);
+pub(super) async fn breaker_opens_across_runs_and_closes_after_a_trial(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
     let clock = Arc::new(ManualClock::default());
-    lab.settings.clock = Arc::clone(&clock) as _;
+    harness.settings.clock = Arc::clone(&clock) as _;
     let calls = Counter::default();
     let counted = calls.clone();
-    let node = Node::inline(move |inputs, _| {
+    let node = TestNode::inline(move |inputs, _| {
         counted.hit();
         if inputs.bool(0)? == Some(true) { one(1) } else { Err(Error::node("test.down", "down")) }
     });
     let breaker = BreakerPolicy { failure_threshold: 3, open_ms: 1000, half_open_trials: 1 };
     let options = NodeOptions { breaker: Some(breaker), ..NodeOptions::default() };
-    lab.node("node", node.needs(&["up"]).options(options));
-    let (runtime, workflow) = lab.ready();
+    harness.node("node", node.required(&["up"]).options(options));
+    let (runtime, workflow) = harness.ready();
     let run = async |up: bool| {
         let outcome = runtime.execute_async(&workflow, Params::new().with("node", "up", up)).await;
         outcome.map_or_else(|error| error.errors()[0].error.code().to_owned(), |_| "ok".to_owned())

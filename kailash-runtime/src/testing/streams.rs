@@ -9,21 +9,21 @@ use kailash_core::{
 };
 
 use super::{
-    Make,
-    lab::{Lab, codes, out},
-    node::{FLAVOURS, Node, one},
-    tools::{Counter, Gate},
+    RuntimeFactory,
+    harness::{Harness, codes, out},
+    node::{FLAVOURS, TestNode, one},
+    probes::{Counter, Gate},
 };
 
-struct Count {
+struct CountingSource {
     next: i64,
     to: i64,
-    /// Counts batches that a link took.
+    /// Counts the batches that the link accepted.
     sent: Counter,
 }
 
 #[async_trait]
-impl Source for Count {
+impl Source for CountingSource {
     async fn pull(&mut self, _: &Context, out: &mut dyn Emit) -> Result<Progress> {
         if self.next > self.to {
             return Ok(Progress::End);
@@ -39,30 +39,30 @@ impl Source for Count {
     }
 }
 
-/// Makes the numbers from 1 to `to`, each a batch; its whole output is `to`.
-pub(super) fn count_to() -> Node {
+/// Returns a source that emits the numbers from 1 to `to`, one per batch. Its final output is `to`.
+pub(super) fn count_to() -> TestNode {
     counted(&Counter::default())
 }
 
-pub(super) fn counted(sent: &Counter) -> Node {
+pub(super) fn counted(sent: &Counter) -> TestNode {
     let sent = sent.clone();
-    Node::source(move |inputs: Inputs, _: &Context| -> Result<Box<dyn Source>> {
-        Ok(Box::new(Count { next: 1, to: inputs.int(0)?.unwrap_or(0), sent: sent.clone() }))
+    TestNode::source(move |inputs: Inputs, _: &Context| -> Result<Box<dyn Source>> {
+        Ok(Box::new(CountingSource { next: 1, to: inputs.int(0)?.unwrap_or(0), sent: sent.clone() }))
     })
-    .needs(&["to"])
+    .required(&["to"])
 }
 
-type Each = Box<dyn FnMut(usize, Vec<Value>) -> Result<Vec<Value>> + Send>;
+type BatchFn = Box<dyn FnMut(usize, Vec<Value>) -> Result<Vec<Value>> + Send>;
 
-/// A stage that does `each` with every batch, sends on what it gives and counts the items as its whole output.
-struct Does {
-    each: Each,
+/// A stage that calls `each` on every batch and emits the result. By default, its final output is the item count.
+struct ClosureStage {
+    each: BatchFn,
     items: i64,
     gate: Option<Gate>,
 }
 
 #[async_trait]
-impl Stage for Does {
+impl Stage for ClosureStage {
     async fn process(
         &mut self,
         port: usize,
@@ -74,32 +74,33 @@ impl Stage for Does {
             gate.pass().await;
         }
         self.items += i64::try_from(items.len()).unwrap_or(0);
-        let given = (self.each)(port, Item::values(items))?;
-        out.emit(0, Item::all(given)).await
+        let values = (self.each)(port, Item::values(items))?;
+        out.emit(0, Item::all(values)).await
     }
 
     async fn finish(&mut self, _: &Context, _: &mut dyn Emit) -> Result<Outputs> {
-        let given = (self.each)(usize::MAX, Vec::new())?;
-        Ok(given.into_iter().next().map_or_else(|| Outputs::one(self.items), Outputs::one))
+        let values = (self.each)(usize::MAX, Vec::new())?;
+        Ok(values.into_iter().next().map_or_else(|| Outputs::one(self.items), Outputs::one))
     }
 }
 
-/// A stage made of `each`, opened once for each run; called with port `usize::MAX` at the end.
-pub(super) fn stage<F>(each: impl Fn() -> F + Send + Sync + 'static, gate: Option<Gate>) -> Node
+/// Returns a stage that calls `each` once per run to create its batch function. That function is called with port
+/// `usize::MAX` at the end.
+pub(super) fn stage<F>(each: impl Fn() -> F + Send + Sync + 'static, gate: Option<Gate>) -> TestNode
 where
     F: FnMut(usize, Vec<Value>) -> Result<Vec<Value>> + Send + 'static,
 {
-    Node::stage(move |_: Inputs, _: &Context| -> Result<Box<dyn Stage>> {
-        Ok(Box::new(Does { each: Box::new(each()), items: 0, gate: gate.clone() }))
+    TestNode::stage(move |_: Inputs, _: &Context| -> Result<Box<dyn Stage>> {
+        Ok(Box::new(ClosureStage { each: Box::new(each()), items: 0, gate: gate.clone() }))
     })
 }
 
-/// Gives the sum of its items at the end.
-pub(super) fn sum() -> Node {
+/// Returns a stage whose final output is the sum of its items.
+pub(super) fn sum() -> TestNode {
     summing(None)
 }
 
-fn summing(gate: Option<Gate>) -> Node {
+fn summing(gate: Option<Gate>) -> TestNode {
     let each = || {
         let mut sum = 0;
         move |port: usize, items: Vec<Value>| {
@@ -110,53 +111,56 @@ fn summing(gate: Option<Gate>) -> Node {
     stage(each, gate)
 }
 
-/// Does `what` at the batch after `batches` others.
-pub(super) fn failing_after(batches: usize, what: fn() -> Result<Vec<Value>>) -> Node {
+/// Returns a stage that calls `fail` after `batches` batches.
+pub(super) fn failing_after(batches: usize, fail: fn() -> Result<Vec<Value>>) -> TestNode {
     let each = move || {
         let mut seen = 0;
         move |_: usize, _: Vec<Value>| {
             seen += 1;
-            if seen > batches { what() } else { Ok(Vec::new()) }
+            if seen > batches { fail() } else { Ok(Vec::new()) }
         }
     };
     stage(each, None)
 }
 
-pub(super) async fn items_flow_through_lifted_bodies_to_a_sink(make: Make) {
+pub(super) async fn items_flow_through_stream_adapted_bodies_to_a_sink(make: RuntimeFactory) {
     for flavour in FLAVOURS {
-        let mut lab = Lab::new(&make);
-        let odd = Node::with(flavour, |mut inputs, _| {
+        let mut harness = Harness::new(&make);
+        let odd = TestNode::with(flavour, |mut inputs, _| {
             let items = inputs.list(0)?;
             one(items.into_iter().filter(|n| n.as_i64().is_some_and(|n| n % 2 == 1)).collect::<Value>())
         });
-        let times =
-            Node::with(flavour, |inputs, _| one(inputs.int(0)?.unwrap_or(0) * inputs.int(1)?.unwrap_or(0)));
-        lab.node("by", Node::give(10)).node("count", count_to().set("to", 99));
-        lab.node("odd", odd.needs(&["items"]).lifted(StreamAdapter::PerBatch));
-        lab.node("times", times.needs(&["x", "by"]).lifted(StreamAdapter::PerItem)).node("sum", sum());
-        lab.stream("count.out", "odd.items")
+        let times = TestNode::with(flavour, |inputs, _| {
+            one(inputs.int(0)?.unwrap_or(0) * inputs.int(1)?.unwrap_or(0))
+        });
+        harness.node("by", TestNode::constant(10)).node("count", count_to().set("to", 99));
+        harness.node("odd", odd.required(&["items"]).lifted(StreamAdapter::PerBatch));
+        harness.node("times", times.required(&["x", "by"]).lifted(StreamAdapter::PerItem)).node("sum", sum());
+        harness
+            .stream("count.out", "odd.items")
             .stream("odd.out", "times.x")
             .wire("by.out", "times.by")
             .stream("times.out", "sum.items");
-        lab.node("after", Node::add()).wire("sum.out", "after.a").wire("count.out", "after.b");
-        let results = lab.ok().await;
+        harness.node("after", TestNode::add()).wire("sum.out", "after.a").wire("count.out", "after.b");
+        let results = harness.ok().await;
         assert_eq!(*out(&results, "sum"), value!(25_000), "{flavour:?}");
         assert_eq!(*out(&results, "after"), value!(25_099), "whole values at both ends");
     }
 }
 
-pub(super) async fn a_source_feeds_two_sinks(make: Make) {
-    let mut lab = Lab::new(&make);
-    lab.node("count", count_to().set("to", 100))
+pub(super) async fn source_feeds_two_sinks(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
+    harness
+        .node("count", count_to().set("to", 100))
         .node("a", sum())
         .node("b", stage(|| |_, _| Ok(Vec::new()), None));
-    lab.stream("count.out", "a.items").stream("count.out", "b.items");
-    let results = lab.ok().await;
+    harness.stream("count.out", "a.items").stream("count.out", "b.items");
+    let results = harness.ok().await;
     assert_eq!((out(&results, "a"), out(&results, "b")), (&value!(5050), &value!(100)));
 }
 
-pub(super) async fn two_sources_feed_one_stage_at_inputs_of_their_own(make: Make) {
-    let mut lab = Lab::new(&make);
+pub(super) async fn two_sources_feed_separate_inputs_of_one_stage(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
     let each = || {
         let mut sums = [0, 0];
         move |port: usize, items: Vec<Value>| {
@@ -167,36 +171,40 @@ pub(super) async fn two_sources_feed_one_stage_at_inputs_of_their_own(make: Make
             Ok(Vec::new())
         }
     };
-    lab.node("a", count_to().set("to", 10)).node("b", count_to().set("to", 100));
-    lab.node("both", stage(each, None).takes(&["left", "right"]));
-    lab.stream("a.out", "both.left").stream("b.out", "both.right");
-    assert_eq!(*out(&lab.ok().await, "both"), value!([55, 5050]));
+    harness.node("a", count_to().set("to", 10)).node("b", count_to().set("to", 100));
+    harness.node("both", stage(each, None).optional(&["left", "right"]));
+    harness.stream("a.out", "both.left").stream("b.out", "both.right");
+    assert_eq!(*out(&harness.ok().await, "both"), value!([55, 5050]));
 }
 
-pub(super) async fn branches_of_a_stream_join_again(make: Make) {
-    let mut lab = Lab::new(&make);
-    lab.settings.link_capacity = 1;
-    let pass =
-        || Node::inline(|mut inputs, _| one(inputs.value(0)?)).needs(&["x"]).lifted(StreamAdapter::PerItem);
-    lab.node("count", count_to().set("to", 1000))
+pub(super) async fn branches_of_a_stream_join_again(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
+    harness.settings.link_capacity = 1;
+    let pass = || {
+        TestNode::inline(|mut inputs, _| one(inputs.value(0)?))
+            .required(&["x"])
+            .lifted(StreamAdapter::PerItem)
+    };
+    harness
+        .node("count", count_to().set("to", 1000))
         .node("left", pass())
         .node("right", pass())
         .node("sum", sum());
-    lab.stream("count.out", "left.x").stream("count.out", "right.x");
-    lab.stream("left.out", "sum.items").stream("right.out", "sum.items");
-    assert_eq!(*out(&lab.ok().await, "sum"), value!(1_001_000), "and nothing waits for ever");
+    harness.stream("count.out", "left.x").stream("count.out", "right.x");
+    harness.stream("left.out", "sum.items").stream("right.out", "sum.items");
+    assert_eq!(*out(&harness.ok().await, "sum"), value!(1_001_000), "and there is no deadlock");
 }
 
-pub(super) async fn a_slow_consumer_holds_its_producer_back(make: Make) {
+pub(super) async fn slow_consumer_applies_backpressure_to_its_producer(make: RuntimeFactory) {
     for capacity in [1, 4] {
-        let mut lab = Lab::new(&make);
-        lab.settings.link_capacity = capacity;
+        let mut harness = Harness::new(&make);
+        harness.settings.link_capacity = capacity;
         let (sent, gate) = (Counter::default(), Gate::default());
-        lab.node("count", counted(&sent).set("to", 50)).node("slow", summing(Some(gate.clone())));
-        lab.stream("count.out", "slow.items");
-        let (runtime, workflow) = lab.ready();
+        harness.node("count", counted(&sent).set("to", 50)).node("slow", summing(Some(gate.clone())));
+        harness.stream("count.out", "slow.items");
+        let (runtime, workflow) = harness.ready();
         let handle = runtime.start(&workflow, Params::new()).expect("it starts");
-        // The link is full when one batch is with the consumer and `capacity` are on their way.
+        // The link is full when the consumer has one batch and `capacity` batches are buffered.
         for consumed in 0..20 {
             while sent.get() < consumed + capacity + 1 {
                 tokio::task::yield_now().await;
@@ -213,72 +221,76 @@ pub(super) async fn a_slow_consumer_holds_its_producer_back(make: Make) {
     }
 }
 
-pub(super) async fn a_pipeline_waits_for_its_whole_inputs(make: Make) {
-    let mut lab = Lab::new(&make);
-    let later = Node::future(|_, _| async {
+pub(super) async fn pipeline_waits_for_its_whole_inputs(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
+    let later = TestNode::future(|_, _| async {
         tokio::task::yield_now().await;
         one(value!({"to": 4}))
     });
-    lab.node("later", later).node("count", count_to()).node("sum", sum());
-    lab.wire("later.out.to", "count.to").stream("count.out", "sum.items");
-    assert_eq!(*out(&lab.ok().await, "sum"), value!(10));
+    harness.node("later", later).node("count", count_to()).node("sum", sum());
+    harness.wire("later.out.to", "count.to").stream("count.out", "sum.items");
+    assert_eq!(*out(&harness.ok().await, "sum"), value!(10));
 }
 
-pub(super) async fn a_pipeline_on_an_untaken_branch_is_skipped(make: Make) {
-    let mut lab = Lab::new(&make);
-    lab.node("dead", Node::inline(|_, _| Ok(Outputs::none(1).into())));
-    lab.node("count", count_to())
+pub(super) async fn pipeline_on_an_untaken_branch_is_skipped(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
+    harness.node("dead", TestNode::inline(|_, _| Ok(Outputs::none(1).into())));
+    harness
+        .node("count", count_to())
         .node("sum", sum())
         .wire("dead.out", "count.to")
         .stream("count.out", "sum.items");
-    assert_eq!(super::lab::skipped(&lab.ok().await), ["count", "sum"]);
+    assert_eq!(super::harness::skipped(&harness.ok().await), ["count", "sum"]);
 }
 
-pub(super) async fn a_pipeline_in_a_cycle_runs_each_turn(make: Make) {
-    let mut lab = Lab::new(&make);
-    lab.node("count", count_to().set("to", 2)).node("sum", sum()).stream("count.out", "sum.items");
-    lab.back("sum.out", "count.to", CycleDraft::new(3));
-    assert_eq!(*out(&lab.ok().await, "sum"), value!(21), "2 -> 3 -> 6 -> 21");
+pub(super) async fn pipeline_in_a_cycle_runs_in_each_iteration(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
+    harness.node("count", count_to().set("to", 2)).node("sum", sum()).stream("count.out", "sum.items");
+    harness.back("sum.out", "count.to", CycleDraft::new(3));
+    assert_eq!(*out(&harness.ok().await, "sum"), value!(21), "2 -> 3 -> 6 -> 21");
 }
 
-pub(super) async fn nodes_of_a_pipeline_have_ids_of_their_own(make: Make) {
-    let mut lab = Lab::new(&make);
+pub(super) async fn pipeline_nodes_have_distinct_ids(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
     let keys = std::sync::Arc::new(std::sync::Mutex::new(Vec::new()));
     let each = |keys: &std::sync::Arc<std::sync::Mutex<Vec<(String, String)>>>| {
         let keys = std::sync::Arc::clone(keys);
-        Node::inline(move |mut inputs, cx| {
+        TestNode::inline(move |mut inputs, cx| {
             keys.lock().expect("no panic").push((cx.unit().to_string(), cx.idempotency_key()));
             one(inputs.value(0)?)
         })
-        .needs(&["x"])
+        .required(&["x"])
         .lifted(StreamAdapter::PerItem)
     };
-    lab.node("count", count_to().set("to", 1))
+    harness
+        .node("count", count_to().set("to", 1))
         .node("a", each(&keys))
         .node("b", each(&keys))
         .node("sum", sum());
-    lab.stream("count.out", "a.x").stream("a.out", "b.x").stream("b.out", "sum.items");
-    lab.ok().await;
+    harness.stream("count.out", "a.x").stream("a.out", "b.x").stream("b.out", "sum.items");
+    harness.ok().await;
     let keys = keys.lock().expect("no panic");
     assert_eq!((keys[0].0.as_str(), keys[1].0.as_str()), ("a", "b"));
     assert_ne!(keys[0].1, keys[1].1);
 }
 
-pub(super) async fn a_stage_with_open_inputs_takes_parameters_by_any_name(make: Make) {
-    let mut lab = Lab::new(&make);
-    let times = Node::inline(|inputs, _| {
+pub(super) async fn stage_with_open_inputs_accepts_any_parameter_name(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
+    let times = TestNode::inline(|inputs, _| {
         let by = inputs.extra().find(|(name, _)| *name == "by").and_then(|(_, by)| by.as_i64());
         one(inputs.int(0)?.unwrap_or(0) * by.unwrap_or(0))
     });
-    lab.node("count", count_to().set("to", 4))
-        .node("times", times.needs(&["x"]).open().lifted(StreamAdapter::PerItem));
-    lab.node("sum", sum()).stream("count.out", "times.x").stream("times.out", "sum.items");
-    let (results, _) = lab.run_with(Params::new().with("times", "by", 3)).await.expect("the run completes");
+    harness
+        .node("count", count_to().set("to", 4))
+        .node("times", times.required(&["x"]).open().lifted(StreamAdapter::PerItem));
+    harness.node("sum", sum()).stream("count.out", "times.x").stream("times.out", "sum.items");
+    let (results, _) =
+        harness.run_with(Params::new().with("times", "by", 3)).await.expect("the run completes");
     assert_eq!(*out(&results, "sum"), value!(30));
 }
 
-pub(super) async fn a_source_without_stream_connections_is_refused(make: Make) {
-    let mut lab = Lab::new(&make);
-    lab.node("count", count_to().set("to", 4));
-    assert_eq!(codes(&lab.refused(Params::new()).await), ["node.streams_only"]);
+pub(super) async fn source_without_stream_connections_is_rejected(make: RuntimeFactory) {
+    let mut harness = Harness::new(&make);
+    harness.node("count", count_to().set("to", 4));
+    assert_eq!(codes(&harness.expect_rejected(Params::new()).await), ["node.streams_only"]);
 }

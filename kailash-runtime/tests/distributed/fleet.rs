@@ -1,41 +1,41 @@
-//! What operators see where no worker is, or one of another release.
+//! The `Fleet` view of queues without a worker, and of dead letters from another release.
 
 use kailash_core::workflow::Params;
 use kailash_runtime::{
     DistributedRuntime, Fleet,
-    testing::{Flow, Node, one},
+    testing::{TestNode, TestWorkflow, one},
 };
 
-use crate::server::Server;
+use crate::server::RedisServer;
 
 #[tokio::test]
-async fn a_task_put_aside_that_cannot_be_read_is_listed_and_can_be_dropped() {
-    let server = Server::start();
+async fn undecodable_dead_letter_is_listed_and_can_be_deleted() {
+    let server = RedisServer::start();
     let mut add = redis::cmd("XADD");
     add.arg("kailash:dead:letters").arg("*").arg("t").arg(&[9_u8, 0, 0, 0, 1, 2, 3]);
     let id: String = add.query(&mut server.connection()).expect("it is added");
     let fleet = Fleet::connect(&server.url(), "kailash").await.expect("the broker");
-    let letters = fleet.dead_letters(None).await.expect("they are told");
-    let [letter] = &letters[..] else { panic!("one is put aside: {letters:?}") };
+    let letters = fleet.dead_letters(None).await.expect("dead letters are listed");
+    let [letter] = &letters[..] else { panic!("expected one dead letter, got {letters:?}") };
     assert!(letter.id == id && letter.error.contains("format"), "{letter:?}");
-    fleet.forget(&id).await.expect("it is there");
-    assert_eq!(fleet.dead_letters(None).await.expect("they are told"), []);
+    fleet.forget(&id).await.expect("the dead letter exists");
+    assert_eq!(fleet.dead_letters(None).await.expect("dead letters are listed"), []);
 }
 
 #[tokio::test]
-async fn a_queue_that_no_worker_has_served_is_seen_with_what_waits_there() {
-    let server = Server::start();
-    let mut flow = Flow::new();
-    flow.node("far", Node::compute(|_, _| one(7)));
+async fn queue_without_a_worker_is_listed_with_its_waiting_tasks() {
+    let server = RedisServer::start();
+    let mut flow = TestWorkflow::new();
+    flow.node("far", TestNode::compute(|_, _| one(7)));
     let runtime = DistributedRuntime::connect(&server.url(), flow.services()).await.expect("a driver");
-    let _waits = runtime.start(&flow.workflow(), Params::new()).expect("it waits for a worker");
+    let _pending = runtime.start(&flow.workflow(), Params::new()).expect("it waits for a worker");
     let fleet = Fleet::connect(&server.url(), "kailash").await.expect("the broker");
     let queues = loop {
-        let queues = fleet.queues().await.expect("they are told");
+        let queues = fleet.queues().await.expect("queues are listed");
         if !queues.is_empty() {
             break queues;
         }
     };
-    let told: Vec<_> = queues.iter().map(|queue| (&*queue.name, queue.waiting, queue.under_way)).collect();
-    assert_eq!(told, [("default", 1, 0)]);
+    let counts: Vec<_> = queues.iter().map(|queue| (&*queue.name, queue.waiting, queue.under_way)).collect();
+    assert_eq!(counts, [("default", 1, 0)]);
 }

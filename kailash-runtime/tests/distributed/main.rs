@@ -1,16 +1,17 @@
-//! The distributed runtime over a private Redis: the conformance suite, and what only this runtime promises.
+//! Tests of the distributed runtime on a private Redis: the conformance suite, and the guarantees specific to this
+//! runtime.
 #![expect(
     clippy::expect_used,
     clippy::print_stdout,
-    reason = "a test panics with what did not hold, and prints its times"
+    reason = "a test panics on a failed expectation, and prints its timings"
 )]
 
+mod attach;
 mod conformance;
 mod faults;
 mod fleet;
-mod follow;
-mod leaving;
-mod presence;
 mod priorities;
 mod server;
 mod server_settings;
+mod worker_registry;
+mod worker_shutdown;

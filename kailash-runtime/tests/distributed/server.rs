@@ -1,4 +1,4 @@
-//! A Redis of a test's own, on a socket in a folder of its own.
+//! A private Redis server for one test, on a Unix socket in a temporary folder.
 
 use std::{
     fs,
@@ -11,112 +11,113 @@ use std::{
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-/// How long a server may take to begin.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a server may take to start.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A server that ends with its test.
-pub(crate) struct Server {
-    /// A shell that ends the server when the pipe to it does, however this process ends.
+/// A Redis server that stops on drop.
+pub(crate) struct RedisServer {
+    /// A shell that stops the server when its stdin closes, even if the test process is killed.
     child: Child,
     pid: Pid,
     options: String,
     folder: TempDir,
 }
 
-impl Server {
-    /// Begins one that keeps nothing on the disk.
+impl RedisServer {
+    /// Starts a server without persistence.
     pub(crate) fn start() -> Self {
         Self::with("--appendonly no")
     }
 
-    /// Begins one with more options.
+    /// Starts a server with extra options.
     pub(crate) fn with(options: &str) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
-        let (child, pid) = begin(folder.path(), options);
+        let (child, pid) = spawn(folder.path(), options);
         let server = Self { child, pid, options: options.to_owned(), folder };
-        server.wait();
+        server.wait_until_ready();
         server
     }
 
-    /// Where it is.
+    /// Returns the URL of the server.
     pub(crate) fn url(&self) -> String {
         format!("redis+unix://{}", self.socket().display())
     }
 
-    /// Sends it a signal.
+    /// Sends a signal to the server.
     pub(crate) fn signal(&self, signal: Signal) {
         kill_process(self.pid, signal).expect("it runs");
     }
 
-    /// Kills it in the midst of its work.
+    /// Kills the server with `SIGKILL`.
     pub(crate) fn kill(&mut self) {
         self.signal(Signal::KILL);
-        self.end();
+        self.stop();
     }
 
-    /// Begins it again after it was killed, with what it has on the disk or with nothing.
-    pub(crate) fn begin_again(&mut self, with_its_data: bool) {
-        if !with_its_data {
-            fs::remove_dir_all(self.folder.path().join("appendonlydir")).expect("it has kept something");
+    /// Restarts the server after it was killed, with or without its persisted data.
+    pub(crate) fn restart(&mut self, keep_data: bool) {
+        if !keep_data {
+            fs::remove_dir_all(self.folder.path().join("appendonlydir"))
+                .expect("the server has persisted data");
         }
-        (self.child, self.pid) = begin(self.folder.path(), &self.options);
-        self.wait();
+        (self.child, self.pid) = spawn(self.folder.path(), &self.options);
+        self.wait_until_ready();
     }
 
-    /// A connection for the test itself.
+    /// Opens a connection for the test itself.
     pub(crate) fn connection(&self) -> redis::Connection {
         let client = redis::Client::open(self.url()).expect("an address");
         client.get_connection().expect("it runs")
     }
 
-    /// What it answers to a command.
-    pub(crate) fn ask<T: redis::FromRedisValue>(&self, command: &str) -> T {
+    /// Sends a command and returns the reply.
+    pub(crate) fn query<T: redis::FromRedisValue>(&self, command: &str) -> T {
         let mut connection = self.connection();
         let mut words = command.split(' ');
-        let mut asked = redis::cmd(words.next().expect("a command"));
+        let mut cmd = redis::cmd(words.next().expect("a command"));
         for word in words {
-            asked.arg(word);
+            cmd.arg(word);
         }
-        asked.query(&mut connection).expect("it answers")
+        cmd.query(&mut connection).expect("the command succeeds")
     }
 
-    /// The socket that it listens on.
+    /// Returns the path of the socket that the server listens on.
     pub(crate) fn socket(&self) -> PathBuf {
         self.folder.path().join("socket")
     }
 
-    fn wait(&self) {
-        let began = Instant::now();
+    fn wait_until_ready(&self) {
+        let started = Instant::now();
         while std::os::unix::net::UnixStream::connect(self.socket()).is_err() {
             assert!(
-                began.elapsed() < PATIENCE,
-                "redis-server does not begin: the package redis-server has it"
+                started.elapsed() < STARTUP_TIMEOUT,
+                "redis-server did not start; install the package redis-server"
             );
             std::thread::yield_now();
         }
     }
 
-    fn end(&mut self) {
+    fn stop(&mut self) {
         drop(self.child.stdin.take());
         self.child.wait().expect("it ends");
     }
 }
 
-fn begin(folder: &Path, options: &str) -> (Child, Pid) {
+fn spawn(folder: &Path, options: &str) -> (Child, Pid) {
     let server = format!("redis-server --port 0 --save '' --unixsocket socket --dir . {options} >log");
     let mut command = Command::new("sh");
     command.args(["-c", &format!("{server} & echo $!; read -r _; kill $! 2>/dev/null; wait $!")]);
     command.current_dir(folder).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
-    let mut child = command.spawn().expect("a shell begins");
+    let mut child = command.spawn().expect("the shell starts");
     let mut pid = String::new();
-    let told = child.stdout.take().expect("a pipe");
-    BufReader::new(told).read_line(&mut pid).expect("it tells its process");
+    let stdout = child.stdout.take().expect("a pipe");
+    BufReader::new(stdout).read_line(&mut pid).expect("the shell prints the process id");
     let pid = pid.trim().parse().ok().and_then(Pid::from_raw).expect("a process");
     (child, pid)
 }
 
-impl Drop for Server {
+impl Drop for RedisServer {
     fn drop(&mut self) {
-        self.end();
+        self.stop();
     }
 }

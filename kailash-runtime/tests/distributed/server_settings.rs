@@ -8,34 +8,34 @@ use std::{
 use kailash_core::{RunStatus, workflow::Params};
 use kailash_runtime::{
     DistributedRuntime, Fleet, Worker, WorkerSettings,
-    testing::{Flow, Node, one, registry},
+    testing::{TestNode, TestWorkflow, one, registry},
 };
 use tokio_util::sync::CancellationToken;
 use tracing::{Event, Level, Metadata, Subscriber, field::Field, span};
 
-use crate::server::Server;
+use crate::server::RedisServer;
 
 #[tokio::test]
-async fn an_address_that_asks_for_resp3_works() {
-    let server = Server::start();
+async fn url_that_requests_resp3_works() {
+    let server = RedisServer::start();
     let url = format!("{}?protocol=resp3", server.url());
-    let mut flow = Flow::new();
-    flow.node("remote", Node::future(|_, _| async { one(1) }));
+    let mut flow = TestWorkflow::new();
+    flow.node("remote", TestNode::future(|_, _| async { one(1) }));
     let worker =
         Worker::connect(&url, WorkerSettings::default(), Arc::new(registry()), flow.services()).await;
     tokio::spawn(worker.expect("a worker").run(CancellationToken::new()));
     let driver = DistributedRuntime::connect(&url, flow.services()).await.expect("a runtime");
-    let run = driver.submit(&flow.workflow(), Params::new()).await.expect("it begins");
-    let follower = driver.attach(run).await.expect("it is known");
+    let run = driver.submit(&flow.workflow(), Params::new()).await.expect("the run starts");
+    let follower = driver.attach(run).await.expect("the run exists");
     let ended = tokio::time::timeout(Duration::from_secs(30), follower.end()).await.expect("it ends");
-    assert_eq!(ended.expect("its results are there").status, RunStatus::Completed);
+    assert_eq!(ended.expect("the results are stored").status, RunStatus::Completed);
 }
 
 /// Collects the fields of warnings.
 #[derive(Clone, Default)]
-struct Warnings(Arc<Mutex<String>>);
+struct WarningCollector(Arc<Mutex<String>>);
 
-impl Subscriber for Warnings {
+impl Subscriber for WarningCollector {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         *metadata.level() == Level::WARN
     }
@@ -68,8 +68,8 @@ async fn connecting_warns_of_a_server_that_evicts_keys() {
         ("64mb", "noeviction", false),
         ("0", "volatile-lru", false),
     ] {
-        let server = Server::with(&format!("--maxmemory {limit} --maxmemory-policy {policy}"));
-        let warnings = Warnings::default();
+        let server = RedisServer::with(&format!("--maxmemory {limit} --maxmemory-policy {policy}"));
+        let warnings = WarningCollector::default();
         let _collecting = tracing::subscriber::set_default(warnings.clone());
         Fleet::connect(&server.url(), "kailash").await.expect("it is usable all the same");
         let text = warnings.0.lock().expect("no panic");
@@ -79,13 +79,13 @@ async fn connecting_warns_of_a_server_that_evicts_keys() {
 
 /// The reason for that warning: policies that only evict keys with a time to live are not safe either.
 #[tokio::test]
-async fn a_volatile_policy_evicts_runs() {
-    let server = Server::with("--maxmemory-policy volatile-lru");
-    let mut flow = Flow::new();
-    flow.node("local", Node::give(1));
+async fn volatile_policy_evicts_runs() {
+    let server = RedisServer::with("--maxmemory-policy volatile-lru");
+    let mut flow = TestWorkflow::new();
+    flow.node("local", TestNode::constant(1));
     let driver = DistributedRuntime::connect(&server.url(), flow.services()).await.expect("a runtime");
-    let run = driver.submit(&flow.workflow(), Params::new()).await.expect("it begins");
-    driver.attach(run).await.expect("it is known").end().await.expect("it ends");
-    let _: () = server.ask("CONFIG SET maxmemory 1");
+    let run = driver.submit(&flow.workflow(), Params::new()).await.expect("the run starts");
+    driver.attach(run).await.expect("the run exists").end().await.expect("it ends");
+    let _: () = server.query("CONFIG SET maxmemory 1");
     assert_eq!(driver.attach(run).await.err().expect("it is evicted").code(), "run.unknown");
 }

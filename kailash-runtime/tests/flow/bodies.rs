@@ -15,7 +15,7 @@ use kailash_core::{
 };
 use kailash_runtime::{
     Flow as RunningFlow, FlowRuntime,
-    testing::{FLAVOURS, Flow, Node, one, only},
+    testing::{FLAVOURS, TestNode, TestWorkflow, one, only},
 };
 
 /// Emits the numbers from 1 to `to`, with `pause` before each.
@@ -40,8 +40,8 @@ impl Source for CountSource {
     }
 }
 
-pub(crate) fn count(to: i64, pause: Duration) -> Node {
-    Node::source(move |_: Inputs, _: &Context| {
+pub(crate) fn count(to: i64, pause: Duration) -> TestNode {
+    TestNode::source(move |_: Inputs, _: &Context| {
         Ok(Box::new(CountSource { next: 1, to, pause }) as Box<dyn Source>)
     })
 }
@@ -83,18 +83,18 @@ impl Stage for RecordingStage {
 }
 
 /// Returns a stage that records each item and then waits for `pause`. Its final output is the item count.
-pub(crate) fn record_items(seen: &ItemLog, pause: Duration) -> Node {
+pub(crate) fn record_items(seen: &ItemLog, pause: Duration) -> TestNode {
     let seen = seen.clone();
-    Node::stage(move |_: Inputs, _: &Context| {
+    TestNode::stage(move |_: Inputs, _: &Context| {
         Ok(Box::new(RecordingStage { seen: seen.clone(), pause }) as Box<dyn Stage>)
     })
 }
 
-pub(crate) fn start(flow: &Flow) -> RunningFlow {
+pub(crate) fn start(flow: &TestWorkflow) -> RunningFlow {
     FlowRuntime::new(flow.services()).start(&flow.workflow(), &Params::new()).expect("it starts")
 }
 
-pub(crate) async fn run(flow: &Flow) -> Result<Map> {
+pub(crate) async fn run(flow: &TestWorkflow) -> Result<Map> {
     tokio::time::timeout(Duration::from_secs(60), start(flow).wait()).await.expect("it ends")
 }
 
@@ -102,11 +102,11 @@ pub(crate) async fn run(flow: &Flow) -> Result<Map> {
 async fn every_kind_of_node_processes_items_and_preserves_their_metadata() {
     for flavour in FLAVOURS {
         let seen = ItemLog::default();
-        let mut flow = Flow::new();
+        let mut flow = TestWorkflow::new();
         flow.node("count", count(1000, Duration::ZERO))
             .node(
                 "double",
-                Node::with(flavour, |inputs, _| one(inputs.int(0)?.unwrap_or(0) * 2)).needs(&["x"]),
+                TestNode::with(flavour, |inputs, _| one(inputs.int(0)?.unwrap_or(0) * 2)).required(&["x"]),
             )
             .node("see", record_items(&seen, Duration::ZERO))
             .wire("count.out", "double.x")
@@ -131,9 +131,9 @@ async fn list_node_filters_and_splits_a_stream() {
         let odd = inputs.list(0)?.into_iter().filter(|n| n.as_i64().is_some_and(|n| n % 2 == 1));
         one(Value::list(odd.flat_map(|n| [n.clone(), n]).collect()))
     };
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(6, Duration::ZERO))
-        .node("odd", Node::inline(twice_odd).needs(&["list"]).lifted(StreamAdapter::PerBatch))
+        .node("odd", TestNode::inline(twice_odd).required(&["list"]).lifted(StreamAdapter::PerBatch))
         .node("see", record_items(&seen, Duration::ZERO))
         .stream("count.out", "odd.list")
         .stream("odd.out", "see.items");
@@ -144,12 +144,12 @@ async fn list_node_filters_and_splits_a_stream() {
 #[tokio::test]
 async fn nodes_support_fan_out_and_fan_in_but_not_mixed_link_kinds() {
     let (all, tens) = (ItemLog::default(), ItemLog::default());
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(50, Duration::ZERO))
         .node(
             "map",
-            Node::inline(|inputs, _| one(value!({"n": {"ten": (inputs.int(0)?.unwrap_or(0) * 10)}})))
-                .needs(&["x"]),
+            TestNode::inline(|inputs, _| one(value!({"n": {"ten": (inputs.int(0)?.unwrap_or(0) * 10)}})))
+                .required(&["x"]),
         )
         .node("all", record_items(&all, Duration::ZERO))
         .node("tens", record_items(&tens, Duration::ZERO))
@@ -160,11 +160,11 @@ async fn nodes_support_fan_out_and_fan_in_but_not_mixed_link_kinds() {
     // One of the two links into `tens` carries whole values, and the node has no body for those.
     let rejected = FlowRuntime::new(flow.services()).start(&flow.workflow(), &Params::new());
     assert!(rejected.is_err());
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(50, Duration::ZERO))
         .node("more", count(50, Duration::ZERO))
         .node("all", record_items(&all, Duration::ZERO))
-        .node("copy", Node::pass())
+        .node("copy", TestNode::pass())
         .node("tens", record_items(&tens, Duration::ZERO))
         .stream("count.out", "all.items")
         .stream("more.out", "all.items")
@@ -177,16 +177,16 @@ async fn nodes_support_fan_out_and_fan_in_but_not_mixed_link_kinds() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn origin_join_matches_items_across_paths_of_different_latency() {
     let seen = ItemLog::default();
-    let mut flow = Flow::new();
-    let double = Node::future(|inputs: Inputs, _: Context| async move {
+    let mut flow = TestWorkflow::new();
+    let double = TestNode::future(|inputs: Inputs, _: Context| async move {
         let number = inputs.int(0)?.unwrap_or(0);
         // The slower path, with a delay that varies by item.
         tokio::time::sleep(Duration::from_micros(number.unsigned_abs() % 7 * 100)).await;
         one(number * 2)
     });
     flow.node("count", count(500, Duration::ZERO))
-        .node("double", double.needs(&["x"]))
-        .node("add", Node::add())
+        .node("double", double.required(&["x"]))
+        .node("add", TestNode::add())
         .node("see", record_items(&seen, Duration::ZERO));
     flow.wire("count.out", "double.x").wire("double.out", "add.a").wire("count.out", "add.b");
     flow.stream("add.out", "see.items");
@@ -197,10 +197,10 @@ async fn origin_join_matches_items_across_paths_of_different_latency() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn latest_join_combines_the_newest_items_of_several_sources() {
     let (seen, latest) = (ItemLog::default(), FlowOptions { join: Join::Latest, ..FlowOptions::default() });
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("once", count(1, Duration::ZERO))
         .node("often", count(50, Duration::from_millis(5)))
-        .node("add", Node::add().flow(latest))
+        .node("add", TestNode::add().flow(latest))
         .node("see", record_items(&seen, Duration::ZERO));
     flow.wire("once.out", "add.a").wire("often.out", "add.b").stream("add.out", "see.items");
     run(&flow).await.expect("it runs");
@@ -212,15 +212,15 @@ async fn latest_join_combines_the_newest_items_of_several_sources() {
 async fn cycle_emits_all_items_and_then_terminates() {
     for replicas in [1, 3] {
         let seen = ItemLog::default();
-        let mut flow = Flow::new();
-        let halve = Node::compute(|inputs: Inputs, _| match inputs.int(0)?.unwrap_or(0) {
+        let mut flow = TestWorkflow::new();
+        let halve = TestNode::compute(|inputs: Inputs, _| match inputs.int(0)?.unwrap_or(0) {
             number if number % 2 == 0 => only(1, number / 2),
             number => only(0, number),
         });
         let options = FlowOptions { replicas: Some(replicas), ..FlowOptions::default() };
         flow.node("count", count(2000, Duration::ZERO))
-            .node("halve", halve.needs(&["x"]).gives(&["odd", "even"]).flow(options))
-            .node("pass", Node::pass())
+            .node("halve", halve.required(&["x"]).outputs(&["odd", "even"]).flow(options))
+            .node("pass", TestNode::pass())
             .node("see", record_items(&seen, Duration::ZERO));
         flow.stream("count.out", "halve.x").stream("halve.odd", "see.items").stream("halve.even", "pass.x");
         flow.back("pass.out", "halve.x", CycleDraft::default());

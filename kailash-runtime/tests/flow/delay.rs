@@ -9,7 +9,7 @@ use kailash_core::{
 };
 use kailash_runtime::{
     FlowRuntime,
-    testing::{Flow, Node, one, only},
+    testing::{TestNode, TestWorkflow, one, only},
 };
 
 use super::{
@@ -18,7 +18,7 @@ use super::{
 };
 
 /// Holds each number for the milliseconds that `millis` returns.
-fn delay(millis: fn(u64) -> u64) -> Node {
+fn delay(millis: fn(u64) -> u64) -> TestNode {
     let body = move |inputs: Inputs, cx: &Context| {
         let number = inputs.int(0)?.unwrap_or(0);
         if inputs.woken().is_some() {
@@ -27,11 +27,11 @@ fn delay(millis: fn(u64) -> u64) -> Node {
         let wait = Duration::from_millis(millis(number.unsigned_abs()));
         Ok(Outcome::Suspend(Wake::At(cx.clock().now().after(wait))))
     };
-    Node::inline(body).needs(&["x"]).suspending()
+    TestNode::inline(body).required(&["x"]).suspending()
 }
 
-async fn run_through(node: Node, items: i64) -> Vec<i64> {
-    let (seen, mut flow) = (ItemLog::default(), Flow::new());
+async fn run_through(node: TestNode, items: i64) -> Vec<i64> {
+    let (seen, mut flow) = (ItemLog::default(), TestWorkflow::new());
     flow.node("count", count(items, Duration::ZERO))
         .node("delay", node)
         .node("see", record_items(&seen, Duration::ZERO));
@@ -57,12 +57,13 @@ async fn a_shorter_wait_overtakes_a_longer_one_unless_replicas_keep_the_order() 
 
 #[tokio::test(start_paused = true)]
 async fn a_cycle_does_not_end_while_items_wait_on_it() {
-    let (seen, mut flow) = (ItemLog::default(), Flow::new());
-    let halve = Node::inline(|inputs: Inputs, _| match inputs.int(0)?.unwrap_or(0) {
+    let (seen, mut flow) = (ItemLog::default(), TestWorkflow::new());
+    let halve = TestNode::inline(|inputs: Inputs, _| match inputs.int(0)?.unwrap_or(0) {
         number if number % 2 == 0 => only(1, number / 2),
         number => only(0, number),
     });
-    flow.node("count", count(8, Duration::ZERO)).node("halve", halve.needs(&["x"]).gives(&["odd", "even"]));
+    flow.node("count", count(8, Duration::ZERO))
+        .node("halve", halve.required(&["x"]).outputs(&["odd", "even"]));
     flow.node("delay", delay(|_| 1000)).node("see", record_items(&seen, Duration::ZERO));
     flow.stream("count.out", "halve.x").stream("halve.odd", "see.items").stream("halve.even", "delay.x");
     flow.back("delay.out", "halve.x", CycleDraft::default());
@@ -72,7 +73,8 @@ async fn a_cycle_does_not_end_while_items_wait_on_it() {
 
 #[tokio::test]
 async fn a_flow_stops_without_waiting_for_items_that_are_on_disk() {
-    let (folder, seen, mut flow) = (tempfile::tempdir().expect("a folder"), ItemLog::default(), Flow::new());
+    let (folder, seen, mut flow) =
+        (tempfile::tempdir().expect("a folder"), ItemLog::default(), TestWorkflow::new());
     flow.node("steps", steps(10))
         .node("delay", delay(|_| 3_600_000))
         .node("see", record_items(&seen, Duration::ZERO));
@@ -94,9 +96,9 @@ async fn a_flow_stops_without_waiting_for_items_that_are_on_disk() {
 
 #[tokio::test]
 async fn a_node_that_waits_for_a_signal_fails_the_flow() {
-    let mut flow = Flow::new();
-    let waits = Node::inline(|_, _| Ok(Outcome::Suspend(Wake::Signal("go".into()))));
-    flow.node("count", count(3, Duration::ZERO)).node("waits", waits.needs(&["x"]).suspending());
+    let mut flow = TestWorkflow::new();
+    let waits = TestNode::inline(|_, _| Ok(Outcome::Suspend(Wake::Signal("go".into()))));
+    flow.node("count", count(3, Duration::ZERO)).node("waits", waits.required(&["x"]).suspending());
     flow.stream("count.out", "waits.x");
     assert_eq!(run(&flow).await.expect_err("a flow receives no signals").code(), "flow.stage");
 }

@@ -18,7 +18,7 @@ use kailash_core::{
 };
 use kailash_runtime::{
     Flow as RunningFlow, FlowRuntime,
-    testing::{Flow, Node, one},
+    testing::{TestNode, TestWorkflow, one},
 };
 
 use super::bodies::{ItemLog, count, record_items};
@@ -46,8 +46,8 @@ impl Source for ResumableSource {
     }
 }
 
-pub(crate) fn steps(to: i64) -> Node {
-    Node::source(move |_: Inputs, _: &Context| {
+pub(crate) fn steps(to: i64) -> TestNode {
+    TestNode::source(move |_: Inputs, _: &Context| {
         Ok(Box::new(ResumableSource { to, state: StageState::default() }) as Box<dyn Source>)
     })
 }
@@ -85,8 +85,8 @@ impl Stage for DigitSumStage {
     }
 }
 
-pub(crate) fn sums(bad: i64) -> Node {
-    Node::stage(move |_: Inputs, _: &Context| {
+pub(crate) fn sums(bad: i64) -> TestNode {
+    TestNode::stage(move |_: Inputs, _: &Context| {
         Ok(Box::new(DigitSumStage { bad, state: StageState::default() }) as Box<dyn Stage>)
     })
 }
@@ -101,14 +101,14 @@ fn durable(capacity: u32) -> Link {
     Link { qos: Qos::Durable, capacity: Some(capacity) }
 }
 
-fn start(flow: &Flow, folder: &Path) -> RunningFlow {
+fn start(flow: &TestWorkflow, folder: &Path) -> RunningFlow {
     let runtime = FlowRuntime::new(flow.services()).in_folder(folder);
     runtime.start(&flow.workflow(), &Params::new()).expect("it starts")
 }
 
 /// Builds a chain: a source, a sum, a node that appends each number and its idempotency key to `file`, and a second
 /// sum.
-fn chain(to: i64, file: PathBuf) -> Flow {
+fn chain(to: i64, file: PathBuf) -> TestWorkflow {
     let append_line = move |inputs: Inputs, cx: &Context| {
         let number = inputs.int(0)?.unwrap_or(0);
         let opened = OpenOptions::new().create(true).append(true).open(&file);
@@ -116,9 +116,10 @@ fn chain(to: i64, file: PathBuf) -> Flow {
         opened.and_then(|mut file| file.write_all(line.as_bytes())).expect("the file is writable");
         one(number)
     };
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("steps", steps(to)).node("sums", sums(-1));
-    flow.node("note", Node::compute(append_line).needs(&["x"]).acts()).node("again", sums(-1));
+    flow.node("note", TestNode::compute(append_line).required(&["x"]).with_side_effect())
+        .node("again", sums(-1));
     flow.builder.connect("steps.out", "sums.items").link(durable(1000));
     flow.builder.connect("sums.out", "note.x").link(durable(1000));
     flow.builder.connect("note.out", "again.items").link(durable(1000));
@@ -208,7 +209,7 @@ async fn stopped_flow_resumes_from_its_checkpoint() {
 async fn durable_link_applies_backpressure_to_the_producer() {
     let folder = tempfile::tempdir().expect("a folder");
     let seen = ItemLog::default();
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("steps", steps(200))
         .node("slow", sums(-1))
         .node("see", record_items(&seen, Duration::from_millis(2)));
@@ -235,7 +236,7 @@ async fn durable_link_applies_backpressure_to_the_producer() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failed_item_is_dropped_and_its_changes_are_rolled_back() {
     let folder = tempfile::tempdir().expect("a folder");
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("steps", steps(1000)).node("picky", sums(500)).node("sums", sums(-1));
     flow.builder.connect("steps.out", "picky.items").link(durable(1000));
     flow.builder.connect("picky.out", "sums.items").link(durable(1000));
@@ -256,8 +257,8 @@ async fn failed_item_is_dropped_and_its_changes_are_rolled_back() {
 async fn changed_durable_links_are_rejected() {
     let folder = tempfile::tempdir().expect("a folder");
     let linked = |input: &str| {
-        let mut flow = Flow::new();
-        flow.node("steps", steps(1_000_000)).node("sums", sums(-1).takes(&["items", "more"]));
+        let mut flow = TestWorkflow::new();
+        flow.node("steps", steps(1_000_000)).node("sums", sums(-1).optional(&["items", "more"]));
         flow.builder.connect("steps.out", &format!("sums.{input}")).link(durable(1000));
         flow
     };
@@ -273,7 +274,7 @@ async fn changed_durable_links_are_rejected() {
 
 #[tokio::test]
 async fn missing_folder_unsaved_state_and_locked_folder_are_rejected() {
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(10, Duration::ZERO))
         .node("see", record_items(&ItemLog::default(), Duration::ZERO));
     flow.builder.connect("count.out", "see.items").link(durable(10));
@@ -312,8 +313,8 @@ impl Stage for StuckStage {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stuck_consumer_blocks_only_its_producer_and_loses_no_items() {
     let (folder, [beside, other, late]) = (tempfile::tempdir().expect("a folder"), <[ItemLog; 3]>::default());
-    let flow = |last: Node| {
-        let mut flow = Flow::new();
+    let flow = |last: TestNode| {
+        let mut flow = TestWorkflow::new();
         flow.node("steps", steps(500))
             .node("last", last)
             .node("beside", record_items(&beside, Duration::ZERO));
@@ -327,7 +328,7 @@ async fn stuck_consumer_blocks_only_its_producer_and_loses_no_items() {
         flow.stream("sums.out", "other.items");
         flow
     };
-    let stuck = Node::stage(|_: Inputs, _: &Context| Ok(Box::new(StuckStage) as Box<dyn Stage>));
+    let stuck = TestNode::stage(|_: Inputs, _: &Context| Ok(Box::new(StuckStage) as Box<dyn Stage>));
     let started = start(&flow(stuck), folder.path());
     let control = started.control();
     while !control.stats().iter().any(|node| &*node.node == "other" && node.ended) {

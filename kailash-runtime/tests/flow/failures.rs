@@ -15,7 +15,7 @@ use kailash_core::{
     exec::{FailurePolicy, RetryPolicy},
     node::{Backpressure, Context, Emit, Inputs, Item, Outputs, Progress, Source, Stage},
 };
-use kailash_runtime::testing::{Flow, Node, one};
+use kailash_runtime::testing::{TestNode, TestWorkflow, one};
 
 use super::bodies::{ItemLog, count, record_items, run, start};
 
@@ -27,9 +27,9 @@ async fn failed_items_are_dropped_and_counted() {
         n if n % 10 == 5 => panic!("nor fives"),
         n => one(n),
     };
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(100, Duration::ZERO))
-        .node("picky", Node::inline(failing).needs(&["x"]))
+        .node("picky", TestNode::inline(failing).required(&["x"]))
         .node("see", record_items(&seen, Duration::ZERO))
         .wire("count.out", "picky.x")
         .stream("picky.out", "see.items");
@@ -57,9 +57,9 @@ async fn transient_error_is_retried_with_the_same_idempotency_key() {
             _ => one(inputs.int(0)?.unwrap_or(0)),
         }
     };
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(10, Duration::ZERO))
-        .node("away", Node::inline(flaky).needs(&["x"]))
+        .node("away", TestNode::inline(flaky).required(&["x"]))
         .node("see", record_items(&seen, Duration::ZERO))
         .wire("count.out", "away.x")
         .stream("away.out", "see.items");
@@ -77,9 +77,9 @@ async fn retry_policy_of_the_node_limits_the_attempts() {
         Err(Error::node("test.never", "no"))
     };
     let retry = RetryPolicy { max_attempts: 4, delay_ms: 1, ..RetryPolicy::default() };
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(3, Duration::ZERO))
-        .node("never", Node::inline(never).needs(&["x"]).retry(retry))
+        .node("never", TestNode::inline(never).required(&["x"]).retry(retry))
         .wire("count.out", "never.x");
     run(&flow).await.expect("it runs");
     assert_eq!(calls.load(Ordering::SeqCst), 12);
@@ -110,19 +110,19 @@ impl Source for FlakySource {
 #[tokio::test]
 async fn failed_source_is_reopened_unless_the_error_is_permanent() {
     let (seen, pulls) = (ItemLog::default(), Arc::new(AtomicUsize::new(0)));
-    let source = Node::source(move |_: Inputs, _: &Context| {
+    let source = TestNode::source(move |_: Inputs, _: &Context| {
         Ok(Box::new(FlakySource(Arc::clone(&pulls))) as Box<dyn Source>)
     });
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("shaky", source)
         .node("see", record_items(&seen, Duration::ZERO))
         .stream("shaky.out", "see.items");
     run(&flow).await.expect("it runs");
     assert_eq!(seen.numbers(), [0, 3, 6]);
-    let misconfigured = Node::source(|_: Inputs, _: &Context| -> Result<Box<dyn Source>> {
+    let misconfigured = TestNode::source(|_: Inputs, _: &Context| -> Result<Box<dyn Source>> {
         Err(Error::invalid("test.address", "no such address"))
     });
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("wrong", misconfigured)
         .node("count", count(i64::MAX, Duration::from_millis(1)))
         .node("see", record_items(&seen, Duration::ZERO))
@@ -153,8 +153,8 @@ impl Stage for SumStage {
 
 #[tokio::test]
 async fn flow_fails_if_reopening_would_lose_state_or_repeat_items() {
-    let sum = || Node::stage(|_: Inputs, _: &Context| Ok(Box::new(SumStage(0)) as Box<dyn Stage>));
-    let mut flow = Flow::new();
+    let sum = || TestNode::stage(|_: Inputs, _: &Context| Ok(Box::new(SumStage(0)) as Box<dyn Stage>));
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(9, Duration::ZERO)).node("sum", sum()).stream("count.out", "sum.items");
     assert_eq!(run(&flow).await.expect_err("its sum would be wrong").code(), "test.five");
 
@@ -169,9 +169,9 @@ async fn flow_fails_if_reopening_would_lose_state_or_repeat_items() {
             out.emit(0, vec![self.0.into()]).await.map(|()| Progress::More)
         }
     }
-    let file = Node::source(|_: Inputs, _: &Context| Ok(Box::new(FileSource(0)) as Box<dyn Source>));
+    let file = TestNode::source(|_: Inputs, _: &Context| Ok(Box::new(FileSource(0)) as Box<dyn Source>));
     let seen = ItemLog::default();
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("file", file).node("see", record_items(&seen, Duration::ZERO)).stream("file.out", "see.items");
     assert_eq!(run(&flow).await.expect_err("reopening would repeat its items").code(), "test.disk");
     assert!(seen.numbers().len() <= 3);
@@ -193,9 +193,9 @@ async fn panic_in_a_future_drops_only_its_item_and_results_are_emitted_immediate
             one(number)
         }
     };
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(4, Duration::ZERO))
-        .node("slow", Node::future(slow).needs(&["x"]))
+        .node("slow", TestNode::future(slow).required(&["x"]))
         .node("see", record_items(&seen, Duration::ZERO))
         .wire("count.out", "slow.x")
         .stream("slow.out", "see.items");

@@ -11,7 +11,7 @@ use kailash_core::{
 };
 use kailash_runtime::{
     FlowRuntime,
-    testing::{Flow, Node, one},
+    testing::{TestNode, TestWorkflow, one},
 };
 
 use super::bodies::{ItemLog, count, record_items, run, start};
@@ -31,10 +31,10 @@ async fn ordered_replicas_run_in_parallel_and_preserve_the_order() {
     }
     for in_order in [true, false] {
         let seen = ItemLog::default();
-        let mut flow = Flow::new();
+        let mut flow = TestWorkflow::new();
         let options = FlowOptions { replicas: Some(4), in_order, ..options() };
         flow.node("count", count(200, Duration::ZERO))
-            .node("uneven", Node::future(uneven).needs(&["x"]).flow(options))
+            .node("uneven", TestNode::future(uneven).required(&["x"]).flow(options))
             .node("see", record_items(&seen, Duration::ZERO))
             .wire("count.out", "uneven.x")
             .stream("uneven.out", "see.items");
@@ -54,18 +54,18 @@ async fn ordered_replicas_run_in_parallel_and_preserve_the_order() {
 }
 
 /// Returns a node that fails on every third number.
-fn failing() -> Node {
+fn failing() -> TestNode {
     let failing = |inputs: Inputs, _: &Context| match inputs.int(0)?.unwrap_or(0) {
         n if n % 3 == 0 => Err(Error::node("test.three", "no threes")),
         n => one(n),
     };
-    Node::inline(failing).needs(&["x"])
+    TestNode::inline(failing).required(&["x"])
 }
 
 #[tokio::test]
 async fn failed_items_are_sent_to_the_error_output() {
     let (seen, failed) = (ItemLog::default(), ItemLog::default());
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(9, Duration::ZERO))
         .node("picky", failing().flow(FlowOptions { on_error: OnError::Output, ..options() }))
         .node("see", record_items(&seen, Duration::ZERO))
@@ -87,10 +87,11 @@ async fn failed_items_are_sent_to_the_error_output() {
 #[tokio::test]
 async fn source_errors_reach_the_error_output_and_on_error_stop_fails_the_flow() {
     let failed = ItemLog::default();
-    let unreachable = Node::source(|_: Inputs, _: &Context| -> Result<Box<dyn kailash_core::node::Source>> {
-        Err(Error::new(ErrorKind::Unavailable, "test.away", "connection refused"))
-    });
-    let mut flow = Flow::new();
+    let unreachable =
+        TestNode::source(|_: Inputs, _: &Context| -> Result<Box<dyn kailash_core::node::Source>> {
+            Err(Error::new(ErrorKind::Unavailable, "test.away", "connection refused"))
+        });
+    let mut flow = TestWorkflow::new();
     flow.node("away", unreachable.flow(FlowOptions { on_error: OnError::Output, ..options() }))
         .node("failed", record_items(&failed, Duration::ZERO))
         .stream("away.error", "failed.items");
@@ -102,7 +103,7 @@ async fn source_errors_reach_the_error_output_and_on_error_stop_fails_the_flow()
     started.wait().await.expect("it ends");
     assert_eq!(failed.items()[0].value.get("code"), Some(&Value::from("test.away")));
 
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(i64::MAX, Duration::ZERO))
         .node("picky", failing().flow(FlowOptions { on_error: OnError::Stop, ..options() }))
         .wire("count.out", "picky.x");
@@ -112,12 +113,12 @@ async fn source_errors_reach_the_error_output_and_on_error_stop_fails_the_flow()
 #[tokio::test]
 async fn distinct_drops_duplicates_and_trace_records_the_path() {
     let seen = ItemLog::default();
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     let distinct = FlowOptions { distinct: Some(Distinct::Number(true)), trace: true, ..options() };
     let trace = FlowOptions { trace: true, ..options() };
     flow.node("count", count(500, Duration::ZERO))
-        .node("left", Node::pass().flow(trace))
-        .node("right", Node::pass())
+        .node("left", TestNode::pass().flow(trace))
+        .node("right", TestNode::pass())
         .node("see", record_items(&seen, Duration::ZERO).flow(distinct));
     flow.wire("count.out", "left.x").wire("count.out", "right.x");
     flow.stream("left.out", "see.items").stream("right.out", "see.items");
@@ -142,10 +143,10 @@ async fn distinct_drops_duplicates_and_trace_records_the_path() {
 #[tokio::test]
 async fn distinct_treats_each_input_separately() {
     let seen = ItemLog::default();
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     let distinct = FlowOptions { distinct: Some(Distinct::Number(true)), ..options() };
     flow.node("count", count(9, Duration::ZERO))
-        .node("add", Node::add().flow(distinct))
+        .node("add", TestNode::add().flow(distinct))
         .node("see", record_items(&seen, Duration::ZERO))
         .wire("count.out", "add.a")
         .wire("count.out", "add.b")

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kailash_core::workflow::{Link, Qos};
-use kailash_runtime::testing::Flow;
+use kailash_runtime::testing::TestWorkflow;
 
 use super::bodies::{ItemLog, count, record_items, start};
 
@@ -12,7 +12,7 @@ async fn slow_consumer_gets_the_newest_items_while_a_reliable_one_gets_all() {
     /// The source emits every 10 ms, and a slow consumer needs 100 ms for each item.
     const PERIODS: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
     let (newest, last, all) = (ItemLog::default(), ItemLog::default(), ItemLog::default());
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(200, PERIODS[0]))
         .node("newest", record_items(&newest, PERIODS[1]))
         .node("last", record_items(&last, PERIODS[1]))
@@ -39,7 +39,7 @@ async fn slow_consumer_gets_the_newest_items_while_a_reliable_one_gets_all() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reliable_link_blocks_the_source_and_bounds_the_items_in_flight() {
     let seen = ItemLog::default();
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(60, Duration::ZERO)).node("see", record_items(&seen, Duration::from_millis(5)));
     flow.builder.connect("count.out", "see.items").link(Link { capacity: Some(4), ..Link::default() });
     let flow = start(&flow);

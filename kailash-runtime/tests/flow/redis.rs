@@ -11,7 +11,7 @@ use kailash_core::{
     workflow::{Link, Params, Qos},
 };
 use kailash_runtime::{
-    Flow as RunningFlow, FlowRuntime, LinkTransport, PeerConnector, RedisSockets, testing::Flow,
+    Flow as RunningFlow, FlowRuntime, LinkTransport, PeerConnector, RedisSockets, testing::TestWorkflow,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -22,14 +22,14 @@ use super::{
     bodies::{ItemLog, count, record_items},
     durable::{expected_sums, steps, sums},
     remote_links::wait_for_items,
-    server::Server,
+    server::RedisServer,
 };
 
 /// The timeout for every wait.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns both ends of a connection.
-async fn connected(server: &Server) -> [Box<dyn LinkTransport>; 2] {
+async fn connected(server: &RedisServer) -> [Box<dyn LinkTransport>; 2] {
     let sockets = RedisSockets::connect(&server.url(), None, "test").await.expect("it runs");
     let mut listener = sockets.listen("node");
     let (dialed, accepted) = tokio::join!(sockets.reach("node"), listener.accept());
@@ -37,7 +37,7 @@ async fn connected(server: &Server) -> [Box<dyn LinkTransport>; 2] {
 }
 
 /// Starts one node of `flow` as a host that connects to the others only through Redis.
-fn start(flow: &Flow, node: &str, folder: &Path, sockets: &RedisSockets) -> RunningFlow {
+fn start(flow: &TestWorkflow, node: &str, folder: &Path, sockets: &RedisSockets) -> RunningFlow {
     let runtime = FlowRuntime::new(flow.services()).in_folder(folder.join(node));
     let runtime = runtime.only([node.into()], Arc::new(sockets.clone())).standalone();
     let started = runtime.start(&flow.workflow(), &Params::new()).expect("it starts");
@@ -52,21 +52,21 @@ fn start(flow: &Flow, node: &str, folder: &Path, sockets: &RedisSockets) -> Runn
 }
 
 /// Kills the server once `part` has received `items` items, and restarts it without its data.
-async fn kill_at(items: u64, part: &RunningFlow, server: &mut Server) {
+async fn kill_at(items: u64, part: &RunningFlow, server: &mut RedisServer) {
     timeout(TEST_TIMEOUT, wait_for_items(part, items)).await.expect("the flow makes progress");
     server.kill();
-    server.begin_again(true);
+    server.restart(true);
 }
 
 /// Whether all keys in Redis have a TTL.
-fn all_keys_expire(server: &Server) -> bool {
-    let keys: Vec<String> = server.ask("KEYS *");
-    keys.iter().all(|key| server.ask::<i64>(&format!("TTL {key}")) != -1)
+fn all_keys_expire(server: &RedisServer) -> bool {
+    let keys: Vec<String> = server.query("KEYS *");
+    keys.iter().all(|key| server.query::<i64>(&format!("TTL {key}")) != -1)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connection_applies_backpressure_and_leaves_no_keys() {
-    let server = Server::start();
+    let server = RedisServer::start();
     let [mut client, mut peer] = connected(&server).await;
     let part: Vec<u8> = (0..=250).cycle().take(1 << 20).collect();
     let sent = part.clone();
@@ -90,7 +90,7 @@ async fn connection_applies_backpressure_and_leaves_no_keys() {
     sending.await.expect("no panic");
     drop(peer);
     let emptied = async {
-        while !server.ask::<Vec<String>>("KEYS *").is_empty() {
+        while !server.query::<Vec<String>>("KEYS *").is_empty() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
@@ -99,7 +99,7 @@ async fn connection_applies_backpressure_and_leaves_no_keys() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn picture_is_sent_without_delay() {
-    let server = Server::start();
+    let server = RedisServer::start();
     let [mut client, mut peer] = connected(&server).await;
     tokio::spawn(async move {
         let mut picture = vec![0; 50_000];
@@ -124,10 +124,10 @@ async fn picture_is_sent_without_delay() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn durable_link_processes_each_item_exactly_once_despite_redis_data_loss() {
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("steps", steps(20_000)).node("sums", sums(-1));
     flow.builder.connect("steps.out", "sums.items").link(Link { qos: Qos::Durable, capacity: Some(1000) });
-    let (mut server, folder) = (Server::start(), tempfile::tempdir().expect("a folder"));
+    let (mut server, folder) = (RedisServer::start(), tempfile::tempdir().expect("a folder"));
     let sockets = RedisSockets::connect(&server.url(), None, "test").await.expect("it runs");
     let [steps, sums] = ["steps", "sums"].map(|node| start(&flow, node, folder.path(), &sockets));
     for items in [1000, 4000, 8000] {
@@ -144,11 +144,11 @@ async fn durable_link_processes_each_item_exactly_once_despite_redis_data_loss()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn realtime_link_resumes_after_a_redis_restart_and_counts_dropped_items() {
     let seen = ItemLog::default();
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(2000, Duration::from_micros(100)))
         .node("see", record_items(&seen, Duration::from_millis(3)));
     flow.builder.connect("count.out", "see.items").link(Qos::Realtime);
-    let (control_server, mut payload_server) = (Server::start(), Server::start());
+    let (control_server, mut payload_server) = (RedisServer::start(), RedisServer::start());
     let folder = tempfile::tempdir().expect("a folder");
     let sockets = RedisSockets::connect(&control_server.url(), Some(&payload_server.url()), "test")
         .await

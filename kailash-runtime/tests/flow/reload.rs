@@ -8,7 +8,7 @@ use kailash_core::{
 };
 use kailash_runtime::{
     FlowRuntime,
-    testing::{Flow, Node},
+    testing::{TestNode, TestWorkflow},
 };
 
 use super::{
@@ -19,11 +19,11 @@ use super::{
 const ITEM_COUNT: i64 = 3000;
 
 /// Builds a flow in which a node adds `plus` to each number.
-fn adding(seen: &ItemLog, plus: i64, replicas: u32) -> Flow {
-    let mut flow = Flow::new();
+fn adding(seen: &ItemLog, plus: i64, replicas: u32) -> TestWorkflow {
+    let mut flow = TestWorkflow::new();
     let options = FlowOptions { replicas: Some(replicas), ..FlowOptions::default() };
     flow.node("count", count(ITEM_COUNT, Duration::from_micros(100)))
-        .node("add", Node::add().set("b", plus).flow(options))
+        .node("add", TestNode::add().set("b", plus).flow(options))
         .node("see", record_items(seen, Duration::ZERO))
         .wire("count.out", "add.a")
         .stream("add.out", "see.items");
@@ -63,7 +63,7 @@ async fn reload_loses_no_items() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reload_preserves_the_saved_state() {
     let summing = |delay_ms| {
-        let (mut flow, retry) = (Flow::new(), RetryPolicy { delay_ms, ..RetryPolicy::default() });
+        let (mut flow, retry) = (TestWorkflow::new(), RetryPolicy { delay_ms, ..RetryPolicy::default() });
         flow.node("steps", steps(20_000)).node("sums", sums(-1).retry(retry));
         flow.builder.connect("steps.out", "sums.items").link(Qos::Durable);
         flow
@@ -90,14 +90,14 @@ async fn reload_preserves_the_saved_state() {
 async fn node_with_unsaved_state_is_not_reloaded() {
     let (seen, slow) = (ItemLog::default(), Duration::from_millis(1));
     let flow = |delay_ms| {
-        let (mut flow, retry) = (Flow::new(), RetryPolicy { delay_ms, ..RetryPolicy::default() });
+        let (mut flow, retry) = (TestWorkflow::new(), RetryPolicy { delay_ms, ..RetryPolicy::default() });
         // Sums without a ledger, and numbers that wait for a join.
         flow.node("count", count(500, slow))
             .node("sums", sums(-1).retry(retry.clone()))
-            .node("pass", Node::pass())
+            .node("pass", TestNode::pass())
             .node("see", record_items(&seen, Duration::ZERO));
         flow.stream("count.out", "sums.items").stream("sums.out", "see.items").wire("count.out", "pass.x");
-        flow.node("add", Node::add().retry(retry)).wire("pass.out", "add.a").wire("count.out", "add.b");
+        flow.node("add", TestNode::add().retry(retry)).wire("pass.out", "add.a").wire("count.out", "add.b");
         flow
     };
     let first = flow(1);
@@ -116,7 +116,7 @@ async fn node_with_unsaved_state_is_not_reloaded() {
 async fn flow_restarts_after_its_reloaded_source_has_ended() {
     let (folder, seen) = (tempfile::tempdir().expect("a folder"), ItemLog::default());
     let flow = |delay_ms, time| {
-        let (mut flow, retry) = (Flow::new(), RetryPolicy { delay_ms, ..RetryPolicy::default() });
+        let (mut flow, retry) = (TestWorkflow::new(), RetryPolicy { delay_ms, ..RetryPolicy::default() });
         flow.node("steps", steps(2000).retry(retry))
             .node("sums", sums(-1))
             .node("see", record_items(&seen, time));

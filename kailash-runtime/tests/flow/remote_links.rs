@@ -20,7 +20,7 @@ use kailash_core::{
     workflow::{Link, Params, Qos},
 };
 use kailash_runtime::{
-    Flow as RunningFlow, FlowRuntime, LinkTransport, PeerConnector, SocketFolder, testing::Flow,
+    Flow as RunningFlow, FlowRuntime, LinkTransport, PeerConnector, SocketFolder, testing::TestWorkflow,
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -83,13 +83,13 @@ impl AsyncWrite for FaultyTransport {
 }
 
 /// Starts one node of `flow` as its process would.
-fn start(flow: &Flow, node: &str, folder: &Path, peers: Arc<dyn PeerConnector>) -> RunningFlow {
+fn start(flow: &TestWorkflow, node: &str, folder: &Path, peers: Arc<dyn PeerConnector>) -> RunningFlow {
     let runtime = FlowRuntime::new(flow.services()).in_folder(folder.join("links"));
     start_and_serve(flow, node, folder, &runtime.only([node.into()], peers))
 }
 
 /// Starts one node of `flow` as a standalone host would.
-fn start_standalone(flow: &Flow, node: &str, folder: &Path) -> RunningFlow {
+fn start_standalone(flow: &TestWorkflow, node: &str, folder: &Path) -> RunningFlow {
     let runtime = FlowRuntime::new(flow.services()).in_folder(folder.join(format!("links of {node}")));
     start_and_serve(
         flow,
@@ -99,7 +99,7 @@ fn start_standalone(flow: &Flow, node: &str, folder: &Path) -> RunningFlow {
     )
 }
 
-fn start_and_serve(flow: &Flow, node: &str, folder: &Path, runtime: &FlowRuntime) -> RunningFlow {
+fn start_and_serve(flow: &TestWorkflow, node: &str, folder: &Path, runtime: &FlowRuntime) -> RunningFlow {
     let started = runtime.start(&flow.workflow(), &Params::new()).expect("it starts");
     let listener = SocketFolder::new(folder).listen(node).expect("a socket");
     let control = started.control();
@@ -130,7 +130,7 @@ async fn stop(part: RunningFlow) {
 }
 
 /// Runs each node of `flow` separately, over connections that break. Returns the results and the number of connections.
-async fn run(flow: &Flow, nodes: &[&str]) -> (Value, usize) {
+async fn run(flow: &TestWorkflow, nodes: &[&str]) -> (Value, usize) {
     let folder = tempfile::tempdir().expect("a folder");
     let connector =
         FaultyConnector { sockets: SocketFolder::new(folder.path()), connections: AtomicUsize::new(0) };
@@ -152,7 +152,7 @@ async fn run(flow: &Flow, nodes: &[&str]) -> (Value, usize) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reliable_link_loses_no_items_when_connections_break() {
     let seen = ItemLog::default();
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(20_000, Duration::ZERO)).node("see", record_items(&seen, Duration::ZERO));
     flow.stream("count.out", "see.items");
     let (_, connections) = run(&flow, &["see", "count"]).await;
@@ -164,7 +164,7 @@ async fn reliable_link_loses_no_items_when_connections_break() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn realtime_link_counts_dropped_items() {
     let seen = ItemLog::default();
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(2000, Duration::from_micros(100)))
         .node("see", record_items(&seen, Duration::from_millis(3)));
     flow.builder.connect("count.out", "see.items").link(Qos::Realtime);
@@ -183,7 +183,7 @@ async fn realtime_link_counts_dropped_items() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn durable_link_processes_each_item_exactly_once() {
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("steps", steps(5000)).node("sums", sums(-1)).node("again", sums(-1));
     let durable = Link { qos: Qos::Durable, capacity: Some(1000) };
     flow.builder.connect("steps.out", "sums.items").link(durable);
@@ -198,7 +198,7 @@ async fn durable_link_processes_each_item_exactly_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn standalone_parts_process_each_durable_item_exactly_once_across_restarts() {
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("steps", steps(20_000)).node("sums", sums(-1));
     flow.builder.connect("steps.out", "sums.items").link(Link { qos: Qos::Durable, capacity: Some(1000) });
     let folder = tempfile::tempdir().expect("a folder");
@@ -229,7 +229,7 @@ async fn standalone_parts_process_each_durable_item_exactly_once_across_restarts
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_waits_for_its_upstream_node_to_restart() {
     let seen = ItemLog::default();
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(1000, Duration::from_micros(200)))
         .node("see", record_items(&seen, Duration::ZERO));
     flow.stream("count.out", "see.items");

@@ -19,7 +19,7 @@ use kailash_core::{
 };
 use kailash_runtime::{
     FlowRuntime,
-    testing::{Flow, Node, one},
+    testing::{TestNode, TestWorkflow, one},
 };
 
 use super::{
@@ -62,9 +62,9 @@ impl Stage for KeyCountingStage {
     }
 }
 
-fn key_counter(log: &ReplicaLog, pause: Duration, replicas: u32, partition_by: Option<&str>) -> Node {
+fn key_counter(log: &ReplicaLog, pause: Duration, replicas: u32, partition_by: Option<&str>) -> TestNode {
     let (log, next) = (Arc::clone(log), AtomicUsize::new(0));
-    let node = Node::stage(move |_: Inputs, _: &Context| {
+    let node = TestNode::stage(move |_: Inputs, _: &Context| {
         let (replica, log) = (next.fetch_add(1, Relaxed), Arc::clone(&log));
         Ok(Box::new(KeyCountingStage { replica, log, pause, state: StageState::default() }) as Box<dyn Stage>)
     });
@@ -83,7 +83,7 @@ fn numbers(log: &ReplicaLog) -> Vec<i64> {
 async fn replicas_without_a_key_share_the_items() {
     for qos in [Qos::Reliable, Qos::Durable] {
         let (log, folder) = (ReplicaLog::default(), tempfile::tempdir().expect("a folder"));
-        let mut flow = Flow::new();
+        let mut flow = TestWorkflow::new();
         flow.node("count", count(200, Duration::ZERO))
             .node("notes", key_counter(&log, Duration::from_millis(5), 4, None));
         flow.builder.connect("count.out", "notes.items").link(Link { qos, capacity: Some(10) });
@@ -102,15 +102,15 @@ async fn replicas_without_a_key_share_the_items() {
 async fn items_with_the_same_key_stay_with_one_replica_and_its_state() {
     for qos in [Qos::Reliable, Qos::Durable] {
         let (log, folder) = (ReplicaLog::default(), tempfile::tempdir().expect("a folder"));
-        let mut flow = Flow::new();
+        let mut flow = TestWorkflow::new();
         let keyed = |inputs: Inputs, _: &Context| {
             let number = inputs.int(0)?.unwrap_or(0);
             one(value!({"key": (number % 10), "number": number}))
         };
         flow.node("steps", steps(3000))
-            .node("keyed", Node::compute(keyed).needs(&["x"]))
+            .node("keyed", TestNode::compute(keyed).required(&["x"]))
             .node("notes", key_counter(&log, Duration::ZERO, 3, Some("key")))
-            .node("last", Node::pass().needs(&["x"]));
+            .node("last", TestNode::pass().required(&["x"]));
         let link = Link { qos, capacity: Some(50) };
         flow.builder.connect("steps.out", "keyed.x").link(link);
         flow.builder.connect("keyed.out", "notes.items").link(link);
@@ -145,14 +145,15 @@ async fn items_with_the_same_key_stay_with_one_replica_and_its_state() {
 
 #[tokio::test]
 async fn source_cannot_have_replicas() {
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     let options = FlowOptions { replicas: Some(2), ..FlowOptions::default() };
-    flow.node("count", count(1, Duration::ZERO).flow(options)).node("last", Node::pass().needs(&["x"]));
+    flow.node("count", count(1, Duration::ZERO).flow(options))
+        .node("last", TestNode::pass().required(&["x"]));
     flow.stream("count.out", "last.x");
     let rejected = FlowRuntime::new(flow.services()).start(&flow.workflow(), &Params::new());
     assert!(rejected.err().expect("it is rejected").to_string().contains("source"));
-    let mut single = Flow::new();
-    single.node("count", count(1, Duration::ZERO)).node("last", Node::pass().needs(&["x"]));
+    let mut single = TestWorkflow::new();
+    single.node("count", count(1, Duration::ZERO)).node("last", TestNode::pass().required(&["x"]));
     single.stream("count.out", "last.x");
     run(&single).await.expect("it runs without replicas");
 }

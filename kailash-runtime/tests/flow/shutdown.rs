@@ -14,7 +14,7 @@ use kailash_core::{
 };
 use kailash_runtime::{
     FlowControl, System,
-    testing::{Flow, Node, one},
+    testing::{TestNode, TestWorkflow, one},
 };
 
 use super::bodies::{ItemLog, count, record_items, run, start};
@@ -22,7 +22,7 @@ use super::bodies::{ItemLog, count, record_items, run, start};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stop_drains_the_items_in_flight() {
     let seen = ItemLog::default();
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(i64::MAX, Duration::from_millis(1)))
         .node("see", record_items(&seen, Duration::from_millis(2)))
         .stream("count.out", "see.items");
@@ -40,9 +40,9 @@ async fn stop_drains_the_items_in_flight() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancel_ends_a_flow_with_blocked_nodes() {
     let seen = ItemLog::default();
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(i64::MAX, Duration::ZERO))
-        .node("think", Node::compute(|inputs, _| one(inputs.int(0)?.unwrap_or(0))).needs(&["x"]))
+        .node("think", TestNode::compute(|inputs, _| one(inputs.int(0)?.unwrap_or(0))).required(&["x"]))
         .node("see", record_items(&seen, Duration::from_secs(3600)))
         .wire("count.out", "think.x")
         .stream("think.out", "see.items");
@@ -84,14 +84,14 @@ impl CancellingSink {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_compute_node_skips_the_rest_of_its_batch() {
-    let (canceller, mut flow) = (Arc::<CancellingSink>::default(), Flow::new());
+    let (canceller, mut flow) = (Arc::<CancellingSink>::default(), TestWorkflow::new());
     let sink = Arc::clone(&canceller);
-    let sink = Node::compute(move |_, _| {
+    let sink = TestNode::compute(move |_, _| {
         sink.call();
         one(0)
     });
     flow.node("count", count(i64::MAX, Duration::ZERO))
-        .node("sink", sink.needs(&["x"]))
+        .node("sink", sink.required(&["x"]))
         .wire("count.out", "sink.x");
     assert_eq!(canceller.count_calls(start(&flow)).await, 2);
 }
@@ -109,7 +109,7 @@ async fn cancelled_function_skips_the_rest_of_its_batch() {
 
 #[tokio::test]
 async fn final_outputs_of_a_stage_are_sent_over_their_links() {
-    let (total, mut flow) = (ItemLog::default(), Flow::new());
+    let (total, mut flow) = (ItemLog::default(), TestWorkflow::new());
     flow.node("count", count(7, Duration::ZERO))
         .node("counts", record_items(&ItemLog::default(), Duration::ZERO));
     flow.node("total", record_items(&total, Duration::ZERO));
@@ -120,10 +120,10 @@ async fn final_outputs_of_a_stage_are_sent_over_their_links() {
 
 #[tokio::test]
 async fn unreachable_source_does_not_block_stop() {
-    let unreachable = Node::source(|_: Inputs, _: &Context| -> Result<Box<dyn Source>> {
+    let unreachable = TestNode::source(|_: Inputs, _: &Context| -> Result<Box<dyn Source>> {
         Err(Error::new(ErrorKind::Unavailable, "test.away", "connection refused"))
     });
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("away", unreachable)
         .node("see", record_items(&ItemLog::default(), Duration::ZERO))
         .stream("away.out", "see.items");

@@ -9,7 +9,7 @@ use kailash_core::{
     node::{Context, Emit, Inputs, Progress, Source},
     value,
 };
-use kailash_runtime::testing::{Flow, Node};
+use kailash_runtime::testing::{TestNode, TestWorkflow};
 
 use super::bodies::{ItemLog, record_items, run, start};
 
@@ -26,9 +26,9 @@ impl Source for GarbledSource {
     }
 }
 
-fn garbled(on_error: OnError, seen: &ItemLog) -> Flow {
-    let source = Node::source(|_: Inputs, _: &Context| Ok(Box::new(GarbledSource) as Box<dyn Source>));
-    let mut flow = Flow::new();
+fn garbled(on_error: OnError, seen: &ItemLog) -> TestWorkflow {
+    let source = TestNode::source(|_: Inputs, _: &Context| Ok(Box::new(GarbledSource) as Box<dyn Source>));
+    let mut flow = TestWorkflow::new();
     flow.node("in", source.flow(FlowOptions { on_error, ..FlowOptions::default() }))
         .node("see", record_items(seen, Duration::ZERO))
         .stream("in.out", "see.items");

@@ -6,7 +6,7 @@ use std::{
 };
 
 use kailash_core::node::{Body, Context, Inputs};
-use kailash_runtime::testing::{Flow, Node, one};
+use kailash_runtime::testing::{TestNode, TestWorkflow, one};
 
 use super::bodies::{ItemLog, count, record_items, run};
 
@@ -19,9 +19,9 @@ async fn on_the_executor(to: i64, body: fn(Body) -> Body) -> Vec<bool> {
         while (101..=110).contains(&number) && started.elapsed() < Duration::from_millis(6) {}
         one(if thread::current().id() == executor { number } else { -number })
     });
-    let mut flow = Flow::new();
+    let mut flow = TestWorkflow::new();
     flow.node("count", count(to, Duration::ZERO))
-        .node("compute", Node::of(body(compute)).needs(&["x"]))
+        .node("compute", TestNode::from_body(body(compute)).required(&["x"]))
         .node("see", record_items(&seen, Duration::ZERO))
         .wire("count.out", "compute.x")
         .stream("compute.out", "see.items");

@@ -1,8 +1,8 @@
-//! Runs that keep a journal: what was answered is never run again, effects happen once, whenever the power goes off.
-#![expect(clippy::expect_used, reason = "a test stops where something it needs is missing")]
+//! Tests of journaled runs: across power losses, completed nodes never run again and effects happen once.
+#![expect(clippy::expect_used, reason = "a test panics if its setup fails")]
 
 mod blobs;
-mod losses;
+mod disk_faults;
+mod fixtures;
 mod suspended;
 mod versions;
-mod world;

@@ -1,34 +1,38 @@
-//! Power losses in runs that wait for a signal and are put aside meanwhile.
+//! Power losses in runs that are suspended while they wait for a signal.
 
 use std::cell::Cell;
 
 use kailash_core::{Value, WorkflowBuilder, testing::SimulatedDisk, workflow::Params};
 use kailash_runtime::RunError;
 
-use super::world::{WANTED, World, journal, registry, runtimes};
+use super::fixtures::{EffectLog, MIN_POWER_LOSSES, journal, registry, runtimes};
 
-/// Starts a run that waits for a signal and sends it, with a power loss after each of `moments` log syncs. A signal
-/// that was answered is never sent again. Returns what the run gave and how often the power went off.
+/// Starts a run that waits for a signal and sends that signal, with a power loss after each of `sync_counts` log syncs.
+///
+/// An acknowledged signal is never sent again. Returns the effect log, the output of the run and the number of power
+/// losses.
 async fn signalled_with_power_losses(
-    which: usize,
-    moments: &[u64],
+    runtime_index: usize,
+    sync_counts: &[u64],
     seed: u64,
-) -> (World, Option<Value>, u32) {
+) -> (EffectLog, Option<Value>, u32) {
     let mut builder = WorkflowBuilder::new("signalled");
     builder.add_node("Count", "first", Value::Null).add_node("Pause", "pause", Value::Null);
-    let workflow = builder.connect("first.out", "pause.x").build(&registry()).expect("sound");
-    let (world, mut disk) = (World::default(), SimulatedDisk::default());
-    let mut kept = journal(&disk);
-    let mut handle = runtimes(&world, &kept, true)[which].start(&workflow, Params::new()).expect("it begins");
+    let workflow = builder.connect("first.out", "pause.x").build(&registry()).expect("the workflow is valid");
+    let (effects, mut disk) = (EffectLog::default(), SimulatedDisk::default());
+    let mut current_journal = journal(&disk);
+    let mut handle = runtimes(&effects, &current_journal, true)[runtime_index]
+        .start(&workflow, Params::new())
+        .expect("the run starts");
     let run = handle.id();
-    let (mut moments, mut losses, mut answered) = (moments.iter(), 0, false);
-    let mut until = moments.next().map(|moment| disk.syncs() + moment);
+    let (mut sync_counts, mut losses, mut acknowledged) = (sync_counts.iter(), 0, false);
+    let mut until = sync_counts.next().map(|sync_count| disk.syncs() + sync_count);
     loop {
-        let mut events = handle.events().expect("nobody took them");
+        let mut events = handle.events().expect("the events are available");
         let control = handle.control();
-        let silent = answered;
+        let skip_signal = acknowledged;
         let signal =
-            async { if silent { std::future::pending().await } else { control.signal("go", 7).await } };
+            async { if skip_signal { std::future::pending().await } else { control.signal("go", 7).await } };
         let (mut outcome, mut signal) = (std::pin::pin!(handle.into_future()), std::pin::pin!(signal));
         let mut sending = true;
         let ended = loop {
@@ -39,7 +43,7 @@ async fn signalled_with_power_losses(
                 biased;
                 sent = &mut signal, if sending => {
                     sending = false;
-                    answered |= sent.is_ok();
+                    acknowledged |= sent.is_ok();
                 }
                 outcome = &mut outcome => break Some(outcome),
                 event = events.next() => drop(event),
@@ -49,7 +53,7 @@ async fn signalled_with_power_losses(
             Some(Err(RunError::Suspended { .. })) => {}
             Some(outcome) => {
                 return (
-                    world,
+                    effects,
                     outcome.ok().and_then(|(results, _)| results.get("pause", "out").cloned()),
                     losses,
                 );
@@ -59,33 +63,40 @@ async fn signalled_with_power_losses(
                 disk = disk.after_power_loss(seed + u64::from(losses));
                 control.cancel();
                 drop(outcome.await);
-                kept = journal(&disk);
-                until = moments.next().map(|moment| disk.syncs() + moment);
+                current_journal = journal(&disk);
+                until = sync_counts.next().map(|sync_count| disk.syncs() + sync_count);
             }
         }
-        let Ok(past) = kept.load(run).await else {
-            assert!(!answered, "seed {seed}: a run whose signal was answered is known");
-            return (world, None, losses);
+        let Ok(journaled) = current_journal.load(run).await else {
+            assert!(!acknowledged, "seed {seed}: a run whose signal was acknowledged is in the journal");
+            return (effects, None, losses);
         };
-        if past.end().is_some() {
-            return (world, Some(7.into()), losses);
+        if journaled.end().is_some() {
+            return (effects, Some(7.into()), losses);
         }
-        handle = runtimes(&world, &kept, true)[which].resume(&workflow, past).expect("it goes on");
+        handle = runtimes(&effects, &current_journal, true)[runtime_index]
+            .resume(&workflow, journaled)
+            .expect("the run resumes");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_signal_that_was_answered_survives_every_power_loss_and_wakes_its_node_once() {
-    for which in 0..2 {
+async fn acknowledged_signal_survives_power_losses_and_wakes_its_node_once() {
+    for runtime_index in 0..2 {
         let losses = Cell::new(0);
-        for seed in (0..5000_u64).take_while(|seed| *seed < 60 || losses.get() < WANTED) {
-            let moments = [1 + seed % 5, 1 + seed / 5 % 3, 1 + seed / 15 % 2];
-            let (world, given, lost) = signalled_with_power_losses(which, &moments, seed).await;
+        for seed in (0..5000_u64).take_while(|seed| *seed < 60 || losses.get() < MIN_POWER_LOSSES) {
+            let sync_counts = [1 + seed % 5, 1 + seed / 5 % 3, 1 + seed / 15 % 2];
+            let (effects, output, lost) =
+                signalled_with_power_losses(runtime_index, &sync_counts, seed).await;
             losses.set(losses.get() + lost);
-            assert!(given.is_none() || given == Some(7.into()), "seed {seed}: {given:?}");
-            assert_eq!(world.keys(), usize::from(given.is_some()), "seed {seed}: it acted under one key");
+            assert!(output.is_none() || output == Some(7.into()), "seed {seed}: {output:?}");
+            assert_eq!(effects.keys(), usize::from(output.is_some()), "seed {seed}: the effect used one key");
         }
         println!("{} power losses", losses.get());
-        assert!(losses.get() >= WANTED, "{} power losses are too few to tell", losses.get());
+        assert!(
+            losses.get() >= MIN_POWER_LOSSES,
+            "{} power losses are too few for a meaningful test",
+            losses.get()
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! A run goes on with node types of the versions it began with, or not at all.
+//! A run resumes only with the node type versions that it started with.
 
 use kailash_core::{
     Registry, Result, Value, Workflow, WorkflowBuilder,
@@ -10,15 +10,15 @@ use kailash_runtime::RunError;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::world::{World, journal, registry, runtimes};
+use super::fixtures::{EffectLog, journal, registry, runtimes};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Aging<const VERSION: u32> {}
+struct VersionedNode<const VERSION: u32> {}
 
-impl<const VERSION: u32> NodeType for Aging<VERSION> {
+impl<const VERSION: u32> NodeType for VersionedNode<VERSION> {
     fn spec() -> Spec {
-        Spec::new("Aging", "test", "Gives its version.")
+        Spec::new("Aging", "test", "Outputs its version.")
             .outputs([Output::new("out", kailash_core::Kind::Int, "")])
             .version(VERSION)
     }
@@ -30,39 +30,40 @@ impl<const VERSION: u32> NodeType for Aging<VERSION> {
 
 fn registry_with<const VERSION: u32>() -> Registry {
     let mut registry = registry();
-    registry.register::<Aging<VERSION>>().expect("the name is free");
+    registry.register::<VersionedNode<VERSION>>().expect("the name is free");
     registry
 }
 
-/// A workflow with a node that waits for the signal `go` beside one of the type `Aging`.
-fn waits(registry: &Registry) -> Workflow {
+/// Builds a workflow with a node that waits for the signal `go`, and a node of the type `Aging`.
+fn waiting_workflow(registry: &Registry) -> Workflow {
     let mut builder = WorkflowBuilder::new("waits");
     builder.add_node("Pause", "pause", Value::Null).add_node("Aging", "aging", Value::Null);
-    builder.build(registry).expect("sound")
+    builder.build(registry).expect("the workflow is valid")
 }
 
 #[tokio::test]
-async fn a_run_is_refused_when_a_type_has_another_version_and_goes_on_with_the_one_it_began_with() {
+async fn resume_rejects_another_type_version_and_accepts_the_original() {
     let (first, second) = (registry_with::<1>(), registry_with::<2>());
-    for (which, began, other) in [(0, &first, &second), (1, &second, &first)] {
-        let (world, disk) = (World::default(), SimulatedDisk::default());
-        let kept = journal(&disk);
-        let runtime = &runtimes(&world, &kept, true)[which];
-        let handle = runtime.start(&waits(began), Params::new()).expect("it begins");
+    for (runtime_index, original, other) in [(0, &first, &second), (1, &second, &first)] {
+        let (effects, disk) = (EffectLog::default(), SimulatedDisk::default());
+        let run_journal = journal(&disk);
+        let runtime = &runtimes(&effects, &run_journal, true)[runtime_index];
+        let handle = runtime.start(&waiting_workflow(original), Params::new()).expect("the run starts");
         let run = handle.id();
         assert!(matches!(handle.await, Err(RunError::Suspended { .. })));
 
-        let past = kept.load(run).await.expect("it is known");
-        let Err(RunError::Refused(issues)) = runtime.resume(&waits(other), past) else {
-            panic!("another version is refused")
+        let journaled = run_journal.load(run).await.expect("the run is in the journal");
+        let Err(RunError::Refused(issues)) = runtime.resume(&waiting_workflow(other), journaled) else {
+            panic!("another version is rejected")
         };
-        let told = issues.to_string();
-        assert!(told.contains("run.versions") && told.contains("Aging had version"), "{told}");
+        let message = issues.to_string();
+        assert!(message.contains("run.versions") && message.contains("Aging had version"), "{message}");
 
-        let past = kept.load(run).await.expect("it is as it was");
-        let handle = runtime.resume(&waits(began), past).expect("the same version goes on");
-        handle.control().signal("go", 7).await.expect("it is heard");
-        let (results, _) = handle.await.expect("it ends well");
+        let journaled = run_journal.load(run).await.expect("the journal is unchanged");
+        let handle =
+            runtime.resume(&waiting_workflow(original), journaled).expect("the same version resumes");
+        handle.control().signal("go", 7).await.expect("the signal is delivered");
+        let (results, _) = handle.await.expect("the run completes");
         assert_eq!(results.get("pause", "out"), Some(&7.into()));
     }
 }

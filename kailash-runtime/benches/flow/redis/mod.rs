@@ -18,7 +18,7 @@ use super::{
     floor,
     hop::{CAMERA, HopConfig},
     medians,
-    process::Redis,
+    process::RedisProcess,
     sender::SenderProcess,
 };
 
@@ -41,7 +41,7 @@ fn hop(payload: &str) -> HopConfig {
 
 /// Runs the benchmark and prints the results.
 pub(super) fn measure(options: &BenchOptions) -> BenchResult {
-    let redis = Redis::start()?;
+    let redis = RedisProcess::start()?;
     println!("\n| one hop over Redis | p50, µs | p99, µs | raw p50 | raw p99 |\n|---|---|---|---|---|");
     let [p50, p99, raw_p50, raw_p99] = medians(options, || {
         let [ours, raw] = [receive(PICTURES, &redis, options)?.ages, receive(RAW, &redis, options)?.ages];
@@ -55,7 +55,7 @@ pub(super) fn measure(options: &BenchOptions) -> BenchResult {
     let [ours, bare] = medians(options, || {
         let ours = receive(ITEMS, &redis, options)?.rate;
         // The baseline passes each item through two cycles.
-        let (bare, _) = executor.block_on(floor::cycles(&redis, BASELINE_ITEMS, DURABLE_HOP.load.batch))?;
+        let (bare, _) = executor.block_on(floor::measure(&redis, BASELINE_ITEMS, DURABLE_HOP.load.batch))?;
         Ok([ours, 2.0 * bare])
     })?;
     println!("| {DURABLE_HOP} | {ours:.0} | {bare:.0} | {:.2} |", ours / bare);
@@ -63,7 +63,7 @@ pub(super) fn measure(options: &BenchOptions) -> BenchResult {
 }
 
 /// Receives from a sender process for the measurement time.
-fn receive(payload: &str, redis: &Redis, options: &BenchOptions) -> BenchResult<ArrivalStats> {
+fn receive(payload: &str, redis: &RedisProcess, options: &BenchOptions) -> BenchResult<ArrivalStats> {
     let (url, folder) = (redis.url(), tempfile::tempdir_in(&options.folder)?);
     let sender = SenderProcess::spawn(&["redis", payload, &url], folder.path())?;
     let hop = hop(payload);

@@ -1,31 +1,31 @@
-//! What Redis refuses, and what that means.
+//! Maps Redis errors to Kailash errors.
 
 use std::time::Duration;
 
 use kailash_core::{Error, ErrorKind, Result, Retry};
 use redis::{ErrorKind as Kind, RedisError, Value as Reply};
 
-/// An error of the connection, or one that ends it.
+/// Converts a connection error, or an error that closes the connection.
 pub(crate) fn redis_error(error: &RedisError) -> Error {
     match error.kind() {
-        Kind::AuthenticationFailed => refused("broker.denied", error),
+        Kind::AuthenticationFailed => denied("broker.denied", error),
         _ if matches!(error.code(), Some("NOAUTH" | "WRONGPASS" | "NOPERM")) => {
-            refused("broker.denied", error)
+            denied("broker.denied", error)
         }
-        Kind::InvalidClientConfig => refused("broker.url", error),
+        Kind::InvalidClientConfig => denied("broker.url", error),
         _ => Error::new(ErrorKind::Unavailable, "broker.unreachable", format!("Redis: {error}"))
-            .with_hint("is it running? what was sent waits until it is"),
+            .with_hint("check that Redis is running; pending tasks wait until it is reachable"),
     }
 }
 
-fn refused(code: &'static str, error: &RedisError) -> Error {
+fn denied(code: &'static str, error: &RedisError) -> Error {
     Error::new(ErrorKind::Denied, code, format!("Redis: {error}"))
         .with_retry(Retry::Never)
         .with_hint("the address may carry a user and a password: redis://USER:PASSWORD@HOST:PORT")
 }
 
-/// The error for a reply from a server that cannot act as the primary now. Only a new connection finds the server
-/// that the address leads to after a failover.
+/// Returns the error for a reply from a server that cannot act as the primary now. After a failover, only a new
+/// connection reaches the new primary.
 pub(in super::super) fn unavailable(reply: &Reply) -> Option<Error> {
     let Reply::ServerError(error) = reply else { return None };
     let unreachable = |message: String| Error::new(ErrorKind::Unavailable, "broker.unreachable", message);
@@ -40,14 +40,14 @@ pub(in super::super) fn unavailable(reply: &Reply) -> Option<Error> {
     }
 }
 
-/// The refusal of one command, if it was refused.
-pub(in super::super) fn refusal(reply: &Reply) -> Option<Error> {
+/// Returns the error of a command if Redis rejected it.
+pub(in super::super) fn server_error(reply: &Reply) -> Option<Error> {
     let Reply::ServerError(error) = reply else { return None };
-    let message = format!("Redis refuses a command: {error}");
+    let message = format!("Redis rejected a command: {error}");
     Some(match error.code() {
         "OOM" => Error::new(ErrorKind::Unavailable, "broker.full", message)
             .with_retry(Retry::After(Duration::from_secs(1)))
-            .with_hint("it has reached its `maxmemory`: what was sent waits until there is room"),
+            .with_hint("Redis has reached its `maxmemory`; pending tasks wait until memory is free"),
         "NOAUTH" | "WRONGPASS" | "NOPERM" => {
             Error::new(ErrorKind::Denied, "broker.denied", message).with_retry(Retry::Never)
         }
@@ -56,10 +56,10 @@ pub(in super::super) fn refusal(reply: &Reply) -> Option<Error> {
     })
 }
 
-/// What commands are answered, unless one of them was refused.
+/// Returns the replies, unless Redis rejected one of the commands.
 ///
 /// # Errors
-/// The first refusal.
-pub(crate) fn accepted(answers: Vec<Reply>) -> Result<Vec<Reply>> {
-    answers.iter().find_map(refusal).map_or(Ok(answers), Err)
+/// The first error reply.
+pub(crate) fn check_replies(replies: Vec<Reply>) -> Result<Vec<Reply>> {
+    replies.iter().find_map(server_error).map_or(Ok(replies), Err)
 }

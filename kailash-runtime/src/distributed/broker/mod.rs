@@ -1,4 +1,4 @@
-//! Redis as the runtime uses it: where it is, what its keys are called, and how it is spoken to.
+//! The Redis client of the distributed runtime: connections, key names and commands.
 
 mod blobs;
 mod connection;
@@ -17,53 +17,56 @@ use redis::{IntoConnectionInfo, Pipeline, ProtocolVersion, Value as Reply, aio::
 use tokio::sync::Mutex;
 
 pub(super) use self::{
-    blobs::Blobs,
-    connection::{Connection, LIMIT},
+    blobs::RedisBlobStore,
+    connection::{COMMAND_TIMEOUT, DedicatedConnection},
     entries::entries,
-    error::{refusal, unavailable},
+    error::{server_error, unavailable},
     info::is_replica,
-    scripts::{ADD_ONCE, ANSWER, BEGIN, CLAIM, FORGET, GIVE_BACK, RENEW, TAKE},
+    scripts::{
+        ADD_ONCE, COMPLETE_TASKS, FETCH_TASKS, RECLAIM_TASKS, RELEASE_TASKS, REMOVE_CONSUMERS, RENEW_LEASES,
+        START_ONCE,
+    },
 };
 pub(crate) use self::{
     connection::send,
-    entries::{Entry, streams, text},
-    error::{accepted, redis_error},
+    entries::{StreamEntry, streams, text},
+    error::{check_replies, redis_error},
 };
 
-/// The oldest release that forgets pending entries whose content is gone when they are claimed.
-const OLDEST: u32 = 7;
+/// The oldest Redis release that drops pending entries of deleted messages when they are claimed.
+const MIN_REDIS_MAJOR: u32 = 7;
 
-/// How long until a broker that is away or full is asked again.
-const AGAIN: Duration = Duration::from_millis(100);
+/// The delay before retrying an unreachable or full broker.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The shortest time between two warnings that the server cannot act as the primary.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The consumer group of every queue.
 pub(super) const GROUP: &str = "workers";
-/// Who holds there what was given back: no worker does.
-pub(super) const NOBODY: &str = "nobody";
+/// The consumer that owns released tasks. No worker uses this name.
+pub(super) const RELEASED_CONSUMER: &str = "nobody";
 
-/// A Redis server and the prefix of everything that is kept there. Clones share a connection.
+/// A Redis server and the prefix of all keys there. Clones share a connection.
 #[derive(Clone)]
 pub(crate) struct Broker(Arc<Inner>);
 
 struct Inner {
     client: redis::Client,
     prefix: String,
-    /// For everything that is answered at once.
+    /// The connection for all non-blocking commands.
     shared: Mutex<Option<MultiplexedConnection>>,
-    /// When it last warned that the server cannot act as the primary.
-    warned: Mutex<Option<Instant>>,
+    /// The time of the last warning that the server cannot act as the primary.
+    last_warning: Mutex<Option<Instant>>,
 }
 
 impl Broker {
     fn new(client: redis::Client, prefix: &str) -> Self {
-        let (shared, warned) = (Mutex::default(), Mutex::default());
-        Self(Arc::new(Inner { client, prefix: prefix.into(), shared, warned }))
+        let (shared, last_warning) = (Mutex::default(), Mutex::default());
+        Self(Arc::new(Inner { client, prefix: prefix.into(), shared, last_warning }))
     }
 
-    /// Finds the server at `url` and checks that it will do.
+    /// Connects to the server at `url` and checks its version and eviction policy.
     ///
     /// # Errors
     /// Kind `Invalid`, code `broker.url`; kind `Denied`, code `broker.denied`; kind `Unavailable`, codes
@@ -72,9 +75,9 @@ impl Broker {
         let broker = Self::new(client(url)?, prefix);
         let mut sections = redis::pipe();
         sections.cmd("INFO").arg("server").cmd("INFO").arg("memory");
-        let replies = broker.ask(&sections).await?;
-        if let Some(refused) = replies.first().and_then(refusal) {
-            return Err(refused);
+        let replies = broker.query(&sections).await?;
+        if let Some(error) = replies.first().and_then(server_error) {
+            return Err(error);
         }
         if let Some(policy) = replies.last().and_then(info::eviction_policy) {
             tracing::warn!(
@@ -83,137 +86,139 @@ impl Broker {
             );
         }
         let version = replies.first().and_then(|server| info::field(server, "redis_version"));
-        let version = version.ok_or_else(|| Error::internal("Redis does not tell its version"))?;
+        let version = version.ok_or_else(|| Error::internal("Redis did not report its version"))?;
         let major = version.split('.').next().and_then(|major| major.parse::<u32>().ok());
-        if major.is_some_and(|major| major >= OLDEST) {
+        if major.is_some_and(|major| major >= MIN_REDIS_MAJOR) {
             return Ok(broker);
         }
-        let message = format!("Redis {version} is too old: {OLDEST}.0 or Valkey is needed");
+        let message = format!("Redis {version} is too old: {MIN_REDIS_MAJOR}.0 or Valkey is needed");
         Err(Error::new(ErrorKind::Unavailable, "broker.too_old", message).with_retry(Retry::Never))
     }
 
-    /// The same server and prefix, with a connection for others.
-    pub(crate) fn beside(&self) -> Self {
+    /// Returns a broker for the same server and prefix that has a separate shared connection.
+    pub(crate) fn with_separate_connection(&self) -> Self {
         Self::new(self.0.client.clone(), &self.0.prefix)
     }
 
-    /// The same server and prefix, with a connection on which nothing waits to be sent with more: `TCP_NODELAY`.
+    /// Returns a broker for the same server and prefix whose connection sets `TCP_NODELAY`.
     ///
     /// # Errors
     /// As [`Broker::connect`].
-    pub(crate) fn without_delay(&self) -> Result<Self> {
-        let place = self.0.client.get_connection_info();
-        let settings = place.tcp_settings().clone().set_nodelay(true);
-        let client = redis::Client::open(place.clone().set_tcp_settings(settings));
+    pub(crate) fn with_nodelay(&self) -> Result<Self> {
+        let address = self.0.client.get_connection_info();
+        let settings = address.tcp_settings().clone().set_nodelay(true);
+        let client = redis::Client::open(address.clone().set_tcp_settings(settings));
         let client = client.map_err(|error| redis_error(&error))?;
         Ok(Self::new(client, &self.0.prefix))
     }
 
-    /// What `name` is called there.
+    /// Returns the full Redis key for `name`.
     pub(crate) fn key(&self, kind: &str, name: &str) -> String {
         format!("{}:{kind}:{name}", self.0.prefix)
     }
 
-    /// The streams of a queue's tasks, by priority.
+    /// Returns the task streams of a queue, by priority.
     pub(super) fn streams(&self, queue: &str) -> [String; 3] {
         Priority::ALL.map(|priority| match priority {
-            // A name has no colon.
+            // Queue names cannot contain a colon.
             Priority::High | Priority::Low => self.key("queue", &format!("{queue}:{priority}")),
             Priority::Normal => self.key("queue", queue),
         })
     }
 
-    /// The queue that a stream is of, and how urgent the tasks there are.
+    /// Returns the queue and the priority that a stream belongs to.
     pub(super) fn queue_of<'s>(&self, stream: &'s str) -> (&'s str, Priority) {
         let queue = stream.strip_prefix(&self.key("queue", "")).unwrap_or(stream);
-        let (queue, urgent) = queue.split_once(':').unwrap_or((queue, ""));
-        (queue, Priority::named(urgent).unwrap_or_default())
+        let (queue, priority) = queue.split_once(':').unwrap_or((queue, ""));
+        (queue, Priority::named(priority).unwrap_or_default())
     }
 
-    /// Where the limit of a queue's rate is kept.
-    pub(super) fn limit(&self, queue: &str) -> String {
+    /// Returns the key that stores the rate limit of a queue.
+    pub(super) fn limit_key(&self, queue: &str) -> String {
         self.key("limit", queue)
     }
 
-    /// The stream that tells of calls that nobody waits for any more.
-    pub(super) fn given_up(&self) -> String {
+    /// Returns the key of the stream that announces cancelled calls.
+    pub(super) fn cancellations_key(&self) -> String {
         self.key("calls", "given-up")
     }
 
-    /// The connection that is shared, which is made if there is none.
+    /// Returns the shared connection, and connects if there is none.
     ///
     /// # Errors
-    /// As [`Broker::ask`]. Nothing was sent then.
-    pub(crate) async fn reach(&self) -> Result<MultiplexedConnection> {
+    /// As [`Broker::query`]. No command was sent in that case.
+    pub(crate) async fn shared_connection(&self) -> Result<MultiplexedConnection> {
         let mut shared = self.0.shared.lock().await;
         match &*shared {
             Some(connection) => Ok(connection.clone()),
-            None => Ok(shared.insert(connection::connect(&self.0.client, LIMIT).await?).clone()),
+            None => Ok(shared.insert(connection::connect(&self.0.client, COMMAND_TIMEOUT).await?).clone()),
         }
     }
 
-    /// Sends commands that are answered at once; what each is answered, a refusal among them.
+    /// Sends non-blocking commands and returns one reply per command. Error replies are included.
     ///
     /// # Errors
     /// Kind `Unavailable`, code `broker.unreachable`; kind `Denied`, code `broker.denied`.
-    pub(crate) async fn ask(&self, commands: &Pipeline) -> Result<Vec<Reply>> {
+    pub(crate) async fn query(&self, commands: &Pipeline) -> Result<Vec<Reply>> {
         let replies = self.exchange(commands).await?;
         replies.iter().find_map(unavailable).map_or(Ok(replies), Err)
     }
 
-    /// [`Broker::ask`] for a caller that must know which commands were executed: the refusals of a server that is loading
-    /// or not the primary are replies, too.
+    /// [`Broker::query`] for a caller that must know which commands were executed. Errors from a server that is loading
+    /// or not the primary are returned as replies too.
     ///
     /// # Errors
-    /// As [`Broker::ask`]. The commands may have been executed even so.
+    /// As [`Broker::query`]. The commands may have been executed even so.
     pub(super) async fn exchange(&self, commands: &Pipeline) -> Result<Vec<Reply>> {
-        let replies = connection::exchange(&mut self.reach().await?, commands).await;
-        let refused = replies.iter().flatten().find_map(unavailable);
-        if replies.is_err() || refused.is_some() {
-            self.part().await;
+        let replies = connection::exchange(&mut self.shared_connection().await?, commands).await;
+        let not_primary = replies.iter().flatten().find_map(unavailable);
+        if replies.is_err() || not_primary.is_some() {
+            self.reset_shared().await;
         }
-        if let Some(error) = refused {
-            let mut warned = self.0.warned.lock().await;
-            if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-                *warned = Some(Instant::now());
+        if let Some(error) = not_primary {
+            let mut last_warning = self.0.last_warning.lock().await;
+            if last_warning.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+                *last_warning = Some(Instant::now());
                 tracing::warn!(%error, "connecting to Redis again until it accepts writes");
             }
         }
         replies
     }
 
-    /// Gives the shared connection up: the next command makes a new one.
-    pub(super) async fn part(&self) {
+    /// Drops the shared connection, so that the next command reconnects.
+    pub(super) async fn reset_shared(&self) {
         *self.0.shared.lock().await = None;
     }
 
-    /// [`Broker::ask`] for what must be done before anything goes on: waits while the broker is away or full.
+    /// [`Broker::query`] for commands that must succeed before the caller can continue. Retries while the broker is
+    /// unreachable or full.
     ///
     /// # Errors
-    /// The first refusal that waiting does not help.
-    pub(super) async fn insist(&self, commands: &Pipeline) -> Result<Vec<Reply>> {
+    /// The first error that a retry cannot fix.
+    pub(super) async fn query_with_retry(&self, commands: &Pipeline) -> Result<Vec<Reply>> {
         loop {
-            match self.ask(commands).await.and_then(accepted) {
+            match self.query(commands).await.and_then(check_replies) {
                 Err(error) if error.retry() != Retry::Never => {
-                    tracing::debug!(%error, "something waits for the broker");
-                    tokio::time::sleep(AGAIN).await;
+                    tracing::debug!(%error, "broker command failed; retrying");
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
-                answered => return answered,
+                result => return result,
             }
         }
     }
 
-    /// A connection of its own, for somebody who waits there.
-    pub(super) fn apart(&self) -> Connection {
-        Connection::new(self.0.client.clone())
+    /// Returns a dedicated connection for blocking reads.
+    pub(super) fn dedicated_connection(&self) -> DedicatedConnection {
+        DedicatedConnection::new(self.0.client.clone())
     }
 }
 
-/// A client for `url`. It speaks RESP2 whatever the address asks for: replies have other shapes in RESP3.
+/// Returns a client for `url`. It always uses RESP2, whatever the URL specifies, because RESP3 replies have other
+/// shapes.
 fn client(url: &str) -> Result<redis::Client> {
     let client = url.into_connection_info().and_then(|address| {
         let settings = address.redis_settings().clone().set_protocol(ProtocolVersion::RESP2);
         redis::Client::open(address.set_redis_settings(settings))
     });
-    client.map_err(|error| Error::invalid("broker.url", format!("the address of Redis: {error}")))
+    client.map_err(|error| Error::invalid("broker.url", format!("invalid Redis URL: {error}")))
 }

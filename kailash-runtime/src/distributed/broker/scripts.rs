@@ -1,11 +1,16 @@
-//! What Redis must do in one step. Where a script speaks of a queue, it is one of its streams.
+//! Lua scripts for the operations that Redis must run atomically.
 //!
-//! Where a queue has no group any more, because everything was lost, nobody holds anything: `pcall` gives nothing then.
+//! A key called "queue" below is one of the streams of a queue.
+//!
+//! If a queue has lost its consumer group because Redis lost its data, no worker holds any task, and `pcall` returns no
+//! entries.
 
-/// A script that counts what it takes against the limit of the queue's rate: the generic cell rate algorithm (ITU-T I.371)
-/// by the clock of Redis, so that all workers count together. The first key is the limit: `step` is the time for one task,
-/// `slack` how much earlier than evenly spaced they may come, `due` when the next one would be; all in µs. Whoever goes first
-/// may be `early` beyond that, and others wait the longer.
+/// Builds a script that counts the tasks it fetches against the rate limit of the queue.
+///
+/// The limiter is the generic cell rate algorithm (ITU-T I.371). It uses the clock of Redis, so that all workers share
+/// one count. The first key holds the limit, with all values in µs. `step` is the interval per task, `slack` is the
+/// burst tolerance, and `due` is the theoretical time of the next task. A caller with precedence may exceed the
+/// tolerance by `early`; other callers then wait longer.
 macro_rules! limited {
     ($script:literal) => {
         concat!(
@@ -17,16 +22,16 @@ if step then
   local time = redis.call('TIME')
   now = time[1] * 1000000 + time[2]
   due = math.max(now, tonumber(limit[3]) or 0)
-  -- Further ahead than this only if the clock was set back.
+  -- `due` exceeds this bound only if the clock was set back.
   if due > now + slack + step + early + 1 then due = now end
 end
-local function allowed(most, ahead)
-  if not step then return most end
-  return math.max(0, math.min(most, math.floor((now + slack + ahead - due) / step) + 1))
+local function allowed(max_count, ahead)
+  if not step then return max_count end
+  return math.max(0, math.min(max_count, math.floor((now + slack + ahead - due) / step) + 1))
 end
 local function count(taken)
   if step and taken > 0 then
-    -- A broker that is full takes no note of it: what is taken makes room.
+    -- A full broker rejects this write. Fetch the tasks anyway, because completing them frees memory.
     redis.pcall('HSET', KEYS[1], 'due', string.format('%.0f', due + taken * step))
   end
 end
@@ -36,20 +41,22 @@ end
     };
 }
 
-/// Takes new tasks of a queue, in the order of the priorities that it is told, as many as its limit allows. Gives how many
-/// that are at most; for how many ms none are, or -1 where there is no limit; the tasks by stream; and where there is a
-/// limit but no task, the last entry of each stream.
+/// Fetches new tasks from a queue in the given order of priorities, as many as the rate limit allows.
 ///
-/// KEYS: limit, the streams of the queue. ARGV: group, worker, how many at most, then which stream and how many of it.
-pub(in super::super) const TAKE: &str = limited!(
+/// Returns four values. The first is the number of tasks allowed. The second is the delay in ms until a task is
+/// allowed, or -1 without a limit. The third holds the tasks by stream. The fourth holds the last id of each stream, if
+/// there is a limit but no task.
+///
+/// KEYS: limit, the streams of the queue. ARGV: group, worker, maximum count, then pairs of stream index and count.
+pub(in super::super) const FETCH_TASKS: &str = limited!(
     r"
-local room = allowed(tonumber(ARGV[3]), 0)
-local left, taken, last = room, {}, {}
+local quota = allowed(tonumber(ARGV[3]), 0)
+local left, taken, last = quota, {}, {}
 for i = 4, #ARGV, 2 do
-  local most = math.min(left, tonumber(ARGV[i + 1]))
-  if most > 0 then
+  local max_count = math.min(left, tonumber(ARGV[i + 1]))
+  if max_count > 0 then
     local stream = KEYS[1 + ARGV[i]]
-    local read = redis.pcall('XREADGROUP', 'GROUP', ARGV[1], ARGV[2], 'COUNT', most, 'STREAMS', stream, '>')
+    local read = redis.pcall('XREADGROUP', 'GROUP', ARGV[1], ARGV[2], 'COUNT', max_count, 'STREAMS', stream, '>')
     if read and read.err then
       if #taken == 0 then return read end
       break
@@ -60,41 +67,43 @@ for i = 4, #ARGV, 2 do
     end
   end
 end
-count(room - left)
-if not step then return { room, -1, taken, last } end
-if room == 0 then return { room, math.ceil((due - slack - now) / 1000), taken, last } end
-if left == room then
+count(quota - left)
+if not step then return { quota, -1, taken, last } end
+if quota == 0 then return { quota, math.ceil((due - slack - now) / 1000), taken, last } end
+if left == quota then
   for i = 2, #KEYS do
-    local told = redis.call('XINFO', 'STREAM', KEYS[i])
-    for field = 1, #told, 2 do
-      if told[field] == 'last-generated-id' then last[#last + 1] = told[field + 1] end
+    local info = redis.call('XINFO', 'STREAM', KEYS[i])
+    for field = 1, #info, 2 do
+      if info[field] == 'last-generated-id' then last[#last + 1] = info[field + 1] end
     end
   end
 end
-return { room, 0, taken, last }
+return { quota, 0, taken, last }
 "
 );
 
-/// Takes tasks of one stream over that others held for as long as the lease, as many as the limit of the queue allows. They
-/// go before new ones, which would leave them no room as long as there are any.
+/// Reclaims tasks of one stream whose lease has expired, as many as the rate limit allows. They have precedence over
+/// new tasks, which would otherwise use up the limit.
 ///
 /// KEYS: limit, stream. ARGV: group, worker, lease in ms, then the ids.
-pub(in super::super) const CLAIM: &str = limited!(
+pub(in super::super) const RECLAIM_TASKS: &str = limited!(
     r"
-local most = allowed(#ARGV - 3, early)
-if most == 0 then return {} end
-local claimed = redis.call('XCLAIM', KEYS[2], ARGV[1], ARGV[2], ARGV[3], unpack(ARGV, 4, 3 + most))
+local max_count = allowed(#ARGV - 3, early)
+if max_count == 0 then return {} end
+local claimed = redis.call('XCLAIM', KEYS[2], ARGV[1], ARGV[2], ARGV[3], unpack(ARGV, 4, 3 + max_count))
 count(#claimed)
 return claimed
 "
 );
 
-/// Answers tasks of one queue: each only if this worker still holds it. Gives for each whether it did. The answers to a
-/// driver that is gone are forgotten after a day. The task goes first: a broker that is full takes what is added behind
-/// what was removed, so that answers make room.
+/// Completes the tasks of one queue that this worker still holds, and adds their replies. Returns for each task whether
+/// the worker held it.
+///
+/// The reply stream of a lost driver expires after a day. The script deletes the task first, because a full broker
+/// accepts a write that follows a deletion. Completing tasks can therefore always free memory.
 ///
 /// KEYS: queue, replies. ARGV: group, worker, then id and reply of each task.
-pub(in super::super) const ANSWER: &str = r"
+pub(in super::super) const COMPLETE_TASKS: &str = r"
 local done = {}
 for i = 3, #ARGV, 2 do
   local held = redis.pcall('XPENDING', KEYS[1], ARGV[1], ARGV[i], ARGV[i], 1, ARGV[2])
@@ -109,14 +118,14 @@ redis.call('EXPIRE', KEYS[2], 86400)
 return done
 ";
 
-/// Adds a task that must not be done twice: once, however often it is sent. Gives its entry, or nothing if it may have been
-/// added to what the broker has lost since.
+/// Enqueues an at-most-once task idempotently. Returns its entry id, or nil if the broker may have received the task
+/// before and then lost it.
 ///
-/// Each loss of the connection begins an age of the driver. The marks tell in which age they begin: a task that may have
-/// arrived in an earlier one is in doubt.
+/// Each lost connection starts a new epoch of the driver. The markers record the epoch in which they were created. A
+/// task that may have arrived in an earlier epoch is in doubt.
 ///
-/// KEYS: queue, marks. ARGV: task, call, how long the marks of a driver stay that is gone, in s, the age in which the task
-/// was sent first, 1 if it may have arrived then.
+/// KEYS: queue, markers. ARGV: task, call, TTL of the markers in seconds, the epoch of the first send, 1 if that send
+/// may have arrived.
 pub(in super::super) const ADD_ONCE: &str = r"
 local mark = redis.call('HGET', KEYS[2], ARGV[2])
 if mark then return string.match(mark, '^%S+') end
@@ -129,18 +138,20 @@ redis.call('EXPIRE', KEYS[2], ARGV[3])
 return id
 ";
 
-/// Begins a task that must not be done twice. Gives 1 if it may begin, 2 if somebody has begun it before, and 0 if it is
-/// not this worker's, or a copy of a task, or nobody waits for it: then it is removed.
+/// Marks an at-most-once task as started.
 ///
-/// KEYS: queue, marks. ARGV: group, worker, id, call, a word that nobody else says.
-pub(in super::super) const BEGIN: &str = r"
+/// Returns 1 if the task may start, and 2 if a worker has started it before. Returns 0 if this worker does not hold it.
+/// Also returns 0 for a duplicate or cancelled task, and deletes that task.
+///
+/// KEYS: queue, markers. ARGV: group, worker, id, call, a unique token.
+pub(in super::super) const START_ONCE: &str = r"
 local held = redis.pcall('XPENDING', KEYS[1], ARGV[1], ARGV[3], ARGV[3], 1, ARGV[2])
 if #held == 0 then return 0 end
 local mark = redis.call('HGET', KEYS[2], ARGV[4])
-local begun = ARGV[3] .. ' ' .. ARGV[5]
-if mark == ARGV[3] or mark == begun then
+local started = ARGV[3] .. ' ' .. ARGV[5]
+if mark == ARGV[3] or mark == started then
   redis.call('XCLAIM', KEYS[1], ARGV[1], ARGV[2], 0, ARGV[3], 'JUSTID')
-  redis.call('HSET', KEYS[2], ARGV[4], begun)
+  redis.call('HSET', KEYS[2], ARGV[4], started)
   return 1
 end
 if mark and string.match(mark, '^%S+') == ARGV[3] then return 2 end
@@ -149,10 +160,11 @@ redis.call('XDEL', KEYS[1], ARGV[3])
 return 0
 ";
 
-/// Renews the hold on tasks of one queue: each only if this worker still holds it. Gives for each whether it does.
+/// Renews the leases on the tasks of one queue that this worker still holds. Returns for each task whether the worker
+/// holds it.
 ///
 /// KEYS: queue. ARGV: group, worker, then the ids.
-pub(in super::super) const RENEW: &str = r"
+pub(in super::super) const RENEW_LEASES: &str = r"
 local held = {}
 for i = 3, #ARGV do
   local mine = redis.pcall('XPENDING', KEYS[1], ARGV[1], ARGV[i], ARGV[i], 1, ARGV[2])
@@ -164,25 +176,25 @@ end
 return held
 ";
 
-/// Forgets workers of one queue that hold nothing: the one with this name, and those that were not heard of for a while. A
-/// worker that is forgotten though it lives is known again when it takes something.
+/// Removes consumers without pending tasks from the group of one queue: the named worker, and workers that have been
+/// idle too long. A live worker that is removed rejoins when it next fetches a task.
 ///
-/// KEYS: queue. ARGV: group, worker, how long the others were not heard of in ms.
-pub(in super::super) const FORGET: &str = r"
-for _, told in ipairs(redis.call('XINFO', 'CONSUMERS', KEYS[1], ARGV[1])) do
+/// KEYS: queue. ARGV: group, worker, maximum idle time in ms.
+pub(in super::super) const REMOVE_CONSUMERS: &str = r"
+for _, fields in ipairs(redis.call('XINFO', 'CONSUMERS', KEYS[1], ARGV[1])) do
   local worker = {}
-  for i = 1, #told, 2 do worker[told[i]] = told[i + 1] end
+  for i = 1, #fields, 2 do worker[fields[i]] = fields[i + 1] end
   if worker.pending == 0 and (worker.name == ARGV[2] or worker.idle > tonumber(ARGV[3])) then
     redis.call('XGROUP', 'DELCONSUMER', KEYS[1], ARGV[1], worker.name)
   end
 end
 ";
 
-/// Gives tasks of one queue back that did not begin, each only if this worker still holds it: others may take it over at
-/// once, and it has not cost a worker.
+/// Releases the unstarted tasks of one queue that this worker still holds. Other workers can reclaim them at once, and
+/// the delivery does not count as a lost worker.
 ///
 /// KEYS: queue. ARGV: group, worker, lease in ms, then the ids.
-pub(in super::super) const GIVE_BACK: &str = r"
+pub(in super::super) const RELEASE_TASKS: &str = r"
 for i = 4, #ARGV do
   local held = redis.pcall('XPENDING', KEYS[1], ARGV[1], ARGV[i], ARGV[i], 1, ARGV[2])
   if #held == 1 then

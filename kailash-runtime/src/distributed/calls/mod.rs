@@ -1,9 +1,9 @@
-//! The calls of one driver: tasks that were sent away, until they are answered or given up.
+//! Tracks the calls of one driver: the tasks it has sent, until each is completed or cancelled.
 //!
 //! ```text
-//! call() ──> open, new ──(sending task)──> one XADD each, all in one round trip
-//!             ^                                      │ what could not be sent, or was lost, is new again
-//!             └──────────── hearing ─────────────────┘
+//! call() ──> open, unsent ──(send task)──> one XADD each, all in one round trip
+//!             ^                                      │ a task that failed to send, or was lost, is unsent again
+//!             └────────── reply reader ──────────────┘
 //! ```
 
 mod send;
@@ -23,174 +23,188 @@ use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
-    broker::{Blobs, Broker},
-    chain::{Ahead, Then},
-    hearing,
-    wire::{Task, Told, call_name},
+    broker::{Broker, RedisBlobStore},
+    chain::{ChainedNode, PrecomputedOutcomes},
+    reply_reader,
+    wire::{ReplyBody, TaskMessage, call_name},
 };
 
-/// Sends tasks away and gives their answers. Clones are the same; with the last one the driver is gone.
+/// Sends tasks to workers and returns their outcomes. Clones share their state; dropping the last one shuts the driver
+/// down.
 #[derive(Clone)]
-pub(super) struct Calls {
-    pub(super) inner: Arc<Inner>,
+pub(super) struct TaskDispatcher {
+    pub(super) table: Arc<CallTable>,
     stop: Arc<DropGuard>,
-    /// Told when the driver has left.
-    left: CancellationToken,
+    /// Cancelled when the shutdown is complete.
+    finished: CancellationToken,
 }
 
-pub(super) struct Inner {
+pub(super) struct CallTable {
     pub(super) broker: Broker,
-    pub(super) blobs: Blobs,
-    /// The stream of this driver's answers.
+    pub(super) blobs: RedisBlobStore,
+    /// The key of this driver's reply stream.
     pub(super) replies: String,
     state: Mutex<State>,
-    /// Told when there is something to send.
-    filled: Notify,
+    /// Notified when there is something to send.
+    wakeup: Notify,
 }
 
 #[derive(Default)]
 struct State {
-    last: u64,
-    /// How often the connection was lost on which tasks are sent.
-    age: u64,
-    open: HashMap<u64, Call>,
-    /// Calls that are to be sent.
-    new: Vec<u64>,
-    /// Calls that nobody waits for any more, and where each stands in which queue.
-    over: Vec<(u64, Option<Place>)>,
-    /// Calls whose large values nobody needs any more.
-    free: Vec<u64>,
-    /// Calls that are over and were marked, because they must not be done twice.
-    marked: Vec<u64>,
-    ahead: Ahead,
+    last_call: u64,
+    /// The number of times that the connection for sending tasks was lost.
+    epoch: u64,
+    open: HashMap<u64, OpenCall>,
+    /// Calls that wait to be sent.
+    unsent: Vec<u64>,
+    /// Cancelled calls, each with the location of its task if it is enqueued.
+    cancelled: Vec<(u64, Option<TaskLocation>)>,
+    /// Calls whose blobs are no longer needed.
+    blobs_to_release: Vec<u64>,
+    /// At-most-once calls that have ended.
+    markers_to_remove: Vec<u64>,
+    precomputed: PrecomputedOutcomes,
 }
 
-/// A queue, and an entry in it.
-type Place = (Arc<str>, String);
+/// The stream of a queue, and an entry id in it.
+type TaskLocation = (Arc<str>, String);
 
-/// What is asked of a worker.
-pub(super) struct Request {
+/// A request to run a task on a worker.
+pub(super) struct CallRequest {
     pub(super) queue: Arc<str>,
-    pub(super) task: Task,
-    /// The nodes that follow, and the workflow they are of.
-    pub(super) then: Arc<[Then]>,
+    pub(super) task: TaskMessage,
+    /// The chained nodes, and the workflow that they belong to.
+    pub(super) chain: Arc<[ChainedNode]>,
     pub(super) workflow: Workflow,
     pub(super) cx: Context,
 }
 
-/// A call that is not answered.
-struct Call {
+/// A call that has no outcome yet.
+struct OpenCall {
     queue: Arc<str>,
     task: Bytes,
-    once: bool,
-    /// Whether it has large values that lie apart.
-    held: bool,
-    /// Where it stands in its queue, once it does.
+    at_most_once: bool,
+    /// Whether the inputs are stored in blobs.
+    has_blobs: bool,
+    /// The entry id of the task, once it is enqueued.
     entry: Option<String>,
-    /// The age in which it was sent first, if it may have arrived then.
-    sent_in: Option<u64>,
-    answer: oneshot::Sender<Result<Outcome>>,
-    then: Arc<[Then]>,
+    /// The epoch of the first send, if that send may have arrived.
+    first_send_epoch: Option<u64>,
+    result_tx: oneshot::Sender<Result<Outcome>>,
+    chain: Arc<[ChainedNode]>,
     workflow: Workflow,
     cx: Context,
 }
 
-impl Call {
-    /// Tells whoever waits that there will be no answer: it gives the call up and makes another one.
-    fn make_again(&mut self) {
-        self.answer = oneshot::channel().0;
+impl OpenCall {
+    /// Closes the result channel. The waiting caller then cancels this call and makes a new one.
+    fn restart(&mut self) {
+        self.result_tx = oneshot::channel().0;
     }
 }
 
-impl Calls {
-    /// Calls over `broker`, answered in a stream of their own called after `driver`.
+impl TaskDispatcher {
+    /// Creates a dispatcher on `broker`, with a reply stream named after `driver`.
     pub(super) fn new(broker: Broker, driver: &str) -> Self {
         let (stop, replies) = (CancellationToken::new(), broker.key("replies", driver));
-        let (state, filled) = (Mutex::default(), Notify::new());
-        let inner = Arc::new(Inner { blobs: Blobs(broker.clone()), broker, replies, state, filled });
-        tokio::spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&inner).send()));
-        let (left, hearing) = (CancellationToken::new(), hearing::hear(Arc::clone(&inner), stop.clone()));
-        let leaving = left.clone().drop_guard();
+        let (state, wakeup) = (Mutex::default(), Notify::new());
+        let table =
+            Arc::new(CallTable { blobs: RedisBlobStore(broker.clone()), broker, replies, state, wakeup });
+        tokio::spawn(stop.clone().run_until_cancelled_owned(Arc::clone(&table).send_loop()));
+        let (finished, reader) =
+            (CancellationToken::new(), reply_reader::read_replies(Arc::clone(&table), stop.clone()));
+        let finished_guard = finished.clone().drop_guard();
         tokio::spawn(async move {
-            hearing.await;
-            drop(leaving);
+            reader.await;
+            drop(finished_guard);
         });
-        Self { inner, stop: Arc::new(stop.drop_guard()), left }
+        Self { table, stop: Arc::new(stop.drop_guard()), finished }
     }
 
-    /// Told when the driver ends.
+    /// Returns a token that is cancelled when the driver stops.
     pub(super) fn stopped(&self) -> CancellationToken {
         self.stop.token().clone()
     }
 
-    /// Ends the driver, and waits until the broker knows.
-    pub(super) async fn leave(&self) {
+    /// Shuts the driver down and waits until the broker is notified.
+    pub(super) async fn shutdown(&self) {
         self.stop.token().cancel();
-        self.left.cancelled().await;
+        self.finished.cancelled().await;
     }
 
-    /// The outcome of a unit with these inputs, if a worker has told it before it was asked for.
-    pub(super) fn known(&self, unit: &UnitId, inputs: &Inputs) -> Option<Result<Outcome>> {
-        self.inner.lock().ahead.take(unit, inputs)
+    /// Returns the outcome of a unit with these inputs, if a worker has already computed it as part of a chain.
+    pub(super) fn take_precomputed(&self, unit: &UnitId, inputs: &Inputs) -> Option<Result<Outcome>> {
+        self.table.lock().precomputed.take(unit, inputs)
     }
 
-    /// Has a worker do a task, and waits for what becomes of it. Dropping the future gives the task up.
-    pub(super) async fn call(&self, request: Request) -> Result<Outcome> {
-        let Request { queue, mut task, then, workflow, cx } = request;
-        let inner = &self.inner;
-        task.reply_to = inner.replies.as_str().into();
-        let once = task.once;
+    /// Runs a task on a worker and waits for its outcome. Dropping the future cancels the task.
+    pub(super) async fn call(&self, request: CallRequest) -> Result<Outcome> {
+        let CallRequest { queue, mut task, chain, workflow, cx } = request;
+        let table = &self.table;
+        task.reply_to = table.replies.as_str().into();
+        let at_most_once = task.at_most_once;
         loop {
             let number = {
-                let mut state = inner.lock();
-                state.last += 1;
-                state.last
+                let mut state = table.lock();
+                state.last_call += 1;
+                state.last_call
             };
-            let _given_up = GivenUp { inner, number };
+            let _guard = CallGuard { table, number };
             task.call = number;
-            let (encoded, held) = task.encode(&inner.name(number), &inner.blobs).await?;
-            if !held {
+            let (encoded, has_blobs) = task.encode(&table.name(number), &table.blobs).await?;
+            if !has_blobs {
                 task.inputs.clear();
             }
-            let (answer, answered) = oneshot::channel();
-            let (queue, then) = (Arc::clone(&queue), Arc::clone(&then));
+            let (result_tx, result_rx) = oneshot::channel();
+            let (queue, chain) = (Arc::clone(&queue), Arc::clone(&chain));
             let (workflow, cx) = (workflow.clone(), cx.clone());
-            let (task, entry, sent_in) = (encoded.into(), None, None);
-            let call = Call { queue, task, once, held, entry, sent_in, answer, then, workflow, cx };
+            let (task, entry, first_send_epoch) = (encoded.into(), None, None);
+            let call = OpenCall {
+                queue,
+                task,
+                at_most_once,
+                has_blobs,
+                entry,
+                first_send_epoch,
+                result_tx,
+                chain,
+                workflow,
+                cx,
+            };
             {
-                let mut state = inner.lock();
+                let mut state = table.lock();
                 state.open.insert(number, call);
-                state.new.push(number);
+                state.unsent.push(number);
             }
-            inner.filled.notify_one();
-            if let Ok(outcome) = answered.await {
+            table.wakeup.notify_one();
+            if let Ok(outcome) = result_rx.await {
                 return outcome;
             }
-            // The broker has lost its large values: it is another call with the same.
+            // The broker lost the blobs: repeat the task as a new call.
         }
     }
 }
 
-/// Ends a call whose answer is there or not wanted any more.
-struct GivenUp<'c> {
-    inner: &'c Arc<Inner>,
+/// Cancels a call on drop, unless it has completed.
+struct CallGuard<'c> {
+    table: &'c Arc<CallTable>,
     number: u64,
 }
 
-impl Drop for GivenUp<'_> {
+impl Drop for CallGuard<'_> {
     fn drop(&mut self) {
-        let mut state = self.inner.lock();
+        let mut state = self.table.lock();
         if let Some(call) = state.open.remove(&self.number) {
-            state.over.push((self.number, call.entry.map(|entry| (call.queue, entry))));
-            state.free.extend(call.held.then_some(self.number));
-            state.marked.extend(call.once.then_some(self.number));
+            state.cancelled.push((self.number, call.entry.map(|entry| (call.queue, entry))));
+            state.blobs_to_release.extend(call.has_blobs.then_some(self.number));
+            state.markers_to_remove.extend(call.at_most_once.then_some(self.number));
             drop(state);
-            self.inner.filled.notify_one();
+            self.table.wakeup.notify_one();
         }
     }
 }
 
-impl Inner {
+impl CallTable {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -199,92 +213,94 @@ impl Inner {
         call_name(&self.replies, call)
     }
 
-    /// Takes the answer to a call, of which some values lie apart if it is `held`. None waits for one that was answered or
-    /// given up before.
-    pub(super) fn answer(&self, call: u64, outcome: Result<Outcome>, held: bool) {
+    /// Completes a call. `has_blobs` is true if some outputs were stored in blobs. The outcome of a call that is
+    /// already completed or cancelled is discarded.
+    pub(super) fn complete(&self, call: u64, outcome: Result<Outcome>, has_blobs: bool) {
         let mut state = self.lock();
         let open = state.open.remove(&call);
-        if held || open.as_ref().is_some_and(|open| open.held) {
-            state.free.push(call);
-            self.filled.notify_one();
+        if has_blobs || open.as_ref().is_some_and(|open| open.has_blobs) {
+            state.blobs_to_release.push(call);
+            self.wakeup.notify_one();
         }
-        if open.as_ref().is_some_and(|open| open.once) {
-            state.marked.push(call);
-            self.filled.notify_one();
+        if open.as_ref().is_some_and(|open| open.at_most_once) {
+            state.markers_to_remove.push(call);
+            self.wakeup.notify_one();
         }
         drop(state);
         if let Some(open) = open {
-            // Whoever waited may have gone just now.
-            drop(open.answer.send(outcome));
+            // The caller may have just been dropped.
+            drop(open.result_tx.send(outcome));
         }
     }
 
-    /// Keeps what became of the nodes behind that of a call.
-    pub(super) fn keep_ahead(&self, call: u64, told: Vec<Told>) {
+    /// Caches the outcomes of the nodes that are chained to a call.
+    pub(super) fn store_chained(&self, call: u64, bodies: Vec<ReplyBody>) {
         let mut state = self.lock();
-        let Some((then, workflow, unit)) =
-            state.open.get(&call).map(|open| (Arc::clone(&open.then), open.workflow.clone(), open.cx.unit()))
+        let Some((chain, workflow, unit)) = state
+            .open
+            .get(&call)
+            .map(|open| (Arc::clone(&open.chain), open.workflow.clone(), open.cx.unit()))
         else {
             return;
         };
-        for (then, told) in then.iter().zip(told) {
-            let Some(outcome) = told.outcome() else { return };
+        for (node, body) in chain.iter().zip(bodies) {
+            let Some(outcome) = body.into_inline_outcome() else { return };
             let mut unit = unit.clone();
             if let Some(step) = unit.path.last_mut() {
-                step.node = then.node.clone();
+                step.node = node.node.clone();
             }
-            state.ahead.keep(unit, then.assumed(&workflow), outcome);
+            state.precomputed.insert(unit, node.assumed_inputs(&workflow), outcome);
         }
     }
 
-    /// Tells listeners of the run what a body tells.
-    pub(super) fn tell(&self, call: u64, what: EventKind) {
+    /// Forwards an event of a remote body to the listeners of the run.
+    pub(super) fn emit(&self, call: u64, event: EventKind) {
         let cx = self.lock().open.get(&call).map(|call| call.cx.clone());
         if let Some(cx) = cx {
-            cx.emit(what);
+            cx.emit(event);
         }
     }
 
-    /// The calls that stand in a queue: their numbers, queues and entries.
-    pub(super) fn standing(&self) -> Vec<(u64, Arc<str>, String)> {
+    /// Returns the number, stream and entry id of each enqueued call.
+    pub(super) fn enqueued(&self) -> Vec<(u64, Arc<str>, String)> {
         let state = self.lock();
-        let standing = state.open.iter();
-        standing
+        let open_calls = state.open.iter();
+        open_calls
             .filter_map(|(call, open)| Some((*call, Arc::clone(&open.queue), open.entry.clone()?)))
             .collect()
     }
 
-    /// Takes note that a call is answered, and its answer is fetched: the task is not missed in its queue any more.
-    pub(super) fn heard(&self, call: u64) {
+    /// Records that the reply to a call has arrived and its blobs are being fetched. The absent queue entry then does
+    /// not count as a lost task.
+    pub(super) fn mark_replied(&self, call: u64) {
         if let Some(open) = self.lock().open.get_mut(&call) {
             open.entry = None;
         }
     }
 
-    /// Takes note that the broker has lost the large inputs of a call, which did not begin therefore.
-    pub(super) fn lost_inputs(&self, call: u64) {
+    /// Restarts a call that did not start because the broker lost its input blobs.
+    pub(super) fn on_inputs_lost(&self, call: u64) {
         if let Some(open) = self.lock().open.get_mut(&call) {
-            open.make_again();
+            open.restart();
         }
     }
 
-    /// Takes note that the broker has lost a task: it is sent again, unless it may have been done and must not be done
-    /// twice.
-    pub(super) fn lost(&self, call: u64) {
+    /// Handles a task that the broker has lost: sends it again, or fails it as in doubt if it is an at-most-once task.
+    pub(super) fn on_task_lost(&self, call: u64) {
         let mut state = self.lock();
         match state.open.get_mut(&call) {
-            Some(open) if open.once => {
+            Some(open) if open.at_most_once => {
                 drop(state);
-                let message = "the broker has lost the task, and nobody knows whether it was done";
+                let message = "the broker lost the task, which may or may not have run";
                 let error = Error::new(ErrorKind::Unavailable, "task.in_doubt", message);
-                self.answer(call, Err(error.with_retry(Retry::Never)), false);
+                self.complete(call, Err(error.with_retry(Retry::Never)), false);
             }
-            Some(open) if open.held => open.make_again(),
+            Some(open) if open.has_blobs => open.restart(),
             Some(open) => {
                 open.entry = None;
-                state.new.push(call);
+                state.unsent.push(call);
                 drop(state);
-                self.filled.notify_one();
+                self.wakeup.notify_one();
             }
             None => {}
         }

@@ -1,4 +1,4 @@
-//! Sends what a driver has for its broker, all in one round trip: tasks, and what is over.
+//! Sends the pending tasks, cancellations and cleanups of a driver to the broker in one round trip.
 
 use std::{collections::HashSet, mem::take, sync::Arc, time::Duration};
 
@@ -6,140 +6,161 @@ use bytes::Bytes;
 use kailash_core::{Result, Retry};
 use redis::Value as Reply;
 
-use super::{Inner, Place, State};
+use super::{CallTable, State, TaskLocation};
 use crate::distributed::{
-    broker::{ADD_ONCE, refusal, text, unavailable},
+    broker::{ADD_ONCE, server_error, text, unavailable},
     fleet::QUEUES,
-    hearing::KEEP,
-    wire::marks_name,
+    reply_reader::DRIVER_KEYS_TTL_S,
+    wire::markers_key,
 };
 
-/// How many tasks are sent at once, and how many bytes at about most.
-const BATCH: (usize, usize) = (1024, 4 << 20);
-/// How long until a broker that takes nothing is tried again, at first and at most.
-const AGAIN: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
-/// How many calls that were given up are told at about most: workers hear of them at once.
-const GIVEN_UP: usize = 10_000;
+/// The maximum number of tasks in a batch, and the approximate maximum of bytes.
+const BATCH_LIMITS: (usize, usize) = (1024, 4 << 20);
+/// The initial and the maximum delay before retrying a failed send.
+const RETRY_DELAY_RANGE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
+/// The approximate maximum length of the cancellation stream. Workers read its entries at once.
+const MAX_CANCELLATIONS: usize = 10_000;
 
-impl Inner {
-    /// Sends what there is, as long as there is a driver.
-    pub(super) async fn send(self: Arc<Self>) {
-        let mut again = AGAIN.0;
-        let marks = marks_name(&self.replies);
-        // The queues that `Fleet` knows of by this driver: nobody may serve them yet.
-        let mut known: HashSet<Arc<str>> = HashSet::new();
+impl CallTable {
+    /// Sends batches until the driver stops.
+    pub(super) async fn send_loop(self: Arc<Self>) {
+        let mut delay = RETRY_DELAY_RANGE.0;
+        let markers = markers_key(&self.replies);
+        // The queues that this driver has registered for `Fleet`. They may not have a worker yet.
+        let mut registered: HashSet<Arc<str>> = HashSet::new();
         loop {
-            let Taken { sent, over, free, marked } = self.take();
-            if sent.is_empty() && over.is_empty() && free.is_empty() && marked.is_empty() {
-                self.filled.notified().await;
+            let SendBatch { tasks, cancelled, blobs_to_release, markers_to_remove } = self.next_batch();
+            if tasks.is_empty()
+                && cancelled.is_empty()
+                && blobs_to_release.is_empty()
+                && markers_to_remove.is_empty()
+            {
+                self.wakeup.notified().await;
                 continue;
             }
             let mut commands = redis::pipe();
-            for Sent { call, queue, task, once } in &sent {
-                let Some(Once { age, again }) = once else {
+            for OutgoingTask { call, queue, task, at_most_once } in &tasks {
+                let Some(AtMostOnceSend { epoch, resend }) = at_most_once else {
                     commands.cmd("XADD").arg(&**queue).arg("*").arg("t").arg(&**task);
                     continue;
                 };
-                commands.cmd("EVAL").arg(ADD_ONCE).arg(2).arg(&**queue).arg(&marks);
-                commands.arg(&**task).arg(*call).arg(KEEP).arg(*age).arg(u8::from(*again));
+                commands.cmd("EVAL").arg(ADD_ONCE).arg(2).arg(&**queue).arg(&markers);
+                commands.arg(&**task).arg(*call).arg(DRIVER_KEYS_TTL_S).arg(*epoch).arg(u8::from(*resend));
             }
-            for Sent { queue, .. } in &sent {
-                if !known.contains(queue) {
+            for OutgoingTask { queue, .. } in &tasks {
+                if !registered.contains(queue) {
                     let name = self.broker.queue_of(queue).0;
                     commands.cmd("SADD").arg(self.broker.key("known", QUEUES)).arg(name);
-                    known.insert(Arc::clone(queue));
+                    registered.insert(Arc::clone(queue));
                 }
             }
-            for (call, place) in &over {
-                self.give_up(&mut commands, &self.name(*call));
-                if let Some((queue, entry)) = place {
+            for (call, location) in &cancelled {
+                self.add_cancellation(&mut commands, &self.name(*call));
+                if let Some((queue, entry)) = location {
                     commands.cmd("XDEL").arg(&**queue).arg(entry);
                 }
             }
-            for call in &free {
-                self.blobs.release_in(&mut commands, &self.name(*call));
+            for call in &blobs_to_release {
+                self.blobs.add_release(&mut commands, &self.name(*call));
             }
-            if !marked.is_empty() {
-                commands.cmd("HDEL").arg(&marks).arg(&marked);
+            if !markers_to_remove.is_empty() {
+                commands.cmd("HDEL").arg(&markers).arg(&markers_to_remove);
             }
-            let reached = self.broker.reach().await.map(drop);
-            let may_have_arrived = reached.is_ok();
-            let answered = match reached {
+            let connected = self.broker.shared_connection().await.map(drop);
+            let may_have_arrived = connected.is_ok();
+            let response = match connected {
                 Ok(()) => self.broker.exchange(&commands).await,
                 Err(error) => Err(error),
             };
-            // A task that a replica has refused did not arrive, so it is sent again without being in doubt.
+            // A task that a replica has rejected did not arrive, so it is sent again without being in doubt.
             let interrupted =
-                answered.is_err() || answered.iter().flatten().any(|reply| unavailable(reply).is_some());
+                response.is_err() || response.iter().flatten().any(|reply| unavailable(reply).is_some());
             if interrupted {
                 let mut state = self.lock();
-                if may_have_arrived && answered.is_err() {
-                    state.lose(&sent);
+                if may_have_arrived && response.is_err() {
+                    state.on_connection_lost(&tasks);
                 }
-                state.over.extend(over);
-                state.free.extend(free);
-                state.marked.extend(marked);
+                state.cancelled.extend(cancelled);
+                state.blobs_to_release.extend(blobs_to_release);
+                state.markers_to_remove.extend(markers_to_remove);
             }
-            let failed = interrupted | self.sent(&sent, answered);
+            let failed = interrupted | self.record_results(&tasks, response);
             if failed {
-                known.clear();
-                tokio::time::sleep(again).await;
-                again = (again * 2).min(AGAIN.1);
+                registered.clear();
+                tokio::time::sleep(delay).await;
+                delay = (delay * 2).min(RETRY_DELAY_RANGE.1);
             } else {
-                again = AGAIN.0;
+                delay = RETRY_DELAY_RANGE.0;
             }
         }
     }
 
-    /// Adds to `commands` that nobody waits any more for a call, or for all calls that are answered in a stream.
-    pub(in crate::distributed) fn give_up(&self, commands: &mut redis::Pipeline, name: &str) {
-        commands.cmd("XADD").arg(self.broker.given_up()).arg("MAXLEN").arg("~").arg(GIVEN_UP);
+    /// Appends a command that cancels one call, or all calls of a reply stream.
+    pub(in crate::distributed) fn add_cancellation(&self, commands: &mut redis::Pipeline, name: &str) {
+        commands
+            .cmd("XADD")
+            .arg(self.broker.cancellations_key())
+            .arg("MAXLEN")
+            .arg("~")
+            .arg(MAX_CANCELLATIONS);
         commands.arg("*").arg("c").arg(name);
     }
 
-    /// What is to be sent next.
-    fn take(&self) -> Taken {
+    /// Removes and returns the next batch to send.
+    fn next_batch(&self) -> SendBatch {
         let mut state = self.lock();
-        let mut sent = Vec::new();
+        let mut tasks = Vec::new();
         let mut bytes = 0;
-        let mut left = take(&mut state.new).into_iter();
-        for call in left.by_ref() {
-            // One that was given up before it was sent is nobody's.
+        let mut remaining = take(&mut state.unsent).into_iter();
+        for call in remaining.by_ref() {
+            // Skips a call that was cancelled before it was sent.
             if let Some(open) = state.open.get(&call) {
                 bytes += open.task.len();
                 let (queue, task) = (Arc::clone(&open.queue), open.task.clone());
-                let (age, again) = (open.sent_in.unwrap_or(state.age), open.sent_in.is_some());
-                sent.push(Sent { call, queue, task, once: open.once.then_some(Once { age, again }) });
+                let (epoch, resend) =
+                    (open.first_send_epoch.unwrap_or(state.epoch), open.first_send_epoch.is_some());
+                tasks.push(OutgoingTask {
+                    call,
+                    queue,
+                    task,
+                    at_most_once: open.at_most_once.then_some(AtMostOnceSend { epoch, resend }),
+                });
             }
-            if sent.len() >= BATCH.0 || bytes >= BATCH.1 {
+            if tasks.len() >= BATCH_LIMITS.0 || bytes >= BATCH_LIMITS.1 {
                 break;
             }
         }
-        state.new = left.collect();
-        let (over, free, marked) = (take(&mut state.over), take(&mut state.free), take(&mut state.marked));
-        Taken { sent, over, free, marked }
+        state.unsent = remaining.collect();
+        let (cancelled, blobs_to_release, markers_to_remove) = (
+            take(&mut state.cancelled),
+            take(&mut state.blobs_to_release),
+            take(&mut state.markers_to_remove),
+        );
+        SendBatch { tasks, cancelled, blobs_to_release, markers_to_remove }
     }
 
-    /// Notes where tasks stand now. Those that could not be sent are new again; whether there are any.
-    fn sent(&self, sent: &[Sent], answered: Result<Vec<Reply>>) -> bool {
-        let (replies, error) = match answered {
+    /// Records the entry id of each enqueued task and marks the failed ones as unsent. Returns whether any failed.
+    fn record_results(&self, record_results: &[OutgoingTask], response: Result<Vec<Reply>>) -> bool {
+        let (replies, error) = match response {
             Ok(replies) => (replies, None),
             Err(error) => (Vec::new(), Some(error)),
         };
         let mut failed = false;
-        for (at, Sent { call, once, .. }) in sent.iter().enumerate() {
-            let error = error.clone().or_else(|| refusal(replies.get(at)?));
+        for (index, OutgoingTask { call, at_most_once, .. }) in record_results.iter().enumerate() {
+            let error = error.clone().or_else(|| server_error(replies.get(index)?));
             match error {
-                Some(error) if error.retry() == Retry::Never => self.answer(*call, Err(error), false),
+                Some(error) if error.retry() == Retry::Never => self.complete(*call, Err(error), false),
                 Some(error) => {
                     failed = true;
-                    tracing::debug!(%error, "a task waits for the broker");
-                    self.lock().new.push(*call);
+                    tracing::debug!(%error, "cannot send a task; retrying");
+                    self.lock().unsent.push(*call);
                 }
-                None if once.is_some() && replies.get(at) == Some(&Reply::Nil) => self.lost(*call),
+                None if at_most_once.is_some() && replies.get(index) == Some(&Reply::Nil) => {
+                    self.on_task_lost(*call)
+                }
                 None => {
                     if let Some(open) = self.lock().open.get_mut(call) {
-                        open.entry = replies.get(at).and_then(text).map(str::to_owned);
+                        open.entry = replies.get(index).and_then(text).map(str::to_owned);
                     }
                 }
             }
@@ -149,37 +170,37 @@ impl Inner {
 }
 
 impl State {
-    /// Takes note that the connection was lost on which these tasks were sent: nobody knows which have arrived.
-    fn lose(&mut self, sent: &[Sent]) {
-        for Sent { call, .. } in sent {
+    /// Records that the connection was lost while these tasks were sent, so any of them may have arrived.
+    fn on_connection_lost(&mut self, tasks: &[OutgoingTask]) {
+        for OutgoingTask { call, .. } in tasks {
             if let Some(open) = self.open.get_mut(call) {
-                open.sent_in.get_or_insert(self.age);
+                open.first_send_epoch.get_or_insert(self.epoch);
             }
         }
-        self.age += 1;
+        self.epoch += 1;
     }
 }
 
-/// What is to be sent next.
-struct Taken {
-    sent: Vec<Sent>,
-    /// Calls that were given up, and those whose large values nobody needs any more.
-    over: Vec<(u64, Option<Place>)>,
-    free: Vec<u64>,
-    marked: Vec<u64>,
+/// The work for one round trip.
+struct SendBatch {
+    tasks: Vec<OutgoingTask>,
+    /// Cancelled calls, and calls whose blobs are no longer needed.
+    cancelled: Vec<(u64, Option<TaskLocation>)>,
+    blobs_to_release: Vec<u64>,
+    markers_to_remove: Vec<u64>,
 }
 
-struct Sent {
+struct OutgoingTask {
     call: u64,
     queue: Arc<str>,
     task: Bytes,
-    /// How it is sent if it must not be done twice.
-    once: Option<Once>,
+    /// Set for an at-most-once task.
+    at_most_once: Option<AtMostOnceSend>,
 }
 
-struct Once {
-    /// The age in which it is sent first.
-    age: u64,
-    /// Whether it may have arrived before.
-    again: bool,
+struct AtMostOnceSend {
+    /// The epoch of the first send.
+    epoch: u64,
+    /// Whether an earlier send may have arrived.
+    resend: bool,
 }

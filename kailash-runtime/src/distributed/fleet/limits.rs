@@ -1,33 +1,34 @@
-//! Limits of rates: how many tasks of a queue its workers may take together in a time.
+//! Rate limits of queues, which apply to all workers of a queue together.
 
 use std::{fmt, str::FromStr};
 
 use kailash_core::{Error, Result, exec::check_queue};
 use serde::{Serialize, Serializer};
 
-use super::{Fleet, presence::LIMITS};
-use crate::distributed::broker::refusal;
+use super::{Fleet, worker_info::LIMITS};
+use crate::distributed::broker::server_error;
 
-/// How much earlier than evenly spaced tasks may be taken, in µs: as many as belong into that time go together.
-const SLACK: u32 = 100_000;
-/// The highest rate in a unit of time.
-const MOST: u32 = 1_000_000;
+/// How much earlier than evenly spaced a task may be fetched, in µs. The tasks that fall into this window form one
+/// burst.
+const BURST_TOLERANCE_US: u32 = 100_000;
+/// The highest count per unit of time.
+const MAX_RATE: u32 = 1_000_000;
 
-/// How many tasks may begin in a time: `10/s`, `100/min` or `5/h`.
+/// The number of tasks that may start per unit of time: `10/s`, `100/min` or `5/h`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RateLimit {
     count: u32,
-    unit: Unit,
+    unit: RateUnit,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Unit {
+enum RateUnit {
     Second,
     Minute,
     Hour,
 }
 
-impl Unit {
+impl RateUnit {
     const ALL: [Self; 3] = [Self::Second, Self::Minute, Self::Hour];
 
     const fn as_str(self) -> &'static str {
@@ -48,7 +49,7 @@ impl Unit {
 }
 
 impl RateLimit {
-    /// The time for one task, in µs.
+    /// Returns the interval per task, in µs.
     fn step(self) -> f64 {
         self.unit.micros() / f64::from(self.count)
     }
@@ -58,14 +59,16 @@ impl FromStr for RateLimit {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let read = || {
+        let parse = || {
             let (count, unit) = text.split_once('/')?;
-            let count = count.parse().ok().filter(|count| (1..=MOST).contains(count))?;
-            let unit = Unit::ALL.into_iter().find(|known| known.as_str() == unit)?;
+            let count = count.parse().ok().filter(|count| (1..=MAX_RATE).contains(count))?;
+            let unit = RateUnit::ALL.into_iter().find(|candidate| candidate.as_str() == unit)?;
             Some(Self { count, unit })
         };
-        read().ok_or_else(|| {
-            let message = format!("`{text}` is no rate: they are written 10/s, 100/min or 5/h, up to {MOST}");
+        parse().ok_or_else(|| {
+            let message = format!(
+                "`{text}` is not a rate: write 10/s, 100/min or 5/h, with a count of up to {MAX_RATE}"
+            );
             Error::invalid("queue.rate", message)
         })
     }
@@ -84,26 +87,27 @@ impl Serialize for RateLimit {
 }
 
 impl Fleet {
-    /// Limits how many tasks of a queue all workers take together, or lifts the limit. Workers that wait for tasks hear of it
-    /// within two seconds; what is over the limit stays in the queue.
+    /// Sets or removes the rate limit of a queue, which applies to all its workers together.
+    ///
+    /// Idle workers apply the change within two seconds. Tasks above the limit stay in the queue.
     ///
     /// # Errors
-    /// Kind `Invalid`, code `queue.name`; a broker that cannot be reached or refuses.
+    /// Kind `Invalid`, code `queue.name`. Also fails if the broker is unreachable or rejects a command.
     pub async fn limit(&self, queue: &str, limit: Option<RateLimit>) -> Result<()> {
         check_queue(queue.strip_prefix('@').unwrap_or(queue))?;
-        let (key, limited) = (self.0.limit(queue), self.0.key("known", LIMITS));
+        let (key, limited) = (self.0.limit_key(queue), self.0.key("known", LIMITS));
         let mut set = redis::pipe();
         match limit {
             Some(limit) => {
                 set.cmd("SADD").arg(limited).arg(queue);
                 set.cmd("HSET").arg(key).arg("rate").arg(limit.to_string());
-                set.arg("step").arg(limit.step()).arg("slack").arg(SLACK).arg("due").arg(0);
+                set.arg("step").arg(limit.step()).arg("slack").arg(BURST_TOLERANCE_US).arg("due").arg(0);
             }
             None => {
                 set.cmd("DEL").arg(key).cmd("SREM").arg(limited).arg(queue);
             }
         }
-        self.0.ask(&set).await?.iter().find_map(refusal).map_or(Ok(()), Err)
+        self.0.query(&set).await?.iter().find_map(server_error).map_or(Ok(()), Err)
     }
 }
 
@@ -112,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rate_is_read_as_it_is_written_and_nothing_else_is() {
+    fn rate_round_trips_and_malformed_text_is_rejected() {
         for (text, step) in [("10/s", 1e5), ("100/min", 6e5), ("5/h", 7.2e8), ("1000000/s", 1.0)] {
             let limit: RateLimit = text.parse().unwrap();
             assert_eq!((limit.to_string().as_str(), limit.step()), (text, step));

@@ -1,31 +1,31 @@
-//! What stands in Redis beside the runs: which workers there are, how long queues are, and tasks that were put aside.
+//! Inspection and administration of workers, queues and dead letters in Redis.
 //!
-//! Nothing is searched for: workers and queues stand in sets by name.
+//! No operation scans keys: sets list the names of the workers and queues.
 
-mod letters;
+mod dead_letters;
 mod limits;
-mod presence;
 mod queues;
+mod worker_info;
 
 use kailash_core::Result;
 
 pub use self::{
-    letters::DeadLetter,
+    dead_letters::DeadLetter,
     limits::RateLimit,
-    presence::Presence,
     queues::{PriorityState, QueueState},
+    worker_info::WorkerInfo,
 };
 pub(super) use self::{
-    letters::Letter,
-    presence::{CHANGES, QUEUES, WORKERS, present},
+    dead_letters::StoredDeadLetter,
+    worker_info::{CHANGES, QUEUES, WORKERS, list_workers},
 };
 use super::broker::{Broker, text};
 
-/// The workers and queues of one prefix, as an operator sees them.
+/// An operator's view of the workers and queues of one prefix.
 pub struct Fleet(Broker);
 
 impl Fleet {
-    /// Finds the broker at `url`.
+    /// Connects to the broker at `url`.
     ///
     /// # Errors
     /// Kind `Invalid`, code `broker.url`; kind `Denied`, code `broker.denied`; kind `Unavailable`, codes
@@ -34,37 +34,37 @@ impl Fleet {
         Broker::connect(url, prefix).await.map(Self)
     }
 
-    /// That of a driver.
-    pub(super) fn beside(broker: &Broker) -> Self {
-        Self(broker.beside())
+    /// Creates a view on the broker of a driver, with a separate connection.
+    pub(super) fn from_broker(broker: &Broker) -> Self {
+        Self(broker.with_separate_connection())
     }
 
-    /// The workers that are heard of, by name.
+    /// Returns the live workers, sorted by name.
     ///
     /// # Errors
-    /// A broker that cannot be reached or refuses.
-    pub async fn workers(&self) -> Result<Vec<Presence>> {
-        present(&self.0).await
+    /// Fails if the broker is unreachable or rejects a command.
+    pub async fn workers(&self) -> Result<Vec<WorkerInfo>> {
+        list_workers(&self.0).await
     }
 
-    /// Lets go of the connection, for those who have waited long enough for an answer: the next question makes a new one.
-    pub async fn part(&self) {
-        self.0.part().await;
+    /// Drops the connection, so that the next request reconnects. Call it after a request has timed out.
+    pub async fn reset_connection(&self) {
+        self.0.reset_shared().await;
     }
 }
 
-/// The names in a set.
+/// Returns the sorted names in a set.
 async fn members(broker: &Broker, set: &str) -> Result<Vec<String>> {
     let mut read = redis::pipe();
     read.cmd("INFO").arg("replication").cmd("SMEMBERS").arg(broker.key("known", set));
-    let mut replies = broker.ask(&read).await?;
+    let mut replies = broker.query(&read).await?;
     let reply = replies.pop();
-    // A former primary refuses no read, so nothing else would end the connection to it.
+    // A former primary still serves reads, so nothing else would close the connection to it.
     if replies.iter().any(super::broker::is_replica) {
-        broker.part().await;
+        broker.reset_shared().await;
     }
-    if let Some(refused) = reply.as_ref().and_then(super::broker::refusal) {
-        return Err(refused);
+    if let Some(error) = reply.as_ref().and_then(super::broker::server_error) {
+        return Err(error);
     }
     let names = match &reply {
         Some(redis::Value::Array(names) | redis::Value::Set(names)) => {

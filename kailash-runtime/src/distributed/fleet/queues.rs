@@ -1,4 +1,4 @@
-//! How long queues are.
+//! Queue statistics: waiting, in-flight and redelivered tasks.
 
 use kailash_core::{Result, exec::Priority};
 use redis::Value;
@@ -6,33 +6,34 @@ use serde::Serialize;
 
 use super::{
     Fleet, RateLimit, members,
-    presence::{LIMITS, QUEUES},
+    worker_info::{LIMITS, QUEUES},
 };
-use crate::distributed::broker::{GROUP, NOBODY, entries, refusal, text};
+use crate::distributed::broker::{GROUP, RELEASED_CONSUMER, entries, server_error, text};
 
-/// How many tasks under way of each priority are looked at for [`QueueState::again`].
-const LOOKED_AT: usize = 10_000;
+/// The maximum number of in-flight tasks per priority that are inspected for [`QueueState::again`].
+const MAX_INSPECTED: usize = 10_000;
 
-/// What stands in a queue.
+/// The task counts and the rate limit of a queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct QueueState {
-    /// Its name.
+    /// The name of the queue.
     pub name: String,
-    /// Tasks that no worker holds: those that were given back among them.
+    /// Tasks that no worker holds, including released tasks.
     pub waiting: u64,
-    /// Tasks that a worker holds.
+    /// Tasks in flight: a worker holds them.
     pub under_way: u64,
-    /// How long its oldest task has been there, in ms.
+    /// The age of the oldest task, in ms.
     pub oldest_ms: Option<u64>,
-    /// Tasks under way that were taken more than once, because a worker was lost or gave them back.
+    /// Redelivered tasks: in-flight tasks that were delivered more than once, because a worker was lost or released
+    /// them.
     pub again: u64,
-    /// How many tasks workers may take together in a time.
+    /// The rate limit, which applies to all workers together.
     pub limit: Option<RateLimit>,
-    /// The same by priority, the most urgent first.
+    /// The same counts by priority, highest first.
     pub priorities: Vec<PriorityState>,
 }
 
-/// What stands in a queue with one priority.
+/// The task counts of one priority of a queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct PriorityState {
     /// The priority.
@@ -48,10 +49,10 @@ pub struct PriorityState {
 }
 
 impl Fleet {
-    /// The queues that workers serve or served or drivers sent tasks to, and those whose rate is limited.
+    /// Returns the queues that have or had a worker, received a task from a driver, or have a rate limit.
     ///
     /// # Errors
-    /// A broker that cannot be reached or refuses.
+    /// Fails if the broker is unreachable or rejects a command.
     pub async fn queues(&self) -> Result<Vec<QueueState>> {
         let mut names = members(&self.0, QUEUES).await?;
         names.extend(members(&self.0, LIMITS).await?);
@@ -65,33 +66,34 @@ impl Fleet {
     }
 
     async fn queue(&self, name: String) -> Result<QueueState> {
-        let mut look = redis::pipe();
-        look.cmd("TIME").cmd("HGET").arg(self.0.limit(&name)).arg("rate");
+        let mut commands = redis::pipe();
+        commands.cmd("TIME").cmd("HGET").arg(self.0.limit_key(&name)).arg("rate");
         for stream in &self.0.streams(&name) {
-            look.cmd("XLEN").arg(stream);
-            look.cmd("XRANGE").arg(stream).arg("-").arg("+").arg("COUNT").arg(1);
-            look.cmd("XPENDING").arg(stream).arg(GROUP);
-            look.cmd("XPENDING").arg(stream).arg(GROUP).arg("-").arg("+").arg(LOOKED_AT);
+            commands.cmd("XLEN").arg(stream);
+            commands.cmd("XRANGE").arg(stream).arg("-").arg("+").arg("COUNT").arg(1);
+            commands.cmd("XPENDING").arg(stream).arg(GROUP);
+            commands.cmd("XPENDING").arg(stream).arg(GROUP).arg("-").arg("+").arg(MAX_INSPECTED);
         }
-        let told = self.0.ask(&look).await?;
+        let replies = self.0.query(&commands).await?;
         // A queue that no worker has served has no group yet.
-        let refused = told.iter().filter_map(refusal).find(|refused| !refused.message().contains("NOGROUP"));
-        if let Some(refused) = refused {
-            return Err(refused);
+        let error =
+            replies.iter().filter_map(server_error).find(|error| !error.message().contains("NOGROUP"));
+        if let Some(error) = error {
+            return Err(error);
         }
-        let mut told = told.into_iter();
-        let mut next = || told.next().unwrap_or(Value::Nil);
+        let mut replies = replies.into_iter();
+        let mut next = || replies.next().unwrap_or(Value::Nil);
         let (now, limit) = (millis(&next()), next());
         let priorities = Priority::ALL.map(|priority| {
-            let (length, oldest, pending, taken) = (number(&next()), next(), next(), next());
-            let began = entries(oldest).first().and_then(|entry| entry.id.split('-').next()?.parse().ok());
-            let under_way = held(&pending);
+            let (length, oldest, pending, deliveries) = (number(&next()), next(), next(), next());
+            let added_ms = entries(oldest).first().and_then(|entry| entry.id.split('-').next()?.parse().ok());
+            let in_flight = count_in_flight(&pending);
             PriorityState {
                 priority,
-                waiting: length.saturating_sub(under_way),
-                under_way,
-                oldest_ms: began.map(|began| now.saturating_sub(began)),
-                again: again(&taken),
+                waiting: length.saturating_sub(in_flight),
+                under_way: in_flight,
+                oldest_ms: added_ms.map(|added_ms| now.saturating_sub(added_ms)),
+                again: count_redelivered(&deliveries),
             }
         });
         let sum = |count: fn(&PriorityState) -> u64| priorities.iter().map(count).sum();
@@ -107,39 +109,40 @@ impl Fleet {
     }
 }
 
-fn number(told: &Value) -> u64 {
-    match told {
+fn number(reply: &Value) -> u64 {
+    match reply {
         Value::Int(number) => u64::try_from(*number).unwrap_or(0),
         other => text(other).and_then(|text| text.parse().ok()).unwrap_or(0),
     }
 }
 
-/// How many entries workers hold, by the summary of XPENDING: their number, the first, the last, and how many each has.
-fn held(told: &Value) -> u64 {
-    let Value::Array(parts) = told else { return 0 };
+/// Counts the entries that workers hold, from the summary form of XPENDING: total, first id, last id, and the count per
+/// consumer.
+fn count_in_flight(reply: &Value) -> u64 {
+    let Value::Array(parts) = reply else { return 0 };
     let Some(Value::Array(holders)) = parts.get(3) else { return 0 };
-    let held = |holder: &Value| match holder {
-        Value::Array(holder) if holder.first().and_then(text) != Some(NOBODY) => {
+    let pending_count = |holder: &Value| match holder {
+        Value::Array(holder) if holder.first().and_then(text) != Some(RELEASED_CONSUMER) => {
             holder.get(1).map_or(0, number)
         }
         _ => 0,
     };
-    holders.iter().map(held).sum()
+    holders.iter().map(pending_count).sum()
 }
 
-/// The time in an answer to TIME: seconds and microseconds.
-fn millis(told: &Value) -> u64 {
-    let Value::Array(parts) = told else { return 0 };
-    let [seconds, micros] = [0, 1].map(|at| parts.get(at).map_or(0, number));
+/// Converts a reply to TIME (seconds and microseconds) to milliseconds.
+fn millis(reply: &Value) -> u64 {
+    let Value::Array(parts) = reply else { return 0 };
+    let [seconds, micros] = [0, 1].map(|index| parts.get(index).map_or(0, number));
     seconds * 1000 + micros / 1000
 }
 
-/// How many entries in an answer to XPENDING somebody holds to whom they were not delivered first.
-fn again(told: &Value) -> u64 {
-    let Value::Array(taken) = told else { return 0 };
-    let is_again = |taken: &&Value| {
-        let Value::Array(parts) = taken else { return false };
-        parts.get(1).and_then(text) != Some(NOBODY) && parts.get(3).map_or(0, number) > 1
+/// Counts the entries in a reply to XPENDING that a worker holds and that were delivered more than once.
+fn count_redelivered(reply: &Value) -> u64 {
+    let Value::Array(deliveries) = reply else { return 0 };
+    let is_redelivered = |delivery: &&Value| {
+        let Value::Array(parts) = delivery else { return false };
+        parts.get(1).and_then(text) != Some(RELEASED_CONSUMER) && parts.get(3).map_or(0, number) > 1
     };
-    taken.iter().filter(is_again).count() as u64
+    deliveries.iter().filter(is_redelivered).count() as u64
 }

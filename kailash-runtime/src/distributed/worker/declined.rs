@@ -1,8 +1,9 @@
-//! Tasks that this worker cannot do, because they or it are of another release: others take them over at once, and they have
-//! cost no worker.
+//! Declines tasks that this worker cannot run because they come from an incompatible release.
 //!
-//! Where a worker of a later format serves the queue, this one drains: it ends what it has and takes nothing more, as long
-//! as that one is heard of.
+//! Other workers can reclaim such a task at once, and the delivery does not count as a lost worker.
+//!
+//! If a worker with a newer format serves the queue, this worker drains. It finishes its tasks and fetches no more
+//! while that worker is alive.
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -12,98 +13,98 @@ use std::{
 
 use kailash_core::{Error, Result};
 
-use super::{Shared, desk::Spot};
-use crate::distributed::fleet::present;
+use super::{WorkerShared, queue::TaskRef};
+use crate::distributed::fleet::list_workers;
 
-/// How many are remembered, the last ones. One that is forgotten is looked at once more.
-const MOST: usize = 10_000;
+/// The number of most recently declined tasks to remember. An evicted task is examined once more.
+const MAX_REMEMBERED: usize = 10_000;
 
-/// What a worker has declined, by the number of the desk.
+/// The tasks that a worker has declined, by queue index.
 #[derive(Default)]
-pub(super) struct Declined(Mutex<State>);
+pub(super) struct DeclinedTasks(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    known: HashSet<(usize, Spot)>,
-    /// The same, the oldest first.
-    order: VecDeque<(usize, Spot)>,
-    /// Those that are this worker's still.
-    held: HashMap<usize, Vec<Spot>>,
-    /// Where tasks of a later format were met.
-    later: HashSet<usize>,
+    tasks: HashSet<(usize, TaskRef)>,
+    /// The same tasks, oldest first.
+    order: VecDeque<(usize, TaskRef)>,
+    /// Declined tasks that this worker has not released yet.
+    unreleased: HashMap<usize, Vec<TaskRef>>,
+    /// The queues in which this worker has seen tasks of a newer format.
+    newer_format_queues: HashSet<usize>,
 }
 
-impl Declined {
+impl DeclinedTasks {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes note of a task, and whether it is of a later format.
-    fn add(&self, desk: usize, spot: Spot, is_later: bool) {
+    /// Records a declined task, and whether it has a newer format.
+    fn add(&self, queue_index: usize, task_ref: TaskRef, is_newer: bool) {
         let mut state = self.lock();
-        if is_later {
-            state.later.insert(desk);
+        if is_newer {
+            state.newer_format_queues.insert(queue_index);
         }
-        if state.known.insert((desk, spot.clone())) {
-            state.order.push_back((desk, spot.clone()));
+        if state.tasks.insert((queue_index, task_ref.clone())) {
+            state.order.push_back((queue_index, task_ref.clone()));
         }
-        if state.order.len() > MOST
+        if state.order.len() > MAX_REMEMBERED
             && let Some(oldest) = state.order.pop_front()
         {
-            state.known.remove(&oldest);
+            state.tasks.remove(&oldest);
         }
-        state.held.entry(desk).or_default().push(spot);
+        state.unreleased.entry(queue_index).or_default().push(task_ref);
     }
 
     /// Whether a task was declined before.
-    pub(super) fn has(&self, desk: usize, spot: &Spot) -> bool {
+    pub(super) fn contains(&self, queue_index: usize, task_ref: &TaskRef) -> bool {
         let state = self.lock();
-        !state.known.is_empty() && state.known.contains(&(desk, spot.clone()))
+        !state.tasks.is_empty() && state.tasks.contains(&(queue_index, task_ref.clone()))
     }
 
-    /// Whether a worker of a later format may be better there.
-    pub(super) fn yields(&self, desk: usize) -> bool {
-        self.lock().later.contains(&desk)
+    /// Whether the queue may be better served by a worker with a newer format.
+    pub(super) fn should_yield(&self, queue_index: usize) -> bool {
+        self.lock().newer_format_queues.contains(&queue_index)
     }
 }
 
-impl Shared {
-    /// Leaves a task to others that this worker cannot do.
-    pub(super) fn decline(&self, desk: usize, spot: Spot, error: &Error) {
-        tracing::warn!(entry = spot.entry, %error, "a task is left to others");
-        self.counts[desk].declined();
-        self.declined.add(desk, spot, error.code() == "format.newer");
+impl WorkerShared {
+    /// Leaves a task that this worker cannot run to other workers.
+    pub(super) fn decline(&self, queue_index: usize, task_ref: TaskRef, error: &Error) {
+        tracing::warn!(entry = task_ref.entry, %error, "task declined and left to other workers");
+        self.counts[queue_index].record_declined();
+        self.declined.add(queue_index, task_ref, error.code() == "format.newer");
     }
 
-    /// Gives back what was declined.
-    pub(super) async fn hand_back(&self, desk: usize) -> Result<()> {
-        let held = take(self.declined.lock().held.entry(desk).or_default());
-        if held.is_empty() {
+    /// Releases the declined tasks of a queue.
+    pub(super) async fn release_declined(&self, queue_index: usize) -> Result<()> {
+        let unreleased = take(self.declined.lock().unreleased.entry(queue_index).or_default());
+        if unreleased.is_empty() {
             return Ok(());
         }
-        let given = self.give_to_others(&self.desks[desk], &held).await;
-        if given.is_err() {
-            self.declined.lock().held.entry(desk).or_default().extend(held);
+        let result = self.release(&self.queues[queue_index], &unreleased).await;
+        if result.is_err() {
+            self.declined.lock().unreleased.entry(queue_index).or_default().extend(unreleased);
         }
-        given
+        result
     }
 
-    /// Waits as long as this worker is to take nothing more from a queue.
-    pub(super) async fn yield_to_later(&self, desk: usize) {
-        let Some(queue) = self.settings.queues.get(desk) else { return };
-        let mut is_told = false;
-        while self.declined.yields(desk) {
-            match present(&self.broker).await {
-                Ok(workers) if !workers.iter().any(|worker| worker.succeeds_at(&queue.name)) => {
-                    self.declined.lock().later.remove(&desk);
+    /// Waits while this worker must leave a queue to workers with a newer format.
+    pub(super) async fn yield_to_newer_workers(&self, queue_index: usize) {
+        let Some(queue) = self.settings.queues.get(queue_index) else { return };
+        let mut logged = false;
+        while self.declined.should_yield(queue_index) {
+            match list_workers(&self.broker).await {
+                Ok(workers) if !workers.iter().any(|worker| worker.is_newer_on(&queue.name)) => {
+                    self.declined.lock().newer_format_queues.remove(&queue_index);
                     return;
                 }
-                Ok(_) if !is_told => {
-                    tracing::info!(queue = queue.name, "workers of a later release do the rest of the queue");
-                    is_told = true;
+                Ok(_) if !logged => {
+                    tracing::info!(queue = queue.name, "leaving the queue to workers of a newer release");
+                    logged = true;
                 }
                 Ok(_) => {}
-                Err(error) => tracing::debug!(%error, "nobody knows which workers there are"),
+                Err(error) => tracing::debug!(%error, "cannot list the workers"),
             }
             tokio::time::sleep(self.settings.lease / 3).await;
         }

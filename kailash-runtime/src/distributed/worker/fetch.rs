@@ -1,165 +1,181 @@
-//! Takes new tasks from a queue, as many as will run soon.
+//! Fetches new tasks from a queue, as many as will run soon.
 //!
 //! ```text
-//!        ┌── as many as could be had ──┐   ┌── fewer: whatever comes is taken at once ──┐
+//!        ┌──────── a full batch ───────┐   ┌── a partial batch: fetch tasks on arrival ─┐
 //!        v                             │   v                                            │
-//!     a script takes them by priority ─┴───────> a read waits at all streams of the queue
-//!        ^ └── the rate is limited: waits for the next that is allowed, or for a task ──┐
+//!     a script fetches by priority ────┴───────> a read blocks on all streams of the queue
+//!        ^ └── rate limited: wait until the next task is allowed, or until one arrives ─┐
 //!        └──────────────────────────────────────────────────────────────────────────────┘
 //! ```
-//! So tasks that come one by one cost one round trip, and those of a queue whose rate is limited are never taken before
-//! their time.
+//! A task that arrives alone therefore costs one round trip, and a task in a rate-limited queue is never fetched early.
 
 use std::{sync::Arc, time::Duration};
 
 use kailash_core::{Error, Result, exec::Priority};
 use redis::{Pipeline, Value as Reply};
 
-use super::{Shared, desk::Desk, pick::Picks};
-use crate::distributed::broker::{Connection, GROUP, TAKE, refusal, streams, text};
+use super::{WorkerShared, priority_picker::PriorityPicker, queue::WorkerQueue};
+use crate::distributed::broker::{DedicatedConnection, FETCH_TASKS, GROUP, server_error, streams, text};
 
-/// How long to wait for tasks before the next look, in ms. A limit that is set meanwhile is heard of then.
-const WAIT: u64 = 2000;
-/// How long to wait at least for the next task that a limit allows, in ms: limits leave room for as many as come together then.
-const PAUSE: u64 = 10;
-/// How many tasks are declined one after the other until others are let go first.
-const IN_VAIN: usize = 10;
-/// How long until a broker that cannot be reached is tried again.
-const AGAIN: Duration = Duration::from_millis(100);
+/// The timeout of a blocking read, in ms. A newly set rate limit takes effect after at most this time.
+const BLOCK_TIMEOUT_MS: u64 = 2000;
+/// The shortest wait for the rate limit, in ms. The burst tolerance covers the tasks that become due in this time.
+const MIN_RATE_PAUSE_MS: u64 = 10;
+/// The number of consecutive declined tasks after which the worker pauses, so that other workers fetch first.
+const MAX_CONSECUTIVE_DECLINED: usize = 10;
+/// The delay before retrying an unreachable broker.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Takes tasks for the desk numbered `desk`, as long as it is polled.
-pub(super) async fn fetch(shared: Arc<Shared>, desk: usize) {
-    let connection = shared.broker.apart();
-    let mut fetching =
-        Fetching { shared, desk, connection, picks: Picks::default(), waits: false, in_vain: 0 };
+/// Fetches tasks for the queue at `queue_index` until the future is dropped.
+pub(super) async fn fetch(shared: Arc<WorkerShared>, queue_index: usize) {
+    let connection = shared.broker.dedicated_connection();
+    let mut fetcher = TaskFetcher {
+        shared,
+        queue_index,
+        connection,
+        picker: PriorityPicker::default(),
+        should_block: false,
+        consecutive_declined: 0,
+    };
     loop {
-        fetching.shared.yield_to_later(desk).await;
-        if fetching.in_vain >= IN_VAIN {
-            // What passes through the hands of a worker that cannot do it comes late to those that can.
-            fetching.in_vain = 0;
-            tokio::time::sleep(fetching.shared.look()).await;
+        fetcher.shared.yield_to_newer_workers(queue_index).await;
+        if fetcher.consecutive_declined >= MAX_CONSECUTIVE_DECLINED {
+            // Each task that this worker fetches and declines reaches a suitable worker later.
+            fetcher.consecutive_declined = 0;
+            tokio::time::sleep(fetcher.shared.reclaim_interval()).await;
         }
-        let most = fetching.desk().room().await;
-        let fetched = match fetching.waits {
-            true => fetching.wait(most).await,
-            false => fetching.take(most).await,
+        let max_count = fetcher.queue().wait_for_capacity().await;
+        let fetched = match fetcher.should_block {
+            true => fetcher.fetch_blocking(max_count).await,
+            false => fetcher.fetch_by_priority(max_count).await,
         };
         if let Err(error) = fetched {
-            tracing::debug!(%error, "no tasks can be taken");
-            fetching.waits = false;
-            tokio::time::sleep(AGAIN).await;
+            tracing::debug!(%error, "cannot fetch tasks");
+            fetcher.should_block = false;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 }
 
-struct Fetching {
-    shared: Arc<Shared>,
-    desk: usize,
-    connection: Connection,
-    picks: Picks,
-    /// Whether nothing was left when it was last looked, and no limit is known.
-    waits: bool,
-    /// How many tasks were declined since the last one that was not.
-    in_vain: usize,
+struct TaskFetcher {
+    shared: Arc<WorkerShared>,
+    queue_index: usize,
+    connection: DedicatedConnection,
+    picker: PriorityPicker,
+    /// Whether the last fetch emptied the queue and found no rate limit.
+    should_block: bool,
+    /// The number of tasks declined since the last accepted one.
+    consecutive_declined: usize,
 }
 
-impl Fetching {
-    fn desk(&self) -> &Desk {
-        &self.shared.desks[self.desk]
+impl TaskFetcher {
+    fn queue(&self) -> &WorkerQueue {
+        &self.shared.queues[self.queue_index]
     }
 
-    /// Takes what there is by priority, as far as the limit of the queue allows. Where there is a limit, and it allows
-    /// nothing or there is nothing, waits for that to change.
-    async fn take(&mut self, most: usize) -> Result<()> {
-        let mut take = redis::pipe();
-        take.cmd("EVAL").arg(TAKE).arg(4).arg(&self.desk().limit).arg(&self.desk().streams);
-        take.arg(GROUP).arg(&self.shared.name).arg(most);
-        for (priority, count) in self.picks.plan(most) {
-            take.arg(priority as usize + 1).arg(count);
+    /// Fetches the available tasks by priority, within the rate limit. With a limit, waits if no task is allowed or the
+    /// queue is empty.
+    async fn fetch_by_priority(&mut self, max_count: usize) -> Result<()> {
+        let mut script = redis::pipe();
+        script.cmd("EVAL").arg(FETCH_TASKS).arg(4).arg(&self.queue().limit_key).arg(&self.queue().streams);
+        script.arg(GROUP).arg(&self.shared.name).arg(max_count);
+        for (priority, count) in self.picker.plan(max_count) {
+            script.arg(priority as usize + 1).arg(count);
         }
-        let Some(told) = self.ask(&take).await?.pop() else { return Ok(()) };
-        let Reply::Array(told) = told else { return Err(strange()) };
-        let Ok([Reply::Int(room), Reply::Int(pause), taken, last]) = <[Reply; 4]>::try_from(told) else {
-            return Err(strange());
+        let Some(reply) = self.query(&script).await?.pop() else { return Ok(()) };
+        let Reply::Array(fields) = reply else { return Err(unexpected_reply()) };
+        let Ok([Reply::Int(quota), Reply::Int(pause), tasks, last_ids]) = <[Reply; 4]>::try_from(fields)
+        else {
+            return Err(unexpected_reply());
         };
-        let room = usize::try_from(room).unwrap_or(0);
-        let count = self.begin(taken, room);
-        // Negative where there is no limit.
+        let quota = usize::try_from(quota).unwrap_or(0);
+        let count = self.accept_tasks(tasks, quota);
+        // Negative if there is no rate limit.
         let pause = u64::try_from(pause).ok();
-        self.desk().limit(pause.is_some());
+        self.queue().set_limited(pause.is_some());
         match pause {
-            None => self.waits = count < room,
-            Some(pause) if room == 0 => {
-                tokio::time::sleep(Duration::from_millis(pause.clamp(PAUSE, WAIT))).await;
+            None => self.should_block = count < quota,
+            Some(pause) if quota == 0 => {
+                tokio::time::sleep(Duration::from_millis(pause.clamp(MIN_RATE_PAUSE_MS, BLOCK_TIMEOUT_MS)))
+                    .await;
             }
-            Some(_) if count == 0 => self.hear(last).await?,
+            Some(_) if count == 0 => self.wait_for_task(last_ids).await?,
             Some(_) => {}
         }
         Ok(())
     }
 
-    /// Waits for tasks, and takes them.
-    async fn wait(&mut self, most: usize) -> Result<()> {
+    /// Blocks until tasks arrive, and fetches them.
+    async fn fetch_blocking(&mut self, max_count: usize) -> Result<()> {
         let mut read = redis::pipe();
-        read.cmd("EXISTS").arg(&self.desk().limit);
-        read.cmd("XREADGROUP").arg("GROUP").arg(GROUP).arg(&self.shared.name).arg("COUNT").arg(most);
-        read.arg("BLOCK").arg(WAIT).arg("STREAMS").arg(&self.desk().streams).arg(&[">"; 3]);
-        let mut told = self.ask(&read).await?;
-        if let Some(taken) = told.pop() {
-            self.waits = self.begin(taken, most) < most && told.pop() == Some(Reply::Int(0));
+        read.cmd("EXISTS").arg(&self.queue().limit_key);
+        read.cmd("XREADGROUP").arg("GROUP").arg(GROUP).arg(&self.shared.name).arg("COUNT").arg(max_count);
+        read.arg("BLOCK").arg(BLOCK_TIMEOUT_MS).arg("STREAMS").arg(&self.queue().streams).arg(&[">"; 3]);
+        let mut replies = self.query(&read).await?;
+        if let Some(tasks) = replies.pop() {
+            self.should_block =
+                self.accept_tasks(tasks, max_count) < max_count && replies.pop() == Some(Reply::Int(0));
         }
         Ok(())
     }
 
-    /// Waits for a task behind the `last` of each stream, without taking it.
-    async fn hear(&mut self, last: Reply) -> Result<()> {
-        let Reply::Array(last) = last else { return Err(strange()) };
+    /// Waits for a task after the `last_ids` of the streams, without fetching it.
+    async fn wait_for_task(&mut self, last_ids: Reply) -> Result<()> {
+        let Reply::Array(last_ids) = last_ids else { return Err(unexpected_reply()) };
         let mut read = redis::pipe();
-        read.cmd("XREAD").arg("COUNT").arg(1).arg("BLOCK").arg(WAIT).arg("STREAMS").arg(&self.desk().streams);
-        read.arg(last.iter().filter_map(text).collect::<Vec<_>>());
-        self.ask(&read).await.map(drop)
+        read.cmd("XREAD")
+            .arg("COUNT")
+            .arg(1)
+            .arg("BLOCK")
+            .arg(BLOCK_TIMEOUT_MS)
+            .arg("STREAMS")
+            .arg(&self.queue().streams);
+        read.arg(last_ids.iter().filter_map(text).collect::<Vec<_>>());
+        self.query(&read).await.map(drop)
     }
 
-    /// Begins tasks where `most` could be had; how many there were.
-    fn begin(&mut self, taken: Reply, most: usize) -> usize {
-        let mut got = [0; 3];
-        let declined = self.shared.counts[self.desk].all_declined();
-        for (stream, entries) in streams(taken) {
-            let known = Priority::ALL.into_iter().zip(&self.desk().streams);
-            let Some((priority, _)) = known.into_iter().find(|(_, known)| **known == stream) else {
+    /// Accepts the tasks from a fetch of up to `max_count`, and returns their number.
+    fn accept_tasks(&mut self, tasks: Reply, max_count: usize) -> usize {
+        let mut counts = [0; 3];
+        let declined = self.shared.counts[self.queue_index].declined_total();
+        for (stream, entries) in streams(tasks) {
+            let by_priority = Priority::ALL.into_iter().zip(&self.queue().streams);
+            let Some((priority, _)) = by_priority.into_iter().find(|(_, key)| **key == stream) else {
                 continue;
             };
-            got[priority as usize] += entries.len();
-            entries.into_iter().for_each(|entry| self.shared.begin(self.desk, priority, entry));
+            counts[priority as usize] += entries.len();
+            entries.into_iter().for_each(|entry| self.shared.accept(self.queue_index, priority, entry));
         }
-        self.picks.got(got, most);
-        let count = got.iter().sum::<usize>();
-        let declined = self.shared.counts[self.desk].all_declined() - declined;
-        self.in_vain = if declined < count as u64 { 0 } else { self.in_vain + count };
+        self.picker.record_fetched(counts, max_count);
+        let count = counts.iter().sum::<usize>();
+        let declined = self.shared.counts[self.queue_index].declined_total() - declined;
+        self.consecutive_declined =
+            if declined < count as u64 { 0 } else { self.consecutive_declined + count };
         count
     }
 
-    /// What commands are answered; nothing if the queue had no group yet, which it has now.
-    async fn ask(&mut self, commands: &Pipeline) -> Result<Vec<Reply>> {
-        let told = self.connection.ask(commands).await?;
-        match told.iter().find_map(refusal) {
-            None => return Ok(told),
-            Some(refused) if !refused.message().contains("NOGROUP") => return Err(refused),
+    /// Sends commands and returns their replies. If the queue has no consumer group yet, creates it and returns no
+    /// replies.
+    async fn query(&mut self, commands: &Pipeline) -> Result<Vec<Reply>> {
+        let replies = self.connection.query(commands).await?;
+        match replies.iter().find_map(server_error) {
+            None => return Ok(replies),
+            Some(error) if !error.message().contains("NOGROUP") => return Err(error),
             Some(_) => {}
         }
-        // The first worker of a queue, or the first after the broker has lost everything.
+        // This is the first worker of the queue, or the first since the broker lost its data.
         let mut groups = redis::pipe();
-        for stream in &self.desk().streams {
+        for stream in &self.queue().streams {
             groups.cmd("XGROUP").arg("CREATE").arg(stream).arg(GROUP).arg("0").arg("MKSTREAM");
         }
-        let made = self.connection.ask(&groups).await?;
-        // Another worker may have been first.
-        let refused =
-            made.iter().filter_map(refusal).find(|refused| !refused.message().contains("BUSYGROUP"));
-        refused.map_or(Ok(Vec::new()), Err)
+        let created = self.connection.query(&groups).await?;
+        // Another worker may have created the group first.
+        let error =
+            created.iter().filter_map(server_error).find(|error| !error.message().contains("BUSYGROUP"));
+        error.map_or(Ok(Vec::new()), Err)
     }
 }
 
-fn strange() -> Error {
-    Error::internal("Redis gives another answer than its script")
+fn unexpected_reply() -> Error {
+    Error::internal("unexpected reply from a Redis script")
 }

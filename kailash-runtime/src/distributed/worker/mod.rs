@@ -1,26 +1,26 @@
-//! A worker: takes tasks from queues, runs their bodies, answers, and holds what it has until then.
+//! The worker: fetches tasks from queues, runs their bodies under a lease and replies to their drivers.
 //!
 //! ```text
-//! fetch ──> desk (waiting, running) ──> body ──> answer
+//! fetch ──> queue (waiting, running) ──> body ──> reply
 //!   ^          │ held
-//!   │          └──> keep: renews the hold every third of the lease; notices what was given up
-//!   └── take over: what others held whose lease has ended
+//!   │          └──> lease renewal: renews every third of the lease; watches for cancellations
+//!   └── reclaim: tasks of other workers whose lease has expired
 //! ```
 
-mod answer;
-mod bodies;
+mod body_cache;
 mod declined;
-mod desk;
+mod execute;
 mod fetch;
-mod figures;
-mod keep;
-mod pick;
-mod presence;
+mod heartbeat;
+mod lease_renewal;
+mod priority_picker;
+mod queue;
+mod reclaim;
+mod reply_sender;
 mod scope;
 mod settings;
 mod spans;
-mod take_over;
-mod work;
+mod stats;
 
 use std::sync::Arc;
 
@@ -28,41 +28,44 @@ use kailash_core::{Registry, Result, Services};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use self::{answer::Answers, bodies::Bodies, declined::Declined, desk::Desk, figures::Counts};
-pub use self::{
-    figures::{QueueWork, WorkerFigures},
-    settings::{Queue, WorkerSettings},
+use self::{
+    body_cache::BodyCache, declined::DeclinedTasks, queue::WorkerQueue, reply_sender::ReplyOutbox,
+    stats::QueueCounters,
 };
-use super::broker::{Blobs, Broker};
+pub use self::{
+    settings::{Queue, WorkerSettings},
+    stats::{QueueWork, WorkerStats},
+};
+use super::broker::{Broker, RedisBlobStore};
 use crate::run::TimeoutPool;
 
-/// Runs the bodies of nodes for drivers elsewhere.
-pub struct Worker(Arc<Shared>);
+/// Runs node bodies for remote drivers.
+pub struct Worker(Arc<WorkerShared>);
 
-/// What the tasks of a worker share.
-struct Shared {
+/// The state that the async tasks of a worker share.
+struct WorkerShared {
     broker: Broker,
-    blobs: Blobs,
-    /// The name that no other worker ever had.
+    blobs: RedisBlobStore,
+    /// The unique name of the worker, which is never reused.
     name: String,
     settings: WorkerSettings,
-    bodies: Bodies,
-    desks: Vec<Desk>,
-    /// What is counted at each desk.
-    counts: Vec<Counts>,
-    declined: Declined,
-    answers: Answers,
+    bodies: BodyCache,
+    queues: Vec<WorkerQueue>,
+    /// The counters of each queue.
+    counts: Vec<QueueCounters>,
+    declined: DeclinedTasks,
+    replies: ReplyOutbox,
     pool: rayon::ThreadPool,
-    /// Threads for compute with a time limit.
-    lane: TimeoutPool,
+    /// Threads for compute nodes that have a time limit.
+    timeout_pool: TimeoutPool,
 }
 
 impl Worker {
-    /// Finds the broker at `url`. Nothing is taken before [`Worker::run`].
+    /// Connects to the broker at `url`. The worker fetches no task before [`Worker::run`].
     ///
     /// # Errors
-    /// Wrong settings; kind `Invalid`, code `broker.url`; kind `Denied`, code `broker.denied`; kind `Unavailable`, codes
-    /// `broker.unreachable` and `broker.too_old`.
+    /// Invalid settings; kind `Invalid`, code `broker.url`; kind `Denied`, code `broker.denied`; kind `Unavailable`,
+    /// codes `broker.unreachable` and `broker.too_old`.
     pub async fn connect(
         url: &str,
         settings: WorkerSettings,
@@ -72,72 +75,86 @@ impl Worker {
         settings.validate()?;
         let broker = Broker::connect(url, &settings.prefix).await?;
         let name = format!("{}-{}", settings.host, kailash_core::RunId::generate());
-        let desks = settings.queues.iter().map(|queue| Desk::new(&broker, queue)).collect();
-        let counts = settings.queues.iter().map(|_| Counts::default()).collect();
+        let queues = settings.queues.iter().map(|queue| WorkerQueue::new(&broker, queue)).collect();
+        let counts = settings.queues.iter().map(|_| QueueCounters::default()).collect();
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let threads = settings.queues.iter().map(|queue| queue.concurrency).sum::<usize>().min(cores);
         let pool = rayon::ThreadPoolBuilder::new()
             .num_threads(threads)
             .thread_name(|thread| format!("kailash-task-{thread}"))
             .build()
-            .map_err(|error| kailash_core::Error::internal(format!("threads for tasks: {error}")))?;
-        let lane = TimeoutPool::new(threads, settings.max_stuck);
-        let (blobs, answers) = (Blobs(broker.clone()), Answers::default());
-        let bodies = Bodies::new(registry, services);
-        let declined = Declined::default();
-        Ok(Self(Arc::new(Shared {
+            .map_err(|error| {
+                kailash_core::Error::internal(format!("cannot start the threads for tasks: {error}"))
+            })?;
+        let timeout_pool = TimeoutPool::new(threads, settings.max_stuck);
+        let (blobs, replies) = (RedisBlobStore(broker.clone()), ReplyOutbox::default());
+        let bodies = BodyCache::new(registry, services);
+        let declined = DeclinedTasks::default();
+        Ok(Self(Arc::new(WorkerShared {
             broker,
             blobs,
             name,
             settings,
             bodies,
-            desks,
+            queues,
             counts,
             declined,
-            answers,
+            replies,
             pool,
-            lane,
+            timeout_pool,
         })))
     }
 
-    /// The name that the broker knows this worker by.
+    /// Returns the name of this worker on the broker.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.0.name
     }
 
-    /// What it counts.
+    /// Returns a handle to the statistics of this worker.
     #[must_use]
-    pub fn figures(&self) -> WorkerFigures {
-        WorkerFigures(Arc::clone(&self.0))
+    pub fn stats(&self) -> WorkerStats {
+        WorkerStats(Arc::clone(&self.0))
     }
 
-    /// Works until `stop`; then takes nothing more, ends what it began, and leaves the rest to others.
+    /// Runs tasks until `stop` is cancelled. Then stops fetching, finishes the running tasks and releases the rest to
+    /// other workers.
     ///
     /// # Errors
-    /// A task of the worker that panicked.
+    /// Fails if an internal async task of the worker panics.
     pub async fn run(self, stop: CancellationToken) -> Result<()> {
         let shared = self.0;
-        let gone = CancellationToken::new();
-        let mut serving = JoinSet::new();
-        serving.spawn(gone.clone().run_until_cancelled_owned(answer::answer(Arc::clone(&shared))));
-        serving.spawn(gone.clone().run_until_cancelled_owned(keep::renew(Arc::clone(&shared))));
-        serving.spawn(gone.clone().run_until_cancelled_owned(keep::hear_given_up(Arc::clone(&shared))));
-        serving.spawn(gone.clone().run_until_cancelled_owned(presence::announce(Arc::clone(&shared))));
-        let mut taking = JoinSet::new();
-        for desk in 0..shared.desks.len() {
-            let (fetching, taking_over) = (Arc::clone(&shared), Arc::clone(&shared));
-            taking.spawn(stop.clone().run_until_cancelled_owned(fetch::fetch(fetching, desk)));
-            taking.spawn(stop.clone().run_until_cancelled_owned(take_over::take_over(taking_over, desk)));
+        let drained = CancellationToken::new();
+        let mut background = JoinSet::new();
+        background.spawn(
+            drained.clone().run_until_cancelled_owned(reply_sender::send_replies(Arc::clone(&shared))),
+        );
+        background
+            .spawn(drained.clone().run_until_cancelled_owned(lease_renewal::renew(Arc::clone(&shared))));
+        background.spawn(
+            drained
+                .clone()
+                .run_until_cancelled_owned(lease_renewal::watch_cancellations(Arc::clone(&shared))),
+        );
+        background.spawn(
+            drained.clone().run_until_cancelled_owned(heartbeat::send_heartbeats(Arc::clone(&shared))),
+        );
+        let mut fetchers = JoinSet::new();
+        for queue in 0..shared.queues.len() {
+            let (for_fetch, for_reclaim) = (Arc::clone(&shared), Arc::clone(&shared));
+            fetchers.spawn(stop.clone().run_until_cancelled_owned(fetch::fetch(for_fetch, queue)));
+            fetchers.spawn(stop.clone().run_until_cancelled_owned(reclaim::reclaim_loop(for_reclaim, queue)));
         }
-        while let Some(ended) = taking.join_next().await {
-            ended.map_err(|error| kailash_core::Error::internal(format!("the worker: {error}")))?;
+        while let Some(joined) = fetchers.join_next().await {
+            joined.map_err(|error| {
+                kailash_core::Error::internal(format!("an internal task of the worker failed: {error}"))
+            })?;
         }
         shared.drain().await;
-        gone.cancel();
-        while serving.join_next().await.is_some() {}
-        shared.forget(&shared.name).await;
-        shared.say_goodbye().await;
+        drained.cancel();
+        while background.join_next().await.is_some() {}
+        shared.remove_idle_consumers(&shared.name).await;
+        shared.deregister().await;
         Ok(())
     }
 }

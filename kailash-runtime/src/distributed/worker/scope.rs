@@ -1,4 +1,4 @@
-//! What a body may ask of its run, where that runs elsewhere.
+//! The `RunScope` of a body that runs on a worker while its run is driven remotely.
 
 use std::sync::Arc;
 
@@ -11,15 +11,15 @@ use kailash_core::{
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use super::Shared;
+use super::WorkerShared;
 use crate::distributed::{
     format::encode_for,
-    wire::{Reply, Told},
+    wire::{ReplyBody, TaskReply},
 };
 
-/// One task, as its body sees it.
+/// The view that a body has of its task.
 pub(super) struct TaskScope {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<WorkerShared>,
     pub(super) reply_to: String,
     pub(super) call: u64,
     pub(super) format: FormatVersion,
@@ -44,9 +44,12 @@ impl RunScope for TaskScope {
 
     fn emit(&self, _: UnitKey, _: u32, what: EventKind) {
         let (call, format) = (self.call, self.format);
-        match encode_for(format, &Reply { call, told: Told::Event(what), ahead: Vec::new(), format }) {
-            Ok(event) => self.shared.answers.tell(&self.reply_to, event),
-            Err(error) => tracing::debug!(%error, "an event does not travel"),
+        match encode_for(
+            format,
+            &TaskReply { call, body: ReplyBody::Event(what), chained: Vec::new(), format },
+        ) {
+            Ok(event) => self.shared.replies.push_event(&self.reply_to, event),
+            Err(error) => tracing::debug!(%error, "cannot encode an event"),
         }
     }
 

@@ -1,4 +1,4 @@
-//! How a worker works.
+//! The settings of a worker.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,33 +7,34 @@ use serde::{Deserialize, Serialize};
 
 use crate::trace::Tracer;
 
-/// A queue that a worker takes tasks from.
+/// A queue that a worker serves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Queue {
-    /// Its name.
+    /// The name of the queue.
     pub name: String,
-    /// How many of its tasks run at a time here.
+    /// The maximum number of tasks from this queue that the worker runs concurrently.
     pub concurrency: usize,
 }
 
-/// How a worker works.
+/// The settings of a worker.
 #[derive(Clone, Debug)]
 pub struct WorkerSettings {
-    /// The name of its host.
+    /// The name of the worker's host.
     pub host: String,
-    /// What everything in Redis begins with: drivers and workers of one prefix work together.
+    /// The prefix of all keys in Redis. Drivers and workers need the same prefix to work together.
     pub prefix: String,
-    /// The queues it takes tasks from.
+    /// The queues that the worker serves.
     pub queues: Vec<Queue>,
-    /// How long a task stays with a worker that is not heard of any more. The same for all workers of a prefix.
+    /// The time after which other workers reclaim the tasks of an unresponsive worker. Use the same value for all
+    /// workers of a prefix.
     pub lease: Duration,
-    /// How many workers may be lost with a task until it is put aside.
+    /// The number of workers that may be lost on a task before it moves to the dead-letter queue.
     pub attempts: u32,
-    /// Threads that may be stuck in compute nodes past their time limit before such nodes are refused.
+    /// The number of threads that may be stuck in timed-out compute nodes before the worker rejects such nodes.
     pub max_stuck: usize,
-    /// How long tasks that are under way may take to end when the worker is stopped.
+    /// The shutdown timeout: how long running tasks may take to finish after the worker is stopped.
     pub patience: Duration,
-    /// Who makes spans of what is done for nodes that are traced.
+    /// The tracer that records spans for the tasks of traced nodes.
     pub tracer: Option<Arc<dyn Tracer>>,
 }
 
@@ -54,25 +55,27 @@ impl Default for WorkerSettings {
 }
 
 impl WorkerSettings {
-    /// Checks the numbers.
+    /// Validates the settings.
     ///
     /// # Errors
     /// Kind `Invalid`, code `worker.settings`.
     pub fn validate(&self) -> Result<()> {
-        let wrong = |what: &str| Err(Error::invalid("worker.settings", what.to_owned()));
+        let invalid = |message: &str| Err(Error::invalid("worker.settings", message.to_owned()));
         if self.queues.is_empty() || self.queues.iter().any(|queue| queue.concurrency == 0) {
-            return wrong("a worker needs a queue, and runs at least one task of it at a time");
+            return invalid(
+                "a worker needs at least one queue, and each queue needs a concurrency of at least 1",
+            );
         }
         let mut names: Vec<&str> = self.queues.iter().map(|queue| &*queue.name).collect();
         names.sort_unstable();
-        if let Some([name, _]) = names.array_windows().find(|[one, next]| one == next) {
+        if let Some([name, _]) = names.array_windows().find(|[first, next]| first == next) {
             let message = format!("the queue `{name}` is named twice");
             let hint =
-                "name each queue and each capability once: `NAME:N` says how many of its tasks run at a time";
+                "name each queue and each capability once; `NAME:N` sets its number of concurrent tasks";
             return Err(Error::invalid("worker.settings", message).with_hint(hint));
         }
         if self.lease < Duration::from_millis(300) || self.attempts == 0 {
-            return wrong("a lease lasts 0.3 s at least, and a task has one attempt at least");
+            return invalid("the lease must be at least 0.3 s, and the number of attempts at least 1");
         }
         Ok(())
     }
@@ -83,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_queue_that_is_named_twice_is_refused() {
+    fn duplicate_queue_name_is_rejected() {
         let queue = |name: &str, concurrency| Queue { name: name.into(), concurrency };
         let settings = |queues| WorkerSettings { queues, ..WorkerSettings::default() };
         settings(vec![queue("b", 1), queue("a", 1)]).validate().unwrap();

@@ -1,15 +1,15 @@
-//! Spans of what a worker does, each inside the one of the node that it is done for.
+//! Tracing spans for the tasks of a worker, each a child of the span of its node.
 
 use kailash_core::{ErrorKind, ResponseSpan, Text, TraceParent, UnitId};
 
-use super::{Shared, figures::Became};
+use super::{WorkerShared, stats::TaskOutcome};
 use crate::{
-    distributed::wire::{Task, Told},
+    distributed::wire::{ReplyBody, TaskMessage},
     trace::Work,
 };
 
-/// The unit that a task is for, or that of `node` behind it.
-pub(super) fn unit_of(task: &Task, node: Option<&Text>) -> UnitId {
+/// Returns the unit of a task, or the unit of the chained `node`.
+pub(super) fn unit_of(task: &TaskMessage, node: Option<&Text>) -> UnitId {
     let mut unit = UnitId { run: task.run, path: task.unit.clone() };
     if let (Some(node), Some(step)) = (node, unit.path.last_mut()) {
         step.node = node.clone();
@@ -17,43 +17,43 @@ pub(super) fn unit_of(task: &Task, node: Option<&Text>) -> UnitId {
     unit
 }
 
-impl Shared {
-    /// The span of a task, if its node is traced and anybody here wants it.
-    pub(super) fn span_of(&self, desk: usize, task: &Task) -> Option<Box<dyn ResponseSpan>> {
-        self.span_within(desk, task, None, TraceParent::parse(task.trace.as_deref()?)?)
+impl WorkerShared {
+    /// Starts the span of a task, if its node is traced and this worker has a tracer that records it.
+    pub(super) fn span_of(&self, queue_index: usize, task: &TaskMessage) -> Option<Box<dyn ResponseSpan>> {
+        self.span_within(queue_index, task, None, TraceParent::parse(task.trace.as_deref()?)?)
     }
 
-    /// The span of the task's node, or that of `node` behind it, inside the span `parent`.
+    /// Starts a child span of `parent` for the node of the task, or for the chained `node`.
     pub(super) fn span_within(
         &self,
-        desk: usize,
-        task: &Task,
+        queue_index: usize,
+        task: &TaskMessage,
         node: Option<&Text>,
         parent: TraceParent,
     ) -> Option<Box<dyn ResponseSpan>> {
         let tracer = self.settings.tracer.as_ref()?;
         let (unit, attempt) = (&unit_of(task, node), task.attempt);
-        let queue = self.settings.queues.get(desk).map_or("", |queue| &queue.name);
+        let queue = self.settings.queues.get(queue_index).map_or("", |queue| &queue.name);
         tracer.begins(&Work { unit, attempt, queue, worker: &self.name }, parent)
     }
 }
 
-/// What became of a body, and the kind and code of its failure.
-pub(super) fn outcome(told: &Told) -> (Became, Option<(ErrorKind, &str)>) {
-    let failure = told.failure();
+/// Classifies a reply, and returns the kind and code of a failure.
+pub(super) fn outcome(body: &ReplyBody) -> (TaskOutcome, Option<(ErrorKind, &str)>) {
+    let failure = body.failure();
     match failure {
-        None => (Became::Finished, None),
-        Some((ErrorKind::Cancelled, _)) => (Became::GivenUp, None),
-        Some(_) => (Became::Failed, failure),
+        None => (TaskOutcome::Finished, None),
+        Some((ErrorKind::Cancelled, _)) => (TaskOutcome::Cancelled, None),
+        Some(_) => (TaskOutcome::Failed, failure),
     }
 }
 
 /// Ends a span, if there is one.
-pub(super) fn end(span: Option<Box<dyn ResponseSpan>>, told: &Told) {
+pub(super) fn end(span: Option<Box<dyn ResponseSpan>>, body: &ReplyBody) {
     let Some(span) = span else { return };
-    match outcome(told) {
-        (Became::Failed, failure) => span.end("failed", failure),
-        (Became::GivenUp, _) => span.end("given_up", None),
-        (Became::Finished, _) => span.end("finished", None),
+    match outcome(body) {
+        (TaskOutcome::Failed, failure) => span.end("failed", failure),
+        (TaskOutcome::Cancelled, _) => span.end("given_up", None),
+        (TaskOutcome::Finished, _) => span.end("finished", None),
     }
 }

@@ -1,4 +1,4 @@
-//! Tasks that piled up while no worker was there.
+//! A backlog of tasks that accumulated while no worker was running.
 
 use std::{
     collections::HashMap,
@@ -14,107 +14,113 @@ use kailash_core::{
 use kailash_runtime::{Runtime, StartOptions};
 
 use super::{
-    process::{Process, Told},
-    site::{QUEUE, Site, until},
-    world::{Deed, registry},
+    effect_log::{EffectRecord, registry},
+    environment::{FaultEnv, QUEUE, wait_until},
+    process::{ChildProcess, WorkerOptions},
 };
-use crate::server::Server;
+use crate::server::RedisServer;
 
-/// How many tasks wait when the workers come, how many bytes each has, and how many of them a worker may run at a time.
+/// The number of tasks that wait when the workers start, and the size of each in bytes.
 const TASKS: (usize, usize) = (3000, 20_000);
 const CONCURRENCY: usize = 4;
-/// How much memory a worker may take, in MB: one that took all tasks would need 60 more than others.
-const MEMORY: u64 = 50;
+/// The memory limit of a worker, in MB. A worker that fetched all tasks would need 60 MB more than usual.
+const MAX_MEMORY_MB: u64 = 50;
 
-/// `count` nodes that do not wait for each other, each of which takes 5 ms.
-fn many(node: &str, count: usize, priority: Option<Priority>) -> Workflow {
+/// Builds a workflow of `count` independent nodes that take 5 ms each.
+fn independent_tasks(node: &str, count: usize, priority: Option<Priority>) -> Workflow {
     let mut builder = WorkflowBuilder::new("many");
     for task in 0..count {
         builder.add_node(node, format!("task-{task}"), value!({ "ms": 5 }));
         builder.options(NodeOptions { priority, ..NodeOptions::default() });
     }
-    builder.build(&registry()).expect("the workflow is sound")
+    builder.build(&registry()).expect("the workflow is valid")
 }
 
-/// How many tasks each process had under way at most.
-fn most_at_a_time(deeds: &[Deed]) -> HashMap<u32, usize> {
-    let (mut now, mut most) = (HashMap::<u32, usize>::new(), HashMap::<u32, usize>::new());
-    for deed in deeds {
-        let now = now.entry(deed.pid).or_default();
-        match &*deed.what {
-            "begin" => *now += 1,
-            "end" => *now -= 1,
+/// Returns the peak number of tasks in flight for each process.
+fn peak_concurrency(records: &[EffectRecord]) -> HashMap<u32, usize> {
+    let (mut current, mut peak) = (HashMap::<u32, usize>::new(), HashMap::<u32, usize>::new());
+    for record in records {
+        let current = current.entry(record.pid).or_default();
+        match &*record.phase {
+            "begin" => *current += 1,
+            "end" => *current -= 1,
             _ => {}
         }
-        let most = most.entry(deed.pid).or_default();
-        *most = (*most).max(*now);
+        let peak = peak.entry(record.pid).or_default();
+        *peak = (*peak).max(*current);
     }
-    most
+    peak
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn workers_that_find_thousands_of_tasks_take_no_more_than_they_can_do_and_what_is_urgent_first() {
-    let told = Told { concurrency: CONCURRENCY, ..Told::default() };
-    let mut site = Site::with(Server::start(), 0, told);
-    let runtime = site.runtime().await;
-    let begin = |workflow: &Workflow, priority: Priority, bytes: usize| {
+async fn workers_fetch_a_large_backlog_within_their_capacity_and_by_priority() {
+    let options = WorkerOptions { concurrency: CONCURRENCY, ..WorkerOptions::default() };
+    let mut env = FaultEnv::with(RedisServer::start(), 0, options);
+    let runtime = env.runtime().await;
+    let start_run = |workflow: &Workflow, priority: Priority, bytes: usize| {
         let mut params = Params::new();
         params.set_everywhere("x", Value::bytes(vec![7; bytes]));
         let start = StartOptions { priority, ..StartOptions::default() };
         runtime.start_with(workflow, params, start).expect("it waits for workers")
     };
     let waiting = async |count: usize| {
-        let lines = ["", ":high", ":low"].map(|line| format!("XLEN {QUEUE}{line}"));
-        until("tasks wait", || {
-            lines.iter().map(|line| site.server.ask::<usize>(line)).sum::<usize>() == count
+        let commands = ["", ":high", ":low"].map(|suffix| format!("XLEN {QUEUE}{suffix}"));
+        wait_until("tasks wait", || {
+            commands.iter().map(|command| env.server.query::<usize>(command)).sum::<usize>() == count
         })
         .await;
     };
-    let late = begin(&many("Count", TASKS.0, None), Priority::Low, TASKS.1);
+    let bulk = start_run(&independent_tasks("Count", TASKS.0, None), Priority::Low, TASKS.1);
     waiting(TASKS.0).await;
-    // Of a run that is not urgent, nodes that are.
-    let urgent = begin(&many("Keyed", 200, Some(Priority::High)), Priority::Low, 1);
+    // High-priority nodes in a low-priority run.
+    let urgent = start_run(&independent_tasks("Keyed", 200, Some(Priority::High)), Priority::Low, 1);
     waiting(TASKS.0 + 200).await;
 
-    site.workers = vec![site.worker(), site.worker()];
+    env.workers = vec![env.worker(), env.worker()];
     urgent.await.expect("it completes");
-    let deeds = site.world.deeds();
-    let begun: Vec<&Deed> = deeds.iter().filter(|deed| deed.what == "begin").collect();
-    let last = begun.iter().rposition(|deed| deed.node == "Keyed").expect("they were begun");
-    let before = begun[..last].iter().filter(|deed| deed.node == "Count").count();
-    println!("before the last of 200 urgent tasks {before} others were begun");
-    assert!((1..=3 * 200 / PriorityScheduler::STARVATION_LIMIT).contains(&before), "some, and few");
+    let records = env.effects.records();
+    let starts: Vec<&EffectRecord> = records.iter().filter(|record| record.phase == "begin").collect();
+    let last = starts.iter().rposition(|record| record.node == "Keyed").expect("they have started");
+    let before = starts[..last].iter().filter(|record| record.node == "Count").count();
+    println!("{before} other tasks started before the last of 200 high-priority tasks");
+    assert!(
+        (1..=3 * 200 / PriorityScheduler::STARVATION_LIMIT).contains(&before),
+        "some low-priority tasks start, but only a few"
+    );
 
     let mut memory = 0;
-    let ending = tokio::spawn(async move { late.await });
+    let ending = tokio::spawn(async move { bulk.await });
     while !ending.is_finished() {
-        memory = site.workers.iter().map(Process::resident_mb).max().max(Some(memory)).unwrap_or(0);
+        memory = env.workers.iter().map(ChildProcess::resident_mb).max().max(Some(memory)).unwrap_or(0);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     ending.await.expect("no panic").expect("it completes");
-    let most = most_at_a_time(&site.world.deeds());
-    println!("tasks under way at most: {most:?}; memory of a worker: {memory} MB");
-    assert!(most.len() == 2 && most.values().all(|most| *most <= CONCURRENCY), "{most:?}");
-    assert!(memory <= MEMORY, "{memory} MB");
-    site.clean().await;
+    let peak = peak_concurrency(&env.effects.records());
+    println!("peak tasks in flight: {peak:?}; memory of a worker: {memory} MB");
+    assert!(peak.len() == 2 && peak.values().all(|peak| *peak <= CONCURRENCY), "{peak:?}");
+    assert!(memory <= MAX_MEMORY_MB, "{memory} MB");
+    env.assert_clean().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_worker_that_can_do_none_of_the_tasks_does_not_hold_them_up_for_one_that_can() {
+async fn incompatible_worker_does_not_delay_tasks_for_a_compatible_one() {
     const TASKS: usize = 400;
-    let mut site = Site::with(Server::start(), 0, Told { edition: 2, ..Told::default() });
-    let runtime = site.runtime().await;
-    let running = runtime.start(&many("Edition", TASKS, None), Params::new()).expect("it waits for workers");
-    until("tasks wait", || site.server.ask::<usize>(&format!("XLEN {QUEUE}")) == TASKS).await;
-    site.server.ask::<String>(&format!("XGROUP CREATE {QUEUE} workers 0"));
-    site.workers.push(site.worker());
-    let asked = format!("XPENDING {QUEUE} workers - + {TASKS} nobody");
-    let declined = || site.server.ask::<Vec<redis::Value>>(&asked).len();
-    until("the worker has declined many of them", || declined() >= TASKS / 3).await;
-    let (declined, began) = (declined(), Instant::now());
-    site.told = Told { edition: 1, ..site.told };
-    site.workers.push(site.worker());
+    let mut env =
+        FaultEnv::with(RedisServer::start(), 0, WorkerOptions { edition: 2, ..WorkerOptions::default() });
+    let runtime = env.runtime().await;
+    let running = runtime
+        .start(&independent_tasks("Edition", TASKS, None), Params::new())
+        .expect("it waits for workers");
+    wait_until("tasks wait", || env.server.query::<usize>(&format!("XLEN {QUEUE}")) == TASKS).await;
+    env.server.query::<String>(&format!("XGROUP CREATE {QUEUE} workers 0"));
+    env.workers.push(env.worker());
+    let command = format!("XPENDING {QUEUE} workers - + {TASKS} nobody");
+    let declined = || env.server.query::<Vec<redis::Value>>(&command).len();
+    wait_until("the worker has declined many of them", || declined() >= TASKS / 3).await;
+    let (declined, started) = (declined(), Instant::now());
+    env.options = WorkerOptions { edition: 1, ..env.options };
+    env.workers.push(env.worker());
     running.await.expect("it completes");
-    println!("{TASKS} tasks, of which {declined} had been declined, took {:?}", began.elapsed());
-    assert!(began.elapsed() < Duration::from_secs(5), "they are 0.5 s of work");
+    println!("{TASKS} tasks, of which {declined} had been declined, took {:?}", started.elapsed());
+    assert!(started.elapsed() < Duration::from_secs(5), "they are 0.5 s of work");
 }

@@ -1,51 +1,51 @@
-//! A broker that is killed in the midst of runs, and comes back with what it had or with nothing (R2).
+//! A broker that is killed during runs and restarts with or without its data (R2).
 
 use super::{
-    load::Load,
+    effect_log::{chain_workflow, chain_workflow_from},
+    environment::{FaultEnv, QUEUE},
+    load::LoadGenerator,
     rounds,
-    site::{QUEUE, Site},
-    world::{flow, flow_from},
 };
 
-/// Runs flows on a broker that is killed, again and again; some with values that do not travel in their tasks.
-async fn outages(with_its_data: bool) {
-    let mut site = Site::of(2);
-    let runtime = site.runtime().await;
-    let keyed = Load::begin(&runtime, &flow_from("Large", "Keyed", 20), 12);
-    let sent = Load::begin(&runtime, &flow("Send", 20), 4);
+/// Runs workflows while the broker is killed repeatedly. Some of their values are stored in blobs.
+async fn outages(keep_data: bool) {
+    let mut env = FaultEnv::with_workers(2);
+    let runtime = env.runtime().await;
+    let keyed = LoadGenerator::start(&runtime, &chain_workflow_from("Large", "Keyed", 20), 12);
+    let unkeyed = LoadGenerator::start(&runtime, &chain_workflow("Send", 20), 4);
     for _ in 0..rounds(3) {
-        keyed.more(20).await;
-        site.busy(0).await;
-        let tasks: u64 = site.server.ask(&format!("XLEN {QUEUE}"));
-        assert!(tasks > 0, "tasks were under way");
-        site.server.kill();
-        site.server.begin_again(with_its_data);
+        keyed.wait_for_runs(20).await;
+        env.wait_until_busy(0).await;
+        let tasks: u64 = env.server.query(&format!("XLEN {QUEUE}"));
+        assert!(tasks > 0, "tasks were in flight");
+        env.server.kill();
+        env.server.restart(keep_data);
     }
-    keyed.more(20).await;
-    keyed.end_keyed(&site.world).await;
-    sent.end_sent(&site.world).await;
-    site.clean().await;
+    keyed.wait_for_runs(20).await;
+    keyed.finish_keyed(&env.effects).await;
+    unkeyed.finish_unkeyed(&env.effects).await;
+    env.assert_clean().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_that_is_killed_and_has_its_data_again_loses_nothing() {
+async fn broker_restart_with_its_data_loses_nothing() {
     outages(true).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_that_has_lost_everything_is_told_again() {
+async fn tasks_are_sent_again_after_a_broker_restart_without_data() {
     outages(false).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_that_forgets_everything_while_it_runs_is_found_out() {
-    let site = Site::of(2);
-    let runtime = site.runtime().await;
-    let keyed = Load::begin(&runtime, &flow_from("Large", "Keyed", 20), 12);
-    keyed.more(20).await;
-    site.busy(0).await;
-    let _: () = site.server.ask("FLUSHALL");
-    keyed.more(20).await;
-    keyed.end_keyed(&site.world).await;
-    site.clean().await;
+async fn data_loss_on_a_running_broker_is_detected() {
+    let env = FaultEnv::with_workers(2);
+    let runtime = env.runtime().await;
+    let keyed = LoadGenerator::start(&runtime, &chain_workflow_from("Large", "Keyed", 20), 12);
+    keyed.wait_for_runs(20).await;
+    env.wait_until_busy(0).await;
+    let _: () = env.server.query("FLUSHALL");
+    keyed.wait_for_runs(20).await;
+    keyed.finish_keyed(&env.effects).await;
+    env.assert_clean().await;
 }

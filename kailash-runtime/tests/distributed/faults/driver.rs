@@ -1,4 +1,4 @@
-//! A driver in a process of its own, with a journal: what it had under way the next one goes on with.
+//! A driver in a child process, with a journal from which the next driver resumes its runs.
 
 use std::{path::Path, path::PathBuf, sync::Arc};
 
@@ -9,29 +9,35 @@ use kailash_core::{
 };
 use kailash_runtime::{
     DistributedRuntime, Journal, Route, RunControl, RunHandle, Runtime as _, Settings, Summary,
-    testing::speak_as_of,
+    testing::override_format,
 };
 use tokio::task::JoinSet;
 
 use super::{
-    process::{Process, stopped, told},
-    world::{World, flow, registry, services},
+    effect_log::{EffectLog, chain_workflow, registry, services},
+    process::{ChildProcess, child_option, stop_on_stdin_close},
 };
 
-/// How long each node of its flows takes, in ms.
-const PACE: i64 = 20;
+/// The duration of each node of its workflows, in ms.
+const NODE_DURATION_MS: i64 = 20;
 
-/// Begins a driver for the broker at `url`, with journal and world in `folder`. Without flows of its own it ends when every run
-/// of its journal has.
-pub(super) fn begin(url: &str, folder: &Path, majors_later: i32, acting: &str, flows: usize) -> Process {
-    let told = [
+/// Spawns a driver for the broker at `url`, with its journal and effect log in `folder`. If `concurrent_runs` is 0, it
+/// exits when every run in its journal has ended.
+pub(super) fn spawn(
+    url: &str,
+    folder: &Path,
+    major_offset: i32,
+    effect_node: &str,
+    concurrent_runs: usize,
+) -> ChildProcess {
+    let vars = [
         ("URL", url.to_owned()),
         ("FOLDER", folder.display().to_string()),
-        ("MAJORS_LATER", majors_later.to_string()),
-        ("ACTING", acting.to_owned()),
-        ("FLOWS", flows.to_string()),
+        ("MAJORS_LATER", major_offset.to_string()),
+        ("ACTING", effect_node.to_owned()),
+        ("FLOWS", concurrent_runs.to_string()),
     ];
-    Process::begin_as(module_path!(), "drives", told)
+    ChildProcess::spawn_test(module_path!(), "driver_process", vars)
 }
 
 fn journal(folder: &Path) -> Journal {
@@ -41,68 +47,69 @@ fn journal(folder: &Path) -> Journal {
     Journal::new(Arc::new(log.expect("a journal")), Arc::new(blobs))
 }
 
-/// The runs in the journal of drivers that are gone.
+/// Returns the runs in the journal. No driver may be running.
 pub(super) async fn runs(folder: &Path) -> Vec<Summary> {
     summaries(&journal(folder)).await
 }
 
 async fn summaries(journal: &Journal) -> Vec<Summary> {
     let mut summaries = Vec::new();
-    for run in journal.runs(None, usize::MAX).await.expect("a sound journal") {
-        summaries.push(journal.summary(run).await.expect("a sound journal"));
+    for run in journal.runs(None, usize::MAX).await.expect("the journal is readable") {
+        summaries.push(journal.summary(run).await.expect("the journal is readable"));
     }
     summaries
 }
 
-/// Not a test by itself: a driver that other tests begin.
+/// Not a test: the entry point of the driver process that other tests spawn.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "drives until its input ends"]
-async fn drives() {
-    speak_as_of(told("MAJORS_LATER"));
-    let (folder, flows, stop) = (told::<PathBuf>("FOLDER"), told::<usize>("FLOWS"), stopped());
-    let (world, journal) = (World::new(&folder.join("world"), 1), journal(&folder));
+#[ignore = "runs a driver until its stdin closes"]
+async fn driver_process() {
+    override_format(child_option("MAJORS_LATER"));
+    let (folder, concurrent_runs, stop) =
+        (child_option::<PathBuf>("FOLDER"), child_option::<usize>("FLOWS"), stop_on_stdin_close());
+    let (effects, journal) = (EffectLog::new(&folder.join("world"), 1), journal(&folder));
     let settings = Settings { journal: Some(journal.clone()), ..DistributedRuntime::settings() };
-    let (url, route) = (told::<String>("URL"), Route::default());
-    let runtime = DistributedRuntime::with_settings(&url, &route, services(&world), settings).await;
-    let runtime = runtime.expect("it finds the broker");
-    let mut running = Running::default();
+    let (url, route) = (child_option::<String>("URL"), Route::default());
+    let runtime = DistributedRuntime::with_settings(&url, &route, services(&effects), settings).await;
+    let runtime = runtime.expect("the broker is reachable");
+    let mut running = ActiveRuns::default();
     for run in summaries(&journal).await.into_iter().filter(|run| run.end.is_none()) {
         running.add(resume(&runtime, &journal, run.run).await);
     }
-    let flow = flow(&told::<String>("ACTING"), PACE);
-    while !stop.is_cancelled() && (flows > 0 || !running.ends.is_empty()) {
-        while running.ends.len() < flows {
-            running.add(runtime.start(&flow, Params::new()).expect("a worker knows the nodes"));
+    let workflow = chain_workflow(&child_option::<String>("ACTING"), NODE_DURATION_MS);
+    while !stop.is_cancelled() && (concurrent_runs > 0 || !running.tasks.is_empty()) {
+        while running.tasks.len() < concurrent_runs {
+            running.add(runtime.start(&workflow, Params::new()).expect("a worker supports the nodes"));
         }
-        let ended = running.ends.join_next();
+        let ended = running.tasks.join_next();
         stop.run_until_cancelled(ended).await;
     }
-    // What is under way ends, and nothing more begins: the next driver goes on.
+    // Running nodes finish and no others start; the next driver resumes the runs.
     for control in running.controls {
         control.suspend().expect("it has a journal");
     }
-    running.ends.join_all().await;
+    running.tasks.join_all().await;
     runtime.leave().await;
 }
 
-/// Flows under way.
+/// The runs in progress.
 #[derive(Default)]
-struct Running {
-    ends: JoinSet<()>,
+struct ActiveRuns {
+    tasks: JoinSet<()>,
     controls: Vec<RunControl>,
 }
 
-impl Running {
+impl ActiveRuns {
     fn add(&mut self, handle: RunHandle) {
         self.controls.push(handle.control());
-        // The journal says how it ended.
-        self.ends.spawn(async move { drop(handle.await) });
+        // The journal records the outcome.
+        self.tasks.spawn(async move { drop(handle.await) });
     }
 }
 
 async fn resume(runtime: &DistributedRuntime, journal: &Journal, run: RunId) -> RunHandle {
-    let past = journal.load(run).await.expect("a sound journal");
+    let journaled = journal.load(run).await.expect("the journal is readable");
     let workflow =
-        WorkflowBuilder::from(past.document().clone()).build(&registry()).expect("it was built before");
-    runtime.resume(&workflow, past).expect("it goes on")
+        WorkflowBuilder::from(journaled.document().clone()).build(&registry()).expect("it was built before");
+    runtime.resume(&workflow, journaled).expect("the run resumes")
 }

@@ -1,4 +1,4 @@
-//! Flows that run one after the other while faults happen, and what became of each.
+//! Generates a steady load of runs during faults, and checks the outcome of each.
 
 use std::sync::{
     Arc,
@@ -11,92 +11,95 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    site::until,
-    world::{END, World},
+    effect_log::{EffectLog, FINAL_OUTPUT},
+    environment::wait_until,
 };
 
-/// Flows under way, some at a time.
-pub(crate) struct Load {
+/// A fixed number of loops that each execute runs in sequence.
+pub(crate) struct LoadGenerator {
     stop: CancellationToken,
     ended: Arc<AtomicUsize>,
-    lines: JoinSet<Vec<Result<Value, RunError>>>,
+    loops: JoinSet<Vec<Result<Value, RunError>>>,
 }
 
-impl Load {
-    /// Keeps `count` flows of a workflow under way.
-    pub(crate) fn begin(runtime: &DistributedRuntime, workflow: &Workflow, count: usize) -> Self {
+impl LoadGenerator {
+    /// Keeps `count` runs of a workflow in progress.
+    pub(crate) fn start(runtime: &DistributedRuntime, workflow: &Workflow, count: usize) -> Self {
         let (stop, ended) = (CancellationToken::new(), Arc::new(AtomicUsize::new(0)));
-        let mut lines = JoinSet::new();
+        let mut loops = JoinSet::new();
         for _ in 0..count {
             let (runtime, workflow) = (runtime.clone(), workflow.clone());
             let (stop, ended) = (stop.clone(), Arc::clone(&ended));
-            lines.spawn(async move {
+            loops.spawn(async move {
                 let mut outcomes = Vec::new();
                 while !stop.is_cancelled() {
                     let outcome = runtime.execute_async(&workflow, Params::new()).await;
-                    let given = |results: &Results| results.get("last", "out")?.get("n").cloned();
-                    outcomes.push(outcome.map(|(results, _)| given(&results).unwrap_or_default()));
+                    let final_output = |results: &Results| results.get("last", "out")?.get("n").cloned();
+                    outcomes.push(outcome.map(|(results, _)| final_output(&results).unwrap_or_default()));
                     ended.fetch_add(1, Ordering::SeqCst);
                 }
                 outcomes
             });
         }
-        Self { stop, ended, lines }
+        Self { stop, ended, loops }
     }
 
-    /// Waits until as many more flows have ended.
-    pub(crate) async fn more(&self, count: usize) {
+    /// Waits until `count` more runs have ended.
+    pub(crate) async fn wait_for_runs(&self, count: usize) {
         let before = self.ended.load(Ordering::SeqCst);
-        until("flows go on", || self.ended.load(Ordering::SeqCst) >= before + count).await;
+        wait_until("runs make progress", || self.ended.load(Ordering::SeqCst) >= before + count).await;
     }
 
-    /// Begins no more flows, and gives what became of all.
-    pub(crate) async fn end(self) -> Vec<Result<Value, RunError>> {
+    /// Stops starting runs, and returns the outcomes of all runs.
+    pub(crate) async fn finish(self) -> Vec<Result<Value, RunError>> {
         self.stop.cancel();
-        let ending = tokio::time::timeout(std::time::Duration::from_secs(40), self.lines.join_all());
-        ending.await.expect("every flow ends").into_iter().flatten().collect()
+        let ending = tokio::time::timeout(std::time::Duration::from_secs(40), self.loops.join_all());
+        ending.await.expect("every run ends").into_iter().flatten().collect()
     }
 
-    /// The same for flows whose effects honour their keys: each flow has completed, and acted under one key.
-    pub(crate) async fn end_keyed(self, world: &World) {
-        let outcomes = self.end().await;
+    /// Finishes runs whose effects honour idempotency keys. Asserts that each run completed and used exactly one key.
+    pub(crate) async fn finish_keyed(self, effects: &EffectLog) {
+        let outcomes = self.finish().await;
         for outcome in &outcomes {
-            assert_eq!(outcome.as_ref().ok(), Some(&Value::from(END)), "{outcome:?}");
+            assert_eq!(outcome.as_ref().ok(), Some(&Value::from(FINAL_OUTPUT)), "{outcome:?}");
         }
-        let acts = world.acts("Keyed");
-        assert_eq!(acts.len(), outcomes.len(), "each flow shows in the world once");
-        let repeated = acts.values().filter(|acts| **acts > 1).count();
-        println!("{} keyed flows, of which {repeated} acted again under the same key", outcomes.len());
+        let counts = effects.effect_counts("Keyed");
+        assert_eq!(counts.len(), outcomes.len(), "each run has one key in the effect log");
+        let repeated = counts.values().filter(|count| **count > 1).count();
+        println!(
+            "{} keyed runs, of which {repeated} repeated their effect under the same key",
+            outcomes.len()
+        );
     }
 
-    /// The same for flows whose effects have no key: none acted twice, and each has completed or says that nobody knows. How
-    /// many do.
-    pub(crate) async fn end_sent(self, world: &World) -> usize {
-        let outcomes = self.end().await;
+    /// Finishes runs whose effects have no idempotency key. Asserts that no effect was repeated and that each run
+    /// completed or is in doubt. Returns the number in doubt.
+    pub(crate) async fn finish_unkeyed(self, effects: &EffectLog) -> usize {
+        let outcomes = self.finish().await;
         let mut in_doubt = 0;
         for outcome in &outcomes {
             match outcome {
-                Ok(given) => assert_eq!(given, &Value::from(END)),
+                Ok(output) => assert_eq!(output, &Value::from(FINAL_OUTPUT)),
                 Err(error) => {
                     assert_eq!(code(error), "task.in_doubt", "{error:?}");
                     in_doubt += 1;
                 }
             }
         }
-        let acts = world.acts("Send");
-        let twice: Vec<_> = acts.iter().filter(|(_, acts)| **acts > 1).collect();
-        assert!(twice.is_empty(), "acted more than once: {twice:?}");
+        let counts = effects.effect_counts("Send");
+        let twice: Vec<_> = counts.iter().filter(|(_, count)| **count > 1).collect();
+        assert!(twice.is_empty(), "effects were repeated: {twice:?}");
         let completed = outcomes.len() - in_doubt;
-        assert!((completed..=outcomes.len()).contains(&acts.len()), "whoever completed has acted");
-        println!("{completed} flows without keys completed, {in_doubt} are in doubt");
+        assert!((completed..=outcomes.len()).contains(&counts.len()), "every completed run had its effect");
+        println!("{completed} runs without keys completed, {in_doubt} are in doubt");
         in_doubt
     }
 }
 
-/// The code of the error that ended a flow.
+/// Returns the code of the error that ended a run.
 pub(crate) fn code(error: &RunError) -> &str {
     match error {
         RunError::Unfinished(unfinished) => unfinished.error.code(),
-        _ => panic!("the flow was begun and ended: {error:?}"),
+        _ => panic!("expected an unfinished run, got {error:?}"),
     }
 }

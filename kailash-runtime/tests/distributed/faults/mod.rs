@@ -1,49 +1,51 @@
-//! Faults made real: workers and drivers that are killed, stood still, cut off or of another release, and a broker that is
-//! killed, full, or has lost everything.
+//! Fault injection with real processes.
+//!
+//! Workers and drivers are killed, paused, partitioned or run another release. The broker is killed, runs out of memory
+//! or loses its data.
 //!
 //! ```text
-//! load, or driver (a process) ──flows──> runtime ──> Redis (a process) ──> workers (processes) ──> world (a file that
-//!                                        └── links (proxies) ──┘                                  effects act on)
+//! load, or driver (a process) ──runs───> runtime ──> Redis (a process) ──> workers (processes) ──> effect log
+//!                                        └──── proxies ────┘                                       (a file)
 //! ```
-//! `KAILASH_FAULT_ROUNDS` says how often each fault happens; a few times if it does not. `KAILASH_STORM_SECONDS` says how long
-//! everything is killed every five seconds.
+//! `KAILASH_FAULT_ROUNDS` sets how often each fault is injected; the default is a few times. `KAILASH_STORM_SECONDS`
+//! sets for how long all processes are killed every five seconds.
 
 mod backlog;
 mod broker;
-mod copies;
-mod cut_off;
+mod broker_full;
+mod crash_storm;
 mod driver;
+mod duplicates;
+mod effect_log;
+mod environment;
 mod failover;
-mod full;
-mod killed;
-mod link;
 mod load;
-mod paused;
+mod mismatches;
+mod partition;
 mod poison;
 mod process;
-mod rates;
-mod site;
-mod slow;
-mod storm;
-mod strangers;
+mod process_pause;
+mod proxy;
+mod rate_limits;
+mod slow_worker;
 mod upgrade;
-mod world;
+mod worker_crash;
 
 use std::time::Duration;
 
-/// How long a task stays with a worker that is not heard of any more.
+/// The time after which the tasks of an unresponsive worker are reclaimed.
 const LEASE: Duration = Duration::from_secs(1);
 
-/// How often a fault happens: as the environment says, else `short`.
-fn rounds(short: u32) -> u32 {
-    asked("KAILASH_FAULT_ROUNDS").unwrap_or(short)
+/// Returns how often to inject a fault: the value from the environment, or else `default`.
+fn rounds(default: u32) -> u32 {
+    env_number("KAILASH_FAULT_ROUNDS").unwrap_or(default)
 }
 
-/// Whether faults are to happen as long as the table of them wants it.
+/// Whether faults last for the full duration that the fault table specifies.
 fn is_long() -> bool {
-    asked("KAILASH_FAULT_ROUNDS").is_some()
+    env_number("KAILASH_FAULT_ROUNDS").is_some()
 }
 
-fn asked(variable: &str) -> Option<u32> {
+fn env_number(variable: &str) -> Option<u32> {
     std::env::var(variable).ok().map(|number| number.parse().expect("a number"))
 }

@@ -1,4 +1,4 @@
-//! Workers and drivers that are processes: this program begins itself again.
+//! Runs workers and drivers as child processes, by re-executing the test binary.
 
 use std::{
     path::PathBuf,
@@ -6,122 +6,122 @@ use std::{
     sync::Arc,
 };
 
-use kailash_runtime::{Queue, Worker, WorkerSettings, testing::speak_as_of};
+use kailash_runtime::{Queue, Worker, WorkerSettings, testing::override_format};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio_util::sync::CancellationToken;
 
 use super::{
     LEASE,
-    world::{World, registry_of, services},
+    effect_log::{EffectLog, registry_with_edition, services},
 };
 
-/// A worker or a driver in a process of its own, which ends with this one.
-pub(crate) struct Process(Child);
+/// A worker or a driver in a child process, which exits with the test process.
+pub(crate) struct ChildProcess(Child);
 
-/// What a worker is told.
+/// The options of a worker process.
 #[derive(Clone, Copy)]
-pub(crate) struct Told {
+pub(crate) struct WorkerOptions {
     pub(crate) concurrency: usize,
     pub(crate) attempts: u32,
-    /// How many times as long its nodes take as they should.
+    /// The factor by which its nodes are slowed down.
     pub(crate) slowness: u32,
-    /// The queues that it serves, each with its concurrency.
+    /// The comma-separated queues that it serves, each with the same concurrency.
     pub(crate) queues: &'static str,
-    /// How many majors later its format is.
-    pub(crate) majors_later: i32,
-    /// The version that the node type `Edition` has there.
+    /// The offset of its major format version.
+    pub(crate) major_offset: i32,
+    /// The version of the node type `Edition` in this worker.
     pub(crate) edition: u32,
 }
 
-impl Default for Told {
+impl Default for WorkerOptions {
     fn default() -> Self {
-        Self { concurrency: 4, attempts: 100, slowness: 1, queues: "default", majors_later: 0, edition: 1 }
+        Self { concurrency: 4, attempts: 100, slowness: 1, queues: "default", major_offset: 0, edition: 1 }
     }
 }
 
-impl Process {
-    /// Begins a worker for the broker at `url`, whose nodes act on the world in `file`.
-    pub(crate) fn begin(url: &str, file: &std::path::Path, told: Told) -> Self {
-        let told = [
-            ("CONCURRENCY", told.concurrency.to_string()),
-            ("ATTEMPTS", told.attempts.to_string()),
-            ("SLOWNESS", told.slowness.to_string()),
-            ("MAJORS_LATER", told.majors_later.to_string()),
-            ("EDITION", told.edition.to_string()),
-            ("QUEUES", told.queues.to_owned()),
+impl ChildProcess {
+    /// Spawns a worker for the broker at `url`, whose nodes write to the effect log in `file`.
+    pub(crate) fn spawn_worker(url: &str, file: &std::path::Path, options: WorkerOptions) -> Self {
+        let vars = [
+            ("CONCURRENCY", options.concurrency.to_string()),
+            ("ATTEMPTS", options.attempts.to_string()),
+            ("SLOWNESS", options.slowness.to_string()),
+            ("MAJORS_LATER", options.major_offset.to_string()),
+            ("EDITION", options.edition.to_string()),
+            ("QUEUES", options.queues.to_owned()),
             ("URL", url.to_owned()),
             ("WORLD", file.display().to_string()),
         ];
-        Self::begin_as(module_path!(), "works", told)
+        Self::spawn_test(module_path!(), "worker_process", vars)
     }
 
-    /// Begins this program as the test `name` of a module, which is told these things.
-    pub(crate) fn begin_as(
+    /// Spawns this binary to run the ignored test `name` of `module`, and passes `vars` in the environment.
+    pub(crate) fn spawn_test(
         module: &str,
         name: &str,
-        told: impl IntoIterator<Item = (&'static str, String)>,
+        vars: impl IntoIterator<Item = (&'static str, String)>,
     ) -> Self {
         let (_, module) = module.split_once("::").expect("a module of the program");
         let mut command = Command::new(std::env::current_exe().expect("this program"));
         command.args([&format!("{module}::{name}"), "--exact", "--ignored", "--nocapture"]);
-        command.envs(told.into_iter().map(|(key, value)| (format!("TOLD_{key}"), value)));
+        command.envs(vars.into_iter().map(|(key, value)| (format!("TOLD_{key}"), value)));
         command.stdin(Stdio::piped()).stdout(Stdio::null());
-        Self(command.spawn().expect("it begins"))
+        Self(command.spawn().expect("the process starts"))
     }
 
     pub(crate) fn pid(&self) -> u32 {
         self.0.id()
     }
 
-    /// The memory that it has, in MB.
+    /// Returns the resident memory of the process, in MB.
     pub(crate) fn resident_mb(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("it runs");
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("it has memory");
         line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") / 1024
     }
 
-    /// Whether it has ended by itself.
-    pub(crate) fn has_ended(&mut self) -> bool {
-        self.0.try_wait().expect("a process of this one").is_some()
+    /// Whether the process has exited.
+    pub(crate) fn has_exited(&mut self) -> bool {
+        self.0.try_wait().expect("a child process").is_some()
     }
 
-    /// Sends it a signal.
+    /// Sends a signal to the process.
     pub(crate) fn signal(&self, signal: Signal) {
         let pid = i32::try_from(self.pid()).ok().and_then(Pid::from_raw).expect("a process");
         kill_process(pid, signal).expect("it runs");
     }
 
-    /// Kills it in the midst of its work.
+    /// Kills the process with `SIGKILL`.
     pub(crate) fn kill(mut self) {
         self.0.kill().expect("it runs");
         self.0.wait().expect("it ends");
     }
 
-    /// Has it stop as it should, and waits for that.
+    /// Stops the process gracefully and waits for it to exit.
     pub(crate) fn stop(mut self) {
         drop(self.0.stdin.take());
-        assert!(self.0.wait().expect("it ends").success(), "who is stopped ends well");
+        assert!(self.0.wait().expect("it ends").success(), "a stopped process exits successfully");
     }
 }
 
-impl Drop for Process {
+impl Drop for ChildProcess {
     fn drop(&mut self) {
-        // One that was killed or has ended before is waited for only.
-        if !self.has_ended() {
+        // A process that has already exited only needs to be reaped.
+        if !self.has_exited() {
             self.0.kill().expect("it runs");
             self.0.wait().expect("it ends");
         }
     }
 }
 
-/// What this process was told by the one that began it.
-pub(crate) fn told<T: std::str::FromStr>(name: &str) -> T {
-    let told = std::env::var(format!("TOLD_{name}")).expect("whoever begins a process tells it");
-    told.parse().ok().expect("what it is told makes sense")
+/// Reads an option that the parent process has passed.
+pub(crate) fn child_option<T: std::str::FromStr>(name: &str) -> T {
+    let value = std::env::var(format!("TOLD_{name}")).expect("the parent process sets the option");
+    value.parse().ok().expect("the option is valid")
 }
 
-/// Told when whoever began this process closes the pipe to it, or is gone.
-pub(crate) fn stopped() -> CancellationToken {
+/// Returns a token that is cancelled when the parent process closes stdin or exits.
+pub(crate) fn stop_on_stdin_close() -> CancellationToken {
     let stop = CancellationToken::new();
     let ended = stop.clone();
     std::thread::spawn(move || {
@@ -131,20 +131,21 @@ pub(crate) fn stopped() -> CancellationToken {
     stop
 }
 
-/// Not a test by itself: a worker that other tests begin.
+/// Not a test: the entry point of the worker process that other tests spawn.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "works until its input ends"]
-async fn works() {
-    speak_as_of(told("MAJORS_LATER"));
-    let world = World::new(&told::<PathBuf>("WORLD"), told("SLOWNESS"));
-    let queue = |name: &str| Queue { name: name.into(), concurrency: told("CONCURRENCY") };
+#[ignore = "runs a worker until its stdin closes"]
+async fn worker_process() {
+    override_format(child_option("MAJORS_LATER"));
+    let effects = EffectLog::new(&child_option::<PathBuf>("WORLD"), child_option("SLOWNESS"));
+    let queue = |name: &str| Queue { name: name.into(), concurrency: child_option("CONCURRENCY") };
     let settings = WorkerSettings {
-        queues: told::<String>("QUEUES").split(',').map(queue).collect(),
+        queues: child_option::<String>("QUEUES").split(',').map(queue).collect(),
         lease: LEASE,
-        attempts: told("ATTEMPTS"),
+        attempts: child_option("ATTEMPTS"),
         ..WorkerSettings::default()
     };
-    let (url, registry) = (told::<String>("URL"), Arc::new(registry_of(told("EDITION"))));
-    let worker = Worker::connect(&url, settings, registry, services(&world)).await;
-    worker.expect("it finds the broker").run(stopped()).await.expect("it works");
+    let (url, registry) =
+        (child_option::<String>("URL"), Arc::new(registry_with_edition(child_option("EDITION"))));
+    let worker = Worker::connect(&url, settings, registry, services(&effects)).await;
+    worker.expect("the broker is reachable").run(stop_on_stdin_close()).await.expect("it works");
 }

@@ -5,7 +5,7 @@ use redis::{Value as Reply, aio::MultiplexedConnection};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use super::chunk::{HEADER_BYTES, ReceivedBytes, WINDOW_BYTES, entry_id};
-use crate::distributed::broker::{Entry, accepted, send, streams};
+use crate::distributed::broker::{StreamEntry, check_replies, send, streams};
 
 /// The timeout of one read in ms, and the number of empty reads after which the peer counts as dead. The peer adds a
 /// chunk every 5 s.
@@ -53,7 +53,7 @@ impl ChunkReader {
         while empty_reads < READ_WAIT.1 {
             let entries = self.read_chunks(MAX_CHUNKS_PER_READ).await?;
             empty_reads = if entries.is_empty() { empty_reads + 1 } else { 0 };
-            for Entry { body, .. } in entries {
+            for StreamEntry { body, .. } in entries {
                 let Some((acked, bytes)) = body.split_first_chunk::<HEADER_BYTES>() else { return Ok(()) };
                 received.remote.send_replace(u64::from_le_bytes(*acked));
                 // Ignore a dropped transport: it reads no more, but the bytes that it wrote may still be in flight.
@@ -72,14 +72,14 @@ impl ChunkReader {
     }
 
     /// Reads up to `max` chunks. Blocks for a limited time if there are none.
-    async fn read_chunks(&mut self, max: u32) -> Result<Vec<Entry>> {
+    async fn read_chunks(&mut self, max: u32) -> Result<Vec<StreamEntry>> {
         let mut commands = redis::pipe();
         // Trim the chunks that were already read.
         commands.cmd("XTRIM").arg(&self.stream).arg("MINID").arg(entry_id(self.last + 1));
         commands.cmd("XREAD").arg("COUNT").arg(max).arg("BLOCK").arg(READ_WAIT.0);
         commands.arg("STREAMS").arg(&self.stream).arg(entry_id(self.last));
-        let read = accepted(send(&mut self.connection, &commands).await?)?.pop().unwrap_or(Reply::Nil);
-        let entries: Vec<Entry> = streams(read).into_iter().flat_map(|(_, entries)| entries).collect();
+        let read = check_replies(send(&mut self.connection, &commands).await?)?.pop().unwrap_or(Reply::Nil);
+        let entries: Vec<StreamEntry> = streams(read).into_iter().flat_map(|(_, entries)| entries).collect();
         for entry in &entries {
             self.last += 1;
             if entry.id != entry_id(self.last) {

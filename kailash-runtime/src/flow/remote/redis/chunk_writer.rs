@@ -12,7 +12,7 @@ use tokio::{
 use super::chunk::{
     FIELD, HEADER_BYTES, KEY_TTL_SECS, MAX_PAYLOAD_BYTES, ReceivedBytes, WINDOW_BYTES, entry_id,
 };
-use crate::distributed::broker::{accepted, redis_error, send};
+use crate::distributed::broker::{check_replies, redis_error, send};
 
 /// The interval at which a chunk is added even without data.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
@@ -34,7 +34,7 @@ impl ChunkWriter {
         let mut commands = redis::pipe();
         commands.cmd("XADD").arg(&stream).arg(entry_id(1)).arg(FIELD).arg([0_u8; HEADER_BYTES].as_slice());
         commands.cmd("EXPIRE").arg(&stream).arg(KEY_TTL_SECS);
-        accepted(send(&mut connection, &commands).await?)?;
+        check_replies(send(&mut connection, &commands).await?)?;
         Ok(Self { connection, stream, last: 1 })
     }
 

@@ -11,7 +11,7 @@ use super::{
     listener::RedisListener,
 };
 use crate::{
-    distributed::broker::{Broker, accepted},
+    distributed::broker::{Broker, check_replies},
     flow::remote::{LinkTransport, PeerConnector},
 };
 
@@ -34,9 +34,9 @@ impl RedisSockets {
     /// Kind `Invalid`, code `broker.url`; kind `Denied`, code `broker.denied`; kind `Unavailable`, codes `broker.unreachable` and
     /// `broker.too_old`.
     pub async fn connect(control: &str, payload: Option<&str>, prefix: &str) -> Result<Self> {
-        let control_broker = Broker::connect(control, prefix).await?.without_delay()?;
+        let control_broker = Broker::connect(control, prefix).await?.with_nodelay()?;
         let payload_broker = match payload {
-            Some(url) => Broker::connect(url, prefix).await?.without_delay()?,
+            Some(url) => Broker::connect(url, prefix).await?.with_nodelay()?,
             None => control_broker.clone(),
         };
         Ok(Self { control: control_broker, payload: payload_broker })
@@ -45,7 +45,11 @@ impl RedisSockets {
     /// Listens for the processes downstream of `node`.
     #[must_use]
     pub fn listen(&self, node: &str) -> RedisListener {
-        RedisListener::new(self.control.beside(), self.request_list(node), self.payload.clone())
+        RedisListener::new(
+            self.control.with_separate_connection(),
+            self.request_list(node),
+            self.payload.clone(),
+        )
     }
 
     /// Returns the key of the list of connection requests for `node`.
@@ -60,13 +64,13 @@ impl RedisSockets {
         let mut request = redis::pipe();
         request.cmd("RPUSH").arg(&list).arg(&id);
         request.cmd("EXPIRE").arg(&list).arg(KEY_TTL_SECS);
-        accepted(self.control.ask(&request).await?)?;
+        check_replies(self.control.query(&request).await?)?;
         if endpoint.wait_for_peer().await? {
             return Ok(endpoint.into_transport());
         }
         let mut withdraw = redis::pipe();
         withdraw.cmd("LREM").arg(&list).arg(1).arg(&id);
-        self.control.ask(&withdraw).await?;
+        self.control.query(&withdraw).await?;
         Err(Error::new(
             ErrorKind::Unavailable,
             "link.away",

@@ -79,7 +79,7 @@ impl RedisEndpoint {
 }
 
 async fn connect(broker: &Broker) -> Result<MultiplexedConnection> {
-    let mut connection = broker.beside().reach().await?;
+    let mut connection = broker.with_separate_connection().shared_connection().await?;
     connection.set_response_timeout(RESPONSE_TIMEOUT);
     Ok(connection)
 }

@@ -7,7 +7,7 @@ use redis::Value as Reply;
 
 use super::endpoint::{EndpointRole, RedisEndpoint};
 use crate::{
-    distributed::broker::{Broker, accepted, text},
+    distributed::broker::{Broker, check_replies, text},
     flow::remote::LinkTransport,
 };
 
@@ -55,7 +55,7 @@ impl RedisListener {
     async fn try_accept(&self) -> Result<Option<RedisEndpoint>> {
         let mut pop = redis::pipe();
         pop.cmd("BLPOP").arg(&self.list).arg(BLOCK_SECS);
-        let Some(Reply::Array(popped)) = accepted(self.control.ask(&pop).await?)?.pop() else {
+        let Some(Reply::Array(popped)) = check_replies(self.control.query(&pop).await?)?.pop() else {
             return Ok(None);
         };
         let Some(id) = popped.last().and_then(text) else { return Ok(None) };

@@ -1,0 +1,133 @@
+//! The list of live workers, which lets a driver reject a run that no worker can execute.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use kailash_core::{
+    Error, ErrorKind, Retry,
+    validate::{Issue, Issues},
+};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    broker::{Broker, streams},
+    fleet::{CHANGES, WorkerInfo, list_workers},
+    format::current_format,
+};
+use crate::plan::RemoteNode;
+
+/// The time between refreshes when no change is announced, in ms. Must be less than the response timeout.
+const REFRESH_INTERVAL_MS: u64 = 5000;
+/// The delay before retrying an unreachable broker.
+const RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(200);
+/// The maximum number of workers that an error message lists.
+const MAX_LISTED_WORKERS: usize = 5;
+
+/// The workers that a driver currently sees.
+#[derive(Clone, Default)]
+pub(super) struct WorkerRegistry(Arc<Mutex<Vec<WorkerInfo>>>);
+
+impl WorkerRegistry {
+    fn lock(&self) -> MutexGuard<'_, Vec<WorkerInfo>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the current workers.
+    pub(super) fn workers(&self) -> Vec<WorkerInfo> {
+        self.lock().clone()
+    }
+
+    /// Loads the workers and refreshes them in the background until `stop` is cancelled.
+    pub(super) async fn start(broker: Broker, stop: CancellationToken) -> kailash_core::Result<Self> {
+        let registry = Self::default();
+        *registry.lock() = list_workers(&broker).await?;
+        if registry.lock().is_empty() {
+            tracing::warn!("no worker is running yet; runs wait for one");
+        }
+        tokio::spawn(stop.run_until_cancelled_owned(registry.clone().watch(broker)));
+        Ok(registry)
+    }
+
+    async fn watch(self, broker: Broker) {
+        let mut connection = broker.dedicated_connection();
+        // Old change entries only cause one extra refresh.
+        let mut last_id = "0".to_owned();
+        loop {
+            let mut read = redis::pipe();
+            read.cmd("XREAD")
+                .arg("BLOCK")
+                .arg(REFRESH_INTERVAL_MS)
+                .arg("STREAMS")
+                .arg(broker.key("known", CHANGES))
+                .arg(&last_id);
+            let response = connection.read(&read).await.map(streams);
+            let refreshed = match response {
+                Ok(changes) => {
+                    let newest = changes.into_iter().flat_map(|(_, changes)| changes).next_back();
+                    last_id = newest.map_or(last_id, |change| change.id);
+                    list_workers(&broker).await
+                }
+                Err(error) => Err(error),
+            };
+            match refreshed {
+                Ok(workers) => *self.lock() = workers,
+                Err(error) => {
+                    tracing::debug!(%error, "cannot list the workers");
+                    // With an empty list, runs wait. A stale list could reject them wrongly.
+                    self.lock().clear();
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+            }
+        }
+    }
+
+    /// Checks that every node has a worker that can run it. If there is no worker at all, the check passes and the
+    /// nodes wait.
+    ///
+    /// # Errors
+    /// Kind `Unavailable`, code `worker.none_knows`, for each node type that no worker of its queue supports.
+    pub(super) fn check(&self, nodes: &[RemoteNode], default_queue: &str) -> Result<(), Issues> {
+        let workers = self.lock();
+        let mut issues: Vec<Issue> = Vec::new();
+        for node in nodes {
+            let queue = node.queue.as_deref().unwrap_or(default_queue);
+            let reasons: Vec<String> =
+                workers.iter().map_while(|worker| incompatibility(worker, node, queue)).collect();
+            if reasons.len() < workers.len() || workers.is_empty() {
+                continue;
+            }
+            let more = reasons.len().saturating_sub(MAX_LISTED_WORKERS);
+            let more = if more > 0 { format!("; {more} more cannot run it either") } else { String::new() };
+            let listed = reasons[..reasons.len().min(MAX_LISTED_WORKERS)].join("; ");
+            let message =
+                format!("no worker can run `{}` of the queue `{queue}`: {listed}{more}", node.type_name);
+            if issues.iter().all(|issue| issue.message != message) {
+                let error =
+                    Error::new(ErrorKind::Unavailable, "worker.none_knows", message).with_retry(Retry::Never);
+                let error = error.with_hint(
+                    "start a worker that supports the node type, or use another queue; `kailash workers` lists the workers",
+                );
+                issues.push(Issue { node: Some(node.node.clone()), ..Issue::from_error(&error) });
+            }
+        }
+        if issues.is_empty() { Ok(()) } else { Err(Issues(issues)) }
+    }
+}
+
+/// Returns the reason why a worker cannot run a node, if there is one.
+fn incompatibility(worker: &WorkerInfo, node: &RemoteNode, queue: &str) -> Option<String> {
+    let name = &worker.name;
+    if !worker.serves(queue) {
+        return Some(format!("{name} does not serve the queue"));
+    }
+    if worker.format.check(current_format()).is_err() {
+        let (theirs, ours) = (worker.format, current_format());
+        return Some(format!("{name} runs another release: it reads tasks of format {theirs}, not {ours}"));
+    }
+    match worker.types.get(node.type_name) {
+        None => Some(format!("{name} does not support the type")),
+        Some(version) if *version != node.version => {
+            Some(format!("{name} supports version {version} of the type, not {}", node.version))
+        }
+        Some(_) => None,
+    }
+}
