@@ -4,7 +4,7 @@
 
 #[cfg(feature = "testing")]
 pub use kailash_cluster::testing;
-pub use kailash_cluster::{coordinate, lifecycle, table};
+pub use kailash_cluster::{coordination, lifecycle, table};
 pub use kailash_insights::{allocate, detect, warm};
 
 /// Monitoring of edges: metrics, health, alerts, analytics, and failure detection.

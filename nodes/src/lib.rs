@@ -46,7 +46,7 @@ use kailash_core::{Registry, Result, Services};
 #[cfg(feature = "edge")]
 use kailash_edge::{
     allocate::Allocation,
-    coordinate::Coordination,
+    coordination::Coordination,
     monitor::{Detectors, MonitorSettings, Monitoring},
     warm::Warming,
 };

@@ -20,8 +20,8 @@ const EVERY: Duration = Duration::from_secs(15);
 
 /// Tells `monitoring` of the other hosts, if `cluster` has begun, until the supervisor stops.
 pub(super) fn begin(monitoring: &Monitoring, cluster: &Cluster, supervisor: &mut Supervisor) {
-    let Some(coordinator) = cluster.coordination().begun() else { return };
-    let (monitoring, hearing) = (monitoring.clone(), coordinator.hearing());
+    let Some(coordinator) = cluster.coordination().if_started() else { return };
+    let (monitoring, hearing) = (monitoring.clone(), coordinator.peer_reachability());
     let telling = move |stop| tell(monitoring.clone(), hearing.clone(), stop);
     supervisor.start("availability", Policy::Restart, telling);
 }

@@ -4,7 +4,7 @@ use std::{fs, path::Path, sync::Arc, time::Duration};
 
 use kailash_core::{DEFAULT_MAX_VALUE_BYTES, Error, Registry, Result, Services};
 use kailash_edge::{
-    allocate::Allocation, coordinate::Coordination, lifecycle::Signal, monitor::Monitoring,
+    allocate::Allocation, coordination::Coordination, lifecycle::Signal, monitor::Monitoring,
     monitor::collect::usable_memory, warm::Warming,
 };
 use kailash_nodes::{Surroundings, ops::NodeMetrics, policy::NodePolicy};
@@ -188,7 +188,7 @@ impl Host {
         if let Some(tls) = identity.tls.clone() {
             supervisor.start("certificate", Policy::Restart, move |stop| tls.clone().follow_files(stop));
         }
-        let (others, coordinator) = (runs.clone(), cluster.coordination().begun().cloned());
+        let (others, coordinator) = (runs.clone(), cluster.coordination().if_started().cloned());
         supervisor.start("takeover", Policy::Restart, move |stop| {
             others.clone().follow_others(coordinator.clone(), stop)
         });

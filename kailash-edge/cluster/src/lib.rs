@@ -2,7 +2,7 @@
 //!
 //! Log targets begin with `kailash_edge`, the crate that re-exports this one.
 
-pub mod coordinate;
+pub mod coordination;
 pub mod lifecycle;
 pub mod suspicion;
 pub mod table;

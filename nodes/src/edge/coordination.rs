@@ -8,9 +8,9 @@ use kailash_core::{
     import::SdkNode,
     node::{Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Output, Outputs, Setup, Spec},
 };
-use kailash_edge::coordinate::{
-    Carried, Consistency, Coordination, Coordinator,
-    state::{Answer, Command, Encoded, GROUP, Hlc},
+use kailash_edge::coordination::{
+    AppliedCommand, Consistency, Coordination, Coordinator,
+    state::{Command, CommandResponse, Encoded, GROUP, Hlc},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -261,8 +261,8 @@ async fn propose(
 ) -> Result<Told> {
     let id = Some(cx.idempotency_key().into());
     let command = Command::Propose { group, id, proposer, proposal: Encoded::of(proposal)? };
-    let Carried { answer, term, .. } = coordinator.propose(command).await?;
-    let Answer::Accepted { index, at, .. } = answer else {
+    let AppliedCommand { answer, term, .. } = coordinator.propose(command).await?;
+    let CommandResponse::Accepted { index, at, .. } = answer else {
         return Err(Error::internal("a proposal was answered with something else"));
     };
     let (log_index, term) = (Some(index), Some(term));
@@ -271,7 +271,7 @@ async fn propose(
 
 async fn order(coordinator: &Coordinator, group: Text, events: &Given) -> Result<Told> {
     let command = Command::Order { group, events: events.proposed()? };
-    let Answer::Ordered { events: ordered, at } = coordinator.propose(command).await?.answer else {
+    let CommandResponse::Ordered { events: ordered, at } = coordinator.propose(command).await?.answer else {
         return Err(Error::internal("events were answered with something else"));
     };
     Ok(Told {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kailash_core::{Error, Map, Result, Text, Value, value};
-use kailash_edge::coordinate::state::{Encoded, Hlc, NewEvent, OrderedEvent};
+use kailash_edge::coordination::state::{Encoded, Hlc, NewEvent, OrderedEvent};
 
 /// Events as they were given, by their ids.
 pub(super) struct Given {

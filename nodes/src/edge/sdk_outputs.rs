@@ -3,7 +3,7 @@
 use kailash_core::{Map, Text, Value, value};
 use kailash_edge::{
     allocate::analysis::{Analysis, Trend},
-    coordinate::state::Hlc,
+    coordination::state::Hlc,
 };
 
 /// From which severity a shortage counts as critical.

@@ -14,7 +14,7 @@ use kailash_core::{
     Error, Result,
     exec::{Clock, SystemClock, Timestamp},
 };
-use kailash_edge::coordinate::{Coordination, Coordinator};
+use kailash_edge::coordination::{Coordination, Coordinator};
 use kailash_runtime::{ClockReading, ResumeCondition, TimerClock};
 use tokio_util::sync::CancellationToken;
 
@@ -66,7 +66,7 @@ impl HostClock {
     /// Follows the cluster time from now on, if the cluster keeps the journals.
     pub(super) fn follow(&self, config: &Config, coordination: &Coordination) {
         let is_shared = config.journal.enabled && config.journal.place == JournalPlace::Cluster;
-        if let Some(coordinator) = coordination.begun().filter(|_| is_shared) {
+        if let Some(coordinator) = coordination.if_started().filter(|_| is_shared) {
             self.0.cluster.get_or_init(|| coordinator.clone());
         }
     }

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use kailash_core::{Error, ErrorKind, Result, Retry};
-use kailash_edge::coordinate::{Coordinator, net::serve_connection};
+use kailash_edge::coordination::{Coordinator, net::serve_connection};
 use tokio::{net::TcpListener, sync::Semaphore};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 

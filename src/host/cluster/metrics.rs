@@ -1,7 +1,7 @@
 //! What a host counts of its cluster: the table in guides/operating.md.
 
 use kailash_core::exec::{Clock, SystemClock};
-use kailash_edge::coordinate::{Coordination, Happened, Role, Status};
+use kailash_edge::coordination::{Coordination, GroupEvent, Role, Status};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric},
@@ -37,9 +37,9 @@ impl Default for Figures {
 }
 
 impl Figures {
-    pub(super) fn count(&self, happened: &Happened) {
+    pub(super) fn count(&self, happened: &GroupEvent) {
         self.events.get_or_create(&EventLabel { r#type: happened.kind() }).inc();
-        if matches!(happened, Happened::LeaderChanged { leader: Some(_), .. }) {
+        if matches!(happened, GroupEvent::LeaderChanged { leader: Some(_), .. }) {
             self.elections.inc();
         }
     }
@@ -70,7 +70,7 @@ impl std::fmt::Debug for Standing {
 
 impl Collector for Standing {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
-        let Some(coordinator) = self.0.begun() else { return Ok(()) };
+        let Some(coordinator) = self.0.if_started() else { return Ok(()) };
         let status = coordinator.status();
         for (name, help, value) in gauges(&status) {
             let gauge = ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX));

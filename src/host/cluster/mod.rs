@@ -15,7 +15,7 @@ use kailash_core::{
     log::{Disk, Folder},
 };
 use kailash_edge::{
-    coordinate::{Coordination, Coordinator, Observing, Settings, net::plain_dial},
+    coordination::{Coordination, Coordinator, Settings, SharedObserver, net::plain_dial},
     lifecycle::{Lifecycle, Signal, State},
 };
 use tokio::sync::{broadcast, watch};
@@ -52,7 +52,7 @@ impl Cluster {
     pub(super) fn prepare(config: &Config, identity: &Identity, spans: Spans) -> Self {
         let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
         let telling = Arc::new(Telling::new(spans));
-        let observing = Observing(telling.clone());
+        let observing = SharedObserver(telling.clone());
         let (lifecycle, told) = (watch::Sender::default(), config.cluster != ClusterSection::default());
         let begin = Begin {
             config: config.clone(),
@@ -142,7 +142,7 @@ struct Begin {
     identity: Identity,
     stop: CancellationToken,
     tasks: TaskTracker,
-    observing: Observing,
+    observing: SharedObserver,
     lifecycle: Option<watch::Receiver<Lifecycle>>,
 }
 

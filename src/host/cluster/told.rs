@@ -7,7 +7,7 @@ use kailash_core::{
     exec::{Clock, SystemClock, Timestamp},
     node::Context,
 };
-use kailash_edge::coordinate::{Happened, Observer};
+use kailash_edge::coordination::{GroupEvent, Observer};
 use serde::Serialize;
 use tokio::sync::broadcast;
 
@@ -24,7 +24,7 @@ pub struct ClusterEvent {
     pub at: Timestamp,
     /// What.
     #[serde(flatten)]
-    pub what: Happened,
+    pub what: GroupEvent,
 }
 
 /// Tells of what happens to the group.
@@ -53,7 +53,7 @@ impl Observer for Telling {
         self.figures.sync.observe(took.as_secs_f64());
     }
 
-    fn happened(&self, happened: &Happened) {
+    fn happened(&self, happened: &GroupEvent) {
         log(happened);
         self.figures.count(happened);
         if self.events.receiver_count() > 0 {
@@ -72,29 +72,29 @@ impl Observer for Telling {
     }
 }
 
-fn log(happened: &Happened) {
+fn log(happened: &GroupEvent) {
     match happened {
-        Happened::LeaderChanged { term, leader: Some(leader) } => {
+        GroupEvent::LeaderChanged { term, leader: Some(leader) } => {
             tracing::info!(term, %leader, "the cluster has a leader");
         }
-        Happened::LeaderChanged { term, leader: None } => {
+        GroupEvent::LeaderChanged { term, leader: None } => {
             tracing::warn!(term, "the cluster has no leader");
         }
-        Happened::QuorumLost => {
+        GroupEvent::QuorumLost => {
             tracing::warn!("no majority of the cluster is heard: nothing is accepted here");
         }
-        Happened::QuorumRegained => tracing::info!("a majority of the cluster is heard"),
-        Happened::PeerLost { host } => {
+        GroupEvent::QuorumRegained => tracing::info!("a majority of the cluster is heard"),
+        GroupEvent::PeerLost { host } => {
             tracing::warn!(%host, "a member of the cluster is not heard any more");
         }
-        Happened::PeerBack { host } => tracing::info!(%host, "a member of the cluster is heard again"),
-        Happened::MembersChanged { voters, learners } => {
+        GroupEvent::PeerBack { host } => tracing::info!(%host, "a member of the cluster is heard again"),
+        GroupEvent::MembersChanged { voters, learners } => {
             let (voters, learners) = (voters.len(), learners.len());
             tracing::info!(voters, learners, "the cluster has other members");
         }
-        Happened::DiskFull => tracing::warn!("the disk is full: what the cluster sends waits for room"),
-        Happened::DiskHasRoom => tracing::info!("the disk has room again"),
-        Happened::MemberStopped => {
+        GroupEvent::DiskFull => tracing::warn!("the disk is full: what the cluster sends waits for room"),
+        GroupEvent::DiskHasRoom => tracing::info!("the disk has room again"),
+        GroupEvent::MemberStopped => {
             tracing::error!("this host takes no part in its cluster any more: its storage failed");
         }
     }

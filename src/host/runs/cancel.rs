@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kailash_core::{Error, Result, Retry, RunId, RunStatus, node::BoxFuture};
-use kailash_edge::coordinate::RunAsk;
+use kailash_edge::coordination::RunRequest;
 
 use super::{
     Ended, Runs, follow, table::Claim, taking::unreached, unknown, wake::whatever_becomes_of_the_caller,
@@ -22,7 +22,7 @@ impl Runs {
             let runs = runs.clone();
             Box::pin(async move { runs.cancel_here(run).await })
         };
-        if let Some(ended) = self.where_driven(run, RunAsk::Cancel, here).await? {
+        if let Some(ended) = self.where_driven(run, RunRequest::Cancel, here).await? {
             return Ok(ended);
         }
         self.over(run).await;

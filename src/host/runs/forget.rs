@@ -4,7 +4,7 @@ use std::{pin::pin, time::Duration};
 
 use futures_util::future::join_all;
 use kailash_core::{Error, ErrorKind, Result, RunId, exec::Timestamp};
-use kailash_edge::coordinate::Journals;
+use kailash_edge::coordination::Journals;
 use tokio_util::sync::CancellationToken;
 
 use super::{Kept, Runs, local_journal::LocalJournal};
@@ -107,7 +107,7 @@ impl Runs {
     async fn keep_within(&self, kept: &Kept) {
         if let Some(journals) = kept.in_cluster() {
             // One host does it for all.
-            if journals.leads()
+            if journals.is_leader()
                 && let Err(error) = self.keep_cluster_within(kept, journals).await
             {
                 tracing::warn!(%error, "runs of the cluster cannot be forgotten");
@@ -166,7 +166,7 @@ impl Runs {
 
     /// Forgets runs of the cluster, many at a time: each time costs a majority's answer. The hosts learn of it as of all else.
     async fn keep_cluster_within(&self, kept: &Kept, journals: &Journals) -> Result<()> {
-        journals.tidy().await?;
+        journals.remove_orphans().await?;
         let (ended, count, retention) = self.ended_runs(kept);
         let mut runs = count.saturating_sub(kept.section.keep_runs);
         let (share, of) = FULL;
@@ -180,7 +180,7 @@ impl Runs {
             gone.push(run);
         }
         for some in gone.chunks(AT_ONCE) {
-            journals.forget(some).await?;
+            journals.delete_runs(some).await?;
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kailash_core::{Error, ErrorKind, Result, Retry};
-use kailash_edge::coordinate::{Coordination, Journals};
+use kailash_edge::coordination::{Coordination, Journals};
 use kailash_runtime::Journal;
 
 use super::{local_journal::LocalJournal, quarantine::CrashCounts};
@@ -58,7 +58,7 @@ impl Kept {
     pub(super) fn broken(&self) -> Option<Error> {
         match &self.place {
             Place::Host(local) => local.broken(),
-            Place::Cluster(journals) => journals.broken(),
+            Place::Cluster(journals) => journals.fatal_error(),
         }
     }
 

@@ -15,7 +15,7 @@ use std::{
 };
 
 use kailash_core::{Result, Retry, RunId, RunStatus, Text, exec::Timestamp};
-use kailash_edge::coordinate::{Coordinator, Driver, Journals, Touched};
+use kailash_edge::coordination::{ChangedRuns, Coordinator, Journals, RunOwner};
 use tokio_util::sync::CancellationToken;
 
 use super::{Head, Kept, Runs, recover::head_of, taking::taken_over};
@@ -47,15 +47,15 @@ struct Seen {
 
 /// What a run is here that this host does not drive: `spread` are milliseconds that differ from host to host, so that not all
 /// reach for the same run at the same time.
-fn seen(status: RunStatus, until: Option<Timestamp>, driver: Driver, now: Timestamp, spread: i64) -> Seen {
+fn seen(status: RunStatus, until: Option<Timestamp>, driver: RunOwner, now: Timestamp, spread: i64) -> Seen {
     let after = |at: Timestamp, millis| Timestamp::from_unix_millis(at.unix_millis().saturating_add(millis));
     let (status, until, driver) = match (status, driver) {
-        (RunStatus::Running, Driver::Elsewhere(host)) => (RunStatus::Running, None, Some(host)),
+        (RunStatus::Running, RunOwner::Elsewhere(host)) => (RunStatus::Running, None, Some(host)),
         // It was cut off.
-        (RunStatus::Running, Driver::Gone | Driver::Here) => {
+        (RunStatus::Running, RunOwner::Gone | RunOwner::Here) => {
             (RunStatus::Suspended, Some(after(now, spread)), None)
         }
-        (RunStatus::Suspended, Driver::Elsewhere(_)) => {
+        (RunStatus::Suspended, RunOwner::Elsewhere(_)) => {
             (RunStatus::Suspended, until.map(|until| after(until, LATER_MS + spread)), None)
         }
         (status, _) => (status, until.map(|until| after(until, spread)), None),
@@ -80,8 +80,8 @@ impl Runs {
             // It may have been otherwise before this host was started again.
             if let Some(coordinator) = coordinator {
                 let beside = async {
-                    Journals::retire(&coordinator).await;
-                    Journals::lead_of_others(&coordinator).await?;
+                    Journals::release_stale_lease(&coordinator).await;
+                    Journals::wait_until_leading_drivers(&coordinator).await?;
                     tracing::warn!(
                         "this host leads the cluster and keeps its journals elsewhere: the cluster forgets no runs meanwhile; give \
                          all hosts the same `journal.place`"
@@ -94,15 +94,15 @@ impl Runs {
         };
         journals.serve(Arc::new(self.downgrade()));
         // Whatever was missed while nobody followed.
-        let mut missed = self.look_at_all(Touched::all()).await;
+        let mut missed = self.look_at_all(ChangedRuns::all()).await;
         let mut heard = Instant::now();
         loop {
             let touched = tokio::select! {
                 touched = journals.changed() => touched?,
-                () = tokio::time::sleep(LOOK) => Touched::default(),
+                () = tokio::time::sleep(LOOK) => ChangedRuns::default(),
                 () = stop.cancelled() => {
                     // Others need not wait until this host is taken for gone.
-                    if tokio::time::timeout(GOODBYE, journals.stand_down()).await.is_err() {
+                    if tokio::time::timeout(GOODBYE, journals.release_lease()).await.is_err() {
                         tracing::debug!("cannot release the lease of this host's runs; it expires");
                     }
                     return Ok(());
@@ -111,13 +111,13 @@ impl Runs {
             if journals.has_quorum() {
                 heard = Instant::now();
                 // It is tried again before long.
-                if let Err(error) = journals.stand().await {
+                if let Err(error) = journals.ensure_lease().await {
                     tracing::debug!(%error, "this host cannot drive runs yet");
                 }
             } else if heard.elapsed() > ALONE {
                 heard = Instant::now();
                 self.give_up_all();
-                journals.let_go();
+                journals.discard_lease();
             }
             missed = self.look_at_all(missed.and(touched)).await;
             tokio::time::sleep(PACE).await;
@@ -139,8 +139,8 @@ impl Runs {
     }
 
     /// Looks at what changed. Returns what could not be read now: it is to be looked at again.
-    async fn look_at_all(&self, touched: Touched) -> Touched {
-        let mut missed = Touched::default();
+    async fn look_at_all(&self, touched: ChangedRuns) -> ChangedRuns {
+        let mut missed = ChangedRuns::default();
         let mut runs = touched.runs;
         if touched.all {
             match self.everything().await {
@@ -188,12 +188,12 @@ impl Runs {
     /// Looks how a run stands that this host may not drive. With `only_new` nothing changes that is known here.
     pub(super) async fn look_at(&self, run: RunId, only_new: bool) -> Result<()> {
         let Some((kept, journals)) = self.in_cluster() else { return Ok(()) };
-        let standing = journals.standing(run)?;
+        let standing = journals.status(run)?;
         let live = self.lock().live.get(&run).map(|live| live.control.clone());
         let (driver, live) = match (standing, live) {
             // About to begin, here or elsewhere.
             (Some(standing), _) if standing.records == 0 => {
-                if standing.driver == Driver::Here && self.never_begins(run) {
+                if standing.driver == RunOwner::Here && self.never_begins(run) {
                     self.free_key(run);
                 }
                 return Ok(());
@@ -201,8 +201,8 @@ impl Runs {
             (None, Some(_)) => return Ok(()),
             (None, None) => {
                 // What this host wrote may not have come back to it yet: then the run is looked at when it does.
-                journals.here().await?;
-                if journals.standing(run)?.is_some() {
+                journals.wait_for_own_writes().await?;
+                if journals.status(run)?.is_some() {
                     return Ok(());
                 }
                 let mut state = self.lock();
@@ -216,7 +216,7 @@ impl Runs {
             }
             (Some(standing), live) => (standing.driver, live),
         };
-        let is_here = driver == Driver::Here;
+        let is_here = driver == RunOwner::Here;
         if is_here {
             let mut state = self.lock();
             state.elsewhere.remove(&run);
@@ -246,7 +246,7 @@ impl Runs {
             return Ok(());
         }
         let until = tail.wait.as_ref().and_then(|wait| wait.until);
-        let seen = seen(tail.status(), until, driver, self.timer_now(), journals.spread(run));
+        let seen = seen(tail.status(), until, driver, self.timer_now(), journals.jitter_millis(run));
         self.note(run, head, (tail.records, tail.end.map(|end| end.at)), seen);
         if let Some(summary) = &summary {
             self.lock().count_journalled(summary);
@@ -364,17 +364,17 @@ mod tests {
             until: until.map(at),
             driver: driver.map(Into::into),
         };
-        let other = || Driver::Elsewhere("edge-2".into());
+        let other = || RunOwner::Elsewhere("edge-2".into());
         use RunStatus::{Completed, Running, Suspended};
         assert_eq!(seen(Running, None, other()), expected(Running, None, Some("edge-2")));
-        assert_eq!(seen(Running, None, Driver::Gone), expected(Suspended, Some(1007), None));
-        assert_eq!(seen(Suspended, Some(5000), Driver::Gone), expected(Suspended, Some(5007), None));
+        assert_eq!(seen(Running, None, RunOwner::Gone), expected(Suspended, Some(1007), None));
+        assert_eq!(seen(Suspended, Some(5000), RunOwner::Gone), expected(Suspended, Some(5007), None));
         assert_eq!(
             seen(Suspended, Some(5000), other()),
             expected(Suspended, Some(7007), None),
             "its host is first"
         );
         assert_eq!(seen(Suspended, None, other()), expected(Suspended, None, None), "it waits for a signal");
-        assert_eq!(seen(Completed, None, Driver::Gone), expected(Completed, None, None));
+        assert_eq!(seen(Completed, None, RunOwner::Gone), expected(Completed, None, None));
     }
 }

@@ -10,7 +10,7 @@
 use std::pin::pin;
 
 use kailash_core::{Result, RunId, Text, Value, Workflow, node::BoxFuture};
-use kailash_edge::coordinate::{RunAsk, state::Encoded};
+use kailash_edge::coordination::{RunRequest, state::Encoded};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
@@ -27,7 +27,7 @@ impl Runs {
     /// Kind `Missing` for an unknown run; kind `Conflict`, code `run.ended`, for one that has ended; kind `Limit` for too
     /// many signals; kind `Unavailable`, code `run.unreached`, if the host that drives it does not confirm the signal.
     pub async fn signal(&self, run: RunId, name: Text, value: Value) -> Result<()> {
-        let ask = RunAsk::Signal { name: name.clone(), value: Encoded::of(&value)? };
+        let ask = RunRequest::Signal { name: name.clone(), value: Encoded::of(&value)? };
         let runs = self.clone();
         let here = move || -> BoxFuture<'static, Result<()>> {
             let (runs, name, value) = (runs.clone(), name.clone(), value.clone());

@@ -6,7 +6,7 @@ use kailash_core::{
     exec::{TAKEN_OVER, Timestamp},
     node::BoxFuture,
 };
-use kailash_edge::coordinate::{Driver, RunAsk, RunDriver};
+use kailash_edge::coordination::{RunDriver, RunOwner, RunRequest};
 use kailash_runtime::ResumeCondition;
 
 use super::{
@@ -27,26 +27,26 @@ impl Runs {
     /// Kind `Conflict`, code [`TAKEN_OVER`], if another host does; kind `Unavailable` without a majority.
     pub(super) async fn take_over(&self, run: RunId) -> Result<()> {
         let Some((kept, journals)) = self.in_cluster() else { return Ok(()) };
-        if journals.standing(run)?.is_none() {
+        if journals.status(run)?.is_none() {
             // The leader confirms a write before this member has applied it.
-            journals.here().await?;
+            journals.wait_for_own_writes().await?;
         }
-        let mut standing = journals.standing(run)?.ok_or_else(|| unknown(run))?;
+        let mut standing = journals.status(run)?.ok_or_else(|| unknown(run))?;
         if !journals.has_quorum() {
             return Err(no_quorum());
         }
-        if standing.driver == Driver::Gone {
+        if standing.driver == RunOwner::Gone {
             // As far as this member knows: if it lags, another host may have the run.
             journals.catch_up().await?;
-            standing = journals.standing(run)?.ok_or_else(|| unknown(run))?;
+            standing = journals.status(run)?.ok_or_else(|| unknown(run))?;
         }
-        if standing.driver == Driver::Here {
+        if standing.driver == RunOwner::Here {
             return Ok(());
         }
         let tail = kept.journal.tail(run).await?;
         let driven = match (tail.end, &standing.driver) {
             (Some(_), _) => Err(taken_over("the run has ended elsewhere")),
-            (None, Driver::Elsewhere(host)) if tail.wait.is_none() => Err(elsewhere(run, host)),
+            (None, RunOwner::Elsewhere(host)) if tail.wait.is_none() => Err(elsewhere(run, host)),
             _ => journals.drive(run, tail.records, tail.wait.is_some()).await,
         };
         match driven {
@@ -55,7 +55,7 @@ impl Runs {
             }
             Err(error) => Err(error),
             Ok(()) => {
-                if standing.driver == Driver::Gone && tail.wait.is_none() {
+                if standing.driver == RunOwner::Gone && tail.wait.is_none() {
                     tracing::warn!(%run, "a run goes on here whose host is gone");
                 }
                 Ok(())
@@ -70,7 +70,7 @@ impl Runs {
     pub(super) async fn where_driven<T>(
         &self,
         run: RunId,
-        ask: RunAsk,
+        ask: RunRequest,
         here: impl Fn() -> BoxFuture<'static, Result<T>>,
     ) -> Result<Option<T>> {
         let mut moves = 0;
@@ -83,7 +83,7 @@ impl Runs {
             if moves == MOVES {
                 return Err(unreached(format!("run {run} is moving between hosts, and none drives it yet")));
             }
-            match journals.ask(run, ask.clone()).await {
+            match journals.relay(run, ask.clone()).await {
                 Err(error) if error.code() == TAKEN_OVER => {}
                 told => return told.map(|()| None),
             }
@@ -98,14 +98,14 @@ impl Runs {
     /// Whether the cluster keeps the journal of a run that this host does not drive.
     pub(super) fn is_lost(&self, run: RunId) -> Result<bool> {
         let Some((_, journals)) = self.in_cluster() else { return Ok(false) };
-        Ok(journals.standing(run)?.is_some_and(|standing| standing.driver != Driver::Here))
+        Ok(journals.status(run)?.is_some_and(|standing| standing.driver != RunOwner::Here))
     }
 
     /// Leaves a run to the others that cannot go on here: they may run another release, or have what it needs.
     pub(super) async fn leave(&self, run: RunId) {
         let Some((_, journals)) = self.in_cluster() else { return };
         let left = async {
-            let records = journals.standing(run)?.map_or(0, |standing| standing.records);
+            let records = journals.status(run)?.map_or(0, |standing| standing.records);
             self.lock().unfit.insert(run, records);
             journals.leave(run).await
         };
@@ -128,7 +128,7 @@ impl Runs {
         tracing::warn!(%run, %error, "a run is left to the other hosts");
         let nothing = Told { results: None, errors: Vec::new(), ..told };
         let known = self.in_cluster().is_some_and(
-            |(_, journals)| matches!(journals.standing(run), Ok(Some(standing)) if standing.records > 0),
+            |(_, journals)| matches!(journals.status(run), Ok(Some(standing)) if standing.records > 0),
         );
         if known {
             // If nobody else takes it, it goes on here.
@@ -145,7 +145,7 @@ impl Runs {
 }
 
 impl RunDriver for WeakRuns {
-    fn asked(&self, run: RunId, ask: RunAsk) -> BoxFuture<'static, Result<()>> {
+    fn asked(&self, run: RunId, ask: RunRequest) -> BoxFuture<'static, Result<()>> {
         let runs = self.upgrade();
         Box::pin(async move {
             let runs = runs.ok_or_else(stopping)?;
@@ -156,8 +156,8 @@ impl RunDriver for WeakRuns {
                 return Err(taken_over("the run is driven elsewhere by now"));
             }
             match ask {
-                RunAsk::Signal { name, value } => runs.signal_here(run, name, value.value()?).await,
-                RunAsk::Cancel => runs.cancel_here(run).await.map(drop),
+                RunRequest::Signal { name, value } => runs.signal_here(run, name, value.value()?).await,
+                RunRequest::Cancel => runs.cancel_here(run).await.map(drop),
             }
         })
     }

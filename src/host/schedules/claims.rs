@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use kailash_core::{ErrorKind, Result, Value};
-use kailash_edge::coordinate::{
+use kailash_edge::coordination::{
     Consistency, Coordinator,
     state::{Command, Encoded, Entry, Expect},
 };

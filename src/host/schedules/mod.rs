@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use jiff::Timestamp;
 use kailash_core::{Error, Result, RunId, exec::Priority};
-use kailash_edge::coordinate::Coordinator;
+use kailash_edge::coordination::Coordinator;
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -97,7 +97,7 @@ impl Schedules {
             })
         };
         let schedules = config.schedules.iter().map(schedule).collect::<Result<_>>()?;
-        let coordinator = cluster.coordination().begun().cloned();
+        let coordinator = cluster.coordination().if_started().cloned();
         Ok(Self { schedules, runs: runs.clone(), workflows: workflows.clone(), coordinator })
     }
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 use kailash_core::{Error, Result};
-use kailash_edge::coordinate::net::{Dial, Wire, plain_dial};
+use kailash_edge::coordination::net::{Dial, PeerTransport, plain_dial};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     net::TcpStream,
@@ -105,7 +105,7 @@ impl PeerTls {
                 let mut wire = BufReader::new(dialling.connect(name, wire.await?).await?);
                 // Whether the peer takes the certificate shows when it speaks, and over HTTP/2 it speaks first.
                 wire.fill_buf().await?;
-                Ok(Box::new(wire) as Box<dyn Wire>)
+                Ok(Box::new(wire) as Box<dyn PeerTransport>)
             })
         })
     }

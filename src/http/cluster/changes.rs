@@ -7,9 +7,9 @@ use axum::{
 };
 use futures_util::stream;
 use kailash_core::Error;
-use kailash_edge::coordinate::{
+use kailash_edge::coordination::{
     Watch,
-    state::{Change, What},
+    state::{Change, ChangeKind},
 };
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -96,42 +96,44 @@ impl Watching {
     }
 }
 
-fn name(what: &What) -> &str {
+fn name(what: &ChangeKind) -> &str {
     match what {
-        What::Put { key, .. } | What::Deleted { key, .. } => key,
-        What::Granted { lease, .. } | What::Freed { lease, .. } => lease,
-        What::Accepted { group, .. } | What::Ordered { group, .. } => group,
+        ChangeKind::Put { key, .. } | ChangeKind::Deleted { key, .. } => key,
+        ChangeKind::Granted { lease, .. } | ChangeKind::Freed { lease, .. } => lease,
+        ChangeKind::Accepted { group, .. } | ChangeKind::Ordered { group, .. } => group,
     }
 }
 
-fn kind(what: &What) -> &'static str {
+fn kind(what: &ChangeKind) -> &'static str {
     match what {
-        What::Put { .. } => "entry.put",
-        What::Deleted { .. } => "entry.deleted",
-        What::Granted { .. } => "lease.granted",
-        What::Freed { .. } => "lease.freed",
-        What::Accepted { .. } => "proposal.accepted",
-        What::Ordered { .. } => "event.ordered",
+        ChangeKind::Put { .. } => "entry.put",
+        ChangeKind::Deleted { .. } => "entry.deleted",
+        ChangeKind::Granted { .. } => "lease.granted",
+        ChangeKind::Freed { .. } => "lease.freed",
+        ChangeKind::Accepted { .. } => "proposal.accepted",
+        ChangeKind::Ordered { .. } => "event.ordered",
     }
 }
 
 fn told(change: &Change) -> Json {
-    let value = |encoded: &kailash_edge::coordinate::state::Encoded| {
+    let value = |encoded: &kailash_edge::coordination::state::Encoded| {
         encoded.value().ok().and_then(|value| serde_json::to_value(value).ok())
     };
     let data = match &change.what {
-        What::Put { key, value: now, version } => {
+        ChangeKind::Put { key, value: now, version } => {
             json!({ "key": key, "value": value(now), "version": version })
         }
-        What::Deleted { key, expired } => json!({ "key": key, "expired": expired }),
-        What::Granted { lease, holder, token, epoch } => {
+        ChangeKind::Deleted { key, expired } => json!({ "key": key, "expired": expired }),
+        ChangeKind::Granted { lease, holder, token, epoch } => {
             json!({ "lease": lease, "holder": holder, "token": token.0, "epoch": epoch })
         }
-        What::Freed { lease, token, lapsed } => json!({ "lease": lease, "token": token.0, "lapsed": lapsed }),
-        What::Accepted { group, proposer, proposal } => {
+        ChangeKind::Freed { lease, token, lapsed } => {
+            json!({ "lease": lease, "token": token.0, "lapsed": lapsed })
+        }
+        ChangeKind::Accepted { group, proposer, proposal } => {
             json!({ "group": group, "proposer": proposer, "proposal": value(proposal) })
         }
-        What::Ordered { group, id, place, data } => {
+        ChangeKind::Ordered { group, id, place, data } => {
             json!({ "group": group, "id": id, "place": place, "data": value(data) })
         }
     };

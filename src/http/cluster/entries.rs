@@ -6,7 +6,7 @@ use axum::{
     response::Response,
 };
 use kailash_core::{Error, Value, exec::Token};
-use kailash_edge::coordinate::state::{Answer, Command, Encoded, Entry, Expect, Fence};
+use kailash_edge::coordination::state::{Command, CommandResponse, Encoded, Entry, Expect, Fence};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
@@ -124,7 +124,7 @@ pub(in crate::http) async fn put(
     };
     let carried = member(&app).await?.propose(command).await.map_err(refused)?;
     match carried.answer {
-        Answer::Written { version, .. } => {
+        CommandResponse::Written { version, .. } => {
             json_answer(StatusCode::OK, &json!({ "key": key, "version": version, "index": carried.index }))
         }
         _ => Err(Error::internal("an entry was answered with something else").into()),
@@ -154,7 +154,7 @@ pub(in crate::http) async fn delete(
     let command = Command::Delete { key: key.as_str().into(), expect, fence: None };
     let carried = member(&app).await?.propose(command).await?;
     match carried.answer {
-        Answer::Deleted { existed } => {
+        CommandResponse::Deleted { existed } => {
             json_answer(StatusCode::OK, &json!({ "key": key, "existed": existed, "index": carried.index }))
         }
         _ => Err(Error::internal("an entry was answered with something else").into()),

@@ -6,7 +6,7 @@ use axum::{
     response::Response,
 };
 use kailash_core::{Error, Retry, exec::Token};
-use kailash_edge::coordinate::state::{Answer, Command, Granted};
+use kailash_edge::coordination::state::{Command, CommandResponse, LeaseGrant};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
@@ -48,7 +48,7 @@ pub(in crate::http) struct Release {
     token: Option<u64>,
 }
 
-fn told(granted: &Granted) -> Json {
+fn told(granted: &LeaseGrant) -> Json {
     json!({
         "lease": granted.lease, "holder": granted.holder, "token": granted.token.0, "epoch": granted.epoch,
         "since_ms": granted.since.millis,
@@ -98,7 +98,7 @@ pub(in crate::http) async fn acquire(
     let command =
         Command::Acquire { lease: lease.into(), holder: holder.into(), ttl: millis(ttl_s, "ttl_s")? };
     match member(&app).await?.propose(command).await?.answer {
-        Answer::Held(granted) => json_answer(StatusCode::OK, &told(&granted)),
+        CommandResponse::Held(granted) => json_answer(StatusCode::OK, &told(&granted)),
         _ => Err(Error::internal("a lease was answered with something else").into()),
     }
 }
@@ -115,10 +115,10 @@ pub(in crate::http) async fn renew(
     let grants = vec![(lease.as_str().into(), Token(token))];
     let command = Command::Renew { grants, ttl: millis(ttl_s, "ttl_s")? };
     match member(&app).await?.propose(command).await?.answer {
-        Answer::Renewed(renewed) if renewed == [true] => {
+        CommandResponse::Renewed(renewed) if renewed == [true] => {
             json_answer(StatusCode::OK, &json!({ "lease": lease, "token": token }))
         }
-        Answer::Renewed(_) => {
+        CommandResponse::Renewed(_) => {
             let message = format!("`{lease}` is not held with token {token} any more");
             let error = Error::new(kailash_core::ErrorKind::Conflict, "lease.lost", message);
             Err(error.with_retry(Retry::Never).into())
@@ -140,7 +140,7 @@ pub(in crate::http) async fn release(
     let token = Token(token);
     match member(&app).await?.propose(Command::Release { lease: lease.as_str().into(), token }).await?.answer
     {
-        Answer::Released { held } => {
+        CommandResponse::Released { held } => {
             json_answer(StatusCode::OK, &json!({ "lease": lease, "released": held }))
         }
         _ => Err(Error::internal("a lease was answered with something else").into()),

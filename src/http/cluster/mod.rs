@@ -16,7 +16,7 @@ use axum::{
 use futures_util::stream;
 use kailash_core::{Error, Retry};
 use kailash_edge::{
-    coordinate::{Consistency, Coordinator, MemberStatus, Status, is_reserved},
+    coordination::{Consistency, Coordinator, MemberStatus, Status, is_reserved},
     lifecycle::State as Lifecycle,
 };
 use serde::{Deserialize, Deserializer, de::Error as _};
@@ -143,7 +143,7 @@ pub(super) async fn status(_: Reader, State(app): State<App>) -> Result<Response
 
 /// How the cluster stands, as this host sees it.
 async fn standing(app: &App, coordinator: &Coordinator) -> Result<Response, Problem> {
-    let status = coordinator.whole_status().await;
+    let status = coordinator.full_status().await;
     let lifecycles = status.members.iter().map(|member| match member.id == status.member {
         true => Ok(Some(app.0.host.cluster.lifecycle())),
         false => coordinator.lifecycle(member.id),

@@ -10,7 +10,7 @@ use std::{
 
 use kailash::Value;
 use kailash_edge::{
-    coordinate::state::Expect,
+    coordination::state::Expect,
     testing::linearizability::{Asked, History, Seen, Told, Verdict, check},
 };
 use rand::RngExt;

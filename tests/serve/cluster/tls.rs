@@ -9,7 +9,7 @@ use std::{
 };
 
 use kailash::host::{Tls, config::Layers};
-use kailash_edge::coordinate::net::{ClusterId, ClusterKey, Dial, Local, Peers, plain_dial};
+use kailash_edge::coordination::net::{ClusterId, ClusterKey, Dial, LocalIdentity, Peers, plain_dial};
 use reqwest::{Certificate, Client, Identity, StatusCode};
 use serde_json::json;
 use tempfile::TempDir;
@@ -44,7 +44,7 @@ fn dial(folder: &Path, own: &str, authority: &str) -> Dial {
 
 /// Asks the member at `address` for its cluster, as a peer that knows the token.
 async fn ask(dial: &Dial, address: &str) -> kailash::Result<ClusterId> {
-    let local = Local { cluster: None, member: 7, host: "peer".into(), key: ClusterKey::of("") };
+    let local = LocalIdentity { cluster: None, member: 7, host: "peer".into(), key: ClusterKey::of("") };
     Peers::new(local, dial.clone()).at(&address.into()).cluster().await
 }
 

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use kailash_cluster::coordinate::{Compaction, Coordinator, Settings, net::serve_connection};
+use kailash_cluster::coordination::{Compaction, Coordinator, Settings, net::serve_connection};
 use kailash_core::{Result, Text, log::Disk, testing::SimulatedDisk};
 use tokio::{runtime::Runtime, time::Instant};
 use tokio_util::sync::CancellationToken;

@@ -1,7 +1,7 @@
 //! The life of a world: it begins, everything goes wrong, nothing goes wrong any more; then it must work.
 
 use kailash_cluster::{
-    coordinate::{
+    coordination::{
         Consistency,
         state::{Command, Expect},
     },

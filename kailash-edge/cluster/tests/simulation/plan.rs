@@ -1,6 +1,6 @@
 //! What a world is like: everything follows from its seed.
 
-use kailash_cluster::coordinate::Compaction;
+use kailash_cluster::coordination::Compaction;
 
 use crate::{
     dice::Dice,

@@ -1,6 +1,6 @@
 //! A world: hosts, a network, clients, and everything that goes wrong, one millisecond after the other in one thread.
 
-use kailash_cluster::coordinate::{Consistency, raft::MemberId};
+use kailash_cluster::coordination::{Consistency, raft::MemberId};
 use kailash_core::Text;
 
 use crate::{
@@ -336,7 +336,7 @@ pub(crate) struct Report {
 
 /// Lets a world of `seed` begin and end.
 pub(crate) fn run(seed: u64, plan: Plan) -> Report {
-    kailash_cluster::coordinate::raft::with_seed(seed, || {
+    kailash_cluster::coordination::raft::with_seed(seed, || {
         let mut world = World::new(seed, plan);
         let mut clients = Clients::new(world.plan.clients);
         let lived = world.live(&mut clients);

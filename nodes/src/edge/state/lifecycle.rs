@@ -2,9 +2,9 @@
 
 use kailash_core::{Error, ErrorKind, Result, Text, value};
 use kailash_edge::{
-    coordinate::{
-        StateAsk,
-        state::{Answer, Encoded, Expect},
+    coordination::{
+        StateRequest,
+        state::{CommandResponse, Encoded, Expect},
     },
     lifecycle::{Lifecycle, Signal, State},
 };
@@ -37,13 +37,14 @@ impl Work<'_> {
                 })?,
             };
             let new = Lifecycle::at(old).signal(signal)?;
-            let put = StateAsk::Put { key: key.clone(), value: Encoded::of(&value!(new.as_str()))?, expect };
+            let put =
+                StateRequest::Put { key: key.clone(), value: Encoded::of(&value!(new.as_str()))?, expect };
             let changed = self.changed(state_id, put).await;
             if changed.as_ref().is_err_and(|error| error.code() == "map.version") {
                 continue;
             }
             let (answer, by) = served!(changed);
-            let Answer::Written { version, .. } = answer else { return Err(other()) };
+            let CommandResponse::Written { version, .. } = answer else { return Err(other()) };
             return Ok(done([
                 ("state", new.as_str().into()),
                 ("old_value", old.as_str().into()),

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use kailash_core::{Result, Text, Value, exec::Token};
-use kailash_edge::coordinate::{
+use kailash_edge::coordination::{
     Consistency, name_of_state,
-    state::{Answer, Command},
+    state::{Command, CommandResponse},
 };
 
 use super::{
@@ -29,7 +29,7 @@ impl Work<'_> {
             let command = Command::Acquire { lease: lease.clone(), holder: holder.clone(), ttl: lease_ms };
             match self.coordinator.propose(command).await {
                 Ok(carried) => {
-                    let Answer::Held(granted) = carried.answer else { return Err(other()) };
+                    let CommandResponse::Held(granted) = carried.answer else { return Err(other()) };
                     let held = [("holder", granted.holder.into()), ("token", granted.token.0.into())];
                     return Ok(done(asked.into_iter().chain(held)));
                 }
@@ -56,7 +56,7 @@ impl Work<'_> {
 
     async fn release(&self, lease: Text, token: Option<Token>) -> Result<bool> {
         let Some(token) = token else { return Ok(false) };
-        let Answer::Released { held } =
+        let CommandResponse::Released { held } =
             self.coordinator.propose(Command::Release { lease, token }).await?.answer
         else {
             return Err(other());

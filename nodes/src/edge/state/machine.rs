@@ -4,7 +4,7 @@ use kailash_core::{
     Kind, Result, Value,
     node::{Body, BuildContext, Effect, Input, NodeType, Output, Setup, Spec},
 };
-use kailash_edge::coordinate::Coordination;
+use kailash_edge::coordination::Coordination;
 use schemars::JsonSchema;
 use serde::Deserialize;
 

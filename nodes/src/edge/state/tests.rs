@@ -1,7 +1,7 @@
 //! State on a cluster of one.
 
 use kailash_core::{Result, Services, Value, testing::NodeTest, value};
-use kailash_edge::coordinate::Coordination;
+use kailash_edge::coordination::Coordination;
 
 use super::EdgeStateMachine;
 use crate::code::python::{PythonPool, PythonSettings};

@@ -5,9 +5,9 @@ use kailash_core::{
     node::{Context, Inputs, Outputs, Ports},
     value,
 };
-use kailash_edge::coordinate::{
-    Coordinator, Owned, StateAsk, StateTold,
-    state::{Answer, Encoded, Entry, Expect},
+use kailash_edge::coordination::{
+    Coordinator, OwnerOutcome, StateRequest, StateResponse,
+    state::{CommandResponse, Encoded, Entry, Expect},
 };
 
 use super::{
@@ -103,10 +103,10 @@ impl Work<'_> {
         }
     }
 
-    async fn owned(&self, state_id: &str, ask: StateAsk) -> Done<(StateTold, Value)> {
-        Ok(match self.coordinator.owned(state_id, ask).await? {
-            Owned::Served { by, told } => Ok((told, by.into())),
-            Owned::Elsewhere { owner, why } => {
+    async fn owned(&self, state_id: &str, ask: StateRequest) -> Done<(StateResponse, Value)> {
+        Ok(match self.coordinator.call_owner(state_id, ask).await? {
+            OwnerOutcome::Served { by, told } => Ok((told, by.into())),
+            OwnerOutcome::Elsewhere { owner, why } => {
                 let message = format!("`{owner}` owns the state and cannot be reached: {why}");
                 Err(failed([
                     ("redirect", true.into()),
@@ -118,16 +118,16 @@ impl Work<'_> {
     }
 
     pub(super) async fn entry(&self, state_id: &str, key: &Text) -> Done<(Option<Entry>, Value)> {
-        Ok(match self.owned(state_id, StateAsk::Get(key.clone())).await? {
-            Ok((StateTold::Found(entry), by)) => Ok((entry, by)),
+        Ok(match self.owned(state_id, StateRequest::Get(key.clone())).await? {
+            Ok((StateResponse::Found(entry), by)) => Ok((entry, by)),
             Ok(_) => return Err(other()),
             Err(elsewhere) => Err(elsewhere),
         })
     }
 
-    pub(super) async fn changed(&self, state_id: &str, ask: StateAsk) -> Done<(Answer, Value)> {
+    pub(super) async fn changed(&self, state_id: &str, ask: StateRequest) -> Done<(CommandResponse, Value)> {
         Ok(match self.owned(state_id, ask).await? {
-            Ok((StateTold::Changed(answer), by)) => Ok((answer, by)),
+            Ok((StateResponse::Changed(answer), by)) => Ok((answer, by)),
             Ok(_) => return Err(other()),
             Err(elsewhere) => Err(elsewhere),
         })
@@ -144,8 +144,8 @@ impl Work<'_> {
     }
 
     async fn get_all(&self, state_id: &str) -> Result<Told> {
-        let (told, by) = served!(self.owned(state_id, StateAsk::All).await);
-        let StateTold::All(entries) = told else { return Err(other()) };
+        let (told, by) = served!(self.owned(state_id, StateRequest::All).await);
+        let StateResponse::All(entries) = told else { return Err(other()) };
         let values = entries.into_iter().map(|(key, entry)| Ok((key, entry.value.value()?)));
         let values: kailash_core::Map = values.collect::<Result<_>>()?;
         Ok(done([("state", values.into()), ("served_by", by)]))
@@ -153,9 +153,9 @@ impl Work<'_> {
 
     async fn set(&self, state_id: &str, key: Text, value: Value) -> Result<Told> {
         let (before, _) = served!(self.entry(state_id, &key).await);
-        let put = StateAsk::Put { key: key.clone(), value: Encoded::of(&value)?, expect: Expect::Any };
+        let put = StateRequest::Put { key: key.clone(), value: Encoded::of(&value)?, expect: Expect::Any };
         let (answer, by) = served!(self.changed(state_id, put).await);
-        let Answer::Written { version, .. } = answer else { return Err(other()) };
+        let CommandResponse::Written { version, .. } = answer else { return Err(other()) };
         let old = before.map_or(Ok(Value::Null), |entry| entry.value.value())?;
         Ok(done([
             ("key", key.into()),
@@ -173,14 +173,14 @@ impl Work<'_> {
             let expect = before.as_ref().map_or(Expect::Absent, |entry| Expect::Version(entry.version));
             let old = before.map_or(Ok(Value::Null), |entry| entry.value.value())?;
             let new = update.apply(old.clone(), self.pool, self.cx).await?;
-            let put = StateAsk::Put { key: key.clone(), value: Encoded::of(&new)?, expect };
+            let put = StateRequest::Put { key: key.clone(), value: Encoded::of(&new)?, expect };
             let changed = self.changed(state_id, put).await;
             if changed.as_ref().is_err_and(|error| error.code() == "map.version") {
                 // Somebody was faster: the function sees what that left.
                 continue;
             }
             let (answer, by) = served!(changed);
-            let Answer::Written { version, .. } = answer else { return Err(other()) };
+            let CommandResponse::Written { version, .. } = answer else { return Err(other()) };
             let told =
                 [("key", key.into()), ("old_value", old), ("new_value", new), ("version", version.into())];
             return Ok(done(told.into_iter().chain([("served_by", by)])));
@@ -189,15 +189,15 @@ impl Work<'_> {
     }
 
     async fn delete(&self, state_id: &str, key: Text) -> Result<Told> {
-        let (answer, by) = served!(self.changed(state_id, StateAsk::Delete(key.clone())).await);
-        let Answer::Deleted { existed } = answer else { return Err(other()) };
+        let (answer, by) = served!(self.changed(state_id, StateRequest::Delete(key.clone())).await);
+        let CommandResponse::Deleted { existed } = answer else { return Err(other()) };
         Ok(done([("key", key.into()), ("deleted", existed.into()), ("served_by", by)]))
     }
 
     async fn increment(&self, state_id: &str, key: Text, by: &Value) -> Result<Told> {
-        let ask = StateAsk::Increment { key: key.clone(), by: Encoded::of(by)? };
+        let ask = StateRequest::Increment { key: key.clone(), by: Encoded::of(by)? };
         let (answer, by) = served!(self.changed(state_id, ask).await);
-        let Answer::Written { version, old: Some(old), new: Some(new), .. } = answer else {
+        let CommandResponse::Written { version, old: Some(old), new: Some(new), .. } = answer else {
             return Err(other());
         };
         Ok(done([
@@ -210,9 +210,9 @@ impl Work<'_> {
     }
 
     async fn append(&self, state_id: &str, key: Text, value: Value) -> Result<Told> {
-        let ask = StateAsk::Append { key: key.clone(), value: Encoded::of(&value)? };
+        let ask = StateRequest::Append { key: key.clone(), value: Encoded::of(&value)? };
         let (answer, by) = served!(self.changed(state_id, ask).await);
-        let Answer::Written { version, length, .. } = answer else { return Err(other()) };
+        let CommandResponse::Written { version, length, .. } = answer else { return Err(other()) };
         Ok(done([
             ("key", key.into()),
             ("list_size", length.into()),

@@ -3,7 +3,7 @@
 use kailash_core::{Text, Value};
 use serde::{Deserialize, Serialize};
 
-use crate::coordinate::state::Expect;
+use crate::coordination::state::Expect;
 
 /// What was asked of one entry of the map. Entries that go by themselves have no place in a history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use kailash_core::Value;
 
 use super::history::{Asked, Seen, Told};
-use crate::coordinate::state::Expect;
+use crate::coordination::state::Expect;
 
 /// What an entry is; none if it is not there.
 pub(super) type State = Option<Seen>;

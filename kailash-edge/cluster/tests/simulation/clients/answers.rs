@@ -1,7 +1,7 @@
 //! What clients are told.
 
 use kailash_cluster::{
-    coordinate::{Carried, state},
+    coordination::{AppliedCommand, state},
     testing::linearizability::{Seen, Told},
 };
 use kailash_core::{Error, ErrorKind, Result};
@@ -51,24 +51,25 @@ impl Clients {
                     self.history.answer(place, told, at);
                 }
             }
-            (Note::Acquire { lease, holder }, Some(Ok(Answer::Carried(Carried { answer, .. })))) => {
-                let state::Answer::Held(granted) = answer else {
+            (Note::Acquire { lease, holder }, Some(Ok(Answer::Carried(AppliedCommand { answer, .. })))) => {
+                let state::CommandResponse::Held(granted) = answer else {
                     return Err(format!("acquired: {answer:?}"));
                 };
                 world.leases.granted(&lease, &holder, granted.token, waiting.since)?;
                 client.holds = Some((lease, granted.token));
             }
-            (Note::Renew { token }, Some(Ok(Answer::Carried(Carried { answer, index, .. })))) => match answer
-            {
-                state::Answer::Renewed(renewed) if renewed == [true] => {
-                    world.leases.renewed(token, index, waiting.since);
+            (Note::Renew { token }, Some(Ok(Answer::Carried(AppliedCommand { answer, index, .. })))) => {
+                match answer {
+                    state::CommandResponse::Renewed(renewed) if renewed == [true] => {
+                        world.leases.renewed(token, index, waiting.since);
+                    }
+                    // It goes on with what it held now and then: whoever it asks must notice.
+                    _ if world.dice.chance(70) => client.holds = None,
+                    _ => {}
                 }
-                // It goes on with what it held now and then: whoever it asks must notice.
-                _ if world.dice.chance(70) => client.holds = None,
-                _ => {}
-            },
-            (Note::Order { group, id }, Some(Ok(Answer::Carried(Carried { answer, .. })))) => {
-                let state::Answer::Ordered { events, .. } = answer else {
+            }
+            (Note::Order { group, id }, Some(Ok(Answer::Carried(AppliedCommand { answer, .. })))) => {
+                let state::CommandResponse::Ordered { events, .. } = answer else {
                     return Err(format!("ordered: {answer:?}"));
                 };
                 let place = events.first().ok_or("no event was ordered")?.place;
@@ -104,10 +105,10 @@ fn as_told(told: Result<Answer>) -> Result<Option<Told>, Violation> {
         Err(_) => return Ok(None),
     };
     match carried.answer {
-        state::Answer::Written { version, length, .. } => {
+        state::CommandResponse::Written { version, length, .. } => {
             Ok(Some(Told::Written { version, length: Some(length).filter(|length| *length > 0) }))
         }
-        state::Answer::Deleted { existed } => Ok(Some(Told::Deleted { existed })),
+        state::CommandResponse::Deleted { existed } => Ok(Some(Told::Deleted { existed })),
         other => Err(format!("a change of the map was answered with {other:?}")),
     }
 }

@@ -1,7 +1,7 @@
 //! What clients ask for.
 
 use kailash_cluster::{
-    coordinate::{
+    coordination::{
         Consistency, Coordinator,
         state::{Command, Encoded, Expect, Fence, NewEvent},
     },

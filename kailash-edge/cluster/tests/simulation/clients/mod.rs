@@ -6,7 +6,7 @@ mod asks;
 pub(crate) use asks::encoded;
 
 use kailash_cluster::{
-    coordinate::{Carried, state::Entry},
+    coordination::{AppliedCommand, state::Entry},
     testing::linearizability::History,
 };
 use kailash_core::{Result, Text, exec::Token};
@@ -22,7 +22,7 @@ const PATIENCE: u64 = 6_000;
 
 /// What a host answers.
 enum Answer {
-    Carried(Carried),
+    Carried(AppliedCommand),
     Entry(Option<Entry>),
 }
 

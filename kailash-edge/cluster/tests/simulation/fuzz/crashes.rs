@@ -3,7 +3,7 @@
 use std::{ops::Range, time::Duration};
 
 use hyper::StatusCode;
-use kailash_cluster::coordinate::raft::{Lead, LogId, Member, Proposed, Vote};
+use kailash_cluster::coordination::raft::{EncodedProposal, LeaderTerm, LogId, Member, Vote};
 use kailash_core::testing::SimulatedDisk;
 use openraft::EntryPayload;
 use tokio::time::sleep;
@@ -18,10 +18,10 @@ use super::{
 
 /// Sends uncommitted entries in the name of `leader`. Returns whether they were acknowledged.
 async fn append(client: &mut Client, member: u64, leader: Vote, indices: Range<u64>) -> bool {
-    let log_id = |index| LogId::new(Lead { term: leader.leader_id.term, node_id: PEER }, index);
+    let log_id = |index| LogId::new(LeaderTerm { term: leader.leader_id.term, node_id: PEER }, index);
     let payload = |index| match index {
-        0 => EntryPayload::<Proposed, u64, Member>::Membership(membership(member)),
-        _ => EntryPayload::Normal(Proposed::of(&proposal(acquire())).expect("the proposal is valid")),
+        0 => EntryPayload::<EncodedProposal, u64, Member>::Membership(membership(member)),
+        _ => EntryPayload::Normal(EncodedProposal::of(&proposal(acquire())).expect("the proposal is valid")),
     };
     let previous = indices.start.checked_sub(1).map(log_id);
     let entries: Vec<_> = indices.map(|index| (log_id(index), payload(index))).collect();

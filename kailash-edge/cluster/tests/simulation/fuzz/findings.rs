@@ -1,7 +1,7 @@
 //! Fixed cases for the faults that fuzzing and review of the messages found.
 
 use hyper::StatusCode;
-use kailash_cluster::coordinate::state::{Command, Encoded, Expect, Fence, Journaling};
+use kailash_cluster::coordination::state::{Command, Encoded, Expect, Fence, JournalCommand};
 use kailash_core::{RunId, Value, exec::Token, log::Disk, value};
 
 use super::{
@@ -64,14 +64,14 @@ fn journal_commands_refuse_huge_lengths_and_names() {
         let fence = Fence { lease: "lease".into(), token };
         let hold = |hash: &str, len| {
             let (holder, hash, fence) = ("holder".into(), hash.into(), fence.clone());
-            Command::Journal(Journaling::Hold { holder, hash, len, most: 1 << 30, fence })
+            Command::Journal(JournalCommand::Hold { holder, hash, len, most: 1 << 30, fence })
         };
         member.coordinator.propose(hold("small", 4)).await.expect("there is room");
         assert_eq!(refusal(&member, hold("huge", u64::MAX)).await, "journal.full");
         let long = "k".repeat(70_000);
         assert_eq!(refusal(&member, hold(&long, 4)).await, "coordinate.name");
         let (run, key, payload) = (RunId::from_u128(1), long.as_str().into(), "payload".into());
-        let reserve = Command::Journal(Journaling::Reserve { run, key, payload, fence });
+        let reserve = Command::Journal(JournalCommand::Reserve { run, key, payload, fence });
         assert_eq!(refusal(&member, reserve).await, "coordinate.name");
         member.snapshot().await;
         assert!(member.coordinator.status().snapshot.is_some());

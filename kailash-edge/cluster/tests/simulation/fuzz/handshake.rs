@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyper::StatusCode;
-use kailash_cluster::coordinate::net::Ask;
+use kailash_cluster::coordination::net::PeerRequest;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{
@@ -29,7 +29,7 @@ fn mutated_handshakes_never_authenticate() {
             });
             let proof = if mutator.one_in(3) { pack(&(proof,)) } else { mutator.message(pack(&(proof,))) };
             assert_ne!(client.status("/prove", proof).await, Some(StatusCode::OK));
-            let status = client.status(mutator.pick(&PROTECTED), pack(&Ask::Status)).await;
+            let status = client.status(mutator.pick(&PROTECTED), pack(&PeerRequest::Status)).await;
             assert_eq!(status, Some(StatusCode::UNAUTHORIZED));
         }
         member.put().await.expect("the member still works");
@@ -63,7 +63,7 @@ fn mutated_http2_connections_are_closed_in_time() {
                 tokio::time::timeout(Duration::from_secs(6), wire.read_to_end(&mut Vec::new())).await;
             assert!(closed.is_ok(), "a connection without a handshake stays open");
         }
-        let status = Client::authenticated(&member).await.status("/ask", pack(&Ask::Status)).await;
+        let status = Client::authenticated(&member).await.status("/ask", pack(&PeerRequest::Status)).await;
         assert_eq!(status, Some(StatusCode::OK));
     });
 }

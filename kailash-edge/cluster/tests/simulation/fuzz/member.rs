@@ -3,9 +3,9 @@
 use std::{io, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use kailash_cluster::coordinate::{
+use kailash_cluster::coordination::{
     Coordinator, Settings,
-    net::{Answering, Ask, Dial, Known, Local, Told, serve_connection},
+    net::{AuthenticatedPeer, Dial, LocalIdentity, PeerHandler, PeerRequest, PeerResponse, serve_connection},
     raft::Raft,
     state::{Command, Encoded, Expect},
     store::MachineStore,
@@ -96,21 +96,26 @@ pub(super) fn no_dial() -> Dial {
 }
 
 #[async_trait]
-impl Answering for TestMember {
-    fn local(&self) -> Local {
+impl PeerHandler for TestMember {
+    fn local(&self) -> LocalIdentity {
         let local = self.coordinator.local();
-        Local { cluster: local.cluster.or(Some(CLUSTER)), ..local }
+        LocalIdentity { cluster: local.cluster.or(Some(CLUSTER)), ..local }
     }
 
     fn raft(&self) -> Option<(Raft, MachineStore)> {
         self.coordinator.raft()
     }
 
-    fn heard(&self, from: &Known) {
+    fn heard(&self, from: &AuthenticatedPeer) {
         self.coordinator.heard(from);
     }
 
-    async fn ask(&self, from: &Known, ask: Ask, parent: Option<TraceParent>) -> Result<Told> {
+    async fn ask(
+        &self,
+        from: &AuthenticatedPeer,
+        ask: PeerRequest,
+        parent: Option<TraceParent>,
+    ) -> Result<PeerResponse> {
         self.coordinator.ask(from, ask, parent).await
     }
 }

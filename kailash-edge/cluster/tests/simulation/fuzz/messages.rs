@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kailash_cluster::{
-    coordinate::{
-        RunAsk, StateAsk,
-        net::Ask,
-        raft::{Lead, LogId, Member, Membership, Proposed, StoredMembership, Vote},
+    coordination::{
+        RunRequest, StateRequest,
+        net::PeerRequest,
+        raft::{EncodedProposal, LeaderTerm, LogId, Member, Membership, StoredMembership, Vote},
         state::{
-            Command, Effects, Encoded, Expect, Fence, Journaling, Machine, Meta, NewEvent, Proposal, Request,
+            Command, Effects, Encoded, Expect, Fence, JournalCommand, Machine, Meta, NewEvent, Proposal,
+            Request,
         },
     },
     table::TableWriter,
@@ -28,7 +29,7 @@ pub(super) fn vote() -> Vote {
 }
 
 pub(super) fn log_id(index: u64) -> LogId {
-    LogId::new(Lead { term: TERM, node_id: PEER }, index)
+    LogId::new(LeaderTerm { term: TERM, node_id: PEER }, index)
 }
 
 pub(super) fn node() -> Member {
@@ -50,7 +51,7 @@ pub(super) fn proposal(command: Command) -> Proposal {
 
 /// The request that forwards the MessagePack of a proposal to the leader.
 pub(super) fn forwarded(proposal: Vec<u8>) -> Vec<u8> {
-    pack(&Ask::Propose(Proposed(proposal.into())))
+    pack(&PeerRequest::Propose(EncodedProposal(proposal.into())))
 }
 
 pub(super) fn acquire() -> Command {
@@ -64,14 +65,14 @@ pub(super) fn commands(value: &Encoded, token: Token) -> Vec<Command> {
     let event = |id: &str, after| NewEvent { id: Some(id.into()), after, data: value() };
     let bytes = Bytes::from_static(b"data");
     let journaling = [
-        Journaling::Append { run: RUN, expected: 0, records: vec![bytes.clone()], most, fence: fence() },
-        Journaling::Drive { run: RUN, expected: 1, aside: true, fence: fence() },
-        Journaling::Leave { run: RUN, fence: fence() },
-        Journaling::Reserve { run: RUN, key: key(), payload: name(), fence: fence() },
-        Journaling::Forget { runs: vec![(RUN, 1)] },
-        Journaling::Hold { holder: name(), hash: key(), len: 4, most, fence: fence() },
-        Journaling::Fill { hash: key(), piece: 0, bytes },
-        Journaling::Release { holder: name() },
+        JournalCommand::Append { run: RUN, expected: 0, records: vec![bytes.clone()], most, fence: fence() },
+        JournalCommand::Drive { run: RUN, expected: 1, aside: true, fence: fence() },
+        JournalCommand::Leave { run: RUN, fence: fence() },
+        JournalCommand::Reserve { run: RUN, key: key(), payload: name(), fence: fence() },
+        JournalCommand::Forget { runs: vec![(RUN, 1)] },
+        JournalCommand::Hold { holder: name(), hash: key(), len: 4, most, fence: fence() },
+        JournalCommand::Fill { hash: key(), piece: 0, bytes },
+        JournalCommand::Release { holder: name() },
     ];
     let others = [
         Command::Put { key: key(), value: value(), expect: Expect::Any, ttl: Some(500), fence: None },
@@ -92,26 +93,26 @@ pub(super) fn commands(value: &Encoded, token: Token) -> Vec<Command> {
 }
 
 /// One request of each kind but proposals.
-pub(super) fn asks() -> Vec<Ask> {
-    let state = |ask| Ask::State { state_id: "state".into(), ask };
+pub(super) fn asks() -> Vec<PeerRequest> {
+    let state = |ask| PeerRequest::State { state_id: "state".into(), ask };
     vec![
-        Ask::ReadIndex,
-        Ask::Status,
-        Ask::HandOver,
-        Ask::Join { id: PEER, member: node(), voter: false },
-        Ask::Leave { id: PEER },
-        state(StateAsk::All),
-        state(StateAsk::Get("key".into())),
-        state(StateAsk::Append { key: "key".into(), value: value() }),
-        Ask::Run { run: RUN, ask: RunAsk::Signal { name: "go".into(), value: value() } },
-        Ask::Run { run: RUN, ask: RunAsk::Cancel },
+        PeerRequest::ReadIndex,
+        PeerRequest::Status,
+        PeerRequest::HandOver,
+        PeerRequest::Join { id: PEER, member: node(), voter: false },
+        PeerRequest::Leave { id: PEER },
+        state(StateRequest::All),
+        state(StateRequest::Get("key".into())),
+        state(StateRequest::Append { key: "key".into(), value: value() }),
+        PeerRequest::Run { run: RUN, ask: RunRequest::Signal { name: "go".into(), value: value() } },
+        PeerRequest::Run { run: RUN, ask: RunRequest::Cancel },
     ]
 }
 
 /// The first three entries of a log in which the fuzzer and `member` vote, all committed.
 pub(super) fn append(member: u64) -> Vec<u8> {
-    let proposed = Proposed::of(&proposal(acquire())).expect("the proposal is valid");
-    let payloads: [EntryPayload<Proposed, u64, Member>; 3] =
+    let proposed = EncodedProposal::of(&proposal(acquire())).expect("the proposal is valid");
+    let payloads: [EntryPayload<EncodedProposal, u64, Member>; 3] =
         [EntryPayload::Membership(membership(member)), EntryPayload::Blank, EntryPayload::Normal(proposed)];
     let entries: Vec<_> = (0..).map(log_id).zip(payloads).collect();
     pack(&(vote(), None::<LogId>, entries, Some(log_id(2))))

@@ -25,7 +25,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use kailash_cluster::coordinate::raft::with_seed;
+use kailash_cluster::coordination::raft::with_seed;
 
 use self::mutate::Mutator;
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::{Request, StatusCode, client::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use kailash_cluster::coordinate::net::ClusterId;
+use kailash_cluster::coordination::net::ClusterId;
 use kailash_core::FormatVersion;
 
 use super::{member::TestMember, mutate::pack};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyper::StatusCode;
-use kailash_cluster::coordinate::{
+use kailash_cluster::coordination::{
     raft::Vote,
     state::{Encoded, Proposal, Request},
 };

@@ -16,11 +16,11 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use kailash_cluster::coordinate::{
+use kailash_cluster::coordination::{
     Consistency, Role,
-    net::{Ask, Dial, Told, Wire},
-    raft::{Applied, LogId, Types, Vote},
-    state::Answer,
+    net::{Dial, PeerRequest, PeerResponse, PeerTransport},
+    raft::{ApplyResult, LogId, Types, Vote},
+    state::CommandResponse,
 };
 use kailash_core::{ErrorKind, testing::SimulatedDisk};
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
@@ -49,7 +49,7 @@ impl MockPeer {
             let service = service_fn(move |request| peer.clone().respond(request));
             let server = http2::Builder::new(TokioExecutor::new());
             tokio::spawn(server.serve_connection(TokioIo::new(far), service));
-            Box::pin(async { Ok(Box::new(near) as Box<dyn Wire>) })
+            Box::pin(async { Ok(Box::new(near) as Box<dyn PeerTransport>) })
         })
     }
 
@@ -124,13 +124,13 @@ fn response(path: &str, request: &[u8]) -> Vec<u8> {
             pack(&(asked.0, true, asked.1))
         }
         "/ask" => pack(&match rmp_serde::from_slice(request).expect("the member sends a request") {
-            Ask::Propose(_) => {
-                let applied = Applied(Some(Ok(Answer::Deleted { existed: true })));
-                Told::Proposed { index: 2, term: 2, applied }
+            PeerRequest::Propose(_) => {
+                let applied = ApplyResult(Some(Ok(CommandResponse::Deleted { existed: true })));
+                PeerResponse::Proposed { index: 2, term: 2, applied }
             }
-            Ask::ReadIndex => Told::ReadIndex(Some(2)),
-            Ask::Join { .. } => Told::Done(CLUSTER),
-            _ => Told::Leader(Some((PEER, messages::node()))),
+            PeerRequest::ReadIndex => PeerResponse::ReadIndex(Some(2)),
+            PeerRequest::Join { .. } => PeerResponse::Done(CLUSTER),
+            _ => PeerResponse::Leader(Some((PEER, messages::node()))),
         }),
         _ => pack(&()),
     }
@@ -149,7 +149,7 @@ async fn live_beside(peer: MockPeer) -> (TestMember, usize) {
         let put = timeout(patience, member.put()).await;
         let get = timeout(patience, coordinator.get("probe", Consistency::Linearizable)).await;
         succeeded += usize::from(matches!(put, Ok(Ok(())))) + usize::from(matches!(get, Ok(Ok(_))));
-        coordinator.whole_status().await;
+        coordinator.full_status().await;
         tokio::time::sleep(patience).await;
     }
     (member, succeeded)

@@ -15,7 +15,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use kailash_cluster::coordinate::net::{Dial, Wire as AnyWire};
+use kailash_cluster::coordination::net::{Dial, PeerTransport as AnyWire};
 use kailash_core::Text;
 
 use self::connection::{Connection, Segment};

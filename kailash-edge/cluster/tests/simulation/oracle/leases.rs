@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kailash_cluster::coordinate::state::{Change, What};
+use kailash_cluster::coordination::state::{Change, ChangeKind};
 use kailash_core::{Text, Value, exec::Token};
 
 use super::{Violation, logs::Logs};
@@ -74,7 +74,7 @@ impl Leases {
         for (at, change) in changes {
             let index = change.index;
             match &change.what {
-                What::Granted { lease, holder, token, .. } => {
+                ChangeKind::Granted { lease, holder, token, .. } => {
                     let before = held.insert(lease.clone(), (Some(*token), *token));
                     if let Some((Some(_), _)) = before {
                         return Err(format!("{lease} was granted at {index} while it was held"));
@@ -89,7 +89,7 @@ impl Leases {
                         return Err(format!("{token:?} was granted to {given:?} and another was told so"));
                     }
                 }
-                What::Freed { lease, token, lapsed } => {
+                ChangeKind::Freed { lease, token, lapsed } => {
                     if held.get(lease).and_then(|(now, _)| *now) != Some(*token) {
                         return Err(format!(
                             "{lease} was freed at {index} with {token:?}, which did not hold it"
@@ -104,7 +104,7 @@ impl Leases {
                     }
                     lapses.count += u64::from(*lapsed);
                 }
-                What::Put { key, value, .. } => {
+                ChangeKind::Put { key, value, .. } => {
                     let Some(lease) = key.strip_prefix(GUARDED) else { continue };
                     let token = value.value().ok().as_ref().and_then(Value::as_u64).map(Token);
                     if held.get(lease).and_then(|(now, _)| *now) != token {

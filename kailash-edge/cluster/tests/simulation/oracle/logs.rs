@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kailash_cluster::coordinate::{
+use kailash_cluster::coordination::{
     Coordinator,
     raft::{LogId, MemberId, Vote},
 };

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use kailash_cluster::coordinate::{Coordinator, state::Change};
+use kailash_cluster::coordination::{Coordinator, state::Change};
 
 use super::Violation;
 use crate::host::{Asked, Host};

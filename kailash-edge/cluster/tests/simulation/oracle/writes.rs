@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kailash_cluster::coordinate::state::{Change, What};
+use kailash_cluster::coordination::state::{Change, ChangeKind};
 use kailash_core::{Text, Value};
 
 use super::Violation;
@@ -62,7 +62,7 @@ impl Writes {
         let mut places: BTreeMap<&Text, u64> = BTreeMap::new();
         for change in changes {
             match &change.what {
-                What::Put { key, value, .. } => {
+                ChangeKind::Put { key, value, .. } => {
                     let value = value.value().map_err(|error| error.to_string())?;
                     let last = value.as_list().map_or(Some(&value), <[Value]>::last);
                     if let Some(mark) = last.and_then(Value::as_u64).map(Mark)
@@ -77,7 +77,7 @@ impl Writes {
                         }
                     }
                 }
-                What::Ordered { group, id, place, .. } => {
+                ChangeKind::Ordered { group, id, place, .. } => {
                     let next = places.entry(group).or_default();
                     if place != next {
                         return Err(format!("event {id} of {group} has place {place} after {next} events"));

@@ -6,7 +6,7 @@ mod known;
 use kailash_core::Value;
 
 use super::{Asked, History, STEPS, Seen, Told, Verdict, check};
-use crate::coordinate::state::Expect;
+use crate::coordination::state::Expect;
 
 /// An operation on `k`: who, from when to when (0 for unknown), what, and what was answered.
 type Line = (u64, u64, u64, Asked, Told);

@@ -1,0 +1,95 @@
+//! Distinguishes the first start of a cluster's first host from a start after it lost its disk.
+//!
+//! Both find an empty folder and no seeds. The difference is that the members of an existing cluster keep dialing the address,
+//! and invite the host that they find there.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Mutex, MutexGuard, OnceLock, PoisonError},
+    time::Duration,
+};
+
+use kailash_core::{Error, ErrorKind, Result, Retry, Text};
+use tokio::{sync::Notify, time::timeout};
+
+use super::{Coordinator, net::ClusterId};
+
+/// The maximum number of inviters that are used as seeds.
+const MAX_INVITERS: usize = 16;
+
+/// The invitations that this process has received.
+#[derive(Default)]
+pub(super) struct Invitations {
+    inviters: Mutex<BTreeSet<Text>>,
+    arrived: Notify,
+    /// Set when an invitation shows that this host has founded a second cluster.
+    conflict: OnceLock<Error>,
+}
+
+impl Invitations {
+    fn inviters(&self) -> MutexGuard<'_, BTreeSet<Text>> {
+        self.inviters.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Coordinator {
+    /// Like [`Coordinator::found`], but a member without a cluster first waits up to `wait` for an invitation. If one
+    /// arrives, the member founds no cluster and should join [`Coordinator::inviters`]. Peers must be able to reach it
+    /// while it waits.
+    ///
+    /// # Errors
+    /// Storage failures.
+    pub async fn found_unless_invited(&self, wait: Duration) -> Result<()> {
+        if self.cluster().is_none() && timeout(wait, self.0.invitations.arrived.notified()).await.is_ok() {
+            tracing::warn!(target: "kailash_edge::coordinate::bootstrap", inviters = ?self.inviters(), "a cluster expects a member at this address: this host joins it as a new member");
+            return Ok(());
+        }
+        self.found().await.map(drop)
+    }
+
+    /// The addresses of the members that invited this one before it knew any member.
+    #[must_use]
+    pub fn inviters(&self) -> Vec<Text> {
+        self.0.invitations.inviters().iter().cloned().collect()
+    }
+
+    /// Records that the member of `cluster` at `address` expects another member here.
+    pub(super) fn record_invitation(&self, cluster: ClusterId, address: Text) {
+        let invitations = &self.0.invitations;
+        let members = self.metrics().membership_config.membership().nodes().count();
+        if self.cluster().is_none_or(|own| own == cluster) {
+            let mut inviters = invitations.inviters();
+            if members == 0 && inviters.len() < MAX_INVITERS {
+                inviters.insert(address);
+                invitations.arrived.notify_one();
+            }
+        } else if members == 1 && self.identity().get().founder {
+            // The invitation came too late: the other members were down or partitioned when this host started.
+            invitations.conflict.get_or_init(|| {
+                let error = second_cluster(cluster, &address);
+                tracing::error!(target: "kailash_edge::coordinate::bootstrap", %error, hint = error.hint(), "this host refuses all coordination");
+                error
+            });
+        }
+    }
+
+    /// Fails if this host has founded a second cluster instead of joining the existing one.
+    ///
+    /// # Errors
+    /// Kind `Unavailable`, code `coordinate.second_cluster`.
+    pub(super) fn check_not_second_cluster(&self) -> Result<()> {
+        self.0.invitations.conflict.get().cloned().map_or(Ok(()), Err)
+    }
+}
+
+fn second_cluster(cluster: ClusterId, inviter: &str) -> Error {
+    let message = format!(
+        "this host has founded a cluster of its own, but {inviter} expects a member of cluster {cluster} at its address"
+    );
+    Error::new(ErrorKind::Unavailable, "coordinate.second_cluster", message)
+        .with_retry(Retry::After(Duration::from_secs(5)))
+        .with_hint(
+            "to join that cluster, stop this host, move its folder `cluster/` away and start it with `cluster.join`; to stay \
+             apart, remove the old member there and restart this host",
+        )
+}

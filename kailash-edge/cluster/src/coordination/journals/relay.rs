@@ -1,0 +1,87 @@
+//! Relays signals and cancellations to the host that drives a run.
+
+use std::sync::{Arc, PoisonError};
+
+use kailash_core::{Error, ErrorKind, Result, Retry, RunId, Text, exec::TAKEN_OVER, node::BoxFuture};
+use serde::{Deserialize, Serialize};
+
+use super::{Journals, unexpected_response};
+use crate::coordination::{
+    Coordinator,
+    host_lifecycle::member_of,
+    net::{PeerRequest, PeerResponse},
+    owned_state::is_peer_failure,
+    state::{Encoded, TimerKey},
+};
+
+/// A request to the host that drives a run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RunRequest {
+    /// Delivers a signal to the run.
+    Signal {
+        /// The signal's name.
+        name: Text,
+        /// The signal's value.
+        value: Encoded,
+    },
+    /// Cancels the run.
+    Cancel,
+}
+
+/// Handles requests from other hosts for the runs that this host drives.
+pub trait RunDriver: Send + Sync {
+    /// Executes a request from another host on `run`.
+    ///
+    /// # Errors
+    /// The failure of the request; kind `Conflict`, code [`TAKEN_OVER`], if this host does not drive the run.
+    fn asked(&self, run: RunId, request: RunRequest) -> BoxFuture<'static, Result<()>>;
+}
+
+impl Journals {
+    /// Registers `driver` as the handler of run requests from other hosts.
+    pub fn serve(&self, driver: Arc<dyn RunDriver>) {
+        *self.0.coordinator.0.run_driver.lock().unwrap_or_else(PoisonError::into_inner) = Some(driver);
+    }
+
+    /// Sends a request to the host that drives `run`.
+    ///
+    /// # Errors
+    /// The error that the host returns; kind `Conflict`, code [`TAKEN_OVER`], if no other host drives the run. Kind
+    /// `Unavailable`, code `run.unreached`, if the host does not respond; the outcome is then unknown.
+    pub async fn relay(&self, run: RunId, request: RunRequest) -> Result<()> {
+        let coordinator = &self.0.coordinator;
+        let driver = self.head(run)?.and_then(|head| member_of(&TimerKey::Lease(head.driver.lease)));
+        let Some(driver) = driver.filter(|driver| *driver != coordinator.member()) else {
+            return Err(not_owner_error(run));
+        };
+        let (peer, request) = (coordinator.0.peers.member(driver), PeerRequest::Run { run, ask: request });
+        match peer.forward(&request, coordinator.span(), coordinator.0.settings.patience).await {
+            Ok(PeerResponse::Run) => Ok(()),
+            Ok(_) => Err(unexpected_response()),
+            Err(error) if is_peer_failure(&error) => {
+                let host = coordinator.host_of(driver);
+                let message =
+                    format!("host `{host}`, which drives run {run}, does not respond: {}", error.message());
+                Err(Error::new(ErrorKind::Unavailable, "run.unreached", message).with_retry(Retry::Now))
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+impl Coordinator {
+    /// Passes a run request from another host to the registered driver.
+    pub(in crate::coordination) async fn serve_run_request(
+        &self,
+        run: RunId,
+        request: RunRequest,
+    ) -> Result<PeerResponse> {
+        let driver = self.0.run_driver.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        driver.ok_or_else(|| not_owner_error(run))?.asked(run, request).await.map(|()| PeerResponse::Run)
+    }
+}
+
+fn not_owner_error(run: RunId) -> Error {
+    Error::new(ErrorKind::Conflict, TAKEN_OVER, format!("the host does not drive run {run}"))
+        .with_retry(Retry::Now)
+}

@@ -1,0 +1,184 @@
+//! A test cluster whose hosts each have a disk and a listener, and can be stopped and restarted.
+
+use std::{
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use kailash_core::{exec::SystemClock, testing::SimulatedDisk};
+use tokio::{net::TcpListener, task::JoinHandle};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use super::partition::{PartitionFlag, PartitionableStream, dial};
+use crate::coordination::{Coordinator, Observer, Settings, SharedObserver, net::serve_connection};
+
+/// The disk and address of a host, which outlive its restarts.
+pub(in crate::coordination) struct TestHost {
+    pub(in crate::coordination) disk: SimulatedDisk,
+    address: SocketAddr,
+    observer: SharedObserver,
+    running: Option<RunningHost>,
+}
+
+struct RunningHost {
+    coordinator: Coordinator,
+    partitioned: PartitionFlag,
+    dial_count: Arc<AtomicU64>,
+    stop: CancellationToken,
+    tasks: TaskTracker,
+    listening: JoinHandle<()>,
+}
+
+/// The hosts of a cluster. The first one founded it.
+pub(in crate::coordination) struct TestCluster {
+    pub(in crate::coordination) hosts: Vec<TestHost>,
+}
+
+pub(in crate::coordination) const TOKEN: &str = "a token of tests";
+
+impl TestCluster {
+    /// Starts a cluster of `count` voters.
+    pub(in crate::coordination) async fn with_voters(count: usize) -> Self {
+        Self::start(count, SharedObserver::default()).await
+    }
+
+    /// Starts a cluster of `count` voters that all report to `observer`.
+    pub(in crate::coordination) async fn with_observer(count: usize, observer: Arc<dyn Observer>) -> Self {
+        Self::start(count, SharedObserver(observer)).await
+    }
+
+    async fn start(count: usize, observer: SharedObserver) -> Self {
+        let mut cluster = Self { hosts: Vec::new() };
+        for number in 0..count {
+            let mut host = TestHost { observer: observer.clone(), ..TestHost::new().await };
+            host.start(TOKEN).await;
+            match cluster.hosts.first() {
+                None => drop(host.coordinator().found().await.unwrap()),
+                Some(first) => {
+                    let seeds = [first.address()];
+                    host.coordinator().join(&seeds, true).await.unwrap_or_else(|e| panic!("{number}: {e}"));
+                }
+            }
+            cluster.hosts.push(host);
+        }
+        cluster
+    }
+
+    pub(in crate::coordination) fn coordinator(&self, index: usize) -> &Coordinator {
+        self.hosts[index].coordinator()
+    }
+
+    /// Waits until all running hosts agree on a running leader, and returns its index.
+    pub(in crate::coordination) async fn leader(&self) -> usize {
+        let mut ticks = tokio::time::interval(Duration::from_millis(20));
+        for _ in 0..500 {
+            ticks.tick().await;
+            let running: Vec<_> = self.hosts.iter().filter_map(|host| host.running.as_ref()).collect();
+            let leaders: Vec<_> = running.iter().filter_map(|host| host.coordinator.leader()).collect();
+            if let Some((leader, _)) = leaders.first()
+                && leaders.len() == running.len()
+                && leaders.iter().all(|(other, _)| other == leader)
+                && let Some(index) = self.hosts.iter().position(|host| host.runs_member(*leader))
+            {
+                return index;
+            }
+        }
+        panic!("no leader was elected");
+    }
+}
+
+impl TestHost {
+    pub(in crate::coordination) async fn new() -> Self {
+        let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+        Self { disk: SimulatedDisk::default(), address, observer: SharedObserver::default(), running: None }
+    }
+
+    pub(in crate::coordination) fn address(&self) -> kailash_core::Text {
+        self.address.to_string().into()
+    }
+
+    pub(in crate::coordination) fn coordinator(&self) -> &Coordinator {
+        &self.running.as_ref().expect("the host is running").coordinator
+    }
+
+    fn runs_member(&self, member: u64) -> bool {
+        self.running.as_ref().is_some_and(|running| running.coordinator.member() == member)
+    }
+
+    /// Starts the host from its disk.
+    pub(in crate::coordination) async fn start(&mut self, token: &str) {
+        let settings = Settings {
+            host: format!("host at {}", self.address).into(),
+            address: self.address(),
+            token: token.to_owned(),
+            observing: self.observer.clone(),
+            ..Settings::default()
+        };
+        let (clock, partitioned, dial_count) =
+            (Arc::new(SystemClock::default()), PartitionFlag::default(), Arc::default());
+        let dial = dial(Arc::clone(&partitioned), Arc::clone(&dial_count));
+        let opened = Coordinator::open(Arc::new(self.disk.clone()), settings, dial, clock).await;
+        let (coordinator, service) = opened.unwrap();
+        let listener = TcpListener::bind(self.address).await.unwrap();
+        let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
+        // Keep serving peers until the member has transferred its leadership.
+        let stop_serving = CancellationToken::new();
+        tasks.spawn({
+            let (stop, stop_serving) = (stop.clone(), stop_serving.clone());
+            async move {
+                service.run(stop).await;
+                stop_serving.cancel();
+            }
+        });
+        let handler = Arc::new(coordinator.clone());
+        let listening = tokio::spawn({
+            let (tasks, partitioned) = (tasks.clone(), Arc::clone(&partitioned));
+            async move {
+                loop {
+                    let (stream, _) = listener.accept().await.unwrap();
+                    stream.set_nodelay(true).unwrap();
+                    let stream = PartitionableStream { stream, partitioned: Arc::clone(&partitioned) };
+                    let serving = serve_connection(stream, Arc::clone(&handler));
+                    tasks.spawn(stop_serving.clone().run_until_cancelled_owned(serving));
+                }
+            }
+        });
+        self.running = Some(RunningHost { coordinator, partitioned, dial_count, stop, tasks, listening });
+    }
+
+    /// Returns the number of connection attempts.
+    pub(in crate::coordination) fn dial_count(&self) -> u64 {
+        self.running.as_ref().expect("the host is running").dial_count.load(Ordering::Relaxed)
+    }
+
+    /// Permanently partitions the host from all others.
+    pub(in crate::coordination) fn partition(&self) {
+        self.running.as_ref().expect("the host is running").partitioned.store(true, Ordering::SeqCst);
+    }
+
+    /// Stops the host as a power loss would, without a leadership transfer. Its disk is preserved.
+    pub(in crate::coordination) async fn crash(&mut self) {
+        let Some(running) = self.running.take() else { return };
+        running.listening.abort();
+        // The address is free only after the task has ended.
+        drop(running.listening.await);
+        running.coordinator.stop().await.unwrap();
+        running.stop.cancel();
+        running.tasks.close();
+        running.tasks.wait().await;
+    }
+
+    /// Stops the host gracefully. Its disk is preserved.
+    pub(in crate::coordination) async fn stop(&mut self) {
+        let Some(running) = self.running.take() else { return };
+        running.listening.abort();
+        drop(running.listening.await);
+        running.stop.cancel();
+        running.tasks.close();
+        running.tasks.wait().await;
+    }
+}

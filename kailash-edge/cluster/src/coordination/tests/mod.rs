@@ -1,0 +1,15 @@
+//! Tests with several members in one process, connected over loopback.
+
+mod authentication;
+mod cluster;
+mod group;
+mod journals;
+mod leases;
+mod outcomes;
+mod partition;
+mod restarts;
+mod status;
+mod time;
+mod watch;
+
+pub(super) use cluster::{TestCluster, TestHost};
