@@ -1,8 +1,8 @@
-//! Workflows behind a web service of one's own: an axum handler awaits `execute_async`.
+//! Runs workflows in your own web service: an axum handler awaits `execute_async`.
 //!
 //! `cargo run --example axum_service`
 
-#![expect(clippy::print_stdout, reason = "an example shows what it does")]
+#![expect(clippy::print_stdout, reason = "an example prints its results")]
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use axum::{Json, Router, extract::State, http::StatusCode, routing::post};
 use kailash::{ErrorKind, ParallelRuntime, Params, Registry, Workflow, WorkflowBuilder, value};
 use serde_json::{Value as Json_, json};
 
-/// What the handlers share.
+/// State shared by the handlers.
 struct Service {
     runtime: ParallelRuntime,
     judge: Workflow,
@@ -19,10 +19,10 @@ struct Service {
 /// `POST /judge {"reading": 99}`
 async fn judge(
     State(service): State<Arc<Service>>,
-    Json(asked): Json<Json_>,
+    Json(request): Json<Json_>,
 ) -> Result<Json<Json_>, (StatusCode, String)> {
     let mut params = Params::new();
-    if let Some(reading) = asked["reading"].as_f64() {
+    if let Some(reading) = request["reading"].as_f64() {
         params.set("judge", "reading", reading);
     }
     match service.runtime.execute_async(&service.judge, params).await {
@@ -50,16 +50,16 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let router = Router::new().route("/judge", post(judge)).with_state(service);
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let address = format!("http://{}/judge", listener.local_addr()?);
-    let serving = tokio::spawn(async move { axum::serve(listener, router).await });
+    let server = tokio::spawn(async move { axum::serve(listener, router).await });
 
     let client = reqwest::Client::new();
     for reading in [21.5, 99.0] {
-        let answer = client.post(&address).json(&json!({ "reading": reading })).send().await?;
-        let told: Json_ = answer.json().await?;
-        println!("{reading}: {}", told["verdict"]);
+        let response = client.post(&address).json(&json!({ "reading": reading })).send().await?;
+        let body: Json_ = response.json().await?;
+        println!("{reading}: {}", body["verdict"]);
     }
-    let refused = client.post(&address).json(&json!({ "reading": "hot" })).send().await?.status();
-    println!("without a number: {refused} ({})", ErrorKind::Node);
-    serving.abort();
+    let status = client.post(&address).json(&json!({ "reading": "hot" })).send().await?.status();
+    println!("without a number: {status} ({})", ErrorKind::Node);
+    server.abort();
     Ok(())
 }

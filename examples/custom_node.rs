@@ -1,8 +1,8 @@
-//! A node type of one's own, in a workflow with those of the catalog: where does a series peak?
+//! Defines a custom node type that finds the peak of a series, and combines it with built-in nodes.
 //!
 //! `cargo run --example custom_node`
 
-#![expect(clippy::print_stdout, reason = "an example shows what it does")]
+#![expect(clippy::print_stdout, reason = "an example prints its results")]
 
 use kailash::{
     Error, Kind, LocalRuntime, Params, Registry, Result, Value, WorkflowBuilder,
@@ -22,7 +22,11 @@ impl NodeType for Peak {
     fn spec() -> Spec {
         Spec::new("Peak", "series", "Finds the item whose field is largest.")
             .inputs([Input::required("rows", Kind::List, "Maps that have the field.")])
-            .outputs([Output::new("peak", Kind::Map, "The item; of several the first.")])
+            .outputs([Output::new(
+                "peak",
+                Kind::Map,
+                "The item with the largest value; the first one on a tie.",
+            )])
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {

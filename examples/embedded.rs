@@ -1,15 +1,15 @@
-//! Workflows inside a service of one's own: a task answers requests, many at a time, with one runtime and one workflow.
+//! Embeds workflows in your own service: a task handles concurrent requests with one runtime and one workflow.
 //!
 //! `cargo run --example embedded`
 
-#![expect(clippy::print_stdout, reason = "an example shows what it does")]
+#![expect(clippy::print_stdout, reason = "an example prints its results")]
 
 use kailash::{ParallelRuntime, Params, Registry, RunError, Value, WorkflowBuilder, value};
 use tokio::sync::{mpsc, oneshot};
 
 struct Request {
     reading: f64,
-    answer: oneshot::Sender<Result<Value, RunError>>,
+    reply: oneshot::Sender<Result<Value, RunError>>,
 }
 
 #[tokio::main]
@@ -31,28 +31,28 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let (requests, mut inbox) = mpsc::channel::<Request>(16);
     let service = tokio::spawn(async move {
-        while let Some(Request { reading, answer }) = inbox.recv().await {
+        while let Some(Request { reading, reply }) = inbox.recv().await {
             let (workflow, runtime) = (workflow.clone(), runtime.clone());
             tokio::spawn(async move {
                 let params = Params::new().with("route", "input_data", reading);
                 let outcome = runtime.execute_async(&workflow, params).await;
-                let said = outcome
+                let result = outcome
                     .map(|(results, _)| results.get("say", "merged_data").cloned().unwrap_or_default());
-                // Whoever asked may have gone; then nobody wants the answer.
-                drop(answer.send(said));
+                // The caller may have dropped its receiver.
+                drop(reply.send(result));
             });
         }
     });
 
-    let mut waiting = Vec::new();
+    let mut pending = Vec::new();
     for reading in [21.5, 99.0, 80.0] {
-        let (answer, answered) = oneshot::channel();
-        requests.send(Request { reading, answer }).await?;
-        waiting.push(answered);
+        let (reply, response) = oneshot::channel();
+        requests.send(Request { reading, reply }).await?;
+        pending.push(response);
     }
     drop(requests);
-    for answered in waiting {
-        println!("answered {:?}", answered.await??);
+    for response in pending {
+        println!("answered {:?}", response.await??);
     }
     service.await?;
     Ok(())

@@ -1,13 +1,13 @@
-//! A flow of this program's own functions, each in a process of its own: the program begins itself again for every node.
+//! Runs each function of a flow in its own process: the program re-executes itself for every node.
 //!
 //! `cargo run --example isolated_nodes`
 //!
 //! ```text
-//! numbers ──> halves (dies at every thousandth) ──> sum ──> print        a process each, and this one, which watches
+//! numbers ──> halves (crashes at every thousandth) ──> sum ──> print        one process each, supervised by this one
 //! ```
-//! A function that takes the whole process with it costs the flow the time to start that again, and nothing else.
+//! A function that crashes its process costs the flow only the time to restart that process.
 
-#![expect(clippy::print_stdout, reason = "an example shows what it does")]
+#![expect(clippy::print_stdout, reason = "an example prints its results")]
 
 use std::{
     env, fs,
@@ -17,14 +17,14 @@ use std::{
 
 use kailash::{FlowPart, FlowRuntime, IsolatedRuntime, Params, Registry, System, services_in, workflow::Qos};
 
-/// The variable with the folder where deaths are noted, so that each number kills once.
-const DEATHS: &str = "DEATHS";
+/// Environment variable that names the folder of crash markers, so that each number causes only one crash.
+const CRASH_FOLDER_VAR: &str = "DEATHS";
 
-/// Half of an even number. Some do what a bug in a driver would.
+/// Halves an even number. Some numbers abort the process, as a bug in a device driver would.
 fn halve(number: u32) -> Option<u32> {
-    let deaths = env::var_os(DEATHS).unwrap_or_default();
-    let note = Path::new(&deaths).join(number.to_string());
-    if number.is_multiple_of(1000) && !note.exists() && fs::write(note, "").is_ok() {
+    let crash_folder = env::var_os(CRASH_FOLDER_VAR).unwrap_or_default();
+    let marker = Path::new(&crash_folder).join(number.to_string());
+    if number.is_multiple_of(1000) && !marker.exists() && fs::write(marker, "").is_ok() {
         abort();
     }
     number.is_multiple_of(2).then_some(number / 2)
@@ -46,15 +46,15 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let print = system.sink("print", |sum: u32| println!("the halves of 3000 numbers are {sum} together"));
     system.link(&numbers).to(&halves).qos(Qos::Durable).to(&sum).qos(Qos::Durable).to(&print);
 
-    // In the process of a node that is all there is to do.
+    // A child process only runs its node.
     if let Some(part) = FlowPart::of_this_process() {
         return Ok(part.work(system.registry(), services_in(".")?).await?);
     }
     let (folder, program) = (tempfile::tempdir()?, env::current_exe()?);
-    let deaths = folder.path().to_owned();
+    let crash_folder = folder.path().to_owned();
     let command = move || {
         let mut command = Command::new(&program);
-        command.env(DEATHS, &deaths);
+        command.env(CRASH_FOLDER_VAR, &crash_folder);
         command
     };
     let runtime = FlowRuntime::new(services_in(".")?).in_folder(folder.path().join("links"));

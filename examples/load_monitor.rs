@@ -1,4 +1,4 @@
-//! A flow of plain functions over real data: how busy two servers are, and only when that changes.
+//! A flow of plain functions over real data: reports when the load level of two servers changes.
 //!
 //! `cargo run --example load_monitor`
 //!
@@ -6,7 +6,7 @@
 //! readings ──> judged ──> changes (by server) ──> print
 //! ```
 
-#![expect(clippy::print_stdout, reason = "an example shows what it does")]
+#![expect(clippy::print_stdout, reason = "an example prints its results")]
 
 use std::{fs, io};
 
@@ -19,25 +19,25 @@ const SERVERS: [&str; 2] = ["ec2_cpu_utilization_5f5533", "rds_cpu_utilization_e
 struct Reading {
     server: String,
     at: String,
-    /// The CPU, in percent.
+    /// CPU utilization in percent.
     load: f64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-enum Mood {
+enum LoadLevel {
     Idle,
     Busy,
     Overloaded,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Judged {
+struct ClassifiedReading {
     server: String,
     at: String,
-    mood: Mood,
+    mood: LoadLevel,
 }
 
-/// The lines of a series, as they stand in its file.
+/// Reads the series of `server` in file order.
 fn readings(server: &str) -> io::Result<Vec<Reading>> {
     let text = fs::read_to_string(format!("examples/data/nab/{server}.csv"))?;
     let reading = |line: &str| {
@@ -47,17 +47,17 @@ fn readings(server: &str) -> io::Result<Vec<Reading>> {
     Ok(text.lines().filter_map(reading).collect())
 }
 
-fn judge(Reading { server, at, load }: Reading) -> Option<Judged> {
+fn classify(Reading { server, at, load }: Reading) -> Option<ClassifiedReading> {
     let mood = match load {
-        ..30.0 => Mood::Idle,
-        ..60.0 => Mood::Busy,
-        _ => Mood::Overloaded,
+        ..30.0 => LoadLevel::Idle,
+        ..60.0 => LoadLevel::Busy,
+        _ => LoadLevel::Overloaded,
     };
-    Some(Judged { server, at, mood })
+    Some(ClassifiedReading { server, at, mood })
 }
 
-/// Only what is other than before.
-fn change(last: &mut Option<Mood>, judged: Judged) -> Option<Judged> {
+/// Passes a reading only if its level differs from the previous one.
+fn change(last: &mut Option<LoadLevel>, judged: ClassifiedReading) -> Option<ClassifiedReading> {
     (last.replace(judged.mood) != Some(judged.mood)).then_some(judged)
 }
 
@@ -67,9 +67,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         SERVERS.into_iter().map(readings).collect::<io::Result<Vec<_>>>()?.into_iter().flatten().collect();
     let mut system = System::new("loads", Registry::new());
     let servers = system.source("servers", move || series.clone());
-    let judged = system.stage("judged", judge);
-    let changes = system.stage_by("changes", |judged: &Judged| judged.server.clone(), None, change);
-    let print = system.sink("print", |Judged { server, at, mood }| println!("{at}  {server} is {mood:?}"));
+    let judged = system.stage("judged", classify);
+    let changes =
+        system.stage_by("changes", |judged: &ClassifiedReading| judged.server.clone(), None, change);
+    let print =
+        system.sink("print", |ClassifiedReading { server, at, mood }| println!("{at}  {server} is {mood:?}"));
     system.link(&servers).to(&judged).to(&changes).to(&print);
     system.start(services_in(".")?)?.wait().await?;
     Ok(())

@@ -1,14 +1,15 @@
-//! What keeping a journal costs: node completions per second over 64 concurrent runs, beside the sync rate of the disk.
+//! Journal benchmark: node completions per second over 64 concurrent runs, compared with the sync rate of the disk.
 //!
-//! Every run is a chain of trivial nodes; a run ends when all its completions and its end are durable. Effectful nodes
-//! begin only when all before them is. The floor is one thread that writes 200 bytes and syncs. All are measured in turn, three rounds; medians are told.
+//! Every run is a chain of trivial nodes, and ends when all its completions and its end record are durable. An
+//! effectful node starts only when all earlier records are durable. The floor is one thread that writes 200 bytes and
+//! syncs. The candidates alternate over three rounds, and the medians are reported.
 //!
 //! `cargo bench --bench journal [-- FOLDER]`
 
 #![expect(
     clippy::expect_used,
     clippy::print_stdout,
-    reason = "a bench prints its figures and stops at a mistake"
+    reason = "a benchmark prints its results and panics on errors"
 )]
 
 use std::{
@@ -33,7 +34,7 @@ use serde::Deserialize;
 
 const RUNS: usize = 64;
 const NODES: usize = 100;
-const TIME: Duration = Duration::from_secs(4);
+const MEASURE_TIME: Duration = Duration::from_secs(4);
 
 macro_rules! node {
     ($type:ident, $effect:expr) => {
@@ -73,20 +74,21 @@ fn chain(kind: &str) -> Workflow {
     builder.build(&registry).expect("a valid workflow")
 }
 
-/// Completions per second of 64 runs at a time, each begun anew when it ends.
+/// Measures completions per second with 64 concurrent runs, each restarted when it ends.
 fn completions(kind: &str, settings: Settings) -> f64 {
     let executor = tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("an executor");
     let runtime = LocalRuntime::with_settings(Services::default(), settings).expect("settings");
-    let (workflow, done) = (chain(kind), Arc::new(AtomicU64::new(0)));
+    let (workflow, completed) = (chain(kind), Arc::new(AtomicU64::new(0)));
     let started = Instant::now();
     executor.block_on(async {
         let runs: Vec<_> = (0..RUNS)
             .map(|_| {
-                let (runtime, workflow, done) = (runtime.clone(), workflow.clone(), Arc::clone(&done));
+                let (runtime, workflow, completed) =
+                    (runtime.clone(), workflow.clone(), Arc::clone(&completed));
                 tokio::spawn(async move {
-                    while started.elapsed() < TIME {
+                    while started.elapsed() < MEASURE_TIME {
                         runtime.execute_async(&workflow, Params::new()).await.expect("the run completes");
-                        done.fetch_add(NODES as u64, Ordering::Relaxed);
+                        completed.fetch_add(NODES as u64, Ordering::Relaxed);
                     }
                 })
             })
@@ -95,7 +97,7 @@ fn completions(kind: &str, settings: Settings) -> f64 {
             run.await.expect("no run panics");
         }
     });
-    done.load(Ordering::Relaxed) as f64 / started.elapsed().as_secs_f64()
+    completed.load(Ordering::Relaxed) as f64 / started.elapsed().as_secs_f64()
 }
 
 fn journaled(kind: &str, folder: &Path) -> f64 {
@@ -109,7 +111,7 @@ fn journaled(kind: &str, folder: &Path) -> f64 {
 fn syncs(folder: &Path) -> f64 {
     let mut file = File::create(folder.join("floor")).expect("a file");
     let (started, mut count) = (Instant::now(), 0_u64);
-    while started.elapsed() < TIME {
+    while started.elapsed() < MEASURE_TIME {
         file.write_all(&[7; 200]).expect("written");
         file.sync_data().expect("synced");
         count += 1;
@@ -118,11 +120,11 @@ fn syncs(folder: &Path) -> f64 {
 }
 
 /// Measures a rate with its files in a folder.
-type Measure = fn(&Path) -> f64;
+type RateBenchmark = fn(&Path) -> f64;
 
 fn main() {
     let folder = std::env::args().skip(1).find(|arg| !arg.starts_with('-')).unwrap_or_else(|| ".".to_owned());
-    let candidates: [(&str, Measure); 4] = [
+    let candidates: [(&str, RateBenchmark); 4] = [
         ("write and sync, one thread", syncs),
         ("pure nodes, journal", |folder| journaled("Add", folder)),
         ("effectful nodes, journal", |folder| journaled("Act", folder)),
@@ -135,7 +137,7 @@ fn main() {
             rates.push(measure(folder.path()));
         }
     }
-    println!("{RUNS} runs of {NODES} nodes at a time, per second (median of 3 rounds, least .. most)");
+    println!("{RUNS} concurrent runs of {NODES} nodes, per second (median of 3 rounds, min .. max)");
     for ((name, _), rates) in candidates.iter().zip(&mut rates) {
         rates.sort_by(f64::total_cmp);
         println!("  {name:<28} {:>12.0}   {:.0} .. {:.0}", rates[1], rates[0], rates[2]);

@@ -1,17 +1,17 @@
-//! What running a workflow costs beside the work of its nodes, next to a floor measured in the same process.
+//! Benchmark of the runtime's overhead per node, compared with a floor measured in the same process.
 //!
-//! The floor `F` is a sequential loop in topological order over boxed async nodes with `Arc<dyn Any>` slots: about the
-//! least that a dynamic graph of futures can cost. Every figure is the median over rounds; in each round the floor and
-//! all candidates run once, and ratios are medians of the ratios within a round, so that a loaded machine slows both.
-//! Times are CPU time of the whole process (threads included), wall time beside it.
+//! The floor `F` is a sequential loop in topological order over boxed async nodes with `Arc<dyn Any>` slots. That is
+//! about the minimum cost of a dynamic graph of futures. Each round runs the floor and all candidates once, and every
+//! result is the median over rounds. Ratios are computed within a round, so that machine load affects both sides. Times
+//! are the CPU time of the whole process (all threads) and wall time.
 //!
-//! `cargo bench --bench overhead [-- FILTER]`; under a tool that counts instructions, one candidate alone:
-//! `valgrind --tool=callgrind BENCH FILTER --only NAME --rounds N`
+//! `cargo bench --bench overhead [-- FILTER]`. To count the instructions of one candidate: `valgrind --tool=callgrind
+//! BENCH FILTER --only NAME --rounds N`
 
 #![expect(
     clippy::expect_used,
     clippy::print_stdout,
-    reason = "a bench prints its figures and stops at a mistake"
+    reason = "a benchmark prints its results and panics on errors"
 )]
 
 mod floor;
@@ -25,7 +25,7 @@ use kailash::{
     LocalRuntime, OutputRetention, ParallelRuntime, Params, Services, Settings, Value, Workflow,
     WorkflowBuilder, value,
 };
-use measure::{Round, report};
+use measure::{Comparison, report};
 
 fn chain(kind: &str, length: usize) -> Workflow {
     let mut builder = WorkflowBuilder::new("chain");
@@ -35,7 +35,7 @@ fn chain(kind: &str, length: usize) -> Workflow {
             builder.add_connection(format!("n{}", i - 1), "out", format!("n{i}"), "a");
         }
     }
-    built(&builder)
+    build_workflow(&builder)
 }
 
 fn fan(width: usize) -> Workflow {
@@ -46,10 +46,10 @@ fn fan(width: usize) -> Workflow {
         builder.add_connection("first", "out", format!("n{i}"), "a");
         builder.add_connection(format!("n{i}"), "out", "last", format!("x{i}"));
     }
-    built(&builder)
+    build_workflow(&builder)
 }
 
-/// 100 layers of 100 nodes; each takes three of the layer before.
+/// Builds 100 layers of 100 nodes, each with three inputs from the previous layer.
 fn layered(kind: &str) -> (Workflow, Vec<Vec<usize>>) {
     let mut builder = WorkflowBuilder::new("layered");
     let mut edges: Vec<Vec<usize>> = Vec::new();
@@ -69,10 +69,10 @@ fn layered(kind: &str) -> (Workflow, Vec<Vec<usize>>) {
         }
         edges.push(from);
     }
-    (built(&builder), edges)
+    (build_workflow(&builder), edges)
 }
 
-fn built(builder: &WorkflowBuilder) -> Workflow {
+fn build_workflow(builder: &WorkflowBuilder) -> Workflow {
     builder.build(&nodes::registry()).expect("a bench workflow is valid")
 }
 
@@ -96,7 +96,7 @@ impl Runtimes {
 
 fn main() {
     let filter = std::env::args().skip(1).find(|arg| !arg.starts_with('-')).unwrap_or_default();
-    let wanted = |name: &str| name.contains(&filter);
+    let is_selected = |name: &str| name.contains(&filter);
     let services = Services::default;
     let runtimes = Runtimes {
         tokio: tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("an executor"),
@@ -105,36 +105,42 @@ fn main() {
     };
     println!("{}", measure::machine());
     for (name, length) in [("chain 100", 100), ("chain 10,000", 10_000)] {
-        if wanted(name) {
+        if is_selected(name) {
             overhead(&runtimes, name, &chain("Add", length), &floor::chain(length), Some("AddAsync"));
         }
     }
-    if wanted("fan 1,000") {
+    if is_selected("fan 1,000") {
         overhead(&runtimes, "fan 1,000", &fan(1000), &floor::fan(1000), None);
     }
-    if wanted("layered 10,000") {
+    if is_selected("layered 10,000") {
         let (workflow, edges) = layered("Add3");
         overhead(&runtimes, "layered 10,000", &workflow, &floor::layered(&edges), None);
     }
-    if wanted("compute") {
+    if is_selected("compute") {
         compute(&runtimes);
     }
-    if wanted("payload") {
+    if is_selected("payload") {
         payload(&runtimes);
     }
-    if wanted("document") {
+    if is_selected("document") {
         document();
     }
-    if wanted("process") && !measure::is_counting() {
+    if is_selected("process") && !measure::is_counting() {
         process::run();
     }
 }
 
-fn overhead(runtimes: &Runtimes, name: &str, workflow: &Workflow, floor: &floor::Graph, also: Option<&str>) {
+fn overhead(
+    runtimes: &Runtimes,
+    name: &str,
+    workflow: &Workflow,
+    floor: &floor::FloorGraph,
+    async_kind: Option<&str>,
+) {
     let count = workflow.nodes().len();
     let repeats = (20_000 / count).max(2);
-    let mut rounds = Round::new(name, count * repeats);
-    let others = also.map(|kind| chain(kind, count));
+    let mut rounds = Comparison::new(name, count * repeats);
+    let async_workflow = async_kind.map(|kind| chain(kind, count));
     rounds.run(61, |round| {
         round.measure("floor F", || (0..repeats).for_each(|_| runtimes.tokio.block_on(floor.run())));
         round.measure("Local", || (0..repeats).for_each(|_| runtimes.local(workflow)));
@@ -143,7 +149,7 @@ fn overhead(runtimes: &Runtimes, name: &str, workflow: &Workflow, floor: &floor:
             (0..repeats)
                 .for_each(|_| drop(kailash::Plan::new(workflow, &Services::default()).expect("a plan")));
         });
-        if let Some(workflow) = &others {
+        if let Some(workflow) = &async_workflow {
             round.measure("Local, async bodies", || (0..repeats).for_each(|_| runtimes.local(workflow)));
             round
                 .measure("Parallel, async bodies", || (0..repeats).for_each(|_| runtimes.parallel(workflow)));
@@ -152,7 +158,7 @@ fn overhead(runtimes: &Runtimes, name: &str, workflow: &Workflow, floor: &floor:
     report(&rounds, "floor F");
 }
 
-/// Nodes of about 101 µs: what Parallel adds to each, and how much faster two cores are.
+/// Measures the per-node overhead of Parallel and its speedup on two cores, with nodes of about 101 µs.
 fn compute(runtimes: &Runtimes) {
     let mut builder = WorkflowBuilder::new("compute");
     builder.add_node("Add", "first", Value::Null);
@@ -161,10 +167,10 @@ fn compute(runtimes: &Runtimes) {
         builder.add_node("Spin", format!("n{i}"), Value::Null);
         builder.add_connection("first", "out", format!("n{i}"), "a");
     }
-    let workflow = built(&builder);
+    let workflow = build_workflow(&builder);
     let (layered, _) = layered("Spin3");
     let spins = nodes::calibrate(101.0);
-    let mut rounds = Round::new("compute nodes of 101 µs, wide", count);
+    let mut rounds = Comparison::new("compute nodes of 101 µs, wide", count);
     rounds.run(41, |round| {
         round.measure("sequential loop", || {
             (0..count).for_each(|i| {
@@ -186,7 +192,7 @@ fn compute(runtimes: &Runtimes) {
         round.measure("Parallel", || runtimes.parallel(&workflow));
     });
     report(&rounds, "sequential loop");
-    let mut rounds = Round::new("compute nodes of 101 µs, layered 10,000", 10_000);
+    let mut rounds = Comparison::new("compute nodes of 101 µs, layered 10,000", 10_000);
     rounds.run(9, |round| {
         round.measure("sequential loop", || {
             (0..10_000).for_each(|i| {
@@ -198,7 +204,7 @@ fn compute(runtimes: &Runtimes) {
     report(&rounds, "sequential loop");
 }
 
-/// A payload of 1 MiB through 100 nodes.
+/// Passes a 1 MiB payload through 100 nodes.
 fn payload(runtimes: &Runtimes) {
     let mut builder = WorkflowBuilder::new("payload");
     builder.add_node("Pass", "n0", value!({"a": (Value::bytes(vec![7_u8; 1 << 20]))}));
@@ -206,17 +212,17 @@ fn payload(runtimes: &Runtimes) {
         builder.add_node("Pass", format!("n{i}"), Value::Null);
         builder.add_connection(format!("n{}", i - 1), "out", format!("n{i}"), "a");
     }
-    let workflow = built(&builder);
+    let workflow = build_workflow(&builder);
     let settings = Settings { keep: OutputRetention::Leaves, ..Settings::default() };
     let leaves = LocalRuntime::with_settings(Services::default(), settings).expect("settings");
-    let mut rounds = Round::new("1 MiB through 100 nodes", 100 * 50);
+    let mut rounds = Comparison::new("1 MiB through 100 nodes", 100 * 50);
     let blob = Arc::new(vec![7_u8; 1 << 20]);
     rounds.run(31, |round| {
         round.measure("clone at every node, freed", || {
             for _ in 0..50 {
-                let mut here = (*blob).clone();
+                let mut current = (*blob).clone();
                 for _ in 0..99 {
-                    here = std::hint::black_box(here.clone());
+                    current = std::hint::black_box(current.clone());
                 }
             }
         });
@@ -231,7 +237,7 @@ fn payload(runtimes: &Runtimes) {
     report(&rounds, "clone at every node, freed");
 }
 
-/// From the text of a document with 10,000 nodes to its plan.
+/// Measures each step from the text of a 10,000-node document to its plan.
 fn document() {
     let registry = nodes::registry();
     let mut text = String::from(r#"{"format": "1.0", "name": "long", "nodes": {"#);
@@ -250,7 +256,7 @@ fn document() {
     let document = read();
     let workflow = WorkflowBuilder::from(document.clone()).build(&registry).expect("a workflow");
     let plan = |workflow: &Workflow| kailash::Plan::new(workflow, &Services::default()).expect("a plan");
-    let mut rounds = Round::new("document of 10,000 nodes", 10_000);
+    let mut rounds = Comparison::new("document of 10,000 nodes", 10_000);
     rounds.run(31, |round| {
         round.measure("serde_json parse alone", || drop(serde_json::from_str::<serde_json::Value>(&text)));
         round.measure("text -> document", || drop(read()));

@@ -1,4 +1,4 @@
-//! Paired measurement: all candidates once in every round; medians over rounds.
+//! Paired measurement: every round runs each candidate once, and results are medians over rounds.
 
 use std::{collections::BTreeMap, time::Instant};
 
@@ -9,7 +9,7 @@ fn cpu_ns() -> f64 {
     now.tv_sec as f64 * 1e9 + now.tv_nsec as f64
 }
 
-/// The machine, for the record.
+/// Describes the machine for the report.
 pub(crate) fn machine() -> String {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let cpu = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
@@ -17,36 +17,36 @@ pub(crate) fn machine() -> String {
     format!("machine: {cores} cores,{}", model.trim_start_matches(['\t', ':']))
 }
 
-/// Whether one candidate is run for a tool that counts its instructions.
+/// Returns whether a single candidate runs under an instruction counter.
 pub(crate) fn is_counting() -> bool {
-    Counted::from_args().is_some()
+    InstructionCounting::from_args().is_some()
 }
 
-/// One candidate in one round, per node.
+/// The per-node times of one candidate in one round.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Measured {
+pub(crate) struct NodeTiming {
     pub(crate) cpu_ns: f64,
     pub(crate) wall_ns: f64,
 }
 
 /// All rounds of one comparison.
-pub(crate) struct Round {
+pub(crate) struct Comparison {
     title: String,
-    per: f64,
+    nodes: f64,
     order: Vec<String>,
-    samples: BTreeMap<String, Vec<Measured>>,
-    counted: Option<Counted>,
+    samples: BTreeMap<String, Vec<NodeTiming>>,
+    counting: Option<InstructionCounting>,
 }
 
-/// The one candidate to run, and how often, where a tool counts its instructions.
+/// The candidate to run under an instruction counter, and its number of rounds.
 #[derive(Clone)]
-pub(crate) struct Counted {
+pub(crate) struct InstructionCounting {
     pub(crate) name: String,
     pub(crate) rounds: usize,
 }
 
-impl Counted {
-    /// From `--only NAME --rounds N` on the command line.
+impl InstructionCounting {
+    /// Parses `--only NAME --rounds N` from the command line.
     pub(crate) fn from_args() -> Option<Self> {
         let after = |option: &str| std::env::args().skip_while(|arg| arg != option).nth(1);
         let name = after("--only")?;
@@ -54,60 +54,60 @@ impl Counted {
     }
 }
 
-impl Round {
-    /// A comparison whose figures are divided by `per` nodes.
-    pub(crate) fn new(title: &str, per: usize) -> Self {
+impl Comparison {
+    /// Creates a comparison whose times are divided by `nodes`.
+    pub(crate) fn new(title: &str, nodes: usize) -> Self {
         Self {
             title: title.to_owned(),
-            per: per as f64,
+            nodes: nodes as f64,
             order: Vec::new(),
             samples: BTreeMap::new(),
-            counted: Counted::from_args(),
+            counting: InstructionCounting::from_args(),
         }
     }
 
-    /// Runs `count` rounds after one to warm up.
+    /// Runs `count` rounds after one warm-up round.
     pub(crate) fn run(&mut self, count: usize, mut round: impl FnMut(&mut Self)) {
-        let counted = self.counted.as_ref().map(|counted| counted.rounds);
-        if counted.is_none() {
+        let counting = self.counting.as_ref().map(|counting| counting.rounds);
+        if counting.is_none() {
             round(self);
             self.samples.clear();
         }
-        for _ in 0..counted.unwrap_or(count) {
+        for _ in 0..counting.unwrap_or(count) {
             round(self);
         }
     }
 
     /// Measures a candidate once.
     pub(crate) fn measure(&mut self, name: &str, work: impl FnOnce()) {
-        if let Some(counted) = &self.counted {
-            // No clock either: valgrind knows no vDSO.
-            if counted.name == name {
+        if let Some(counting) = &self.counting {
+            // Skip the clocks too: valgrind does not support the vDSO.
+            if counting.name == name {
                 work();
             }
             return;
         }
         let (cpu, wall) = (cpu_ns(), Instant::now());
         work();
-        let wall_ns = wall.elapsed().as_nanos() as f64 / self.per;
-        let measured = Measured { cpu_ns: (cpu_ns() - cpu) / self.per, wall_ns };
-        if !self.order.iter().any(|known| known == name) {
+        let wall_ns = wall.elapsed().as_nanos() as f64 / self.nodes;
+        let timing = NodeTiming { cpu_ns: (cpu_ns() - cpu) / self.nodes, wall_ns };
+        if !self.order.iter().any(|existing| existing == name) {
             self.order.push(name.to_owned());
         }
-        self.samples.entry(name.to_owned()).or_default().push(measured);
+        self.samples.entry(name.to_owned()).or_default().push(timing);
     }
 
-    /// The medians of a candidate.
-    pub(crate) fn median(&self, name: &str) -> Measured {
+    /// Returns the medians of a candidate.
+    pub(crate) fn median(&self, name: &str) -> NodeTiming {
         let samples = &self.samples[name];
-        Measured {
+        NodeTiming {
             cpu_ns: median(samples.iter().map(|m| m.cpu_ns)),
             wall_ns: median(samples.iter().map(|m| m.wall_ns)),
         }
     }
 
-    fn ratio(&self, name: &str, base: &str, of: impl Fn(&Measured) -> f64) -> f64 {
-        median(self.samples[name].iter().zip(&self.samples[base]).map(|(a, b)| of(a) / of(b)))
+    fn ratio(&self, name: &str, base: &str, metric: impl Fn(&NodeTiming) -> f64) -> f64 {
+        median(self.samples[name].iter().zip(&self.samples[base]).map(|(a, b)| metric(a) / metric(b)))
     }
 }
 
@@ -118,7 +118,7 @@ fn median(values: impl Iterator<Item = f64>) -> f64 {
 }
 
 /// Prints a table of medians, with ratios to `base`.
-pub(crate) fn report(rounds: &Round, base: &str) {
+pub(crate) fn report(rounds: &Comparison, base: &str) {
     println!("\n{}", rounds.title);
     println!(
         "  {:<30} {:>12} {:>12} {:>9} {:>9} {:>12}",

@@ -1,4 +1,4 @@
-//! Trivial node types, so that what is measured is everything else.
+//! Trivial node types, so that the benchmark measures only the runtime.
 
 use std::{sync::OnceLock, time::Instant};
 
@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 fn total(inputs: &kailash::node::Inputs) -> i64 {
-    (0..inputs.len()).filter_map(|at| inputs.get(at).and_then(Value::as_i64)).sum()
+    (0..inputs.len()).filter_map(|index| inputs.get(index).and_then(Value::as_i64)).sum()
 }
 
 fn done(value: impl Into<Value>) -> Result<Outcome> {
@@ -23,7 +23,7 @@ macro_rules! node {
         #[serde(deny_unknown_fields)]
         struct $type {
             #[serde(default)]
-            #[expect(dead_code, reason = "gives documents something to say")]
+            #[expect(dead_code, reason = "lets documents contain a config")]
             step: i64,
         }
 
@@ -70,7 +70,7 @@ pub(crate) fn registry() -> Registry {
     registry
 }
 
-/// Arithmetic that no compiler shortens.
+/// Runs arithmetic that the compiler cannot optimize away.
 pub(crate) fn spin(seed: u64, rounds: u64) -> i64 {
     let mut x = seed | 1;
     for _ in 0..rounds {
@@ -81,7 +81,7 @@ pub(crate) fn spin(seed: u64, rounds: u64) -> i64 {
     (x >> 40) as i64
 }
 
-/// How many rounds take `micros` microseconds here; found once, as the best of several tries.
+/// Returns the number of rounds that take `micros` microseconds. Measured once, as the best of several attempts.
 pub(crate) fn calibrate(micros: f64) -> u64 {
     static ROUNDS: OnceLock<u64> = OnceLock::new();
     *ROUNDS.get_or_init(|| {

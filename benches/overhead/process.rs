@@ -1,4 +1,4 @@
-//! The whole process: from its start to its exit.
+//! Benchmark of a whole `kailash run` process, from start to exit.
 
 use std::{
     io::Write,
@@ -9,7 +9,7 @@ use std::{
 
 const RUNS: usize = 40;
 
-/// A document in which each node adds one to what the node before gave.
+/// Builds a document in which each node adds one to the output of the previous node.
 fn chain(length: usize) -> String {
     let node = |i: usize| {
         let expression = if i == 0 { "1" } else { "before + 1" };
@@ -25,22 +25,22 @@ fn chain(length: usize) -> String {
     )
 }
 
-/// The CPU time of all children that have ended, in seconds.
+/// Returns the CPU time of all exited children, in seconds.
 fn children_cpu() -> f64 {
-    let stat = std::fs::read_to_string("/proc/self/stat").expect("the process's own figures");
+    let stat = std::fs::read_to_string("/proc/self/stat").expect("the process statistics are readable");
     let after_name = stat.rsplit(')').next().unwrap_or_default();
-    // Fields 16 and 17 of proc(5), in ticks of 10 ms; the name, which may hold blanks, is field 2.
+    // Fields 16 and 17 of proc(5), in ticks of 10 ms. Field 2, the name, may contain spaces.
     let ticks = after_name.split_whitespace().skip(13).take(2).filter_map(|field| field.parse::<f64>().ok());
     ticks.sum::<f64>() / 100.0
 }
 
-struct Measured {
+struct ProcessTiming {
     median_ms: f64,
-    least_ms: f64,
+    min_ms: f64,
     cpu_ms: f64,
 }
 
-fn measure(document: &Path) -> Measured {
+fn measure(document: &Path) -> ProcessTiming {
     let before = children_cpu();
     let mut walls: Vec<f64> = (0..RUNS)
         .map(|_| {
@@ -57,10 +57,10 @@ fn measure(document: &Path) -> Measured {
         .collect();
     let cpu_ms = (children_cpu() - before) * 1e3 / RUNS as f64;
     walls.sort_by(f64::total_cmp);
-    Measured { median_ms: walls[RUNS / 2], least_ms: walls[0], cpu_ms }
+    ProcessTiming { median_ms: walls[RUNS / 2], min_ms: walls[0], cpu_ms }
 }
 
-/// `kailash run` of one node and of a chain, each in processes of its own.
+/// Measures `kailash run` with one node and with a chain, in a new process each time.
 pub(crate) fn run() {
     let measured = [1, 1000].map(|length| {
         let mut file = tempfile::Builder::new().suffix(".json").tempfile().expect("a file");
@@ -68,9 +68,9 @@ pub(crate) fn run() {
         measure(file.path())
     });
     println!("\nprocess start to exit, {RUNS} runs each");
-    println!("  {:<30} {:>12} {:>12} {:>12}", "", "median ms", "least ms", "CPU ms");
+    println!("  {:<30} {:>12} {:>12} {:>12}", "", "median ms", "min ms", "CPU ms");
     for (name, m) in ["one node", "chain of 1,000"].iter().zip(&measured) {
-        println!("  {name:<30} {:>12.1} {:>12.1} {:>12.1}", m.median_ms, m.least_ms, m.cpu_ms);
+        println!("  {name:<30} {:>12.1} {:>12.1} {:>12.1}", m.median_ms, m.min_ms, m.cpu_ms);
     }
     let per_node = (measured[1].cpu_ms - measured[0].cpu_ms) * 1e3 / 999.0;
     println!("  CPU of a node of the chain, document read, run and result printed: {per_node:.1} µs");

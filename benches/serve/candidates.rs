@@ -1,4 +1,4 @@
-//! The servers that are compared, each a process of its own that prints its address and serves until its stdin closes.
+//! The servers under comparison. Each runs in its own process, prints its address and serves until stdin closes.
 
 use std::{io::Read, path::Path, sync::Arc, time::Duration};
 
@@ -9,16 +9,16 @@ use kailash::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::Done;
+use crate::BenchResult;
 
-/// The candidates.
+/// The names of the candidates.
 pub(crate) const NAMES: [&str; 3] = ["echo", "host", "host, journalled"];
 
-/// The workflow.
+/// The workflow that each request executes.
 const TRIVIAL: &str = r#"{"format": "1.0", "name": "trivial",
     "nodes": [{"id": "one", "type": "Expression", "config": {"expression": "item"}}]}"#;
 
-/// Where the load goes, and what is sent there.
+/// Returns the request path and body for a candidate.
 pub(crate) fn target(name: &str) -> (&'static str, &'static str) {
     match name {
         "echo" => ("/", r#"{"inputs": {"item": 7}}"#),
@@ -27,7 +27,7 @@ pub(crate) fn target(name: &str) -> (&'static str, &'static str) {
 }
 
 /// Serves as candidate `name`, with its data in `folder`.
-pub(crate) fn serve(name: &str, folder: &Path) -> Done {
+pub(crate) fn serve(name: &str, folder: &Path) -> BenchResult {
     let executor = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     executor.block_on(async {
         match name {
@@ -39,7 +39,7 @@ pub(crate) fn serve(name: &str, folder: &Path) -> Done {
     })
 }
 
-async fn echo() -> Done {
+async fn echo() -> BenchResult {
     let router = Router::new().route("/", post(|Json(body): Json<serde_json::Value>| async { Json(body) }));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     println!("{}", listener.local_addr()?);
@@ -48,8 +48,8 @@ async fn echo() -> Done {
     Ok(())
 }
 
-/// A host that serves in the background.
-pub(crate) async fn host(folder: &Path, journal: bool) -> Done {
+/// Starts a host that serves in the background.
+pub(crate) async fn host(folder: &Path, journal: bool) -> BenchResult {
     let settings = [
         format!("host.data={}", folder.display()),
         format!("journal.enabled={journal}"),

@@ -1,4 +1,4 @@
-//! How soon `kailash serve` is ready, and how much memory it takes while nothing happens.
+//! Startup time and idle memory of `kailash serve`.
 
 use std::{
     io::{Read, Write},
@@ -7,20 +7,20 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{Done, median, resident_mb};
+use crate::{BenchResult, median, resident_mb};
 
-/// How often the process is started.
+/// Number of process starts.
 const STARTS: usize = 21;
 
-/// Starts the command again and again, and prints the medians.
-#[expect(clippy::disallowed_methods, reason = "memory settles after the start, and nothing tells when")]
-pub(crate) fn measure() -> Done {
+/// Starts the command repeatedly and prints the medians.
+#[expect(clippy::disallowed_methods, reason = "memory settles after startup, and no event signals when")]
+pub(crate) fn measure() -> BenchResult {
     let (mut ready, mut resident) = (Vec::new(), Vec::new());
     for _ in 0..STARTS {
         let folder = tempfile::tempdir()?;
         let port = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
         let address = format!("127.0.0.1:{port}");
-        let began = Instant::now();
+        let started = Instant::now();
         let mut server = Command::new(env!("CARGO_BIN_EXE_kailash"))
             .args(["serve", "--listen", &address, "--data"])
             .arg(folder.path().join("data"))
@@ -28,12 +28,12 @@ pub(crate) fn measure() -> Done {
             .stderr(Stdio::null())
             .spawn()?;
         while !is_ready(&address) {
-            if began.elapsed() > Duration::from_secs(10) {
+            if started.elapsed() > Duration::from_secs(10) {
                 return Err("kailash serve is not ready after 10 s".into());
             }
             std::hint::spin_loop();
         }
-        ready.push(began.elapsed().as_secs_f64() * 1e3);
+        ready.push(started.elapsed().as_secs_f64() * 1e3);
         std::thread::sleep(Duration::from_millis(200));
         resident.push(resident_mb(server.id())?);
         server.kill()?;
@@ -45,12 +45,12 @@ pub(crate) fn measure() -> Done {
 }
 
 fn is_ready(address: &str) -> bool {
-    let asked = || -> std::io::Result<bool> {
+    let probe = || -> std::io::Result<bool> {
         let mut stream = TcpStream::connect(address)?;
         stream.write_all(b"GET /ready HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        Ok(answer.starts_with("HTTP/1.1 200"))
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        Ok(response.starts_with("HTTP/1.1 200"))
     };
-    asked().unwrap_or(false)
+    probe().unwrap_or(false)
 }

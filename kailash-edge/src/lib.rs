@@ -1,6 +1,6 @@
 //! The edge platform of Kailash: [`kailash_cluster`] and [`kailash_insights`] under one name.
 //!
-//! Both log under targets that begin with `kailash_edge`, so one log filter covers them.
+//! Both log under targets that start with `kailash_edge`, so one log filter covers them.
 
 #[cfg(feature = "testing")]
 pub use kailash_cluster::testing;
@@ -9,6 +9,6 @@ pub use kailash_insights::{allocate, detect, warm};
 
 /// Monitoring of edges: metrics, health, alerts, analytics, and failure detection.
 pub mod monitor {
-    pub use kailash_cluster::suspicion;
+    pub use kailash_cluster::failure_detector;
     pub use kailash_insights::monitor::*;
 }

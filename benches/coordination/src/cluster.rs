@@ -1,4 +1,4 @@
-//! Three members of one system on this machine, each with a folder of its own.
+//! A local three-member cluster of one system, with one data folder per member.
 
 use std::{
     net::TcpListener,
@@ -9,24 +9,24 @@ use std::{
 
 use tokio::time::{Instant, sleep};
 
-use crate::{Done, etcd, kailash, options::Options, process::Process};
+use crate::{BenchResult, etcd, kailash, options::Options, process::Process};
 
-/// How many members a cluster has.
+/// Number of members in a cluster.
 pub(crate) const MEMBERS: usize = 3;
-/// How long a cluster may take to be ready.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// How often it is looked at until then.
-const LOOK: Duration = Duration::from_millis(20);
+/// Time limit for a cluster to become ready.
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Interval between readiness checks.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// What is measured.
+/// The system under test.
 #[derive(Clone)]
 pub(crate) enum System {
     Kailash(PathBuf),
     Etcd,
 }
 
-/// Where a member is.
-pub(crate) struct Place {
+/// The name, addresses and data folder of a member.
+pub(crate) struct MemberConfig {
     pub(crate) name: String,
     pub(crate) clients: String,
     pub(crate) peers: String,
@@ -35,7 +35,7 @@ pub(crate) struct Place {
 
 pub(crate) struct Cluster {
     system: System,
-    places: Vec<Place>,
+    configs: Vec<MemberConfig>,
     pub(crate) members: Vec<Process>,
     folder: tempfile::TempDir,
 }
@@ -47,8 +47,8 @@ pub(crate) enum Client {
 }
 
 impl System {
-    /// Those that are here and wanted.
-    pub(crate) fn found(options: &Options) -> Vec<Self> {
+    /// Returns the systems that are installed and selected.
+    pub(crate) fn available(options: &Options) -> Vec<Self> {
         let version =
             Command::new("etcd").arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
         let mut systems = vec![Self::Kailash(options.kailash.clone())];
@@ -71,106 +71,106 @@ impl System {
 }
 
 impl Cluster {
-    /// Begins a cluster with its data under the folder that `options` tell, and waits until every member takes puts.
-    pub(crate) async fn start(system: &System, options: &Options) -> Done<Self> {
+    /// Starts a cluster with its data under the folder in `options`, and waits until every member accepts puts.
+    pub(crate) async fn start(system: &System, options: &Options) -> BenchResult<Self> {
         let folder = tempfile::tempdir_in(&options.folder)?;
-        // All are held until all are known, so that no two are the same.
+        // Keep all listeners open until every port is chosen, so that the ports are distinct.
         let ports: Vec<_> =
             (0..2 * MEMBERS).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
         let addresses: Vec<_> =
-            ports.iter().map(|port| Ok(port.local_addr()?.to_string())).collect::<Done<_>>()?;
+            ports.iter().map(|port| Ok(port.local_addr()?.to_string())).collect::<BenchResult<_>>()?;
         drop(ports);
-        let places = (0..MEMBERS).map(|member| Place {
+        let configs = (0..MEMBERS).map(|member| MemberConfig {
             name: format!("edge-{}", member + 1),
             clients: addresses[2 * member].clone(),
             peers: addresses[2 * member + 1].clone(),
             data: folder.path().join(format!("data-{}", member + 1)),
         });
         let mut cluster =
-            Self { system: system.clone(), places: places.collect(), members: Vec::new(), folder };
+            Self { system: system.clone(), configs: configs.collect(), members: Vec::new(), folder };
         for member in 0..MEMBERS {
-            cluster.members.push(cluster.begin(member)?);
+            cluster.members.push(cluster.spawn_member(member)?);
         }
         cluster.ready().await?;
         Ok(cluster)
     }
 
-    fn begin(&self, member: usize) -> Done<Process> {
-        let place = &self.places[member];
-        let log = self.folder.path().join(format!("{}.log", place.name));
+    fn spawn_member(&self, member: usize) -> BenchResult<Process> {
+        let config = &self.configs[member];
+        let log = self.folder.path().join(format!("{}.log", config.name));
         match &self.system {
-            System::Kailash(program) => kailash::start(program, place, &self.places, &log),
-            System::Etcd => etcd::start(place, &self.places, &log),
+            System::Kailash(program) => kailash::start(program, config, &self.configs, &log),
+            System::Etcd => etcd::start(config, &self.configs, &log),
         }
     }
 
-    /// Begins a member again that is gone.
-    pub(crate) fn restart(&mut self, member: usize) -> Done {
-        self.members[member] = self.begin(member)?;
+    /// Restarts a member that has exited.
+    pub(crate) fn restart(&mut self, member: usize) -> BenchResult {
+        self.members[member] = self.spawn_member(member)?;
         Ok(())
     }
 
-    /// A connection to `member`.
-    pub(crate) async fn client(&self, member: usize) -> Done<Client> {
-        Client::connect(&self.system, &self.places[member].clients).await
+    /// Connects to `member`.
+    pub(crate) async fn client(&self, member: usize) -> BenchResult<Client> {
+        Client::connect(&self.system, &self.configs[member].clients).await
     }
 
-    /// Where clients reach `member`.
+    /// Returns the client address of `member`.
     pub(crate) fn address(&self, member: usize) -> (System, String) {
-        (self.system.clone(), self.places[member].clients.clone())
+        (self.system.clone(), self.configs[member].clients.clone())
     }
 
-    /// Waits until every member takes puts, all of them vote, and one leads. Gives that one.
-    pub(crate) async fn ready(&self) -> Done<usize> {
-        let until = Instant::now() + PATIENCE;
+    /// Waits until all members accept puts and vote, and one is the leader. Returns the leader.
+    pub(crate) async fn ready(&self) -> BenchResult<usize> {
+        let deadline = Instant::now() + READY_TIMEOUT;
         loop {
-            match self.look().await {
+            match self.find_leader().await {
                 Ok(Some(leader)) => return Ok(leader),
-                Err(error) if Instant::now() > until => return Err(error),
-                Ok(None) if Instant::now() > until => {
+                Err(error) if Instant::now() > deadline => return Err(error),
+                Ok(None) if Instant::now() > deadline => {
                     return Err(format!(
                         "{} has no leader after {} s",
                         self.system.name(),
-                        PATIENCE.as_secs()
+                        READY_TIMEOUT.as_secs()
                     )
                     .into());
                 }
-                _ => sleep(LOOK).await,
+                _ => sleep(POLL_INTERVAL).await,
             }
         }
     }
 
-    /// Who leads, if every member takes puts and all of them vote.
-    async fn look(&self) -> Done<Option<usize>> {
+    /// Returns the leader, if all members accept puts and vote.
+    async fn find_leader(&self) -> BenchResult<Option<usize>> {
         let mut leader = None;
         for member in 0..MEMBERS {
             let mut client = self.client(member).await?;
             client.put("ready", "yes").await?;
-            if !client.is_whole().await? {
+            if !client.all_members_vote().await? {
                 return Ok(None);
             }
-            if client.leads().await? {
+            if client.is_leader().await? {
                 leader = Some(member);
             }
         }
         Ok(leader)
     }
 
-    /// The time that all members together have had on processors.
-    pub(crate) fn cpu(&self) -> Done<Duration> {
+    /// Returns the total CPU time of all members.
+    pub(crate) fn cpu(&self) -> BenchResult<Duration> {
         self.members.iter().map(Process::cpu).sum()
     }
 }
 
 impl Client {
-    pub(crate) async fn connect(system: &System, address: &str) -> Done<Self> {
+    pub(crate) async fn connect(system: &System, address: &str) -> BenchResult<Self> {
         Ok(match system {
             System::Kailash(_) => Self::Kailash(kailash::Client::connect(address).await?),
             System::Etcd => Self::Etcd(etcd::Client::connect(address).await?),
         })
     }
 
-    pub(crate) async fn put(&mut self, key: &str, value: &str) -> Done {
+    pub(crate) async fn put(&mut self, key: &str, value: &str) -> BenchResult {
         match self {
             Self::Kailash(client) => client.put(key, value).await,
             Self::Etcd(client) => client.put(key, value).await,
@@ -178,22 +178,22 @@ impl Client {
     }
 
     /// A linearizable read.
-    pub(crate) async fn get(&mut self, key: &str) -> Done<Option<String>> {
+    pub(crate) async fn get(&mut self, key: &str) -> BenchResult<Option<String>> {
         match self {
             Self::Kailash(client) => client.get(key).await,
             Self::Etcd(client) => client.get(key).await,
         }
     }
 
-    async fn leads(&mut self) -> Done<bool> {
+    async fn is_leader(&mut self) -> BenchResult<bool> {
         match self {
-            Self::Kailash(client) => client.leads().await,
-            Self::Etcd(client) => client.leads().await,
+            Self::Kailash(client) => client.is_leader().await,
+            Self::Etcd(client) => client.is_leader().await,
         }
     }
 
-    /// Whether all members vote: those of etcd do from the start.
-    async fn is_whole(&mut self) -> Done<bool> {
+    /// Returns whether all members vote. In etcd they vote from the start.
+    async fn all_members_vote(&mut self) -> BenchResult<bool> {
         match self {
             Self::Kailash(client) => Ok(client.voters().await? == MEMBERS),
             Self::Etcd(_) => Ok(true),

@@ -1,4 +1,4 @@
-//! etcd: how its members begin, and its put, get and status over gRPC (`etcdserverpb`, the fields that are needed).
+//! etcd member startup and a gRPC client for put, get and status (a subset of `etcdserverpb`).
 
 use std::{path::Path, process::Command};
 
@@ -8,7 +8,7 @@ use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
 
-use crate::{Done, cluster::Place, grpc, process::Process, wire};
+use crate::{BenchResult, cluster::MemberConfig, grpc, process::Process, wire};
 
 #[derive(Clone, PartialEq, Message)]
 struct PutRequest {
@@ -61,21 +61,21 @@ struct ResponseHeader {
     member_id: u64,
 }
 
-/// The shortest election time that etcd takes with a heartbeat of 100 ms; it waits from one to two of it.
+/// The shortest election timeout that etcd accepts with a 100 ms heartbeat. etcd waits one to two times this long.
 const ELECTION_MS: &str = "500";
 
-/// Begins the member at `place`, of those at `all`.
-pub(crate) fn start(place: &Place, all: &[Place], log: &Path) -> Done<Process> {
-    let peers: Vec<_> = all.iter().map(|place| format!("{}=http://{}", place.name, place.peers)).collect();
-    let (clients, peer) = (format!("http://{}", place.clients), format!("http://{}", place.peers));
+/// Starts the member `config` of the cluster `all`.
+pub(crate) fn start(config: &MemberConfig, all: &[MemberConfig], log: &Path) -> BenchResult<Process> {
+    let peers: Vec<_> = all.iter().map(|config| format!("{}=http://{}", config.name, config.peers)).collect();
+    let (clients, peer) = (format!("http://{}", config.clients), format!("http://{}", config.peers));
     let mut command = Command::new("etcd");
     command
-        .args(["--name", &place.name, "--heartbeat-interval", "100", "--election-timeout", ELECTION_MS])
+        .args(["--name", &config.name, "--heartbeat-interval", "100", "--election-timeout", ELECTION_MS])
         .args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients])
         .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
         .args(["--initial-cluster", &peers.join(","), "--logger", "zap", "--log-level", "error"])
         .arg("--data-dir")
-        .arg(&place.data);
+        .arg(&config.data);
     Process::start(&mut command, log)
 }
 
@@ -86,15 +86,15 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) async fn connect(host: &str) -> Done<Self> {
+    pub(crate) async fn connect(host: &str) -> BenchResult<Self> {
         let wire = TokioIo::new(wire::connect(host).await?);
         let (sender, connection) = http2::Builder::new(TokioExecutor::new()).handshake(wire).await?;
-        // Whoever uses it is told how it ended.
+        // Requests report connection errors.
         tokio::spawn(async move { drop(connection.await) });
         Ok(Self { sender, host: host.to_owned() })
     }
 
-    pub(crate) async fn put(&mut self, key: &str, value: &str) -> Done {
+    pub(crate) async fn put(&mut self, key: &str, value: &str) -> BenchResult {
         let (key, value) = (Bytes::copy_from_slice(key.as_bytes()), Bytes::copy_from_slice(value.as_bytes()));
         let request = PutRequest { key, value };
         let _: PutResponse =
@@ -102,16 +102,16 @@ impl Client {
         Ok(())
     }
 
-    pub(crate) async fn get(&mut self, key: &str) -> Done<Option<String>> {
+    pub(crate) async fn get(&mut self, key: &str) -> BenchResult<Option<String>> {
         let request = RangeRequest { key: Bytes::copy_from_slice(key.as_bytes()) };
         let path = "/etcdserverpb.KV/Range";
-        let found: RangeResponse = grpc::call(&mut self.sender, &self.host, path, &request).await?;
-        let value = found.kvs.first().map(|entry| String::from_utf8(entry.value.to_vec()));
+        let response: RangeResponse = grpc::call(&mut self.sender, &self.host, path, &request).await?;
+        let value = response.kvs.first().map(|entry| String::from_utf8(entry.value.to_vec()));
         Ok(value.transpose()?)
     }
 
-    /// Whether the member that this is connected to leads.
-    pub(crate) async fn leads(&mut self) -> Done<bool> {
+    /// Returns whether the connected member is the leader.
+    pub(crate) async fn is_leader(&mut self) -> BenchResult<bool> {
         let path = "/etcdserverpb.Maintenance/Status";
         let status: StatusResponse =
             grpc::call(&mut self.sender, &self.host, path, &StatusRequest {}).await?;

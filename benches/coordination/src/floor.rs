@@ -1,4 +1,4 @@
-//! What the disk alone allows: 256 bytes appended and synced, one after the other.
+//! The disk baseline: sequential 256-byte appends, each followed by a sync.
 
 use std::{
     io::Write,
@@ -6,18 +6,18 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::Done;
+use crate::BenchResult;
 
 const TIME: Duration = Duration::from_secs(1);
 
-/// Appends that are synced, per second.
-pub(crate) fn syncs(folder: &Path) -> Done<f64> {
+/// Measures synced appends per second.
+pub(crate) fn syncs(folder: &Path) -> BenchResult<f64> {
     let mut file = tempfile::tempfile_in(folder)?;
-    let (began, mut count) = (Instant::now(), 0.0);
-    while began.elapsed() < TIME {
+    let (started, mut count) = (Instant::now(), 0.0);
+    while started.elapsed() < TIME {
         file.write_all(&[7; 256])?;
         file.sync_data()?;
         count += 1.0;
     }
-    Ok(count / began.elapsed().as_secs_f64())
+    Ok(count / started.elapsed().as_secs_f64())
 }

@@ -1,6 +1,7 @@
-//! Kills the leader again and again while each member has a client that puts, and then looks for all that was acknowledged.
+//! Failover benchmark: kills the leader repeatedly under write load, then reads back every acknowledged put.
 //!
-//! The gap is from the kill to the first acknowledgement of a put that was sent after the leader was gone, by any client.
+//! Each member has one client. The gap runs from the kill to the first acknowledgement of any put sent after the leader
+//! exited.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,45 +11,45 @@ use tokio::{
 };
 
 use crate::{
-    Done,
+    BenchResult,
     cluster::{Client, Cluster, MEMBERS, System},
     figures::{figure, median},
     options::Options,
     row::value,
 };
 
-/// How long there are puts before and after the leader is killed.
-const BEFORE: Duration = Duration::from_millis(1000);
-const AFTER: Duration = Duration::from_millis(300);
-/// How long a client waits for an answer before it asks again, and how long it waits after a failure.
-const TRY: Duration = Duration::from_millis(100);
-const AGAIN: Duration = Duration::from_millis(5);
-/// How long nobody may get an answer.
-const LONGEST: Duration = Duration::from_secs(30);
-/// How many read back at a time.
+/// Duration of the load before and after the leader is killed.
+const LOAD_BEFORE_KILL: Duration = Duration::from_millis(1000);
+const LOAD_AFTER_KILL: Duration = Duration::from_millis(300);
+/// Timeout of one put, and the delay after a failed put.
+const PUT_TIMEOUT: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(5);
+/// Maximum time without an acknowledgement.
+const MAX_GAP: Duration = Duration::from_secs(30);
+/// Number of concurrent clients that read the keys back.
 const READERS: usize = 16;
 
-struct Killed {
-    /// In ms.
+struct FailoverStats {
+    /// Failover gaps in ms.
     gaps: Vec<f64>,
     acknowledged: usize,
     lost: usize,
 }
 
-pub(crate) async fn measure(systems: &[System], options: &Options) -> Done {
+pub(crate) async fn measure(systems: &[System], options: &Options) -> BenchResult {
     println!("\n{} times kill -9 of the leader, one client with each member", options.kills);
-    println!("\n| | gap p50, ms | least | most | acknowledged | of them lost |\n|---|---|---|---|---|---|");
+    println!("\n| | gap p50, ms | min | max | acknowledged | lost |\n|---|---|---|---|---|---|");
     for system in systems {
         let mut killed = kill(system, options).await?;
         killed.gaps.sort_by(f64::total_cmp);
-        let [least, most] =
+        let [min, max] =
             [killed.gaps.first(), killed.gaps.last()].map(|gap| gap.copied().unwrap_or(f64::NAN));
         println!(
             "| {} | {} | {} | {} | {} | {} |",
             system.name(),
             figure(median(killed.gaps.iter().copied()), 0),
-            figure(least, 0),
-            figure(most, 0),
+            figure(min, 0),
+            figure(max, 0),
             killed.acknowledged,
             killed.lost
         );
@@ -56,7 +57,7 @@ pub(crate) async fn measure(systems: &[System], options: &Options) -> Done {
     Ok(())
 }
 
-async fn kill(system: &System, options: &Options) -> Done<Killed> {
+async fn kill(system: &System, options: &Options) -> BenchResult<FailoverStats> {
     let mut cluster = Cluster::start(system, options).await?;
     let (mut gaps, mut acknowledged) = (Vec::new(), Vec::new());
     for round in 0..options.kills {
@@ -72,19 +73,19 @@ async fn kill(system: &System, options: &Options) -> Done<Killed> {
                 tokio::spawn(write(system, address, numbers, Arc::clone(&last), stopped.clone()))
             })
             .collect();
-        sleep(BEFORE).await;
+        sleep(LOAD_BEFORE_KILL).await;
         if latest.borrow().is_none() {
             return Err("nothing was acknowledged before the leader was killed".into());
         }
         let killed = Instant::now();
         cluster.members[leader].kill()?;
         cluster.members[leader].wait()?;
-        let gone = Instant::now();
-        let answered = timeout(LONGEST, after(&mut latest, gone)).await;
-        let answered = answered.map_err(|_| "nothing is acknowledged after the leader is gone")??;
-        let gap = answered - killed;
+        let exited = Instant::now();
+        let acked_at = timeout(MAX_GAP, after(&mut latest, exited)).await;
+        let acked_at = acked_at.map_err(|_| "nothing is acknowledged after the leader is gone")??;
+        let gap = acked_at - killed;
         gaps.push(gap.as_secs_f64() * 1e3);
-        sleep(AFTER).await;
+        sleep(LOAD_AFTER_KILL).await;
         stop.send_replace(true);
         for writer in writers {
             acknowledged.append(&mut writer.await?);
@@ -93,25 +94,25 @@ async fn kill(system: &System, options: &Options) -> Done<Killed> {
     }
     cluster.ready().await?;
     eprintln!();
-    Ok(Killed { gaps, acknowledged: acknowledged.len(), lost: lost(&cluster, acknowledged).await? })
+    Ok(FailoverStats { gaps, acknowledged: acknowledged.len(), lost: lost(&cluster, acknowledged).await? })
 }
 
 /// An acknowledged put.
 #[derive(Clone, Copy)]
 struct Ack {
     sent: Instant,
-    answered: Instant,
+    acked_at: Instant,
 }
 
-/// When the first put was acknowledged that was sent after `gone`.
-async fn after(latest: &mut watch::Receiver<Option<Ack>>, gone: Instant) -> Done<Instant> {
-    // Copied, because writers wait while it is looked at.
-    let ack = *latest.wait_for(|ack| ack.is_some_and(|ack| ack.sent > gone)).await?;
-    Ok(ack.ok_or("no acknowledgement")?.answered)
+/// Returns the acknowledgement time of the first put sent after `exited`.
+async fn after(latest: &mut watch::Receiver<Option<Ack>>, exited: Instant) -> BenchResult<Instant> {
+    // Copy the value, because the borrow blocks the writers.
+    let ack = *latest.wait_for(|ack| ack.is_some_and(|ack| ack.sent > exited)).await?;
+    Ok(ack.ok_or("no acknowledgement")?.acked_at)
 }
 
-/// Puts `numbers` one after the other until `stopped`; gives those that were acknowledged. What was not answered may have
-/// been carried out or not, and is not looked for.
+/// Puts `numbers` sequentially until `stopped`, and returns the acknowledged ones. A put without a response has an
+/// unknown outcome and is not checked.
 async fn write(
     system: System,
     address: String,
@@ -125,14 +126,14 @@ async fn write(
             break;
         }
         let sent = Instant::now();
-        match timeout(TRY, attempt(&mut connection, &system, &address, number)).await {
+        match timeout(PUT_TIMEOUT, attempt(&mut connection, &system, &address, number)).await {
             Ok(Ok(())) => {
                 acknowledged.push(number);
-                last.send_replace(Some(Ack { sent, answered: Instant::now() }));
+                last.send_replace(Some(Ack { sent, acked_at: Instant::now() }));
             }
             Ok(Err(_)) => {
                 connection = None;
-                sleep(AGAIN).await;
+                sleep(RETRY_DELAY).await;
             }
             Err(_) => connection = None,
         }
@@ -140,7 +141,7 @@ async fn write(
     acknowledged
 }
 
-async fn attempt(connection: &mut Option<Client>, system: &System, address: &str, number: u64) -> Done {
+async fn attempt(connection: &mut Option<Client>, system: &System, address: &str, number: u64) -> BenchResult {
     if connection.is_none() {
         *connection = Some(Client::connect(system, address).await?);
     }
@@ -154,19 +155,19 @@ fn key(number: u64) -> String {
     format!("kill-{number:09}")
 }
 
-/// How many of the acknowledged puts cannot be read.
-async fn lost(cluster: &Cluster, acknowledged: Vec<u64>) -> Done<usize> {
+/// Counts the acknowledged puts that cannot be read.
+async fn lost(cluster: &Cluster, acknowledged: Vec<u64>) -> BenchResult<usize> {
     let share = acknowledged.len().div_ceil(READERS).max(1);
     let mut readers = Vec::new();
-    for (at, numbers) in acknowledged.chunks(share).enumerate() {
-        let mut client = cluster.client(at % MEMBERS).await?;
+    for (index, numbers) in acknowledged.chunks(share).enumerate() {
+        let mut client = cluster.client(index % MEMBERS).await?;
         let numbers = numbers.to_vec();
         readers.push(tokio::spawn(async move {
             let mut lost = 0;
             for number in numbers {
                 lost += usize::from(client.get(&key(number)).await? != Some(value(number)));
             }
-            Done::Ok(lost)
+            BenchResult::Ok(lost)
         }));
     }
     let mut lost = 0;

@@ -1,13 +1,13 @@
-//! The coordination of hosts beside etcd: three members each on this machine, the same client, keys and values.
+//! Benchmark of cluster coordination against etcd: three local members each, with the same client, keys and values.
 //!
 //! ```sh
 //! cargo build --release --bin kailash
 //! cargo run --release --manifest-path benches/coordination/Cargo.toml [-- OPTIONS] [PART...]
 //! ```
-//! Parts: `puts`, `kills`, `memory`; all of them if none is named. Options: `--kailash PROGRAM` (the one in
-//! `target/release`), `--folder FOLDER` for the members' data (the current one; it must be on a disk), `--rounds N`,
-//! `--seconds N`, `--clients N`
-//! (only the rows of so many), `--kills N`, `--only kailash|etcd`. Without `etcd` (Debian's package `etcd-server`) Kailash is measured alone.
+//! Parts: `puts`, `kills`, `memory` (default: all). Options: `--kailash PROGRAM` (default: the binary in
+//! `target/release`), `--folder FOLDER` for member data (default: the current folder; it must be on a disk), `--rounds
+//! N`, `--seconds N`, `--clients N` (only rows with this client count), `--kills N`, `--only kailash|etcd`. Without
+//! `etcd` (Debian package `etcd-server`), only Kailash is measured.
 
 mod cluster;
 mod etcd;
@@ -30,8 +30,8 @@ use cluster::System;
 use options::Options;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// What a step of the bench gives.
-type Done<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+/// The result of a benchmark step.
+type BenchResult<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 fn main() -> ExitCode {
     match run() {
@@ -43,13 +43,13 @@ fn main() -> ExitCode {
     }
 }
 
-fn run() -> Done {
+fn run() -> BenchResult {
     let options = Options::read(std::env::args().skip(1))?;
-    let systems = System::found(&options);
+    let systems = System::available(&options);
     let executor = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     executor.block_on(async {
         let mut terminate = signal(SignalKind::terminate())?;
-        // Whatever was begun is ended, and its folders go, when the measuring is dropped.
+        // Dropping the measurement kills its processes and removes their folders.
         tokio::select! {
             measured = measure(&systems, &options) => measured,
             _ = terminate.recv() => Err("terminated".into()),
@@ -58,7 +58,7 @@ fn run() -> Done {
     })
 }
 
-async fn measure(systems: &[System], options: &Options) -> Done {
+async fn measure(systems: &[System], options: &Options) -> BenchResult {
     println!("{}\nload before: {}", figures::machine()?, figures::load()?);
     if options.has("puts") {
         puts::measure(systems, options).await?;

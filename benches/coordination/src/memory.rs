@@ -1,11 +1,11 @@
-//! How much memory a member takes, before anything is kept and with 100,000 keys.
+//! Memory use per member, when empty and with 100,000 keys.
 
 use std::time::Duration;
 
 use tokio::time::sleep;
 
 use crate::{
-    Done,
+    BenchResult,
     cluster::{Cluster, MEMBERS, System},
     options::Options,
     process::{Memory, Process},
@@ -14,41 +14,41 @@ use crate::{
 
 const KEYS: u64 = 100_000;
 const CLIENTS: u64 = 64;
-/// How long members are left alone before they are looked at.
-const REST: Duration = Duration::from_secs(2);
+/// Idle time before memory is sampled.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 
-pub(crate) async fn measure(systems: &[System], options: &Options) -> Done {
+pub(crate) async fn measure(systems: &[System], options: &Options) -> BenchResult {
     println!(
-        "\nMB of memory per member (least .. most of {MEMBERS}), empty and with {KEYS} keys of {VALUE} bytes"
+        "\nMB of memory per member (min .. max of {MEMBERS}), empty and with {KEYS} keys of {VALUE} bytes"
     );
     println!(
-        "\n| | resident, empty | resident | of it its own | most ever resident |\n|---|---|---|---|---|"
+        "\n| | resident, empty | resident | anonymous | peak resident |\n|---|---|---|---|---|"
     );
     for system in systems {
         let cluster = Cluster::start(system, options).await?;
-        sleep(REST).await;
-        let empty = look(&cluster)?;
+        sleep(SETTLE_TIME).await;
+        let empty = sample(&cluster)?;
         fill(&cluster).await?;
-        sleep(REST).await;
-        let full = look(&cluster)?;
+        sleep(SETTLE_TIME).await;
+        let full = sample(&cluster)?;
         println!(
             "| {} | {} | {} | {} | {} |",
             system.name(),
             span(&empty, |memory| memory.resident),
             span(&full, |memory| memory.resident),
-            span(&full, |memory| memory.own),
-            span(&full, |memory| memory.most),
+            span(&full, |memory| memory.anonymous),
+            span(&full, |memory| memory.max),
         );
     }
     Ok(())
 }
 
-fn look(cluster: &Cluster) -> Done<Vec<Memory>> {
+fn sample(cluster: &Cluster) -> BenchResult<Vec<Memory>> {
     cluster.members.iter().map(Process::memory).collect()
 }
 
 /// Puts every key once, through the leader.
-async fn fill(cluster: &Cluster) -> Done {
+async fn fill(cluster: &Cluster) -> BenchResult {
     let leader = cluster.ready().await?;
     let mut clients = Vec::new();
     for number in 0..CLIENTS {
@@ -57,7 +57,7 @@ async fn fill(cluster: &Cluster) -> Done {
             for number in (number..KEYS).step_by(CLIENTS as usize) {
                 client.put(&key(number), &value(number)).await?;
             }
-            Done::Ok(())
+            BenchResult::Ok(())
         }));
     }
     for client in clients {
@@ -70,7 +70,7 @@ fn span(memory: &[Memory], of: impl Fn(&Memory) -> f64) -> String {
     let mut values: Vec<_> = memory.iter().map(of).collect();
     values.sort_by(f64::total_cmp);
     match values[..] {
-        [least, .., most] => format!("{least:.1} .. {most:.1}"),
+        [min, .., max] => format!("{min:.1} .. {max:.1}"),
         _ => "-".to_owned(),
     }
 }

@@ -1,8 +1,8 @@
-//! What the command line says.
+//! Command-line options of the benchmark.
 
 use std::{path::PathBuf, time::Duration};
 
-use crate::Done;
+use crate::BenchResult;
 
 /// The parts of the bench.
 const PARTS: [&str; 3] = ["puts", "kills", "memory"];
@@ -14,13 +14,13 @@ pub(crate) struct Options {
     pub(crate) time: Duration,
     pub(crate) kills: usize,
     pub(crate) only: Option<String>,
-    /// The rows with this many clients, if it is given.
+    /// If set, only rows with this client count run.
     pub(crate) clients: Option<usize>,
     parts: Vec<String>,
 }
 
 impl Options {
-    pub(crate) fn read(mut words: impl Iterator<Item = String>) -> Done<Self> {
+    pub(crate) fn read(mut words: impl Iterator<Item = String>) -> BenchResult<Self> {
         let built = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/release/kailash");
         let mut options = Self {
             kailash: built.into(),
@@ -33,7 +33,7 @@ impl Options {
             parts: Vec::new(),
         };
         while let Some(word) = words.next() {
-            let mut value = || words.next().ok_or_else(|| format!("{word} lacks its value"));
+            let mut value = || words.next().ok_or_else(|| format!("{word} needs a value"));
             match word.as_str() {
                 "--kailash" => options.kailash = value()?.into(),
                 "--folder" => options.folder = value()?.into(),
@@ -49,7 +49,7 @@ impl Options {
         Ok(options)
     }
 
-    /// Whether `part` is to be measured.
+    /// Returns whether `part` is selected.
     pub(crate) fn has(&self, part: &str) -> bool {
         self.parts.is_empty() || self.parts.iter().any(|named| named == part)
     }

@@ -1,7 +1,7 @@
-//! Throughput and times of puts: in each round every system takes its turn with every row, alone on the machine.
+//! Put throughput and latency. Each round runs every row on every system, one system at a time.
 
 use crate::{
-    Done,
+    BenchResult,
     cluster::{Cluster, System},
     figures::{figure, median},
     floor,
@@ -11,29 +11,29 @@ use crate::{
 };
 
 /// The rounds of each row, for each system.
-type Measured = Vec<Vec<Vec<Load>>>;
-/// A figure of a row: its name, how many digits of it are told, and itself.
+type Measurements = Vec<Vec<Vec<Load>>>;
+/// A reported metric: name, decimal places and accessor.
 type Figure = (&'static str, usize, fn(&Load) -> f64);
 
 const FIGURES: [Figure; 4] = [
     ("puts/s", 0, |load| load.rate),
     ("p50, ms", 2, |load| load.p50),
     ("p99, ms", 2, |load| load.p99),
-    ("CPU of the members, µs a put", 0, |load| load.cpu),
+    ("member CPU, µs per put", 0, |load| load.cpu),
 ];
 
-pub(crate) async fn measure(systems: &[System], options: &Options) -> Done {
-    let rows = Row::wanted(options.clients);
+pub(crate) async fn measure(systems: &[System], options: &Options) -> BenchResult {
+    let rows = Row::selected(options.clients);
     let mut floors = Vec::new();
-    let mut measured: Measured = systems.iter().map(|_| rows.iter().map(|_| Vec::new()).collect()).collect();
+    let mut measured: Measurements = systems.iter().map(|_| rows.iter().map(|_| Vec::new()).collect()).collect();
     for round in 0..options.rounds {
         floors.push(floor::syncs(&options.folder)?);
-        for turn in 0..systems.len() {
-            // Each is the first of a round as often as the other.
-            let at = (turn + round) % systems.len();
-            let cluster = Cluster::start(&systems[at], options).await?;
-            for (row, loads) in rows.iter().zip(&mut measured[at]) {
-                eprint!("\rround {} {:<8} {} clients  ", round + 1, systems[at].name(), row.clients);
+        for step in 0..systems.len() {
+            // Rotate the order, so that each system runs first equally often.
+            let index = (step + round) % systems.len();
+            let cluster = Cluster::start(&systems[index], options).await?;
+            for (row, loads) in rows.iter().zip(&mut measured[index]) {
+                eprint!("\rround {} {:<8} {} clients  ", round + 1, systems[index].name(), row.clients);
                 loads.push(load::put(&cluster, row, options.time).await?);
             }
         }
@@ -48,26 +48,26 @@ pub(crate) async fn measure(systems: &[System], options: &Options) -> Done {
     Ok(())
 }
 
-fn print(measured: &Measured, systems: &[System], rows: &[Row]) {
+fn print(measured: &Measurements, systems: &[System], rows: &[Row]) {
     let of = |name: &str, row: usize| -> &[Load] {
-        let at = systems.iter().position(|system| system.name() == name);
-        at.map_or(&[], |at| &measured[at][row])
+        let index = systems.iter().position(|system| system.name() == name);
+        index.map_or(&[], |index| &measured[index][row])
     };
     println!(
-        "\n| clients | to | measure | Kailash | etcd | ratio | least .. most |\n|---|---|---|---|---|---|---|"
+        "\n| clients | to | measure | Kailash | etcd | ratio | min .. max |\n|---|---|---|---|---|---|---|"
     );
-    for (at, row) in rows.iter().enumerate() {
-        let (kailash, etcd) = (of("kailash", at), of("etcd", at));
+    for (index, row) in rows.iter().enumerate() {
+        let (kailash, etcd) = (of("kailash", index), of("etcd", index));
         for (name, digits, measure) in FIGURES {
             let [ours, theirs] =
                 [kailash, etcd].map(|loads| figure(median(loads.iter().map(measure)), digits));
             let mut ratios: Vec<_> =
                 kailash.iter().zip(etcd).map(|(ours, theirs)| measure(ours) / measure(theirs)).collect();
             ratios.sort_by(f64::total_cmp);
-            let [least, most] =
+            let [min, max] =
                 [ratios.first(), ratios.last()].map(|ratio| figure(ratio.copied().unwrap_or(f64::NAN), 2));
             println!(
-                "| {} | {} | {name} | {ours} | {theirs} | {} | {least} .. {most} |",
+                "| {} | {} | {name} | {ours} | {theirs} | {} | {min} .. {max} |",
                 row.clients,
                 row.to(),
                 figure(median(ratios), 2),

@@ -1,14 +1,14 @@
-//! What a row of the bench sends: clients, to whom, keys and values.
+//! The workload of one table row: clients, their target, keys and values.
 
-/// How many keys there are.
+/// Number of distinct keys.
 pub(crate) const KEYS: u64 = 10_000;
-/// How long a value is.
+/// Length of a value in bytes.
 pub(crate) const VALUE: usize = 256;
 
-/// A number of clients, each with a connection of its own.
+/// A group of clients, each with its own connection.
 pub(crate) struct Row {
     pub(crate) clients: usize,
-    /// Whether they are spread over all members, or all with the leader.
+    /// Whether the clients connect to all members or only to the leader.
     pub(crate) spread: bool,
 }
 
@@ -20,10 +20,10 @@ impl Row {
         Self { clients: 64, spread: true },
     ];
 
-    /// Those that are wanted.
-    pub(crate) fn wanted(clients: Option<usize>) -> Vec<Self> {
-        let wanted = |row: &Self| clients.is_none_or(|clients| clients == row.clients);
-        Self::ALL.into_iter().filter(wanted).collect()
+    /// Returns the selected rows.
+    pub(crate) fn selected(clients: Option<usize>) -> Vec<Self> {
+        let selected = |row: &Self| clients.is_none_or(|clients| clients == row.clients);
+        Self::ALL.into_iter().filter(selected).collect()
     }
 
     pub(crate) fn to(&self) -> &'static str {
@@ -44,7 +44,7 @@ impl Iterator for Keys {
     type Item = String;
 
     fn next(&mut self) -> Option<String> {
-        // Knuth's linear congruential generator, of which the high bits are drawn from.
+        // Knuth's linear congruential generator; only the high bits are used.
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         Some(key((self.0 >> 33) % KEYS))
     }
@@ -54,7 +54,7 @@ pub(crate) fn key(number: u64) -> String {
     format!("key-{number:06}")
 }
 
-/// A value that tells which one it is.
+/// Returns a value that encodes `number`.
 pub(crate) fn value(number: u64) -> String {
     format!("{number:0VALUE$}")
 }

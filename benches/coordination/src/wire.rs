@@ -1,10 +1,10 @@
-//! Connections of both clients: TCP, nothing held back.
+//! TCP connections for both clients, with Nagle's algorithm disabled.
 
 use tokio::net::TcpStream;
 
-use crate::Done;
+use crate::BenchResult;
 
-pub(crate) async fn connect(host: &str) -> Done<TcpStream> {
+pub(crate) async fn connect(host: &str) -> BenchResult<TcpStream> {
     let stream = TcpStream::connect(host).await?;
     stream.set_nodelay(true)?;
     Ok(stream)

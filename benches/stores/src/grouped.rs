@@ -1,4 +1,4 @@
-//! Group commit for stores that have none: one thread commits all that waits.
+//! Group commit for stores that lack it: one thread commits all queued records.
 
 use std::sync::{
     Mutex,
@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 type Record = (u128, u64, Bytes);
 
-/// A store behind a thread of its own.
+/// A store behind a dedicated commit thread.
 pub(crate) struct Grouped(Mutex<Sender<(Record, Sender<()>)>>);
 
 impl Grouped {
@@ -18,11 +18,11 @@ impl Grouped {
         let (sender, receiver) = channel::<(Record, Sender<()>)>();
         std::thread::spawn(move || {
             while let Ok(first) = receiver.recv() {
-                let (records, answers): (Vec<_>, Vec<_>) =
+                let (records, acks): (Vec<_>, Vec<_>) =
                     std::iter::once(first).chain(receiver.try_iter().take(1000)).unzip();
                 commit(&records);
-                for answer in answers {
-                    answer.send(()).expect("whoever waits is still there: it waits for this");
+                for ack in acks {
+                    ack.send(()).expect("whoever waits is still there: it waits for this");
                 }
             }
         });
@@ -33,7 +33,7 @@ impl Grouped {
     pub(crate) fn append(&self, run: u128, seq: u64, body: Bytes) {
         let (sender, receiver) = channel();
         let queue = self.0.lock().expect("no writer panics").clone();
-        queue.send(((run, seq, body), sender)).expect("the thread lives");
-        receiver.recv().expect("an answer");
+        queue.send(((run, seq, body), sender)).expect("the commit thread is running");
+        receiver.recv().expect("an acknowledgement");
     }
 }

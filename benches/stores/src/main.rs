@@ -1,8 +1,8 @@
-//! Journal candidates side by side: completions per second that are durable, over 64 concurrent runs.
+//! Comparison of journal stores: durable completions per second over 64 concurrent runs.
 //!
-//! Every candidate gets the same load: 64 threads, each with a run of its own, append a record of 200 bytes and wait
-//! until it is durable. redb and fjall are given a thread that commits all that waits at once, as our log has, because
-//! a commit for each record is bounded by the disk alone. The floor is a loop that writes 200 bytes and syncs.
+//! Every candidate gets the same load: 64 threads, one per run, append a 200-byte record and wait until it is durable.
+//! Like the segment log, redb and fjall get a group commit thread, because one commit per record would measure only the
+//! disk. The floor is a loop that writes 200 bytes and syncs.
 //!
 //! `cargo run --release --manifest-path benches/stores/Cargo.toml [-- FOLDER]`
 
@@ -29,7 +29,7 @@ const RUNS: u128 = 64;
 const RECORD: usize = 200;
 const TIME: Duration = Duration::from_secs(4);
 
-/// How many records a second `append` takes when each of the runs waits for its own.
+/// Measures the records per second that `append` accepts when each run waits for its own record.
 fn rate(append: impl Fn(u128, u64, Bytes) + Sync) -> f64 {
     let started = Instant::now();
     let body = Bytes::from(vec![7; RECORD]);

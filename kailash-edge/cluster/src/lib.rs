@@ -1,10 +1,10 @@
 //! Clusters of Kailash hosts: Raft, replicated state, failure detection and the lifecycle of a host.
 //!
-//! Log targets begin with `kailash_edge`, the crate that re-exports this one.
+//! Log targets start with `kailash_edge`, the crate that re-exports this one.
 
 pub mod coordination;
+pub mod failure_detector;
 pub mod lifecycle;
-pub mod suspicion;
 pub mod table;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

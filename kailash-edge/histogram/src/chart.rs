@@ -1,4 +1,4 @@
-//! Histograms under each other, as text.
+//! A text listing of named histograms.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use crate::Histogram;
 pub struct AsciiChart(Vec<(String, Histogram)>);
 
 impl AsciiChart {
-    /// A chart of nothing.
+    /// Creates an empty chart.
     #[must_use]
     pub fn new() -> Self {
         Self::default()

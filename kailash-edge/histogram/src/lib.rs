@@ -1,10 +1,9 @@
-//! Small histograms, in the place of the published crate `base2histogram` 0.2.3.
+//! Small histograms that replace the published crate `base2histogram` 0.2.3.
 //!
-//! openraft counts the sizes of its batches with that crate, whose first histogram makes tables of 26 MB that stay: more
-//! than all else that a member of a cluster takes. Nobody reads these counts here (they are told only with openraft's
-//! feature `runtime-stats`, which is off). This crate has the interface that openraft uses, and 520 bytes for each
-//! histogram: the values of one power of two are counted together. It goes when the published one makes its tables when
-//! they are asked for.
+//! openraft counts its batch sizes with that crate. Its first histogram allocates 26 MB of permanent tables, more than
+//! the rest of a cluster member uses. Kailash never reads these counts: openraft reports them only with its feature
+//! `runtime-stats`, which is off. This crate provides the interface that openraft uses, with one bucket per power of
+//! two and 520 bytes per histogram. Remove it when the published crate builds its tables lazily.
 
 mod chart;
 mod stats;
@@ -14,22 +13,22 @@ pub use stats::PercentileStats;
 
 use std::marker::PhantomData;
 
-/// Counts values by their powers of two.
+/// A histogram with one bucket per power of two.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Histogram<T = ()> {
-    /// By the number of bits of a value: 0 alone, 1 alone, 2..=3, 4..=7 and so on.
+    /// Counts by bit length of the value: 0, 1, 2..=3, 4..=7 and so on.
     counts: [u64; 65],
-    mark: PhantomData<T>,
+    marker: PhantomData<T>,
 }
 
 impl<T> Default for Histogram<T> {
     fn default() -> Self {
-        Self { counts: [0; 65], mark: PhantomData }
+        Self { counts: [0; 65], marker: PhantomData }
     }
 }
 
 impl<T> Histogram<T> {
-    /// A histogram without values.
+    /// Creates an empty histogram.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -46,26 +45,26 @@ impl<T> Histogram<T> {
         self.counts[bits] += times;
     }
 
-    /// How many values were counted.
+    /// Returns the number of recorded values.
     #[must_use]
     pub fn total(&self) -> u64 {
         self.counts.iter().sum()
     }
 
-    /// The largest value that `permille` of a thousand values are not above, as the largest of its power of two; 0 if
-    /// nothing was counted.
+    /// Returns the upper bound of the bucket that contains the quantile `permille` / 1000, or 0 if the histogram is
+    /// empty.
     #[must_use]
     pub fn permille(&self, permille: u64) -> u64 {
         let rank = (self.total() * permille).div_ceil(1000).max(1);
         let mut seen = 0;
-        let found = self.counts.iter().position(|count| {
+        let bucket = self.counts.iter().position(|count| {
             seen += count;
             seen >= rank
         });
-        found.map_or(0, largest)
+        bucket.map_or(0, bucket_max)
     }
 
-    /// What its values are like.
+    /// Returns the sample count and percentiles.
     #[must_use]
     pub fn percentile_stats(&self) -> PercentileStats {
         PercentileStats {
@@ -82,8 +81,8 @@ impl<T> Histogram<T> {
     }
 }
 
-/// The largest value of so many bits.
-fn largest(bits: usize) -> u64 {
+/// Returns the largest value of this bit length.
+fn bucket_max(bits: usize) -> u64 {
     match bits {
         0 => 0,
         bits => u64::MAX >> (64 - bits),

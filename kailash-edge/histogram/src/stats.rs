@@ -1,12 +1,12 @@
-//! What the values of a histogram are like.
+//! Percentile summary of a histogram.
 
 use std::fmt;
 
-/// How many values there are, and which so many of a hundred are not above.
+/// The sample count and percentiles of a histogram.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the names of percentiles say all")]
+#[expect(missing_docs, reason = "the percentile names are self-explanatory")]
 pub struct PercentileStats {
-    /// How many values.
+    /// The number of values.
     pub samples: u64,
     pub p0_1: u64,
     pub p1: u64,

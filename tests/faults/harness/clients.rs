@@ -11,7 +11,7 @@ use std::{
 use kailash::Value;
 use kailash_edge::{
     coordination::state::Expect,
-    testing::linearizability::{Asked, History, Seen, Told, Verdict, check},
+    testing::linearizability::{History, MapRequest, MapResponse, Verdict, VersionedEntry, check},
 };
 use rand::RngExt;
 use reqwest::{Client as Http, StatusCode};
@@ -63,7 +63,7 @@ impl Clients {
 
     /// Waits until as many more operations were answered.
     pub(crate) async fn answered(&self, more: usize) {
-        let answered = || self.shared.history.lock().unwrap().answered();
+        let answered = || self.shared.history.lock().unwrap().completed_count();
         let (before, began) = (answered(), Instant::now());
         while answered() < before + more {
             assert!(began.elapsed().as_secs() < 60, "clients are served");
@@ -98,7 +98,7 @@ impl Clients {
             ended.unwrap();
         }
         let history = self.shared.history.lock().unwrap().clone();
-        let answered = history.answered();
+        let answered = history.completed_count();
         assert!(answered >= ENOUGH, "only {answered} operations were answered: they tell nothing");
         match check(&history, STEPS) {
             Verdict::Linearizable => answered,
@@ -132,14 +132,17 @@ impl Shared {
         let key = format!("k{}", rand::rng().random_range(0..KEYS));
         let at = format!("{url}/cluster/map/{key}");
         let asked = match rand::rng().random_range(0..10) {
-            0..4 => Asked::Get,
-            4 => Asked::Put { value: self.value(), expect: Expect::Absent },
-            5 => Asked::Put { value: self.value(), expect: Expect::Version(rand::rng().random_range(1..20)) },
-            6 => Asked::Delete { expect: Expect::Any },
-            _ => Asked::Put { value: self.value(), expect: Expect::Any },
+            0..4 => MapRequest::Get,
+            4 => MapRequest::Put { value: self.value(), expect: Expect::Absent },
+            5 => MapRequest::Put {
+                value: self.value(),
+                expect: Expect::Version(rand::rng().random_range(1..20)),
+            },
+            6 => MapRequest::Delete { expect: Expect::Any },
+            _ => MapRequest::Put { value: self.value(), expect: Expect::Any },
         };
         let request = match &asked {
-            Asked::Put { value, expect } => {
+            MapRequest::Put { value, expect } => {
                 let version = match expect {
                     Expect::Absent => Some(0),
                     Expect::Version(version) => Some(*version),
@@ -147,7 +150,7 @@ impl Shared {
                 };
                 http.put(at).json(&json!({ "value": value, "if_version": version }))
             }
-            Asked::Delete { .. } => http.delete(at),
+            MapRequest::Delete { .. } => http.delete(at),
             _ => http.get(at),
         };
         let place = {
@@ -164,13 +167,13 @@ impl Shared {
         let status = answer.status();
         let Ok(content) = answer.json::<Json>().await else { return false };
         let Some(told) = told(&asked, status, &content) else { return false };
-        if matches!(told, Told::Written { .. } | Told::Deleted { .. }) {
+        if matches!(told, MapResponse::Written { .. } | MapResponse::Deleted { .. }) {
             // Only one that began after a fault shows that it is over.
             self.acknowledged.fetch_max(self.since(called), Ordering::SeqCst);
         }
         let mut history = self.history.lock().unwrap();
         let now = self.since(Instant::now());
-        history.answer(place, told, now);
+        history.complete(place, told, now);
         true
     }
 
@@ -181,17 +184,19 @@ impl Shared {
 }
 
 /// What an answer tells; none if nobody knows what became of the operation.
-fn told(asked: &Asked, status: StatusCode, content: &Json) -> Option<Told> {
+fn told(asked: &MapRequest, status: StatusCode, content: &Json) -> Option<MapResponse> {
     let version = || content["version"].as_u64().unwrap();
     match (asked, status.as_u16()) {
-        (Asked::Get, 200) => {
+        (MapRequest::Get, 200) => {
             let value: Value = serde_json::from_value(content["value"].clone()).unwrap();
-            Some(Told::Found(Some(Seen { version: version(), value })))
+            Some(MapResponse::Found(Some(VersionedEntry { version: version(), value })))
         }
-        (Asked::Get, 404) => Some(Told::Found(None)),
-        (Asked::Put { .. }, 200) => Some(Told::Written { version: version(), length: None }),
-        (Asked::Put { .. }, 409) => Some(Told::Refused),
-        (Asked::Delete { .. }, 200) => Some(Told::Deleted { existed: content["existed"].as_bool().unwrap() }),
+        (MapRequest::Get, 404) => Some(MapResponse::Found(None)),
+        (MapRequest::Put { .. }, 200) => Some(MapResponse::Written { version: version(), length: None }),
+        (MapRequest::Put { .. }, 409) => Some(MapResponse::Refused),
+        (MapRequest::Delete { .. }, 200) => {
+            Some(MapResponse::Deleted { existed: content["existed"].as_bool().unwrap() })
+        }
         (_, 503 | 504 | 429) => None,
         (asked, status) => panic!("{asked:?} is answered with {status}: {content}"),
     }

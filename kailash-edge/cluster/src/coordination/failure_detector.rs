@@ -8,24 +8,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use kailash_core::{Text, exec::Monotonic};
 
 use super::{GroupEvent, MemberStatus, Role, Status, raft::MemberId};
-use crate::suspicion::{Peers, SuspicionSettings};
+use crate::failure_detector::{FailureDetectorSettings, PhiAccrualDetector};
 
 /// Tracks which members are unreachable while this member is the leader.
 #[derive(Debug)]
 pub(super) struct PeerFailureDetector {
-    settings: SuspicionSettings,
+    settings: FailureDetectorSettings,
     current: Option<TermState>,
 }
 
 #[derive(Debug)]
 struct TermState {
     term: u64,
-    peers: Peers<MemberId>,
+    peers: PhiAccrualDetector<MemberId>,
     lost: BTreeSet<MemberId>,
 }
 
 impl PeerFailureDetector {
-    pub(super) fn new(settings: SuspicionSettings) -> Self {
+    pub(super) fn new(settings: FailureDetectorSettings) -> Self {
         Self { settings, current: None }
     }
 
@@ -39,13 +39,13 @@ impl PeerFailureDetector {
         }
         let current = self.current.get_or_insert_with(|| TermState {
             term: status.term,
-            peers: Peers::new(self.settings),
+            peers: PhiAccrualDetector::new(self.settings),
             lost: BTreeSet::new(),
         });
         let now = micros(now.saturating_since(Monotonic::default()).as_micros());
         let silences = other_members(status)
             .map(|member| (member.id, member.silent_ms.map(|silent| micros(u128::from(silent) * 1000))));
-        let lost = current.peers.look(now, silences);
+        let lost = current.peers.check(now, silences);
         let previously_lost = std::mem::replace(&mut current.lost, lost);
         let to_event = |member: &MemberStatus| {
             let host = member.host.clone();

@@ -7,7 +7,7 @@ use openraft::{Config, SnapshotPolicy};
 use tokio::sync::watch;
 
 use super::SharedObserver;
-use crate::{lifecycle::Lifecycle, suspicion::SuspicionSettings};
+use crate::{failure_detector::FailureDetectorSettings, lifecycle::Lifecycle};
 
 /// The settings of a cluster member.
 #[derive(Clone, Debug)]
@@ -113,12 +113,12 @@ impl Settings {
 
     /// Returns the settings of the leader's failure detector. It declares a member that always responds promptly
     /// unreachable after about [`peer_timeout`](Self::peer_timeout).
-    pub(super) fn failure_detector_settings(&self) -> SuspicionSettings {
+    pub(super) fn failure_detector_settings(&self) -> FailureDetectorSettings {
         let micros = |time: Duration| i64::try_from(time.as_micros()).unwrap_or(i64::MAX);
         let (expected, silence) = (micros(self.heartbeat), micros(self.peer_timeout()));
         // The tolerated pause excludes the usual interval and a regular member's deviation from it. After a pause of
         // the leader itself, members get time for a few heartbeats.
-        SuspicionSettings { expected, pause: silence - 2 * expected, own_pause: silence / 5 * 3 }
+        FailureDetectorSettings { expected, pause: silence - 2 * expected, own_pause: silence / 5 * 3 }
     }
 
     /// Returns the openraft configuration.

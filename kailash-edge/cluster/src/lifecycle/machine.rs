@@ -1,115 +1,115 @@
-//! The machine: a state, the work under way, and which signals it takes.
+//! The lifecycle state machine: transitions and the count of work in flight.
 
 use kailash_core::{Error, ErrorKind};
 
 use super::{Signal, State};
 
-/// A host's lifecycle. Pure: it knows no clock and does nothing by itself.
+/// The lifecycle of a host. It has no clock and performs no I/O.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lifecycle {
     state: State,
-    under_way: u64,
+    in_flight: u64,
 }
 
-/// A signal or piece of work that does not fit the state.
+/// A signal or work item that the current state does not allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
-    /// The signal does not lead anywhere from here.
-    #[error("a host that is {state} takes no signal `{signal}`")]
+pub enum LifecycleError {
+    /// The state has no transition for the signal.
+    #[error("a host that is {state} does not accept the signal `{signal}`")]
     Signal {
-        /// Where the host stands.
+        /// The current state.
         state: State,
-        /// What it was told.
+        /// The rejected signal.
         signal: Signal,
     },
     /// New work is not admitted.
-    #[error("a host that is {state} takes no new work")]
+    #[error("a host that is {state} does not accept new work")]
     Work {
-        /// Where the host stands.
+        /// The current state.
         state: State,
     },
-    /// Work was finished that never began.
-    #[error("no work is under way")]
+    /// Work ended that had not started.
+    #[error("no work is in flight")]
     NothingUnderWay,
 }
 
 impl Lifecycle {
-    /// A new host.
+    /// Creates the lifecycle of a new host.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A host that stands at `state`, with no work under way.
+    /// Creates a lifecycle in `state`, with no work in flight.
     #[must_use]
     pub fn at(state: State) -> Self {
-        Self { state, under_way: 0 }
+        Self { state, in_flight: 0 }
     }
 
-    /// Where it stands.
+    /// Returns the current state.
     #[must_use]
     pub fn state(&self) -> State {
         self.state
     }
 
-    /// How many pieces of work are under way.
+    /// Returns the number of work items in flight.
     #[must_use]
-    pub fn under_way(&self) -> u64 {
-        self.under_way
+    pub fn in_flight(&self) -> u64 {
+        self.in_flight
     }
 
-    /// Takes a signal and says where that leads.
+    /// Applies a signal and returns the new state.
     ///
     /// # Errors
-    /// [`Refused::Signal`]; nothing changes then. `drained` is refused while work is under way.
-    pub fn signal(&mut self, signal: Signal) -> Result<State, Refused> {
+    /// [`LifecycleError::Signal`], with the state unchanged. `drained` is rejected while work is in flight.
+    pub fn signal(&mut self, signal: Signal) -> Result<State, LifecycleError> {
         use State::{Active, Draining, Initialized, Terminated, Warming};
         let next = match (self.state, signal) {
             (Initialized, Signal::Warm) => Warming,
             (Warming, Signal::Ready) => Active,
             (Initialized | Warming, Signal::Drain) => Terminated,
             (Active, Signal::Drain) => Draining,
-            (Draining, Signal::Drained) if self.under_way == 0 => Terminated,
+            (Draining, Signal::Drained) if self.in_flight == 0 => Terminated,
             (Initialized | Warming | Active | Draining, Signal::Fail) => Terminated,
-            (state, signal) => return Err(Refused::Signal { state, signal }),
+            (state, signal) => return Err(LifecycleError::Signal { state, signal }),
         };
         self.state = next;
         if next == Terminated {
-            self.under_way = 0;
+            self.in_flight = 0;
         }
         Ok(next)
     }
 
-    /// Admits a piece of work.
+    /// Admits a work item.
     ///
     /// # Errors
-    /// [`Refused::Work`] unless the host is active.
-    pub fn begin_work(&mut self) -> Result<(), Refused> {
+    /// [`LifecycleError::Work`] unless the host is active.
+    pub fn begin_work(&mut self) -> Result<(), LifecycleError> {
         if !self.state.admits_work() {
-            return Err(Refused::Work { state: self.state });
+            return Err(LifecycleError::Work { state: self.state });
         }
-        self.under_way += 1;
+        self.in_flight += 1;
         Ok(())
     }
 
-    /// Notes that a piece of work ended, and says whether `drained` may follow.
+    /// Records the end of a work item, and returns whether `drained` may follow.
     ///
     /// # Errors
-    /// [`Refused::NothingUnderWay`].
-    pub fn end_work(&mut self) -> Result<bool, Refused> {
-        self.under_way = self.under_way.checked_sub(1).ok_or(Refused::NothingUnderWay)?;
-        Ok(self.state == State::Draining && self.under_way == 0)
+    /// [`LifecycleError::NothingUnderWay`].
+    pub fn end_work(&mut self) -> Result<bool, LifecycleError> {
+        self.in_flight = self.in_flight.checked_sub(1).ok_or(LifecycleError::NothingUnderWay)?;
+        Ok(self.state == State::Draining && self.in_flight == 0)
     }
 }
 
-impl From<Refused> for Error {
-    fn from(refused: Refused) -> Self {
-        let (kind, code) = match refused {
-            Refused::Signal { .. } => (ErrorKind::Conflict, "lifecycle.signal"),
-            Refused::Work { .. } => (ErrorKind::Unavailable, "lifecycle.work"),
-            Refused::NothingUnderWay => (ErrorKind::Invalid, "lifecycle.nothing_under_way"),
+impl From<LifecycleError> for Error {
+    fn from(error: LifecycleError) -> Self {
+        let (kind, code) = match error {
+            LifecycleError::Signal { .. } => (ErrorKind::Conflict, "lifecycle.signal"),
+            LifecycleError::Work { .. } => (ErrorKind::Unavailable, "lifecycle.work"),
+            LifecycleError::NothingUnderWay => (ErrorKind::Invalid, "lifecycle.nothing_under_way"),
         };
-        Self::new(kind, code, refused.to_string()).with_source(refused)
+        Self::new(kind, code, error.to_string()).with_source(error)
     }
 }
 
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_life_goes_through_every_state() {
+    fn lifecycle_passes_through_every_state() {
         let mut host = Lifecycle::new();
         let signals = [Signal::Warm, Signal::Ready, Signal::Drain, Signal::Drained];
         let states: Vec<State> = signals.map(|signal| host.signal(signal).unwrap()).to_vec();
@@ -135,18 +135,18 @@ mod tests {
     }
 
     #[test]
-    fn a_host_drains_only_once_its_work_is_done() {
+    fn drain_completes_only_after_all_work_ends() {
         let mut host = active();
         host.begin_work().unwrap();
         host.signal(Signal::Drain).unwrap();
-        assert_eq!(host.begin_work(), Err(Refused::Work { state: State::Draining }));
+        assert_eq!(host.begin_work(), Err(LifecycleError::Work { state: State::Draining }));
         assert!(host.signal(Signal::Drained).is_err());
         assert_eq!(host.end_work(), Ok(true));
         assert_eq!(host.signal(Signal::Drained), Ok(State::Terminated));
     }
 
     #[test]
-    fn what_was_never_active_need_not_drain() {
+    fn inactive_host_terminates_without_draining() {
         let mut host = Lifecycle::new();
         assert_eq!(host.signal(Signal::Drain), Ok(State::Terminated));
     }
@@ -165,12 +165,12 @@ mod tests {
                     None => host.begin_work(),
                 };
                 if result.is_err() {
-                    prop_assert_eq!(&host, &before, "a refusal changes nothing");
+                    prop_assert_eq!(&host, &before, "a rejected step changes nothing");
                 }
                 let rank = State::ALL.iter().position(|state| *state == host.state()).unwrap();
-                prop_assert!(rank >= furthest, "a life never goes back");
+                prop_assert!(rank >= furthest, "the lifecycle never moves backwards");
                 furthest = rank;
-                prop_assert!(host.under_way() == 0 || host.state().may_be_working());
+                prop_assert!(host.in_flight() == 0 || host.state().may_be_working());
             }
         }
     }

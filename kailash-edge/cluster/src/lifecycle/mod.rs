@@ -1,15 +1,15 @@
-//! The lifecycle of an edge host, as a pure machine.
+//! The lifecycle of an edge host, as a pure state machine.
 //!
 //! ```text
 //! initialized ──warm──> warming ──ready──> active ──drain──> draining ──drained──> terminated
 //!                          │  ^               │                  │                     ^
 //!                          └──┴───── fail ────┴────── fail ──────┴─────────────────────┘
 //! ```
-//! Work is admitted while a host is active; work under way is finished while it drains. A terminated host stays so: it
-//! comes back as another instance.
+//! An active host admits work, and a draining host finishes the work in flight. Termination is final: a restarted host
+//! is a new instance.
 
 mod machine;
 mod state;
 
-pub use machine::{Lifecycle, Refused};
+pub use machine::{Lifecycle, LifecycleError};
 pub use state::{Signal, State};

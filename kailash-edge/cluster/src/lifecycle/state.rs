@@ -1,44 +1,44 @@
-//! The states of a host and the signals that move it.
+//! Lifecycle states of a host and the signals that change them.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Where a host stands.
+/// The lifecycle state of a host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum State {
-    /// It exists and has done nothing yet.
+    /// The host exists and has not started warming.
     #[default]
     Initialized,
-    /// It loads what it needs before it can serve.
+    /// The host loads what it needs to serve.
     Warming,
-    /// It serves.
+    /// The host serves requests.
     Active,
-    /// It takes nothing new and finishes what is under way.
+    /// The host rejects new work and finishes the work in flight.
     Draining,
-    /// It is gone.
+    /// The host has stopped.
     Terminated,
 }
 
 impl State {
-    /// Every state, in the order of a life.
+    /// All states, in lifecycle order.
     pub const ALL: [Self; 5] =
         [Self::Initialized, Self::Warming, Self::Active, Self::Draining, Self::Terminated];
 
-    /// The state called `name`.
+    /// Returns the state with this `name`.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|state| state.as_str() == name)
     }
 
-    /// Whether new work may be given to it.
+    /// Returns whether the host accepts new work.
     #[must_use]
     pub const fn admits_work(self) -> bool {
         matches!(self, Self::Active)
     }
 
-    /// Whether work may still be under way on it.
+    /// Returns whether the host may have work in flight.
     #[must_use]
     pub const fn may_be_working(self) -> bool {
         matches!(self, Self::Active | Self::Draining)
@@ -63,19 +63,19 @@ impl fmt::Display for State {
     }
 }
 
-/// What moves a host.
+/// An event that changes the lifecycle state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Signal {
-    /// Begin to load.
+    /// Start warming.
     Warm,
-    /// Everything is loaded.
+    /// Warming is complete.
     Ready,
-    /// Take nothing new.
+    /// Stop accepting new work.
     Drain,
-    /// Nothing is under way any more.
+    /// No work is in flight any more.
     Drained,
-    /// It cannot go on.
+    /// The host cannot continue.
     Fail,
 }
 

@@ -1,4 +1,4 @@
-//! A table and what changed since, written as a new table.
+//! Merges a table with later changes into a new table.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -7,21 +7,21 @@ use kailash_core::Result;
 
 use super::{Table, TableWriter};
 
-/// New values by key; none for a key that is gone.
+/// New values by key; `None` marks a deleted key.
 pub type Changes = BTreeMap<Bytes, Option<Bytes>>;
 
-/// Adds the entries of `base` with `changes` made to them to `out`.
+/// Writes the entries of `base` to `out`, with `changes` applied.
 ///
 /// # Errors
-/// Code `table.damaged` if a block of `base` is not what was written; failing storage.
+/// Code `table.damaged` if a block of `base` is damaged, or a storage error.
 pub fn merge(base: Option<&Arc<Table>>, changes: &Changes, out: &mut TableWriter) -> Result<()> {
     let mut old = base.map(|table| table.cursor(&[])).transpose()?;
     for (key, value) in changes {
         while let Some(cursor) = &mut old
-            && let Some((before, kept)) = cursor.entry().filter(|(found, _)| *found <= key)
+            && let Some((old_key, old_value)) = cursor.entry().filter(|(candidate, _)| *candidate <= key)
         {
-            if before != key {
-                out.add(before, kept)?;
+            if old_key != key {
+                out.add(old_key, old_value)?;
             }
             cursor.advance()?;
         }

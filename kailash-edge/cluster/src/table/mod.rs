@@ -1,12 +1,12 @@
-//! Keys and values in one file, sorted, written once and never changed: what a snapshot of replicated state is.
+//! Immutable sorted key-value files: the snapshot format of the replicated state.
 //!
 //! ```text
 //! │ header │ block block block ... │ index │ meta │ footer │
 //!            └ entries in order of their keys, then a checksum
 //! ```
-//! The index tells the first key of each block and is all that is kept in memory, so that a table costs about one
-//! hundredth of its size. Every byte is under a checksum; a table whose footer is missing was never finished. The layout
-//! is that of the sorted string tables of Bigtable (F. Chang et al., OSDI 2006), without its levels.
+//! Only the index, which has the first key of each block, stays in memory: about 1 % of the table's size. A checksum
+//! covers every byte. A table without a footer is unfinished. The layout follows the sorted string tables of Bigtable
+//! (F. Chang et al., OSDI 2006), without levels.
 
 mod block;
 mod copy;

@@ -1,4 +1,4 @@
-//! Tables on a disk that loses its power, is full and damages what it holds.
+//! Tests of tables, including power loss, a full disk and corruption.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use super::{
     Changes, Table, TableWriter,
-    layout::{Footer, Place, header},
+    layout::{BlockHandle, Footer, header},
     merge,
 };
 
@@ -30,11 +30,11 @@ fn entries(table: &Arc<Table>, from: &[u8]) -> Vec<(Bytes, Bytes)> {
 }
 
 #[test]
-fn an_index_that_claims_gigabytes_is_refused_before_a_block_is_read() {
+fn oversized_block_handle_is_rejected_on_open() {
     let mut index = Vec::new();
-    Place { first: &[], offset: 16, length: u32::MAX }.encode(&mut index);
+    BlockHandle { first_key: &[], offset: 16, length: u32::MAX }.encode(&mut index);
     let index_length = u32::try_from(index.len()).unwrap();
-    let footer = Footer { index_at: 16, index_length, meta_length: 0, entries: 1 }.encode(&index, &[]);
+    let footer = Footer { index_offset: 16, index_length, meta_length: 0, entries: 1 }.encode(&index, &[]);
     let disk = SimulatedDisk::default();
     disk.create("table").unwrap().write(0, &[&header()[..], &index, &footer].concat()).unwrap();
     assert_eq!(Table::open(&disk, "table").err().unwrap().code(), "table.damaged");
@@ -46,13 +46,13 @@ fn many(count: usize) -> Changes {
 }
 
 fn changes() -> impl Strategy<Value = Changes> {
-    let bytes = |longest| prop::collection::vec(any::<u8>(), 0..longest).prop_map(Bytes::from);
+    let bytes = |max_len| prop::collection::vec(any::<u8>(), 0..max_len).prop_map(Bytes::from);
     prop::collection::btree_map(bytes(3), prop::option::of(bytes(900)), 0..60)
 }
 
 proptest! {
     #[test]
-    fn a_table_holds_what_was_written(mut expected in changes()) {
+    fn table_returns_the_written_entries(mut expected in changes()) {
         expected.retain(|_, value| value.is_some());
         let table = write(&SimulatedDisk::default(), "t", &expected);
         prop_assert_eq!(table.entries(), expected.len() as u64);
@@ -69,7 +69,7 @@ proptest! {
     }
 
     #[test]
-    fn a_merge_holds_what_both_hold_and_the_newer_wins(mut old in changes(), new in changes()) {
+    fn merge_prefers_newer_entries(mut old in changes(), new in changes()) {
         old.retain(|_, value| value.is_some());
         let disk = SimulatedDisk::default();
         let base = write(&disk, "old", &old);
@@ -84,45 +84,45 @@ proptest! {
 }
 
 #[test]
-fn a_table_without_its_end_is_none() {
+fn truncated_table_is_unfinished() {
     let disk = SimulatedDisk::default();
     let table = write(&disk, "t", &many(50));
     let size = usize::try_from(table.size()).unwrap();
-    for kept in (0..size).rev().step_by(7) {
-        disk.damage("t", |bytes| bytes.truncate(kept)).unwrap();
-        assert!(Table::open(&disk, "t").unwrap().is_none(), "{kept} of {size} bytes");
+    for length in (0..size).rev().step_by(7) {
+        disk.damage("t", |bytes| bytes.truncate(length)).unwrap();
+        assert!(Table::open(&disk, "t").unwrap().is_none(), "{length} of {size} bytes");
     }
 }
 
 #[test]
-fn a_wrong_bit_anywhere_is_noticed() {
+fn every_bit_flip_is_detected() {
     let disk = SimulatedDisk::default();
     let size = usize::try_from(write(&disk, "t", &many(40)).size()).unwrap();
-    for at in 0..size {
-        disk.damage("t", |bytes| bytes[at] ^= 1 << (at % 8)).unwrap();
-        // A wrong mark at the very end looks like a table that was not finished.
+    for offset in 0..size {
+        disk.damage("t", |bytes| bytes[offset] ^= 1 << (offset % 8)).unwrap();
+        // A damaged end mark makes the table appear unfinished.
         if let Ok(Some(table)) = Table::open(&disk, "t") {
             let error = table.verify().unwrap_err();
-            assert_eq!(error.code(), "table.damaged", "byte {at}");
+            assert_eq!(error.code(), "table.damaged", "byte {offset}");
         }
-        disk.damage("t", |bytes| bytes[at] ^= 1 << (at % 8)).unwrap();
+        disk.damage("t", |bytes| bytes[offset] ^= 1 << (offset % 8)).unwrap();
     }
     Table::open(&disk, "t").unwrap().unwrap().verify().unwrap();
 }
 
 #[test]
-fn a_table_that_was_finished_survives_a_power_loss() {
+fn finished_table_survives_a_power_loss() {
     let disk = SimulatedDisk::default();
     let table = write(&disk, "t", &many(300));
     for seed in 0..20 {
         let after = disk.after_power_loss(seed);
-        let found = Arc::new(Table::open(&after, "t").unwrap().unwrap());
-        assert_eq!(entries(&found, b""), entries(&table, b""));
+        let reopened = Arc::new(Table::open(&after, "t").unwrap().unwrap());
+        assert_eq!(entries(&reopened, b""), entries(&table, b""));
     }
 }
 
 #[test]
-fn a_table_of_a_later_version_is_refused() {
+fn newer_format_is_rejected() {
     let disk = SimulatedDisk::default();
     write(&disk, "t", &many(3));
     disk.damage("t", |bytes| bytes[4] = 9).unwrap();
@@ -130,7 +130,7 @@ fn a_table_of_a_later_version_is_refused() {
 }
 
 #[test]
-fn what_no_table_can_hold_is_refused() {
+fn writer_rejects_invalid_entries_and_existing_files() {
     let disk = SimulatedDisk::default();
     let mut writer = TableWriter::create(&disk, "t").unwrap();
     writer.add(b"b", b"").unwrap();
@@ -140,7 +140,7 @@ fn what_no_table_can_hold_is_refused() {
 }
 
 #[test]
-fn a_full_disk_fails_the_table_and_nothing_else() {
+fn full_disk_fails_only_the_new_table() {
     let disk = SimulatedDisk::default();
     let table = write(&disk, "old", &many(100));
     disk.set_capacity(Some(usize::try_from(table.size()).unwrap() + 100));

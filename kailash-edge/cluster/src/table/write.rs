@@ -7,32 +7,32 @@ use kailash_core::{
 
 use super::{
     block,
-    layout::{self, END, FOOTER, Footer, Place},
+    layout::{self, BlockHandle, END_MARK, FOOTER_BYTES, Footer},
 };
 
-/// How many bytes are written at once, at least.
-const WRITE: usize = 64 << 10;
+/// Buffer size that triggers a write.
+const FLUSH_BYTES: usize = 64 << 10;
 
-/// A table that is being written. Nobody takes one for a table that was not finished.
+/// Writes a new table. Readers ignore the file until it is finished.
 pub struct TableWriter {
     name: String,
     file: Box<dyn DiskFile>,
-    /// What was not handed to the file yet; it begins at `written`.
+    /// Bytes not yet written to the file, starting at offset `written`.
     buffer: Vec<u8>,
     written: u64,
     block: Vec<u8>,
-    /// The first key of the block and the last key at all.
-    first: Box<[u8]>,
-    last: Vec<u8>,
-    places: Vec<u8>,
+    /// The first key of the current block, and the last key added.
+    first_key: Box<[u8]>,
+    last_key: Vec<u8>,
+    index: Vec<u8>,
     entries: u64,
 }
 
 impl TableWriter {
-    /// Makes the file `name`.
+    /// Creates the file `name`.
     ///
     /// # Errors
-    /// It exists, or failing storage.
+    /// The file exists, or storage fails.
     pub fn create(disk: &dyn Disk, name: impl Into<String>) -> Result<Self> {
         let name = name.into();
         let file = disk.create(&name).map_err(|error| disk_error(&error, &format!("table {name}")))?;
@@ -41,10 +41,10 @@ impl TableWriter {
             file,
             buffer: layout::header().to_vec(),
             written: 0,
-            block: Vec::with_capacity(2 * block::FULL),
-            first: Box::default(),
-            last: Vec::new(),
-            places: Vec::new(),
+            block: Vec::with_capacity(2 * block::TARGET_BYTES),
+            first_key: Box::default(),
+            last_key: Vec::new(),
+            index: Vec::new(),
             entries: 0,
         })
     }
@@ -52,74 +52,77 @@ impl TableWriter {
     /// Adds an entry.
     ///
     /// # Errors
-    /// Kind `Limit`, code `table.entry`, for a key over 64 KiB or a value over 64 MiB; kind `Internal` for a key that
-    /// does not come behind the last one; failing storage.
+    /// Kind `Limit`, code `table.entry`, for a key over 64 KiB or a value over 64 MiB. Kind `Internal` for a key that
+    /// is not greater than the previous one. Otherwise a storage error.
     pub fn add(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
-        if key.len() > block::MAX_KEY || value.len() > block::MAX_VALUE {
-            let message =
-                format!("an entry with a key of {} and a value of {} bytes", key.len(), value.len());
+        if key.len() > block::MAX_KEY_BYTES || value.len() > block::MAX_VALUE_BYTES {
+            let message = format!(
+                "an entry is too large: its key has {} bytes and its value {} bytes",
+                key.len(),
+                value.len()
+            );
             return Err(Error::new(ErrorKind::Limit, "table.entry", message).with_retry(Retry::Never));
         }
-        if self.entries > 0 && key <= &*self.last {
+        if self.entries > 0 && key <= &*self.last_key {
             return Err(Error::internal("the keys of a table are not in order"));
         }
         if self.block.is_empty() {
-            self.first = key.into();
+            self.first_key = key.into();
         }
         block::push(&mut self.block, key, value);
-        self.last.clear();
-        self.last.extend_from_slice(key);
+        self.last_key.clear();
+        self.last_key.extend_from_slice(key);
         self.entries += 1;
-        if self.block.len() >= block::FULL { self.close_block() } else { Ok(()) }
+        if self.block.len() >= block::TARGET_BYTES { self.close_block() } else { Ok(()) }
     }
 
-    /// Writes what is left and returns when the table, with `meta`, survives the power going off.
+    /// Writes the remaining data and `meta`, and returns when the table is durable.
     ///
     /// # Errors
-    /// Failing storage: the file is worth nothing then.
+    /// Storage fails; the file is then unusable.
     pub fn finish(mut self, meta: &[u8]) -> Result<()> {
         if !self.block.is_empty() {
             self.close_block()?;
         }
-        let index_at = self.written + self.buffer.len() as u64;
+        let index_offset = self.written + self.buffer.len() as u64;
         let length = |bytes: &[u8]| {
             u32::try_from(bytes.len()).map_err(|_| Error::internal("the index of a table is too long"))
         };
         let footer = Footer {
-            index_at,
-            index_length: length(&self.places)?,
+            index_offset,
+            index_length: length(&self.index)?,
             meta_length: length(meta)?,
             entries: self.entries,
         };
-        let footer = footer.encode(&self.places, meta);
+        let footer = footer.encode(&self.index, meta);
         self.flush()?;
-        self.buffer = std::mem::take(&mut self.places);
-        for part in [meta, &footer[..FOOTER - END.len()], &[0; END.len()]] {
+        self.buffer = std::mem::take(&mut self.index);
+        for part in [meta, &footer[..FOOTER_BYTES - END_MARK.len()], &[0; END_MARK.len()]] {
             self.buffer.extend_from_slice(part);
         }
         self.flush()?;
         let sealed = self.file.sync().and_then(|()| layout::seal(&*self.file, self.written));
-        sealed.map_err(|error| self.failed(&error))
+        sealed.map_err(|error| self.write_error(&error))
     }
 
     fn close_block(&mut self) -> Result<()> {
         let offset = self.written + self.buffer.len() as u64;
         block::seal(&mut self.block, offset);
         let length = u32::try_from(self.block.len()).map_err(|_| Error::internal("a block is too long"))?;
-        Place { first: &self.first, offset, length }.encode(&mut self.places);
+        BlockHandle { first_key: &self.first_key, offset, length }.encode(&mut self.index);
         self.buffer.extend_from_slice(&self.block);
         self.block.clear();
-        if self.buffer.len() >= WRITE { self.flush() } else { Ok(()) }
+        if self.buffer.len() >= FLUSH_BYTES { self.flush() } else { Ok(()) }
     }
 
     fn flush(&mut self) -> Result<()> {
-        self.file.write(self.written, &self.buffer).map_err(|error| self.failed(&error))?;
+        self.file.write(self.written, &self.buffer).map_err(|error| self.write_error(&error))?;
         self.written += self.buffer.len() as u64;
         self.buffer.clear();
         Ok(())
     }
 
-    fn failed(&self, error: &std::io::Error) -> Error {
+    fn write_error(&self, error: &std::io::Error) -> Error {
         disk_error(error, &format!("writing table {}", self.name))
     }
 }

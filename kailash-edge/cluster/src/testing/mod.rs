@@ -1,3 +1,3 @@
-//! For tests of clusters, simulated ones and real ones: whether what clients were told can be true.
+//! Consistency checks for tests of simulated and real clusters.
 
 pub mod linearizability;

@@ -1,4 +1,4 @@
-//! The clocks of a host: the monotonic one is that of its executor, the wall clock is set as somebody likes.
+//! The clocks of a simulated host: the executor's monotonic clock and an adjustable wall clock.
 
 use std::sync::{
     Arc,
@@ -8,31 +8,31 @@ use std::sync::{
 use kailash_core::exec::{Clock, Monotonic, Timestamp};
 use tokio::time::Instant;
 
-/// When simulated time begins, in milliseconds since 1970-01-01T00:00:00Z.
-const BEGIN: i64 = 1_760_000_000_000;
+/// Start of simulated time, in milliseconds since 1970-01-01T00:00:00Z.
+const START_UNIX_MS: i64 = 1_760_000_000_000;
 
 /// The clocks of a host.
 #[derive(Clone)]
 pub(crate) struct HostClock {
-    began: Instant,
-    /// How far the wall clock is from where it should be, in ms.
-    off: Arc<AtomicI64>,
+    started: Instant,
+    /// Offset of the wall clock from true time, in ms.
+    offset: Arc<AtomicI64>,
 }
 
 impl HostClock {
-    /// Clocks of the executor that this runs on.
-    pub(crate) fn new(off: Arc<AtomicI64>) -> Self {
-        Self { began: Instant::now(), off }
+    /// Creates clocks that follow the current executor.
+    pub(crate) fn new(offset: Arc<AtomicI64>) -> Self {
+        Self { started: Instant::now(), offset }
     }
 }
 
 impl Clock for HostClock {
     fn now(&self) -> Timestamp {
-        let passed = i64::try_from(self.began.elapsed().as_millis()).unwrap_or(i64::MAX);
-        Timestamp::from_unix_millis(BEGIN + passed + self.off.load(Ordering::SeqCst))
+        let elapsed = i64::try_from(self.started.elapsed().as_millis()).unwrap_or(i64::MAX);
+        Timestamp::from_unix_millis(START_UNIX_MS + elapsed + self.offset.load(Ordering::SeqCst))
     }
 
     fn monotonic(&self) -> Monotonic {
-        Monotonic::default().after(self.began.elapsed())
+        Monotonic::default().after(self.started.elapsed())
     }
 }

@@ -1,7 +1,7 @@
-//! The disk of a host as its process sees it: slow, full, failing, or without power from some operation on.
+//! A process's view of a simulated disk, with injected delays and crashes.
 //!
-//! Writes to the log are late by the delay, while other files are written at once. A power loss keeps any of the unsynced sectors,
-//! so writes are also reordered and cut off.
+//! Log writes are delayed, while other files are written immediately. A power loss preserves an arbitrary subset of the
+//! unsynced sectors, so writes can also be reordered or torn.
 
 use std::{
     io,
@@ -17,87 +17,87 @@ use kailash_core::{
     testing::SimulatedDisk,
 };
 
-/// What a disk does that says it has synced a file and has not.
+/// The files for which a sync reports success without syncing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Lies {
+pub(crate) enum SkippedSyncs {
     #[default]
     Never,
-    /// About files whose names end so.
-    Ending(&'static str),
-    /// About files whose names begin so.
-    Beginning(&'static str),
+    /// Files whose names have this suffix.
+    Suffix(&'static str),
+    /// Files whose names have this prefix.
+    Prefix(&'static str),
 }
 
-impl Lies {
-    fn about(self, name: &str) -> bool {
+impl SkippedSyncs {
+    fn applies_to(self, name: &str) -> bool {
         match self {
             Self::Never => false,
-            Self::Ending(end) => name.ends_with(end),
-            Self::Beginning(begin) => name.starts_with(begin),
+            Self::Suffix(suffix) => name.ends_with(suffix),
+            Self::Prefix(prefix) => name.starts_with(prefix),
         }
     }
 }
 
-/// A disk as one process uses it. Clones are the same.
+/// A disk as one process uses it. Clones share their state.
 #[derive(Clone)]
-pub(crate) struct Used(Arc<State>);
+pub(crate) struct ProcessDisk(Arc<DiskState>);
 
-struct State {
-    platter: SimulatedDisk,
-    lies: Lies,
-    /// Whether nothing reaches the platter any more.
-    gone: AtomicBool,
-    /// How long a write takes, in ms.
+struct DiskState {
+    storage: SimulatedDisk,
+    skipped_syncs: SkippedSyncs,
+    /// Whether writes no longer reach the storage.
+    detached: AtomicBool,
+    /// Write latency in ms.
     delay: AtomicU64,
-    /// How many operations are left until the power goes off, and what is drawn then.
-    until: AtomicU64,
-    /// Whether only the process ends then: its unsynced writes stay in the page cache.
+    /// Number of operations left before the crash.
+    operations_until_crash: AtomicU64,
+    /// Whether the crash only kills the process, so that unsynced writes stay in the page cache.
     is_kill: AtomicBool,
-    /// How many writes of the log have not begun.
-    late_writes: AtomicU64,
+    /// Number of log writes that have not started.
+    pending_writes: AtomicU64,
     /// Whether a vote was written ahead of such a write.
     vote_overtook: AtomicBool,
     seed: u64,
-    left: Mutex<Option<SimulatedDisk>>,
+    crash_image: Mutex<Option<SimulatedDisk>>,
 }
 
-impl Used {
-    pub(crate) fn new(platter: SimulatedDisk, lies: Lies, seed: u64) -> Self {
-        let (gone, left) = (AtomicBool::new(false), Mutex::default());
-        let (delay, until) = (AtomicU64::new(0), AtomicU64::new(u64::MAX));
-        let (is_kill, late_writes, vote_overtook) = Default::default();
-        Self(Arc::new(State {
-            platter,
-            lies,
-            gone,
+impl ProcessDisk {
+    pub(crate) fn new(storage: SimulatedDisk, skipped_syncs: SkippedSyncs, seed: u64) -> Self {
+        let (detached, crash_image) = (AtomicBool::new(false), Mutex::default());
+        let (delay, operations_until_crash) = (AtomicU64::new(0), AtomicU64::new(u64::MAX));
+        let (is_kill, pending_writes, vote_overtook) = Default::default();
+        Self(Arc::new(DiskState {
+            storage,
+            skipped_syncs,
+            detached,
             delay,
-            until,
+            operations_until_crash,
             is_kill,
-            late_writes,
+            pending_writes,
             vote_overtook,
             seed,
-            left,
+            crash_image,
         }))
     }
 
-    /// Lets writing the log take as long.
+    /// Sets the latency of log writes.
     pub(crate) fn set_delay(&self, millis: u64) {
         self.0.delay.store(millis, Ordering::SeqCst);
     }
 
-    /// Lets the power go off at the operation after as many.
+    /// Cuts the power after this many operations.
     pub(crate) fn power_off_after(&self, operations: u64) {
         self.0.is_kill.store(false, Ordering::SeqCst);
-        self.0.until.store(operations, Ordering::SeqCst);
+        self.0.operations_until_crash.store(operations, Ordering::SeqCst);
     }
 
-    /// Kills the process at the operation after as many.
+    /// Kills the process after this many operations.
     pub(crate) fn kill_after(&self, operations: u64) {
         self.power_off_after(operations);
         self.0.is_kill.store(true, Ordering::SeqCst);
     }
 
-    /// Whether the process ends by [`Used::kill_after`].
+    /// Whether the process ends by [`ProcessDisk::kill_after`].
     pub(crate) fn is_kill(&self) -> bool {
         self.0.is_kill.load(Ordering::SeqCst)
     }
@@ -107,42 +107,42 @@ impl Used {
         self.0.vote_overtook.load(Ordering::SeqCst)
     }
 
-    /// Lets the power stay on, whatever was to come.
-    pub(crate) fn keep_power(&self) {
+    /// Cancels a scheduled crash.
+    pub(crate) fn cancel_crash(&self) {
         self.power_off_after(u64::MAX);
     }
 
-    /// Whether the power went off while something was written.
-    pub(crate) fn is_off(&self) -> bool {
-        self.0.left.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+    /// Returns whether the scheduled crash has happened.
+    pub(crate) fn has_crashed(&self) -> bool {
+        self.0.crash_image.lock().unwrap_or_else(PoisonError::into_inner).is_some()
     }
 
-    /// What is left after the power went off, once it did.
-    pub(crate) fn after_power_off(&self) -> Option<SimulatedDisk> {
-        self.0.left.lock().unwrap_or_else(PoisonError::into_inner).take()
+    /// Takes the disk contents that survived the crash, if it has happened.
+    pub(crate) fn take_crash_image(&self) -> Option<SimulatedDisk> {
+        self.0.crash_image.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    /// The process is gone: what it still does reaches nothing.
+    /// Disconnects the exited process: its remaining writes have no effect.
     pub(crate) fn detach(&self) {
-        self.0.gone.store(true, Ordering::SeqCst);
+        self.0.detached.store(true, Ordering::SeqCst);
     }
 
-    /// Before an operation that changes something.
-    fn touch(&self) -> io::Result<()> {
+    /// Counts a mutating operation, and triggers the crash when it is due.
+    fn before_write(&self) -> io::Result<()> {
         let state = &*self.0;
-        if !state.gone.load(Ordering::SeqCst) {
-            match state.until.load(Ordering::SeqCst) {
+        if !state.detached.load(Ordering::SeqCst) {
+            match state.operations_until_crash.load(Ordering::SeqCst) {
                 0 => {
-                    let left = match self.is_kill() {
-                        true => state.platter.clone(),
-                        false => state.platter.after_power_loss(state.seed),
+                    let crash_image = match self.is_kill() {
+                        true => state.storage.clone(),
+                        false => state.storage.after_power_loss(state.seed),
                     };
-                    *state.left.lock().unwrap_or_else(PoisonError::into_inner) = Some(left);
+                    *state.crash_image.lock().unwrap_or_else(PoisonError::into_inner) = Some(crash_image);
                     self.detach();
                 }
                 u64::MAX => return Ok(()),
-                left => {
-                    state.until.store(left - 1, Ordering::SeqCst);
+                remaining => {
+                    state.operations_until_crash.store(remaining - 1, Ordering::SeqCst);
                     return Ok(());
                 }
             }
@@ -151,32 +151,41 @@ impl Used {
     }
 }
 
-impl Disk for Used {
+impl Disk for ProcessDisk {
     fn list(&self) -> io::Result<Vec<String>> {
-        self.0.platter.list()
+        self.0.storage.list()
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        self.touch()?;
-        if name.starts_with("vote.") && self.0.late_writes.load(Ordering::SeqCst) > 0 {
+        self.before_write()?;
+        if name.starts_with("vote.") && self.0.pending_writes.load(Ordering::SeqCst) > 0 {
             self.0.vote_overtook.store(true, Ordering::SeqCst);
         }
-        let file = self.0.platter.create(name)?;
-        // Of a file that was never synced a power loss leaves a prefix or nothing; of any other, sectors in any order.
+        let file = self.0.storage.create(name)?;
+        // A power loss leaves a prefix (possibly empty) of a file that was never synced, and arbitrary sectors of other
+        // files.
         if self.0.seed % 2 == 1 {
             file.sync()?;
         }
-        Ok(Box::new(UsedFile { disk: self.clone(), lies: self.0.lies.about(name), file }))
+        Ok(Box::new(ProcessFile {
+            disk: self.clone(),
+            skips_sync: self.0.skipped_syncs.applies_to(name),
+            file,
+        }))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        let file = self.0.platter.open(name)?;
-        Ok(Box::new(UsedFile { disk: self.clone(), lies: self.0.lies.about(name), file }))
+        let file = self.0.storage.open(name)?;
+        Ok(Box::new(ProcessFile {
+            disk: self.clone(),
+            skips_sync: self.0.skipped_syncs.applies_to(name),
+            file,
+        }))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.touch()?;
-        self.0.platter.remove(name)
+        self.before_write()?;
+        self.0.storage.remove(name)
     }
 
     fn runner(&self) -> Option<Runner> {
@@ -184,31 +193,31 @@ impl Disk for Used {
         Some(Arc::new(move |after, work| {
             let delay = after + Duration::from_millis(state.delay.load(Ordering::SeqCst));
             let state = Arc::clone(&state);
-            state.late_writes.fetch_add(1, Ordering::SeqCst);
+            state.pending_writes.fetch_add(1, Ordering::SeqCst);
             tokio::spawn(async move {
                 if !delay.is_zero() {
                     tokio::time::sleep(delay).await;
                 }
-                state.late_writes.fetch_sub(1, Ordering::SeqCst);
+                state.pending_writes.fetch_sub(1, Ordering::SeqCst);
                 work();
             });
         }))
     }
 }
 
-struct UsedFile {
-    disk: Used,
-    lies: bool,
+struct ProcessFile {
+    disk: ProcessDisk,
+    skips_sync: bool,
     file: Box<dyn DiskFile>,
 }
 
-impl DiskFile for UsedFile {
+impl DiskFile for ProcessFile {
     fn size(&self) -> io::Result<u64> {
         self.file.size()
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.disk.touch()?;
+        self.disk.before_write()?;
         self.file.write(offset, bytes)
     }
 
@@ -217,12 +226,12 @@ impl DiskFile for UsedFile {
     }
 
     fn cut(&self, size: u64) -> io::Result<()> {
-        self.disk.touch()?;
+        self.disk.before_write()?;
         self.file.cut(size)
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.disk.touch()?;
-        if self.lies { Ok(()) } else { self.file.sync() }
+        self.disk.before_write()?;
+        if self.skips_sync { Ok(()) } else { self.file.sync() }
     }
 }

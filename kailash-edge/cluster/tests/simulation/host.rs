@@ -1,5 +1,6 @@
-//! A host: a disk, clocks, and while it runs a process, which is an executor of its own. Ending a process is dropping
-//! its executor; stopping it for a while is not letting it run.
+//! A simulated host: a disk, clocks and a process.
+//!
+//! Each process has its own executor. Killing the process drops the executor; pausing it stops polling the executor.
 
 use std::{
     future::Future,
@@ -14,39 +15,39 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     clock::HostClock,
-    disk::{Lies, Used},
-    net::Net,
+    disk::{ProcessDisk, SkippedSyncs},
+    net::SimNetwork,
 };
 
-/// How a host is made.
+/// The storage configuration of a host.
 #[derive(Clone, Debug)]
-pub(crate) struct Make {
+pub(crate) struct HostProfile {
     pub(crate) compaction: Compaction,
-    pub(crate) lies: Lies,
+    pub(crate) skipped_syncs: SkippedSyncs,
 }
 
-/// A host.
-pub(crate) struct Host {
+/// A simulated host.
+pub(crate) struct SimHost {
     pub(crate) number: usize,
-    pub(crate) platter: SimulatedDisk,
-    pub(crate) process: Option<Process>,
-    pub(crate) off: Arc<AtomicI64>,
-    /// How fast its monotonic clock goes, in thousandths of what it should.
-    pub(crate) rate: u64,
-    /// Since when it does not run, if it is stopped for a while.
+    pub(crate) storage: SimulatedDisk,
+    pub(crate) process: Option<SimProcess>,
+    pub(crate) clock_offset: Arc<AtomicI64>,
+    /// Speed of the monotonic clock, in thousandths of the true speed.
+    pub(crate) clock_rate: u64,
+    /// Whether the process is paused.
     pub(crate) paused: bool,
     /// Whether syncs were made to fail.
     pub(crate) is_disk_broken: bool,
-    make: Make,
+    profile: HostProfile,
 }
 
 /// A running process.
-pub(crate) struct Process {
+pub(crate) struct SimProcess {
     pub(crate) coordinator: Coordinator,
-    pub(crate) disk: Used,
+    pub(crate) disk: ProcessDisk,
     runtime: Runtime,
-    /// When it began, by the clock of the world and by its own.
-    began: (u64, Instant),
+    /// Start time on the world's clock and on the process's clock.
+    started: (u64, Instant),
 }
 
 /// The address of host `number`.
@@ -54,15 +55,24 @@ pub(crate) fn address(number: usize) -> Text {
     format!("h{number}").into()
 }
 
-impl Host {
-    pub(crate) fn new(number: usize, rate: u64, make: Make) -> Self {
-        let (platter, off) = (SimulatedDisk::default(), Arc::default());
-        Self { number, platter, process: None, off, rate, paused: false, is_disk_broken: false, make }
+impl SimHost {
+    pub(crate) fn new(number: usize, clock_rate: u64, profile: HostProfile) -> Self {
+        let (storage, clock_offset) = (SimulatedDisk::default(), Arc::default());
+        Self {
+            number,
+            storage,
+            process: None,
+            clock_offset,
+            clock_rate,
+            paused: false,
+            is_disk_broken: false,
+            profile,
+        }
     }
 
     /// Makes syncs fail, or work again.
     pub(crate) fn set_disk_broken(&mut self, is_broken: bool) {
-        self.platter.set_sync_fails(is_broken);
+        self.storage.set_sync_fails(is_broken);
         self.is_disk_broken = is_broken;
     }
 
@@ -70,112 +80,114 @@ impl Host {
         self.process.as_ref().map(|process| &process.coordinator)
     }
 
-    /// Begins a process with what is on the disk.
-    pub(crate) fn start(&mut self, net: &Net, now: u64, seed: u64) -> Result<()> {
+    /// Starts a process from the contents of the disk.
+    pub(crate) fn start(&mut self, net: &SimNetwork, now: u64, seed: u64) -> Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-        let runtime = runtime.expect("an executor needs nothing");
-        let disk = Used::new(self.platter.clone(), self.make.lies, seed);
+        let runtime = runtime.expect("an executor starts");
+        let disk = ProcessDisk::new(self.storage.clone(), self.profile.skipped_syncs, seed);
         let settings = Settings {
             host: address(self.number),
             address: address(self.number),
             token: "a token of the simulation".to_owned(),
-            compaction: self.make.compaction,
+            compaction: self.profile.compaction,
             ..Settings::default()
         };
         let dial = net.dial(self.number);
-        let (opened, began) = runtime.block_on(async {
-            let clock = Arc::new(HostClock::new(Arc::clone(&self.off)));
+        let (opened, started) = runtime.block_on(async {
+            let clock = Arc::new(HostClock::new(Arc::clone(&self.clock_offset)));
             (Coordinator::open(Arc::new(disk.clone()), settings, dial, clock).await, Instant::now())
         });
         let (coordinator, service) = opened?;
         runtime.spawn(service.run(CancellationToken::new()));
-        let (incoming, answering) = (net.listen(self.number), Arc::new(coordinator.clone()));
+        let (incoming, handler) = (net.listen(self.number), Arc::new(coordinator.clone()));
         runtime.spawn(async move {
             loop {
-                tokio::spawn(serve_connection(incoming.next().await, Arc::clone(&answering)));
+                tokio::spawn(serve_connection(incoming.accept().await, Arc::clone(&handler)));
             }
         });
         self.paused = false;
-        self.process = Some(Process { coordinator, disk, runtime, began: (now, began) });
+        self.process = Some(SimProcess { coordinator, disk, runtime, started: (now, started) });
         Ok(())
     }
 
-    /// Ends the process as it is. With the `power` everything goes that was not synced.
-    pub(crate) fn end(&mut self, net: &Net, power: Option<u64>) {
+    /// Kills the process. With `power_loss_seed`, unsynced data is lost too.
+    pub(crate) fn kill(&mut self, net: &SimNetwork, power_loss_seed: Option<u64>) {
         let Some(process) = self.process.take() else { return };
-        let tripped = process.disk.after_power_off();
+        let crash_image = process.disk.take_crash_image();
         process.disk.detach();
-        if let Some(left) = tripped.or_else(|| power.map(|seed| self.platter.after_power_loss(seed))) {
-            self.platter = left;
+        if let Some(image) =
+            crash_image.or_else(|| power_loss_seed.map(|seed| self.storage.after_power_loss(seed)))
+        {
+            self.storage = image;
         }
-        net.gone(self.number, power.is_some());
-        let Process { runtime, coordinator, .. } = process;
+        net.disconnect(self.number, power_loss_seed.is_some());
+        let SimProcess { runtime, coordinator, .. } = process;
         drop(runtime);
         drop(coordinator);
     }
 
-    /// How many bytes its files have.
-    pub(crate) fn used(&self) -> usize {
-        let names = self.platter.list().unwrap_or_default();
-        let sizes = names.iter().filter_map(|name| self.platter.open(name).and_then(|file| file.size()).ok());
+    /// Returns the total size of the host's files.
+    pub(crate) fn used_bytes(&self) -> usize {
+        let names = self.storage.list().unwrap_or_default();
+        let sizes = names.iter().filter_map(|name| self.storage.open(name).and_then(|file| file.size()).ok());
         usize::try_from(sizes.sum::<u64>()).unwrap_or(usize::MAX)
     }
 
-    /// Leaves nothing on the disk but who this is.
+    /// Deletes all files except the member identity.
     pub(crate) fn wipe(&self) {
-        for name in self.platter.list().unwrap_or_default().iter().filter(|name| !name.starts_with("member."))
+        for name in self.storage.list().unwrap_or_default().iter().filter(|name| !name.starts_with("member."))
         {
-            self.platter.remove(name).expect("a simulated disk removes files");
+            self.storage.remove(name).expect("a simulated disk removes files");
         }
     }
 
-    /// Lets the process run until the clock of the world is `now`.
+    /// Runs the process until world time `now`.
     pub(crate) fn run_until(&self, now: u64) {
         if self.paused {
             return;
         }
         let Some(process) = &self.process else { return };
-        let (world, own) = process.began;
-        let until = own + Duration::from_millis((now - world) * self.rate / 1000);
+        let (world_start, local_start) = process.started;
+        let deadline = local_start + Duration::from_millis((now - world_start) * self.clock_rate / 1000);
         process.runtime.block_on(async {
-            let behind = until.saturating_duration_since(Instant::now());
-            if behind > Duration::from_millis(20) {
-                // It stood still: its clocks went on.
-                tokio::time::advance(behind - Duration::from_millis(1)).await;
+            let lag = deadline.saturating_duration_since(Instant::now());
+            if lag > Duration::from_millis(20) {
+                // The process was paused while its clocks advanced.
+                tokio::time::advance(lag - Duration::from_millis(1)).await;
             }
-            tokio::time::sleep_until(until).await;
-            // What the last tick woke is done now.
+            tokio::time::sleep_until(deadline).await;
+            // Run the tasks that the last tick woke.
             tokio::task::yield_now().await;
         });
     }
 
-    /// Begins work in the process. What becomes of it is told when it is done; never if the process ends before.
-    pub(crate) fn ask<T, F>(&self, work: impl FnOnce(Coordinator) -> F) -> Option<Asked<T>>
+    /// Spawns a task in the process. The handle yields no result if the process exits first.
+    pub(crate) fn spawn<T, F>(&self, work: impl FnOnce(Coordinator) -> F) -> Option<TaskHandle<T>>
     where
         T: Send + 'static,
         F: Future<Output = T> + Send + 'static,
     {
         let process = self.process.as_ref()?;
-        let asked = Asked(Arc::default());
-        let (answer, work) = (Arc::clone(&asked.0), work(process.coordinator.clone()));
+        let handle = TaskHandle(Arc::default());
+        let (slot, work) = (Arc::clone(&handle.0), work(process.coordinator.clone()));
         process.runtime.spawn(async move {
-            let told = work.await;
-            *answer.lock().unwrap_or_else(PoisonError::into_inner) = Some(told);
+            let output = work.await;
+            *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(output);
         });
-        Some(asked)
+        Some(handle)
     }
 }
 
-/// Work that was begun in a process.
-pub(crate) struct Asked<T>(Arc<Mutex<Option<T>>>);
+/// A handle to a task in a simulated process.
+pub(crate) struct TaskHandle<T>(Arc<Mutex<Option<T>>>);
 
-impl<T> Asked<T> {
-    /// What became of it, once.
-    pub(crate) fn told(&self) -> Option<T> {
+impl<T> TaskHandle<T> {
+    /// Takes the result, if the task has finished.
+    pub(crate) fn try_take(&self) -> Option<T> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    /// Whether nobody will ever tell.
+    /// Returns whether the task was dropped without a result.
     pub(crate) fn is_lost(&self) -> bool {
         Arc::strong_count(&self.0) == 1 && self.0.lock().unwrap_or_else(PoisonError::into_inner).is_none()
     }

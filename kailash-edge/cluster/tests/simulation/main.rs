@@ -1,27 +1,29 @@
-//! Members of a cluster in a simulated world, in which everything goes wrong that can: what clients were told must be
-//! true, and once nothing goes wrong any more, everything must work.
+//! Deterministic simulation of a cluster with fault injection.
+//!
+//! Every response to a client must be correct (safety), and the cluster must recover once the faults end (liveness). A
+//! world is one simulation run, determined by its seed.
 //!
 //! ```text
 //! KAILASH_SEED=7 KAILASH_SEEDS=1000 cargo test -p kailash-cluster --features testing --test simulation
-//! KAILASH_SEED=7 KAILASH_TRACE=1 ...        one world, told line by line
+//! KAILASH_SEED=7 KAILASH_TRACE=1 ...        one world, with its full trace
 //! ```
 
 #![expect(clippy::expect_used, reason = "a test fails by panicking, in its helpers too")]
-#![expect(clippy::print_stdout, reason = "what really happened is told beside the result")]
+#![expect(clippy::print_stdout, reason = "the test prints its coverage counters")]
 
 mod clients;
 mod clock;
-mod dice;
+mod coverage;
 mod disk;
 mod faults;
 mod fuzz;
 mod host;
-mod life;
 mod mutants;
 mod net;
 mod oracle;
-mod plan;
-mod tally;
+mod phases;
+mod rng;
+mod scenario;
 mod trace;
 mod world;
 mod worlds;

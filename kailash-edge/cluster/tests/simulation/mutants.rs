@@ -1,43 +1,44 @@
-//! Something is wrong on purpose: somebody must notice within a few worlds.
+//! Mutation tests: the oracles must detect each deliberate bug within a few worlds.
 
 use crate::{
-    plan::{Mutant, Plan},
+    scenario::{Mutant, Scenario},
     world,
 };
 
-/// In how many worlds it must be noticed.
-const WORLDS: u64 = 8;
+/// Number of worlds within which a bug must be detected.
+const MAX_WORLDS: u64 = 8;
 
-/// What is noticed, and in which world.
-fn noticed(mutant: Mutant) -> String {
-    let found = (1..=WORLDS)
-        .find_map(|seed| world::run(seed, Plan::wrong(seed, mutant)).violation.map(|what| (seed, what)));
-    let (seed, what) = found.expect("something is wrong and nobody notices");
-    println!("{mutant:?} is noticed in world {seed}: {what}");
-    what
+/// Runs worlds with `mutant` and returns the first violation.
+fn detect(mutant: Mutant) -> String {
+    let detected = (1..=MAX_WORLDS).find_map(|seed| {
+        world::run(seed, Scenario::with_mutant(seed, mutant)).violation.map(|violation| (seed, violation))
+    });
+    let (seed, violation) = detected.expect("an oracle detects the bug");
+    println!("{mutant:?} is detected in world {seed}: {violation}");
+    violation
 }
 
 #[test]
-fn a_disk_that_does_not_sync_the_log_is_noticed() {
-    noticed(Mutant::LogIsNotSynced);
+fn unsynced_log_is_detected() {
+    detect(Mutant::LogIsNotSynced);
 }
 
 #[test]
-fn a_disk_that_does_not_sync_votes_is_noticed() {
-    noticed(Mutant::VoteIsNotSynced);
+fn unsynced_votes_are_detected() {
+    detect(Mutant::VoteIsNotSynced);
 }
 
 #[test]
-fn members_that_forget_everything_and_keep_their_names_are_noticed() {
-    noticed(Mutant::DisksAreWiped);
+fn wiped_disks_are_detected() {
+    detect(Mutant::DisksAreWiped);
 }
 
 #[test]
-fn reads_from_any_member_without_asking_the_leader_are_noticed() {
-    assert!(noticed(Mutant::ReadsAreStale).contains("not linearizable"));
+fn stale_reads_are_detected() {
+    assert!(detect(Mutant::ReadsAreStale).contains("not linearizable"));
 }
 
 #[test]
-fn a_resource_that_does_not_check_tokens_is_noticed() {
-    assert!(noticed(Mutant::TokensAreNotChecked).contains("was let in after"));
+fn unchecked_fencing_tokens_are_detected() {
+    assert!(detect(Mutant::TokensAreNotChecked).contains("was accepted after"));
 }

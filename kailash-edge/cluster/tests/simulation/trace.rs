@@ -1,39 +1,39 @@
-//! What happened in a world, as a hash of everything and the last lines for people.
+//! The trace of a world: a hash of all events, and the most recent lines for debugging.
 
 use std::{collections::VecDeque, fmt::Display};
 
-/// How many lines are kept.
-const KEPT: usize = 400;
+/// Number of lines retained.
+const MAX_LINES: usize = 400;
 
-/// What happened.
-pub(crate) struct Trace {
+/// The trace of one world.
+pub(crate) struct EventTrace {
     hasher: blake3::Hasher,
     lines: VecDeque<String>,
-    /// Whether every line is printed as it comes.
-    loud: bool,
+    /// Whether every line is printed immediately.
+    verbose: bool,
 }
 
-impl Trace {
+impl EventTrace {
     pub(crate) fn new() -> Self {
-        let loud = std::env::var_os("KAILASH_TRACE").is_some();
-        Self { hasher: blake3::Hasher::new(), lines: VecDeque::new(), loud }
+        let verbose = std::env::var_os("KAILASH_TRACE").is_some();
+        Self { hasher: blake3::Hasher::new(), lines: VecDeque::new(), verbose }
     }
 
-    /// Notes something that people may want to read.
-    pub(crate) fn say(&mut self, now: u64, what: impl Display) {
-        let line = format!("{now:>6} {what}");
+    /// Records a readable line.
+    pub(crate) fn log(&mut self, now: u64, message: impl Display) {
+        let line = format!("{now:>6} {message}");
         self.hasher.update(line.as_bytes());
-        if self.loud {
+        if self.verbose {
             println!("{line}");
         }
-        if self.lines.len() == KEPT {
+        if self.lines.len() == MAX_LINES {
             self.lines.pop_front();
         }
         self.lines.push_back(line);
     }
 
-    /// Notes numbers that only the hash keeps.
-    pub(crate) fn count(&mut self, numbers: &[u64]) {
+    /// Adds numbers to the hash only.
+    pub(crate) fn hash_numbers(&mut self, numbers: &[u64]) {
         for number in numbers {
             self.hasher.update(&number.to_le_bytes());
         }
@@ -43,7 +43,7 @@ impl Trace {
         self.hasher.finalize()
     }
 
-    pub(crate) fn last(&self) -> String {
+    pub(crate) fn tail(&self) -> String {
         self.lines.iter().map(|line| format!("{line}\n")).collect()
     }
 }

@@ -1,186 +1,197 @@
-//! A world: hosts, a network, clients, and everything that goes wrong, one millisecond after the other in one thread.
+//! A simulated world: hosts, network, clients and faults, advanced in 1 ms steps on one thread.
 
 use kailash_cluster::coordination::{Consistency, raft::MemberId};
 use kailash_core::Text;
 
 use crate::{
-    clients::Clients,
-    dice::Dice,
-    faults::{self, Fault, Faults},
-    host::{Asked, Host, Process, address},
-    net::Net,
-    oracle::{Violation, leases::Leases, logs::Logs, resource::Resource, watching::Watching, writes::Writes},
-    plan::{Mutant, Plan},
-    tally::Tally,
-    trace::Trace,
+    clients::ClientPool,
+    coverage::CoverageCounters,
+    faults::{self, Fault, FaultSchedule},
+    host::{SimHost, SimProcess, TaskHandle, address},
+    net::SimNetwork,
+    oracle::{
+        Violation, leases::LeaseOracle, logs::LogOracle, resource::FencedResource, watch::WatchOracle,
+        writes::WriteOracle,
+    },
+    rng::SimRng,
+    scenario::{Mutant, Scenario},
+    trace::EventTrace,
 };
 
-/// How often members are looked at, in ms.
-const LOOK: u64 = 4;
+/// Interval between invariant checks of the members.
+const CHECK_INTERVAL_MS: u64 = 4;
 
-/// What a host is to the cluster.
-pub(crate) enum Role {
-    /// It asks to be let in.
-    Joining(Option<Asked<kailash_core::Result<()>>>),
+/// The membership state of a host.
+pub(crate) enum MembershipState {
+    /// The host is requesting to join.
+    Joining(Option<TaskHandle<kailash_core::Result<()>>>),
     Member,
-    /// Somebody asks to let it go.
-    Leaving(Option<Asked<kailash_core::Result<()>>>),
-    Gone,
+    /// Another host is requesting its removal.
+    Leaving(Option<TaskHandle<kailash_core::Result<()>>>),
+    Removed,
 }
 
-/// A world.
+/// The state of one simulation run.
 pub(crate) struct World {
     pub(crate) now: u64,
-    pub(crate) dice: Dice,
-    pub(crate) plan: Plan,
-    pub(crate) net: Net,
-    pub(crate) hosts: Vec<Host>,
-    pub(crate) roles: Vec<Role>,
-    /// The numbers of the hosts' members.
+    pub(crate) rng: SimRng,
+    pub(crate) scenario: Scenario,
+    pub(crate) net: SimNetwork,
+    pub(crate) hosts: Vec<SimHost>,
+    pub(crate) roles: Vec<MembershipState>,
+    /// The member ID of each host.
     ids: Vec<MemberId>,
-    pub(crate) faults: Faults,
-    pub(crate) trace: Trace,
-    pub(crate) tally: Tally,
-    pub(crate) logs: Logs,
-    pub(crate) watching: Watching,
-    pub(crate) writes: Writes,
-    pub(crate) leases: Leases,
-    pub(crate) resource: Resource,
-    /// What went wrong where nobody could be told.
-    wrong: Option<Violation>,
+    pub(crate) faults: FaultSchedule,
+    pub(crate) trace: EventTrace,
+    pub(crate) coverage: CoverageCounters,
+    pub(crate) logs: LogOracle,
+    pub(crate) watchers: WatchOracle,
+    pub(crate) writes: WriteOracle,
+    pub(crate) leases: LeaseOracle,
+    pub(crate) resource: FencedResource,
+    /// A violation found where it could not be returned. The next tick reports it.
+    deferred_violation: Option<Violation>,
 }
 
 impl World {
-    pub(crate) fn new(seed: u64, plan: Plan) -> Self {
-        let mut dice = Dice::new(seed);
-        let mut trace = Trace::new();
-        trace.say(0, format_args!("{plan:?}"));
+    pub(crate) fn new(seed: u64, scenario: Scenario) -> Self {
+        let mut rng = SimRng::new(seed);
+        let mut trace = EventTrace::new();
+        trace.log(0, format_args!("{scenario:?}"));
         Self {
             now: 0,
-            net: Net::new(dice.seed(), plan.weather),
-            dice,
+            net: SimNetwork::new(rng.seed(), scenario.network),
+            rng,
             hosts: Vec::new(),
             roles: Vec::new(),
             ids: Vec::new(),
-            faults: Faults::default(),
+            faults: FaultSchedule::default(),
             trace,
-            tally: Tally::default(),
-            logs: Logs::default(),
-            watching: Watching::default(),
-            writes: Writes::default(),
-            leases: Leases::new(plan.ttl),
-            resource: Resource::new(plan.mutant != Some(Mutant::TokensAreNotChecked)),
-            plan,
-            wrong: None,
+            coverage: CoverageCounters::default(),
+            logs: LogOracle::default(),
+            watchers: WatchOracle::default(),
+            writes: WriteOracle::default(),
+            leases: LeaseOracle::new(scenario.ttl),
+            resource: FencedResource::new(scenario.mutant != Some(Mutant::TokensAreNotChecked)),
+            scenario,
+            deferred_violation: None,
         }
     }
 
-    /// The hosts whose processes run, or stand still.
-    pub(crate) fn hosts_that_run(&self) -> Vec<usize> {
-        self.which(|host, _| host.process.is_some())
+    /// Returns the hosts that have a process, paused or not.
+    pub(crate) fn running_hosts(&self) -> Vec<usize> {
+        self.filter_hosts(|host, _| host.process.is_some())
     }
 
-    /// Those of them that belong to the cluster.
-    pub(crate) fn hosts_that_serve(&self) -> Vec<usize> {
-        self.which(|host, role| host.process.is_some() && matches!(role, Role::Member | Role::Leaving(_)))
+    /// Returns the running hosts that are members.
+    pub(crate) fn serving_hosts(&self) -> Vec<usize> {
+        self.filter_hosts(|host, role| {
+            host.process.is_some() && matches!(role, MembershipState::Member | MembershipState::Leaving(_))
+        })
     }
 
-    /// The hosts that belong to the cluster, or will.
+    /// Returns the hosts that are members or are joining.
     pub(crate) fn hosts_in_use(&self) -> Vec<usize> {
-        self.which(|_, role| !matches!(role, Role::Gone))
+        self.filter_hosts(|_, role| !matches!(role, MembershipState::Removed))
     }
 
-    fn which(&self, which: impl Fn(&Host, &Role) -> bool) -> Vec<usize> {
+    fn filter_hosts(&self, filter_hosts: impl Fn(&SimHost, &MembershipState) -> bool) -> Vec<usize> {
         let all = self.hosts.iter().zip(&self.roles).enumerate();
-        all.filter(|(_, (host, role))| which(host, role)).map(|(at, _)| at).collect()
+        all.filter(|(_, (host, role))| filter_hosts(host, role)).map(|(index, _)| index).collect()
     }
 
     /// The host of the newest leader.
     pub(crate) fn leader(&self) -> Option<usize> {
-        let leads = |host: &&Host| {
+        let leader_term = |host: &&SimHost| {
             let metrics = host.coordinator()?.metrics();
             metrics.state.is_leader().then_some((metrics.current_term, host.number))
         };
-        self.hosts.iter().filter_map(|host| leads(&host)).max().map(|(_, at)| at)
+        self.hosts.iter().filter_map(|host| leader_term(&host)).max().map(|(_, index)| index)
     }
 
     /// Adds a host that is not a member yet.
     pub(crate) fn add_host(&mut self) -> usize {
         let number = self.hosts.len();
-        let drift = self.plan.drift;
-        let rate = 1000 - drift + self.dice.below(2 * drift + 1);
-        self.hosts.push(Host::new(number, rate, self.plan.make.clone()));
-        self.roles.push(Role::Joining(None));
+        let drift = self.scenario.drift;
+        let rate = 1000 - drift + self.rng.below(2 * drift + 1);
+        self.hosts.push(SimHost::new(number, rate, self.scenario.profile.clone()));
+        self.roles.push(MembershipState::Joining(None));
         self.ids.push(0);
         self.restart(number);
         number
     }
 
-    /// Begins the process of a host that has none.
+    /// Starts the process of a host that has none.
     pub(crate) fn restart(&mut self, host: usize) {
-        if self.hosts[host].process.is_some() || matches!(self.roles[host], Role::Gone) {
+        if self.hosts[host].process.is_some() || matches!(self.roles[host], MembershipState::Removed) {
             return;
         }
-        let seed = self.dice.seed();
+        let seed = self.rng.seed();
         match self.hosts[host].start(&self.net, self.now, seed) {
             Ok(()) => {
                 self.logs.restarted(host);
-                self.watching.restarted(&self.hosts[host]);
+                self.watchers.restarted(&self.hosts[host]);
                 if let Some(process) = &self.hosts[host].process {
-                    process.disk.set_delay(self.plan.disk);
+                    process.disk.set_delay(self.scenario.disk_delay);
                     self.ids[host] = process.coordinator.member();
                 }
-                self.tally.add("processes started", 1);
-                self.trace.say(self.now, format_args!("host {host} runs"));
+                self.coverage.add("processes started", 1);
+                self.trace.log(self.now, format_args!("host {host} runs"));
             }
             Err(error) => {
-                self.trace.say(self.now, format_args!("host {host} does not begin: {error}"));
-                // On a full or broken disk it may: it is tried again when that is over.
+                self.trace.log(self.now, format_args!("host {host} cannot start: {error}"));
+                // This is expected on a full or broken disk. The start is retried when the fault ends.
                 if error.code() != "log.full"
                     && !(error.code() == "log.io" && self.hosts[host].is_disk_broken)
                 {
-                    self.wrong = Some(format!("host {host} does not begin: {error}"));
+                    self.deferred_violation = Some(format!("host {host} cannot start: {error}"));
                 }
             }
         }
     }
 
-    /// Ends the process of a host; with the `power` what was not synced is gone as well.
-    pub(crate) fn end(&mut self, host: usize, power: Option<u64>) {
-        self.hosts[host].end(&self.net, power);
-        if power.is_some() && self.plan.mutant == Some(Mutant::DisksAreWiped) {
+    /// Kills the process of a host. With `power_loss_seed`, unsynced data is lost too.
+    pub(crate) fn kill(&mut self, host: usize, power_loss_seed: Option<u64>) {
+        self.hosts[host].kill(&self.net, power_loss_seed);
+        if power_loss_seed.is_some() && self.scenario.mutant == Some(Mutant::DisksAreWiped) {
             self.hosts[host].wipe();
         }
     }
 
-    /// Lets the disk of a host have `room` bytes more and no others.
-    pub(crate) fn fill(&self, host: usize, room: usize) {
-        let used = self.hosts[host].used();
-        self.hosts[host].platter.set_capacity(Some(used + room));
+    /// Limits the free space on the disk of a host to `free_bytes`.
+    pub(crate) fn limit_disk(&self, host: usize, free_bytes: usize) {
+        let used = self.hosts[host].used_bytes();
+        self.hosts[host].storage.set_capacity(Some(used + free_bytes));
     }
 
-    /// Lets a host join, unless there are enough or others come and go.
+    /// Adds a host, unless the cluster is large enough or a membership change is in progress.
     pub(crate) fn join(&mut self) -> Option<usize> {
-        let moves = self.roles.iter().any(|role| matches!(role, Role::Joining(_) | Role::Leaving(_)));
-        if moves || self.hosts_in_use().len() >= self.plan.members + 2 || self.hosts.len() > 12 {
+        let is_changing = self
+            .roles
+            .iter()
+            .any(|role| matches!(role, MembershipState::Joining(_) | MembershipState::Leaving(_)));
+        if is_changing || self.hosts_in_use().len() >= self.scenario.members + 2 || self.hosts.len() > 12 {
             return None;
         }
         Some(self.add_host())
     }
 
-    /// Lets a member go, unless there are too few or others come and go.
+    /// Removes a member, unless too few remain or a membership change is in progress.
     pub(crate) fn leave(&mut self) -> Option<usize> {
-        let moves = self.roles.iter().any(|role| matches!(role, Role::Joining(_) | Role::Leaving(_)));
+        let is_changing = self
+            .roles
+            .iter()
+            .any(|role| matches!(role, MembershipState::Joining(_) | MembershipState::Leaving(_)));
         let members = self.hosts_in_use();
-        if moves || members.len() <= 3 {
+        if is_changing || members.len() <= 3 {
             return None;
         }
-        let host = self.dice.one(&members)?;
-        self.roles[host] = Role::Leaving(None);
+        let host = self.rng.choose(&members)?;
+        self.roles[host] = MembershipState::Leaving(None);
         Some(host)
     }
 
-    /// Lets a millisecond pass.
+    /// Advances the world by one millisecond.
     pub(crate) fn tick(&mut self) -> Result<(), Violation> {
         self.now += 1;
         self.net.deliver(self.now);
@@ -188,112 +199,119 @@ impl World {
             host.run_until(self.now);
         }
         for host in 0..self.hosts.len() {
-            let Some(Process { disk, .. }) = &self.hosts[host].process else { continue };
+            let Some(SimProcess { disk, .. }) = &self.hosts[host].process else { continue };
             if disk.vote_overtook() {
                 return Err(format!("host {host} wrote a vote ahead of earlier entries"));
             }
-            if disk.is_off() {
+            if disk.has_crashed() {
                 let fault = if disk.is_kill() { Fault::KillInWrite } else { Fault::PowerLossInWrite };
-                self.trace.say(self.now, format_args!("{fault:?} strikes host {host}"));
-                self.tally.add(faults::name(fault), 1);
-                self.end(host, (fault == Fault::PowerLossInWrite).then_some(0));
-                self.tripped(host);
+                self.trace.log(self.now, format_args!("{fault:?} strikes host {host}"));
+                self.coverage.add(faults::name(fault), 1);
+                self.kill(host, (fault == Fault::PowerLossInWrite).then_some(0));
+                self.schedule_restart(host);
             }
         }
-        let told = self.watching.look(self.now)?;
-        self.tally.add("changes told", told);
-        self.come_and_go();
-        let took = self.resource.look(self.now)?;
-        self.tally.add("accesses to the resource", took.taken);
-        self.tally.add("accesses with an older token refused", took.refused);
-        if self.now.is_multiple_of(LOOK) {
-            self.look()?;
+        let changes = self.watchers.check(self.now)?;
+        self.coverage.add("changes observed", changes);
+        self.step_membership();
+        let accesses = self.resource.process(self.now)?;
+        self.coverage.add("accesses to the resource", accesses.accepted);
+        self.coverage.add("accesses with an older token refused", accesses.rejected);
+        if self.now.is_multiple_of(CHECK_INTERVAL_MS) {
+            self.check_members()?;
         }
-        let counted = self.net.take_counted();
-        self.trace.count(&[self.now, told, counted.arrived, counted.bytes, counted.lost, counted.held]);
-        self.tally.add("segments arrived", counted.arrived);
-        self.tally.add("segments lost", counted.lost);
-        self.tally.add("segments held back", counted.held);
-        self.tally.add("connections reset", counted.reset);
-        self.wrong.take().map_or(Ok(()), Err)
+        let traffic = self.net.take_counters();
+        self.trace.hash_numbers(&[
+            self.now,
+            changes,
+            traffic.arrived,
+            traffic.bytes,
+            traffic.lost,
+            traffic.held,
+        ]);
+        self.coverage.add("segments arrived", traffic.arrived);
+        self.coverage.add("segments lost", traffic.lost);
+        self.coverage.add("segments held back", traffic.held);
+        self.coverage.add("connections reset", traffic.reset);
+        self.deferred_violation.take().map_or(Ok(()), Err)
     }
 
-    /// Looks at every member.
-    fn look(&mut self) -> Result<(), Violation> {
+    /// Checks the invariants of every member.
+    fn check_members(&mut self) -> Result<(), Violation> {
         for host in &self.hosts {
             let Some(coordinator) = host.coordinator().filter(|_| !host.paused) else { continue };
-            self.logs.look(self.now, host.number, coordinator)?;
+            self.logs.check(self.now, host.number, coordinator)?;
             if let Err(fatal) = coordinator.metrics().running_state
                 && !self.faults.is_disk_broken(host.number)
             {
-                return Err(format!("host {} gave up: {fatal}", host.number));
+                return Err(format!("host {} stopped with a fatal error: {fatal}", host.number));
             }
         }
         Ok(())
     }
 
-    /// Goes on with those who join and those who are let go.
-    fn come_and_go(&mut self) {
+    /// Advances pending joins and removals.
+    fn step_membership(&mut self) {
         for host in 0..self.hosts.len() {
-            let role = std::mem::replace(&mut self.roles[host], Role::Gone);
+            let role = std::mem::replace(&mut self.roles[host], MembershipState::Removed);
             self.roles[host] = match role {
-                Role::Joining(None) => Role::Joining(self.ask_to_join(host)),
-                Role::Leaving(None) => Role::Leaving(self.ask_to_leave(host)),
-                Role::Joining(Some(asked)) => match asked.told() {
+                MembershipState::Joining(None) => MembershipState::Joining(self.spawn_join(host)),
+                MembershipState::Leaving(None) => MembershipState::Leaving(self.spawn_removal(host)),
+                MembershipState::Joining(Some(task)) => match task.try_take() {
                     Some(Ok(())) => {
-                        self.trace.say(self.now, format_args!("host {host} is a member"));
-                        self.tally.add("members joined", 1);
-                        Role::Member
+                        self.trace.log(self.now, format_args!("host {host} is a member"));
+                        self.coverage.add("members joined", 1);
+                        MembershipState::Member
                     }
-                    None if !asked.is_lost() => Role::Joining(Some(asked)),
-                    _ => Role::Joining(None),
+                    None if !task.is_lost() => MembershipState::Joining(Some(task)),
+                    _ => MembershipState::Joining(None),
                 },
-                Role::Leaving(Some(asked)) => match asked.told() {
+                MembershipState::Leaving(Some(task)) => match task.try_take() {
                     Some(Ok(())) => {
-                        self.trace.say(self.now, format_args!("host {host} is no member any more"));
-                        self.tally.add("members left", 1);
-                        self.end(host, None);
-                        Role::Gone
+                        self.trace.log(self.now, format_args!("host {host} was removed"));
+                        self.coverage.add("members left", 1);
+                        self.kill(host, None);
+                        MembershipState::Removed
                     }
-                    None if !asked.is_lost() => Role::Leaving(Some(asked)),
-                    _ => Role::Leaving(None),
+                    None if !task.is_lost() => MembershipState::Leaving(Some(task)),
+                    _ => MembershipState::Leaving(None),
                 },
                 role => role,
             };
         }
     }
 
-    fn ask_to_join(&mut self, host: usize) -> Option<Asked<kailash_core::Result<()>>> {
-        let mut seeds: Vec<Text> = self.hosts_that_serve().into_iter().map(address).collect();
-        self.dice.shuffle(&mut seeds);
+    fn spawn_join(&mut self, host: usize) -> Option<TaskHandle<kailash_core::Result<()>>> {
+        let mut seeds: Vec<Text> = self.serving_hosts().into_iter().map(address).collect();
+        self.rng.shuffle(&mut seeds);
         if self.hosts.len() == 1 {
-            return self.hosts[host].ask(|coordinator| async move { coordinator.found().await.map(drop) });
+            return self.hosts[host].spawn(|coordinator| async move { coordinator.found().await.map(drop) });
         }
-        self.hosts[host].ask(|coordinator| async move { coordinator.join(&seeds, true).await.map(drop) })
+        self.hosts[host].spawn(|coordinator| async move { coordinator.join(&seeds, true).await.map(drop) })
     }
 
-    fn ask_to_leave(&mut self, host: usize) -> Option<Asked<kailash_core::Result<()>>> {
-        let others: Vec<usize> = self.hosts_that_serve().into_iter().filter(|other| *other != host).collect();
-        let (by, id) = (self.dice.one(&others)?, self.ids[host]);
-        self.hosts[by].ask(move |coordinator| async move { coordinator.remove(id).await })
+    fn spawn_removal(&mut self, host: usize) -> Option<TaskHandle<kailash_core::Result<()>>> {
+        let others: Vec<usize> = self.serving_hosts().into_iter().filter(|other| *other != host).collect();
+        let (caller, id) = (self.rng.choose(&others)?, self.ids[host]);
+        self.hosts[caller].spawn(move |coordinator| async move { coordinator.remove(id).await })
     }
 
-    /// Whether nobody comes or goes.
+    /// Returns whether no membership change is in progress.
     pub(crate) fn is_settled(&self) -> bool {
-        self.roles.iter().all(|role| matches!(role, Role::Member | Role::Gone))
+        self.roles.iter().all(|role| matches!(role, MembershipState::Member | MembershipState::Removed))
     }
 
-    /// Lets time pass until `done` says so, at most for `most` ms.
+    /// Advances time until `done` returns true, for at most `timeout` ms.
     pub(crate) fn wait(
         &mut self,
-        most: u64,
-        what: &str,
+        timeout: u64,
+        description: &str,
         mut done: impl FnMut(&mut Self) -> Result<bool, Violation>,
     ) -> Result<(), Violation> {
-        let until = self.now + most;
+        let deadline = self.now + timeout;
         while !done(self)? {
-            if self.now >= until {
-                return Err(format!("{what}: not within {most} ms"));
+            if self.now >= deadline {
+                return Err(format!("{description}: not within {timeout} ms"));
             }
             self.tick()?;
         }
@@ -301,24 +319,24 @@ impl World {
     }
 
     /// Whether all members have the same state.
-    pub(crate) fn is_one(&mut self) -> Result<bool, Violation> {
+    pub(crate) fn has_converged(&mut self) -> Result<bool, Violation> {
         let mut indices = Vec::new();
-        for host in self.hosts_that_serve() {
+        for host in self.serving_hosts() {
             if let Some(coordinator) = self.hosts[host].coordinator() {
-                indices.push(self.logs.hash(host, coordinator)?);
+                indices.push(self.logs.check_digest(host, coordinator)?);
             }
         }
         Ok(!indices.is_empty() && indices.iter().all(|index| *index == indices[0]))
     }
 
-    /// Reads a list as it is now, as somebody who has time.
-    pub(crate) fn ask_for_list(
+    /// Spawns a linearizable read of a list.
+    pub(crate) fn spawn_list_read(
         &self,
         host: usize,
         key: &Text,
-    ) -> Option<Asked<kailash_core::Result<Vec<kailash_core::Value>>>> {
+    ) -> Option<TaskHandle<kailash_core::Result<Vec<kailash_core::Value>>>> {
         let key = key.clone();
-        self.hosts[host].ask(move |coordinator| async move {
+        self.hosts[host].spawn(move |coordinator| async move {
             let read = coordinator.get(&key, Consistency::Linearizable).await?;
             let value = read.value.map(|entry| entry.value.value()).transpose()?.unwrap_or_default();
             Ok(value.into_list().unwrap_or_default())
@@ -326,30 +344,30 @@ impl World {
     }
 }
 
-/// What became of a world.
-pub(crate) struct Report {
-    pub(crate) tally: Tally,
+/// The outcome of a world.
+pub(crate) struct WorldReport {
+    pub(crate) coverage: CoverageCounters,
     pub(crate) hash: blake3::Hash,
     pub(crate) violation: Option<Violation>,
-    pub(crate) last: String,
+    pub(crate) trace_tail: String,
 }
 
-/// Lets a world of `seed` begin and end.
-pub(crate) fn run(seed: u64, plan: Plan) -> Report {
+/// Runs the world of `seed` to completion.
+pub(crate) fn run(seed: u64, scenario: Scenario) -> WorldReport {
     kailash_cluster::coordination::raft::with_seed(seed, || {
-        let mut world = World::new(seed, plan);
-        let mut clients = Clients::new(world.plan.clients);
-        let lived = world.live(&mut clients);
-        world.tally.add("worlds", 1);
-        world.tally.add("snapshots made", world.logs.snapshots.0);
-        world.tally.add("logs purged", world.logs.snapshots.1);
-        world.tally.add("leaders elected", world.logs.leaders.len() as u64);
-        world.tally.add("milliseconds", world.now);
-        Report {
+        let mut world = World::new(seed, scenario);
+        let mut clients = ClientPool::new(world.scenario.clients);
+        let result = world.run_phases(&mut clients);
+        world.coverage.add("worlds", 1);
+        world.coverage.add("snapshots made", world.logs.snapshots.0);
+        world.coverage.add("logs purged", world.logs.snapshots.1);
+        world.coverage.add("leaders elected", world.logs.leaders.len() as u64);
+        world.coverage.add("milliseconds", world.now);
+        WorldReport {
             hash: world.trace.hash(),
-            violation: lived.err(),
-            last: world.trace.last(),
-            tally: world.tally,
+            violation: result.err(),
+            trace_tail: world.trace.tail(),
+            coverage: world.coverage,
         }
     })
 }

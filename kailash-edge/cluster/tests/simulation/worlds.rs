@@ -1,49 +1,50 @@
-//! Many worlds, one after the other.
+//! Tests that run many seeded worlds in sequence.
 
 use std::time::{Duration, Instant};
 
 use crate::{
+    coverage::CoverageCounters,
     faults::{ALL, name},
-    plan::Plan,
-    tally::Tally,
+    scenario::Scenario,
     world,
 };
 
-/// How many short worlds there are where nobody asks for long ones: together they meet every kind of fault, if not
-/// everything that follows from one.
-const SHORT: u64 = 7;
+/// Number of short worlds in a default run. Together they cover every fault kind, but not every consequence of each.
+const SHORT_WORLDS: u64 = 7;
 
 /// Regression seeds: long worlds that once failed.
-const MENDED: &[u64] = &[5, 7, 23, 952, 2086, 2096];
+const REGRESSION_SEEDS: &[u64] = &[5, 7, 23, 952, 2086, 2096];
 
-/// How many of a hundred worlds may be too much disturbed to say anything.
-const USELESS: u64 = 10;
+/// Maximum percentage of worlds with too few responses to be meaningful.
+const MAX_LOW_LOAD_PERCENT: u64 = 10;
 
-fn number(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().expect("a number"))
 }
 
-/// Tries a world, and tells how to see it again if something is wrong.
-fn try_world(seed: u64, plan: Plan) -> Tally {
-    let report = world::run(seed, plan);
+/// Runs a world, and panics with reproduction instructions on a violation.
+fn run_world(seed: u64, scenario: Scenario) -> CoverageCounters {
+    let report = world::run(seed, scenario);
     if let Some(violation) = report.violation {
-        println!("{}", report.last);
-        panic!("seed {seed}: {violation}\nsee it again: KAILASH_SEED={seed} KAILASH_SEEDS=1 KAILASH_TRACE=1");
+        println!("{}", report.trace_tail);
+        panic!(
+            "seed {seed}: {violation}\nreproduce with: KAILASH_SEED={seed} KAILASH_SEEDS=1 KAILASH_TRACE=1"
+        );
     }
-    report.tally
+    report.coverage
 }
 
-/// Refuses worlds in which a kind of fault did not really happen.
-fn check_faults(tally: &Tally) {
+/// Asserts that every fault kind occurred.
+fn check_faults(coverage: &CoverageCounters) {
     for fault in ALL {
-        assert!(tally.of(name(fault)) > 0, "no {}\n{tally}", name(fault));
+        assert!(coverage.get(name(fault)) > 0, "no {}\n{coverage}", name(fault));
     }
-    assert!(tally.of("segments held back") > 0, "nothing was held back\n{tally}");
+    assert!(coverage.get("segments held back") > 0, "nothing was held back\n{coverage}");
 }
 
-/// Refuses worlds in which nothing happened that proves something.
-fn check_coverage(tally: &Tally) {
-    for what in [
+/// Asserts that the worlds exercised the behaviors under test.
+fn check_coverage(coverage: &CoverageCounters) {
+    for counter in [
         "connections reset",
         "leases lapsed",
         "writes under a lease",
@@ -56,58 +57,61 @@ fn check_coverage(tally: &Tally) {
         "snapshots made",
         "logs purged",
     ] {
-        assert!(tally.of(what) > 0, "no {what}\n{tally}");
+        assert!(coverage.get(counter) > 0, "no {counter}\n{coverage}");
     }
-    let useless = tally.of("worlds with too little load");
-    assert!(useless * 100 <= tally.of("worlds") * USELESS, "{useless} worlds had too little load\n{tally}");
+    let low_load = coverage.get("worlds with too little load");
+    assert!(
+        low_load * 100 <= coverage.get("worlds") * MAX_LOW_LOAD_PERCENT,
+        "{low_load} worlds had too little load\n{coverage}"
+    );
 }
 
-/// Tries the worlds that the environment asks for.
-fn try_long(first: u64, seeds: Option<u64>, seconds: Option<u64>) -> Tally {
-    let began = Instant::now();
-    let mut tally = Tally::default();
+/// Runs the long worlds that the environment variables select.
+fn run_long_worlds(first: u64, seeds: Option<u64>, seconds: Option<u64>) -> CoverageCounters {
+    let started = Instant::now();
+    let mut coverage = CoverageCounters::default();
     for seed in first..first.saturating_add(seeds.unwrap_or(u64::MAX - first)) {
-        if seconds.is_some_and(|seconds| began.elapsed() > Duration::from_secs(seconds)) {
+        if seconds.is_some_and(|seconds| started.elapsed() > Duration::from_secs(seconds)) {
             break;
         }
-        tally.merge(&try_world(seed, Plan::long(seed)));
-        println!("seed {seed} is fine, {} s", began.elapsed().as_secs());
+        coverage.merge(&run_world(seed, Scenario::long(seed)));
+        println!("seed {seed} passed, {} s", started.elapsed().as_secs());
     }
-    tally
+    coverage
 }
 
 #[test]
-fn whatever_goes_wrong_what_was_told_is_true() {
-    let (seeds, seconds) = (number("KAILASH_SEEDS"), number("KAILASH_SECONDS"));
-    let mut tally = Tally::default();
+fn cluster_stays_consistent_under_faults() {
+    let (seeds, seconds) = (env_number("KAILASH_SEEDS"), env_number("KAILASH_SECONDS"));
+    let mut coverage = CoverageCounters::default();
     if seeds.is_some() || seconds.is_some() {
-        tally.merge(&try_long(number("KAILASH_SEED").unwrap_or(1), seeds, seconds));
+        coverage.merge(&run_long_worlds(env_number("KAILASH_SEED").unwrap_or(1), seeds, seconds));
     } else {
-        (0..SHORT).for_each(|seed| tally.merge(&try_world(seed, Plan::short(seed))));
+        (0..SHORT_WORLDS).for_each(|seed| coverage.merge(&run_world(seed, Scenario::short(seed))));
     }
-    println!("{tally}");
-    // One world, or few of them, are asked for to look at them.
-    if seeds.is_none() && seconds.is_none() || tally.of("worlds") >= 100 {
-        check_faults(&tally);
+    println!("{coverage}");
+    // Runs of only a few seeds are for debugging, so they skip the coverage checks.
+    if seeds.is_none() && seconds.is_none() || coverage.get("worlds") >= 100 {
+        check_faults(&coverage);
     }
-    if tally.of("worlds") >= 100 {
-        check_coverage(&tally);
+    if coverage.get("worlds") >= 100 {
+        check_coverage(&coverage);
     }
 }
 
 #[test]
 #[ignore = "takes a minute; tests/soak runs it"]
 fn worlds_that_once_failed_pass() {
-    for seed in MENDED {
-        try_world(*seed, Plan::long(*seed));
+    for seed in REGRESSION_SEEDS {
+        run_world(*seed, Scenario::long(*seed));
     }
 }
 
 #[test]
-fn a_world_of_the_same_seed_is_the_same() {
-    let run = || world::run(2, Plan { safety: 2_500, ..Plan::short(2) });
-    let (one, other) = (run(), run());
-    assert!(one.tally.of("operations answered") > 20, "{}", one.tally);
-    assert_eq!(one.hash, other.hash, "{}\n\n{}", one.last, other.last);
-    assert_ne!(one.hash, world::run(3, Plan { safety: 100, ..Plan::short(2) }).hash);
+fn same_seed_gives_the_same_trace() {
+    let run = || world::run(2, Scenario { fault_phase: 2_500, ..Scenario::short(2) });
+    let (first, second) = (run(), run());
+    assert!(first.coverage.get("operations answered") > 20, "{}", first.coverage);
+    assert_eq!(first.hash, second.hash, "{}\n\n{}", first.trace_tail, second.trace_tail);
+    assert_ne!(first.hash, world::run(3, Scenario { fault_phase: 100, ..Scenario::short(2) }).hash);
 }

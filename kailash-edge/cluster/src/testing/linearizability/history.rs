@@ -1,32 +1,32 @@
-//! What clients asked of the replicated map, what they were told, and when.
+//! Histories of requests to the replicated map, with their responses and times.
 
 use kailash_core::{Text, Value};
 use serde::{Deserialize, Serialize};
 
 use crate::coordination::state::Expect;
 
-/// What was asked of one entry of the map. Entries that go by themselves have no place in a history.
+/// A request for one entry of the map. Histories do not support entries that expire.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Asked {
-    /// The entry.
+pub enum MapRequest {
+    /// Reads the entry.
     Get,
-    /// Give it a value if it is what is expected: compare-and-set expects a version.
+    /// Writes a value if the precondition holds. Compare-and-set expects a version.
     Put {
         /// The new value.
         value: Value,
-        /// What it must be before.
+        /// The precondition.
         #[serde(default)]
         expect: Expect,
     },
-    /// Add a value to the end of a list, which begins empty.
+    /// Appends a value to a list, which starts empty.
     Append {
         /// The value that is added.
         value: Value,
     },
-    /// Remove it if it is what is expected.
+    /// Deletes the entry if the precondition holds.
     Delete {
-        /// What it must be before.
+        /// The precondition.
         #[serde(default)]
         expect: Expect,
     },
@@ -34,33 +34,33 @@ pub enum Asked {
 
 /// An entry as it was read.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Seen {
-    /// Counts the changes since it was made, from 1.
+pub struct VersionedEntry {
+    /// Number of writes since the entry was created, starting at 1.
     pub version: u64,
     /// Its value.
     pub value: Value,
 }
 
-/// What was answered.
+/// The response to a request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Told {
-    /// The entry, or that there is none.
-    Found(Option<Seen>),
-    /// It has a new value.
+pub enum MapResponse {
+    /// The entry, or `None` if it does not exist.
+    Found(Option<VersionedEntry>),
+    /// The entry was written.
     Written {
-        /// Counts the changes since it was made, from 1.
+        /// Number of writes since the entry was created, starting at 1.
         version: u64,
-        /// How long the list is now; only of an append.
+        /// The new length of the list; only for an append.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         length: Option<u64>,
     },
-    /// It is not there any more.
+    /// The entry no longer exists.
     Deleted {
-        /// Whether it was there.
+        /// Whether the entry existed.
         existed: bool,
     },
-    /// It was not what was expected, or is no list: nothing was changed.
+    /// The precondition failed or the entry is not a list. Nothing changed.
     Refused,
 }
 
@@ -68,34 +68,36 @@ pub enum Told {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// With an answer.
+    /// The client received a response.
     Answered {
-        /// When the client had it.
+        /// The time of receipt.
         at: u64,
-        /// The answer.
-        told: Told,
+        /// The response.
+        #[serde(rename = "told")]
+        response: MapResponse,
     },
-    /// Nobody knows: it may have happened at any moment since it was asked for, may still happen, or never.
+    /// The operation may have taken effect at any time since its call, may still do so, or may never.
     Unknown,
 }
 
 /// One operation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Operation {
-    /// Who asked.
+    /// The calling client.
     pub client: u64,
-    /// Which entry.
+    /// The key of the entry.
     pub key: Text,
-    /// What was asked.
-    pub asked: Asked,
-    /// When it was asked, at the latest: before anybody else could know of it.
+    /// The request.
+    #[serde(rename = "asked")]
+    pub request: MapRequest,
+    /// The time of the call, taken before the request is sent.
     pub called: u64,
-    /// How it ended.
+    /// The outcome.
     pub outcome: Outcome,
 }
 
-/// Operations in any order. Times are of one clock, in whatever unit it counts; what has the same time is taken to
-/// overlap. Operations that are known to have never happened are left out.
+/// Operations in any order. All times come from one clock, in any unit; equal times count as overlapping. Operations
+/// known not to have happened are omitted.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct History {
@@ -104,41 +106,41 @@ pub struct History {
 }
 
 impl History {
-    /// Notes that `client` asks at `called`. Returns the operation's place, by which its answer is noted; without one
-    /// its outcome is unknown.
-    pub fn call(&mut self, client: u64, key: impl Into<Text>, asked: Asked, called: u64) -> usize {
-        let operation = Operation { client, key: key.into(), asked, called, outcome: Outcome::Unknown };
+    /// Records a call by `client` at `called`, and returns the operation's index. The outcome is unknown until a
+    /// response is recorded under that index.
+    pub fn call(&mut self, client: u64, key: impl Into<Text>, request: MapRequest, called: u64) -> usize {
+        let operation = Operation { client, key: key.into(), request, called, outcome: Outcome::Unknown };
         self.operations.push(operation);
         self.operations.len() - 1
     }
 
-    /// Notes that the operation at `place` was answered at `at`.
-    pub fn answer(&mut self, place: usize, told: Told, at: u64) {
-        if let Some(operation) = self.operations.get_mut(place) {
-            operation.outcome = Outcome::Answered { at, told };
+    /// Records that the operation at `index` received `response` at time `at`.
+    pub fn complete(&mut self, index: usize, response: MapResponse, at: u64) {
+        if let Some(operation) = self.operations.get_mut(index) {
+            operation.outcome = Outcome::Answered { at, response };
         }
     }
 
-    /// How many operations were answered.
+    /// Returns the number of operations with a response.
     #[must_use]
-    pub fn answered(&self) -> usize {
-        self.operations.iter().filter(|operation| operation.told().is_some()).count()
+    pub fn completed_count(&self) -> usize {
+        self.operations.iter().filter(|operation| operation.response().is_some()).count()
     }
 }
 
 impl Operation {
-    /// What was answered, if anything was.
+    /// Returns the response, if there was one.
     #[must_use]
-    pub fn told(&self) -> Option<&Told> {
+    pub fn response(&self) -> Option<&MapResponse> {
         match &self.outcome {
-            Outcome::Answered { told, .. } => Some(told),
+            Outcome::Answered { response, .. } => Some(response),
             Outcome::Unknown => None,
         }
     }
 
-    /// When it was answered, if it was.
+    /// Returns the time of the response, if there was one.
     #[must_use]
-    pub fn answered(&self) -> Option<u64> {
+    pub fn completed_at(&self) -> Option<u64> {
         match self.outcome {
             Outcome::Answered { at, .. } => Some(at),
             Outcome::Unknown => None,

@@ -1,48 +1,50 @@
-//! One entry of the map as it would be if everything happened one after the other.
+//! The sequential specification of one map entry.
 
 use kailash_core::Value;
 
-use super::history::{Asked, Seen, Told};
+use super::history::{MapRequest, MapResponse, VersionedEntry};
 use crate::coordination::state::Expect;
 
-/// What an entry is; none if it is not there.
-pub(super) type State = Option<Seen>;
+/// The state of an entry; `None` if it does not exist.
+pub(super) type EntryState = Option<VersionedEntry>;
 
-/// What `asked` makes of an entry that is `state`, and what it answers.
-pub(super) fn carry_out(state: &State, asked: &Asked) -> (State, Told) {
-    let version = state.as_ref().map_or(1, |seen| seen.version + 1);
-    let written = |value: Value, length| (Some(Seen { version, value }), Told::Written { version, length });
-    match asked {
-        Asked::Get => (state.clone(), Told::Found(state.clone())),
-        Asked::Put { expect, .. } | Asked::Delete { expect } if !is(state, *expect) => {
-            (state.clone(), Told::Refused)
+/// Applies `request` to `state`, and returns the new state and the response.
+pub(super) fn apply(state: &EntryState, request: &MapRequest) -> (EntryState, MapResponse) {
+    let version = state.as_ref().map_or(1, |entry| entry.version + 1);
+    let written = |value: Value, length| {
+        (Some(VersionedEntry { version, value }), MapResponse::Written { version, length })
+    };
+    match request {
+        MapRequest::Get => (state.clone(), MapResponse::Found(state.clone())),
+        MapRequest::Put { expect, .. } | MapRequest::Delete { expect } if !satisfies(state, *expect) => {
+            (state.clone(), MapResponse::Refused)
         }
-        Asked::Put { value, .. } => written(value.clone(), None),
-        Asked::Append { value } => match list(state) {
+        MapRequest::Put { value, .. } => written(value.clone(), None),
+        MapRequest::Append { value } => match list(state) {
             Some(mut list) => {
                 list.push(value.clone());
                 let length = list.len() as u64;
                 written(Value::list(list), Some(length))
             }
-            None => (state.clone(), Told::Refused),
+            None => (state.clone(), MapResponse::Refused),
         },
-        Asked::Delete { .. } => (None, Told::Deleted { existed: state.is_some() }),
+        MapRequest::Delete { .. } => (None, MapResponse::Deleted { existed: state.is_some() }),
     }
 }
 
-fn is(state: &State, expect: Expect) -> bool {
+fn satisfies(state: &EntryState, expect: Expect) -> bool {
     match expect {
         Expect::Any => true,
         Expect::Absent => state.is_none(),
         Expect::Present => state.is_some(),
-        Expect::Version(version) => state.as_ref().is_some_and(|seen| seen.version == version),
+        Expect::Version(version) => state.as_ref().is_some_and(|entry| entry.version == version),
     }
 }
 
-/// The list that an append adds to; none if there is something else.
-fn list(state: &State) -> Option<Vec<Value>> {
+/// Returns the list that an append extends, or `None` if the entry is not a list.
+fn list(state: &EntryState) -> Option<Vec<Value>> {
     match state {
-        Some(seen) => seen.value.clone().into_list().ok(),
+        Some(entry) => entry.value.clone().into_list().ok(),
         None => Some(Vec::new()),
     }
 }

@@ -1,4 +1,4 @@
-//! What a check says.
+//! The result of a linearizability check, and its report.
 
 use std::fmt;
 
@@ -6,36 +6,36 @@ use kailash_core::Text;
 
 use super::history::Operation;
 
-/// What a check says.
+/// The result of a check.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Verdict {
-    /// There is an order that explains every answer.
+    /// An order exists that explains every response.
     Linearizable,
-    /// There is none.
+    /// No such order exists.
     Violation(Box<Violation>),
-    /// The search was given up: nobody knows. A test counts this as failed.
+    /// The search reached its step limit. Tests treat this as a failure.
     Inconclusive {
-        /// The entry whose operations were not finished.
+        /// The key whose search did not finish.
         key: Text,
     },
 }
 
-/// Answers that no order explains.
+/// A set of responses that no order explains.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Violation {
-    /// The entry.
+    /// The key of the entry.
     pub key: Text,
-    /// The first answer for which there is no moment: all operations on the entry that were answered before can be
-    /// explained, together with this one they cannot.
+    /// The first operation without a linearization point. The operations that completed earlier are linearizable
+    /// without it, but not with it.
     pub unplaced: Operation,
-    /// One order of operations, as long as one was found, that explains all answers before.
+    /// The longest order found that explains all earlier responses.
     pub order: Vec<Operation>,
-    /// The operations that were called before that answer and are not in the order.
+    /// The operations that were called before that response and are not in the order.
     pub open: Vec<Operation>,
 }
 
 impl Verdict {
-    /// Whether every answer is explained.
+    /// Returns whether the history is linearizable.
     #[must_use]
     pub fn is_linearizable(&self) -> bool {
         matches!(self, Self::Linearizable)
@@ -54,23 +54,23 @@ impl fmt::Display for Verdict {
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const SHOWN: usize = 12;
-        writeln!(f, "not linearizable: `{}` has no moment for\n  {}", self.key, self.unplaced)?;
+        const MAX_SHOWN: usize = 12;
+        writeln!(f, "not linearizable: `{}` has no linearization point for\n  {}", self.key, self.unplaced)?;
         writeln!(f, "after {} operations, the last of which are", self.order.len())?;
-        for operation in self.order.iter().skip(self.order.len().saturating_sub(SHOWN)) {
+        for operation in self.order.iter().skip(self.order.len().saturating_sub(MAX_SHOWN)) {
             writeln!(f, "  {operation}")?;
         }
-        writeln!(f, "while there were under way")?;
-        self.open.iter().take(SHOWN).try_for_each(|operation| writeln!(f, "  {operation}"))
+        writeln!(f, "with these operations in flight")?;
+        self.open.iter().take(MAX_SHOWN).try_for_each(|operation| writeln!(f, "  {operation}"))
     }
 }
 
 impl fmt::Display for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { client, asked, called, .. } = self;
-        write!(f, "client {client} at {called}: {asked:?}")?;
-        match self.told().zip(self.answered()) {
-            Some((told, at)) => write!(f, " -> {told:?} at {at}"),
+        let Self { client, request, called, .. } = self;
+        write!(f, "client {client} at {called}: {request:?}")?;
+        match self.response().zip(self.completed_at()) {
+            Some((response, at)) => write!(f, " -> {response:?} at {at}"),
             None => f.write_str(" -> unknown"),
         }
     }

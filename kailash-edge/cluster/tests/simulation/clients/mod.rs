@@ -1,9 +1,9 @@
-//! Clients: each asks for one thing after the other, at whatever host, and notes what it is told.
+//! Simulated clients that send sequential requests to random hosts and record the responses.
 
-mod answers;
-mod asks;
+mod requests;
+mod responses;
 
-pub(crate) use asks::encoded;
+pub(crate) use requests::encoded;
 
 use kailash_cluster::{
     coordination::{AppliedCommand, state::Entry},
@@ -12,28 +12,28 @@ use kailash_cluster::{
 use kailash_core::{Result, Text, exec::Token};
 
 use crate::{
-    host::Asked,
-    oracle::{Violation, writes::Mark},
+    host::TaskHandle,
+    oracle::{Violation, writes::WriteId},
     world::World,
 };
 
-/// After how long a client gives up, in ms: longer than a host tries by itself.
-const PATIENCE: u64 = 6_000;
+/// Client timeout. It is longer than a host's own retries.
+const REQUEST_TIMEOUT_MS: u64 = 6_000;
 
-/// What a host answers.
-enum Answer {
-    Carried(AppliedCommand),
+/// The response of a host.
+enum HostResponse {
+    Applied(AppliedCommand),
     Entry(Option<Entry>),
 }
 
-/// What a client asked for.
+/// The details needed to check a request's response.
 #[derive(Debug)]
-enum Note {
-    /// Something of the map, at its place in the history.
+enum RequestKind {
+    /// A map operation, with its index in the history.
     Map {
-        place: usize,
+        history_index: usize,
         key: Text,
-        mark: Option<Mark>,
+        write_id: Option<WriteId>,
     },
     Acquire {
         lease: Text,
@@ -51,74 +51,81 @@ enum Note {
     },
 }
 
-struct Waiting {
-    asked: Asked<Result<Answer>>,
-    note: Note,
+struct PendingRequest {
+    task: TaskHandle<Result<HostResponse>>,
+    kind: RequestKind,
     host: usize,
-    since: u64,
+    sent_at: u64,
 }
 
-struct Client {
+struct SimClient {
     number: u64,
-    /// When it asks next.
-    next: u64,
-    waiting: Option<Waiting>,
-    /// The lease that it holds as far as it knows.
-    holds: Option<(Text, Token)>,
-    /// The version of a register that it saw last.
-    seen: u64,
-    /// How many events it has put in order.
+    /// Time of the next request.
+    next_request_at: u64,
+    pending: Option<PendingRequest>,
+    /// The lease that the client believes it holds.
+    held_lease: Option<(Text, Token)>,
+    /// The last register version that the client read.
+    last_version: u64,
+    /// Number of events that the client has submitted for ordering.
     events: u64,
 }
 
 /// All clients.
 #[derive(Default)]
-pub(crate) struct Clients {
-    clients: Vec<Client>,
+pub(crate) struct ClientPool {
+    clients: Vec<SimClient>,
     pub(crate) history: History,
-    marks: u64,
+    last_write_id: u64,
     stamps: u64,
 }
 
-impl Clients {
+impl ClientPool {
     pub(crate) fn new(count: usize) -> Self {
-        let client = |number| Client { number, next: 0, waiting: None, holds: None, seen: 1, events: 0 };
+        let client = |number| SimClient {
+            number,
+            next_request_at: 0,
+            pending: None,
+            held_lease: None,
+            last_version: 1,
+            events: 0,
+        };
         Self { clients: (1..).take(count).map(client).collect(), ..Self::default() }
     }
 
-    /// The next moment of the history.
+    /// Returns the next logical timestamp of the history.
     fn stamp(&mut self) -> u64 {
         self.stamps += 1;
         self.stamps
     }
 
-    /// Takes answers, and lets those ask who want to if there is to be `more`.
-    pub(crate) fn step(&mut self, world: &mut World, more: bool) -> Result<(), Violation> {
+    /// Collects responses. If `send_more` is set, idle clients also send their next request when it is due.
+    pub(crate) fn step(&mut self, world: &mut World, send_more: bool) -> Result<(), Violation> {
         let mut clients = std::mem::take(&mut self.clients);
         for client in &mut clients {
-            self.take(client, world)?;
-            if more && client.waiting.is_none() && client.next <= world.now {
-                client.waiting = self.ask(client, world);
-                client.next = world.now + world.dice.below(world.plan.think);
+            self.poll_response(client, world)?;
+            if send_more && client.pending.is_none() && client.next_request_at <= world.now {
+                client.pending = self.send_request(client, world);
+                client.next_request_at = world.now + world.rng.below(world.scenario.max_think_time);
             }
         }
         self.clients = clients;
         Ok(())
     }
 
-    fn take(&mut self, client: &mut Client, world: &mut World) -> Result<(), Violation> {
-        let Some(waiting) = &client.waiting else { return Ok(()) };
-        let told = waiting.asked.told();
-        let over = waiting.asked.is_lost() || world.now > waiting.since + PATIENCE;
-        if told.is_none() && !over {
+    fn poll_response(&mut self, client: &mut SimClient, world: &mut World) -> Result<(), Violation> {
+        let Some(pending) = &client.pending else { return Ok(()) };
+        let response = pending.task.try_take();
+        let is_abandoned = pending.task.is_lost() || world.now > pending.sent_at + REQUEST_TIMEOUT_MS;
+        if response.is_none() && !is_abandoned {
             return Ok(());
         }
-        let Some(waiting) = client.waiting.take() else { return Ok(()) };
-        self.settle(client, waiting, told, world)
+        let Some(pending) = client.pending.take() else { return Ok(()) };
+        self.record_response(client, pending, response, world)
     }
 
-    /// Whether all have their answers.
+    /// Returns whether no client has a pending request.
     pub(crate) fn are_idle(&self) -> bool {
-        self.clients.iter().all(|client| client.waiting.is_none())
+        self.clients.iter().all(|client| client.pending.is_none())
     }
 }

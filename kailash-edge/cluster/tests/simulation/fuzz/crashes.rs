@@ -13,11 +13,11 @@ use super::{
     messages::{self, acquire, membership, proposal, vote},
     mutate::{framed, pack},
     once,
-    peer::{Client, PEER},
+    peer::{PEER, RawClient},
 };
 
 /// Sends uncommitted entries in the name of `leader`. Returns whether they were acknowledged.
-async fn append(client: &mut Client, member: u64, leader: Vote, indices: Range<u64>) -> bool {
+async fn append(client: &mut RawClient, member: u64, leader: Vote, indices: Range<u64>) -> bool {
     let log_id = |index| LogId::new(LeaderTerm { term: leader.leader_id.term, node_id: PEER }, index);
     let payload = |index| match index {
         0 => EntryPayload::<EncodedProposal, u64, Member>::Membership(membership(member)),
@@ -29,21 +29,21 @@ async fn append(client: &mut Client, member: u64, leader: Vote, indices: Range<u
     response.is_some_and(|(status, body)| status == StatusCode::OK && !body.is_empty())
 }
 
-/// Sends 30 entries of term 1, a snapshot of term 2 that conflicts with them, and entries behind it. Returns how many of these
-/// three steps were acknowledged.
+/// Sends 30 entries of term 1, a conflicting snapshot of term 2, and entries after it. Returns how many of these three
+/// steps were acknowledged.
 async fn replace_log(member: &TestMember) -> u32 {
-    let (mut client, own) = (Client::authenticated(member).await, member.coordinator.member());
-    if !append(&mut client, own, Vote::new_committed(1, PEER), 0..30).await {
+    let (mut client, member_id) = (RawClient::authenticated(member).await, member.coordinator.member());
+    if !append(&mut client, member_id, Vote::new_committed(1, PEER), 0..30).await {
         return 0;
     }
-    let snapshot = [framed(&pack(&vote())), messages::snapshot(own, 9, |about| about)].concat();
+    let snapshot = [framed(&pack(&vote())), messages::snapshot(member_id, 9, |header| header)].concat();
     if client.status("/snapshot", snapshot).await != Some(StatusCode::OK) {
         return 1;
     }
-    2 + u32::from(append(&mut client, own, vote(), 10..40).await)
+    2 + u32::from(append(&mut client, member_id, vote(), 10..40).await)
 }
 
-/// Starts a member on `disk`. Returns its term, the index behind its state, and the end of its log.
+/// Starts a member on `disk`. Returns its term, the next index to apply, and its last log index.
 async fn recover(disk: &SimulatedDisk) -> (u64, u64, Option<u64>) {
     let member = TestMember::open(disk.clone(), no_dial()).await;
     // The status is empty until the group has run once.
@@ -55,7 +55,7 @@ async fn recover(disk: &SimulatedDisk) -> (u64, u64, Option<u64>) {
     (status.term, applied, status.last_log)
 }
 
-/// Crashes after each number of operations in turn, and checks what the next start finds.
+/// Crashes at each disk operation, and checks the state after recovery.
 async fn crash_everywhere(seed: u64, keeps_page_cache: bool) {
     for operations in 0.. {
         let member = TestMember::with_seed(SimulatedDisk::default(), no_dial(), seed).await;
@@ -65,19 +65,22 @@ async fn crash_everywhere(seed: u64, keeps_page_cache: bool) {
         }
         let acknowledged = replace_log(&member).await;
         member.coordinator.stop().await.expect("the member stops");
-        let Some(disk) = member.process_disk.after_power_off() else {
+        let Some(disk) = member.process_disk.take_crash_image() else {
             return assert!(acknowledged == 3 && operations > 20, "{acknowledged} after {operations}");
         };
-        let found @ (term, applied, last) = recover(&disk).await;
-        let holds = match acknowledged {
+        let recovered @ (term, applied, last) = recover(&disk).await;
+        let is_valid = match acknowledged {
             0 => applied == 0,
             1 => (applied == 0 && (term == 2 || last == Some(29))) || (applied == 10 && term == 2),
             2 => (term, applied) == (2, 10),
-            _ => found == (2, 10, Some(39)),
+            _ => recovered == (2, 10, Some(39)),
         };
-        assert!(holds, "seed {seed}, {operations} operations, {acknowledged} steps: {found:?}");
-        let again = recover(&disk.after_power_loss(seed)).await;
-        assert_eq!(again, found, "seed {seed}, {operations} operations: what a start has found stays");
+        assert!(is_valid, "seed {seed}, {operations} operations, {acknowledged} steps: {recovered:?}");
+        let recovered_again = recover(&disk.after_power_loss(seed)).await;
+        assert_eq!(
+            recovered_again, recovered,
+            "seed {seed}, {operations} operations: the recovered state is durable"
+        );
     }
 }
 

@@ -9,12 +9,12 @@ use super::{
     messages::{self, acquire, forwarded, vote},
     mutate::{framed, nested, pack},
     once,
-    peer::Client,
+    peer::RawClient,
 };
 
 const REFUSED: Option<StatusCode> = Some(StatusCode::UNPROCESSABLE_ENTITY);
 
-async fn refusal(member: &TestMember, command: Command) -> String {
+async fn rejection_code(member: &TestMember, command: Command) -> String {
     member.coordinator.propose(command).await.expect_err("the command is refused").code().to_owned()
 }
 
@@ -23,7 +23,7 @@ fn an_unreadable_proposal_does_not_enter_the_log() {
     once(async || {
         let member = TestMember::leader().await;
         let before = member.coordinator.status().last_log;
-        let status = Client::authenticated(&member).await.status("/ask", forwarded(vec![0xc1])).await;
+        let status = RawClient::authenticated(&member).await.status("/ask", forwarded(vec![0xc1])).await;
         assert_eq!((status, member.coordinator.status().last_log), (REFUSED, before));
         member.put().await.expect("the member still works");
     });
@@ -47,9 +47,9 @@ fn increment_and_append_refuse_unreadable_values() {
             member.coordinator.propose(put).await.expect("members store values without reading them");
             for (key, value) in [("bad", &one), ("new", &bad)] {
                 let increment = Command::Increment { key: key.into(), by: value.clone(), fence: None };
-                assert_eq!(refusal(&member, increment).await, "map.number");
+                assert_eq!(rejection_code(&member, increment).await, "map.number");
                 let append = Command::Append { key: key.into(), value: value.clone(), fence: None };
-                assert_eq!(refusal(&member, append).await, "map.list");
+                assert_eq!(rejection_code(&member, append).await, "map.list");
             }
         }
         member.put().await.expect("the member still works");
@@ -66,13 +66,13 @@ fn journal_commands_refuse_huge_lengths_and_names() {
             let (holder, hash, fence) = ("holder".into(), hash.into(), fence.clone());
             Command::Journal(JournalCommand::Hold { holder, hash, len, most: 1 << 30, fence })
         };
-        member.coordinator.propose(hold("small", 4)).await.expect("there is room");
-        assert_eq!(refusal(&member, hold("huge", u64::MAX)).await, "journal.full");
+        member.coordinator.propose(hold("small", 4)).await.expect("the journal has space");
+        assert_eq!(rejection_code(&member, hold("huge", u64::MAX)).await, "journal.full");
         let long = "k".repeat(70_000);
-        assert_eq!(refusal(&member, hold(&long, 4)).await, "coordinate.name");
+        assert_eq!(rejection_code(&member, hold(&long, 4)).await, "coordinate.name");
         let (run, key, payload) = (RunId::from_u128(1), long.as_str().into(), "payload".into());
         let reserve = Command::Journal(JournalCommand::Reserve { run, key, payload, fence });
-        assert_eq!(refusal(&member, reserve).await, "coordinate.name");
+        assert_eq!(rejection_code(&member, reserve).await, "coordinate.name");
         member.snapshot().await;
         assert!(member.coordinator.status().snapshot.is_some());
     });
@@ -82,9 +82,10 @@ fn journal_commands_refuse_huge_lengths_and_names() {
 fn an_outdated_snapshot_is_not_loaded_at_the_next_start() {
     once(async || {
         let member = TestMember::follower().await;
-        let (mut client, own) = (Client::authenticated(&member).await, member.coordinator.member());
+        let (mut client, member_id) = (RawClient::authenticated(&member).await, member.coordinator.member());
         for last in [9, 5] {
-            let snapshot = [framed(&pack(&vote())), messages::snapshot(own, last, |about| about)].concat();
+            let snapshot =
+                [framed(&pack(&vote())), messages::snapshot(member_id, last, |header| header)].concat();
             assert_eq!(client.status("/snapshot", snapshot).await, Some(StatusCode::OK));
         }
         let files = member.disk.list().expect("the disk works");
@@ -100,8 +101,8 @@ fn deep_nesting_is_refused_before_authentication() {
     once(async || {
         let member = TestMember::follower().await;
         let hello = [&[0x81, 0xa1, b'?'][..], &nested(1000)].concat();
-        let response = Client::anonymous(&member).await.post("/hello", hello).await;
-        let (status, body) = response.expect("the member answers");
+        let response = RawClient::anonymous(&member).await.post("/hello", hello).await;
+        let (status, body) = response.expect("the member responds");
         assert_eq!(Some(status), REFUSED);
         assert!(String::from_utf8_lossy(&body).contains("depth limit"), "{body:?}");
     });

@@ -1,4 +1,4 @@
-//! What a caller without the cluster token can send.
+//! Fuzzing of the handshake by a caller without the cluster token.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::{
     fuzz,
     member::TestMember,
     mutate::pack,
-    peer::{Client, hello, mac},
+    peer::{RawClient, hello, mac},
 };
 
 const PROTECTED: [&str; 6] = ["/ask", "/append", "/vote", "/pre-vote", "/transfer", "/snapshot"];
@@ -19,7 +19,7 @@ const PROTECTED: [&str; 6] = ["/ask", "/append", "/vote", "/pre-vote", "/transfe
 fn mutated_handshakes_never_authenticate() {
     fuzz(40, async |mutator| {
         let member = TestMember::leader().await;
-        let mut client = Client::anonymous(&member).await;
+        let mut client = RawClient::anonymous(&member).await;
         for _ in 0..8 {
             let response = client.post("/hello", mutator.message(pack(&hello()))).await;
             let welcome = response.and_then(|(_, body)| rmp_serde::from_slice(&body).ok());
@@ -51,19 +51,19 @@ fn connection() -> Vec<u8> {
 fn mutated_http2_connections_are_closed_in_time() {
     fuzz(20, async |mutator| {
         let member = TestMember::follower().await;
-        let mut wires = Vec::new();
+        let mut streams = Vec::new();
         for _ in 0..20 {
             let bytes = (0..=mutator.below(3)).fold(connection(), |bytes, _| mutator.bytes(bytes));
-            let mut wire = member.connect();
-            wire.write_all(&bytes).await.expect("the bytes fit into the buffer");
-            wires.push(wire);
+            let mut stream = member.connect();
+            stream.write_all(&bytes).await.expect("the bytes fit into the buffer");
+            streams.push(stream);
         }
-        for mut wire in wires {
+        for mut stream in streams {
             let closed =
-                tokio::time::timeout(Duration::from_secs(6), wire.read_to_end(&mut Vec::new())).await;
+                tokio::time::timeout(Duration::from_secs(6), stream.read_to_end(&mut Vec::new())).await;
             assert!(closed.is_ok(), "a connection without a handshake stays open");
         }
-        let status = Client::authenticated(&member).await.status("/ask", pack(&PeerRequest::Status)).await;
+        let status = RawClient::authenticated(&member).await.status("/ask", pack(&PeerRequest::Status)).await;
         assert_eq!(status, Some(StatusCode::OK));
     });
 }

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::peer::{CLUSTER, TOKEN};
 use crate::{
     clock::HostClock,
-    disk::{Lies, Used},
+    disk::{ProcessDisk, SkippedSyncs},
 };
 
 /// A real member on a simulated disk.
@@ -26,7 +26,7 @@ pub(super) struct TestMember {
     pub(super) coordinator: Coordinator,
     pub(super) disk: SimulatedDisk,
     /// The disk as this process uses it.
-    pub(super) process_disk: Used,
+    pub(super) process_disk: ProcessDisk,
 }
 
 impl TestMember {
@@ -38,7 +38,7 @@ impl TestMember {
     /// The leader of a cluster of one. It reaches no peer.
     pub(super) async fn leader() -> Self {
         let member = Self::follower().await;
-        member.coordinator.found().await.expect("a cluster begins");
+        member.coordinator.found().await.expect("the cluster starts");
         member.put().await.expect("a new leader accepts a value");
         member
     }
@@ -50,9 +50,10 @@ impl TestMember {
     /// `seed` decides what a power loss leaves.
     pub(super) async fn with_seed(disk: SimulatedDisk, dial: Dial, seed: u64) -> Self {
         let settings = Settings { address: "member".into(), token: TOKEN.to_owned(), ..Settings::default() };
-        let process_disk = Used::new(disk.clone(), Lies::Never, seed);
-        let used = Arc::new(process_disk.clone());
-        let opened = Coordinator::open(used, settings, dial, Arc::new(HostClock::new(Arc::default()))).await;
+        let process_disk = ProcessDisk::new(disk.clone(), SkippedSyncs::Never, seed);
+        let shared_disk = Arc::new(process_disk.clone());
+        let opened =
+            Coordinator::open(shared_disk, settings, dial, Arc::new(HostClock::new(Arc::default()))).await;
         let (coordinator, service) = opened.expect("the member starts from its disk");
         tokio::spawn(service.run(CancellationToken::new()));
         Self { coordinator, disk, process_disk }
@@ -113,9 +114,9 @@ impl PeerHandler for TestMember {
     async fn ask(
         &self,
         from: &AuthenticatedPeer,
-        ask: PeerRequest,
+        request: PeerRequest,
         parent: Option<TraceParent>,
     ) -> Result<PeerResponse> {
-        self.coordinator.ask(from, ask, parent).await
+        self.coordinator.ask(from, request, parent).await
     }
 }

@@ -61,16 +61,22 @@ pub(super) fn acquire() -> Command {
 /// One command of each kind. `token` is that of [`acquire`].
 pub(super) fn commands(value: &Encoded, token: Token) -> Vec<Command> {
     let (key, lease, name) = (|| Text::from("key"), || Text::from("lease"), || Text::from("name"));
-    let (fence, value, most) = (|| Fence { lease: lease(), token }, || value.clone(), 1 << 30);
+    let (fence, value, max_bytes) = (|| Fence { lease: lease(), token }, || value.clone(), 1 << 30);
     let event = |id: &str, after| NewEvent { id: Some(id.into()), after, data: value() };
     let bytes = Bytes::from_static(b"data");
     let journaling = [
-        JournalCommand::Append { run: RUN, expected: 0, records: vec![bytes.clone()], most, fence: fence() },
+        JournalCommand::Append {
+            run: RUN,
+            expected: 0,
+            records: vec![bytes.clone()],
+            most: max_bytes,
+            fence: fence(),
+        },
         JournalCommand::Drive { run: RUN, expected: 1, aside: true, fence: fence() },
         JournalCommand::Leave { run: RUN, fence: fence() },
         JournalCommand::Reserve { run: RUN, key: key(), payload: name(), fence: fence() },
         JournalCommand::Forget { runs: vec![(RUN, 1)] },
-        JournalCommand::Hold { holder: name(), hash: key(), len: 4, most, fence: fence() },
+        JournalCommand::Hold { holder: name(), hash: key(), len: 4, most: max_bytes, fence: fence() },
         JournalCommand::Fill { hash: key(), piece: 0, bytes },
         JournalCommand::Release { holder: name() },
     ];
@@ -93,8 +99,8 @@ pub(super) fn commands(value: &Encoded, token: Token) -> Vec<Command> {
 }
 
 /// One request of each kind but proposals.
-pub(super) fn asks() -> Vec<PeerRequest> {
-    let state = |ask| PeerRequest::State { state_id: "state".into(), ask };
+pub(super) fn requests() -> Vec<PeerRequest> {
+    let state = |request| PeerRequest::State { state_id: "state".into(), ask: request };
     vec![
         PeerRequest::ReadIndex,
         PeerRequest::Status,
@@ -123,16 +129,16 @@ pub(super) fn snapshot(member: u64, last: u64, change: impl FnOnce(Vec<u8>) -> V
     let mut machine = Machine { keys: BTreeMap::<Bytes, Bytes>::new(), meta: Meta::default() };
     let one = Encoded::of(&Value::Int(1)).expect("a number is flat");
     for command in [acquire(), Command::Increment { key: "key".into(), by: one, fence: None }] {
-        let answered = machine.apply(1, proposal(command), &mut Effects::default());
-        answered.expect("memory does not fail").expect("the command is valid");
+        let result = machine.apply(1, proposal(command), &mut Effects::default());
+        result.expect("memory does not fail").expect("the command is valid");
     }
     let disk = SimulatedDisk::default();
-    let mut writer = TableWriter::create(&disk, "table").expect("the disk has room");
+    let mut writer = TableWriter::create(&disk, "table").expect("the disk has space");
     for (key, value) in &machine.keys {
-        writer.add(key, value).expect("the disk has room");
+        writer.add(key, value).expect("the disk has space");
     }
     let members = StoredMembership::new(Some(log_id(0)), membership(member));
-    writer.finish(&change(pack(&(Some(log_id(last)), members, machine.meta)))).expect("the disk has room");
+    writer.finish(&change(pack(&(Some(log_id(last)), members, machine.meta)))).expect("the disk has space");
     let file = disk.open("table").expect("the table exists");
     let size = usize::try_from(file.size().expect("the table exists")).expect("the table is small");
     file.read(0, size).expect("the table exists")

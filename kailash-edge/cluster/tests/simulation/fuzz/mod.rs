@@ -29,9 +29,9 @@ use kailash_cluster::coordination::raft::with_seed;
 
 use self::mutate::Mutator;
 
-/// The most resident memory of the test process, in KiB.
+/// Maximum resident memory of the test process, in KiB.
 const MAX_MEMORY_KIB: u64 = 512 << 10;
-/// The most simulated time of one case.
+/// Maximum simulated time of one case.
 const MAX_CASE_TIME: Duration = Duration::from_secs(600);
 /// A test stops after this many different findings.
 const MAX_FINDINGS: usize = 12;
@@ -49,19 +49,23 @@ fn variable(name: &str) -> Option<u64> {
 #[expect(clippy::needless_pass_by_value, reason = "callers write the closure in place")]
 fn fuzz(cases: u64, case: impl AsyncFn(&mut Mutator)) {
     let (first, seconds) = (variable("KAILASH_FUZZ_SEED").unwrap_or(1), variable("KAILASH_FUZZ_SECONDS"));
-    let (began, mut done, mut findings) = (Instant::now(), 0, BTreeMap::new());
-    while seconds.map_or(done < cases, |seconds| began.elapsed().as_secs() < seconds)
+    let (started, mut completed, mut findings) = (Instant::now(), 0, BTreeMap::new());
+    while seconds.map_or(completed < cases, |seconds| started.elapsed().as_secs() < seconds)
         && findings.len() < MAX_FINDINGS
     {
-        let seed = first.wrapping_add(done);
-        if let Some((place, message)) = run(seed, &case) {
-            findings.entry(place).or_insert_with(|| format!("KAILASH_FUZZ_SEED={seed}: {message:.600}"));
+        let seed = first.wrapping_add(completed);
+        if let Some((location, message)) = run(seed, &case) {
+            findings.entry(location).or_insert_with(|| format!("KAILASH_FUZZ_SEED={seed}: {message:.600}"));
         }
         let peak = peak_memory_kib();
         assert!(peak < MAX_MEMORY_KIB, "KAILASH_FUZZ_SEED={seed}: {peak} KiB of memory");
-        done += 1;
+        completed += 1;
     }
-    println!("{done} cases from seed {first} in {:.1?}, {} KiB at most", began.elapsed(), peak_memory_kib());
+    println!(
+        "{completed} cases from seed {first} in {:.1?}, {} KiB at most",
+        started.elapsed(),
+        peak_memory_kib()
+    );
     assert!(findings.is_empty(), "{findings:#?}");
 }
 
@@ -70,7 +74,7 @@ fn once(case: impl AsyncFn()) {
     assert_eq!(run(1, &async |_: &mut Mutator| case().await), None);
 }
 
-/// Runs a case on an executor of its own. Returns the place and the message of its first panic.
+/// Runs a case on a new executor. Returns the location and message of its first panic.
 fn run(seed: u64, case: &impl AsyncFn(&mut Mutator)) -> Option<(String, String)> {
     record_panics();
     PANICS.set(Some(Vec::new()));
@@ -89,13 +93,14 @@ fn run(seed: u64, case: &impl AsyncFn(&mut Mutator)) -> Option<(String, String)>
 fn record_panics() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
-        let usual = std::panic::take_hook();
+        let default_hook = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
-            let place = panic.location().map(ToString::to_string).unwrap_or_default();
+            let location = panic.location().map(ToString::to_string).unwrap_or_default();
             let message = panic.payload_as_str().unwrap_or_default().to_owned();
-            let recorded = PANICS.with_borrow_mut(|all| all.as_mut().map(|all| all.push((place, message))));
+            let recorded =
+                PANICS.with_borrow_mut(|all| all.as_mut().map(|all| all.push((location, message))));
             if recorded.is_none() {
-                usual(panic);
+                default_hook(panic);
             }
         }));
     });

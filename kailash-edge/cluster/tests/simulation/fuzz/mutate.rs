@@ -9,7 +9,7 @@ const NUMBERS: [u64; 10] =
 
 /// The MessagePack of a message.
 pub(super) fn pack(message: &impl Serialize) -> Vec<u8> {
-    rmp_serde::to_vec(message).expect("a message has MessagePack")
+    rmp_serde::to_vec(message).expect("the message encodes as MessagePack")
 }
 
 /// A message after its length, as on a stream.
@@ -56,7 +56,7 @@ impl Mutator {
         bytes
     }
 
-    /// A frame of `message`, now and then with a false length.
+    /// Frames `message`, sometimes with a wrong length.
     pub(super) fn frame(&mut self, message: &[u8]) -> Vec<u8> {
         let mut frame = framed(message);
         if self.one_in(10) {

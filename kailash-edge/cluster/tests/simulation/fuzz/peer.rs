@@ -1,4 +1,4 @@
-//! A client that sends any bytes to a member. It has a handshake of its own, which also pins that format.
+//! A client that sends arbitrary bytes to a member. Its independent handshake implementation also pins that format.
 
 use std::time::Duration;
 
@@ -38,9 +38,9 @@ pub(super) fn mac(token: &str, side: &str, hello: &Hello, welcome: &Welcome) -> 
 }
 
 /// One connection to a member.
-pub(super) struct Client(http2::SendRequest<Full<Bytes>>);
+pub(super) struct RawClient(http2::SendRequest<Full<Bytes>>);
 
-impl Client {
+impl RawClient {
     /// A connection before the handshake.
     pub(super) async fn anonymous(member: &TestMember) -> Self {
         let connected = http2::handshake(TokioExecutor::new(), TokioIo::new(member.connect())).await;
@@ -52,7 +52,7 @@ impl Client {
     /// A connection after the handshake.
     pub(super) async fn authenticated(member: &TestMember) -> Self {
         let mut client = Self::anonymous(member).await;
-        let (_, welcome) = client.post("/hello", pack(&hello())).await.expect("the member answers");
+        let (_, welcome) = client.post("/hello", pack(&hello())).await.expect("the member responds");
         let welcome = rmp_serde::from_slice(&welcome).expect("the member sends a welcome");
         let proof = pack(&(mac(TOKEN, "client", &hello(), &welcome),));
         assert_eq!(client.status("/prove", proof).await, Some(StatusCode::OK));

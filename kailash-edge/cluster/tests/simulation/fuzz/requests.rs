@@ -1,4 +1,4 @@
-//! What an authenticated peer can send: proposals, other requests, Raft messages and snapshots.
+//! Fuzzing of an authenticated peer's proposals, requests, Raft messages and snapshots.
 
 use std::time::Duration;
 
@@ -14,18 +14,18 @@ use super::{
     member::TestMember,
     messages::{self, acquire, forwarded, log_id, proposal, vote},
     mutate::{framed, pack},
-    peer::{Client, PEER},
+    peer::{PEER, RawClient},
 };
 
 /// Long enough for a follower without a leader to start an election.
-const ELECTION: Duration = Duration::from_millis(1200);
+const ELECTION_WAIT: Duration = Duration::from_millis(1200);
 
 #[test]
 fn mutated_proposals_leave_the_leader_working() {
     fuzz(60, async |mutator| {
         let member = TestMember::leader().await;
         let token = Token(member.coordinator.propose(acquire()).await.expect("the lease is free").index);
-        let mut client = Client::authenticated(&member).await;
+        let mut client = RawClient::authenticated(&member).await;
         for number in 1..=24 {
             let value = mutator.pick(&[messages::value().0.to_vec(), pack(&1)]);
             let value = if mutator.one_in(2) { mutator.message(value) } else { value };
@@ -33,7 +33,10 @@ fn mutated_proposals_leave_the_leader_working() {
             let request = Request { client: 3, number, settled: number - 1 };
             let proposal = pack(&Proposal { request, ..proposal(command) });
             let proposal = if mutator.one_in(3) { proposal } else { mutator.message(proposal) };
-            assert!(client.status("/ask", forwarded(proposal)).await.is_some(), "the leader does not answer");
+            assert!(
+                client.status("/ask", forwarded(proposal)).await.is_some(),
+                "the leader does not respond"
+            );
             assert_eq!(member.failure(), None);
         }
         member.snapshot().await;
@@ -46,14 +49,14 @@ fn mutated_proposals_leave_the_leader_working() {
 fn mutated_requests_leave_the_leader_running() {
     fuzz(30, async |mutator| {
         let member = TestMember::leader().await;
-        let mut client = Client::authenticated(&member).await;
+        let mut client = RawClient::authenticated(&member).await;
         for _ in 0..16 {
-            let ask = pack(&mutator.pick(&messages::asks()));
-            client.post("/ask", mutator.message(ask)).await;
+            let request = pack(&mutator.pick(&messages::requests()));
+            client.post("/ask", mutator.message(request)).await;
         }
-        // A well-formed join may add a voter that never answers, so a write is not required to succeed.
+        // A well-formed join may add a voter that never responds, so a write is not required to succeed.
         assert_eq!(member.failure(), None);
-        let status = client.status("/ask", pack(&messages::asks()[1])).await;
+        let status = client.status("/ask", pack(&messages::requests()[1])).await;
         assert_eq!(status, Some(StatusCode::OK));
     });
 }
@@ -63,30 +66,33 @@ fn mutated_requests_leave_the_leader_running() {
 fn mutated_raft_messages_leave_a_follower_running() {
     fuzz(200, async |mutator| {
         let member = TestMember::follower().await;
-        let (mut client, own) = (Client::authenticated(&member).await, member.coordinator.member());
+        let (mut client, member_id) = (RawClient::authenticated(&member).await, member.coordinator.member());
         let candidate = pack(&(Vote::new(3, PEER), Some(log_id(2)), false));
         let (path, body) = match mutator.below(8) {
             0 => (mutator.pick(&["/vote", "/pre-vote"]), mutator.message(candidate)),
-            1 => ("/transfer", mutator.message(pack(&(vote(), own, Some(log_id(2)))))),
+            1 => ("/transfer", mutator.message(pack(&(vote(), member_id, Some(log_id(2)))))),
             2 => {
                 let head = mutator.message(pack(&vote()));
-                ("/snapshot", [mutator.frame(&head), messages::snapshot(own, 9, |about| about)].concat())
+                (
+                    "/snapshot",
+                    [mutator.frame(&head), messages::snapshot(member_id, 9, |header| header)].concat(),
+                )
             }
             3 => {
-                let file = mutator.bytes(messages::snapshot(own, 9, |about| about));
+                let file = mutator.bytes(messages::snapshot(member_id, 9, |header| header));
                 ("/snapshot", [framed(&pack(&vote())), file].concat())
             }
             4 => {
-                let file = messages::snapshot(own, 9, |about| mutator.message(about));
+                let file = messages::snapshot(member_id, 9, |header| mutator.message(header));
                 ("/snapshot", [framed(&pack(&vote())), file].concat())
             }
             _ => {
-                let append = mutator.message(messages::append(own));
+                let append = mutator.message(messages::append(member_id));
                 ("/append", mutator.frame(&append))
             }
         };
         client.post(path, body).await;
-        tokio::time::sleep(ELECTION).await;
+        tokio::time::sleep(ELECTION_WAIT).await;
         match member.failure() {
             // It may be the command of a newer release: a member that skipped it would have another state than the others.
             Some(failure) => assert!(failure.contains("a proposal cannot be read"), "{path}: {failure}"),
@@ -99,15 +105,15 @@ fn mutated_raft_messages_leave_a_follower_running() {
 fn the_unmutated_raft_messages_are_accepted() {
     super::once(async || {
         let member = TestMember::follower().await;
-        let (mut client, own) = (Client::authenticated(&member).await, member.coordinator.member());
-        client.post("/append", framed(&messages::append(own))).await;
+        let (mut client, member_id) = (RawClient::authenticated(&member).await, member.coordinator.member());
+        client.post("/append", framed(&messages::append(member_id))).await;
         tokio::time::sleep(Duration::from_millis(20)).await;
         assert_eq!(member.coordinator.status().applied, Some(2));
-        let snapshot = [framed(&pack(&vote())), messages::snapshot(own, 9, |about| about)].concat();
+        let snapshot = [framed(&pack(&vote())), messages::snapshot(member_id, 9, |header| header)].concat();
         for (path, body) in [
             ("/snapshot", snapshot),
             ("/pre-vote", pack(&(Vote::new(3, PEER), Some(log_id(9)), false))),
-            ("/transfer", pack(&(vote(), own, Some(log_id(9))))),
+            ("/transfer", pack(&(vote(), member_id, Some(log_id(9))))),
         ] {
             assert_eq!(client.status(path, body).await, Some(StatusCode::OK), "{path}");
         }

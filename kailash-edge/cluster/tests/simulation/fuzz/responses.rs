@@ -1,4 +1,4 @@
-//! What a peer can answer: the member joins, follows, stands for election and leads beside a peer that mutates its responses.
+//! Fuzzing of a peer's responses while the member joins, follows, campaigns and leads.
 
 use std::{
     convert::Infallible,
@@ -31,7 +31,7 @@ use super::{
     member::TestMember,
     messages,
     mutate::{Mutator, framed, pack},
-    peer::{CLUSTER, Client, FORMAT, Hello, PEER, TOKEN, mac},
+    peer::{CLUSTER, FORMAT, Hello, PEER, RawClient, TOKEN, mac},
 };
 
 /// A peer that mutates one response in `rate`; none if that is 0.
@@ -53,7 +53,7 @@ impl MockPeer {
         })
     }
 
-    /// `valid`, or what `mutate` makes of it.
+    /// Returns `valid`, sometimes mutated by `mutate`.
     fn sometimes<T>(&self, valid: T, mutate: impl FnOnce(&mut Mutator, T) -> T) -> T {
         let mut mutator = self.mutator.lock().expect("no mutation panics");
         if self.rate > 0 && mutator.one_in(self.rate) { mutate(&mut mutator, valid) } else { valid }
@@ -63,7 +63,7 @@ impl MockPeer {
         self,
         request: Request<Incoming>,
     ) -> Result<Response<UnsyncBoxBody<Bytes, Infallible>>, hyper::Error> {
-        // Without latency, simulated time would stand still in a loop of retries.
+        // Without latency, simulated time would not advance in a retry loop.
         tokio::time::sleep(Duration::from_millis(5)).await;
         let (head, body) = request.into_parts();
         if head.uri.path() == "/append" {
@@ -81,13 +81,13 @@ impl MockPeer {
         Ok(response)
     }
 
-    /// Answers each request on a stream of entries. Requests are short, so each arrives in one piece.
+    /// Responds to each request on an append stream. Requests are short, so each arrives in one chunk.
     fn acknowledge(self, body: Incoming) -> UnsyncBoxBody<Bytes, Infallible> {
-        let answers = BodyStream::new(body).filter_map(move |piece| {
+        let responses = BodyStream::new(body).filter_map(move |chunk| {
             let peer = self.clone();
             async move {
-                let piece = piece.ok()?.into_data().ok()?;
-                let request: AppendEntriesRequest<Types> = rmp_serde::from_slice(piece.get(4..)?).ok()?;
+                let chunk = chunk.ok()?.into_data().ok()?;
+                let request: AppendEntriesRequest<Types> = rmp_serde::from_slice(chunk.get(4..)?).ok()?;
                 let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
                 let valid: StreamAppendResult<Types> = Ok(last);
                 Some(data(peer.sometimes(framed(&pack(&valid)), |mutator, _| {
@@ -95,13 +95,13 @@ impl MockPeer {
                         StreamAppendError::Conflict(request.prev_log_id.unwrap_or(messages::log_id(0)));
                     let outvoted =
                         StreamAppendError::HigherVote(Vote::new(request.vote.leader_id.term + 1, PEER));
-                    let answer = pack(&mutator.pick(&[valid.clone(), valid, Err(conflict), Err(outvoted)]));
-                    let answer = mutator.message(answer);
-                    mutator.frame(&answer)
+                    let reply = pack(&mutator.pick(&[valid.clone(), valid, Err(conflict), Err(outvoted)]));
+                    let reply = mutator.message(reply);
+                    mutator.frame(&reply)
                 })))
             }
         });
-        StreamBody::new(answers).boxed_unsync()
+        StreamBody::new(responses).boxed_unsync()
     }
 }
 
@@ -119,9 +119,9 @@ fn response(path: &str, request: &[u8]) -> Vec<u8> {
             pack(&welcome)
         }
         "/vote" | "/pre-vote" => {
-            let asked: (Vote, Option<LogId>, bool) =
-                rmp_serde::from_slice(request).expect("the member asks for a vote");
-            pack(&(asked.0, true, asked.1))
+            let vote_request: (Vote, Option<LogId>, bool) =
+                rmp_serde::from_slice(request).expect("the member requests a vote");
+            pack(&(vote_request.0, true, vote_request.1))
         }
         "/ask" => pack(&match rmp_serde::from_slice(request).expect("the member sends a request") {
             PeerRequest::Propose(_) => {
@@ -136,21 +136,21 @@ fn response(path: &str, request: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Takes a member through its roles beside the peer, and returns it with the number of operations that succeeded.
-async fn live_beside(peer: MockPeer) -> (TestMember, usize) {
+/// Runs a member through its roles with the peer. Returns the member and the number of successful operations.
+async fn run_with_peer(peer: MockPeer) -> (TestMember, usize) {
     let member = TestMember::open(SimulatedDisk::default(), peer.dial()).await;
-    let (coordinator, patience) = (&member.coordinator, Duration::from_millis(300));
-    let joined = timeout(patience, coordinator.join(&["fuzzer".into()], true)).await;
+    let (coordinator, step_timeout) = (&member.coordinator, Duration::from_millis(300));
+    let joined = timeout(step_timeout, coordinator.join(&["fuzzer".into()], true)).await;
     let mut succeeded = usize::from(matches!(joined, Ok(Ok(_))));
     let append = framed(&messages::append(coordinator.member()));
-    Client::authenticated(&member).await.post("/append", append).await;
-    // The peer sends no heartbeats, so the member soon stands for election.
+    RawClient::authenticated(&member).await.post("/append", append).await;
+    // The peer sends no heartbeats, so the member soon starts an election.
     for _ in 0..6 {
-        let put = timeout(patience, member.put()).await;
-        let get = timeout(patience, coordinator.get("probe", Consistency::Linearizable)).await;
+        let put = timeout(step_timeout, member.put()).await;
+        let get = timeout(step_timeout, coordinator.get("probe", Consistency::Linearizable)).await;
         succeeded += usize::from(matches!(put, Ok(Ok(())))) + usize::from(matches!(get, Ok(Ok(_))));
         coordinator.full_status().await;
-        tokio::time::sleep(patience).await;
+        tokio::time::sleep(step_timeout).await;
     }
     (member, succeeded)
 }
@@ -159,7 +159,7 @@ async fn live_beside(peer: MockPeer) -> (TestMember, usize) {
 fn mutated_responses_leave_the_member_running() {
     fuzz(40, async |mutator| {
         let peer = MockPeer { rate: mutator.pick(&[2, 5, 20]), mutator: Arc::new(mutator.fork().into()) };
-        assert_eq!(live_beside(peer).await.0.failure(), None);
+        assert_eq!(run_with_peer(peer).await.0.failure(), None);
     });
 }
 
@@ -167,7 +167,7 @@ fn mutated_responses_leave_the_member_running() {
 fn the_unmutated_responses_let_the_member_lead() {
     super::once(async || {
         let (member, succeeded) =
-            live_beside(MockPeer { rate: 0, mutator: Arc::new(Mutator::new(1).into()) }).await;
+            run_with_peer(MockPeer { rate: 0, mutator: Arc::new(Mutator::new(1).into()) }).await;
         assert_eq!((member.coordinator.status().role, succeeded), (Role::Leader, 13));
     });
 }

@@ -1,4 +1,4 @@
-//! A connection: what is under way in both directions, and what has arrived.
+//! A simulated connection: segments in flight and received bytes, in both directions.
 
 use std::{
     collections::VecDeque,
@@ -7,16 +7,16 @@ use std::{
 
 use bytes::{Buf, Bytes, BytesMut};
 
-/// How many bytes may be under way or unread in one direction.
-const WINDOW: usize = 256 << 10;
+/// Maximum bytes in flight or unread in one direction.
+const WINDOW_BYTES: usize = 256 << 10;
 
-/// What travels.
+/// A unit of transmission.
 #[derive(Debug)]
 pub(super) enum Segment {
     Open,
     Opened,
     Data(Bytes),
-    End,
+    Endpoint,
     Reset,
 }
 
@@ -31,35 +31,35 @@ impl Segment {
 
 /// One end of a connection.
 #[derive(Default)]
-struct End {
+struct Endpoint {
     host: usize,
-    /// Whether a process has it.
+    /// Whether a process has this end open.
     open: bool,
     established: bool,
     broken: bool,
-    /// Nothing more comes.
+    /// Whether the other side has finished sending.
     ended: bool,
     arrived: BytesMut,
-    /// What was sent from here and did not arrive yet, by the time at which it does.
+    /// Segments in flight from this end, ordered by arrival time.
     sent: VecDeque<(u64, Segment)>,
-    under_way: usize,
+    in_flight: usize,
     reader: Option<Waker>,
     writer: Option<Waker>,
     /// Whether the first of `sent` was counted as held back.
     held: bool,
 }
 
-/// A connection. Side 0 began it.
-pub(super) struct Connection([End; 2]);
+/// A connection. Side 0 initiated it.
+pub(super) struct SimConnection([Endpoint; 2]);
 
-impl Connection {
+impl SimConnection {
     pub(super) fn new([from, to]: [usize; 2]) -> Self {
-        let end = |host, open| End { host, open, ..End::default() };
+        let end = |host, open| Endpoint { host, open, ..Endpoint::default() };
         Self([end(from, true), end(to, false)])
     }
 
-    /// From where to where segments go that are sent from `side`.
-    pub(super) fn way(&self, side: usize) -> (usize, usize) {
+    /// Returns the source and destination hosts of segments sent from `side`.
+    pub(super) fn link(&self, side: usize) -> (usize, usize) {
         (self.0[side].host, self.0[1 - side].host)
     }
 
@@ -70,42 +70,42 @@ impl Connection {
 
     pub(super) fn send(&mut self, side: usize, at: u64, segment: Segment) {
         let end = &mut self.0[side];
-        end.under_way += usize::try_from(segment.len()).unwrap_or(usize::MAX);
-        // Nothing overtakes what was sent before.
+        end.in_flight += usize::try_from(segment.len()).unwrap_or(usize::MAX);
+        // Segments arrive in order.
         let at = end.sent.back().map_or(at, |(before, _)| at.max(*before));
         end.sent.push_back((at, segment));
     }
 
-    pub(super) fn due(&mut self, side: usize, now: u64) -> Option<Segment> {
+    pub(super) fn pop_due(&mut self, side: usize, now: u64) -> Option<Segment> {
         let end = &mut self.0[side];
         let (_, segment) = end.sent.pop_front_if(|(at, _)| *at <= now)?;
         end.held = false;
         Some(segment)
     }
 
-    /// Whether something is held back that was not before.
-    pub(super) fn holds(&mut self, side: usize, now: u64) -> bool {
+    /// Marks the next due segment as held, and returns whether it was unmarked.
+    pub(super) fn mark_held(&mut self, side: usize, now: u64) -> bool {
         let end = &mut self.0[side];
-        let holds = !end.held && end.sent.front().is_some_and(|(at, _)| *at <= now);
-        end.held |= holds;
-        holds
+        let newly_held = !end.held && end.sent.front().is_some_and(|(at, _)| *at <= now);
+        end.held |= newly_held;
+        newly_held
     }
 
-    /// What was held back on `ways` arrives at `at`, if it is late.
-    pub(super) fn delay(&mut self, ways: &[(usize, usize)], at: u64) {
+    /// Delays the segments on `links` until at least `at`.
+    pub(super) fn delay(&mut self, links: &[(usize, usize)], at: u64) {
         for side in [0, 1] {
-            if ways.contains(&self.way(side)) {
+            if links.contains(&self.link(side)) {
                 self.0[side].sent.iter_mut().for_each(|(due, _)| *due = at.max(*due));
             }
         }
     }
 
-    /// Takes in what was sent from `side`. Whether somebody has the other end.
+    /// Receives a segment sent from `side`. Returns false if the other end is closed and the sender needs a reset.
     pub(super) fn arrive(&mut self, side: usize, segment: Segment) -> bool {
         let [low, high] = &mut self.0;
         let (from, to) = if side == 0 { (low, high) } else { (high, low) };
         if matches!(segment, Segment::Reset) {
-            to.break_off();
+            to.reset();
             return true;
         }
         if !to.open {
@@ -113,7 +113,7 @@ impl Connection {
         }
         match segment {
             Segment::Data(bytes) => to.arrived.extend_from_slice(&bytes),
-            Segment::End => to.ended = true,
+            Segment::Endpoint => to.ended = true,
             Segment::Opened => to.established = true,
             Segment::Open | Segment::Reset => {}
         }
@@ -122,28 +122,28 @@ impl Connection {
         true
     }
 
-    /// The process that has an end on `host` is gone: its system says so, unless the power is gone too.
-    pub(super) fn gone(&mut self, host: usize, power: bool, now: u64) {
+    /// Closes the ends on `host` after its process exits. The host sends a reset unless it lost power.
+    pub(super) fn disconnect(&mut self, host: usize, power_lost: bool, now: u64) {
         for side in [0, 1] {
             if self.0[side].host == host && self.0[side].open {
                 let end = &mut self.0[side];
                 end.open = false;
                 end.sent.clear();
-                if !power {
+                if !power_lost {
                     self.send(side, now, Segment::Reset);
                 }
             }
         }
     }
 
-    pub(super) fn break_now(&mut self) {
+    pub(super) fn reset(&mut self) {
         for end in &mut self.0 {
             end.sent.clear();
-            end.break_off();
+            end.reset();
         }
     }
 
-    pub(super) fn is_over(&self) -> bool {
+    pub(super) fn is_closed(&self) -> bool {
         let [low, high] = &self.0;
         !low.open && low.sent.is_empty() && !high.open && high.sent.is_empty()
             || low.broken && high.broken && !low.open && !high.open
@@ -158,49 +158,54 @@ impl Connection {
         Poll::Pending
     }
 
-    /// The bytes that can be read, `most` at most; none at the end, and an error if the connection is broken.
-    pub(super) fn poll_read(&mut self, side: usize, most: usize, cx: &Context<'_>) -> Poll<Option<Bytes>> {
+    /// Reads up to `max_bytes`. Returns empty bytes at the end of the stream, and `None` if the connection is broken.
+    pub(super) fn poll_read(
+        &mut self,
+        side: usize,
+        max_bytes: usize,
+        cx: &Context<'_>,
+    ) -> Poll<Option<Bytes>> {
         let [low, high] = &mut self.0;
-        let (here, there) = if side == 0 { (low, high) } else { (high, low) };
-        if here.broken {
+        let (local, remote) = if side == 0 { (low, high) } else { (high, low) };
+        if local.broken {
             return Poll::Ready(None);
         }
-        if !here.arrived.is_empty() {
-            let bytes = here.arrived.split_to(most.min(here.arrived.len())).freeze();
-            there.under_way = there.under_way.saturating_sub(bytes.remaining());
-            there.wake();
+        if !local.arrived.is_empty() {
+            let bytes = local.arrived.split_to(max_bytes.min(local.arrived.len())).freeze();
+            remote.in_flight = remote.in_flight.saturating_sub(bytes.remaining());
+            remote.wake();
             return Poll::Ready(Some(bytes));
         }
-        if here.ended {
+        if local.ended {
             return Poll::Ready(Some(Bytes::new()));
         }
-        here.reader = Some(cx.waker().clone());
+        local.reader = Some(cx.waker().clone());
         Poll::Pending
     }
 
-    /// How many bytes may be written; none if the connection is broken.
+    /// Returns how many bytes may be written, or `None` if the connection is broken.
     pub(super) fn poll_write(&mut self, side: usize, cx: &Context<'_>) -> Poll<Option<usize>> {
         let end = &mut self.0[side];
         if end.broken || !end.open {
             return Poll::Ready(None);
         }
-        match WINDOW.saturating_sub(end.under_way) {
+        match WINDOW_BYTES.saturating_sub(end.in_flight) {
             0 => {
                 end.writer = Some(cx.waker().clone());
                 Poll::Pending
             }
-            room => Poll::Ready(Some(room)),
+            capacity => Poll::Ready(Some(capacity)),
         }
     }
 
-    /// Whether this end was open until now.
+    /// Closes this end, and returns whether it was open and intact.
     pub(super) fn close(&mut self, side: usize) -> bool {
         std::mem::replace(&mut self.0[side].open, false) && !self.0[side].broken
     }
 }
 
-impl End {
-    fn break_off(&mut self) {
+impl Endpoint {
+    fn reset(&mut self) {
         self.broken = true;
         self.wake();
     }

@@ -1,13 +1,13 @@
-//! The network between hosts: streams of bytes with delays, holes in between, and connections that break.
+//! The simulated network: byte streams with delays, partitions and connection resets.
 //!
 //! ```text
-//! host a ── write ──> segments, each with the time of its arrival ──(unless the way is blocked)──> read ── host b
+//! host a ── write ──> segments, each with its arrival time ──(unless the link is blocked)──> read ── host b
 //! ```
-//! As under TCP nothing that was sent is lost or overtaken on a connection that holds: loss is delay, and a way that is
-//! blocked holds everything back until it is free again or somebody gives up.
+//! As with TCP, an intact connection never loses or reorders data. Loss appears as delay. A blocked link holds all
+//! segments until it is unblocked or one side closes the connection.
 
 mod connection;
-mod wire;
+mod stream;
 
 use std::{
     collections::BTreeMap,
@@ -18,104 +18,104 @@ use std::{
 use kailash_cluster::coordination::net::{Dial, PeerTransport as AnyWire};
 use kailash_core::Text;
 
-use self::connection::{Connection, Segment};
-pub(crate) use self::wire::{Incoming, Wire};
-use crate::dice::Dice;
+use self::connection::{Segment, SimConnection};
+pub(crate) use self::stream::{AcceptQueue, SimStream};
+use crate::rng::SimRng;
 
-/// How long a lost segment waits until it is sent again, in ms.
-const RESEND: u64 = 200;
+/// Delay before a lost segment is retransmitted.
+const RETRANSMIT_DELAY_MS: u64 = 200;
 
-/// How segments travel at present.
+/// The current latency and loss of the network.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Weather {
-    /// The shortest delay, in ms.
+pub(crate) struct NetworkConditions {
+    /// Minimum delay in ms.
     pub(crate) delay: u64,
-    /// How much longer it may be, in ms.
+    /// Maximum additional delay in ms.
     pub(crate) jitter: u64,
-    /// How many of a hundred segments are lost and sent again.
+    /// Percentage of segments that are lost and retransmitted.
     pub(crate) loss: u64,
 }
 
-/// What happened, for the trace.
+/// Traffic counters for the trace.
 #[derive(Default)]
-pub(crate) struct Counted {
+pub(crate) struct TrafficCounters {
     /// Segments that arrived.
     pub(crate) arrived: u64,
     /// Their bytes.
     pub(crate) bytes: u64,
-    /// Segments that were lost and sent again.
+    /// Segments that were lost and retransmitted.
     pub(crate) lost: u64,
-    /// Segments that were due when their way was blocked.
+    /// Segments that were due while their link was blocked.
     pub(crate) held: u64,
     /// Connections that broke.
     pub(crate) reset: u64,
 }
 
-/// The network. Clones are the same.
+/// The simulated network. Clones share their state.
 #[derive(Clone)]
-pub(crate) struct Net(Arc<Mutex<State>>);
+pub(crate) struct SimNetwork(Arc<Mutex<NetworkState>>);
 
-struct State {
-    dice: Dice,
+struct NetworkState {
+    rng: SimRng,
     now: u64,
-    weather: Weather,
-    next: u64,
-    connections: BTreeMap<u64, Connection>,
-    hosts: BTreeMap<usize, Host>,
-    /// Ways from one host to another on which nothing arrives.
+    conditions: NetworkConditions,
+    next_id: u64,
+    connections: BTreeMap<u64, SimConnection>,
+    hosts: BTreeMap<usize, HostEndpoint>,
+    /// Directed links that deliver nothing.
     blocked: Vec<(usize, usize)>,
-    counted: Counted,
+    counters: TrafficCounters,
 }
 
-/// What the network knows of a host.
-struct Host {
-    /// Whether its operating system answers.
+/// The network state of a host.
+struct HostEndpoint {
+    /// Whether its operating system responds.
     powered: bool,
-    /// Where connections to it come in, while its process listens.
-    incoming: Option<Incoming>,
+    /// The accept queue, while its process listens.
+    incoming: Option<AcceptQueue>,
 }
 
-impl Net {
-    pub(crate) fn new(seed: u64, weather: Weather) -> Self {
-        let state = State {
-            dice: Dice::new(seed),
+impl SimNetwork {
+    pub(crate) fn new(seed: u64, conditions: NetworkConditions) -> Self {
+        let state = NetworkState {
+            rng: SimRng::new(seed),
             now: 0,
-            weather,
-            next: 0,
+            conditions,
+            next_id: 0,
             connections: BTreeMap::new(),
             hosts: BTreeMap::new(),
             blocked: Vec::new(),
-            counted: Counted::default(),
+            counters: TrafficCounters::default(),
         };
         Self(Arc::new(Mutex::new(state)))
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, NetworkState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Lets the process on `host` listen.
-    pub(crate) fn listen(&self, host: usize) -> Incoming {
-        let incoming = Incoming::default();
-        let open = Host { powered: true, incoming: Some(incoming.clone()) };
+    /// Starts listening on `host`.
+    pub(crate) fn listen(&self, host: usize) -> AcceptQueue {
+        let incoming = AcceptQueue::default();
+        let open = HostEndpoint { powered: true, incoming: Some(incoming.clone()) };
         self.lock().hosts.insert(host, open);
         incoming
     }
 
-    /// The process on `host` is gone, or with its `power` the whole host.
-    pub(crate) fn gone(&self, host: usize, power: bool) {
+    /// Disconnects the process on `host`, or the whole host if `power_lost` is set.
+    pub(crate) fn disconnect(&self, host: usize, power_lost: bool) {
         let mut state = self.lock();
-        let State { connections, hosts, now, .. } = &mut *state;
-        let before = hosts.insert(host, Host { powered: !power, incoming: None });
+        let NetworkState { connections, hosts, now, .. } = &mut *state;
+        let previous = hosts.insert(host, HostEndpoint { powered: !power_lost, incoming: None });
         for connection in connections.values_mut() {
-            connection.gone(host, power, *now);
+            connection.disconnect(host, power_lost, *now);
         }
         drop(state);
-        // What came in and nobody took is dropped, which needs the network.
-        drop(before);
+        // Dropping connections that were never accepted locks the network.
+        drop(previous);
     }
 
-    /// Makes connections from `host`.
+    /// Returns a dialer for connections from `host`.
     pub(crate) fn dial(&self, host: usize) -> Dial {
         let net = self.clone();
         Arc::new(move |address: Text| {
@@ -123,81 +123,81 @@ impl Net {
             Box::pin(async move {
                 let to = address.strip_prefix('h').and_then(|number| number.parse().ok());
                 let to = to.ok_or(io::ErrorKind::AddrNotAvailable)?;
-                let wire = net.connect(host, to);
-                wire.established().await?;
-                Ok(Box::new(wire) as Box<dyn AnyWire>)
+                let stream = net.connect(host, to);
+                stream.established().await?;
+                Ok(Box::new(stream) as Box<dyn AnyWire>)
             })
         })
     }
 
-    fn connect(&self, from: usize, to: usize) -> Wire {
+    fn connect(&self, from: usize, to: usize) -> SimStream {
         let mut state = self.lock();
-        let id = state.next;
-        state.next += 1;
-        state.connections.insert(id, Connection::new([from, to]));
+        let id = state.next_id;
+        state.next_id += 1;
+        state.connections.insert(id, SimConnection::new([from, to]));
         state.send(id, 0, Segment::Open);
         drop(state);
-        Wire::new(self.clone(), id, 0)
+        SimStream::new(self.clone(), id, 0)
     }
 
-    /// Lets arrive what is due at `now`.
+    /// Delivers the segments that are due at `now`.
     pub(crate) fn deliver(&self, now: u64) {
         let mut state = self.lock();
         state.now = now;
         let ids: Vec<u64> = state.connections.keys().copied().collect();
         for id in ids {
             for side in [0, 1] {
-                while let Some(segment) = state.due(id, side) {
+                while let Some(segment) = state.pop_due(id, side) {
                     let net = self.clone();
-                    state.arrive(id, side, segment, || Wire::new(net, id, 1));
+                    state.arrive(id, side, segment, || SimStream::new(net, id, 1));
                 }
             }
         }
-        state.connections.retain(|_, connection| !connection.is_over());
+        state.connections.retain(|_, connection| !connection.is_closed());
     }
 
-    /// Blocks exactly these ways from now on.
-    pub(crate) fn block(&self, ways: Vec<(usize, usize)>) {
+    /// Replaces the set of blocked links.
+    pub(crate) fn block(&self, links: Vec<(usize, usize)>) {
         let mut state = self.lock();
-        let State { connections, blocked, dice, now, .. } = &mut *state;
-        let freed: Vec<_> = blocked.iter().filter(|way| !ways.contains(way)).copied().collect();
+        let NetworkState { connections, blocked, rng, now, .. } = &mut *state;
+        let freed: Vec<_> = blocked.iter().filter(|link| !links.contains(link)).copied().collect();
         for connection in connections.values_mut() {
-            // What was held back is sent again some time after the way is free.
-            connection.delay(&freed, *now + dice.below(RESEND));
+            // Held segments are retransmitted some time after the link is unblocked.
+            connection.delay(&freed, *now + rng.below(RETRANSMIT_DELAY_MS));
         }
-        *blocked = ways;
+        *blocked = links;
     }
 
-    pub(crate) fn set_weather(&self, weather: Weather) {
-        self.lock().weather = weather;
+    pub(crate) fn set_conditions(&self, conditions: NetworkConditions) {
+        self.lock().conditions = conditions;
     }
 
-    /// Breaks about as many of a hundred connections.
+    /// Resets about `percent` % of the connections.
     pub(crate) fn reset(&self, percent: u64) {
         let mut state = self.lock();
-        let State { connections, dice, counted, .. } = &mut *state;
+        let NetworkState { connections, rng, counters, .. } = &mut *state;
         for connection in connections.values_mut() {
-            if dice.chance(percent) {
-                counted.reset += 1;
-                connection.break_now();
+            if rng.chance(percent) {
+                counters.reset += 1;
+                connection.reset();
             }
         }
     }
 
-    /// What happened since this was asked last.
-    pub(crate) fn take_counted(&self) -> Counted {
-        std::mem::take(&mut self.lock().counted)
+    /// Returns and resets the traffic counters.
+    pub(crate) fn take_counters(&self) -> TrafficCounters {
+        std::mem::take(&mut self.lock().counters)
     }
 }
 
-impl State {
+impl NetworkState {
     /// Sends a segment from `side` of a connection.
     fn send(&mut self, id: u64, side: usize, segment: Segment) {
-        let Weather { delay, jitter, loss } = self.weather;
-        let mut at = self.now + delay + self.dice.below(jitter + 1);
-        while self.dice.chance(loss.min(90)) {
-            self.counted.lost += 1;
-            at += RESEND;
+        let NetworkConditions { delay, jitter, loss } = self.conditions;
+        let mut at = self.now + delay + self.rng.below(jitter + 1);
+        while self.rng.chance(loss.min(90)) {
+            self.counters.lost += 1;
+            at += RETRANSMIT_DELAY_MS;
         }
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.send(side, at, segment);
@@ -205,35 +205,35 @@ impl State {
     }
 
     /// The next segment that was sent from `side` and arrives now.
-    fn due(&mut self, id: u64, side: usize) -> Option<Segment> {
+    fn pop_due(&mut self, id: u64, side: usize) -> Option<Segment> {
         let connection = self.connections.get_mut(&id)?;
-        let blocked = self.blocked.contains(&connection.way(side));
+        let blocked = self.blocked.contains(&connection.link(side));
         if blocked {
-            self.counted.held += u64::from(connection.holds(side, self.now));
+            self.counters.held += u64::from(connection.mark_held(side, self.now));
             return None;
         }
-        connection.due(side, self.now)
+        connection.pop_due(side, self.now)
     }
 
-    /// Lets a segment arrive that was sent from `side`.
-    fn arrive(&mut self, id: u64, side: usize, segment: Segment, wire: impl FnOnce() -> Wire) {
-        self.counted.arrived += 1;
-        self.counted.bytes += segment.len();
+    /// Delivers a segment sent from `side`.
+    fn arrive(&mut self, id: u64, side: usize, segment: Segment, stream: impl FnOnce() -> SimStream) {
+        self.counters.arrived += 1;
+        self.counters.bytes += segment.len();
         let Some(connection) = self.connections.get_mut(&id) else { return };
-        let (_, to) = connection.way(side);
+        let (_, to) = connection.link(side);
         let host = self.hosts.get(&to);
         if matches!(segment, Segment::Open) {
             match host {
-                Some(Host { incoming: Some(incoming), .. }) => {
+                Some(HostEndpoint { incoming: Some(incoming), .. }) => {
                     connection.accept();
-                    incoming.push(wire());
+                    incoming.push(stream());
                     self.send(id, 1, Segment::Opened);
                 }
-                Some(Host { powered: true, .. }) => self.send(id, 1, Segment::Reset),
+                Some(HostEndpoint { powered: true, .. }) => self.send(id, 1, Segment::Reset),
                 _ => {}
             }
         } else if !connection.arrive(side, segment) && host.is_some_and(|host| host.powered) {
-            // Nobody there knows this connection any more.
+            // The receiving host no longer has this connection.
             self.send(id, 1 - side, Segment::Reset);
         }
     }

@@ -1,113 +1,118 @@
-//! Leases have one holder at a time and growing tokens; none ends before its time; what is fenced by one happens under it.
+//! Lease invariants: one holder at a time, increasing tokens, no early expiry, and fenced writes only under the lease.
 
 use std::collections::BTreeMap;
 
 use kailash_cluster::coordination::state::{Change, ChangeKind};
 use kailash_core::{Text, Value, exec::Token};
 
-use super::{Violation, logs::Logs};
+use super::{Violation, logs::LogOracle};
 
-/// The entries that are written under a lease begin with this, then its name; their values are tokens.
-pub(crate) const GUARDED: &str = "guarded/";
+/// Key prefix of entries written under a lease. The lease name follows it, and the value is the token.
+pub(crate) const GUARDED_PREFIX: &str = "guarded/";
 
-/// How much faster the fastest clock may be, in thousandths.
-const FASTEST: u64 = 1050;
-/// What is lost by looking only now and then, in ms.
-const LOOK: u64 = 12;
+/// Speed of the fastest clock, in thousandths of the true speed.
+const MAX_CLOCK_RATE: u64 = 1050;
+/// Tolerance for the error of periodic sampling.
+const SAMPLING_SLACK_MS: u64 = 12;
 
-/// What clients were told of leases.
-pub(crate) struct Leases {
-    /// How long each lasts that is not renewed, in ms.
+/// The lease grants and renewals that clients received.
+pub(crate) struct LeaseOracle {
+    /// Lease TTL in ms.
     pub(crate) ttl: u64,
-    /// Grants that were answered: by token the lease and its holder.
+    /// The lease and holder of each acknowledged grant, by token.
     granted: BTreeMap<Token, (Text, Text)>,
-    /// By token when its last renewal was asked for that was answered, and at which index that was.
+    /// The log index and request time of each acknowledged renewal, by token.
     renewed: BTreeMap<Token, Vec<(u64, u64)>>,
 }
 
-impl Leases {
+impl LeaseOracle {
     pub(crate) fn new(ttl: u64) -> Self {
         Self { ttl, granted: BTreeMap::new(), renewed: BTreeMap::new() }
     }
 
-    /// A lease was granted in answer to what was asked at `asked`.
+    /// Records the grant of a lease that was requested at `requested_at`.
     pub(crate) fn granted(
         &mut self,
         lease: &Text,
         holder: &Text,
         token: Token,
-        asked: u64,
+        requested_at: u64,
     ) -> Result<(), Violation> {
-        self.renewed(token, token.0, asked);
-        let given = (lease.clone(), holder.clone());
-        match self.granted.insert(token, given.clone()) {
-            Some(before) if before != given => {
-                Err(format!("{token:?} was given to {before:?} and to {given:?}"))
+        self.renewed(token, token.0, requested_at);
+        let grant = (lease.clone(), holder.clone());
+        match self.granted.insert(token, grant.clone()) {
+            Some(previous) if previous != grant => {
+                Err(format!("{token:?} was granted to {previous:?} and to {grant:?}"))
             }
             _ => Ok(()),
         }
     }
 
-    /// A lease was renewed at log index `index` in answer to what was asked at `asked`.
-    pub(crate) fn renewed(&mut self, token: Token, index: u64, asked: u64) {
-        self.renewed.entry(token).or_default().push((index, asked));
+    /// Records a renewal at log index `index` that was requested at `requested_at`.
+    pub(crate) fn renewed(&mut self, token: Token, index: u64, requested_at: u64) {
+        self.renewed.entry(token).or_default().push((index, requested_at));
     }
 
-    /// The earliest moment at which a lease can end by itself that was held until index `index`.
-    fn earliest(&self, token: Token, index: u64, logs: &Logs) -> u64 {
+    /// Returns the earliest time at which a lease held until `index` may expire.
+    fn earliest_expiry(&self, token: Token, index: u64, logs: &LogOracle) -> u64 {
         let renewals = self.renewed.get(&token).into_iter().flatten();
-        let renewed = renewals.filter(|(at, _)| *at < index).map(|(_, asked)| *asked).max();
-        // Whoever leads begins all times anew.
-        let led = logs.term_at(index).and_then(|leader| logs.leaders.get(&leader)).copied();
-        let begins = renewed.max(led.map(|led| led.saturating_sub(LOOK)));
-        begins.map_or(0, |begins| begins + (self.ttl * 1000 / FASTEST).saturating_sub(LOOK))
+        let renewed = renewals.filter(|(at, _)| *at < index).map(|(_, requested_at)| *requested_at).max();
+        // A new leader restarts all lease timers.
+        let elected_at = logs.term_at(index).and_then(|leader| logs.leaders.get(&leader)).copied();
+        let timer_start =
+            renewed.max(elected_at.map(|elected_at| elected_at.saturating_sub(SAMPLING_SLACK_MS)));
+        timer_start.map_or(0, |timer_start| {
+            timer_start + (self.ttl * 1000 / MAX_CLOCK_RATE).saturating_sub(SAMPLING_SLACK_MS)
+        })
     }
 
-    /// Follows all changes, each with the moment at which somebody was told first.
+    /// Checks all changes, each paired with the time at which a watcher first received it.
     pub(crate) fn finish<'c>(
         &self,
         changes: impl Iterator<Item = (u64, &'c Change)>,
-        logs: &Logs,
-    ) -> Result<Lapses, Violation> {
+        logs: &LogOracle,
+    ) -> Result<LeaseStats, Violation> {
         let mut held: BTreeMap<Text, (Option<Token>, Token)> = BTreeMap::new();
-        let mut lapses = Lapses::default();
+        let mut lapses = LeaseStats::default();
         for (at, change) in changes {
             let index = change.index;
             match &change.what {
                 ChangeKind::Granted { lease, holder, token, .. } => {
-                    let before = held.insert(lease.clone(), (Some(*token), *token));
-                    if let Some((Some(_), _)) = before {
+                    let previous = held.insert(lease.clone(), (Some(*token), *token));
+                    if let Some((Some(_), _)) = previous {
                         return Err(format!("{lease} was granted at {index} while it was held"));
                     }
-                    if token.0 != index || before.is_some_and(|(_, last)| *token <= last) {
+                    if token.0 != index || previous.is_some_and(|(_, last)| *token <= last) {
                         return Err(format!(
-                            "{lease} was granted at {index} with {token:?} after {before:?}"
+                            "{lease} was granted at {index} with {token:?} after {previous:?}"
                         ));
                     }
-                    let given = (lease.clone(), holder.clone());
-                    if self.granted.get(token).is_some_and(|told| *told != given) {
-                        return Err(format!("{token:?} was granted to {given:?} and another was told so"));
+                    let grant = (lease.clone(), holder.clone());
+                    if self.granted.get(token).is_some_and(|reported| *reported != grant) {
+                        return Err(format!(
+                            "{token:?} was granted to {grant:?}, but another client received it"
+                        ));
                     }
                 }
                 ChangeKind::Freed { lease, token, lapsed } => {
-                    if held.get(lease).and_then(|(now, _)| *now) != Some(*token) {
+                    if held.get(lease).and_then(|(current, _)| *current) != Some(*token) {
                         return Err(format!(
                             "{lease} was freed at {index} with {token:?}, which did not hold it"
                         ));
                     }
                     held.insert(lease.clone(), (None, *token));
-                    let earliest = self.earliest(*token, index, logs);
-                    if *lapsed && at < earliest {
+                    let earliest_expiry = self.earliest_expiry(*token, index, logs);
+                    if *lapsed && at < earliest_expiry {
                         return Err(format!(
-                            "{lease} with {token:?} lapsed at {at} ms, before {earliest} ms"
+                            "{lease} with {token:?} lapsed at {at} ms, before {earliest_expiry} ms"
                         ));
                     }
                     lapses.count += u64::from(*lapsed);
                 }
                 ChangeKind::Put { key, value, .. } => {
-                    let Some(lease) = key.strip_prefix(GUARDED) else { continue };
+                    let Some(lease) = key.strip_prefix(GUARDED_PREFIX) else { continue };
                     let token = value.value().ok().as_ref().and_then(Value::as_u64).map(Token);
-                    if held.get(lease).and_then(|(now, _)| *now) != token {
+                    if held.get(lease).and_then(|(current, _)| *current) != token {
                         return Err(format!(
                             "{key} was written at {index} under {token:?}, which did not hold it"
                         ));
@@ -121,11 +126,11 @@ impl Leases {
     }
 }
 
-/// What happened to leases.
+/// Lease counters of one world.
 #[derive(Default)]
-pub(crate) struct Lapses {
-    /// How many ended by themselves.
+pub(crate) struct LeaseStats {
+    /// Number of expired leases.
     pub(crate) count: u64,
-    /// How many writes happened under one.
+    /// Number of writes under a lease.
     pub(crate) fenced: u64,
 }

@@ -1,10 +1,10 @@
-//! What must be true of every world, whatever happens in it.
+//! Oracles: the invariants that every world must satisfy.
 
 pub(crate) mod leases;
 pub(crate) mod logs;
 pub(crate) mod resource;
-pub(crate) mod watching;
+pub(crate) mod watch;
 pub(crate) mod writes;
 
-/// What is not true.
+/// The description of a violated invariant.
 pub(crate) type Violation = String;

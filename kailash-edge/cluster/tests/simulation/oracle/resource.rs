@@ -1,5 +1,7 @@
-//! A resource under leases: it takes what comes with a token that is not older than those before it, and never from two
-//! holders of the same token. What comes may be late.
+//! An external resource protected by fencing tokens.
+//!
+//! Accesses may arrive late. The resource must never accept a token older than one it has accepted, or the same token
+//! from two holders.
 
 use std::collections::BTreeMap;
 
@@ -7,61 +9,64 @@ use kailash_core::{Text, exec::Token};
 
 use super::Violation;
 
-/// Something that a holder of a lease does to the resource.
-pub(crate) struct Access {
+/// An access by a lease holder.
+pub(crate) struct ResourceAccess {
     pub(crate) at: u64,
     pub(crate) lease: Text,
     pub(crate) token: Token,
     pub(crate) holder: Text,
 }
 
-/// The resource.
-pub(crate) struct Resource {
-    /// Whether it looks at tokens.
-    pub(crate) checks: bool,
-    coming: Vec<Access>,
-    /// The newest token that it looked at, by lease.
+/// A resource that checks fencing tokens.
+pub(crate) struct FencedResource {
+    /// Whether tokens are checked.
+    pub(crate) checks_tokens: bool,
+    in_flight: Vec<ResourceAccess>,
+    /// The newest token seen, by lease.
     newest: BTreeMap<Text, Token>,
-    /// What it took last, by lease.
-    taken: BTreeMap<Text, (Token, Text)>,
+    /// The last accepted access, by lease.
+    last_accepted: BTreeMap<Text, (Token, Text)>,
 }
 
-/// How much a resource took and refused.
+/// Numbers of accepted and rejected accesses.
 #[derive(Default)]
-pub(crate) struct Took {
-    pub(crate) taken: u64,
-    pub(crate) refused: u64,
+pub(crate) struct AccessCounts {
+    pub(crate) accepted: u64,
+    pub(crate) rejected: u64,
 }
 
-impl Resource {
-    pub(crate) fn new(checks: bool) -> Self {
-        Self { checks, coming: Vec::new(), newest: BTreeMap::new(), taken: BTreeMap::new() }
+impl FencedResource {
+    pub(crate) fn new(checks_tokens: bool) -> Self {
+        Self { checks_tokens, in_flight: Vec::new(), newest: BTreeMap::new(), last_accepted: BTreeMap::new() }
     }
 
-    /// Something is on its way to it.
-    pub(crate) fn send(&mut self, access: Access) {
-        self.coming.push(access);
+    /// Queues an access for delivery.
+    pub(crate) fn send(&mut self, access: ResourceAccess) {
+        self.in_flight.push(access);
     }
 
-    /// Takes what has arrived.
-    pub(crate) fn look(&mut self, now: u64) -> Result<Took, Violation> {
-        let mut took = Took::default();
-        for Access { lease, token, holder, .. } in self.coming.extract_if(.., |access| access.at <= now) {
+    /// Processes the accesses that have arrived.
+    pub(crate) fn process(&mut self, now: u64) -> Result<AccessCounts, Violation> {
+        let mut counts = AccessCounts::default();
+        for ResourceAccess { lease, token, holder, .. } in
+            self.in_flight.extract_if(.., |access| access.at <= now)
+        {
             let newest = self.newest.entry(lease.clone()).or_insert(token);
-            if self.checks && token < *newest {
-                took.refused += 1;
+            if self.checks_tokens && token < *newest {
+                counts.rejected += 1;
                 continue;
             }
             *newest = token.max(*newest);
-            took.taken += 1;
-            if let Some((before, by)) = self.taken.insert(lease.clone(), (token, holder.clone()))
-                && (token < before || token == before && holder != by)
+            counts.accepted += 1;
+            if let Some((previous, previous_holder)) =
+                self.last_accepted.insert(lease.clone(), (token, holder.clone()))
+                && (token < previous || token == previous && holder != previous_holder)
             {
                 return Err(format!(
-                    "{lease}: {holder} with {token:?} was let in after {by} with {before:?}"
+                    "{lease}: {holder} with {token:?} was accepted after {previous_holder} with {previous:?}"
                 ));
             }
         }
-        Ok(took)
+        Ok(counts)
     }
 }

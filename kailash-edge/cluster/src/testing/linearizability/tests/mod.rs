@@ -1,57 +1,57 @@
-//! Histories of which it is known whether they can be true.
+//! Tests of the checker, with helpers that build histories.
 
+mod examples;
 mod generated;
-mod known;
 
 use kailash_core::Value;
 
-use super::{Asked, History, STEPS, Seen, Told, Verdict, check};
+use super::{DEFAULT_MAX_STEPS, History, MapRequest, MapResponse, Verdict, VersionedEntry, check};
 use crate::coordination::state::Expect;
 
-/// An operation on `k`: who, from when to when (0 for unknown), what, and what was answered.
-type Line = (u64, u64, u64, Asked, Told);
+/// An operation on `k`: client, call time, response time (0 for unknown), request and response.
+type OperationRow = (u64, u64, u64, MapRequest, MapResponse);
 
-fn history(lines: impl IntoIterator<Item = Line>) -> History {
+fn history(rows: impl IntoIterator<Item = OperationRow>) -> History {
     let mut history = History::default();
-    for (client, called, at, asked, told) in lines {
-        let place = history.call(client, "k", asked, called);
+    for (client, called, at, request, response) in rows {
+        let index = history.call(client, "k", request, called);
         if at > 0 {
-            history.answer(place, told, at);
+            history.complete(index, response, at);
         }
     }
     history
 }
 
-fn verdict(lines: impl IntoIterator<Item = Line>) -> Verdict {
-    check(&history(lines), STEPS)
+fn verdict(rows: impl IntoIterator<Item = OperationRow>) -> Verdict {
+    check(&history(rows), DEFAULT_MAX_STEPS)
 }
 
-fn put(value: u64) -> Asked {
-    Asked::Put { value: Value::from(value), expect: Expect::Any }
+fn put(value: u64) -> MapRequest {
+    MapRequest::Put { value: Value::from(value), expect: Expect::Any }
 }
 
-fn append(value: u64) -> Asked {
-    Asked::Append { value: Value::from(value) }
+fn append(value: u64) -> MapRequest {
+    MapRequest::Append { value: Value::from(value) }
 }
 
-fn swap(version: u64, value: u64) -> Asked {
-    Asked::Put { value: Value::from(value), expect: Expect::Version(version) }
+fn swap(version: u64, value: u64) -> MapRequest {
+    MapRequest::Put { value: Value::from(value), expect: Expect::Version(version) }
 }
 
-fn delete() -> Asked {
-    Asked::Delete { expect: Expect::Any }
+fn delete() -> MapRequest {
+    MapRequest::Delete { expect: Expect::Any }
 }
 
-fn written(version: u64) -> Told {
-    Told::Written { version, length: None }
+fn written(version: u64) -> MapResponse {
+    MapResponse::Written { version, length: None }
 }
 
-fn grown(version: u64, length: u64) -> Told {
-    Told::Written { version, length: Some(length) }
+fn appended(version: u64, length: u64) -> MapResponse {
+    MapResponse::Written { version, length: Some(length) }
 }
 
-fn found(version: u64, value: impl Into<Value>) -> Told {
-    Told::Found(Some(Seen { version, value: value.into() }))
+fn found(version: u64, value: impl Into<Value>) -> MapResponse {
+    MapResponse::Found(Some(VersionedEntry { version, value: value.into() }))
 }
 
-const NOTHING: Told = Told::Found(None);
+const NOT_FOUND: MapResponse = MapResponse::Found(None);

@@ -1,4 +1,4 @@
-//! The ends of connections as processes have them.
+//! The streams and accept queues that simulated processes use.
 
 use std::{
     collections::VecDeque,
@@ -13,30 +13,30 @@ use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{
-    Net,
-    connection::{Connection, Segment},
+    SimNetwork,
+    connection::{Segment, SimConnection},
 };
 
 /// One end of a connection.
-pub(crate) struct Wire {
-    net: Net,
+pub(crate) struct SimStream {
+    net: SimNetwork,
     id: u64,
     side: usize,
 }
 
-impl Wire {
-    pub(super) fn new(net: Net, id: u64, side: usize) -> Self {
+impl SimStream {
+    pub(super) fn new(net: SimNetwork, id: u64, side: usize) -> Self {
         Self { net, id, side }
     }
 
-    /// Waits until the other side has it too.
+    /// Waits until the other side accepts the connection.
     pub(super) async fn established(&self) -> io::Result<()> {
         let refused = || io::ErrorKind::ConnectionRefused.into();
         let opened = poll_fn(|cx| self.with(|connection| connection.poll_established(self.side, cx)));
         if opened.await? { Ok(()) } else { Err(refused()) }
     }
 
-    fn with<T>(&self, poll: impl FnOnce(&mut Connection) -> Poll<T>) -> Poll<io::Result<T>> {
+    fn with<T>(&self, poll: impl FnOnce(&mut SimConnection) -> Poll<T>) -> Poll<io::Result<T>> {
         match self.net.lock().connections.get_mut(&self.id) {
             Some(connection) => poll(connection).map(Ok),
             None => Poll::Ready(Err(io::ErrorKind::ConnectionReset.into())),
@@ -48,7 +48,7 @@ impl Wire {
     }
 }
 
-impl AsyncRead for Wire {
+impl AsyncRead for SimStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let read = self.with(|connection| connection.poll_read(self.side, buf.remaining(), cx));
         read.map(|read| {
@@ -58,11 +58,11 @@ impl AsyncRead for Wire {
     }
 }
 
-impl AsyncWrite for Wire {
+impl AsyncWrite for SimStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let room = self.with(|connection| connection.poll_write(self.side, cx));
-        room.map(|room| {
-            let length = bytes.len().min(room?.ok_or(io::ErrorKind::BrokenPipe)?);
+        let capacity = self.with(|connection| connection.poll_write(self.side, cx));
+        capacity.map(|capacity| {
+            let length = bytes.len().min(capacity?.ok_or(io::ErrorKind::BrokenPipe)?);
             self.send(Segment::Data(Bytes::copy_from_slice(&bytes[..length])));
             Ok(length)
         })
@@ -73,12 +73,12 @@ impl AsyncWrite for Wire {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.send(Segment::End);
+        self.send(Segment::Endpoint);
         Poll::Ready(Ok(()))
     }
 }
 
-impl Drop for Wire {
+impl Drop for SimStream {
     fn drop(&mut self) {
         let open = {
             let mut state = self.net.lock();
@@ -90,27 +90,27 @@ impl Drop for Wire {
     }
 }
 
-/// Connections that come in.
+/// Incoming connections that have not been accepted.
 #[derive(Clone, Default)]
-pub(crate) struct Incoming(Arc<Mutex<(VecDeque<Wire>, Option<Waker>)>>);
+pub(crate) struct AcceptQueue(Arc<Mutex<(VecDeque<SimStream>, Option<Waker>)>>);
 
-impl Incoming {
-    pub(super) fn push(&self, wire: Wire) {
-        let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        waiting.0.push_back(wire);
-        if let Some(waker) = waiting.1.take() {
+impl AcceptQueue {
+    pub(super) fn push(&self, stream: SimStream) {
+        let mut queue = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        queue.0.push_back(stream);
+        if let Some(waker) = queue.1.take() {
             waker.wake();
         }
     }
 
-    /// The next one.
-    pub(crate) async fn next(&self) -> Wire {
+    /// Waits for the next connection.
+    pub(crate) async fn accept(&self) -> SimStream {
         poll_fn(|cx| {
-            let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            match waiting.0.pop_front() {
-                Some(wire) => Poll::Ready(wire),
+            let mut queue = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            match queue.0.pop_front() {
+                Some(stream) => Poll::Ready(stream),
                 None => {
-                    waiting.1 = Some(cx.waker().clone());
+                    queue.1 = Some(cx.waker().clone());
                     Poll::Pending
                 }
             }

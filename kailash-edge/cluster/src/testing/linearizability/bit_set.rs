@@ -1,12 +1,12 @@
-//! Which operations have their place already: a set of small numbers.
+//! A bit set that tracks which operations are linearized.
 
 /// A set of numbers below a bound.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Placed(Box<[u64]>);
+pub(super) struct BitSet(Box<[u64]>);
 
-impl Placed {
-    /// None of as many.
-    pub(super) fn none_of(count: usize) -> Self {
+impl BitSet {
+    /// Creates an empty set for numbers below `count`.
+    pub(super) fn with_capacity(count: usize) -> Self {
         Self(vec![0; count.div_ceil(64)].into())
     }
 
