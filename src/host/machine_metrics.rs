@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use kailash_edge::monitor::{LOCAL, Monitor, Monitoring, Severity, alerts::Asked, series::Selector};
+use kailash_edge::monitor::{LOCAL, Monitor, Monitoring, Severity, alerts::AlertFilter, series::Selector};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric},
@@ -97,7 +97,7 @@ impl Collector for MachineMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let (told, kept, alerts) = self.monitoring.with(|monitor, now| {
             let told = GAUGES.each_ref().map(|Gauge(.., series)| self.latest(monitor, now, series));
-            let active = monitor.get_alerts(&Asked { active_only: true, ..Asked::default() });
+            let active = monitor.get_alerts(&AlertFilter { active_only: true, ..AlertFilter::default() });
             let count = |severity: Severity| active.iter().filter(|alert| alert.severity == severity).count();
             let alerts = Severity::ALL.map(|severity| (severity.name(), count(severity)));
             (told, monitor.store().status().series, alerts)

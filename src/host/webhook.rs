@@ -99,13 +99,14 @@ impl Webhook {
 
     async fn deliver_all(&self) {
         loop {
-            let next = self.monitoring.with(|monitor, _| monitor.book().outbox().waiting().next().cloned());
+            let next =
+                self.monitoring.with(|monitor, _| monitor.alert_store().outbox().waiting().next().cloned());
             let Some(notice) = next else {
                 sleep(LOOK).await;
                 continue;
             };
             self.deliver_one(&notice).await;
-            self.monitoring.with(|monitor, _| monitor.book_mut().delivered(notice.sequence));
+            self.monitoring.with(|monitor, _| monitor.alert_store_mut().delivered(notice.sequence));
         }
     }
 

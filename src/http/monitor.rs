@@ -8,7 +8,7 @@ use axum::{
 use kailash_core::{Error, ErrorKind, Result as Done};
 use kailash_edge::monitor::{
     LOCAL, Monitor, Monitoring, Query as Samples, Severity,
-    alerts::{Alert, Asked as AskedAlerts},
+    alerts::{Alert, AlertFilter as AskedAlerts},
     series::Selector,
 };
 use serde::{Deserialize, Serialize};
@@ -202,7 +202,7 @@ pub(super) async fn acknowledge(
 
 /// Notes that somebody takes care of an alert.
 fn acknowledged(monitor: &mut Monitor, now: i64, id: u64) -> Done<Alert> {
-    let is_active = monitor.book_mut().acknowledge(now, id);
+    let is_active = monitor.alert_store_mut().acknowledge(now, id);
     let alerts = monitor.get_alerts(&AskedAlerts::default());
     match alerts.into_iter().find(|alert| alert.alert_id == id) {
         Some(alert) if is_active => Ok(alert.clone()),

@@ -143,7 +143,7 @@ async fn a_webhook_hears_of_alerts_in_order_until_it_has_taken_or_refused_them()
     took(&served, "press", 3.0);
     took(&served, "press", 0.1);
     until(|| hook.sent().len() == 3).await;
-    let waits = || served.host.monitoring.with(|monitor, _| monitor.book().outbox().waiting().len());
+    let waits = || served.host.monitoring.with(|monitor, _| monitor.alert_store().outbox().waiting().len());
     until(|| waits() == 0).await;
     let served = served.restarted(&settings).await;
     // What was refused does not come again.

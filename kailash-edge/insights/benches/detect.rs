@@ -8,7 +8,7 @@ mod support;
 
 use std::hint::black_box;
 
-use kailash_insights::detect::{Detector, Grade};
+use kailash_insights::anomaly::{Detector, DetectorQuality};
 use support::{Noise, spent};
 
 const STEP: i64 = 300_000_000;
@@ -19,11 +19,11 @@ const TIMED: i64 = 50;
 
 fn main() {
     // Streams take turns, as on a host: what is known of one is in no cache when its next reading comes.
-    judged("fast", Grade::Fast, 100_000);
-    judged("deep", Grade::Deep, 10_000);
+    judged("fast", DetectorQuality::Fast, 100_000);
+    judged("deep", DetectorQuality::Deep, 10_000);
 }
 
-fn judged(name: &str, grade: Grade, streams: usize) {
+fn judged(name: &str, grade: DetectorQuality, streams: usize) {
     let mut detectors: Vec<Detector> = (0..streams).map(|_| Detector::new(grade)).collect();
     let (mut noise, mut took) = (Noise(7), 0.0);
     for number in 0..BEFORE + TIMED {

@@ -3,7 +3,7 @@
 //! Log targets begin with `kailash_edge`, the crate that re-exports this one.
 
 pub mod allocate;
-pub mod detect;
+pub mod anomaly;
 mod kept;
 pub mod monitor;
 pub mod warm;

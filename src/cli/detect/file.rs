@@ -4,7 +4,7 @@ use std::{fmt::Write, path::Path};
 
 use anyhow::Result;
 use jiff::Timestamp;
-use kailash_edge::detect::{ALARM, Judgement};
+use kailash_edge::anomaly::{ALARM, Judgement};
 use serde_json::json;
 
 use super::Args;

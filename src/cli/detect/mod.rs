@@ -6,7 +6,7 @@ mod online;
 use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::Result;
-use kailash_edge::detect::{Detector, Grade};
+use kailash_edge::anomaly::{Detector, DetectorQuality};
 
 use super::series::Columns;
 
@@ -60,8 +60,8 @@ enum Depth {
 impl Depth {
     fn detector(self) -> Detector {
         Detector::new(match self {
-            Self::Deep => Grade::Deep,
-            Self::Fast => Grade::Fast,
+            Self::Deep => DetectorQuality::Deep,
+            Self::Fast => DetectorQuality::Fast,
         })
     }
 }

@@ -3,7 +3,7 @@
 use std::io::{BufRead, Write, stdin};
 
 use anyhow::Result;
-use kailash_edge::detect::Detector;
+use kailash_edge::anomaly::Detector;
 
 use crate::cli::{
     series::{micros, number},

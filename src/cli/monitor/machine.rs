@@ -58,7 +58,7 @@ impl Machine {
             let from = now.saturating_sub(MINUTES * 60_000_000);
             let query = Query { series, from, to: now.saturating_add(1), step: None, limit: SAMPLES };
             let metrics: Vec<_> = monitor.query_metrics(&query).metrics.iter().map(sample).collect();
-            let asked = alerts::Asked { active_only: true, ..alerts::Asked::default() };
+            let asked = alerts::AlertFilter { active_only: true, ..alerts::AlertFilter::default() };
             let alerts: Vec<_> = monitor.get_alerts(&asked).into_iter().map(alert).collect();
             (metrics, alerts)
         });

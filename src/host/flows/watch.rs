@@ -91,7 +91,7 @@ fn tell(monitoring: &Monitoring, tags: &[(&str, &str)], values: [(&str, f64); 3]
 
 #[cfg(test)]
 mod tests {
-    use kailash_edge::monitor::{MonitorSettings, Query, Severity, alerts::Asked, series::Selector};
+    use kailash_edge::monitor::{MonitorSettings, Query, Severity, alerts::AlertFilter, series::Selector};
     use kailash_runtime::NodeStats;
 
     use super::*;
@@ -124,7 +124,7 @@ mod tests {
             self.0.record(&[flow], Duration::from_secs(10), &self.1);
             let series = Selector { metric: Some("throughput"), ..Selector::default() };
             let told = self.1.query(&Query { series, from: 0, to: i64::MAX, step: None, limit: 100 });
-            let asked = Asked { active_only: true, ..Asked::default() };
+            let asked = AlertFilter { active_only: true, ..AlertFilter::default() };
             let worst =
                 self.1.with(|monitor, _| monitor.get_alerts(&asked).iter().map(|alert| alert.severity).max());
             (told.metrics.last().map(|value| value.samples.last), worst)

@@ -24,7 +24,7 @@ use super::{
     routine::{Repeated, Routine},
     scaling::{SavedScaler, Scaler, ScalerSettings},
 };
-use crate::{kept, monitor::journal::CLOCK_IS_SET};
+use crate::{kept, monitor::journal::MIN_VALID_CLOCK};
 
 const ANALYZER: &str = "analyzer";
 const SCALER: &str = "scaler";
@@ -148,7 +148,7 @@ impl Allocation {
     #[must_use]
     pub fn now(&self) -> i64 {
         let now = self.0.clock.now().unix_micros();
-        if now < CLOCK_IS_SET { now.saturating_add(self.0.ahead) } else { now }
+        if now < MIN_VALID_CLOCK { now.saturating_add(self.0.ahead) } else { now }
     }
 
     /// Has the host do `work` now and then every `every`, until somebody says [`rest`](Self::rest) or nobody holds a handle

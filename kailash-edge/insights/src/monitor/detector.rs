@@ -1,67 +1,71 @@
-//! The port through which values are judged as usual or not.
+//! The interface between the monitor and anomaly detectors.
 
 use super::series::SeriesKey;
-use crate::detect;
+use crate::anomaly;
 
-/// What a detector thinks of a value.
+/// A detector's result for one value.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Judgement {
-    /// How unusual it is; from [`Detector::alarm`] on it is an anomaly.
+    /// The anomaly score; [`Detector::alarm`] or more is an anomaly.
     pub score: f64,
-    /// Why, for a person; only looked at for an anomaly.
+    /// Human-readable reason; used only for an anomaly.
     pub reason: String,
 }
 
-/// Learns what is usual for one series and judges each new value. Its memory is bounded.
+/// Models one series in bounded memory and scores each new value.
 pub trait Detector: Send {
-    /// Judges `value`, stamped `at` (microseconds since the epoch), then learns from it.
+    /// Scores `value`, measured at `at` (microseconds since the epoch), then updates the model with it.
     fn observe(&mut self, at: i64, value: f64) -> Judgement;
 
-    /// The score from which on a value is an anomaly.
+    /// Returns the lowest score that is an anomaly.
     fn alarm(&self) -> f64;
 }
 
-/// What makes a detector for a series.
-type Make = dyn Fn(&SeriesKey) -> Box<dyn Detector> + Send + Sync;
+/// Creates the detector of a series.
+type DetectorFactory = dyn Fn(&SeriesKey) -> Box<dyn Detector> + Send + Sync;
 
-/// Makes detectors for new series.
+/// Creates detectors for new series.
 pub struct Detectors {
-    make: Box<Make>,
-    /// The most series that get one; the others have thresholds alone.
-    pub(super) most: usize,
+    factory: Box<DetectorFactory>,
+    /// Maximum number of series with a detector; the others are only checked against thresholds.
+    pub(super) max_series: usize,
 }
 
 impl Detectors {
-    /// Each of the first `most` series gets a detector from `make`.
+    /// Gives each of the first `max_series` series a detector from `factory`.
     #[must_use]
-    pub fn new(most: usize, make: impl Fn(&SeriesKey) -> Box<dyn Detector> + Send + Sync + 'static) -> Self {
-        Self { make: Box::new(make), most }
+    pub fn new(
+        max_series: usize,
+        factory: impl Fn(&SeriesKey) -> Box<dyn Detector> + Send + Sync + 'static,
+    ) -> Self {
+        Self { factory: Box::new(factory), max_series }
     }
 
-    /// Small ones for the first 10,000 series. For those of the metrics `deep` they find more, and take about 5 KB instead
-    /// of 2.
+    /// Uses fast detectors for the first 10,000 series. Series of the metrics in `deep` get more accurate detectors,
+    /// which use about 5 KB instead of 2 KB.
     #[must_use]
     pub fn with_deep(deep: Vec<String>) -> Self {
         Self::new(10_000, move |key| {
             let is_deep = deep.iter().any(|metric| metric == key.metric());
-            let grade = if is_deep { detect::Grade::Deep } else { detect::Grade::Fast };
-            Box::new(detect::Detector::new(grade))
+            let quality =
+                if is_deep { anomaly::DetectorQuality::Deep } else { anomaly::DetectorQuality::Fast };
+            Box::new(anomaly::Detector::new(quality))
         })
     }
 
-    pub(super) fn make(&self, key: &SeriesKey) -> Box<dyn Detector> {
-        (self.make)(key)
+    pub(super) fn create(&self, key: &SeriesKey) -> Box<dyn Detector> {
+        (self.factory)(key)
     }
 }
 
 impl Default for Detectors {
-    /// Small ones, for the first 10,000 series.
+    /// Uses fast detectors for the first 10,000 series.
     fn default() -> Self {
         Self::with_deep(Vec::new())
     }
 }
 
-impl Detector for detect::Detector {
+impl Detector for anomaly::Detector {
     fn observe(&mut self, at: i64, value: f64) -> Judgement {
         let judgement = self.observe(at, value);
         Judgement {
@@ -71,13 +75,13 @@ impl Detector for detect::Detector {
     }
 
     fn alarm(&self) -> f64 {
-        detect::ALARM
+        anomaly::ALARM
     }
 }
 
 impl std::fmt::Debug for Detectors {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Detectors").field("most", &self.most).finish_non_exhaustive()
+        f.debug_struct("Detectors").field("max_series", &self.max_series).finish_non_exhaustive()
     }
 }
 
@@ -86,18 +90,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_metrics_that_are_named_are_judged_deeply() {
+    fn only_listed_metrics_get_a_deep_detector() {
         let scores = |detector: &mut dyn Detector| -> Vec<f64> {
             let readings = (0..3000).map(|number| (number * 300_000_000, (number * 7919 % 1000) as f64));
             readings.map(|(at, value)| detector.observe(at, value).score).collect()
         };
-        let [fast, deep] =
-            [detect::Grade::Fast, detect::Grade::Deep].map(|grade| scores(&mut detect::Detector::new(grade)));
+        let [fast, deep] = [anomaly::DetectorQuality::Fast, anomaly::DetectorQuality::Deep]
+            .map(|quality| scores(&mut anomaly::Detector::new(quality)));
         assert_ne!(fast, deep);
         let detectors = Detectors::with_deep(vec!["run_duration".to_owned()]);
         for (metric, expected) in [("run_duration", deep), ("latency", fast)] {
             let key = SeriesKey::new(metric, "west", []).unwrap();
-            assert_eq!(scores(&mut *detectors.make(&key)), expected, "{metric}");
+            assert_eq!(scores(&mut *detectors.create(&key)), expected, "{metric}");
         }
     }
 }

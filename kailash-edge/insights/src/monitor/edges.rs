@@ -1,4 +1,4 @@
-//! The edges whose metrics come in, and what is wrong with each.
+//! The table of monitored edges, with the findings and health of each.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -7,29 +7,28 @@ use std::{
 
 use super::{
     Severity,
-    health::{HealthSettings, HealthStatus, Machine},
+    health::{HealthSettings, HealthStatus, HealthTracker},
     series::SeriesId,
 };
 
-/// One edge.
+/// The state of one monitored edge.
 #[derive(Debug)]
-pub(super) struct Edge {
+pub(super) struct EdgeState {
     pub(super) name: Arc<str>,
-    /// When its first sample came.
-    pub(super) first: i64,
-    /// When its last sample came.
-    pub(super) heard: i64,
-    /// How many series it has.
-    series: usize,
-    /// Series with a value beyond a threshold, or only an unusual one.
+    /// Arrival time of the first sample.
+    pub(super) first_seen: i64,
+    /// Arrival time of the latest sample.
+    pub(super) last_seen: i64,
+    series_count: usize,
+    /// Series that breach a threshold (with the severity) or only have an anomaly (`None`).
     pub(super) findings: BTreeMap<SeriesId, Option<Severity>>,
-    pub(super) machine: Machine,
+    pub(super) health: HealthTracker,
 }
 
-impl Edge {
-    /// How it is at this moment, without memory.
-    pub(super) fn found(&self, now: i64, settings: &HealthSettings) -> HealthStatus {
-        if now.saturating_sub(self.heard) >= settings.silence {
+impl EdgeState {
+    /// Returns the instantaneous status, without hysteresis.
+    pub(super) fn current_status(&self, now: i64, settings: &HealthSettings) -> HealthStatus {
+        if now.saturating_sub(self.last_seen) >= settings.silence {
             return HealthStatus::Unknown;
         }
         match self.findings.values().max() {
@@ -40,73 +39,73 @@ impl Edge {
     }
 
     pub(super) fn assess(&mut self, now: i64, settings: &HealthSettings) {
-        let found = self.found(now, settings);
-        self.machine.assess(now, found, settings);
+        let status = self.current_status(now, settings);
+        self.health.assess(now, status, settings);
     }
 }
 
-/// All edges that have a series. So there are never more than series.
+/// All edges that have a series. The number of series therefore bounds the table.
 #[derive(Debug, Default)]
-pub(super) struct Edges {
-    places: Vec<Option<Edge>>,
+pub(super) struct EdgeTable {
+    slots: Vec<Option<EdgeState>>,
     free: Vec<u32>,
     names: HashMap<Arc<str>, u32>,
 }
 
-impl Edges {
-    /// A series of the edge `name` begins; gives its place.
-    pub(super) fn join(&mut self, now: i64, name: &str) -> u32 {
-        if let Some(place) = self.names.get(name) {
-            if let Some(edge) = self.get_mut(*place) {
-                edge.series += 1;
+impl EdgeTable {
+    /// Registers a new series of the edge `name` and returns the edge's slot.
+    pub(super) fn add_series(&mut self, now: i64, name: &str) -> u32 {
+        if let Some(slot) = self.names.get(name) {
+            if let Some(edge) = self.get_mut(*slot) {
+                edge.series_count += 1;
             }
             return self.names[name];
         }
         let name: Arc<str> = name.into();
-        let place = self.free.pop().unwrap_or_else(|| {
-            self.places.push(None);
-            self.places.len() as u32 - 1
+        let slot = self.free.pop().unwrap_or_else(|| {
+            self.slots.push(None);
+            self.slots.len() as u32 - 1
         });
-        self.places[place as usize] = Some(Edge {
+        self.slots[slot as usize] = Some(EdgeState {
             name: Arc::clone(&name),
-            first: now,
-            heard: now,
-            series: 1,
+            first_seen: now,
+            last_seen: now,
+            series_count: 1,
             findings: BTreeMap::new(),
-            machine: Machine::default(),
+            health: HealthTracker::default(),
         });
-        self.names.insert(name, place);
-        place
+        self.names.insert(name, slot);
+        slot
     }
 
-    /// The series `id` of the edge ends; with the last one the edge is forgotten.
-    pub(super) fn leave(&mut self, place: u32, id: SeriesId) {
-        let Some(edge) = self.get_mut(place) else { return };
+    /// Unregisters the series `id`, and removes the edge with its last series.
+    pub(super) fn remove_series(&mut self, slot: u32, id: SeriesId) {
+        let Some(edge) = self.get_mut(slot) else { return };
         edge.findings.remove(&id);
-        edge.series -= 1;
-        if edge.series == 0
-            && let Some(edge) = self.places[place as usize].take()
+        edge.series_count -= 1;
+        if edge.series_count == 0
+            && let Some(edge) = self.slots[slot as usize].take()
         {
             self.names.remove(&edge.name);
-            self.free.push(place);
+            self.free.push(slot);
         }
     }
 
     #[inline]
-    pub(super) fn get_mut(&mut self, place: u32) -> Option<&mut Edge> {
-        self.places.get_mut(place as usize)?.as_mut()
+    pub(super) fn get_mut(&mut self, slot: u32) -> Option<&mut EdgeState> {
+        self.slots.get_mut(slot as usize)?.as_mut()
     }
 
-    pub(super) fn named_mut(&mut self, name: &str) -> Option<&mut Edge> {
-        let place = *self.names.get(name)?;
-        self.get_mut(place)
+    pub(super) fn by_name_mut(&mut self, name: &str) -> Option<&mut EdgeState> {
+        let slot = *self.names.get(name)?;
+        self.get_mut(slot)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Edge> {
-        self.places.iter().flatten()
+    pub(super) fn iter(&self) -> impl Iterator<Item = &EdgeState> {
+        self.slots.iter().flatten()
     }
 
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Edge> {
-        self.places.iter_mut().flatten()
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut EdgeState> {
+        self.slots.iter_mut().flatten()
     }
 }

@@ -1,22 +1,22 @@
-//! The monitor's refusals as errors with a kind and a code.
+//! Validation of monitor settings, and conversion of monitor errors to error kinds and codes.
 
 use kailash_core::{Error, ErrorKind};
 
 use super::{
     MonitorSettings, NotFinite,
-    series::{BadKey, Refused},
+    series::{BadKey, RecordError},
 };
 
-impl From<Refused> for Error {
-    fn from(refused: Refused) -> Self {
-        let (kind, code) = match refused {
-            Refused::Key(key) => return key.into(),
-            Refused::NotFinite => (ErrorKind::Invalid, "monitor.value"),
-            Refused::TooOld | Refused::Future => (ErrorKind::Invalid, "monitor.time"),
-            Refused::Full => (ErrorKind::Limit, "monitor.full"),
-            Refused::Gone => (ErrorKind::Missing, "monitor.series"),
+impl From<RecordError> for Error {
+    fn from(error: RecordError) -> Self {
+        let (kind, code) = match error {
+            RecordError::Key(key) => return key.into(),
+            RecordError::NotFinite => (ErrorKind::Invalid, "monitor.value"),
+            RecordError::TooOld | RecordError::Future => (ErrorKind::Invalid, "monitor.time"),
+            RecordError::Full => (ErrorKind::Limit, "monitor.full"),
+            RecordError::Gone => (ErrorKind::Missing, "monitor.series"),
         };
-        Self::new(kind, code, refused.to_string()).with_source(refused)
+        Self::new(kind, code, error.to_string()).with_source(error)
     }
 }
 
@@ -33,24 +33,24 @@ impl From<NotFinite> for Error {
 }
 
 impl MonitorSettings {
-    /// Checks the numbers.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// Kind `Invalid`, code `monitor.settings`, with the first that can't be.
+    /// Kind `Invalid`, code `monitor.settings`, for the first invalid setting.
     pub fn validate(&self) -> Result<(), Error> {
         let (store, alerts, health) = (&self.store, &self.alerts, &self.health);
-        let wrong = [
+        let checks = [
             (store.budget < 64 << 10, "store.budget must be at least 65536 bytes"),
-            (store.retention <= 0, "store.retention must be over 0"),
-            (store.idle <= 0, "store.idle must be over 0"),
-            (alerts.cooldown < 0, "alerts.cooldown must not be below 0"),
-            (alerts.most_active == 0, "alerts.most_active must be over 0"),
-            (health.check_interval <= 0, "health.check_interval must be over 0"),
-            (health.dwell < 0, "health.dwell must not be below 0"),
-            (health.silence <= 0, "health.silence must be over 0"),
-            (health.busy < 0, "health.busy must not be below 0"),
+            (store.retention <= 0, "store.retention must be greater than 0"),
+            (store.idle <= 0, "store.idle must be greater than 0"),
+            (alerts.cooldown < 0, "alerts.cooldown must not be negative"),
+            (alerts.most_active == 0, "alerts.most_active must be greater than 0"),
+            (health.check_interval <= 0, "health.check_interval must be greater than 0"),
+            (health.dwell < 0, "health.dwell must not be negative"),
+            (health.silence <= 0, "health.silence must be greater than 0"),
+            (health.busy < 0, "health.busy must not be negative"),
         ];
-        match wrong.into_iter().find(|(wrong, _)| *wrong) {
+        match checks.into_iter().find(|(failed, _)| *failed) {
             Some((_, message)) => Err(Error::invalid("monitor.settings", message)),
             None => Ok(()),
         }
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_senseless_settings_are_refused() {
+    fn validation_rejects_only_invalid_settings() {
         let mut settings = MonitorSettings::default();
         assert!(settings.validate().is_ok());
         settings.store.retention = 0;
@@ -70,8 +70,8 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_says_whether_another_try_helps() {
-        assert_eq!(Error::from(Refused::Full).kind(), ErrorKind::Limit);
-        assert_eq!(Error::from(Refused::Key(BadKey::Twice)).code(), "monitor.key");
+    fn record_errors_map_to_kinds_and_codes() {
+        assert_eq!(Error::from(RecordError::Full).kind(), ErrorKind::Limit);
+        assert_eq!(Error::from(RecordError::Key(BadKey::Twice)).code(), "monitor.key");
     }
 }

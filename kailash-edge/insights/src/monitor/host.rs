@@ -1,8 +1,8 @@
-//! The monitor of a host, as everything in that reaches it: what one workflow records, the next one sees.
+//! The shared monitor handle of a host: samples that one workflow records are visible to all others.
 //!
 //! ```text
 //! nodes, runs, flows ──> Monitoring ──> Monitor (one lock) ──> journal in a folder
-//!            the machine ──> watch ─┘        every few seconds: read, check, write down
+//!            the machine ──> watch ─┘        every few seconds: collect, check, persist
 //! ```
 
 use std::{
@@ -21,19 +21,19 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
     Detectors, Measurement, Metrics, Monitor, MonitorSettings, Query,
-    answers::gather,
     collect::Collector,
-    journal::{CLOCK_IS_SET, Kept, Opened},
+    journal::{JournalStorage, MIN_VALID_CLOCK, RestoredMonitor},
+    queries::read_batched,
 };
 
-/// What the machine of a host is called where nobody names an edge.
+/// The edge name of the host's own machine when the caller gives none.
 pub const LOCAL: &str = "local";
 
-/// The most names under which the machine is watched: each takes a thread.
-const MOST: usize = 16;
+/// Maximum number of edge names under which the machine is watched; each needs a thread.
+const MAX_WATCHES: usize = 16;
 
-/// How long is waited for watches that end. One that reads a disk which does not answer may never do.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// Time to wait for collector threads to stop. A thread that reads an unresponsive disk may never stop.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A handle to the monitor of a host.
 #[derive(Clone)]
@@ -41,209 +41,215 @@ pub struct Monitoring(Arc<Inner>);
 
 struct Inner {
     clock: Arc<dyn Clock>,
-    /// What is added to the clock while that is not set, in microseconds.
-    ahead: i64,
+    /// Offset added to the clock while the clock is not set, in microseconds.
+    clock_offset: i64,
     monitor: Mutex<Monitor>,
-    /// Where it is written down, if it is; one write at a time.
-    storage: tokio::sync::Mutex<Option<Storage>>,
-    /// By the name of the edge.
-    watches: Mutex<BTreeMap<String, Watch>>,
+    /// The journal, if the monitor is persistent. The lock serializes writes.
+    storage: tokio::sync::Mutex<Option<JournalHandle>>,
+    /// Collector threads by edge name.
+    watches: Mutex<BTreeMap<String, CollectorThread>>,
 }
 
-struct Storage {
+struct JournalHandle {
     folder: PathBuf,
-    /// None after it broke, until it could be opened again.
-    kept: Option<Kept>,
+    /// `None` from a failed write until the journal is reopened.
+    journal: Option<JournalStorage>,
 }
 
-impl Storage {
-    /// The journal, opened again if a write had broken it.
-    async fn kept(&mut self) -> Result<&mut Kept> {
-        if self.kept.as_ref().is_none_or(Kept::is_broken) {
-            let (folder, broken) = (self.folder.clone(), self.kept.take());
+impl JournalHandle {
+    /// Returns the journal, and first reopens it if a failed write has broken it.
+    async fn ensure_open(&mut self) -> Result<&mut JournalStorage> {
+        if self.journal.as_ref().is_none_or(JournalStorage::is_broken) {
+            let (folder, broken) = (self.folder.clone(), self.journal.take());
             let resumed = tokio::task::spawn_blocking(move || {
                 drop(broken);
-                Kept::resume(&folder)
+                JournalStorage::resume(&folder)
             });
             let resumed = resumed.await.map_err(|error| Error::internal(error.to_string()))?;
-            self.kept = Some(resumed?);
+            self.journal = Some(resumed?);
         }
-        self.kept.as_mut().ok_or_else(|| Error::internal("a monitor has no journal"))
+        self.journal.as_mut().ok_or_else(|| Error::internal("the monitor has no journal"))
     }
 }
 
-/// A thread of its own that reads the machine: no executor has to live as long.
-struct Watch {
-    every: Duration,
-    is_lasting: bool,
-    end: DropGuard,
-    /// Told when the thread ends; closed without a word if it panicked.
-    ended: mpsc::Receiver<()>,
+/// A dedicated thread that collects machine metrics, so that collection does not depend on the lifetime of an executor.
+struct CollectorThread {
+    period: Duration,
+    is_permanent: bool,
+    cancel: DropGuard,
+    /// Receives a message when the thread stops; disconnects without one if the thread panics.
+    stopped: mpsc::Receiver<()>,
 }
 
-impl Watch {
-    fn begin(monitoring: Weak<Inner>, edge: &str, every: Duration, is_lasting: bool) -> Result<Self> {
-        let lost =
+impl CollectorThread {
+    fn spawn(monitoring: Weak<Inner>, edge: &str, period: Duration, is_permanent: bool) -> Result<Self> {
+        let unavailable =
             |error: std::io::Error| Error::new(ErrorKind::Unavailable, "monitor.watch", error.to_string());
-        let (collector, end) = (Collector::new()?, CancellationToken::new());
-        let executor = tokio::runtime::Builder::new_current_thread().enable_time().build().map_err(lost)?;
-        let watching = watching(monitoring, collector, edge.to_owned(), every);
-        let watching = end.clone().run_until_cancelled_owned(watching);
-        let (sender, ended) = mpsc::channel();
+        let (collector, cancel) = (Collector::new()?, CancellationToken::new());
+        let executor =
+            tokio::runtime::Builder::new_current_thread().enable_time().build().map_err(unavailable)?;
+        let task = collect_loop(monitoring, collector, edge.to_owned(), period);
+        let task = cancel.clone().run_until_cancelled_owned(task);
+        let (sender, stopped) = mpsc::channel();
         let thread = std::thread::Builder::new().name("monitor".to_owned());
-        let work = move || {
-            executor.block_on(watching);
-            // Nobody may wait any more.
+        let body = move || {
+            executor.block_on(task);
+            // The receiver may have been dropped.
             sender.send(()).ok();
         };
-        thread.spawn(work).map_err(lost)?;
-        Ok(Self { every, is_lasting, end: end.drop_guard(), ended })
+        thread.spawn(body).map_err(unavailable)?;
+        Ok(Self { period, is_permanent, cancel: cancel.drop_guard(), stopped })
     }
 
     fn is_running(&self) -> bool {
-        matches!(self.ended.try_recv(), Err(mpsc::TryRecvError::Empty))
+        matches!(self.stopped.try_recv(), Err(mpsc::TryRecvError::Empty))
     }
 }
 
-/// Ends `watches` and waits for them, but not for ever.
-fn end_all(watches: impl IntoIterator<Item = Watch>) {
-    let end = |Watch { end, ended, .. }: Watch| {
-        drop(end);
-        ended
+/// Stops `watches` and waits for their threads, with a timeout.
+fn stop_all(watches: impl IntoIterator<Item = CollectorThread>) {
+    let cancel = |CollectorThread { cancel, stopped, .. }: CollectorThread| {
+        drop(cancel);
+        stopped
     };
-    let ending: Vec<_> = watches.into_iter().map(end).collect();
-    let mut patience = PATIENCE;
-    for ended in ending {
-        match ended.recv_timeout(patience) {
+    let stopping: Vec<_> = watches.into_iter().map(cancel).collect();
+    let mut timeout = SHUTDOWN_TIMEOUT;
+    for stopped in stopping {
+        match stopped.recv_timeout(timeout) {
             Ok(()) => {}
             Err(mpsc::RecvTimeoutError::Disconnected) => {
                 tracing::error!(target: "kailash_edge::monitor::host", "the collector of machine metrics panicked");
             }
             Err(mpsc::RecvTimeoutError::Timeout) => {
                 tracing::warn!(target: "kailash_edge::monitor::host", "the collector of machine metrics does not stop and is abandoned");
-                patience = Duration::ZERO;
+                timeout = Duration::ZERO;
             }
         }
     }
 }
 
 impl Monitoring {
-    /// One that forgets everything with the process.
+    /// Creates an in-memory monitor that persists nothing.
     #[must_use]
     pub fn temporary(settings: MonitorSettings, detectors: Option<Detectors>) -> Self {
         Self::new(Monitor::new(settings, detectors), None, 0)
     }
 
-    /// One that goes on with what lies in `folder`. What was damaged there is forgotten, and told. Blocks.
+    /// Restores a monitor from the journal in `folder`. Discards damaged data and returns the error that describes the
+    /// damage. Blocks.
     ///
     /// # Errors
-    /// As [`Kept::open`].
+    /// See [`JournalStorage::open`].
     pub fn open(
         folder: &Path,
         settings: MonitorSettings,
         detectors: Option<Detectors>,
     ) -> Result<(Self, Option<Error>)> {
         let now = SystemClock::default().now().unix_micros();
-        let opened = Kept::open(folder, Monitor::new(settings, detectors), now)?;
-        let Opened { monitor, kept, damage, now: counts } = opened;
-        let storage = Storage { folder: folder.to_owned(), kept: Some(kept) };
-        Ok((Self::new(monitor, Some(storage), counts.saturating_sub(now)), damage))
+        let opened = JournalStorage::open(folder, Monitor::new(settings, detectors), now)?;
+        let RestoredMonitor { monitor, kept: journal, damage, now: effective_now } = opened;
+        let storage = JournalHandle { folder: folder.to_owned(), journal: Some(journal) };
+        Ok((Self::new(monitor, Some(storage), effective_now.saturating_sub(now)), damage))
     }
 
-    fn new(monitor: Monitor, storage: Option<Storage>, ahead: i64) -> Self {
+    fn new(monitor: Monitor, storage: Option<JournalHandle>, clock_offset: i64) -> Self {
         Self(Arc::new(Inner {
             clock: Arc::new(SystemClock::default()),
-            ahead,
+            clock_offset,
             monitor: Mutex::new(monitor),
             storage: tokio::sync::Mutex::new(storage),
             watches: Mutex::default(),
         }))
     }
 
-    /// Asks or tells the monitor something, with the time that it is now. Others wait meanwhile.
-    pub fn with<T>(&self, work: impl FnOnce(&mut Monitor, i64) -> T) -> T {
+    /// Calls `f` with the locked monitor and the current time. Other callers block until `f` returns.
+    pub fn with<T>(&self, f: impl FnOnce(&mut Monitor, i64) -> T) -> T {
         let now = self.now();
-        work(&mut self.0.lock(), now)
+        f(&mut self.0.lock(), now)
     }
 
-    /// The time, in microseconds since the epoch. While the clock is not set, it goes on from what was written last.
+    /// Returns the time in microseconds since the epoch. While the clock is not set, time continues from the last
+    /// journal record.
     #[must_use]
     pub fn now(&self) -> i64 {
         self.0.now()
     }
 
-    /// The samples asked for. Others wait only while a few series are read.
+    /// Returns the samples that match `query`. Holds the lock for only a few series at a time.
     #[must_use]
     pub fn query(&self, query: &Query<'_>) -> Metrics {
         let ids = self.0.lock().store().select(&query.series);
-        gather(query, &ids, |few| self.0.lock().samples(few, query))
+        read_batched(query, &ids, |few| self.0.lock().samples(few, query))
     }
 
-    /// Reads the machine as `edge`, checks everything and writes down what is new, every `every`, until somebody says
-    /// [`rest`](Self::rest) or nobody holds a handle any more. One that does so already goes on; with another interval it is
-    /// replaced, unless it is [lasting](Self::watch_always).
+    /// Starts a watch that collects machine metrics as `edge`, runs the checks and persists changes, once per `period`.
+    ///
+    /// The watch runs until [`unwatch`](Self::unwatch) is called or the last handle is dropped. An existing watch with
+    /// the same period continues. One with a different period is replaced, unless it is
+    /// [permanent](Self::watch_always).
     ///
     /// # Errors
-    /// As [`Collector::new`]; kind `Unavailable` if there can be no thread for it, `Limit` if there are too many.
-    pub fn watch(&self, edge: &str, every: Duration) -> Result<()> {
-        self.begin(edge, every, false)
+    /// See [`Collector::new`]. Also kind `Unavailable` if the thread cannot be spawned, and `Limit` if there are too
+    /// many watches.
+    pub fn watch(&self, edge: &str, period: Duration) -> Result<()> {
+        self.start_watch(edge, period, false)
     }
 
-    /// As [`watch`](Self::watch), but only [`end`](Self::end) ends it.
+    /// Like [`watch`](Self::watch), but the watch is permanent: only [`end`](Self::end) stops it.
     ///
     /// # Errors
-    /// As [`watch`](Self::watch).
-    pub fn watch_always(&self, edge: &str, every: Duration) -> Result<()> {
-        self.begin(edge, every, true)
+    /// See [`watch`](Self::watch).
+    pub fn watch_always(&self, edge: &str, period: Duration) -> Result<()> {
+        self.start_watch(edge, period, true)
     }
 
-    fn begin(&self, edge: &str, every: Duration, is_lasting: bool) -> Result<()> {
+    fn start_watch(&self, edge: &str, period: Duration, is_permanent: bool) -> Result<()> {
         let mut watches = self.0.watches();
-        if let Some(known) = watches.get(edge)
-            && known.is_running()
-            && (known.is_lasting || (!is_lasting && known.every == every))
+        if let Some(existing) = watches.get(edge)
+            && existing.is_running()
+            && (existing.is_permanent || (!is_permanent && existing.period == period))
         {
             return Ok(());
         }
-        if watches.len() >= MOST && !watches.contains_key(edge) {
-            let message = format!("this machine is watched under {MOST} names already");
+        if watches.len() >= MAX_WATCHES && !watches.contains_key(edge) {
+            let message = format!("this machine is already watched under {MAX_WATCHES} edge names");
             return Err(Error::new(ErrorKind::Limit, "monitor.watches", message));
         }
-        let watch = Watch::begin(Arc::downgrade(&self.0), edge, every, is_lasting)?;
-        let before = watches.insert(edge.to_owned(), watch);
+        let watch = CollectorThread::spawn(Arc::downgrade(&self.0), edge, period, is_permanent)?;
+        let replaced = watches.insert(edge.to_owned(), watch);
         self.0.lock().set_active(true);
         drop(watches);
-        end_all(before);
+        stop_all(replaced);
         Ok(())
     }
 
-    /// Ends the watch as `edge`, or all if none is named, but no lasting one. Returns whether there was one. Blocks for a
-    /// second at most.
-    pub fn rest(&self, edge: Option<&str>) -> bool {
-        self.end_where(|name, watch| !watch.is_lasting && edge.is_none_or(|edge| edge == name))
+    /// Stops the watch of `edge`, or all watches for `None`, except permanent ones. Returns whether any was stopped.
+    /// Blocks for at most one second.
+    pub fn unwatch(&self, edge: Option<&str>) -> bool {
+        self.stop_where(|name, watch| !watch.is_permanent && edge.is_none_or(|edge| edge == name))
     }
 
-    /// Ends every watch. Returns whether there was one. Blocks for a second at most.
+    /// Stops all watches. Returns whether any was stopped. Blocks for at most one second.
     pub fn end(&self) -> bool {
-        self.end_where(|_, _| true)
+        self.stop_where(|_, _| true)
     }
 
-    fn end_where(&self, ends: impl Fn(&str, &Watch) -> bool) -> bool {
+    fn stop_where(&self, predicate: impl Fn(&str, &CollectorThread) -> bool) -> bool {
         let mut watches = self.0.watches();
-        let (ended, left): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut *watches).into_iter().partition(|(name, watch)| ends(name, watch));
-        watches.extend(left);
+        let (stopped, remaining): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut *watches).into_iter().partition(|(name, watch)| predicate(name, watch));
+        watches.extend(remaining);
         self.0.lock().set_active(!watches.is_empty());
         drop(watches);
-        let is_any = !ended.is_empty();
-        end_all(ended.into_iter().map(|(_, watch)| watch));
-        is_any
+        let any_stopped = !stopped.is_empty();
+        stop_all(stopped.into_iter().map(|(_, watch)| watch));
+        any_stopped
     }
 
-    /// Writes down what is new, if this monitor does so.
+    /// Persists pending changes, if the monitor has a journal.
     ///
     /// # Errors
-    /// Failing storage; it is tried again the next time.
+    /// A storage failure; the next call retries.
     pub async fn write(&self) -> Result<()> {
         self.0.write().await
     }
@@ -254,23 +260,23 @@ impl Inner {
         self.monitor.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn watches(&self) -> MutexGuard<'_, BTreeMap<String, Watch>> {
+    fn watches(&self) -> MutexGuard<'_, BTreeMap<String, CollectorThread>> {
         self.watches.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn now(&self) -> i64 {
         let now = self.clock.now().unix_micros();
-        if now < CLOCK_IS_SET { now.saturating_add(self.ahead) } else { now }
+        if now < MIN_VALID_CLOCK { now.saturating_add(self.clock_offset) } else { now }
     }
 
     async fn write(&self) -> Result<()> {
         let mut storage = self.storage.lock().await;
         let Some(storage) = &mut *storage else { return Ok(()) };
-        let kept = storage.kept().await?;
+        let journal = storage.ensure_open().await?;
         let flush = self.lock().flush(self.now());
         let flush =
-            flush.map_err(|error| Error::internal(format!("a monitor cannot be written: {error}")))?;
-        let written = kept.write(flush).await;
+            flush.map_err(|error| Error::internal(format!("cannot encode the monitor's state: {error}")))?;
+        let written = journal.write(flush).await;
         if written.is_err() {
             self.lock().flush_failed();
         }
@@ -284,8 +290,8 @@ impl Inner {
         for reading in &readings {
             let tags: Vec<_> = reading.tags.iter().map(|(tag, value)| (*tag, value.as_str())).collect();
             let (metric, value) = (reading.metric, reading.value);
-            let measured = Measurement { edge_node, metric, tags: &tags, value, at: Some(now) };
-            if let Err(error) = monitor.record_metric(now, &measured) {
+            let measurement = Measurement { edge_node, metric, tags: &tags, value, at: Some(now) };
+            if let Err(error) = monitor.record_metric(now, &measurement) {
                 tracing::debug!(target: "kailash_edge::monitor::host", metric, %error, "cannot record a metric of the machine");
             }
         }
@@ -293,11 +299,11 @@ impl Inner {
     }
 }
 
-async fn watching(monitoring: Weak<Inner>, mut collector: Collector, edge: String, every: Duration) {
-    let mut clock = interval(every.max(Duration::from_millis(100)));
-    clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+async fn collect_loop(monitoring: Weak<Inner>, mut collector: Collector, edge: String, period: Duration) {
+    let mut ticker = interval(period.max(Duration::from_millis(100)));
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        clock.tick().await;
+        ticker.tick().await;
         let Some(inner) = monitoring.upgrade() else { return };
         inner.record(&edge, &mut collector);
         if let Err(error) = inner.write().await {
@@ -318,7 +324,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_watched_machine_is_known_after_the_process_too() {
+    async fn machine_metrics_survive_a_restart() {
         let folder = tempfile::tempdir().unwrap();
         let open = || Monitoring::open(&folder.path().join("monitor"), MonitorSettings::default(), None);
         let (monitoring, damage) = open().unwrap();
@@ -327,25 +333,25 @@ mod tests {
         while samples(&monitoring) < 10 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        assert!(monitoring.rest(None) && !monitoring.rest(None));
-        // As after a write that broke it.
-        monitoring.0.storage.lock().await.as_mut().unwrap().kept = None;
+        assert!(monitoring.unwatch(None) && !monitoring.unwatch(None));
+        // Simulate a write that broke the journal.
+        monitoring.0.storage.lock().await.as_mut().unwrap().journal = None;
         monitoring.write().await.unwrap();
         let before = samples(&monitoring);
         drop(monitoring);
-        let (again, _) = open().unwrap();
-        assert!(samples(&again) >= before, "{} of {before}", samples(&again));
+        let (reopened, _) = open().unwrap();
+        assert!(samples(&reopened) >= before, "{} of {before}", samples(&reopened));
     }
 
     #[test]
-    fn a_lasting_watch_is_neither_replaced_nor_ended_by_others() {
+    fn permanent_watch_is_not_replaced_or_unwatched() {
         let monitoring = Monitoring::temporary(MonitorSettings::default(), None);
-        let (often, seldom) = (Duration::from_secs(1), Duration::from_secs(60));
-        monitoring.watch_always(LOCAL, often).unwrap();
-        monitoring.watch(LOCAL, seldom).unwrap();
-        monitoring.watch("other", seldom).unwrap();
-        assert_eq!(monitoring.0.watches()[LOCAL].every, often);
-        assert!(monitoring.rest(None) && !monitoring.rest(None));
+        let (short, long) = (Duration::from_secs(1), Duration::from_secs(60));
+        monitoring.watch_always(LOCAL, short).unwrap();
+        monitoring.watch(LOCAL, long).unwrap();
+        monitoring.watch("other", long).unwrap();
+        assert_eq!(monitoring.0.watches()[LOCAL].period, short);
+        assert!(monitoring.unwatch(None) && !monitoring.unwatch(None));
         assert!(monitoring.0.watches()[LOCAL].is_running());
         assert!(monitoring.end() && !monitoring.end());
     }

@@ -1,27 +1,27 @@
-//! The kinds of metric that come with thresholds, and how bad a value can be.
+//! Metric types that have thresholds, and alert severities.
 
 use serde::{Deserialize, Serialize};
 
-/// What a metric measures.
+/// The quantity that a metric measures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MetricType {
-    /// How long an answer takes, in seconds.
+    /// Response time in seconds.
     Latency,
-    /// Pieces of work per second.
+    /// Operations per second.
     Throughput,
-    /// The share of failures, 0 to 1.
+    /// Fraction of operations that fail, 0 to 1.
     ErrorRate,
-    /// The share of a resource that is used, 0 to 1.
+    /// Fraction of a resource in use, 0 to 1.
     ResourceUsage,
-    /// The share of time or checks in which it answered, 0 to 1.
+    /// Fraction of time or checks in which a service responded, 0 to 1.
     Availability,
-    /// The share of look-ups that a cache answered, 0 to 1.
+    /// Fraction of lookups that hit a cache, 0 to 1.
     CacheHitRate,
 }
 
 impl MetricType {
-    /// All of them.
+    /// All metric types.
     pub const ALL: [Self; 6] = [
         Self::Latency,
         Self::Throughput,
@@ -31,7 +31,7 @@ impl MetricType {
         Self::CacheHitRate,
     ];
 
-    /// The name in parameters and results.
+    /// Returns the name used in parameters and results.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -44,19 +44,19 @@ impl MetricType {
         }
     }
 
-    /// The kind with this name.
+    /// Returns the metric type with this name.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|metric| metric.name() == name)
     }
 
-    /// Whether a low value is the bad one.
+    /// Returns whether low values are the bad ones.
     #[must_use]
     pub fn lower_is_worse(self) -> bool {
         matches!(self, Self::Throughput | Self::Availability | Self::CacheHitRate)
     }
 
-    /// The value as a person reads it.
+    /// Formats a value with its unit.
     #[must_use]
     pub fn show(self, value: f64) -> String {
         match self {
@@ -73,23 +73,23 @@ impl std::fmt::Display for MetricType {
     }
 }
 
-/// How bad it is.
+/// The severity of an alert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
-    /// Look at it in time.
+    /// Needs attention soon.
     Warning,
-    /// Something doesn't work as it should.
+    /// Something is malfunctioning.
     Error,
-    /// Act now.
+    /// Needs immediate action.
     Critical,
 }
 
 impl Severity {
-    /// From mild to bad.
+    /// All severities, in ascending order.
     pub const ALL: [Self; 3] = [Self::Warning, Self::Error, Self::Critical];
 
-    /// The name in parameters and results.
+    /// Returns the name used in parameters and results.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -99,7 +99,7 @@ impl Severity {
         }
     }
 
-    /// The severity with this name.
+    /// Returns the severity with this name.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|severity| severity.name() == name)

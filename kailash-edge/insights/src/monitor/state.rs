@@ -1,28 +1,28 @@
-//! The monitor: every sample goes through here.
+//! The monitor's state and the recording path of every sample.
 //!
 //! ```text
 //! record ──> Store (series) ──> journal
-//!              └─> judge: thresholds, detector ──> findings of the edge ──> health
-//!                                              └─> Book (alerts) ──> Outbox
+//!              └─> evaluate: thresholds, detector ──> findings of the edge ──> health
+//!                                                 └─> AlertStore ──> Outbox
 //! ```
-//! It is one piece of state behind one lock, as a sample takes a fraction of a microsecond. A host that needs more keeps
-//! several and spreads edges over them: nothing here joins two edges but the summary.
+//! One lock protects all state, because a sample takes a fraction of a microsecond. A host that needs more throughput
+//! can shard edges across several monitors: only the summary combines edges.
 
 use serde::{Deserialize, Serialize};
 
 use super::{
     Detectors, MetricType, NotFinite, Severity, Thresholds,
-    alerts::{AlertSettings, Book},
-    edges::Edges,
+    alerts::{AlertSettings, AlertStore},
+    cpu_load::SustainedLoad,
+    edges::EdgeTable,
     health::HealthSettings,
-    journal::Journal,
-    load::Load,
-    overrides::Overrides,
-    series::{Refused, SeriesId, SeriesKey, Store, StoreSettings},
-    watch::{Watch, Watches},
+    journal::JournalBuffer,
+    overrides::SettingsOverrides,
+    series::{RecordError, SeriesId, SeriesKey, Store, StoreSettings},
+    series_state::{SeriesState, SeriesStates},
 };
 
-/// How a monitor works.
+/// Settings of a monitor.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct MonitorSettings {
@@ -30,22 +30,22 @@ pub struct MonitorSettings {
     pub store: StoreSettings,
     /// Cooldown and limits of alerts.
     pub alerts: AlertSettings,
-    /// Intervals and patience of health checks.
+    /// Intervals and timeouts of health checks.
     pub health: HealthSettings,
 }
 
-/// A value that was measured.
+/// A measured value.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Measurement<'a> {
-    /// Where; may be empty.
+    /// The edge that was measured; may be empty.
     pub edge_node: &'a str,
-    /// What: the name of a [`MetricType`], or any other, which then has no thresholds.
+    /// The metric name: that of a [`MetricType`], or a custom name, which has no thresholds.
     pub metric: &'a str,
-    /// What else tells it from others.
+    /// Tags that distinguish the series from others.
     pub tags: &'a [(&'a str, &'a str)],
     /// The value.
     pub value: f64,
-    /// When, in microseconds since the epoch; none for now.
+    /// Timestamp in microseconds since the epoch; `None` means now.
     pub at: Option<i64>,
 }
 
@@ -54,101 +54,106 @@ pub struct Measurement<'a> {
 pub struct Monitor {
     pub(super) settings: MonitorSettings,
     pub(super) store: Store,
-    pub(super) watches: Watches,
-    pub(super) edges: Edges,
+    pub(super) series_states: SeriesStates,
+    pub(super) edges: EdgeTable,
     pub(super) thresholds: Thresholds,
-    pub(super) book: Book,
+    pub(super) alert_store: AlertStore,
     pub(super) detectors: Option<Detectors>,
-    /// Whether the detectors are asked.
-    pub(super) detects: bool,
-    pub(super) overrides: Overrides,
-    pub(super) journal: Option<Journal>,
+    /// Whether anomaly detection is enabled.
+    pub(super) anomaly_detection: bool,
+    pub(super) overrides: SettingsOverrides,
+    pub(super) journal: Option<JournalBuffer>,
     pub(super) active: bool,
 }
 
 impl Monitor {
-    /// A monitor that knows nothing yet; `detectors` find unusual values, none leaves it at thresholds.
+    /// Creates an empty monitor. Without `detectors`, it only checks thresholds.
     #[must_use]
     pub fn new(settings: MonitorSettings, detectors: Option<Detectors>) -> Self {
         Self {
             store: Store::new(settings.store),
-            watches: Watches::default(),
-            edges: Edges::default(),
+            series_states: SeriesStates::default(),
+            edges: EdgeTable::default(),
             thresholds: Thresholds::default(),
-            book: Book::new(settings.alerts.clone()),
+            alert_store: AlertStore::new(settings.alerts.clone()),
             detectors,
-            detects: true,
-            overrides: Overrides::default(),
+            anomaly_detection: true,
+            overrides: SettingsOverrides::default(),
             journal: None,
             active: false,
             settings,
         }
     }
 
-    /// Records a value. The series is made if it is new.
+    /// Records a value, and creates its series if necessary.
     ///
     /// # Errors
-    /// [`Refused`]; it is counted.
-    pub fn record_metric(&mut self, now: i64, measured: &Measurement<'_>) -> Result<SeriesId, Refused> {
-        let tags = || measured.tags.iter().copied();
-        let at = measured.at.unwrap_or(now);
-        let id = match self.store.find(measured.metric, measured.edge_node, tags()) {
+    /// [`RecordError`]; the store counts the rejection.
+    pub fn record_metric(
+        &mut self,
+        now: i64,
+        measurement: &Measurement<'_>,
+    ) -> Result<SeriesId, RecordError> {
+        let tags = || measurement.tags.iter().copied();
+        let at = measurement.at.unwrap_or(now);
+        let id = match self.store.find(measurement.metric, measurement.edge_node, tags()) {
             Ok(Some(id)) => id,
             Ok(None) => {
-                // Nothing senseless may begin a series.
-                self.store.check(now, at, measured.value)?;
-                self.series(now, &SeriesKey::new(measured.metric, measured.edge_node, tags())?)?
+                // An invalid sample must not create a series.
+                self.store.check(now, at, measurement.value)?;
+                self.series(now, &SeriesKey::new(measurement.metric, measurement.edge_node, tags())?)?
             }
-            Err(key) => return Err(self.store.refuse(key.into())),
+            Err(key) => return Err(self.store.reject(key.into())),
         };
-        self.record(now, id, at, measured.value)?;
+        self.record(now, id, at, measurement.value)?;
         Ok(id)
     }
 
-    /// The series `key`, which is made if it is new: for who records often and keeps the id.
+    /// Returns the id of the series `key`, and creates the series if necessary. Callers that record often can cache the
+    /// id.
     ///
     /// # Errors
-    /// [`Refused::Full`].
-    pub fn series(&mut self, now: i64, key: &SeriesKey) -> Result<SeriesId, Refused> {
+    /// [`RecordError::Full`].
+    pub fn series(&mut self, now: i64, key: &SeriesKey) -> Result<SeriesId, RecordError> {
         let opened = self.store.open(now, key);
-        self.forget_removed(now);
+        self.clean_up_removed(now);
         let id = opened?;
-        if self.watches.get(id).is_none() {
-            let room = |detectors: &&Detectors| self.watches.detectors < detectors.most;
-            let watch = Watch {
+        if self.series_states.get(id).is_none() {
+            let below_limit = |detectors: &&Detectors| self.series_states.detectors < detectors.max_series;
+            let state = SeriesState {
                 id,
-                edge: self.edges.join(now, key.edge()),
+                edge: self.edges.add_series(now, key.edge()),
                 metric: MetricType::from_name(key.metric()),
-                grade: None,
-                load: Load::of(key),
+                severity: None,
+                load: SustainedLoad::for_series(key),
                 latest: i64::MIN,
                 value: 0.0,
-                unusual: None,
-                detector: self.detectors.as_ref().filter(room).map(|detectors| detectors.make(key)),
+                last_anomaly: None,
+                detector: self.detectors.as_ref().filter(below_limit).map(|detectors| detectors.create(key)),
                 journalled: false,
             };
-            self.watches.insert(watch);
+            self.series_states.insert(state);
         }
         Ok(id)
     }
 
-    /// Records a value of a known series, stamped `at`.
+    /// Records a value with timestamp `at` in an existing series.
     ///
     /// # Errors
-    /// [`Refused`]; it is counted. After [`Refused::Gone`] ask for the series again.
+    /// [`RecordError`]; the store counts the rejection. After [`RecordError::Gone`], open the series again.
     #[inline]
-    pub fn record(&mut self, now: i64, id: SeriesId, at: i64, value: f64) -> Result<(), Refused> {
+    pub fn record(&mut self, now: i64, id: SeriesId, at: i64, value: f64) -> Result<(), RecordError> {
         self.store.record(now, id, at, value)?;
-        if let Some(watch) = self.watches.get_mut(id) {
+        if let Some(state) = self.series_states.get_mut(id) {
             if let Some(journal) = &mut self.journal {
-                journal.sample(&self.store, watch, at, value);
+                journal.sample(&self.store, state, at, value);
             }
-            self.judge(now, id, at, value);
+            self.evaluate(now, id, at, value);
         }
         Ok(())
     }
 
-    /// Sets the threshold of a kind of metric; none takes it away. What it means for the latest values shows at once.
+    /// Sets a threshold of a metric type, or removes it for `None`. Re-evaluates the latest values immediately.
     ///
     /// # Errors
     /// [`NotFinite`].
@@ -163,47 +168,48 @@ impl Monitor {
         if let Some(journal) = &mut self.journal {
             journal.settings_changed = true;
         }
-        // An old value says nothing about now.
+        // A stale value does not describe the current state.
         let HealthSettings { silence, busy, .. } = self.settings.health;
-        let recent = |watch: &&mut Watch| {
-            let written = self.store.written(watch.id);
-            watch.latest > i64::MIN && written.is_some_and(|written| now.saturating_sub(written) < silence)
+        let recent = |state: &&mut SeriesState| {
+            let written = self.store.written(state.id);
+            state.latest > i64::MIN && written.is_some_and(|written| now.saturating_sub(written) < silence)
         };
-        let known = self.watches.iter_mut().filter(|watch| watch.metric == Some(metric)).filter(recent);
-        let known = known.map(|watch| {
-            // What was only held by the old threshold's margin must not stay.
-            let found = self.thresholds.grade(metric, None, watch.value);
-            (watch.id, watch.graded(found, busy), watch.value)
+        let affected =
+            self.series_states.iter_mut().filter(|state| state.metric == Some(metric)).filter(recent);
+        let affected = affected.map(|state| {
+            // Drop a severity that only the hysteresis of the old threshold sustained.
+            let breached = self.thresholds.grade(metric, None, state.value);
+            (state.id, state.effective_severity(breached, busy), state.value)
         });
-        for (id, grade, value) in known.collect::<Vec<_>>() {
-            self.regrade(now, id, grade, value);
+        for (id, level, value) in affected.collect::<Vec<_>>() {
+            self.update_severity(now, id, level, value);
         }
         Ok(())
     }
 
-    /// The thresholds that hold.
+    /// Returns the current thresholds.
     #[must_use]
     pub fn thresholds(&self) -> &Thresholds {
         &self.thresholds
     }
 
-    /// Notes whether somebody calls [`Monitor::tick`] regularly, for the summary.
+    /// Records whether [`Monitor::tick`] is called periodically, for the summary.
     pub fn set_active(&mut self, active: bool) {
         self.active = active;
     }
 
-    /// Alerts and notices; to acknowledge the one and to deliver the other.
+    /// Returns the alerts and their pending notifications.
     #[must_use]
-    pub fn book(&self) -> &Book {
-        &self.book
+    pub fn alert_store(&self) -> &AlertStore {
+        &self.alert_store
     }
 
-    /// As [`Monitor::book`].
-    pub fn book_mut(&mut self) -> &mut Book {
-        &mut self.book
+    /// Like [`Monitor::alert_store`], for acknowledging alerts and marking notifications as delivered.
+    pub fn alert_store_mut(&mut self) -> &mut AlertStore {
+        &mut self.alert_store
     }
 
-    /// The samples.
+    /// Returns the series store.
     #[must_use]
     pub fn store(&self) -> &Store {
         &self.store

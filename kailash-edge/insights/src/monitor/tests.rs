@@ -1,9 +1,9 @@
-//! What users of a monitor see, with what was broken elsewhere among it.
+//! Tests of the monitor's public behaviour, including regressions for defects seen elsewhere.
 
 use super::{
-    alerts::{Alert, Asked, Event},
+    alerts::{Alert, AlertFilter, Event},
     health::HealthStatus,
-    series::{Refused, Selector, StoreSettings},
+    series::{RecordError, Selector, StoreSettings},
     *,
 };
 
@@ -16,19 +16,19 @@ fn monitor() -> Monitor {
 
 fn record(monitor: &mut Monitor, second: i64, metric: &str, value: f64) {
     let now = START + second * SECOND;
-    monitor.record_metric(now, &measured(metric, value)).unwrap();
+    monitor.record_metric(now, &measurement(metric, value)).unwrap();
 }
 
-fn measured(metric: &str, value: f64) -> Measurement<'_> {
+fn measurement(metric: &str, value: f64) -> Measurement<'_> {
     Measurement { edge_node: "west", metric, tags: &[("service", "api")], value, at: None }
 }
 
 fn active(monitor: &Monitor) -> Vec<&Alert> {
-    monitor.get_alerts(&Asked { active_only: true, ..Asked::default() })
+    monitor.get_alerts(&AlertFilter { active_only: true, ..AlertFilter::default() })
 }
 
 #[test]
-fn an_alert_recorded_by_one_is_seen_by_all_and_ends_by_itself() {
+fn threshold_alert_is_raised_and_resolves_automatically() {
     let mut monitor = monitor();
     record(&mut monitor, 0, "latency", 0.6);
     record(&mut monitor, 1, "latency", 2.5);
@@ -41,15 +41,16 @@ fn an_alert_recorded_by_one_is_seen_by_all_and_ends_by_itself() {
     assert_eq!(monitor.get_health(START + SECOND, "west").status, HealthStatus::Unhealthy);
     record(&mut monitor, 2, "latency", 0.1);
     assert!(active(&monitor).is_empty());
-    let events: Vec<_> = monitor.book().outbox().waiting().map(|notice| notice.event).collect();
+    let events: Vec<_> =
+        monitor.alert_store().outbox().waiting().map(|notification| notification.event).collect();
     assert_eq!(events, [Event::Raised, Event::Raised, Event::Resolved, Event::Resolved]);
 }
 
 #[test]
-fn health_says_why_and_forgets_what_is_no_longer_heard() {
+fn health_lists_issues_and_expires_silent_series() {
     let mut monitor = monitor();
-    let nobody = monitor.get_health(START, "west");
-    assert_eq!((nobody.status, nobody.issues.len()), (HealthStatus::Unknown, 1));
+    let unknown = monitor.get_health(START, "west");
+    assert_eq!((unknown.status, unknown.issues.len()), (HealthStatus::Unknown, 1));
     record(&mut monitor, 0, "error_rate", 0.15);
     record(&mut monitor, 0, "latency", 0.1);
     monitor.tick(START + 10 * SECOND);
@@ -61,14 +62,14 @@ fn health_says_why_and_forgets_what_is_no_longer_heard() {
         record(&mut monitor, second, "latency", 0.1);
         monitor.tick(START + second * SECOND);
     }
-    assert!(active(&monitor).is_empty(), "nobody knows the error rate any more");
+    assert!(active(&monitor).is_empty(), "the error rate is stale");
     assert_eq!(monitor.get_health(START + 400 * SECOND, "west").status, HealthStatus::Healthy);
     monitor.tick(START + 1000 * SECOND);
     assert_eq!(monitor.get_health(START + 1000 * SECOND, "west").status, HealthStatus::Unknown);
 }
 
 #[test]
-fn results_have_the_names_that_users_know() {
+fn results_use_the_documented_field_names() {
     let mut monitor = monitor();
     record(&mut monitor, 0, "latency", 0.25);
     let query = Query { series: Selector::default(), from: START, to: i64::MAX, step: None, limit: 10 };
@@ -96,7 +97,7 @@ fn results_have_the_names_that_users_know() {
 }
 
 #[test]
-fn a_query_gives_the_latest_and_says_what_it_left_out() {
+fn query_returns_the_latest_values_and_reports_truncation() {
     let mut monitor = monitor();
     (0..5000).for_each(|second| record(&mut monitor, second, "latency", second as f64 / 1e5));
     let series = Selector { metric: Some("latency"), edge: Some("west"), tags: &[("service", "api")] };
@@ -110,7 +111,7 @@ fn a_query_gives_the_latest_and_says_what_it_left_out() {
 }
 
 #[test]
-fn a_new_threshold_holds_for_what_is_known_already() {
+fn new_threshold_applies_to_the_latest_values() {
     let mut monitor = monitor();
     record(&mut monitor, 0, "throughput", 5.0);
     record(&mut monitor, 0, "latency", 0.6);
@@ -122,49 +123,50 @@ fn a_new_threshold_holds_for_what_is_known_already() {
 }
 
 #[test]
-fn a_processor_must_be_busy_for_a_minute_and_a_full_disk_counts_at_once() {
+fn cpu_load_counts_after_a_minute_and_disk_usage_immediately() {
     let mut monitor = monitor();
     let mut used = |second: i64, resource: &str, value: f64| {
         let tags = [("resource", resource)];
-        let used = Measurement { tags: &tags, ..measured("resource_usage", value) };
+        let used = Measurement { tags: &tags, ..measurement("resource_usage", value) };
         monitor.record_metric(START + second * SECOND, &used).unwrap();
         active(&monitor).iter().map(|alert| alert.severity).max()
     };
     for second in (0..60).step_by(10) {
         assert_eq!(used(second, "cpu", 1.0), None, "after {second} s");
     }
-    assert_eq!(used(60, "cpu", 0.8), Some(Severity::Warning), "the least of a minute counts");
+    assert_eq!(used(60, "cpu", 0.8), Some(Severity::Warning), "the minimum over a minute counts");
     assert_eq!(used(70, "cpu", 1.0), Some(Severity::Warning));
     assert_eq!(used(129, "cpu", 1.0), Some(Severity::Warning));
     assert_eq!(used(130, "cpu", 1.0), Some(Severity::Critical));
-    assert_eq!(used(131, "cpu", 0.1), None, "it gets better at once");
+    assert_eq!(used(131, "cpu", 0.1), None, "the severity falls immediately");
     assert_eq!(used(132, "cpu", 1.0), None);
     assert_eq!(used(133, "disk", 1.0), Some(Severity::Critical));
 }
 
 #[test]
-fn a_disk_that_fills_is_told_with_time_and_reason() {
+fn filling_disk_is_reported_with_a_forecast() {
     let mut monitor = monitor();
     for minute in 0..120 {
         let used = 0.5 + minute as f64 * 0.002 + f64::from((minute * 7 % 5) as i32) * 1e-4;
-        let disk = Measurement { tags: &[("resource", "disk")], ..measured("resource_usage", used) };
+        let disk = Measurement { tags: &[("resource", "disk")], ..measurement("resource_usage", used) };
         monitor.record_metric(START + minute * 60 * SECOND, &disk).unwrap();
     }
     let analytics = monitor.get_analytics("west", START, i64::MAX);
-    let told = &analytics.recommendations[0];
-    assert!(told.starts_with("resource_usage{resource=\"disk\"} is used up in 2 h 1"), "{told}");
+    let advice = &analytics.recommendations[0];
+    assert!(advice.starts_with("resource_usage{resource=\"disk\"} is used up in 2 h 1"), "{advice}");
 }
 
 #[test]
 fn samples_microseconds_apart_are_analysed_like_others() {
     let mut monitor = monitor();
     for micro in 0..20_000 {
-        let value = Measurement { at: Some(START + micro), ..measured("resource_usage", micro as f64 / 1e5) };
+        let value =
+            Measurement { at: Some(START + micro), ..measurement("resource_usage", micro as f64 / 1e5) };
         monitor.record_metric(START + SECOND, &value).unwrap();
     }
-    // One a year later would take a loop over all microseconds far beyond any patience.
+    // With a much later sample, a loop over every microsecond would take far too long.
     let late = START + 20 * 3600 * SECOND;
-    monitor.record_metric(late, &measured("resource_usage", 0.5)).unwrap();
+    monitor.record_metric(late, &measurement("resource_usage", 0.5)).unwrap();
     let analytics = monitor.get_analytics("west", START, i64::MAX);
     assert_eq!(analytics.metrics_summary["resource_usage"].count, 20_001);
     let steps =
@@ -173,26 +175,26 @@ fn samples_microseconds_apart_are_analysed_like_others() {
 }
 
 #[test]
-fn a_late_value_raises_no_alert() {
+fn late_sample_raises_no_alert() {
     let mut monitor = monitor();
     record(&mut monitor, 100, "latency", 0.1);
-    let late = Measurement { at: Some(START + 50 * SECOND), ..measured("latency", 9.0) };
+    let late = Measurement { at: Some(START + 50 * SECOND), ..measurement("latency", 9.0) };
     monitor.record_metric(START + 101 * SECOND, &late).unwrap();
     assert!(active(&monitor).is_empty());
 }
 
 #[test]
-fn a_flood_of_names_leaves_memory_bounded_and_the_rest_alive() {
+fn high_cardinality_keeps_memory_bounded() {
     let store = StoreSettings { budget: 2 << 20, ..StoreSettings::default() };
     let mut monitor = Monitor::new(MonitorSettings { store, ..MonitorSettings::default() }, None);
     record(&mut monitor, 0, "latency", 3.0);
-    let mut refused = 0;
+    let mut rejected = 0;
     for number in 0..4000 {
         let name = number.to_string();
-        let flood = Measurement { edge_node: &name, ..measured("latency", 3.0) };
-        refused += u32::from(monitor.record_metric(START, &flood) == Err(Refused::Full));
+        let flood = Measurement { edge_node: &name, ..measurement("latency", 3.0) };
+        rejected += u32::from(monitor.record_metric(START, &flood) == Err(RecordError::Full));
     }
-    assert!(refused > 1000);
+    assert!(rejected > 1000);
     let summary = monitor.get_summary(START);
     assert!(summary.store.bytes <= 2 << 20 && summary.total_nodes == summary.store.series);
     monitor.tick(START + 2 * 86_400 * SECOND);
@@ -204,12 +206,12 @@ fn a_flood_of_names_leaves_memory_bounded_and_the_rest_alive() {
     assert!(active(&monitor).is_empty());
 }
 
-/// The clock of the host, the stamp and the value of each sample.
-type Wild = fn(i64) -> (i64, i64, f64);
+/// Maps an index to the host's clock, the timestamp and the value of a sample.
+type BadInput = fn(i64) -> (i64, i64, f64);
 
 #[test]
-fn after_any_bad_input_the_monitor_works_and_its_journal_too() {
-    let wild: [(&str, Wild); 9] = [
+fn monitor_and_journal_work_after_bad_input() {
+    let cases: [(&str, BadInput); 9] = [
         ("no numbers", |n| (n * SECOND, n * SECOND, [f64::NAN, f64::INFINITY][n as usize % 2])),
         ("one sample", |n| (n * SECOND, if n == 0 { 0 } else { i64::MIN }, 0.1)),
         ("a constant", |n| (n * SECOND, n * SECOND, 0.1)),
@@ -225,15 +227,15 @@ fn after_any_bad_input_the_monitor_works_and_its_journal_too() {
     ];
     let store = StoreSettings { budget: 128 << 10, ..StoreSettings::default() };
     let settings = MonitorSettings { store, ..MonitorSettings::default() };
-    for (name, wild) in wild {
+    for (name, input) in cases {
         let mut monitor = Monitor::new(settings.clone(), Some(Detectors::default()));
         monitor.keep_journal();
         let mut records = Vec::new();
-        let calm = (5_000_000..5_000_300).map(|second| (second * SECOND, second * SECOND, 0.1));
-        for (number, (now, at, value)) in (0..).zip((0..1000).map(wild).chain(calm)) {
+        let normal = (5_000_000..5_000_300).map(|second| (second * SECOND, second * SECOND, 0.1));
+        for (number, (now, at, value)) in (0..).zip((0..1000).map(input).chain(normal)) {
             let now = START + now;
-            let sample = Measurement { at: Some(START.saturating_add(at)), ..measured("latency", value) };
-            // What is refused is counted.
+            let sample = Measurement { at: Some(START.saturating_add(at)), ..measurement("latency", value) };
+            // The store counts rejected samples.
             monitor.record_metric(now, &sample).ok();
             if number % 100 == 0 {
                 monitor.tick(now);
@@ -241,7 +243,7 @@ fn after_any_bad_input_the_monitor_works_and_its_journal_too() {
             }
         }
         let now = START + 5_000_300 * SECOND;
-        monitor.record_metric(now, &measured("latency", 3.0)).unwrap();
+        monitor.record_metric(now, &measurement("latency", 3.0)).unwrap();
         records.extend(monitor.flush(now).unwrap().records);
         let status = monitor.store().status();
         assert!(status.bytes <= store.budget, "{name}: {status:?}");
@@ -249,18 +251,19 @@ fn after_any_bad_input_the_monitor_works_and_its_journal_too() {
         assert_eq!(monitor.get_health(now, "west").status, HealthStatus::Unhealthy, "{name}");
         let mut replay = journal::Replay::new(Monitor::new(settings.clone(), None));
         records.iter().for_each(|record| replay.apply(record).unwrap());
-        // A record of the journal has one time: where the clock falls back within it, the first sample behind that may go.
+        // A journal record has a single time. If the clock jumps back within a record, the first sample after the jump
+        // may be lost.
         let from = START + 5_000_001 * SECOND;
         let query = Query { series: Selector::default(), from, to: now + 1, step: None, limit: 1000 };
-        let known = monitor.query_metrics(&query);
-        assert_eq!((known.count, replay.finish(now).query_metrics(&query)), (300, known), "{name}");
+        let expected = monitor.query_metrics(&query);
+        assert_eq!((expected.count, replay.finish(now).query_metrics(&query)), (300, expected), "{name}");
     }
 }
 
-/// Finds values over 100 unusual.
-struct Hundred;
+/// Reports values over 100 as anomalies.
+struct FixedLimitDetector;
 
-impl Detector for Hundred {
+impl Detector for FixedLimitDetector {
     fn observe(&mut self, _: i64, value: f64) -> Judgement {
         Judgement { score: value / 100.0, reason: "it was never so high".to_owned() }
     }
@@ -271,8 +274,8 @@ impl Detector for Hundred {
 }
 
 #[test]
-fn an_unusual_value_is_told_and_is_over_when_it_stays_away() {
-    let detectors = Detectors::new(1, |_| Box::new(Hundred));
+fn anomaly_alert_resolves_after_a_quiet_minute() {
+    let detectors = Detectors::new(1, |_| Box::new(FixedLimitDetector));
     let mut monitor = Monitor::new(MonitorSettings::default(), Some(detectors));
     record(&mut monitor, 0, "queue_length", 120.0);
     record(&mut monitor, 0, "other", 120.0);
@@ -287,8 +290,8 @@ fn an_unusual_value_is_told_and_is_over_when_it_stays_away() {
 }
 
 #[test]
-fn a_detector_that_is_not_asked_finds_nothing() {
-    let detectors = Detectors::new(1, |_| Box::new(Hundred));
+fn disabled_anomaly_detection_raises_no_alert() {
+    let detectors = Detectors::new(1, |_| Box::new(FixedLimitDetector));
     let mut monitor = Monitor::new(MonitorSettings::default(), Some(detectors));
     monitor.set_anomaly_detection(false);
     record(&mut monitor, 0, "queue_length", 120.0);
@@ -299,7 +302,7 @@ fn a_detector_that_is_not_asked_finds_nothing() {
 }
 
 #[test]
-fn what_is_asked_of_a_running_monitor_takes_nothing_from_others() {
+fn overrides_only_extend_retention_and_silence() {
     let mut monitor = monitor();
     monitor.keep_for(3600 * SECOND);
     assert_eq!(monitor.get_summary(START).retention_period, 86_400.0);
@@ -314,14 +317,14 @@ fn what_is_asked_of_a_running_monitor_takes_nothing_from_others() {
 }
 
 #[test]
-fn a_shorter_cooldown_lets_go_what_was_held_back() {
+fn shorter_cooldown_releases_deferred_notifications() {
     let mut monitor = monitor();
     record(&mut monitor, 0, "latency", 0.6);
-    let web = Measurement { tags: &[("service", "web")], ..measured("latency", 0.6) };
+    let web = Measurement { tags: &[("service", "web")], ..measurement("latency", 0.6) };
     monitor.record_metric(START + SECOND, &web).unwrap();
     monitor.tick(START + 5 * SECOND);
-    assert_eq!(monitor.book().outbox().waiting().len(), 1);
+    assert_eq!(monitor.alert_store().outbox().waiting().len(), 1);
     monitor.set_cooldown(5 * SECOND);
     monitor.tick(START + 5 * SECOND);
-    assert_eq!(monitor.book().outbox().waiting().len(), 2);
+    assert_eq!(monitor.alert_store().outbox().waiting().len(), 2);
 }

@@ -1,16 +1,15 @@
-//! From which value on a metric is how bad.
+//! Alert thresholds by metric type and severity.
 //!
-//! A value must come back a tenth of the way before it counts as better: one that hovers about a threshold then makes one
-//! alert, not a hundred.
+//! Thresholds have 10 % hysteresis, so a value that oscillates around a threshold raises only one alert.
 
 use serde::{Deserialize, Serialize};
 
 use super::{MetricType, Severity};
 
-/// How far behind a threshold a value must be to leave it, as a share.
-const MARGIN: f64 = 0.1;
+/// Fraction by which a value must recover past a threshold to clear it.
+const HYSTERESIS: f64 = 0.1;
 
-/// The thresholds of every kind of metric; reaching one is enough.
+/// The thresholds of every metric type. A value equal to a threshold breaches it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Thresholds([[Option<f64>; 3]; 6]);
 
@@ -27,19 +26,19 @@ impl Default for Thresholds {
     }
 }
 
-/// A threshold that is no finite number.
+/// The error for a threshold that is NaN or infinite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a threshold must be a finite number")]
 pub struct NotFinite;
 
 impl Thresholds {
-    /// The threshold of `metric` for `severity`, if it has one.
+    /// Returns the threshold of `metric` for `severity`, if one is set.
     #[must_use]
     pub fn get(&self, metric: MetricType, severity: Severity) -> Option<f64> {
         self.0[metric as usize][severity as usize]
     }
 
-    /// Sets one threshold; none takes it away.
+    /// Sets one threshold, or removes it for `None`.
     ///
     /// # Errors
     /// [`NotFinite`].
@@ -56,13 +55,13 @@ impl Thresholds {
         Ok(())
     }
 
-    /// How bad `value` is for a metric that was `before`; none is fine.
+    /// Returns the severity of `value` for a series whose severity was `previous`; `None` if it breaches no threshold.
     #[inline]
     #[must_use]
-    pub fn grade(&self, metric: MetricType, before: Option<Severity>, value: f64) -> Option<Severity> {
+    pub fn grade(&self, metric: MetricType, previous: Option<Severity>, value: f64) -> Option<Severity> {
         let reached = |severity: &Severity| {
             let Some(threshold) = self.get(metric, *severity) else { return false };
-            let margin = if before >= Some(*severity) { margin(metric, threshold) } else { 0.0 };
+            let margin = if previous >= Some(*severity) { margin(metric, threshold) } else { 0.0 };
             if metric.lower_is_worse() { value <= threshold + margin } else { value >= threshold - margin }
         };
         Severity::ALL.into_iter().rev().find(reached)
@@ -71,9 +70,9 @@ impl Thresholds {
 
 fn margin(metric: MetricType, threshold: f64) -> f64 {
     match metric {
-        // Between 0.99 and 1 there is no room for a tenth of 0.99.
-        MetricType::Availability | MetricType::CacheHitRate => (1.0 - threshold).abs() * MARGIN,
-        _ => threshold.abs() * MARGIN,
+        // A tenth of 0.99 does not fit between 0.99 and 1, so use the distance to 1.
+        MetricType::Availability | MetricType::CacheHitRate => (1.0 - threshold).abs() * HYSTERESIS,
+        _ => threshold.abs() * HYSTERESIS,
     }
 }
 
@@ -82,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn defaults_are_reached_from_the_right_side() {
+    fn default_thresholds_apply_in_the_direction_of_the_metric() {
         let thresholds = Thresholds::default();
         let grade = |metric, value| thresholds.grade(metric, None, value);
         assert_eq!(grade(MetricType::Latency, 0.49), None);
@@ -95,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_must_come_back_further_than_it_went() {
+    fn thresholds_have_hysteresis() {
         let thresholds = Thresholds::default();
         let critical = Some(Severity::Critical);
         assert_eq!(thresholds.grade(MetricType::Latency, critical, 1.9), critical);
@@ -107,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn thresholds_change_one_by_one() {
+    fn thresholds_are_set_and_removed_individually() {
         let mut thresholds = Thresholds::default();
         thresholds.set(MetricType::Throughput, Severity::Error, Some(10.0)).unwrap();
         assert_eq!(thresholds.grade(MetricType::Throughput, None, 3.0), Some(Severity::Error));

@@ -1,6 +1,6 @@
-//! Whole numbers in as few bytes as they need (LEB128), and a reader that never runs over the end.
+//! Variable-length integers (LEB128) with bounds-checked decoding.
 
-/// Appends `value`, seven bits a byte.
+/// Appends `value`, seven bits per byte.
 #[inline]
 pub(super) fn put(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
@@ -10,25 +10,25 @@ pub(super) fn put(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
-/// Appends `value` so that small ones of either sign are short (zigzag).
+/// Appends `value` in zigzag encoding, which keeps small values of either sign short.
 #[inline]
 pub(super) fn put_signed(out: &mut Vec<u8>, value: i64) {
     put(out, ((value << 1) ^ (value >> 63)).cast_unsigned());
 }
 
-/// Appends `bytes` behind their length.
+/// Appends `bytes` with a length prefix.
 pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
-/// Takes the number at the start of `bytes` away; none if there is no whole one.
-pub(super) fn take(bytes: &mut &[u8]) -> Option<u64> {
+/// Reads an integer from the start of `bytes` and advances the slice; `None` if the encoding is truncated or invalid.
+pub(super) fn read(bytes: &mut &[u8]) -> Option<u64> {
     let mut value = 0;
     for shift in (0..70).step_by(7) {
         let (byte, rest) = bytes.split_first()?;
         *bytes = rest;
-        // The tenth byte has room for one bit.
+        // The tenth byte can hold only one bit.
         if shift == 63 && *byte > 1 {
             return None;
         }
@@ -40,18 +40,18 @@ pub(super) fn take(bytes: &mut &[u8]) -> Option<u64> {
     None
 }
 
-/// The reverse of [`put_signed`].
-pub(super) fn take_signed(bytes: &mut &[u8]) -> Option<i64> {
-    let value = take(bytes)?;
+/// Reads a value written by [`put_signed`].
+pub(super) fn read_signed(bytes: &mut &[u8]) -> Option<i64> {
+    let value = read(bytes)?;
     Some((value >> 1).cast_signed() ^ -(value & 1).cast_signed())
 }
 
-/// The reverse of [`put_bytes`].
-pub(super) fn take_bytes<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
-    let length = usize::try_from(take(bytes)?).ok()?;
-    let (taken, rest) = bytes.split_at_checked(length)?;
+/// Reads bytes written by [`put_bytes`].
+pub(super) fn read_bytes<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
+    let length = usize::try_from(read(bytes)?).ok()?;
+    let (payload, rest) = bytes.split_at_checked(length)?;
     *bytes = rest;
-    Some(taken)
+    Some(payload)
 }
 
 #[cfg(test)]
@@ -62,23 +62,23 @@ mod tests {
 
     proptest! {
         #[test]
-        fn numbers_come_back(value in any::<u64>(), signed in any::<i64>(), text in ".{0,20}") {
+        fn values_round_trip(value in any::<u64>(), signed in any::<i64>(), text in ".{0,20}") {
             let mut out = Vec::new();
             put(&mut out, value);
             put_signed(&mut out, signed);
             put_bytes(&mut out, text.as_bytes());
             let mut rest = &out[..];
-            prop_assert_eq!(take(&mut rest), Some(value));
-            prop_assert_eq!(take_signed(&mut rest), Some(signed));
-            prop_assert_eq!(take_bytes(&mut rest), Some(text.as_bytes()));
+            prop_assert_eq!(read(&mut rest), Some(value));
+            prop_assert_eq!(read_signed(&mut rest), Some(signed));
+            prop_assert_eq!(read_bytes(&mut rest), Some(text.as_bytes()));
             prop_assert!(rest.is_empty());
-            prop_assert_eq!(take(&mut &out[..0]), None);
+            prop_assert_eq!(read(&mut &out[..0]), None);
         }
 
         #[test]
         fn any_bytes_are_read_without_panic(bytes in prop::collection::vec(any::<u8>(), 0..30)) {
             let mut rest = &bytes[..];
-            while take_bytes(&mut rest).is_some() && !rest.is_empty() {}
+            while read_bytes(&mut rest).is_some() && !rest.is_empty() {}
             prop_assert!(rest.len() <= bytes.len());
         }
     }

@@ -7,7 +7,7 @@ use kailash_core::{
 };
 use kailash_edge::monitor::{
     MetricValue, Monitoring, Query, Severity,
-    alerts::{Alert, Asked},
+    alerts::{Alert, AlertFilter},
     series::{Aggregate, Selector, SeriesKey},
 };
 
@@ -54,7 +54,7 @@ pub(super) async fn run(
         "start_monitor" => start(monitoring, &given, cx).await,
         _ => {
             let (monitoring, edge) = (monitoring.clone(), given.named_edge().map(str::to_owned));
-            cx.blocking(move || Ok(monitoring.rest(edge.as_deref()))).await?;
+            cx.blocking(move || Ok(monitoring.unwatch(edge.as_deref()))).await?;
             Ok(done([("monitor_active", false.into())]))
         }
     };
@@ -135,7 +135,7 @@ fn alerts(monitoring: &Monitoring, given: &Given) -> Result<Told> {
     let (span, severity, active_only) = (given.time_range()?, given.severity()?, given.active_only()?);
     let alerts: Vec<Alert> = monitoring.with(|monitor, now| {
         let since = Some(now.saturating_sub(span));
-        let asked = Asked { edge: given.named_edge(), severity, since, active_only };
+        let asked = AlertFilter { edge: given.named_edge(), severity, since, active_only };
         monitor.get_alerts(&asked).into_iter().cloned().collect()
     });
     let active = alerts.iter().filter(|alert| alert.is_active()).count();

@@ -1,4 +1,4 @@
-//! One alert, with the names that results have.
+//! The alert record, as it appears in results.
 
 use std::collections::BTreeMap;
 
@@ -6,78 +6,78 @@ use serde::{Deserialize, Serialize};
 
 use crate::monitor::{Severity, series::SeriesKey};
 
-/// Something that a person should know of. Times are microseconds since the epoch.
+/// A condition that needs an operator's attention. Times are microseconds since the epoch.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Alert {
-    /// Its number; later ones are higher.
+    /// The id; later alerts have higher ids.
     pub alert_id: u64,
-    /// When it was raised.
+    /// When the alert was raised.
     pub timestamp: i64,
-    /// Where it was measured.
+    /// The affected edge.
     pub edge_node: String,
-    /// How bad it is.
+    /// The severity.
     pub severity: Severity,
-    /// What was measured.
+    /// The metric name.
     pub metric_type: String,
-    /// What happened, for a person.
+    /// Human-readable description.
     pub message: String,
     /// The latest value.
     pub current_value: f64,
-    /// The threshold that was reached; none for an anomaly.
+    /// The breached threshold; `None` for an anomaly.
     pub threshold: Option<f64>,
     /// The tags of the series.
     pub tags: BTreeMap<String, String>,
-    /// What raised it.
+    /// The cause.
     pub cause: Cause,
-    /// How many samples were as bad.
+    /// Number of samples that triggered this alert.
     pub occurrences: u64,
-    /// When the latest of them came.
+    /// Arrival time of the latest such sample.
     pub updated: i64,
-    /// When somebody took it over.
+    /// When the alert was acknowledged.
     pub acknowledged: Option<i64>,
-    /// Its end.
-    pub resolved: Option<Resolved>,
-    /// Whether a notice went out.
+    /// When and why the alert was resolved.
+    pub resolved: Option<AlertResolution>,
+    /// Whether a notification was queued.
     pub notified: bool,
 }
 
-/// What raises an alert.
+/// The cause of an alert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
-    /// A value beyond a threshold.
+    /// A value breached a threshold.
     Threshold,
     /// A value that is unusual for its series.
     Anomaly,
 }
 
-/// The end of an alert.
+/// The time and reason of an alert's resolution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Resolved {
-    /// When.
+pub struct AlertResolution {
+    /// When the alert was resolved.
     pub at: i64,
-    /// Why.
+    /// Why the alert was resolved.
     pub reason: Resolution,
 }
 
-/// Why an alert ended.
+/// Why an alert was resolved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Resolution {
-    /// The values are better again.
+    /// The values have recovered.
     Recovered,
-    /// No more values come: nobody knows.
+    /// The series stopped reporting, so its state is unknown.
     Silent,
 }
 
 impl Alert {
-    /// Whether it still holds.
+    /// Returns whether the alert is unresolved.
     #[must_use]
     pub fn is_active(&self) -> bool {
         self.resolved.is_none()
     }
 
-    /// The series that it is about; none if the names are none, as they came from elsewhere.
+    /// Returns the key of the alert's series; `None` if a deserialized alert has invalid names.
     pub(crate) fn series(&self) -> Option<SeriesKey> {
         let tags = self.tags.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         SeriesKey::new(&self.metric_type, &self.edge_node, tags).ok()

@@ -1,16 +1,17 @@
-//! Alerts: raised once, told once, resolved by themselves.
+//! Alerts: deduplication, notification and automatic resolution.
 //!
 //! ```text
-//! grade of a series ──> Book: active ──better──> history
-//!                         └─ cooldown per edge, metric and severity ──> Outbox ──> (webhook, by others)
+//! severity of a series ──> AlertStore: active ──resolved──> history
+//!                            └─ cooldown per edge, metric and severity ──> Outbox ──> (webhook, sent by the host)
 //! ```
-//! What is active is always to be seen; the cooldown only holds back notices. So a warning never hides a later critical.
+//! Active alerts are always visible; the cooldown only defers notifications. A warning therefore never hides a later
+//! critical alert.
 
 mod alert;
-mod book;
 mod outbox;
-mod saved;
+mod persistence;
+mod store;
 
-pub use alert::{Alert, Cause, Resolution, Resolved};
-pub use book::{AlertSettings, Asked, Book, Finding};
+pub use alert::{Alert, AlertResolution, Cause, Resolution};
 pub use outbox::{Event, Notification, Outbox};
+pub use store::{AlertFilter, AlertSettings, AlertStore, Finding};

@@ -1,7 +1,8 @@
-//! Notices that wait to be delivered, to a webhook for example.
+//! The queue of notifications that await delivery, for example to a webhook.
 //!
-//! Who delivers takes the first ones, sends them with retries of its own, and says up to which number it came. After a
-//! crash some may go out twice, none is lost unless far too many wait.
+//! The sender reads the oldest notifications, delivers them with its own retries, and confirms the last sequence
+//! number. Delivery is at least once: a crash can cause duplicates, and only an overflow of the queue loses
+//! notifications.
 
 use std::collections::VecDeque;
 
@@ -9,81 +10,81 @@ use serde::{Deserialize, Serialize};
 
 use super::Alert;
 
-/// A notice about an alert as it was then.
+/// A notification with a snapshot of its alert.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Notification {
-    /// Its number; receivers know a repeated notice by it. Later ones have higher numbers, with gaps.
+    /// Increasing sequence number, with gaps. Receivers use it to detect duplicates.
     pub sequence: u64,
-    /// What happened.
+    /// The event.
     pub event: Event,
     /// The alert.
     pub alert: Alert,
 }
 
-/// What a notice is about.
+/// The event that a notification reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Event {
     /// The alert was raised.
     Raised,
-    /// It ended.
+    /// The alert was resolved.
     Resolved,
 }
 
-/// Notices, oldest first.
+/// Pending notifications, oldest first.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Outbox {
     next: u64,
     waiting: VecDeque<Notification>,
-    /// How many were dropped because too many waited.
+    /// Number of notifications dropped on overflow.
     dropped: u64,
 }
 
 impl Outbox {
-    pub(super) fn push(&mut self, event: Event, alert: &Alert, most: usize) {
+    pub(super) fn push(&mut self, event: Event, alert: &Alert, capacity: usize) {
         self.waiting.push_back(Notification { sequence: self.next, event, alert: alert.clone() });
         self.next += 1;
-        self.cut(most);
+        self.truncate(capacity);
     }
 
-    fn cut(&mut self, most: usize) {
-        while self.waiting.len() > most {
+    fn truncate(&mut self, capacity: usize) {
+        while self.waiting.len() > capacity {
             self.waiting.pop_front();
             self.dropped += 1;
         }
     }
 
-    /// Numbers notices from `least` on, if they are not there yet.
-    pub(super) fn number_from(&mut self, least: u64) {
-        self.next = self.next.max(least);
+    /// Raises the next sequence number to at least `min`.
+    pub(super) fn advance_to(&mut self, min: u64) {
+        self.next = self.next.max(min);
     }
 
-    /// The number that the next notice gets.
-    pub(super) fn next(&self) -> u64 {
+    /// Returns the sequence number of the next notification.
+    pub(super) fn next_sequence(&self) -> u64 {
         self.next
     }
 
-    /// Takes in saved notices; only those from number `waiting` on still wait.
-    pub(super) fn load(&mut self, saved: Vec<Notification>, waiting: u64, next: u64, most: usize) {
-        let last = self.waiting.back().map(|notice| notice.sequence);
-        self.waiting.extend(saved.into_iter().filter(|notice| Some(notice.sequence) > last));
-        self.waiting.retain(|notice| notice.sequence >= waiting);
+    /// Merges saved notifications, and discards those before the sequence number `first_pending`.
+    pub(super) fn load(&mut self, saved: Vec<Notification>, first_pending: u64, next: u64, capacity: usize) {
+        let last = self.waiting.back().map(|notification| notification.sequence);
+        self.waiting.extend(saved.into_iter().filter(|notification| Some(notification.sequence) > last));
+        self.waiting.retain(|notification| notification.sequence >= first_pending);
         self.next = self.next.max(next);
-        self.cut(most);
+        self.truncate(capacity);
     }
 
-    /// The notices that wait, oldest first.
+    /// Returns the pending notifications, oldest first.
     pub fn waiting(&self) -> impl ExactSizeIterator<Item = &Notification> {
         self.waiting.iter()
     }
 
-    /// How many were dropped because too many waited.
+    /// Returns the number of notifications dropped on overflow.
     #[must_use]
     pub fn dropped(&self) -> u64 {
         self.dropped
     }
 
-    pub(super) fn delivered(&mut self, sequence: u64) -> bool {
+    pub(super) fn mark_delivered(&mut self, sequence: u64) -> bool {
         let before = self.waiting.len();
         self.waiting.retain(|notification| notification.sequence > sequence);
         self.waiting.len() < before

@@ -1,34 +1,34 @@
-//! When a metric changed its level.
+//! Change point detection: finds shifts in the level of a metric.
 //!
-//! The test is Pettitt's (1979): it goes by ranks, so that neither outliers nor the kind of distribution matter. Where it
-//! finds a change, both sides are searched on. A slope also moves the ranks; so a step counts only where it fits the values
-//! better than a line.
+//! Pettitt's test (1979) uses ranks, so outliers and the distribution do not matter. After each change point, the
+//! search continues on both sides. A slope also shifts the ranks, so a step counts only if it fits the values better
+//! than a line.
 
 use serde::Serialize;
 
 use super::{
     Point,
-    points::{MOST_POINTS, median, scale},
-    significance::{inflation, spread},
+    points::{MAX_POINTS, median, scale},
+    significance::{mean_deviation, variance_inflation},
     trend::trend,
 };
 
-/// Fewer points on a side are no level.
-const LEAST: usize = 8;
+/// Minimum number of points on each side of a change.
+const MIN_SEGMENT_POINTS: usize = 8;
 
-/// Chance makes a change of this probability no change.
-const CHANCE: f64 = 0.005;
+/// A change is significant only if its p-value is below this level.
+const SIGNIFICANCE_LEVEL: f64 = 0.005;
 
 /// A step from one level to another.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Change {
-    /// The first stamp of the new level, in microseconds since the epoch.
+    /// The first timestamp of the new level, in microseconds since the epoch.
     pub at: i64,
     /// The level before (the median).
     pub before: f64,
     /// The level after.
     pub after: f64,
-    /// The probability that chance alone looks like this.
+    /// The p-value: the probability of such a step arising by chance.
     pub chance: f64,
 }
 
@@ -39,17 +39,17 @@ impl std::fmt::Display for Change {
     }
 }
 
-/// The changes of level in `points`, which are in order; of more than [`MOST_POINTS`] the last count.
+/// Returns the level changes in `points`, which must be sorted by time. Uses only the last [`MAX_POINTS`] points.
 #[must_use]
 pub fn changes(points: &[Point]) -> Vec<Change> {
-    let points = &points[points.len().saturating_sub(MOST_POINTS)..];
+    let points = &points[points.len().saturating_sub(MAX_POINTS)..];
     let scale = scale(points);
     let scaled: Vec<_> = points.iter().map(|point| Point { value: point.value / scale, ..*point }).collect();
     let mut cuts = Vec::new();
     let mut parts = vec![(0, scaled.len())];
     while let Some((from, to)) = parts.pop() {
-        if let Some((cut, chance)) = cut(&scaled[from..to]) {
-            cuts.push((from + cut, chance));
+        if let Some((cut, p_value)) = find_split(&scaled[from..to]) {
+            cuts.push((from + cut, p_value));
             parts.extend([(from, from + cut), (from + cut, to)]);
         }
     }
@@ -57,25 +57,25 @@ pub fn changes(points: &[Point]) -> Vec<Change> {
     let level = |from: usize, to: usize| {
         median(&mut points[from..to].iter().map(|point| point.value).collect::<Vec<_>>())
     };
-    let place = |number: usize| cuts.get(number).map_or(points.len(), |(cut, _)| *cut);
-    let before = |number: usize| number.checked_sub(1).map_or(0, &place);
-    let change = |(number, (cut, chance)): (usize, &(usize, f64))| Change {
+    let boundary = |number: usize| cuts.get(number).map_or(points.len(), |(cut, _)| *cut);
+    let before = |number: usize| number.checked_sub(1).map_or(0, &boundary);
+    let change = |(number, (cut, p_value)): (usize, &(usize, f64))| Change {
         at: points[*cut].at,
         before: level(before(number), *cut),
-        after: level(*cut, place(number + 1)),
-        chance: *chance,
+        after: level(*cut, boundary(number + 1)),
+        chance: *p_value,
     };
     cuts.iter().enumerate().map(change).collect()
 }
 
-/// Where `points` fall apart into two levels, if they do, and the probability of chance.
-fn cut(points: &[Point]) -> Option<(usize, f64)> {
+/// Returns the index that splits `points` into two levels and its p-value, if the split is significant.
+fn find_split(points: &[Point]) -> Option<(usize, f64)> {
     let count = points.len();
-    if count < 2 * LEAST {
+    if count < 2 * MIN_SEGMENT_POINTS {
         return None;
     }
     let values: Vec<f64> = points.iter().map(|point| point.value).collect();
-    // The rank of each value, counted in halves so that equal values share theirs.
+    // Ranks are doubled, so that tied values can share their mean rank.
     let mut sorted = values.clone();
     sorted.sort_by(f64::total_cmp);
     let rank = |value: f64| {
@@ -89,26 +89,29 @@ fn cut(points: &[Point]) -> Option<(usize, f64)> {
         f64::abs(sum)
     });
     // The first `cut` values are one side.
-    let sides = (1..).zip(sums).filter(|(cut, _)| (LEAST..=count - LEAST).contains(cut));
+    let sides =
+        (1..).zip(sums).filter(|(cut, _)| (MIN_SEGMENT_POINTS..=count - MIN_SEGMENT_POINTS).contains(cut));
     let (cut, largest) = sides.max_by(|a, b| a.1.total_cmp(&b.1))?;
     let (before, after) = values.split_at(cut);
-    let apart = |side: &[f64]| {
+    let deviations = |side: &[f64]| {
         let level = median(&mut side.to_vec());
         side.iter().map(|value| value - level).collect::<Vec<_>>()
     };
-    let rest = [apart(before), apart(after)].concat();
+    let residuals = [deviations(before), deviations(after)].concat();
     let count = count as f64;
-    let chance = 2.0 * (-6.0 * largest * largest / (count.powi(3) + count.powi(2)) / inflation(&rest)).exp();
-    if chance >= CHANCE {
+    let p_value = 2.0
+        * (-6.0 * largest * largest / (count.powi(3) + count.powi(2)) / variance_inflation(&residuals)).exp();
+    if p_value >= SIGNIFICANCE_LEVEL {
         return None;
     }
-    let steps = (spread(before) * before.len() as f64 + spread(after) * after.len() as f64) / count;
-    let line = trend(points).map_or(f64::MAX, |trend| {
+    let step_error =
+        (mean_deviation(before) * before.len() as f64 + mean_deviation(after) * after.len() as f64) / count;
+    let line_error = trend(points).map_or(f64::MAX, |trend| {
         let end = points.last().map_or(0, |last| last.at);
         let fit = |point: &Point| trend.level - trend.slope * super::points::seconds(point.at, end);
         points.iter().map(|point| (point.value - fit(point)).abs()).sum::<f64>() / count
     });
-    (steps < line).then_some((cut, chance))
+    (step_error < line_error).then_some((cut, p_value))
 }
 
 #[cfg(test)]
@@ -119,7 +122,7 @@ mod tests {
     };
 
     #[test]
-    fn steps_are_found_where_they_are() {
+    fn steps_are_found_at_their_positions() {
         let mut noise = noise(3);
         let level = |at: f64| {
             if at < 40.0 {
@@ -131,8 +134,8 @@ mod tests {
             }
         };
         let found = changes(&each_minute(140, |at| level(at) + noise()));
-        let places: Vec<_> = found.iter().map(|change| change.at / 60_000_000).collect();
-        assert_eq!(places, [40, 90], "{found:?}");
+        let minutes: Vec<_> = found.iter().map(|change| change.at / 60_000_000).collect();
+        assert_eq!(minutes, [40, 90], "{found:?}");
         assert!((found[0].before - 1.0).abs() < 0.2 && (found[0].after - 3.0).abs() < 0.2);
         assert!(found[0].to_string().starts_with("rose from "));
     }
@@ -150,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn huge_and_constant_values_are_no_trouble() {
+    fn huge_and_constant_values_are_handled() {
         assert_eq!(changes(&each_minute(100, |_| 0.0)), []);
         let step = changes(&each_minute(100, |at| if at < 50.0 { -1e308 } else { 1e308 }));
         assert_eq!(step.len(), 1);

@@ -1,33 +1,33 @@
-//! When something runs out: "full in 3 h", between which times, or why nobody can say.
+//! Forecasts when a resource is exhausted, with a confidence interval or the reason why there is no forecast.
 
 use serde::Serialize;
 
 use super::{
     Point,
     points::{median, scale},
-    text::duration,
+    text::format_duration,
     trend::{Direction, trend},
 };
 
-/// How many times the length of the past a forecast may reach ahead.
-const REACH: f64 = 5.0;
+/// Maximum forecast horizon, as a multiple of the observed time span.
+const MAX_HORIZON_FACTOR: f64 = 5.0;
 
 /// When a metric reaches its limit. Times are in seconds from the last point.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Forecast {
-    /// If it goes on as it did.
+    /// The metric reaches the limit if its trend continues.
     In {
-        /// Most likely.
+        /// The most likely time.
         seconds: f64,
-        /// Not before, with a probability of about 97 %.
+        /// Lower bound, with a confidence of about 97 %.
         earliest: f64,
-        /// Not after, as surely; none if it may take for ever.
+        /// Upper bound, with the same confidence; `None` if the limit may never be reached.
         latest: Option<f64>,
     },
-    /// It is there.
+    /// The metric has already reached the limit.
     Reached,
-    /// Nobody can say.
+    /// No forecast is possible.
     None(NoForecast),
 }
 
@@ -35,18 +35,18 @@ pub enum Forecast {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NoForecast {
-    /// Fewer than ten points since the metric last jumped.
+    /// There are fewer than ten points since the last jump.
     TooFewPoints,
-    /// Its ups and downs may be chance.
+    /// The trend is not statistically significant.
     NoTrend,
-    /// It goes the other way.
+    /// The metric is moving away from the limit.
     GoesAway,
-    /// The limit is further ahead than the past can tell.
+    /// The limit is beyond the forecast horizon.
     TooFarAhead,
 }
 
-/// When `points`, which are in order, reach `limit` from below. Only what came after the last jump counts, such as when
-/// somebody cleaned up.
+/// Forecasts when `points`, which must be sorted by time, reach `limit` from below. Uses only the points after the last
+/// jump, such as a disk cleanup.
 #[must_use]
 pub fn exhaustion(points: &[Point], limit: f64) -> Forecast {
     let recent = &points[last_jump(points)..];
@@ -59,49 +59,56 @@ pub fn exhaustion(points: &[Point], limit: f64) -> Forecast {
         Direction::Decreasing => return Forecast::None(NoForecast::GoesAway),
         Direction::Increasing => {}
     }
-    let after =
-        |slope: f64, way: f64| (slope > 0.0).then(|| way.max(0.0) / slope).filter(|time| time.is_finite());
-    let way = limit - trend.level;
-    match after(trend.slope, way) {
-        Some(seconds) if seconds <= trend.seconds * REACH => {
+    let time_to_limit = |slope: f64, distance: f64| {
+        (slope > 0.0).then(|| distance.max(0.0) / slope).filter(|time| time.is_finite())
+    };
+    let distance = limit - trend.level;
+    match time_to_limit(trend.slope, distance) {
+        Some(seconds) if seconds <= trend.seconds * MAX_HORIZON_FACTOR => {
             let [slow, fast] = trend.slope_interval;
-            // The line is where most values are; one of them may be there sooner or later.
-            let earliest = after(fast, way - trend.stray).unwrap_or(0.0);
-            Forecast::In { seconds, earliest, latest: after(slow, way + trend.stray) }
+            // Values scatter around the line, so one may reach the limit earlier or later.
+            let earliest = time_to_limit(fast, distance - trend.stray).unwrap_or(0.0);
+            Forecast::In { seconds, earliest, latest: time_to_limit(slow, distance + trend.stray) }
         }
         _ => Forecast::None(NoForecast::TooFarAhead),
     }
 }
 
-/// The place of the first point after the last jump: a step that is out of all proportion to the others and lasts.
+/// Returns the index of the first point after the last jump: a lasting step that is far larger than the others.
 fn last_jump(points: &[Point]) -> usize {
     let scale = scale(points);
     let values: Vec<f64> = points.iter().map(|point| point.value / scale).collect();
     let steps: Vec<f64> = values.windows(2).map(|pair| pair[1] - pair[0]).collect();
-    let usual = median(&mut steps.clone());
-    let apart = median(&mut steps.iter().map(|step| (step - usual).abs()).collect::<Vec<_>>());
-    let lasts = |place: usize, step: f64| {
-        let before = median(&mut values[place.saturating_sub(4)..=place].to_vec());
-        let after = median(&mut values[place + 1..values.len().min(place + 6)].to_vec());
+    let median_step = median(&mut steps.clone());
+    let deviation = median(&mut steps.iter().map(|step| (step - median_step).abs()).collect::<Vec<_>>());
+    let persists = |index: usize, step: f64| {
+        let before = median(&mut values[index.saturating_sub(4)..=index].to_vec());
+        let after = median(&mut values[index + 1..values.len().min(index + 6)].to_vec());
         (after - before) / step > 0.5
     };
-    let jump =
-        |(place, step): (usize, &f64)| (step - usual).abs() > (apart * 10.0).max(0.02) && lasts(place, *step);
-    steps.iter().enumerate().rfind(|step| jump(*step)).map_or(0, |(place, _)| place + 1)
+    let jump = |(index, step): (usize, &f64)| {
+        (step - median_step).abs() > (deviation * 10.0).max(0.02) && persists(index, *step)
+    };
+    steps.iter().enumerate().rfind(|step| jump(*step)).map_or(0, |(index, _)| index + 1)
 }
 
 impl std::fmt::Display for Forecast {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::In { seconds, earliest, latest: Some(latest) } => {
-                let between = (duration(*earliest), duration(*latest));
-                write!(f, "in {} (between {} and {})", duration(*seconds), between.0, between.1)
+                let between = (format_duration(*earliest), format_duration(*latest));
+                write!(f, "in {} (between {} and {})", format_duration(*seconds), between.0, between.1)
             }
             Self::In { seconds, earliest, latest: None } => {
-                write!(f, "in {} (not before {}, maybe never)", duration(*seconds), duration(*earliest))
+                write!(
+                    f,
+                    "in {} (not before {}, maybe never)",
+                    format_duration(*seconds),
+                    format_duration(*earliest)
+                )
             }
             Self::Reached => f.write_str("now"),
-            Self::None(why) => write!(f, "no forecast: {why}"),
+            Self::None(reason) => write!(f, "no forecast: {reason}"),
         }
     }
 }
@@ -109,10 +116,10 @@ impl std::fmt::Display for Forecast {
 impl std::fmt::Display for NoForecast {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Self::TooFewPoints => "too few points since it last jumped",
-            Self::NoTrend => "no trend that couldn't be chance",
-            Self::GoesAway => "it moves away from the limit",
-            Self::TooFarAhead => "the limit is too far ahead for the time that was seen",
+            Self::TooFewPoints => "too few points since the last jump",
+            Self::NoTrend => "no trend that is statistically significant",
+            Self::GoesAway => "the metric is moving away from the limit",
+            Self::TooFarAhead => "the limit is too far ahead for the observed period",
         })
     }
 }
@@ -125,19 +132,19 @@ mod tests {
     };
 
     #[test]
-    fn a_disk_that_fills_is_full_when_it_says() {
+    fn forecast_matches_the_time_at_which_a_disk_fills() {
         let mut noise = noise(2);
         let points = each_minute(120, |at| 0.4 + at * 0.002 + noise() * 0.01);
         let Forecast::In { seconds, earliest, latest: Some(latest) } = exhaustion(&points, 1.0) else {
             panic!("{:?}", exhaustion(&points, 1.0))
         };
-        let truth = (1.0 - 0.4 - 119.0 * 0.002) / 0.002 * 60.0;
-        assert!((seconds - truth).abs() < truth * 0.05, "{seconds} for {truth}");
-        assert!(earliest < truth && truth < latest && latest < truth * 1.2);
+        let expected = (1.0 - 0.4 - 119.0 * 0.002) / 0.002 * 60.0;
+        assert!((seconds - expected).abs() < expected * 0.05, "{seconds} for {expected}");
+        assert!(earliest < expected && expected < latest && latest < expected * 1.2);
     }
 
     #[test]
-    fn a_forecast_reads_like_a_sentence() {
+    fn forecast_displays_its_interval() {
         let forecast = Forecast::In { seconds: 10_800.0, earliest: 9000.0, latest: Some(14_400.0) };
         assert_eq!(forecast.to_string(), "in 3 h (between 2 h 30 min and 4 h)");
         let forecast = Forecast::In { seconds: 10_800.0, earliest: 9000.0, latest: None };
@@ -146,26 +153,26 @@ mod tests {
     }
 
     #[test]
-    fn only_what_came_after_the_last_cleaning_counts() {
+    fn forecast_uses_only_points_after_the_last_cleanup() {
         let mut noise = noise(6);
         let used = |at: f64| if at < 100.0 { 0.5 + at * 0.004 } else { 0.1 + (at - 100.0) * 0.004 };
         let points = each_minute(200, |at| used(at) + noise() * 0.005);
         let Forecast::In { seconds, .. } = exhaustion(&points, 1.0) else { panic!("there is a trend") };
-        let truth = (0.9 - 99.0 * 0.004) / 0.004 * 60.0;
-        assert!((seconds - truth).abs() < truth * 0.1, "{seconds} for {truth}");
+        let expected = (0.9 - 99.0 * 0.004) / 0.004 * 60.0;
+        assert!((seconds - expected).abs() < expected * 0.1, "{seconds} for {expected}");
     }
 
     #[test]
-    fn where_nobody_can_say_nothing_is_said() {
+    fn missing_forecast_has_a_reason() {
         let mut noise = noise(9);
-        let why = |points: &[Point]| match exhaustion(points, 1.0) {
-            Forecast::None(why) => why,
+        let reason_for = |points: &[Point]| match exhaustion(points, 1.0) {
+            Forecast::None(reason) => reason,
             other => panic!("{other}"),
         };
-        assert_eq!(why(&[]), NoForecast::TooFewPoints);
-        assert_eq!(why(&each_minute(100, |_| 0.5 + noise() * 0.1)), NoForecast::NoTrend);
-        assert_eq!(why(&each_minute(100, |at| 0.9 - at * 0.001)), NoForecast::GoesAway);
-        assert_eq!(why(&each_minute(100, |at| 0.1 + at * 1e-5)), NoForecast::TooFarAhead);
+        assert_eq!(reason_for(&[]), NoForecast::TooFewPoints);
+        assert_eq!(reason_for(&each_minute(100, |_| 0.5 + noise() * 0.1)), NoForecast::NoTrend);
+        assert_eq!(reason_for(&each_minute(100, |at| 0.9 - at * 0.001)), NoForecast::GoesAway);
+        assert_eq!(reason_for(&each_minute(100, |at| 0.1 + at * 1e-5)), NoForecast::TooFarAhead);
         assert_eq!(exhaustion(&each_minute(100, |at| 0.1 + at * 0.01), 1.0), Forecast::Reached);
     }
 }

@@ -1,7 +1,7 @@
-//! What the past of a metric says: where it goes, when it changed, what repeats, when it runs out.
+//! Time series analysis of metrics: trends, change points, seasonality and exhaustion forecasts.
 //!
-//! Every answer costs what the points cost, never what the time between them could hold, and each comes with how sure it
-//! is: "no forecast" is an answer too.
+//! The cost of an analysis depends on the number of points, not on the time that they span. Each result includes its
+//! confidence, and "no forecast" is a valid result.
 
 mod advice;
 mod change;
@@ -15,7 +15,7 @@ mod trend;
 
 pub use change::{Change, changes};
 pub use exhaustion::{Forecast, NoForecast, exhaustion};
-pub use points::{MOST_POINTS, Point, points};
+pub use points::{MAX_POINTS, Point, points};
 pub use report::{Analytics, Evidence, Series, SeriesAnalysis, Statistics};
 pub use season::{Season, season};
 pub use trend::{Direction, Trend, trend};

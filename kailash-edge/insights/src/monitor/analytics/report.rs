@@ -1,7 +1,7 @@
-//! All that can be said about the metrics of an edge.
+//! The analytics report of an edge: statistics, trends and recommendations.
 //!
-//! The evidence is collected first, which is quick, and judged apart from the store, which takes some milliseconds: nobody
-//! who records has to wait for that.
+//! Copying the input data from the store is fast. The analysis takes a few milliseconds and runs on the copy, so it
+//! does not block recording.
 
 use std::collections::BTreeMap;
 
@@ -10,88 +10,88 @@ use serde::Serialize;
 use super::{Change, Forecast, Season, Trend, advice, changes, exhaustion, points, season, trend};
 use crate::monitor::{MetricType, Thresholds, alerts::Alert, series::Aggregate, sketch::Sketch};
 
-/// One series of the evidence.
+/// One input series of an analysis.
 #[derive(Clone, Debug)]
 pub struct Series {
     /// The metric's name.
     pub metric: String,
     /// The name with tags, such as `resource_usage{resource="disk"}`.
     pub name: String,
-    /// Its samples in order.
+    /// The samples, sorted by time.
     pub rows: Vec<Aggregate>,
-    /// Their quantiles.
+    /// The quantile sketch of the samples.
     pub quantiles: Sketch,
 }
 
-/// What is known of an edge's metrics over a time.
+/// The input of an analysis: a copy of an edge's metrics over a time range.
 #[derive(Clone, Debug)]
 pub struct Evidence {
     /// The edge.
     pub edge_node: String,
-    /// Its series.
+    /// The series of the edge.
     pub series: Vec<Series>,
-    /// Series that were left out because there are too many.
+    /// Number of series omitted because the edge has too many.
     pub omitted: usize,
-    /// Anomalies in this time.
+    /// Anomaly alerts in the time range.
     pub anomalies: Vec<Alert>,
-    /// From when on a value is bad.
+    /// The alert thresholds.
     pub thresholds: Thresholds,
 }
 
-/// What was found, by the names that results have.
+/// The result of an analysis.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Analytics {
     /// The edge.
     pub edge_node: String,
-    /// By metric, over all its series.
+    /// Statistics by metric, across all its series.
     pub metrics_summary: BTreeMap<String, Statistics>,
-    /// By series.
+    /// Analyses by series name.
     pub trends: BTreeMap<String, SeriesAnalysis>,
-    /// Alerts about unusual values.
+    /// Anomaly alerts.
     pub anomalies: Vec<Alert>,
-    /// What to do, for a person.
+    /// Human-readable recommendations.
     pub recommendations: Vec<String>,
-    /// Series that were not looked at because there are too many.
+    /// Number of series omitted because the edge has too many.
     pub omitted: usize,
 }
 
-/// What the values of a metric are like. Quantiles are within 1 %.
+/// Summary statistics of a metric. Quantiles are accurate to 1 %.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Statistics {
-    /// How many samples.
+    /// Number of samples.
     pub count: u64,
-    /// Their mean.
+    /// The mean.
     pub mean: f64,
-    /// Half of them are below.
+    /// The median.
     pub median: f64,
-    /// Their standard deviation.
+    /// The standard deviation.
     pub std_dev: f64,
-    /// The lowest.
+    /// The minimum.
     pub min: f64,
-    /// The highest.
+    /// The maximum.
     pub max: f64,
-    /// 95 % of them are below.
+    /// The 95th percentile.
     pub p95: f64,
-    /// 99 % of them are below.
+    /// The 99th percentile.
     pub p99: f64,
 }
 
-/// What the past of one series says.
+/// The analysis of one series.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct SeriesAnalysis {
-    /// Where it goes.
+    /// The trend.
     #[serde(flatten)]
     pub trend: Trend,
-    /// When its level changed, oldest first.
+    /// Level changes, oldest first.
     pub changes: Vec<Change>,
-    /// What repeats.
+    /// The periodic pattern, if there is one.
     pub season: Option<Season>,
-    /// When a resource is used up; none for other metrics.
+    /// The exhaustion forecast of a resource; `None` for other metrics.
     pub exhaustion: Option<Forecast>,
 }
 
 impl Evidence {
-    /// Draws the conclusions.
+    /// Runs the analysis.
     #[must_use]
     pub fn analyse(self) -> Analytics {
         let mut trends = BTreeMap::new();
@@ -103,14 +103,15 @@ impl Evidence {
             let exhaustion = (metric == Some(MetricType::ResourceUsage)).then(|| exhaustion(&points, 1.0));
             let analysis =
                 SeriesAnalysis { trend, changes: changes(&points), season: season(&points), exhaustion };
-            recommendations.extend(advice::of_series(metric, &series.name, &analysis));
+            recommendations.extend(advice::for_series(metric, &series.name, &analysis));
             trends.insert(series.name.clone(), analysis);
         }
         let metrics_summary = self.summary();
         for (name, statistics) in &metrics_summary {
             let metric = MetricType::from_name(name);
-            recommendations
-                .extend(metric.and_then(|metric| advice::of_level(metric, statistics, &self.thresholds)));
+            recommendations.extend(
+                metric.and_then(|metric| advice::for_quantiles(metric, statistics, &self.thresholds)),
+            );
         }
         let (edge_node, anomalies, omitted) = (self.edge_node, self.anomalies, self.omitted);
         Analytics { edge_node, metrics_summary, trends, anomalies, recommendations, omitted }
@@ -119,25 +120,26 @@ impl Evidence {
     fn summary(&self) -> BTreeMap<String, Statistics> {
         let mut metrics: BTreeMap<&str, (Option<Aggregate>, Sketch)> = BTreeMap::new();
         for series in &self.series {
-            let (all, quantiles) = metrics.entry(&series.metric).or_default();
+            let (total, quantiles) = metrics.entry(&series.metric).or_default();
             for row in &series.rows {
-                match all {
-                    Some(all) => all.merge(row),
-                    None => *all = Some(*row),
+                match total {
+                    Some(total) => total.merge(row),
+                    None => *total = Some(*row),
                 }
             }
             quantiles.merge(&series.quantiles);
         }
-        let statistics = |(name, (all, quantiles)): (&str, (Option<Aggregate>, Sketch))| {
-            let all = all?;
-            let at = |share| quantiles.quantile(share).unwrap_or(all.last).clamp(all.min, all.max);
+        let statistics = |(name, (total, quantiles)): (&str, (Option<Aggregate>, Sketch))| {
+            let total = total?;
+            let at =
+                |quantile| quantiles.quantile(quantile).unwrap_or(total.last).clamp(total.min, total.max);
             let statistics = Statistics {
-                count: all.count,
-                mean: all.mean(),
+                count: total.count,
+                mean: total.mean(),
                 median: at(0.5),
-                std_dev: all.deviation(),
-                min: all.min,
-                max: all.max,
+                std_dev: total.deviation(),
+                min: total.min,
+                max: total.max,
                 p95: at(0.95),
                 p99: at(0.99),
             };
@@ -151,12 +153,12 @@ impl Evidence {
 mod tests {
     use super::*;
 
-    /// A kind of bad input: its name, and the stamp and value of each record.
-    type Wild = (&'static str, fn(i64) -> (i64, f64));
+    /// A kind of bad input: its name, and the timestamp and value of each sample.
+    type BadInput = (&'static str, fn(i64) -> (i64, f64));
 
     #[test]
-    fn whatever_was_recorded_the_answers_are_numbers() {
-        let wild: [Wild; 8] = [
+    fn analysis_is_finite_for_any_input() {
+        let cases: [BadInput; 8] = [
             ("one stamp for all", |n| (7, n as f64)),
             ("a constant", |n| (n * 1_000_000, 0.5)),
             ("microseconds between samples", |n| (n, n as f64 / 50.0)),
@@ -166,10 +168,10 @@ mod tests {
             ("something huge of either sign", |n| (n * 1_000_000, if n % 2 == 0 { 1e300 } else { -1e300 })),
             ("next to nothing", |n| (n * 1_000_000, f64::from_bits(n as u64))),
         ];
-        for (name, wild) in wild {
+        for (name, input) in cases {
             for count in [0, 1, 40] {
                 let rows: Vec<_> =
-                    (0..count).map(wild).map(|(at, value)| Aggregate::sample(at, value)).collect();
+                    (0..count).map(input).map(|(at, value)| Aggregate::sample(at, value)).collect();
                 let mut quantiles = Sketch::default();
                 rows.iter().for_each(|row| quantiles.add(row.last));
                 let metric = MetricType::ResourceUsage.name().to_owned();
@@ -180,9 +182,9 @@ mod tests {
                     anomalies: Vec::new(),
                     thresholds: Thresholds::default(),
                 };
-                let told = format!("{:?}", evidence.analyse());
-                let mut words = told.split(|letter: char| !letter.is_alphanumeric());
-                assert!(!words.any(|word| word == "NaN" || word == "inf"), "{name}: {told}");
+                let text = format!("{:?}", evidence.analyse());
+                let mut words = text.split(|letter: char| !letter.is_alphanumeric());
+                assert!(!words.any(|word| word == "NaN" || word == "inf"), "{name}: {text}");
             }
         }
     }

@@ -1,10 +1,10 @@
-//! How likely it is that chance alone made a pattern.
+//! Helpers for statistical significance tests.
 
 use super::points::median;
 
-/// The probability that a standard normal value is as far from 0 as `z`, on either side.
+/// Returns the two-sided p-value of `z` under the standard normal distribution.
 ///
-/// After Abramowitz and Stegun, 7.1.26; off by at most 1.5e-7.
+/// Uses Abramowitz and Stegun, 7.1.26; the error is at most 1.5e-7.
 pub(super) fn two_sided(z: f64) -> f64 {
     let x = z.abs() / std::f64::consts::SQRT_2;
     let t = 1.0 / (1.0 + 0.327_591_1 * x);
@@ -14,24 +14,24 @@ pub(super) fn two_sided(z: f64) -> f64 {
     (series * (-x * x).exp()).clamp(0.0, 1.0)
 }
 
-/// By how much the variance of a test grows because neighbours resemble each other, from what is left of the values when
-/// the pattern is taken away; at least 1.
+/// Returns the factor, at least 1, by which autocorrelation in `residuals` inflates the variance of a test.
 ///
-/// Each value then tells less than a new one would: (1 + r) / (1 - r) for a correlation r of neighbours.
-pub(super) fn inflation(rest: &[f64]) -> f64 {
-    let mean = rest.iter().sum::<f64>() / rest.len().max(1) as f64;
-    let apart = |value: &f64| value - mean;
-    let all: f64 = rest.iter().map(|value| apart(value).powi(2)).sum();
-    if all <= 0.0 {
+/// Correlated values carry less information than independent ones. The factor is (1 + r) / (1 - r) for a lag-1
+/// correlation r.
+pub(super) fn variance_inflation(residuals: &[f64]) -> f64 {
+    let mean = residuals.iter().sum::<f64>() / residuals.len().max(1) as f64;
+    let centered = |value: &f64| value - mean;
+    let sum_squares: f64 = residuals.iter().map(|value| centered(value).powi(2)).sum();
+    if sum_squares <= 0.0 {
         return 1.0;
     }
-    let neighbours: f64 = rest.windows(2).map(|pair| apart(&pair[0]) * apart(&pair[1])).sum();
-    let correlation = (neighbours / all).clamp(0.0, 0.95);
+    let neighbours: f64 = residuals.windows(2).map(|pair| centered(&pair[0]) * centered(&pair[1])).sum();
+    let correlation = (neighbours / sum_squares).clamp(0.0, 0.95);
     (1.0 + correlation) / (1.0 - correlation)
 }
 
-/// The mean distance of `values` from their median.
-pub(super) fn spread(values: &[f64]) -> f64 {
+/// Returns the mean absolute deviation of `values` from their median.
+pub(super) fn mean_deviation(values: &[f64]) -> f64 {
     let middle = median(&mut values.to_vec());
     values.iter().map(|value| (value - middle).abs()).sum::<f64>() / values.len().max(1) as f64
 }
@@ -41,18 +41,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn known_probabilities_come_out() {
+    fn p_values_match_reference_values() {
         for (z, p) in [(0.0, 1.0), (1.959_964, 0.05), (-2.575_829, 0.01), (40.0, 0.0)] {
             assert!((two_sided(z) - p).abs() < 1e-6, "{z}");
         }
     }
 
     #[test]
-    fn resembling_neighbours_count_for_less() {
+    fn autocorrelation_inflates_the_variance() {
         let smooth: Vec<f64> = (0..100).map(|at| (f64::from(at) / 15.0).sin()).collect();
-        assert!(inflation(&smooth) > 10.0);
+        assert!(variance_inflation(&smooth) > 10.0);
         let alternating: Vec<f64> = (0..100).map(|at| f64::from(at % 2)).collect();
-        assert!((inflation(&alternating) - 1.0).abs() < 1e-9);
-        assert!((inflation(&[3.0; 9]) - 1.0).abs() < 1e-9);
+        assert!((variance_inflation(&alternating) - 1.0).abs() < 1e-9);
+        assert!((variance_inflation(&[3.0; 9]) - 1.0).abs() < 1e-9);
     }
 }

@@ -1,74 +1,74 @@
-//! Where a metric goes: a straight line that outliers can't bend, and whether there is one at all.
+//! Outlier-resistant trend estimation, with a significance test.
 //!
-//! The slope is the median of the slopes between all pairs of points (Theil 1950, Sen 1968), with its confidence interval;
-//! the test is that of Mann and Kendall, made stricter where neighbours resemble each other.
+//! The slope is the median of the slopes between all pairs of points (Theil 1950, Sen 1968), with its confidence
+//! interval. The significance test is Mann-Kendall, corrected for autocorrelation.
 
 use serde::Serialize;
 
 use super::{
     Point,
-    points::{MOST_POINTS, median, scale, seconds},
-    significance::{inflation, two_sided},
-    text::duration,
+    points::{MAX_POINTS, median, scale, seconds},
+    significance::{two_sided, variance_inflation},
+    text::format_duration,
 };
 
-/// With fewer points nothing is said.
-const LEAST: usize = 10;
+/// Minimum number of points for a trend.
+const MIN_POINTS: usize = 10;
 
-/// Chance makes a trend of this probability no trend.
-const CHANCE: f64 = 0.01;
+/// A trend is significant only if its p-value is below this level.
+const SIGNIFICANCE_LEVEL: f64 = 0.01;
 
-/// A line through a metric's past.
+/// A line fitted to the history of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Trend {
-    /// Where it goes, if that is no chance.
+    /// The direction; stable unless the trend is significant.
     pub direction: Direction,
-    /// By how much the line changes over the time looked at, in percent of where it begins; none if it begins at 0.
+    /// Change of the line over the analysed span, in percent of its initial value; `None` if that value is 0.
     pub change_percent: Option<f64>,
     /// The change per second.
     pub slope: f64,
-    /// The slope is between these two with a probability of 95 %.
+    /// The 95 % confidence interval of the slope.
     pub slope_interval: [f64; 2],
-    /// Where the line stands at the last point.
+    /// The value of the line at the last point.
     pub level: f64,
-    /// How far the values are from the line, on average.
+    /// The mean absolute distance of the values from the line.
     pub stray: f64,
-    /// The probability that chance alone looks like this.
+    /// The p-value: the probability of such a trend arising by chance.
     pub chance: f64,
-    /// The time looked at, in seconds.
+    /// The analysed time span, in seconds.
     pub seconds: f64,
 }
 
-/// Where a metric goes.
+/// The direction of a trend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Direction {
-    /// Up.
+    /// The metric is rising.
     Increasing,
-    /// Down.
+    /// The metric is falling.
     Decreasing,
-    /// Nowhere that one could be sure of.
+    /// There is no significant trend.
     Stable,
 }
 
-/// The trend of `points`, which are in order; of more than [`MOST_POINTS`] the last. None for fewer than ten, or if they
-/// all have one stamp.
+/// Fits a trend to `points`, which must be sorted by time. Uses only the last [`MAX_POINTS`] points. Returns `None` for
+/// fewer than ten points, or if all have the same timestamp.
 #[must_use]
 pub fn trend(points: &[Point]) -> Option<Trend> {
-    let points = &points[points.len().saturating_sub(MOST_POINTS)..];
+    let points = &points[points.len().saturating_sub(MAX_POINTS)..];
     let (first, last) = (points.first()?, points.last()?);
     let length = seconds(first.at, last.at);
-    if points.len() < LEAST || length <= 0.0 {
+    if points.len() < MIN_POINTS || length <= 0.0 {
         return None;
     }
     let scale = scale(points);
-    // All between -1 and 1, in value and in time.
+    // Normalize times and values to the range -1 to 1.
     let line: Vec<(f64, f64)> =
         points.iter().map(|point| (seconds(first.at, point.at) / length, point.value / scale)).collect();
     let mut slopes = Vec::with_capacity(line.len() * line.len() / 2);
     let mut score = 0_i64;
-    for (place, (at, value)) in line.iter().enumerate() {
-        for (later, after) in &line[place + 1..] {
+    for (index, (at, value)) in line.iter().enumerate() {
+        for (later, after) in &line[index + 1..] {
             if later > at {
                 slopes.push((after - value) / (later - at));
                 score += i64::from(after > value) - i64::from(after < value);
@@ -77,30 +77,32 @@ pub fn trend(points: &[Point]) -> Option<Trend> {
     }
     let slope = median(&mut slopes);
     let start = median(&mut line.iter().map(|(at, value)| value - slope * at).collect::<Vec<_>>());
-    let rest: Vec<f64> = line.iter().map(|(at, value)| value - slope * at - start).collect();
-    let spread = (variance(&line) * inflation(&rest)).sqrt();
-    let chance = if spread > 0.0 { two_sided((score.abs() - 1).max(0) as f64 / spread) } else { 1.0 };
+    let residuals: Vec<f64> = line.iter().map(|(at, value)| value - slope * at - start).collect();
+    let spread = (variance(&line) * variance_inflation(&residuals)).sqrt();
+    let p_value = if spread > 0.0 { two_sided((score.abs() - 1).max(0) as f64 / spread) } else { 1.0 };
     let direction = match slope {
-        _ if chance >= CHANCE => Direction::Stable,
+        _ if p_value >= SIGNIFICANCE_LEVEL => Direction::Stable,
         up if up > 0.0 => Direction::Increasing,
         down if down < 0.0 => Direction::Decreasing,
         _ => Direction::Stable,
     };
     let finite = |value: f64| value.clamp(f64::MIN, f64::MAX);
-    let real = |slope: f64| finite(slope / length * scale);
+    let unscale = |slope: f64| finite(slope / length * scale);
     Some(Trend {
         direction,
         change_percent: (start.abs() > 1e-9).then(|| slope / start.abs() * 100.0),
-        slope: real(slope),
-        slope_interval: interval(&mut slopes, spread).map(real),
+        slope: unscale(slope),
+        slope_interval: interval(&mut slopes, spread).map(unscale),
         level: finite((start + slope) * scale),
-        stray: finite(rest.iter().map(|value| value.abs()).sum::<f64>() / rest.len() as f64 * scale),
-        chance,
+        stray: finite(
+            residuals.iter().map(|value| value.abs()).sum::<f64>() / residuals.len() as f64 * scale,
+        ),
+        chance: p_value,
         seconds: length,
     })
 }
 
-/// The variance of the score if there is no trend; equal values take some of it away.
+/// Returns the variance of the score under the null hypothesis, corrected for ties.
 fn variance(line: &[(f64, f64)]) -> f64 {
     let part = |count: f64| count * (count - 1.0) * (2.0 * count + 5.0);
     let mut values: Vec<f64> = line.iter().map(|(_, value)| *value).collect();
@@ -109,7 +111,7 @@ fn variance(line: &[(f64, f64)]) -> f64 {
     (part(values.len() as f64) - equal) / 18.0
 }
 
-/// The slopes at the ranks that `spread` puts around the median.
+/// Returns the confidence interval: the slopes at the ranks that `spread` defines around the median.
 fn interval(slopes: &mut [f64], spread: f64) -> [f64; 2] {
     let count = slopes.len() as f64;
     [-1.0, 1.0].map(|side| {
@@ -121,15 +123,15 @@ fn interval(slopes: &mut [f64], spread: f64) -> [f64; 2] {
 
 impl std::fmt::Display for Trend {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let over = duration(self.seconds);
+        let span = format_duration(self.seconds);
         let verb = match self.direction {
-            Direction::Stable => return write!(f, "no trend over {over}"),
+            Direction::Stable => return write!(f, "no trend over {span}"),
             Direction::Increasing => "rose",
             Direction::Decreasing => "fell",
         };
         match self.change_percent {
-            Some(percent) => write!(f, "{verb} by {:.0} % over {over}", percent.abs()),
-            None => write!(f, "{verb} to {:.3} over {over}", self.level),
+            Some(percent) => write!(f, "{verb} by {:.0} % over {span}", percent.abs()),
+            None => write!(f, "{verb} to {:.3} over {span}", self.level),
         }
     }
 }
@@ -140,7 +142,7 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// Numbers between -0.5 and 0.5 that look like chance and are always the same.
+    /// Returns a deterministic generator of pseudo-random numbers between -0.5 and 0.5.
     pub(in crate::monitor::analytics) fn noise(seed: u64) -> impl FnMut() -> f64 {
         let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
         move || {
@@ -159,7 +161,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_slope_is_found_through_noise_and_outliers() {
+    fn slope_is_found_despite_noise_and_outliers() {
         let mut noise = noise(1);
         let mut points = each_minute(100, |at| 10.0 + at * 0.1 + noise());
         points[50].value = 1e6;
@@ -174,17 +176,17 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn noise_is_no_trend() {
+    fn noise_has_no_trend() {
         let found = (0..100).filter(|seed| {
             let mut noise = noise(seed + 7);
             trend(&each_minute(60, |_| noise())).unwrap().direction != Direction::Stable
         });
         let found = found.count();
-        assert!(found <= 4, "{found} of 100, where 1 is to be expected");
+        assert!(found <= 4, "{found} of 100, expected about 1");
     }
 
     #[test]
-    fn wandering_is_rarely_a_trend() {
+    fn autocorrelated_noise_rarely_has_a_trend() {
         let found = (0..100).filter(|seed| {
             let (mut noise, mut value) = (noise(seed + 99), 0.0);
             let wander = |_| {
@@ -198,7 +200,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn senseless_points_have_no_trend() {
+    fn degenerate_points_have_no_trend() {
         assert_eq!(trend(&[]), None);
         assert_eq!(trend(&[Point { at: 5, value: 1.0 }; 50]), None);
         let constant = trend(&each_minute(50, |_| 0.3)).unwrap();
@@ -207,7 +209,7 @@ pub(super) mod tests {
 
     proptest! {
         #[test]
-        fn any_values_give_finite_answers(
+        fn trend_is_finite_for_any_values(
             values in prop::collection::vec(prop_oneof![-1e300_f64..1e300, Just(f64::MAX), Just(0.0)], 10..40),
             spacing in 1_i64..1_000_000_000_000,
         ) {

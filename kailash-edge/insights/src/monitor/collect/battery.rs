@@ -1,23 +1,23 @@
-//! Batteries, as Linux tells of them (Documentation/ABI/testing/sysfs-class-power).
+//! Reads battery charge from Linux sysfs (Documentation/ABI/testing/sysfs-class-power).
 
 use std::{fs, path::Path};
 
 use super::Reading;
 
-/// Where the kernel lists what gives power.
-pub(super) const SUPPLIES: &str = "/sys/class/power_supply";
+/// The directory in which the kernel lists power supplies.
+pub(super) const POWER_SUPPLY_DIR: &str = "/sys/class/power_supply";
 
-/// How full each battery below `folder` is, 0 to 1; nothing on a machine without one.
+/// Returns the charge, 0 to 1, of each battery in `folder`; empty on a machine without a battery.
 pub(super) fn read(folder: &Path) -> Vec<Reading> {
     let supplies = fs::read_dir(folder).into_iter().flatten().flatten();
     let charge = supplies.filter_map(|supply| {
-        let told = |name| fs::read_to_string(supply.path().join(name)).ok();
-        if told("type")?.trim() != "Battery" {
+        let attribute = |name| fs::read_to_string(supply.path().join(name)).ok();
+        if attribute("type")?.trim() != "Battery" {
             return None;
         }
-        let percent: f64 = told("capacity")?.trim().parse().ok()?;
+        let percent: f64 = attribute("capacity")?.trim().parse().ok()?;
         let name = supply.file_name().to_string_lossy().into_owned();
-        Some(Reading::new("battery_charge", percent / 100.0).of("battery", name))
+        Some(Reading::new("battery_charge", percent / 100.0).with_tag("battery", name))
     });
     charge.collect()
 }
@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn batteries_tell_their_charge_and_chargers_do_not() {
+    fn charge_is_read_only_for_batteries() {
         let folder = tempfile::tempdir().unwrap();
         for (supply, kind, capacity) in [("BAT0", "Battery\n", "73\n"), ("AC", "Mains\n", "100\n")] {
             let folder = folder.path().join(supply);
@@ -35,7 +35,7 @@ mod tests {
             fs::write(folder.join("type"), kind).unwrap();
             fs::write(folder.join("capacity"), capacity).unwrap();
         }
-        assert_eq!(read(folder.path()), [Reading::new("battery_charge", 0.73).of("battery", "BAT0")]);
+        assert_eq!(read(folder.path()), [Reading::new("battery_charge", 0.73).with_tag("battery", "BAT0")]);
         assert_eq!(read(Path::new("/nowhere")), []);
     }
 }

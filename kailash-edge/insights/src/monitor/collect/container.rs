@@ -1,43 +1,43 @@
-//! What a container may use, and what it does use, as its control group tells.
+//! Reads the limits and resource usage of a container from its cgroup.
 
 use std::{fs, path::PathBuf};
 
 use crate::monitor::limits::{cores_v1, cores_v2, memory_limit, memory_used};
 
-/// Where a container finds its own control group.
-pub(super) const ROOT: &str = "/sys/fs/cgroup";
+/// The mount point of a container's own cgroup.
+pub(super) const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
-/// The control group of this process.
-pub(super) struct Container {
+/// Reads the cgroup of this process.
+pub(super) struct CgroupReader {
     root: PathBuf,
-    /// When the time on processors was read last, and what it was; both in microseconds.
-    before: Option<(i64, f64)>,
+    /// The time of the last reading and the CPU time at that point, both in microseconds.
+    last_cpu_time: Option<(i64, f64)>,
 }
 
-impl Container {
+impl CgroupReader {
     pub(super) fn new(root: impl Into<PathBuf>) -> Self {
-        Self { root: root.into(), before: None }
+        Self { root: root.into(), last_cpu_time: None }
     }
 
-    /// The first of the files `names` that is there: version 2 and version 1 have other ones.
+    /// Reads the first of the files `names` that exists; cgroup versions 2 and 1 use different names.
     fn read(&self, names: [&str; 2]) -> Option<String> {
         names.iter().find_map(|name| fs::read_to_string(self.root.join(name)).ok())
     }
 
-    /// How much memory it may use, in bytes; none if there is no limit.
+    /// Returns the memory limit in bytes, if there is one.
     pub(super) fn memory_limit(&self) -> Option<u64> {
         memory_limit(&self.read(["memory.max", "memory/memory.limit_in_bytes"])?)
     }
 
-    /// The share of its memory that is in use; none if it has no limit.
-    pub(super) fn memory(&self) -> Option<f64> {
+    /// Returns the fraction of the memory limit in use; `None` without a limit.
+    pub(super) fn memory_usage(&self) -> Option<f64> {
         let limit = self.memory_limit()?;
         let usage = self.read(["memory.current", "memory/memory.usage_in_bytes"])?;
         let stat = self.read(["memory.stat", "memory/memory.stat"]).unwrap_or_default();
         Some(memory_used(&usage, &stat)? as f64 / limit.max(1) as f64)
     }
 
-    /// How many cores it may use; none if there is no limit.
+    /// Returns the CPU limit in cores, if there is one.
     fn cores(&self) -> Option<f64> {
         let v1 = |name| fs::read_to_string(self.root.join("cpu").join(name)).ok();
         match fs::read_to_string(self.root.join("cpu.max")) {
@@ -46,8 +46,8 @@ impl Container {
         }
     }
 
-    /// The time that it had on processors, in microseconds.
-    fn time(&self) -> Option<f64> {
+    /// Returns the accumulated CPU time in microseconds.
+    fn cpu_time(&self) -> Option<f64> {
         if let Ok(stat) = fs::read_to_string(self.root.join("cpu.stat"))
             && let Some(usage) = stat.lines().find_map(|line| line.strip_prefix("usage_usec "))
         {
@@ -57,12 +57,12 @@ impl Container {
         nanos.trim().parse::<f64>().ok().map(|nanos| nanos / 1000.0)
     }
 
-    /// The share of its cores that was in use since it was asked last; none at first, and without a limit.
-    pub(super) fn processor(&mut self, now: i64) -> Option<f64> {
-        let (cores, time) = (self.cores()?, self.time()?);
-        let (then, before) = self.before.replace((now, time))?;
-        let passed = now.saturating_sub(then);
-        (passed > 0).then(|| (time - before).max(0.0) / passed as f64 / cores)
+    /// Returns the fraction of the CPU limit used since the previous call; `None` on the first call or without a limit.
+    pub(super) fn cpu_usage(&mut self, now: i64) -> Option<f64> {
+        let (cores, time) = (self.cores()?, self.cpu_time()?);
+        let (previous_at, previous) = self.last_cpu_time.replace((now, time))?;
+        let elapsed = now.saturating_sub(previous_at);
+        (elapsed > 0).then(|| (time - previous).max(0.0) / elapsed as f64 / cores)
     }
 }
 
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_versions_tell_shares_of_what_the_container_may_use() {
+    fn usage_is_relative_to_the_limits_in_both_cgroup_versions() {
         let v2 = [
             ("memory.max", "1000\n"),
             ("memory.current", "600\n"),
@@ -97,22 +97,22 @@ mod tests {
             };
             files.iter().for_each(|(name, text)| write(name, text));
             write(time, first);
-            let mut container = Container::new(folder.path());
-            assert_eq!(container.memory(), Some(0.5));
-            assert_eq!(container.processor(0), None);
+            let mut container = CgroupReader::new(folder.path());
+            assert_eq!(container.memory_usage(), Some(0.5));
+            assert_eq!(container.cpu_usage(0), None);
             write(time, second);
-            assert_eq!(container.processor(1_000_000), Some(0.5), "a quarter of a second of half a core");
-            assert_eq!(container.processor(1_000_000), None, "no time passed");
+            assert_eq!(container.cpu_usage(1_000_000), Some(0.5), "a quarter of a second of half a core");
+            assert_eq!(container.cpu_usage(1_000_000), None, "no time passed");
         }
     }
 
     #[test]
-    fn without_limits_the_machine_counts() {
+    fn container_without_limits_reports_no_usage() {
         let folder = tempfile::tempdir().unwrap();
-        let mut container = Container::new(folder.path());
-        assert_eq!((container.memory(), container.processor(0)), (None, None));
+        let mut container = CgroupReader::new(folder.path());
+        assert_eq!((container.memory_usage(), container.cpu_usage(0)), (None, None));
         fs::write(folder.path().join("memory.max"), "max\n").unwrap();
         fs::write(folder.path().join("cpu.max"), "max 100000\n").unwrap();
-        assert_eq!((container.memory(), container.processor(1)), (None, None));
+        assert_eq!((container.memory_usage(), container.cpu_usage(1)), (None, None));
     }
 }

@@ -1,8 +1,8 @@
-//! What the machine says of itself: processor, memory, disks, network, temperatures, battery.
+//! Collects machine metrics: CPU, memory, disks, network, temperatures and battery.
 //!
 //! ```text
 //! kernel ──> Collector ──> readings ──> Monitor
-//! control group ─┘  (inside a container its limits count, not those of the machine)
+//! control group ─┘  (inside a container, its limits replace those of the machine)
 //! ```
 
 mod battery;
@@ -13,15 +13,15 @@ use super::MetricType;
 
 pub use system::{Collector, ProcessUse, usable_memory};
 
-/// The tag that tells resources apart.
+/// The tag that names the resource.
 pub(super) const RESOURCE: &str = "resource";
 
-/// A value that was read.
+/// One collected value.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reading {
-    /// What: the name of a metric.
+    /// The metric name.
     pub metric: &'static str,
-    /// What else tells it from others, such as the disk.
+    /// Tags that identify the source, such as the disk.
     pub tags: Vec<(&'static str, String)>,
     /// The value.
     pub value: f64,
@@ -32,12 +32,12 @@ impl Reading {
         Self { metric, tags: Vec::new(), value }
     }
 
-    /// The share of a resource that is used, 0 to 1.
-    fn used(resource: &str, value: f64) -> Self {
-        Self::new(MetricType::ResourceUsage.name(), value.clamp(0.0, 1.0)).of(RESOURCE, resource)
+    /// Creates a reading of the fraction of a resource in use, 0 to 1.
+    fn usage(resource: &str, value: f64) -> Self {
+        Self::new(MetricType::ResourceUsage.name(), value.clamp(0.0, 1.0)).with_tag(RESOURCE, resource)
     }
 
-    fn of(mut self, tag: &'static str, value: impl Into<String>) -> Self {
+    fn with_tag(mut self, tag: &'static str, value: impl Into<String>) -> Self {
         self.tags.push((tag, value.into()));
         self
     }

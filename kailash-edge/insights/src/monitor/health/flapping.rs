@@ -1,45 +1,46 @@
-//! Whether something changes its mind too often.
+//! Flap detection: recognizes a health status that changes too often.
 //!
-//! As Nagios does it: of the last 21 checks, the share of changes from one to the next, where the latest weighs half again
-//! as much as the oldest (1.2 to 0.8). It begins above a high share and ends below a low one.
+//! The algorithm is that of Nagios: the fraction of status changes in the last 21 checks, weighted from 0.8 (oldest) to
+//! 1.2 (latest). Flapping starts above a high threshold and stops below a low one.
 
 use std::collections::VecDeque;
 
 use super::HealthStatus;
 
-const CHECKS: usize = 21;
-const BEGINS: f64 = 0.2;
-const ENDS: f64 = 0.05;
+const WINDOW_CHECKS: usize = 21;
+const HIGH_THRESHOLD: f64 = 0.2;
+const LOW_THRESHOLD: f64 = 0.05;
 
-/// The last checks.
+/// Holds the results of the latest checks.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Flapping {
+pub(super) struct FlapDetector {
     checks: VecDeque<HealthStatus>,
-    flaps: bool,
+    is_flapping: bool,
 }
 
-impl Flapping {
-    pub(super) fn check(&mut self, found: HealthStatus) {
-        self.checks.push_back(found);
-        if self.checks.len() > CHECKS {
+impl FlapDetector {
+    pub(super) fn check(&mut self, status: HealthStatus) {
+        self.checks.push_back(status);
+        if self.checks.len() > WINDOW_CHECKS {
             self.checks.pop_front();
         }
-        let share = self.share();
-        self.flaps = if self.flaps { share >= ENDS } else { share >= BEGINS };
+        let change_rate = self.change_rate();
+        self.is_flapping =
+            if self.is_flapping { change_rate >= LOW_THRESHOLD } else { change_rate >= HIGH_THRESHOLD };
     }
 
-    /// The weighted share of changes, 0 to 1.
-    pub(super) fn share(&self) -> f64 {
-        let steps = (CHECKS - 1) as f64;
-        // With fewer checks the latest are there.
-        let first = CHECKS - self.checks.len();
+    /// Returns the weighted fraction of changes, 0 to 1.
+    pub(super) fn change_rate(&self) -> f64 {
+        let steps = (WINDOW_CHECKS - 1) as f64;
+        // A partly filled window uses the weights of the latest positions.
+        let first = WINDOW_CHECKS - self.checks.len();
         let pairs = (first..).zip(self.checks.iter().zip(self.checks.iter().skip(1)));
         let changes = pairs.filter(|(_, (before, after))| before != after);
-        changes.map(|(place, _)| 0.8 + 0.4 * place as f64 / (steps - 1.0)).sum::<f64>() / steps
+        changes.map(|(index, _)| 0.8 + 0.4 * index as f64 / (steps - 1.0)).sum::<f64>() / steps
     }
 
-    pub(super) fn flaps(&self) -> bool {
-        self.flaps
+    pub(super) fn is_flapping(&self) -> bool {
+        self.is_flapping
     }
 }
 
@@ -50,18 +51,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_few_changes_are_no_flapping_and_many_are_until_it_is_calm() {
-        let mut flapping = Flapping::default();
-        [Healthy, Healthy, Degraded, Degraded, Healthy].into_iter().for_each(|found| flapping.check(found));
-        assert!(!flapping.flaps());
+    fn flapping_starts_with_frequent_changes_and_stops_when_stable() {
+        let mut flapping = FlapDetector::default();
+        [Healthy, Healthy, Degraded, Degraded, Healthy].into_iter().for_each(|status| flapping.check(status));
+        assert!(!flapping.is_flapping());
         for _ in 0..11 {
-            [Healthy, Degraded].into_iter().for_each(|found| flapping.check(found));
+            [Healthy, Degraded].into_iter().for_each(|status| flapping.check(status));
         }
-        assert!(flapping.flaps() && (flapping.share() - 1.0).abs() < 1e-9);
-        let calm = (0..30).take_while(|_| {
+        assert!(flapping.is_flapping() && (flapping.change_rate() - 1.0).abs() < 1e-9);
+        let until_stable = (0..30).take_while(|_| {
             flapping.check(Healthy);
-            flapping.flaps()
+            flapping.is_flapping()
         });
-        assert_eq!(calm.count(), 19);
+        assert_eq!(until_stable.count(), 19);
     }
 }

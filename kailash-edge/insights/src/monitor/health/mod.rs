@@ -1,6 +1,6 @@
-//! How each edge is, from what its series say.
+//! The health status of each edge, derived from its series.
 
 mod flapping;
-mod machine;
+mod tracker;
 
-pub use machine::{HealthSettings, HealthStatus, Machine};
+pub use tracker::{HealthSettings, HealthStatus, HealthTracker};

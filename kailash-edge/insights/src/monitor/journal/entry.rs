@@ -1,33 +1,33 @@
-//! The bytes of a record: a version, the time, then entries.
+//! The format of a journal record: a version, a timestamp, then entries.
 
 use super::super::varint;
 
-/// Readers refuse another one.
+/// The format version; readers reject any other.
 pub(super) const VERSION: u8 = 1;
 
-/// What an entry tells; the first byte of it.
+/// The type of an entry, stored in its first byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(super) enum Kind {
-    /// The places of series that were told before mean nothing any more.
+pub(super) enum EntryKind {
+    /// Invalidates all earlier slot assignments.
     Start = 0,
-    /// A place and the name of the series there.
+    /// Assigns a slot to a series key.
     Open = 1,
-    /// A place, the change of the stamp against the sample before, and a value.
+    /// A slot, the timestamp delta from the previous sample, and a value.
     Sample = 2,
-    /// The name of a series that was forgotten.
+    /// The key of a removed series.
     Close = 3,
-    /// A place, a name and all that is known of the series.
+    /// A slot, a key and a snapshot of the series.
     Series = 4,
     /// All alerts.
     Alerts = 5,
     /// All thresholds.
     Thresholds = 6,
-    /// What the monitor was told beyond its settings.
+    /// The runtime overrides of the settings.
     Overrides = 7,
 }
 
-impl Kind {
+impl EntryKind {
     pub(super) fn from_byte(byte: u8) -> Option<Self> {
         let all = [
             Self::Start,
@@ -43,8 +43,8 @@ impl Kind {
     }
 }
 
-/// Begins a record.
-pub(super) fn begin(now: i64) -> Vec<u8> {
+/// Returns the header of a new record.
+pub(super) fn record_header(now: i64) -> Vec<u8> {
     let mut out = vec![VERSION];
     varint::put_signed(&mut out, now);
     out

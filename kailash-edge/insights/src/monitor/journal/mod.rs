@@ -1,24 +1,24 @@
-//! What survives a crash: samples as they come, and every series in turn as a whole.
+//! The monitor's journal: a log of samples with rolling snapshots of each series, for crash recovery.
 //!
 //! ```text
-//! flush:  samples since the last flush │ the next few series, whole │ alerts and settings if they changed
-//!          └──────── ... one round: every series was written once ... ────────┘ ──> what is before the round can go
+//! flush:  samples since the last flush │ snapshots of the next few series │ alerts and settings if they changed
+//!          └──────── ... one round: one snapshot of every series ... ────────┘ ──> earlier records can be purged
 //! ```
-//! Series are written as fast as samples come, so that the log stays within a few times the store, and a quiet host
-//! writes nothing. Any part of the log that begins before a whole round restores everything: a series replaces what was
-//! known of it, samples are added.
+//! Snapshots are written at the byte rate of samples. The log therefore stays within a few times the size of the store,
+//! and an idle host writes nothing. Any suffix of the log that contains a complete round restores the full state: a
+//! snapshot replaces its series, and samples are appended.
 
 mod entry;
-mod kept;
 mod replay;
+mod storage;
 mod writer;
 
 #[cfg(test)]
 mod tests;
 
-pub use kept::{Kept, Opened};
-pub use replay::{NotRead, Replay};
+pub use replay::{Replay, ReplayError};
+pub use storage::{JournalStorage, RestoredMonitor};
 pub use writer::Flush;
 
-pub(crate) use replay::CLOCK_IS_SET;
-pub(super) use writer::Journal;
+pub(crate) use replay::MIN_VALID_CLOCK;
+pub(super) use writer::JournalBuffer;

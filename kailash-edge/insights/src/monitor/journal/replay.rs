@@ -1,27 +1,27 @@
-//! Brings back what was written.
+//! Restores a monitor by replaying its journal.
 
 use std::collections::HashMap;
 
 use super::{
     super::{
         Monitor,
-        alerts::{Asked, Cause, Resolution},
-        judge::note,
+        alerts::{AlertFilter, Cause, Resolution},
+        evaluation::sync_findings,
         series::{SeriesId, SeriesKey},
         varint,
     },
-    entry::{Kind, VERSION},
+    entry::{EntryKind, VERSION},
 };
 
-/// The beginning of 2026, in microseconds since the epoch. This software is younger: a clock that says less is not set, as
-/// on a board without a battery for it.
-pub(crate) const CLOCK_IS_SET: i64 = 1_767_225_600_000_000;
+/// The start of 2026, in microseconds since the epoch. An earlier time predates this software and means that the clock
+/// is not set, as on a board without a clock battery.
+pub(crate) const MIN_VALID_CLOCK: i64 = 1_767_225_600_000_000;
 
-/// A record that is none of ours, or of a later version.
+/// The error for a record that is malformed or has a later format version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a record of the monitor's journal can't be read from byte {at} on")]
-pub struct NotRead {
-    /// How far it could be read; that much was taken.
+#[error("cannot decode a record of the monitor's journal at byte {at}")]
+pub struct ReplayError {
+    /// Offset of the failure; the entries before it were applied.
     pub at: usize,
 }
 
@@ -29,113 +29,119 @@ pub struct NotRead {
 #[derive(Debug)]
 pub struct Replay {
     monitor: Monitor,
-    places: HashMap<u64, SeriesId>,
-    /// When the newest record was written.
+    slots: HashMap<u64, SeriesId>,
+    /// Timestamp of the newest record.
     newest: i64,
 }
 
 impl Replay {
-    /// Restores into `monitor`, which is new.
+    /// Starts a replay into the empty `monitor`.
     #[must_use]
     pub fn new(monitor: Monitor) -> Self {
-        Self { monitor, places: HashMap::new(), newest: i64::MIN }
+        Self { monitor, slots: HashMap::new(), newest: i64::MIN }
     }
 
-    /// Takes the next record, in the order in which they were written.
+    /// Applies the next record. Records must be applied in the order in which they were written.
     ///
     /// # Errors
-    /// [`NotRead`]; the next record can still be taken.
-    pub fn apply(&mut self, record: &[u8]) -> Result<(), NotRead> {
-        let mut rest = record.strip_prefix(&[VERSION]).ok_or(NotRead { at: 0 })?;
-        let now = varint::take_signed(&mut rest).ok_or(NotRead { at: 1 })?;
+    /// [`ReplayError`]; later records can still be applied.
+    pub fn apply(&mut self, record: &[u8]) -> Result<(), ReplayError> {
+        let mut rest = record.strip_prefix(&[VERSION]).ok_or(ReplayError { at: 0 })?;
+        let now = varint::read_signed(&mut rest).ok_or(ReplayError { at: 1 })?;
         self.newest = self.newest.max(now);
-        let mut stamp = 0;
+        let mut timestamp = 0;
         while let Some((kind, entry)) = rest.split_first() {
-            let failed = NotRead { at: record.len() - rest.len() };
+            let failed = ReplayError { at: record.len() - rest.len() };
             rest = entry;
-            Kind::from_byte(*kind)
-                .and_then(|kind| self.entry(now, kind, &mut stamp, &mut rest))
+            EntryKind::from_byte(*kind)
+                .and_then(|kind| self.apply_entry(now, kind, &mut timestamp, &mut rest))
                 .ok_or(failed)?;
         }
         Ok(())
     }
 
-    fn entry(&mut self, now: i64, kind: Kind, stamp: &mut i64, rest: &mut &[u8]) -> Option<()> {
+    fn apply_entry(
+        &mut self,
+        now: i64,
+        kind: EntryKind,
+        timestamp: &mut i64,
+        rest: &mut &[u8],
+    ) -> Option<()> {
         match kind {
-            Kind::Start => self.places.clear(),
-            Kind::Open => {
-                let place = varint::take(rest)?;
-                self.open(now, place, text(rest)?)?;
+            EntryKind::Start => self.slots.clear(),
+            EntryKind::Open => {
+                let slot = varint::read(rest)?;
+                self.open(now, slot, read_str(rest)?)?;
             }
-            Kind::Sample => {
-                let place = varint::take(rest)?;
-                *stamp = stamp.wrapping_add(varint::take_signed(rest)?);
-                let (value, behind) = rest.split_first_chunk()?;
-                *rest = behind;
-                // Those of a series whose name is not in this part of the journal are in what was written of it whole.
-                if let Some(id) = self.places.get(&place) {
-                    // One that is refused now is counted as such; there is nobody to tell.
-                    self.monitor.store.record(now, *id, *stamp, f64::from_le_bytes(*value)).ok();
+            EntryKind::Sample => {
+                let slot = varint::read(rest)?;
+                *timestamp = timestamp.wrapping_add(varint::read_signed(rest)?);
+                let (value, remaining) = rest.split_first_chunk()?;
+                *rest = remaining;
+                // If this part of the journal lacks the series' key, a later snapshot contains the sample.
+                if let Some(id) = self.slots.get(&slot) {
+                    // The store counts a rejected sample; there is no caller to report it to.
+                    self.monitor.store.record(now, *id, *timestamp, f64::from_le_bytes(*value)).ok();
                 }
             }
-            Kind::Close => {
-                let key = SeriesKey::from_text(text(rest)?).ok()?;
+            EntryKind::Close => {
+                let key = SeriesKey::from_text(read_str(rest)?).ok()?;
                 let tags: Vec<_> = key.tags().collect();
                 if let Ok(Some(id)) = self.monitor.store.find(key.metric(), key.edge(), tags) {
                     self.monitor.store.remove(id);
-                    self.monitor.forget_removed(now);
+                    self.monitor.clean_up_removed(now);
                 }
             }
-            Kind::Series => {
-                let place = varint::take(rest)?;
-                let key = text(rest)?;
-                let mut series = varint::take_bytes(rest)?;
-                if let Some(id) = self.open(now, place, key)? {
+            EntryKind::Series => {
+                let slot = varint::read(rest)?;
+                let key = read_str(rest)?;
+                let mut series = varint::read_bytes(rest)?;
+                if let Some(id) = self.open(now, slot, key)? {
                     self.monitor.store.load(now, id, &mut series).then_some(())?;
                 }
             }
-            Kind::Alerts => {
-                let mut saved = rmp_serde::Deserializer::from_read_ref(varint::take_bytes(rest)?);
-                self.monitor.book.load(&mut saved).ok()?;
+            EntryKind::Alerts => {
+                let mut saved = rmp_serde::Deserializer::from_read_ref(varint::read_bytes(rest)?);
+                self.monitor.alert_store.load(&mut saved).ok()?;
             }
-            Kind::Thresholds => {
-                self.monitor.thresholds = rmp_serde::from_slice(varint::take_bytes(rest)?).ok()?;
+            EntryKind::Thresholds => {
+                self.monitor.thresholds = rmp_serde::from_slice(varint::read_bytes(rest)?).ok()?;
             }
-            Kind::Overrides => {
-                let overrides = rmp_serde::from_slice(varint::take_bytes(rest)?).ok()?;
-                self.monitor.override_settings(overrides);
+            EntryKind::Overrides => {
+                let overrides = rmp_serde::from_slice(varint::read_bytes(rest)?).ok()?;
+                self.monitor.apply_overrides(overrides);
             }
         }
         Some(())
     }
 
-    /// The series at `place` from here on; none within if there is no room for it any more.
-    fn open(&mut self, now: i64, place: u64, key: &str) -> Option<Option<SeriesId>> {
+    /// Assigns `slot` to the series `key`. Returns `Some(None)` if the store has no capacity for the series.
+    fn open(&mut self, now: i64, slot: u64, key: &str) -> Option<Option<SeriesId>> {
         let key = SeriesKey::from_text(key).ok()?;
         let id = self.monitor.series(now, &key).ok();
         match id {
-            Some(id) => self.places.insert(place, id),
-            None => self.places.remove(&place),
+            Some(id) => self.slots.insert(slot, id),
+            None => self.slots.remove(&slot),
         };
         Some(id)
     }
 
-    /// The time that counts where the clock says `now`: while that is not set, when the newest record was written.
+    /// Returns the effective time: `now`, or the time of the newest record if the clock is not set.
     #[must_use]
     pub fn time(&self, now: i64) -> i64 {
-        if now < CLOCK_IS_SET { now.max(self.newest) } else { now }
+        if now < MIN_VALID_CLOCK { now.max(self.newest) } else { now }
     }
 
-    /// The monitor as it was, at `now`: what became too old in the meantime is gone.
+    /// Returns the restored monitor, without the data that has expired by `now`.
     #[must_use]
     pub fn finish(mut self, now: i64) -> Monitor {
         let monitor = &mut self.monitor;
-        monitor.book.resume(now);
+        monitor.alert_store.resume(now);
         monitor.store.sweep(now, usize::MAX);
-        monitor.forget_removed(now);
+        monitor.clean_up_removed(now);
         let active: Vec<_> = monitor
-            .book
-            .alerts(&Asked { active_only: true, ..Asked::default() })
+            .alert_store
+            .alerts(&AlertFilter { active_only: true, ..AlertFilter::default() })
             .into_iter()
             .cloned()
             .collect();
@@ -143,21 +149,21 @@ impl Replay {
             let Some(series) = alert.series() else { continue };
             let tags: Vec<_> = series.tags().collect();
             let id = monitor.store.find(series.metric(), series.edge(), tags).ok().flatten();
-            let Some(watch) = id.and_then(|id| monitor.watches.get_mut(id)) else {
-                monitor.book.resolve(now, &series, alert.cause, alert.severity, Resolution::Silent);
+            let Some(state) = id.and_then(|id| monitor.series_states.get_mut(id)) else {
+                monitor.alert_store.resolve(now, &series, alert.cause, alert.severity, Resolution::Silent);
                 continue;
             };
             match alert.cause {
-                Cause::Threshold => watch.grade = watch.grade.max(Some(alert.severity)),
-                Cause::Anomaly => watch.unusual = Some(alert.updated),
+                Cause::Threshold => state.severity = state.severity.max(Some(alert.severity)),
+                Cause::Anomaly => state.last_anomaly = Some(alert.updated),
             }
-            watch.value = alert.current_value;
-            note(&mut monitor.edges, watch);
+            state.value = alert.current_value;
+            sync_findings(&mut monitor.edges, state);
         }
         self.monitor
     }
 }
 
-fn text<'b>(rest: &mut &'b [u8]) -> Option<&'b str> {
-    std::str::from_utf8(varint::take_bytes(rest)?).ok()
+fn read_str<'b>(rest: &mut &'b [u8]) -> Option<&'b str> {
+    std::str::from_utf8(varint::read_bytes(rest)?).ok()
 }

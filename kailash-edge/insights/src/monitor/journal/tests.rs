@@ -1,4 +1,4 @@
-//! What survives what.
+//! Tests of crash recovery from the monitor's journal.
 
 use std::fs;
 
@@ -6,7 +6,7 @@ use kailash_core::log::LogSettings;
 
 use super::{
     super::{
-        alerts::Asked,
+        alerts::AlertFilter,
         series::{Selector, StoreSettings},
         *,
     },
@@ -16,13 +16,13 @@ use super::{
 const SECOND: i64 = 1_000_000;
 const START: i64 = 1_800_000_000 * SECOND;
 
-fn new() -> Monitor {
+fn new_monitor() -> Monitor {
     Monitor::new(MonitorSettings::default(), None)
 }
 
 fn record(monitor: &mut Monitor, second: i64, edge: &str, value: f64) {
-    let measured = Measurement { edge_node: edge, metric: "latency", tags: &[], value, at: None };
-    monitor.record_metric(START + second * SECOND, &measured).unwrap();
+    let measurement = Measurement { edge_node: edge, metric: "latency", tags: &[], value, at: None };
+    monitor.record_metric(START + second * SECOND, &measurement).unwrap();
 }
 
 fn values(monitor: &Monitor) -> Vec<MetricValue> {
@@ -31,14 +31,14 @@ fn values(monitor: &Monitor) -> Vec<MetricValue> {
 }
 
 fn restored(records: &[bytes::Bytes], second: i64) -> Monitor {
-    let mut replay = Replay::new(new());
+    let mut replay = Replay::new(new_monitor());
     records.iter().for_each(|record| replay.apply(record).unwrap());
     replay.finish(START + second * SECOND)
 }
 
 #[test]
-fn any_part_with_a_whole_round_restores_everything() {
-    let mut monitor = new();
+fn log_suffix_with_a_complete_round_restores_everything() {
+    let mut monitor = new_monitor();
     monitor.keep_journal();
     let (mut records, mut rounds) = (Vec::new(), Vec::new());
     for second in 0..500 {
@@ -55,7 +55,7 @@ fn any_part_with_a_whole_round_restores_everything() {
     let expected = values(&monitor);
     assert_eq!(expected.len(), 5000);
     assert_eq!(values(&restored(&records, 500)), expected);
-    // A segment may begin anywhere before the round.
+    // A segment may start anywhere before the round.
     let before_the_last = rounds[rounds.len() - 2];
     for start in [before_the_last, before_the_last - 1, before_the_last / 2] {
         assert_eq!(values(&restored(&records[start..], 500)), expected, "from record {start}");
@@ -63,45 +63,49 @@ fn any_part_with_a_whole_round_restores_everything() {
 }
 
 #[test]
-fn after_a_kill_only_what_was_not_flushed_is_missing() {
+fn crash_loses_only_unflushed_data() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("monitor");
     let copy = folder.path().join("copy");
-    let opened = Kept::open(&path, new(), START).unwrap();
-    let (mut monitor, mut kept) = (opened.monitor, opened.kept);
+    let opened = JournalStorage::open(&path, new_monitor(), START).unwrap();
+    let (mut monitor, mut storage) = (opened.monitor, opened.kept);
     assert!(opened.damage.is_none());
     record(&mut monitor, 0, "west", 3.0);
     monitor.set_threshold(START, MetricType::Throughput, Severity::Error, Some(7.0)).unwrap();
-    pollster::block_on(kept.write(monitor.flush(START).unwrap())).unwrap();
+    pollster::block_on(storage.write(monitor.flush(START).unwrap())).unwrap();
     record(&mut monitor, 1, "west", 4.0);
-    // What a killed process leaves is what is in its files at that moment.
+    // A copy of the files is the state that a killed process would leave.
     fs::create_dir(&copy).unwrap();
     for file in fs::read_dir(&path).unwrap() {
         let file = file.unwrap();
         fs::copy(file.path(), copy.join(file.file_name())).unwrap();
     }
-    let opened = Kept::open(&copy, new(), START + 5 * SECOND).unwrap();
+    let opened = JournalStorage::open(&copy, new_monitor(), START + 5 * SECOND).unwrap();
     let mut monitor = opened.monitor;
     assert!(opened.damage.is_none());
     assert_eq!(values(&monitor).iter().map(|value| value.samples.last).collect::<Vec<_>>(), [3.0]);
     assert_eq!(monitor.thresholds().get(MetricType::Throughput, Severity::Error), Some(7.0));
-    let active = Asked { active_only: true, ..Asked::default() };
+    let active = AlertFilter { active_only: true, ..AlertFilter::default() };
     assert_eq!(monitor.get_alerts(&active).len(), 1);
-    assert_eq!(monitor.book().outbox().waiting().len(), 1);
+    assert_eq!(monitor.alert_store().outbox().waiting().len(), 1);
     record(&mut monitor, 6, "west", 0.1);
-    assert!(monitor.get_alerts(&active).is_empty(), "an alert from before the crash ends by itself");
-    let numbers: Vec<_> = monitor.book().outbox().waiting().map(|notice| notice.sequence).collect();
-    assert!(numbers[1] > numbers[0] + 1000, "what went out before the crash has others: {numbers:?}");
+    assert!(monitor.get_alerts(&active).is_empty(), "an alert from before the crash resolves automatically");
+    let numbers: Vec<_> =
+        monitor.alert_store().outbox().waiting().map(|notification| notification.sequence).collect();
+    assert!(
+        numbers[1] > numbers[0] + 1000,
+        "sequence numbers from before the crash are not reused: {numbers:?}"
+    );
 }
 
 #[test]
-fn what_a_monitor_was_told_holds_after_a_restart_and_old_settings_do_not() {
+fn overrides_survive_a_restart_and_old_settings_do_not() {
     let day = 86_400 * SECOND;
-    let keeping = |days: i64| {
+    let with_retention = |days: i64| {
         let store = StoreSettings { retention: days * day, ..StoreSettings::default() };
         Monitor::new(MonitorSettings { store, ..MonitorSettings::default() }, None)
     };
-    let mut monitor = keeping(7);
+    let mut monitor = with_retention(7);
     monitor.keep_journal();
     drop(monitor.flush(START).unwrap());
     monitor.keep_for(2 * day);
@@ -109,43 +113,45 @@ fn what_a_monitor_was_told_holds_after_a_restart_and_old_settings_do_not() {
     monitor.set_cooldown(5 * SECOND);
     monitor.set_anomaly_detection(false);
     let flush = monitor.flush(START).unwrap();
-    for (configured, kept) in [(1, 2), (3, 3)] {
-        let mut replay = Replay::new(keeping(configured));
+    for (configured, expected) in [(1, 2), (3, 3)] {
+        let mut replay = Replay::new(with_retention(configured));
         flush.records.iter().for_each(|record| replay.apply(record).unwrap());
         let restored = replay.finish(START);
-        assert_eq!(restored.settings.store.retention, kept * day);
-        assert_eq!(restored.settings.health.silence, 300 * SECOND, "a long interval ends");
-        assert_eq!((restored.settings.alerts.cooldown, restored.detects), (5 * SECOND, false));
+        assert_eq!(restored.settings.store.retention, expected * day);
+        assert_eq!(restored.settings.health.silence, 300 * SECOND, "a restart resets the interval");
+        assert_eq!((restored.settings.alerts.cooldown, restored.anomaly_detection), (5 * SECOND, false));
     }
 }
 
 #[test]
-fn a_clock_that_is_not_set_ages_nothing_away() {
+fn unset_clock_expires_no_samples() {
     let folder = tempfile::tempdir().unwrap();
-    let Opened { mut monitor, mut kept, .. } = Kept::open(folder.path(), new(), START).unwrap();
+    let RestoredMonitor { mut monitor, kept: mut storage, .. } =
+        JournalStorage::open(folder.path(), new_monitor(), START).unwrap();
     record(&mut monitor, 0, "west", 3.0);
-    pollster::block_on(kept.write(monitor.flush(START).unwrap())).unwrap();
-    drop(kept);
-    let opened = Kept::open(folder.path(), new(), 5 * SECOND).unwrap();
+    pollster::block_on(storage.write(monitor.flush(START).unwrap())).unwrap();
+    drop(storage);
+    let opened = JournalStorage::open(folder.path(), new_monitor(), 5 * SECOND).unwrap();
     assert_eq!((opened.now, values(&opened.monitor).len()), (START, 1));
 }
 
 #[test]
-fn damage_is_reported_and_put_aside() {
+fn damaged_journal_is_reported_and_renamed() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("monitor");
-    let Opened { mut monitor, mut kept, .. } = Kept::open(&path, new(), START).unwrap();
+    let RestoredMonitor { mut monitor, kept: mut storage, .. } =
+        JournalStorage::open(&path, new_monitor(), START).unwrap();
     for second in 0..5 {
         record(&mut monitor, second, "west", 0.1);
-        pollster::block_on(kept.write(monitor.flush(START).unwrap())).unwrap();
+        pollster::block_on(storage.write(monitor.flush(START).unwrap())).unwrap();
     }
-    drop(kept);
+    drop(storage);
     let file = path.join("00000000000000000000.log");
     let mut bytes = fs::read(&file).unwrap();
     bytes[100] ^= 1;
     fs::write(&file, bytes).unwrap();
     for damaged in [true, false] {
-        let opened = Kept::open(&path, new(), START).unwrap();
+        let opened = JournalStorage::open(&path, new_monitor(), START).unwrap();
         assert_eq!(opened.damage.is_some(), damaged);
         assert!(values(&opened.monitor).is_empty());
     }
@@ -153,10 +159,11 @@ fn damage_is_reported_and_put_aside() {
 }
 
 #[test]
-fn the_journal_stays_within_a_few_times_the_store() {
+fn journal_size_stays_within_a_few_times_the_store() {
     let folder = tempfile::tempdir().unwrap();
     let log = LogSettings { segment_bytes: 16 << 10, ..LogSettings::default() };
-    let Opened { mut monitor, mut kept, .. } = Kept::open_with(folder.path(), new(), START, &log).unwrap();
+    let RestoredMonitor { mut monitor, kept: mut storage, .. } =
+        JournalStorage::open_with(folder.path(), new_monitor(), START, &log).unwrap();
     let mut written = 0;
     for second in 0..300 {
         for edge in 0..100 {
@@ -164,15 +171,15 @@ fn the_journal_stays_within_a_few_times_the_store() {
         }
         let flush = monitor.flush(START + second * SECOND).unwrap();
         written += flush.records.iter().map(bytes::Bytes::len).sum::<usize>();
-        pollster::block_on(kept.write(flush)).unwrap();
+        pollster::block_on(storage.write(flush)).unwrap();
     }
-    let size = kept.size() as usize;
+    let size = storage.size() as usize;
     assert!(written > 500_000 && size < 150_000, "{written} were written, {size} are left");
 }
 
 #[test]
-fn after_a_failed_write_nothing_relies_on_it() {
-    let mut monitor = new();
+fn flush_after_a_failed_write_is_self_contained() {
+    let mut monitor = new_monitor();
     monitor.keep_journal();
     record(&mut monitor, 0, "west", 0.1);
     drop(monitor.flush(START).unwrap());
@@ -181,27 +188,27 @@ fn after_a_failed_write_nothing_relies_on_it() {
     let flush = monitor.flush(START + SECOND).unwrap();
     assert!(flush.begins && !flush.done);
     assert_eq!(values(&restored(&flush.records, 1)), values(&monitor));
-    assert!(monitor.flush(START + SECOND).unwrap().records.is_empty(), "a quiet host writes nothing");
+    assert!(monitor.flush(START + SECOND).unwrap().records.is_empty(), "an idle host writes nothing");
 }
 
 #[test]
-fn other_bytes_are_refused_without_panic() {
-    let mut monitor = new();
+fn corrupt_records_are_rejected_without_panic() {
+    let mut monitor = new_monitor();
     monitor.keep_journal();
     (0..8).for_each(|second| record(&mut monitor, second, "west", 3.0 - second as f64));
     let record = monitor.flush(START).unwrap().records.concat();
-    let mut refused = 0;
+    let mut rejected = 0;
     for at in 0..record.len() {
         for bytes in [&record[..at], &{
             let mut changed = record.clone();
             changed[at] ^= 0x55;
             changed
         }] {
-            let mut replay = Replay::new(new());
-            refused += u32::from(replay.apply(bytes).is_err());
+            let mut replay = Replay::new(new_monitor());
+            rejected += u32::from(replay.apply(bytes).is_err());
             let monitor = replay.finish(START + 60 * SECOND);
             assert!(values(&monitor).len() <= 20);
         }
     }
-    assert!(refused as usize > record.len() / 2);
+    assert!(rejected as usize > record.len() / 2);
 }

@@ -1,62 +1,62 @@
-//! What is known of the samples of a span of time: a sample is the aggregate of one.
+//! Summary statistics of the samples in a time span. A single sample is an aggregate with count 1.
 
 use serde::{Deserialize, Serialize};
 
-/// The samples of a span, summed up; it merges with others without loss.
+/// Summary statistics of a time span, which merge without loss.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Aggregate {
-    /// The stamp of the sample if it is one, else the beginning of the span, in microseconds since the epoch.
+    /// Timestamp of a single sample, or the start of the span, in microseconds since the epoch.
     pub at: i64,
-    /// How many samples; at least 1.
+    /// Number of samples; at least 1.
     pub count: u64,
     /// The lowest value.
     pub min: f64,
     /// The highest value.
     pub max: f64,
-    /// The sum of all values, held within the finite numbers.
+    /// The sum of all values, clamped to the finite range.
     pub sum: f64,
-    /// The value with the latest stamp.
+    /// The value with the latest timestamp.
     pub last: f64,
-    /// The sum of the squared distances from the mean.
+    /// The sum of squared deviations from the mean.
     pub squares: f64,
 }
 
 impl Aggregate {
-    /// One sample.
+    /// Creates the aggregate of one sample.
     #[must_use]
     pub fn sample(at: i64, value: f64) -> Self {
         Self { at, count: 1, min: value, max: value, sum: value, last: value, squares: 0.0 }
     }
 
-    /// Whether some finite values could have made it; of others the figures may fail.
-    pub(super) fn is_sound(&self) -> bool {
-        let figures = [self.min, self.max, self.sum, self.last, self.squares];
+    /// Checks that finite values could have produced this aggregate. The other methods may fail on an invalid one.
+    pub(super) fn is_valid(&self) -> bool {
+        let values = [self.min, self.max, self.sum, self.last, self.squares];
         self.count > 0
-            && figures.into_iter().all(f64::is_finite)
+            && values.into_iter().all(f64::is_finite)
             && (self.min..=self.max).contains(&self.last)
             && self.squares >= 0.0
     }
 
-    /// The mean of the values.
+    /// Returns the mean of the values.
     #[must_use]
     pub fn mean(&self) -> f64 {
-        // The sum may have been rounded out of the range.
+        // Rounding in the sum can push the mean out of the range.
         (self.sum / self.count as f64).clamp(self.min, self.max)
     }
 
-    /// The standard deviation of the values (of the sample: divided by count - 1); 0 for one value.
+    /// Returns the sample standard deviation (divisor count - 1); 0 for one value.
     #[must_use]
     pub fn deviation(&self) -> f64 {
         (self.squares / self.count.saturating_sub(1).max(1) as f64).sqrt()
     }
 
-    /// Takes in `later`, whose samples are later than those here. The beginning stays.
+    /// Merges `later`, whose samples follow those of `self`. The start time does not change.
     ///
-    /// The squares are merged after Chan, Golub and LeVeque (1979).
+    /// The squared deviations are merged as in Chan, Golub and LeVeque (1979).
     pub fn merge(&mut self, later: &Self) {
         let (ours, theirs) = (self.count as f64, later.count as f64);
-        let apart = later.mean() - self.mean();
-        let between = apart * apart * (ours * theirs / (ours + theirs));
+        let delta = later.mean() - self.mean();
+        let between = delta * delta * (ours * theirs / (ours + theirs));
         self.squares = finite(self.squares + later.squares + between);
         self.sum = finite(self.sum + later.sum);
         self.count = self.count.saturating_add(later.count);
@@ -66,7 +66,7 @@ impl Aggregate {
     }
 }
 
-/// The nearest finite number.
+/// Clamps `value` to the finite range.
 fn finite(value: f64) -> f64 {
     value.clamp(f64::MIN, f64::MAX)
 }
@@ -86,7 +86,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn merged_parts_tell_what_the_whole_tells(
+        fn merged_parts_equal_the_aggregate_of_all_values(
             values in prop::collection::vec(-1e6_f64..1e6, 2..50), cut in 1_usize..49,
         ) {
             let cut = cut.min(values.len() - 1);

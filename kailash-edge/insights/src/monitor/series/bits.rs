@@ -1,10 +1,10 @@
-//! Writing and reading numbers of any width up to 64 bits, one behind the other.
+//! Bit-level writer and reader for integers of up to 64 bits.
 
-/// Takes bits, highest first.
+/// Writes bits, most significant first.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BitWriter {
     bytes: Vec<u8>,
-    /// The bits that don't fill eight bytes yet, from the top.
+    /// Pending bits that do not yet fill eight bytes, left-aligned.
     word: u64,
     used: u32,
 }
@@ -25,18 +25,18 @@ impl BitWriter {
         self.used = rest;
     }
 
-    /// How many bytes it would fill now.
+    /// Returns the current length in bytes, rounded up.
     pub(super) fn len(&self) -> usize {
         self.bytes.len() + self.used.div_ceil(8) as usize
     }
 
-    /// Begins anew in the same memory.
+    /// Clears the writer and retains its allocation.
     pub(super) fn clear(&mut self) {
         self.bytes.clear();
         (self.word, self.used) = (0, 0);
     }
 
-    /// What was written, the last byte filled up with zeros.
+    /// Returns the written bytes, with the last byte zero-padded.
     pub(super) fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(self.len());
         bytes.extend_from_slice(&self.bytes);
@@ -45,31 +45,31 @@ impl BitWriter {
     }
 }
 
-/// Gives bits back in the order in which they were written.
+/// Reads bits in the order in which they were written.
 #[derive(Clone, Debug)]
 pub(super) struct BitReader<'b> {
     bytes: &'b [u8],
     /// In bits.
-    at: usize,
+    position: usize,
 }
 
 impl<'b> BitReader<'b> {
     pub(super) fn new(bytes: &'b [u8]) -> Self {
-        Self { bytes, at: 0 }
+        Self { bytes, position: 0 }
     }
 
-    /// The next `width` bits, 1 to 64; none behind the end.
+    /// Reads the next `width` bits, 1 to 64; `None` past the end.
     #[inline]
-    pub(super) fn take(&mut self, width: u32) -> Option<u64> {
+    pub(super) fn read(&mut self, width: u32) -> Option<u64> {
         if width > 56 {
-            // A read that begins within a byte sees no more than 57 bits.
-            let high = self.take(width - 32)?;
-            return Some((high << 32) | self.take(32)?);
+            // An unaligned eight-byte read guarantees only 57 bits.
+            let high = self.read(width - 32)?;
+            return Some((high << 32) | self.read(32)?);
         }
-        if self.at + width as usize > self.bytes.len() * 8 {
+        if self.position + width as usize > self.bytes.len() * 8 {
             return None;
         }
-        let rest = &self.bytes[self.at / 8..];
+        let rest = &self.bytes[self.position / 8..];
         let word = match rest.first_chunk::<8>() {
             Some(eight) => u64::from_be_bytes(*eight),
             None => {
@@ -78,8 +78,8 @@ impl<'b> BitReader<'b> {
                 u64::from_be_bytes(eight)
             }
         };
-        let value = (word << (self.at % 8)) >> (64 - width);
-        self.at += width as usize;
+        let value = (word << (self.position % 8)) >> (64 - width);
+        self.position += width as usize;
         Some(value)
     }
 }
@@ -92,7 +92,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_written_is_read(numbers in prop::collection::vec((any::<u64>(), 1_u32..=64), 0..100)) {
+        fn bits_round_trip(numbers in prop::collection::vec((any::<u64>(), 1_u32..=64), 0..100)) {
             let mut writer = BitWriter::default();
             let cut = |(value, width): (u64, u32)| value >> (64 - width);
             for number in &numbers {
@@ -102,9 +102,9 @@ mod tests {
             prop_assert_eq!(bytes.len(), writer.len());
             let mut reader = BitReader::new(&bytes);
             for number in &numbers {
-                prop_assert_eq!(reader.take(number.1), Some(cut(*number)));
+                prop_assert_eq!(reader.read(number.1), Some(cut(*number)));
             }
-            prop_assert_eq!(reader.take(8), None);
+            prop_assert_eq!(reader.read(8), None);
         }
     }
 }

@@ -1,42 +1,42 @@
-//! The name of a series: metric, edge and tags in one text that sorts and compares as a whole.
+//! The key of a series: metric, edge and tags in one sortable string.
 //!
 //! ```text
 //! latency ␟ edge-west ␟ region ␞ eu ␟ service ␞ api
 //! ```
-//! The marks are the control characters made for that (U+001F, U+001E), which names therefore can't hold. All series of
-//! a metric, and of a metric on one edge, stand together in an ordered map.
+//! The separators are the control characters U+001F and U+001E, so names cannot contain them. In an ordered map, the
+//! series of a metric are contiguous, as are those of a metric on one edge.
 
 use std::{fmt, sync::Arc};
 
-const NEXT: char = '\u{1f}';
-const IS: char = '\u{1e}';
+const FIELD_SEPARATOR: char = '\u{1f}';
+const VALUE_SEPARATOR: char = '\u{1e}';
 
-/// The longest key, in bytes.
-const LONGEST: usize = 1024;
+/// Maximum length of a key, in bytes.
+const MAX_KEY_BYTES: usize = 1024;
 
-/// Names a series. Keys with the same tags in another order are equal.
+/// Identifies a series. The order of tags does not affect equality.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SeriesKey(Arc<str>);
 
-/// Names that no series can have.
+/// The error for an invalid series key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadKey {
     /// The metric or a tag has no name.
-    #[error("a metric and its tags need names")]
+    #[error("metric and tag names must not be empty")]
     Nameless,
-    /// A control character, such as a line break.
-    #[error("names and tags can't hold control characters")]
+    /// A name or tag contains a control character, such as a line break.
+    #[error("names and tags must not contain control characters")]
     Control,
-    /// All together are too long.
-    #[error("name, edge and tags together are longer than {LONGEST} bytes")]
+    /// The key is too long.
+    #[error("metric name, edge and tags together exceed {MAX_KEY_BYTES} bytes")]
     TooLong,
-    /// One tag with two values.
-    #[error("a tag is there twice")]
+    /// A tag name occurs twice.
+    #[error("duplicate tag name")]
     Twice,
 }
 
 impl SeriesKey {
-    /// Puts a key together.
+    /// Builds a key.
     ///
     /// # Errors
     /// [`BadKey`].
@@ -50,11 +50,11 @@ impl SeriesKey {
         Ok(Self(text.into()))
     }
 
-    /// The key whose text was written by [`write`], or comes from a journal.
+    /// Parses a key that [`write`] produced or that comes from a journal.
     pub(crate) fn from_text(text: &str) -> Result<Self, BadKey> {
-        let mut parts = text.split(NEXT);
+        let mut parts = text.split(FIELD_SEPARATOR);
         let (Some(metric), Some(edge)) = (parts.next(), parts.next()) else { return Err(BadKey::Nameless) };
-        let tags: Option<Vec<_>> = parts.map(|tag| tag.split_once(IS)).collect();
+        let tags: Option<Vec<_>> = parts.map(|tag| tag.split_once(VALUE_SEPARATOR)).collect();
         Self::new(metric, edge, tags.ok_or(BadKey::Nameless)?)
     }
 
@@ -62,21 +62,21 @@ impl SeriesKey {
         &self.0
     }
 
-    /// The metric's name.
+    /// Returns the metric name.
     #[must_use]
     pub fn metric(&self) -> &str {
-        self.0.split(NEXT).next().unwrap_or_default()
+        self.0.split(FIELD_SEPARATOR).next().unwrap_or_default()
     }
 
-    /// The edge that it was measured on; empty if none was told.
+    /// Returns the edge name; empty if none was given.
     #[must_use]
     pub fn edge(&self) -> &str {
-        self.0.split(NEXT).nth(1).unwrap_or_default()
+        self.0.split(FIELD_SEPARATOR).nth(1).unwrap_or_default()
     }
 
-    /// The other tags, by name.
+    /// Returns the tags, sorted by name.
     pub fn tags(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.split(NEXT).skip(2).filter_map(|tag| tag.split_once(IS))
+        self.0.split(FIELD_SEPARATOR).skip(2).filter_map(|tag| tag.split_once(VALUE_SEPARATOR))
     }
 }
 
@@ -94,7 +94,7 @@ impl fmt::Debug for SeriesKey {
     }
 }
 
-/// Writes a key's text into `out`, whose memory is used again: the way of every sample.
+/// Writes the text of a key into `out`, reusing its allocation. This is on the hot path of every sample.
 pub(crate) fn write<'a>(
     out: &mut String,
     metric: &str,
@@ -106,27 +106,27 @@ pub(crate) fn write<'a>(
         return Err(BadKey::Nameless);
     }
     append(out, metric)?;
-    out.push(NEXT);
+    out.push(FIELD_SEPARATOR);
     append(out, edge)?;
     let start = out.len();
-    let mut before = "";
+    let mut previous = "";
     let mut sorted = true;
     for (name, value) in tags {
         if name.is_empty() {
             return Err(BadKey::Nameless);
         }
-        sorted &= before < name;
-        before = name;
-        out.push(NEXT);
+        sorted &= previous < name;
+        previous = name;
+        out.push(FIELD_SEPARATOR);
         append(out, name)?;
-        out.push(IS);
+        out.push(VALUE_SEPARATOR);
         append(out, value)?;
     }
     if sorted { Ok(()) } else { sort(out, start) }
 }
 
 fn append(out: &mut String, part: &str) -> Result<(), BadKey> {
-    if out.len() + part.len() > LONGEST {
+    if out.len() + part.len() > MAX_KEY_BYTES {
         return Err(BadKey::TooLong);
     }
     if part.bytes().fold(false, |control, byte| control | (byte < b' ')) {
@@ -136,25 +136,26 @@ fn append(out: &mut String, part: &str) -> Result<(), BadKey> {
     Ok(())
 }
 
-/// Sorts the tags that begin at `start`.
+/// Sorts the tags that start at `start`.
 fn sort(out: &mut String, start: usize) -> Result<(), BadKey> {
     let text = out.split_off(start);
-    let mut tags: Vec<_> = text.split(NEXT).skip(1).filter_map(|tag| tag.split_once(IS)).collect();
+    let mut tags: Vec<_> =
+        text.split(FIELD_SEPARATOR).skip(1).filter_map(|tag| tag.split_once(VALUE_SEPARATOR)).collect();
     tags.sort_unstable();
     if tags.windows(2).any(|pair| pair[0].0 == pair[1].0) {
         return Err(BadKey::Twice);
     }
     for (name, value) in tags {
-        out.extend([NEXT.to_string().as_str(), name, IS.to_string().as_str(), value]);
+        out.extend([FIELD_SEPARATOR.to_string().as_str(), name, VALUE_SEPARATOR.to_string().as_str(), value]);
     }
     Ok(())
 }
 
-/// The beginning that the keys of a metric have in common, or of a metric on one edge.
+/// Returns the common key prefix of a metric, or of a metric on one edge.
 pub(super) fn prefix(metric: &str, edge: Option<&str>) -> String {
     match edge {
-        Some(edge) => format!("{metric}{NEXT}{edge}"),
-        None => format!("{metric}{NEXT}"),
+        Some(edge) => format!("{metric}{FIELD_SEPARATOR}{edge}"),
+        None => format!("{metric}{FIELD_SEPARATOR}"),
     }
 }
 
@@ -163,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_order_of_tags_does_not_matter() {
+    fn tag_order_does_not_matter() {
         let one = SeriesKey::new("latency", "west", [("b", "2"), ("a", "1")]).unwrap();
         let other = SeriesKey::new("latency", "west", [("a", "1"), ("b", "2")]).unwrap();
         assert_eq!(one, other);
@@ -174,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn no_name_can_pass_for_another() {
+    fn invalid_and_ambiguous_keys_are_rejected() {
         assert_eq!(SeriesKey::new("a", "b\u{1f}c\u{1e}d", []), Err(BadKey::Control));
         assert_eq!(SeriesKey::new("", "b", []), Err(BadKey::Nameless));
         assert_eq!(SeriesKey::new("a", "b", [("x", "1"), ("x", "2")]), Err(BadKey::Twice));

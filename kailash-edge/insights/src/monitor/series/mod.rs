@@ -1,4 +1,4 @@
-//! Samples of many metrics in bounded memory: exact while they are recent, summed up in ever longer spans with age.
+//! An in-memory time series store with a fixed budget. Recent samples are exact, and older ones are downsampled.
 //!
 //! ```text
 //! key ──> history ──> levels ──> chunks of packed aggregates
@@ -7,11 +7,11 @@
 mod aggregate;
 mod bits;
 mod chunk;
+mod encoding;
 mod history;
 mod key;
 mod level;
 mod resolution;
-mod saved;
 mod select;
 mod store;
 
@@ -21,7 +21,7 @@ mod tests;
 pub use aggregate::Aggregate;
 pub use key::{BadKey, SeriesKey};
 pub use select::{Selector, steps};
-pub use store::{Refused, SeriesId, Store, StoreSettings, StoreStatus};
+pub use store::{RecordError, SeriesId, Store, StoreSettings, StoreStatus};
 
-/// What the allocator takes beside each piece of memory.
-const HEAP: usize = 16;
+/// Allocator overhead per allocation, in bytes.
+const ALLOCATION_OVERHEAD: usize = 16;

@@ -1,10 +1,10 @@
-//! Finding series by metric, edge and tags, and samples summed up in steps.
+//! Selects series by metric, edge and tags, and aggregates samples into steps.
 
 use std::{ops::Bound, sync::Arc};
 
 use super::{Aggregate, SeriesId, SeriesKey, Store, key};
 
-/// Which series are meant; what is none or empty fits all.
+/// Selects series. A field that is `None` or empty matches all series.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Selector<'a> {
     /// The metric's name.
@@ -16,29 +16,30 @@ pub struct Selector<'a> {
 }
 
 impl Selector<'_> {
-    fn fits(&self, key: &SeriesKey) -> bool {
+    fn matches(&self, key: &SeriesKey) -> bool {
         self.edge.is_none_or(|edge| key.edge() == edge)
-            && self.tags.iter().all(|wanted| key.tags().any(|tag| tag == *wanted))
+            && self.tags.iter().all(|required| key.tags().any(|tag| tag == *required))
     }
 }
 
 impl Store {
-    /// The series that fit, by name. The cost grows with the series of these metrics on this edge, not with all.
+    /// Returns the matching series, sorted by key. The cost depends on the series of the selected metrics and edge, not
+    /// on the total.
     #[must_use]
     pub fn select(&self, selector: &Selector<'_>) -> Vec<SeriesId> {
         let mut found = Vec::new();
         match selector.metric {
-            Some(metric) => self.of_metric(metric, selector, &mut found),
+            Some(metric) => self.select_metric(metric, selector, &mut found),
             None => {
                 let mut next = self.ordered().first_key_value();
                 while let Some((text, _)) = next {
                     let metric = text.split('\u{1f}').next().unwrap_or_default();
-                    self.of_metric(metric, selector, &mut found);
-                    // Behind all keys of this metric: no name continues with a character below the blank.
-                    let behind = format!("{metric}\u{20}");
+                    self.select_metric(metric, selector, &mut found);
+                    // Skip all keys of this metric: no name contains a character below the space.
+                    let successor = format!("{metric}\u{20}");
                     next = self
                         .ordered()
-                        .range::<str, _>((Bound::Included(behind.as_str()), Bound::Unbounded))
+                        .range::<str, _>((Bound::Included(successor.as_str()), Bound::Unbounded))
                         .next();
                 }
             }
@@ -46,20 +47,20 @@ impl Store {
         found
     }
 
-    fn of_metric(&self, metric: &str, selector: &Selector<'_>, found: &mut Vec<SeriesId>) {
+    fn select_metric(&self, metric: &str, selector: &Selector<'_>, found: &mut Vec<SeriesId>) {
         let prefix = key::prefix(metric, selector.edge);
         let from = (Bound::Included(prefix.as_str()), Bound::Unbounded);
-        let begins = |(text, _): &(&Arc<str>, &SeriesId)| text.starts_with(&prefix);
-        for (_, id) in self.ordered().range::<str, _>(from).take_while(begins) {
-            if self.key(*id).is_some_and(|key| selector.fits(key)) {
+        let has_prefix = |(text, _): &(&Arc<str>, &SeriesId)| text.starts_with(&prefix);
+        for (_, id) in self.ordered().range::<str, _>(from).take_while(has_prefix) {
+            if self.key(*id).is_some_and(|key| selector.matches(key)) {
                 found.push(*id);
             }
         }
     }
 }
 
-/// Sums up `rows`, which are in order, in steps of `step` microseconds that begin at `from`. Steps without samples are
-/// left out, so that the cost is that of the rows, however long the time and short the step.
+/// Aggregates the sorted `rows` into steps of `step` microseconds, aligned to `from`. Omits empty steps, so the cost
+/// depends only on the number of rows.
 #[must_use]
 pub fn steps(rows: &[Aggregate], from: i64, step: i64) -> Vec<Aggregate> {
     let step = step.max(1);
@@ -79,7 +80,7 @@ mod tests {
     use super::{super::StoreSettings, *};
 
     #[test]
-    fn series_are_found_by_any_part_of_their_name() {
+    fn series_are_selected_by_any_part_of_their_key() {
         let mut store = Store::new(StoreSettings::default());
         let mut add = |metric, edge, tags: &[(&str, &str)]| {
             store.open(0, &SeriesKey::new(metric, edge, tags.iter().copied()).unwrap()).unwrap();
@@ -101,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn steps_cost_what_there_is_and_not_what_there_could_be() {
+    fn steps_omit_empty_spans() {
         let rows = [0, 1, 9, i64::MAX - 1].map(|at| Aggregate::sample(at, at as f64));
         let found: Vec<_> = steps(&rows, 0, 5).iter().map(|step| (step.at, step.count)).collect();
         assert_eq!(found, [(0, 2), (5, 1), ((i64::MAX - 1) / 5 * 5, 1)]);

@@ -1,8 +1,8 @@
-//! All series of a host, in a fixed amount of memory.
+//! Stores all series of a host within a fixed memory budget.
 //!
-//! Busy series grow until the memory is used; then those above their share are kept more coarsely. A new series that finds
-//! no room takes the place of the one that was silent longest, if that was silent long enough; else it is refused. So a
-//! flood of new names can't push out what is alive.
+//! Busy series grow until the budget is reached; then those above their fair share are downsampled. If a new series
+//! does not fit, the store evicts the longest-idle series, provided that it has been idle long enough. Otherwise the
+//! store rejects the new series, so a flood of new keys cannot evict active ones.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -13,27 +13,27 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Aggregate, BadKey, SeriesKey,
-    history::History,
+    history::SeriesHistory,
     key,
-    resolution::{self, Resolution},
+    resolution::{self, SampleResolution},
 };
 use crate::monitor::sketch::Sketch;
 
-/// How far ahead of the clock a stamp may be, in microseconds.
-const AHEAD: i64 = 600_000_000;
+/// Maximum time by which a timestamp may lead the clock, in microseconds.
+const MAX_FUTURE_SKEW: i64 = 600_000_000;
 
-/// What the maps take per series beside the text of its key.
-const ENTRY: usize = 128;
+/// Index overhead per series in bytes, excluding the key text.
+const INDEX_ENTRY_BYTES: usize = 128;
 
-/// How a store is kept.
+/// Settings of a series store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct StoreSettings {
-    /// The memory for all series, in bytes.
+    /// Memory budget for all series, in bytes.
     pub budget: usize,
-    /// How long samples are kept, in microseconds.
+    /// Retention period of samples, in microseconds.
     pub retention: i64,
-    /// How long a series must have been silent to make room for a new one, in microseconds.
+    /// Idle time after which a series can be evicted for a new one, in microseconds.
     pub idle: i64,
 }
 
@@ -43,108 +43,109 @@ impl Default for StoreSettings {
     }
 }
 
-/// Names a series of a store; it never names another one later.
+/// Identifies a series in a store. An id never refers to another series later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SeriesId {
     pub(crate) slot: u32,
     pub(crate) generation: u32,
 }
 
-/// Why a sample was not taken.
+/// Why the store rejected a sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
-    /// The key is none.
+pub enum RecordError {
+    /// The key is invalid.
     #[error(transparent)]
     Key(#[from] BadKey),
     /// NaN or infinite.
-    #[error("the value is no finite number")]
+    #[error("the value is not a finite number")]
     NotFinite,
-    /// Older than the retention.
-    #[error("the sample is older than what is kept")]
+    /// Older than the retention period.
+    #[error("the sample is older than the retention period")]
     TooOld,
     /// More than ten minutes ahead of the clock.
     #[error("the sample is from the future")]
     Future,
-    /// No room for another series.
-    #[error("there is no room for another series")]
+    /// The memory budget has no space for another series.
+    #[error("the memory budget has no space for another series")]
     Full,
-    /// The series was forgotten.
-    #[error("there is no such series any more")]
+    /// The series was removed.
+    #[error("the series no longer exists")]
     Gone,
 }
 
-/// What a store holds and what it had to refuse.
+/// Size and counters of a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreStatus {
-    /// How many series.
+    /// Number of series.
     pub series: usize,
-    /// The memory that they take, in bytes; never more than the budget.
+    /// Memory use in bytes; never more than the budget.
     pub bytes: usize,
-    /// Samples taken since the start.
+    /// Samples recorded since the start.
     pub samples: u64,
-    /// Samples refused since the start, for whatever reason.
+    /// Samples rejected since the start, for any reason.
     pub refused: u64,
-    /// Silent series that made room for new ones.
+    /// Idle series evicted for new ones.
     pub evicted: u64,
 }
 
 #[derive(Debug)]
-struct Slot {
+struct SeriesSlot {
     key: SeriesKey,
     generation: u32,
-    /// The clock at the last write, whatever the sample's stamp.
-    written: i64,
+    /// Clock time of the last write, regardless of the sample's timestamp.
+    last_write: i64,
     size: usize,
-    history: History,
+    history: SeriesHistory,
 }
 
 /// Series by key; a [`Monitor`](crate::monitor::Monitor) has one.
 #[derive(Debug)]
 pub struct Store {
     settings: StoreSettings,
-    resolutions: Vec<Resolution>,
-    slots: Vec<Option<Slot>>,
+    resolutions: Vec<SampleResolution>,
+    slots: Vec<Option<SeriesSlot>>,
     free: Vec<u32>,
     generation: u32,
     ids: HashMap<Arc<str>, SeriesId>,
     ordered: BTreeMap<Arc<str>, SeriesId>,
-    text: String,
+    key_buffer: String,
     status: StoreStatus,
-    /// Silent series, the one that was written last at the beginning.
-    silent: Vec<SeriesId>,
-    looked_for_silent: i64,
-    swept: usize,
+    /// Idle series, most recently written first.
+    eviction_queue: Vec<SeriesId>,
+    last_idle_scan: i64,
+    sweep_cursor: usize,
     removed: Vec<(SeriesId, SeriesKey)>,
 }
 
 impl Store {
-    /// An empty store. Whoever owns it takes away what [`Store::take_removed`] collects.
+    /// Creates an empty store. The owner must drain [`Store::take_removed`].
     #[must_use]
     pub(crate) fn new(settings: StoreSettings) -> Self {
         Self {
             settings,
-            resolutions: resolution::until(settings.retention.max(1)),
+            resolutions: resolution::for_retention(settings.retention.max(1)),
             slots: Vec::new(),
             free: Vec::new(),
             generation: 0,
             ids: HashMap::new(),
             ordered: BTreeMap::new(),
-            text: String::new(),
+            key_buffer: String::new(),
             status: StoreStatus::default(),
-            silent: Vec::new(),
-            looked_for_silent: i64::MIN,
-            swept: 0,
+            eviction_queue: Vec::new(),
+            last_idle_scan: i64::MIN,
+            sweep_cursor: 0,
             removed: Vec::new(),
         }
     }
 
-    /// Changes [`StoreSettings::retention`], which is over 0. What is too old now goes as its series ages.
+    /// Changes [`StoreSettings::retention`], which must be positive. Expired data is dropped when its series is next
+    /// compacted.
     pub(crate) fn set_retention(&mut self, retention: i64) {
         self.settings.retention = retention;
-        self.resolutions = resolution::until(retention);
+        self.resolutions = resolution::for_retention(retention);
     }
 
-    /// The series with this name, if there is one.
+    /// Looks up the series with this key.
     ///
     /// # Errors
     /// [`BadKey`].
@@ -154,22 +155,22 @@ impl Store {
         edge: &str,
         tags: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<Option<SeriesId>, BadKey> {
-        key::write(&mut self.text, metric, edge, tags)?;
-        Ok(self.ids.get(self.text.as_str()).copied())
+        key::write(&mut self.key_buffer, metric, edge, tags)?;
+        Ok(self.ids.get(self.key_buffer.as_str()).copied())
     }
 
-    /// The series `key`, which is made if there is none.
+    /// Returns the id of the series `key`, and creates the series if necessary.
     ///
     /// # Errors
-    /// [`Refused::Full`].
-    pub fn open(&mut self, now: i64, key: &SeriesKey) -> Result<SeriesId, Refused> {
+    /// [`RecordError::Full`].
+    pub fn open(&mut self, now: i64, key: &SeriesKey) -> Result<SeriesId, RecordError> {
         if let Some(id) = self.ids.get(key.text()) {
             return Ok(*id);
         }
-        let history = History::default();
-        let size = size_of::<Slot>() + ENTRY + key.text().len() + history.size();
-        if self.status.bytes + size > self.settings.budget && !self.make_room(now, size) {
-            return Err(self.refuse(Refused::Full));
+        let history = SeriesHistory::default();
+        let size = size_of::<SeriesSlot>() + INDEX_ENTRY_BYTES + key.text().len() + history.size();
+        if self.status.bytes + size > self.settings.budget && !self.evict_idle(now, size) {
+            return Err(self.reject(RecordError::Full));
         }
         let slot = self.free.pop().unwrap_or(self.slots.len() as u32);
         if slot as usize == self.slots.len() {
@@ -178,7 +179,7 @@ impl Store {
         self.generation = self.generation.wrapping_add(1);
         let id = SeriesId { slot, generation: self.generation };
         self.slots[slot as usize] =
-            Some(Slot { key: key.clone(), generation: id.generation, written: now, size, history });
+            Some(SeriesSlot { key: key.clone(), generation: id.generation, last_write: now, size, history });
         self.ids.insert(Arc::clone(key.text()), id);
         self.ordered.insert(Arc::clone(key.text()), id);
         self.status.series += 1;
@@ -186,55 +187,55 @@ impl Store {
         Ok(id)
     }
 
-    /// Adds a sample stamped `at`. Stamps may come in any order; of equal ones the last counts, as long as single samples
-    /// are kept.
+    /// Adds a sample with timestamp `at`. Timestamps may arrive in any order. Among equal timestamps the last sample
+    /// wins, unless they have been downsampled.
     ///
     /// # Errors
-    /// [`Refused`], and the sample is counted as refused.
+    /// [`RecordError`]; the store counts the rejection.
     #[inline]
-    pub fn record(&mut self, now: i64, id: SeriesId, at: i64, value: f64) -> Result<(), Refused> {
+    pub fn record(&mut self, now: i64, id: SeriesId, at: i64, value: f64) -> Result<(), RecordError> {
         self.check(now, at, value)?;
-        let Some(slot) = slot_of(&mut self.slots, id) else { return Err(self.refuse(Refused::Gone)) };
-        slot.written = now;
+        let Some(slot) = slot_mut(&mut self.slots, id) else { return Err(self.reject(RecordError::Gone)) };
+        slot.last_write = now;
         self.status.samples += 1;
         if slot.history.record(at, value) {
-            self.settle(now, id);
+            self.compact(now, id);
         }
         Ok(())
     }
 
-    /// Refuses a sample that no series could take.
+    /// Rejects a sample that is invalid for any series.
     #[inline]
-    pub(crate) fn check(&mut self, now: i64, at: i64, value: f64) -> Result<(), Refused> {
+    pub(crate) fn check(&mut self, now: i64, at: i64, value: f64) -> Result<(), RecordError> {
         if !value.is_finite() {
-            Err(self.refuse(Refused::NotFinite))
-        } else if at > now.saturating_add(AHEAD) {
-            Err(self.refuse(Refused::Future))
+            Err(self.reject(RecordError::NotFinite))
+        } else if at > now.saturating_add(MAX_FUTURE_SKEW) {
+            Err(self.reject(RecordError::Future))
         } else if at < now.saturating_sub(self.settings.retention) {
-            Err(self.refuse(Refused::TooOld))
+            Err(self.reject(RecordError::TooOld))
         } else {
             Ok(())
         }
     }
 
-    /// Counts what is refused.
-    pub(crate) fn refuse(&mut self, why: Refused) -> Refused {
+    /// Counts a rejection and returns its error.
+    pub(crate) fn reject(&mut self, error: RecordError) -> RecordError {
         self.status.refused += 1;
-        why
+        error
     }
 
-    /// Ages a series and holds it within its share of the memory.
-    fn settle(&mut self, now: i64, id: SeriesId) {
-        let Some(slot) = slot_of(&mut self.slots, id) else { return };
+    /// Downsamples old data of a series, and shrinks the series to its share of the budget.
+    fn compact(&mut self, now: i64, id: SeriesId) {
+        let Some(slot) = slot_mut(&mut self.slots, id) else { return };
         slot.history.age(now, &self.resolutions);
-        let fixed = size_of::<Slot>() + ENTRY + slot.key.text().len();
+        let fixed = size_of::<SeriesSlot>() + INDEX_ENTRY_BYTES + slot.key.text().len();
         let others = self.status.bytes - slot.size;
-        // The last eighth is for new series.
-        let soft = self.settings.budget / 8 * 7;
-        let share = soft / self.status.series.max(1);
+        // Reserve the last eighth for new series.
+        let soft_limit = self.settings.budget / 8 * 7;
+        let share = soft_limit / self.status.series.max(1);
         let mut size = fixed + slot.history.size();
-        while (others + size > soft && size > share || others + size > self.settings.budget)
-            && slot.history.squeeze(&self.resolutions)
+        while (others + size > soft_limit && size > share || others + size > self.settings.budget)
+            && slot.history.shrink(&self.resolutions)
         {
             size = fixed + slot.history.size();
         }
@@ -242,23 +243,23 @@ impl Store {
         self.status.bytes = others + size;
     }
 
-    /// Forgets series that were silent long enough, until there is room for `size` bytes.
-    fn make_room(&mut self, now: i64, size: usize) -> bool {
-        let since = now.saturating_sub(self.settings.idle);
+    /// Evicts idle series until `size` bytes are free. Returns whether that succeeded.
+    fn evict_idle(&mut self, now: i64, size: usize) -> bool {
+        let cutoff = now.saturating_sub(self.settings.idle);
         while self.status.bytes + size > self.settings.budget {
-            if self.silent.is_empty() {
-                // Looking at all of them for each name of a flood would cost too much.
-                let soon = self.looked_for_silent.saturating_add(self.settings.idle / 16);
-                if (self.looked_for_silent..soon).contains(&now) {
+            if self.eviction_queue.is_empty() {
+                // Rate-limit the scan: a full scan for each key of a flood would be too expensive.
+                let next_scan = self.last_idle_scan.saturating_add(self.settings.idle / 16);
+                if (self.last_idle_scan..next_scan).contains(&now) {
                     return false;
                 }
-                self.looked_for_silent = now;
-                let mut silent = self.ids_where(|slot| slot.written < since);
-                silent.sort_by_key(|id| std::cmp::Reverse(self.written(*id)));
-                self.silent = silent;
+                self.last_idle_scan = now;
+                let mut candidates = self.ids_where(|slot| slot.last_write < cutoff);
+                candidates.sort_by_key(|id| std::cmp::Reverse(self.written(*id)));
+                self.eviction_queue = candidates;
             }
-            let Some(id) = self.silent.pop() else { return false };
-            if self.written(id).is_some_and(|written| written < since) {
+            let Some(id) = self.eviction_queue.pop() else { return false };
+            if self.written(id).is_some_and(|written| written < cutoff) {
                 self.remove(id);
                 self.status.evicted += 1;
             }
@@ -266,15 +267,15 @@ impl Store {
         true
     }
 
-    fn ids_where(&self, wanted: impl Fn(&Slot) -> bool) -> Vec<SeriesId> {
-        let slots = (0..).zip(&self.slots).filter_map(|(place, slot)| Some((place, slot.as_ref()?)));
-        let wanted = slots.filter(|(_, slot)| wanted(slot));
-        wanted.map(|(slot, kept)| SeriesId { slot, generation: kept.generation }).collect()
+    fn ids_where(&self, predicate: impl Fn(&SeriesSlot) -> bool) -> Vec<SeriesId> {
+        let slots = (0..).zip(&self.slots).filter_map(|(index, slot)| Some((index, slot.as_ref()?)));
+        let matching = slots.filter(|(_, slot)| predicate(slot));
+        matching.map(|(slot, entry)| SeriesId { slot, generation: entry.generation }).collect()
     }
 
-    /// Forgets a series.
+    /// Removes a series.
     pub fn remove(&mut self, id: SeriesId) {
-        if slot_of(&mut self.slots, id).is_none() {
+        if slot_mut(&mut self.slots, id).is_none() {
             return;
         }
         if let Some(slot) = self.slots[id.slot as usize].take() {
@@ -287,72 +288,71 @@ impl Store {
         }
     }
 
-    /// The series that were forgotten since the last call, for who keeps something beside them.
+    /// Returns the series removed since the last call, so that the owner can drop their associated state.
     pub(crate) fn take_removed(&mut self) -> Vec<(SeriesId, SeriesKey)> {
         std::mem::take(&mut self.removed)
     }
 
-    /// Ages the next `count` series and forgets those whose samples are all too old. Call it now and then.
+    /// Compacts the next `count` series and removes those whose samples have all expired. Call it periodically.
     pub fn sweep(&mut self, now: i64, count: usize) {
         let expired = now.saturating_sub(self.settings.retention);
         for _ in 0..count.min(self.slots.len()) {
-            self.swept = (self.swept + 1) % self.slots.len();
-            let Some(slot) = &mut self.slots[self.swept] else { continue };
-            // A clock that went back must not keep it for ever.
-            slot.written = slot.written.min(now);
-            let id = SeriesId { slot: self.swept as u32, generation: slot.generation };
-            if slot.written < expired { self.remove(id) } else { self.settle(now, id) }
+            self.sweep_cursor = (self.sweep_cursor + 1) % self.slots.len();
+            let Some(slot) = &mut self.slots[self.sweep_cursor] else { continue };
+            // After the clock is set back, a future write time must not retain the series forever.
+            slot.last_write = slot.last_write.min(now);
+            let id = SeriesId { slot: self.sweep_cursor as u32, generation: slot.generation };
+            if slot.last_write < expired { self.remove(id) } else { self.compact(now, id) }
         }
     }
 
-    /// Appends all that is known of a series, for a journal.
+    /// Appends a snapshot of a series, for the journal.
     pub(crate) fn save(&self, id: SeriesId, out: &mut Vec<u8>) {
         if let Some(slot) = self.slot(id) {
             slot.history.write(out);
         }
     }
 
-    /// The reverse of [`Store::save`]: what was known of the series before is replaced. False if the bytes are none of a
-    /// series.
+    /// Replaces the history of a series with a snapshot from [`Store::save`]. Returns false if the bytes are invalid.
     pub(crate) fn load(&mut self, now: i64, id: SeriesId, bytes: &mut &[u8]) -> bool {
-        let Some(history) = History::read(bytes) else { return false };
-        if let Some(slot) = slot_of(&mut self.slots, id) {
+        let Some(history) = SeriesHistory::read(bytes) else { return false };
+        if let Some(slot) = slot_mut(&mut self.slots, id) {
             slot.history = history;
         }
-        self.settle(now, id);
+        self.compact(now, id);
         true
     }
 
-    fn slot(&self, id: SeriesId) -> Option<&Slot> {
+    fn slot(&self, id: SeriesId) -> Option<&SeriesSlot> {
         self.slots.get(id.slot as usize)?.as_ref().filter(|slot| slot.generation == id.generation)
     }
 
-    /// The name of a series.
+    /// Returns the key of a series.
     #[must_use]
     pub fn key(&self, id: SeriesId) -> Option<&SeriesKey> {
         self.slot(id).map(|slot| &slot.key)
     }
 
-    /// What the clock said when the series was written last.
+    /// Returns the clock time of the last write to a series.
     #[must_use]
     pub fn written(&self, id: SeriesId) -> Option<i64> {
-        self.slot(id).map(|slot| slot.written)
+        self.slot(id).map(|slot| slot.last_write)
     }
 
-    /// The samples of a series from `from` up to before `to`, by stamp: recent ones single, older ones summed up. A span
-    /// belongs to where it begins.
+    /// Returns the samples of a series in `from..to`, sorted by timestamp. Recent samples are exact, and older ones are
+    /// aggregates. An aggregate is selected by its start time.
     #[must_use]
     pub fn read(&self, id: SeriesId, from: i64, to: i64) -> Vec<Aggregate> {
         self.slot(id).map(|slot| slot.history.rows(from, to)).unwrap_or_default()
     }
 
-    /// The quantiles of a series from `from` up to before `to`; of samples that were summed up, whole hours count.
+    /// Returns the quantile sketch of a series over `from..to`. Downsampled data counts in whole hours.
     #[must_use]
     pub fn quantiles(&self, id: SeriesId, from: i64, to: i64) -> Sketch {
         self.slot(id).map(|slot| slot.history.quantiles(from, to)).unwrap_or_default()
     }
 
-    /// What it holds.
+    /// Returns the size and counters of the store.
     #[must_use]
     pub fn status(&self) -> StoreStatus {
         self.status
@@ -362,12 +362,12 @@ impl Store {
         &self.ordered
     }
 
-    /// Every series, by its place.
+    /// Returns the ids of all series, in slot order.
     pub(crate) fn ids(&self) -> Vec<SeriesId> {
         self.ids_where(|_| true)
     }
 }
 
-fn slot_of(slots: &mut [Option<Slot>], id: SeriesId) -> Option<&mut Slot> {
+fn slot_mut(slots: &mut [Option<SeriesSlot>], id: SeriesId) -> Option<&mut SeriesSlot> {
     slots.get_mut(id.slot as usize)?.as_mut().filter(|slot| slot.generation == id.generation)
 }

@@ -1,22 +1,22 @@
-//! Counts of values by the logarithm of their size, in a bounded number of bins.
+//! A bounded histogram with logarithmic bins.
 
 use crate::monitor::varint;
 
-/// The most bins. At 1 % they span 17 powers of ten; what is smaller counts as the smallest.
+/// Maximum number of bins. At 1 % error they span 17 orders of magnitude; smaller values fall into the lowest bin.
 pub(super) const MAX_BINS: usize = 2048;
 
-/// No finite number falls into a bin further out.
-const FURTHEST: u32 = 100_000;
+/// Upper bound on the absolute bin index of any finite number.
+const MAX_BIN_INDEX: u32 = 100_000;
 
-/// How many values fell into each bin; bins are numbered by size.
+/// Counts per bin; the bin index grows with the magnitude.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Bins {
-    /// The number of the first bin in `counts`.
+pub(super) struct LogBins {
+    /// Index of the first bin in `counts`.
     first: i32,
     counts: Vec<u64>,
 }
 
-impl Bins {
+impl LogBins {
     pub(super) fn add(&mut self, bin: i32, count: u64) {
         if self.counts.is_empty() {
             self.first = bin;
@@ -28,21 +28,21 @@ impl Bins {
         }
         let bin = bin.max(lowest);
         if bin < self.first {
-            let more = (self.first - bin) as usize;
-            self.counts.splice(0..0, std::iter::repeat_n(0, more));
+            let missing = (self.first - bin) as usize;
+            self.counts.splice(0..0, std::iter::repeat_n(0, missing));
             self.first = bin;
         }
-        let place = (bin - self.first) as usize;
-        if place >= self.counts.len() {
-            self.counts.resize(place + 1, 0);
+        let index = (bin - self.first) as usize;
+        if index >= self.counts.len() {
+            self.counts.resize(index + 1, 0);
         }
-        self.counts[place] = self.counts[place].saturating_add(count);
+        self.counts[index] = self.counts[index].saturating_add(count);
     }
 
-    /// Puts all below `lowest` into that bin.
+    /// Merges all bins below `lowest` into that bin.
     fn collapse(&mut self, lowest: i32) {
-        let gone = (i64::from(lowest) - i64::from(self.first)).min(self.counts.len() as i64) as usize;
-        let sum = self.counts.drain(..gone).fold(0_u64, u64::saturating_add);
+        let collapsed = (i64::from(lowest) - i64::from(self.first)).min(self.counts.len() as i64) as usize;
+        let sum = self.counts.drain(..collapsed).fold(0_u64, u64::saturating_add);
         self.first = lowest;
         match self.counts.first_mut() {
             Some(count) => *count = count.saturating_add(sum),
@@ -50,7 +50,7 @@ impl Bins {
         }
     }
 
-    /// Bins with values, smallest first.
+    /// Iterates over the bins and their counts, in ascending order.
     pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = (i32, u64)> {
         (self.first..).zip(&self.counts).map(|(bin, count)| (bin, *count)).collect::<Vec<_>>().into_iter()
     }
@@ -60,31 +60,31 @@ impl Bins {
     }
 
     pub(super) fn merge(&mut self, other: &Self) {
-        // From the largest on, so that small ones fall into the right bin at once.
+        // Start with the largest bin, so that small values go directly to their final bin.
         for (bin, count) in other.iter().rev().filter(|(_, count)| *count > 0) {
             self.add(bin, count);
         }
     }
 
-    /// Only bins with values take room.
+    /// Encodes the non-empty bins.
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         let filled: Vec<_> = self.iter().filter(|(_, count)| *count > 0).collect();
         varint::put(out, filled.len() as u64);
-        let mut before = 0;
+        let mut previous = 0;
         for (bin, count) in filled {
-            varint::put_signed(out, i64::from(bin) - before);
+            varint::put_signed(out, i64::from(bin) - previous);
             varint::put(out, count);
-            before = i64::from(bin);
+            previous = i64::from(bin);
         }
     }
 
     pub(super) fn read(bytes: &mut &[u8]) -> Option<Self> {
         let mut bins = Self::default();
         let mut bin = 0_i64;
-        for _ in 0..varint::take(bytes).filter(|bins| *bins <= MAX_BINS as u64)? {
-            bin = bin.checked_add(varint::take_signed(bytes)?)?;
-            let bin = i32::try_from(bin).ok().filter(|bin| bin.unsigned_abs() <= FURTHEST)?;
-            bins.add(bin, varint::take(bytes)?);
+        for _ in 0..varint::read(bytes).filter(|bins| *bins <= MAX_BINS as u64)? {
+            bin = bin.checked_add(varint::read_signed(bytes)?)?;
+            let bin = i32::try_from(bin).ok().filter(|bin| bin.unsigned_abs() <= MAX_BIN_INDEX)?;
+            bins.add(bin, varint::read(bytes)?);
         }
         Some(bins)
     }
@@ -98,10 +98,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nothing_is_lost_and_bins_stay_bounded(
+        fn bins_stay_bounded_and_preserve_the_total(
             values in prop::collection::vec((prop_oneof![-99_000..99_000_i32, -20..20_i32], 1_u64..9), 0..60),
         ) {
-            let mut bins = Bins::default();
+            let mut bins = LogBins::default();
             for (bin, count) in &values {
                 bins.add(*bin, *count);
                 prop_assert!(bins.counts.len() <= MAX_BINS);
@@ -109,8 +109,8 @@ mod tests {
             prop_assert_eq!(bins.total(), values.iter().map(|value| value.1).sum::<u64>());
             let mut bytes = Vec::new();
             bins.write(&mut bytes);
-            let read = Bins::read(&mut &bytes[..]).unwrap();
-            let filled = |bins: &Bins| bins.iter().filter(|bin| bin.1 > 0).collect::<Vec<_>>();
+            let read = LogBins::read(&mut &bytes[..]).unwrap();
+            let filled = |bins: &LogBins| bins.iter().filter(|bin| bin.1 > 0).collect::<Vec<_>>();
             prop_assert_eq!(filled(&read), filled(&bins));
         }
     }

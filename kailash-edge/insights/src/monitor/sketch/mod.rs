@@ -1,29 +1,29 @@
-//! Quantiles of any number of values in bounded memory, each within 1 % of its true size.
+//! A quantile sketch with bounded memory and 1 % relative error.
 //!
 //! This is DDSketch (Masson, Rim and Lee, VLDB 2019): values are counted in bins whose limits grow by a constant factor.
 //! Sketches merge without loss.
 
 mod bins;
 
-use bins::Bins;
+use bins::LogBins;
 
 use super::varint;
 
-/// How far a quantile may be from the value at its rank, relative to that.
+/// Maximum error of a quantile, relative to the value at its rank.
 pub const RELATIVE_ERROR: f64 = 0.01;
 
 const GROWTH: f64 = (1.0 + RELATIVE_ERROR) / (1.0 - RELATIVE_ERROR);
 
-/// Counts values and tells their quantiles.
+/// Counts values and estimates their quantiles.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sketch {
-    positive: Bins,
-    negative: Bins,
+    positive: LogBins,
+    negative: LogBins,
     zeros: u64,
 }
 
 impl Sketch {
-    /// Counts `value`. One that is no finite number counts for nothing, and one closer to 0 than 1e-307 as 0.
+    /// Adds `value`. Ignores non-finite values, and counts magnitudes below 1e-307 as 0.
     pub fn add(&mut self, value: f64) {
         if !value.is_finite() {
             return;
@@ -36,23 +36,23 @@ impl Sketch {
         if value > 0.0 { self.positive.add(bin, 1) } else { self.negative.add(bin, 1) }
     }
 
-    /// Takes in all that `other` has counted.
+    /// Adds all values of `other`.
     pub fn merge(&mut self, other: &Self) {
         self.positive.merge(&other.positive);
         self.negative.merge(&other.negative);
         self.zeros = self.zeros.saturating_add(other.zeros);
     }
 
-    /// How many values it has counted.
+    /// Returns the number of values.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.positive.total().saturating_add(self.negative.total()).saturating_add(self.zeros)
     }
 
-    /// The value below which the share `quantile` of all lies, from 0 to 1; none if nothing was counted.
+    /// Estimates the `quantile`, from 0 to 1; `None` if the sketch is empty.
     ///
-    /// It is within [`RELATIVE_ERROR`] unless the values span more than 17 powers of ten: then the smallest are told
-    /// too large.
+    /// The result is within [`RELATIVE_ERROR`]. If the values span more than 17 orders of magnitude, the smallest are
+    /// overestimated.
     #[must_use]
     pub fn quantile(&self, quantile: f64) -> Option<f64> {
         let last = self.count().checked_sub(1)?;
@@ -68,7 +68,7 @@ impl Sketch {
         })
     }
 
-    /// A few bytes per bin that has values.
+    /// Encodes the sketch in a few bytes per non-empty bin.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut out = Vec::new();
@@ -78,11 +78,11 @@ impl Sketch {
         out
     }
 
-    /// The reverse of [`Sketch::to_bytes`]; none for other bytes.
+    /// Decodes the output of [`Sketch::to_bytes`]; `None` for invalid bytes.
     #[must_use]
     pub fn from_bytes(mut bytes: &[u8]) -> Option<Self> {
-        let zeros = varint::take(&mut bytes)?;
-        let (positive, negative) = (Bins::read(&mut bytes)?, Bins::read(&mut bytes)?);
+        let zeros = varint::read(&mut bytes)?;
+        let (positive, negative) = (LogBins::read(&mut bytes)?, LogBins::read(&mut bytes)?);
         bytes.is_empty().then_some(Self { positive, negative, zeros })
     }
 }
@@ -93,7 +93,7 @@ mod tests {
 
     use super::*;
 
-    fn of(values: &[f64]) -> Sketch {
+    fn sketch_of(values: &[f64]) -> Sketch {
         let mut sketch = Sketch::default();
         values.iter().for_each(|value| sketch.add(*value));
         sketch
@@ -105,25 +105,25 @@ mod tests {
             mut values in prop::collection::vec(prop_oneof![-1e3_f64..1e6, 1e-6_f64..1.0, Just(0.0)], 1..200),
             quantile in 0.0_f64..=1.0,
         ) {
-            let told = of(&values).quantile(quantile).unwrap();
+            let estimate = sketch_of(&values).quantile(quantile).unwrap();
             values.sort_by(f64::total_cmp);
-            let truth = values[(quantile * (values.len() - 1) as f64).floor() as usize];
-            prop_assert!((told - truth).abs() <= truth.abs() * (RELATIVE_ERROR + 1e-9), "{told} for {truth}");
+            let exact = values[(quantile * (values.len() - 1) as f64).floor() as usize];
+            prop_assert!((estimate - exact).abs() <= exact.abs() * (RELATIVE_ERROR + 1e-9), "{estimate} for {exact}");
         }
 
         #[test]
         fn merged_sketches_are_the_sketch_of_all(
             one in prop::collection::vec(-1e9_f64..1e9, 0..50), other in prop::collection::vec(-1e9_f64..1e9, 0..50),
         ) {
-            let mut merged = of(&one);
-            merged.merge(&of(&other));
-            let whole = of(&[one, other].concat());
+            let mut merged = sketch_of(&one);
+            merged.merge(&sketch_of(&other));
+            let whole = sketch_of(&[one, other].concat());
             prop_assert_eq!(merged.to_bytes(), whole.to_bytes());
             prop_assert_eq!(Sketch::from_bytes(&whole.to_bytes()).unwrap().to_bytes(), whole.to_bytes());
         }
 
         #[test]
-        fn other_bytes_are_refused_or_read_without_panic(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
+        fn arbitrary_bytes_decode_without_panic(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
             if let Some(sketch) = Sketch::from_bytes(&bytes) {
                 prop_assert_eq!(sketch.quantile(0.5).is_some(), sketch.count() > 0);
             }
@@ -131,8 +131,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_number_is_not_counted_and_extremes_are() {
-        let sketch = of(&[f64::NAN, f64::INFINITY, 1e300, f64::MAX, f64::MIN_POSITIVE, -1e300]);
+    fn sketch_ignores_non_finite_values_and_counts_extremes() {
+        let sketch = sketch_of(&[f64::NAN, f64::INFINITY, 1e300, f64::MAX, f64::MIN_POSITIVE, -1e300]);
         assert_eq!(sketch.count(), 4);
         assert!(sketch.quantile(1.0).unwrap().is_finite());
         assert_eq!(Sketch::default().quantile(0.5), None);

@@ -1,26 +1,26 @@
-//! The lowest and the highest reading so far, and since when.
+//! The minimum and maximum of a stream, and the start of its observation.
 use serde::{Deserialize, Serialize};
 
-/// Everything seen, as an interval.
+/// The interval that contains all readings so far.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(super) struct Range {
+pub(super) struct ObservedRange {
     pub(super) low: f64,
     pub(super) high: f64,
     since_micros: i64,
 }
 
-impl Range {
+impl ObservedRange {
     pub(super) fn new(at_micros: i64, value: f64) -> Self {
         Self { low: value, high: value, since_micros: at_micros }
     }
 
-    pub(super) fn learn(&mut self, at_micros: i64, value: f64) {
+    pub(super) fn update(&mut self, at_micros: i64, value: f64) {
         self.low = self.low.min(value);
         self.high = self.high.max(value);
         self.since_micros = self.since_micros.min(at_micros);
     }
 
-    /// Days from the earliest stamp to this one.
+    /// Returns the days from the earliest timestamp to `at_micros`.
     pub(super) fn days(&self, at_micros: i64) -> f64 {
         at_micros.saturating_sub(self.since_micros).max(0) as f64 / 86_400e6
     }

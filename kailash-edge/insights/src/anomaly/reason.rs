@@ -1,69 +1,69 @@
-//! Why a reading is an alarm, with the figures a person needs to act on it.
-use super::range::Range;
+//! The reason for an alarm, with the values that an operator needs to act on it.
+use super::range::ObservedRange;
 use std::fmt::{Display, Formatter, Result};
 
-/// What stood out. Figures are in the unit of the stream where nothing else is said.
+/// Why a reading is an alarm. Values are in the unit of the stream unless stated otherwise.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[non_exhaustive]
 pub enum Reason {
-    /// Higher than everything seen.
+    /// The reading is above all earlier readings.
     Highest {
         /// The reading.
         value: f64,
-        /// The highest one before.
+        /// The previous maximum.
         before: f64,
-        /// How long the stream has been watched.
+        /// Days since the earliest reading.
         days: f64,
     },
-    /// Lower than everything seen.
+    /// The reading is below all earlier readings.
     Lowest {
         /// The reading.
         value: f64,
-        /// The lowest one before.
+        /// The previous minimum.
         before: f64,
-        /// How long the stream has been watched.
+        /// Days since the earliest reading.
         days: f64,
     },
-    /// Seen before, but not at this time of the day or of the week.
+    /// The reading is within the observed range, but unusual for this time of the day or week.
     UnusualForTime {
         /// The reading.
         value: f64,
-        /// What is usual at this time.
+        /// The expected value at this time.
         usual: f64,
     },
     /// Many unusual readings close together.
     Burst {
-        /// How many of the last readings were unusual.
+        /// Number of unusual readings in the window.
         unusual: usize,
-        /// How many readings were looked at.
+        /// Number of readings in the window.
         readings: usize,
     },
-    /// A distance from the usual that is small, but lasts.
+    /// A small but sustained deviation from the expected values.
     Lasting {
-        /// Mean distance from what is usual at the time, with its sign.
+        /// Signed mean deviation from the expected values.
         by: f64,
-        /// Over about how many readings.
+        /// Approximate number of readings in that mean.
         readings: u32,
     },
-    /// The stream stands still for far longer than ever before.
+    /// The value has been constant for far longer than ever before.
     Flat {
-        /// Where it stands.
+        /// The constant value.
         value: f64,
-        /// For how many readings.
+        /// Length of the run, in readings.
         readings: u32,
     },
-    /// The recent readings lie on another level than those before.
+    /// The level of the recent readings differs from the earlier level.
     LevelShift {
-        /// Mean before.
+        /// The earlier mean.
         from: f64,
-        /// Mean now.
+        /// The recent mean.
         to: f64,
     },
 }
 
 impl Reason {
-    /// Why a single reading is far from the usual.
-    pub(super) fn of_value(value: f64, usual: f64, range: &Range, at_micros: i64) -> Self {
+    /// Classifies a single reading that is far from its expected value.
+    pub(super) fn for_outlier(value: f64, usual: f64, range: &ObservedRange, at_micros: i64) -> Self {
         let days = range.days(at_micros);
         if value > range.high {
             Self::Highest { value, before: range.high, days }
@@ -97,7 +97,7 @@ impl Display for Reason {
                 write!(out, "{unusual} of the last {readings} readings are unusual")
             }
             Self::Lasting { by, readings } => {
-                write!(out, "about {readings} readings lie {by:+.4} from what is usual at their time")
+                write!(out, "about {readings} readings deviate by {by:+.4} from their expected values")
             }
             Self::Flat { value, readings } => write!(out, "stuck at {value:.4} for {readings} readings"),
             Self::LevelShift { from, to } => write!(out, "the level went from {from:.4} to {to:.4}"),

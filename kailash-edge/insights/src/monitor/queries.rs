@@ -1,4 +1,4 @@
-//! What a monitor answers, by the names that results have.
+//! Monitor queries and their result types: metrics, health, alerts, analytics and the summary.
 
 use std::collections::BTreeMap;
 
@@ -6,43 +6,43 @@ use serde::{Serialize, Serializer, ser::SerializeStruct};
 
 use super::{
     Monitor,
-    alerts::{Alert, Asked, Cause},
+    alerts::{Alert, AlertFilter, Cause},
     analytics::{Analytics, Evidence, Series},
     health::HealthStatus,
     series::{Aggregate, Selector, SeriesId, SeriesKey, StoreStatus, steps},
 };
 
-/// How far back the figures of [`Health`] go, in microseconds.
-const LATELY: i64 = 300_000_000;
+/// Time window of the metrics in [`Health`], in microseconds.
+const RECENT_WINDOW: i64 = 300_000_000;
 
-/// The most series of an edge that are analysed.
-const ANALYSED: usize = 64;
+/// Maximum number of series analysed per edge.
+const MAX_ANALYSED_SERIES: usize = 64;
 
-/// The most series of an edge that [`Lately`] sums up.
-const SHOWN: usize = 1000;
+/// Maximum number of series per edge included in [`RecentValues`].
+const MAX_SUMMARY_SERIES: usize = 1000;
 
-/// The most reasons that health gives.
-const REASONS: usize = 20;
+/// Maximum number of series findings listed in a health report.
+const MAX_ISSUES: usize = 20;
 
-/// How many series are read at a time.
-const FEW: usize = 8;
+/// Number of series read per batch.
+const READ_BATCH_SERIES: usize = 8;
 
-/// A question for samples.
+/// A query for samples.
 #[derive(Clone, Copy, Debug)]
 pub struct Query<'a> {
-    /// Of which series.
+    /// The series to read.
     pub series: Selector<'a>,
-    /// From this time on, in microseconds since the epoch.
+    /// Start of the time range (inclusive), in microseconds since the epoch.
     pub from: i64,
-    /// Up to before this time.
+    /// End of the time range (exclusive).
     pub to: i64,
-    /// Summed up in steps of so many microseconds; none for samples as they are kept.
+    /// Aggregation step in microseconds; `None` returns samples at their stored resolution.
     pub step: Option<i64>,
-    /// The most answers; the latest count.
+    /// Maximum number of results; the query returns the latest ones.
     pub limit: usize,
 }
 
-/// A value of a series, or of several summed up.
+/// One sample of a series, or an aggregate of several samples.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetricValue {
     /// The series.
@@ -69,107 +69,107 @@ impl Serialize for MetricValue {
     }
 }
 
-/// The samples asked for.
+/// The result of a [`Query`].
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Metrics {
-    /// By time.
+    /// The values, ordered by time.
     pub metrics: Vec<MetricValue>,
-    /// How many these are.
+    /// Number of values in `metrics`.
     pub count: usize,
-    /// Whether there are earlier ones beyond the limit.
+    /// Whether the limit cut off earlier values.
     pub truncated: bool,
 }
 
-/// How an edge is.
+/// The health report of an edge.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Health {
     /// The edge.
     pub edge_node: String,
-    /// In a word.
+    /// The overall status.
     pub status: HealthStatus,
-    /// Since when; none if nothing was ever heard.
+    /// When the status last changed; `None` if the monitor has no series of this edge.
     pub since: Option<i64>,
-    /// When this was found.
+    /// Time of this check.
     pub last_check: i64,
-    /// How long ago its first sample came, in seconds.
+    /// Seconds since the first sample of the edge.
     pub uptime_seconds: f64,
-    /// Its metrics in the last five minutes.
-    pub metrics_summary: BTreeMap<String, Lately>,
-    /// The reasons, the worst first.
+    /// The edge's metrics over the last five minutes.
+    pub metrics_summary: BTreeMap<String, RecentValues>,
+    /// The reasons for the status, most severe first.
     pub issues: Vec<String>,
 }
 
-/// A metric in the last minutes, over its series; of an edge with more than a thousand over the first.
+/// Recent values of a metric across its series. Only the first 1,000 series of an edge are included.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub struct Lately {
+pub struct RecentValues {
     /// The latest value.
     pub current: f64,
     /// The mean.
     pub avg: f64,
-    /// The lowest.
+    /// The minimum.
     pub min: f64,
-    /// The highest.
+    /// The maximum.
     pub max: f64,
 }
 
-/// Everything in a few figures.
+/// An overview of the monitor.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Summary {
-    /// Whether it checks regularly.
+    /// Whether periodic checks are running.
     pub monitoring_active: bool,
-    /// How many edges are known.
+    /// Number of monitored edges.
     pub total_nodes: usize,
-    /// How many were heard lately.
+    /// Number of edges that reported recently.
     pub active_nodes: usize,
-    /// How many are in which state.
+    /// Number of edges by health status.
     pub health_summary: BTreeMap<&'static str, usize>,
-    /// How many alerts of the last hour, by severity.
+    /// Number of alerts in the last hour, by severity.
     pub recent_alerts: BTreeMap<&'static str, usize>,
-    /// How many samples were taken since the start.
+    /// Number of samples recorded since the start.
     pub total_metrics: u64,
-    /// How long samples are kept, in seconds.
+    /// Retention period of samples, in seconds.
     pub retention_period: f64,
-    /// Whether unusual values are looked for.
+    /// Whether anomaly detection is enabled.
     pub anomaly_detection: bool,
-    /// How many notices wait to be delivered.
+    /// Number of notifications awaiting delivery.
     pub waiting_notifications: usize,
-    /// The store's own figures.
+    /// Statistics of the series store.
     pub store: StoreStatus,
 }
 
-/// Puts together what `read` gives of a few of the series `ids` at a time.
-pub(super) fn gather(
+/// Calls `read` on batches of the series `ids` and merges the results.
+pub(super) fn read_batched(
     query: &Query<'_>,
     ids: &[SeriesId],
     mut read: impl FnMut(&[SeriesId]) -> Vec<MetricValue>,
 ) -> Metrics {
     let mut metrics: Vec<MetricValue> = Vec::new();
     let mut truncated = false;
-    let mut cut = |metrics: &mut Vec<MetricValue>| {
+    let mut truncate = |metrics: &mut Vec<MetricValue>| {
         metrics.sort_by_key(|value| value.samples.at);
         let extra = metrics.len().saturating_sub(query.limit);
         metrics.drain(..extra);
         truncated |= extra > 0;
     };
-    for few in ids.chunks(FEW) {
-        metrics.extend(read(few));
-        // Never much more than was asked for at a time.
+    for batch in ids.chunks(READ_BATCH_SERIES) {
+        metrics.extend(read(batch));
+        // Keep the buffer within a small multiple of the limit.
         if metrics.len() / 2 > query.limit.max(1024) {
-            cut(&mut metrics);
+            truncate(&mut metrics);
         }
     }
-    cut(&mut metrics);
+    truncate(&mut metrics);
     Metrics { count: metrics.len(), metrics, truncated }
 }
 
 impl Monitor {
-    /// The samples asked for.
+    /// Returns the samples that match `query`.
     #[must_use]
     pub fn query_metrics(&self, query: &Query<'_>) -> Metrics {
-        gather(query, &self.store.select(&query.series), |few| self.samples(few, query))
+        read_batched(query, &self.store.select(&query.series), |batch| self.samples(batch, query))
     }
 
-    /// What `query` asks of the series `ids`, one after the other.
+    /// Reads the time range of `query` from each of the series `ids`, in order.
     pub(super) fn samples(&self, ids: &[SeriesId], query: &Query<'_>) -> Vec<MetricValue> {
         let mut metrics = Vec::new();
         for id in ids {
@@ -183,7 +183,7 @@ impl Monitor {
         metrics
     }
 
-    /// How `edge` is; unknown if nothing was heard of it.
+    /// Returns the health of `edge`; the status is unknown if the edge has not reported.
     pub fn get_health(&mut self, now: i64, edge: &str) -> Health {
         let mut health = Health {
             edge_node: edge.to_owned(),
@@ -191,68 +191,75 @@ impl Monitor {
             since: None,
             last_check: now,
             uptime_seconds: 0.0,
-            metrics_summary: self.lately(now, edge),
+            metrics_summary: self.recent_values(now, edge),
             issues: Vec::new(),
         };
-        if let Some(edge) = self.edges.named_mut(edge) {
+        if let Some(edge) = self.edges.by_name_mut(edge) {
             edge.assess(now, &self.settings.health);
-            health.status = edge.machine.status();
-            health.since = Some(edge.machine.since());
-            health.uptime_seconds = now.saturating_sub(edge.first).max(0) as f64 / 1e6;
-            if edge.machine.flaps() {
-                health.issues.push("the state changes all the time".to_owned());
+            health.status = edge.health.status();
+            health.since = Some(edge.health.since());
+            health.uptime_seconds = now.saturating_sub(edge.first_seen).max(0) as f64 / 1e6;
+            if edge.health.flaps() {
+                health.issues.push("the status is flapping".to_owned());
             }
             let mut findings: Vec<_> = edge.findings.iter().collect();
-            findings.sort_by_key(|(_, grade)| std::cmp::Reverse(**grade));
-            health.issues.extend(findings.iter().take(REASONS).filter_map(|(id, grade)| {
-                let (watch, key) = (self.watches.get(**id)?, self.store.key(**id)?);
-                let (Some(metric), Some(severity)) = (watch.metric, **grade) else {
+            findings.sort_by_key(|(_, level)| std::cmp::Reverse(**level));
+            health.issues.extend(findings.iter().take(MAX_ISSUES).filter_map(|(id, level)| {
+                let (watch, key) = (self.series_states.get(**id)?, self.store.key(**id)?);
+                let (Some(metric), Some(severity)) = (watch.metric, **level) else {
                     return Some(format!("{} is unusual", key.metric()));
                 };
                 let threshold = self.thresholds.get(metric, severity);
-                Some(super::judge::beyond(metric, key, severity, watch.value, threshold))
+                Some(super::evaluation::breach_message(metric, key, severity, watch.value, threshold))
             }));
         }
         if health.status == HealthStatus::Unknown {
-            health.issues.insert(0, "no metrics came lately".to_owned());
+            health.issues.insert(0, "no recent metrics".to_owned());
         }
         health
     }
 
-    fn lately(&self, now: i64, edge: &str) -> BTreeMap<String, Lately> {
+    fn recent_values(&self, now: i64, edge: &str) -> BTreeMap<String, RecentValues> {
         let mut metrics: BTreeMap<String, Aggregate> = BTreeMap::new();
-        for id in
-            self.store.select(&Selector { edge: Some(edge), ..Selector::default() }).into_iter().take(SHOWN)
+        for id in self
+            .store
+            .select(&Selector { edge: Some(edge), ..Selector::default() })
+            .into_iter()
+            .take(MAX_SUMMARY_SERIES)
         {
             let Some(key) = self.store.key(id) else { continue };
-            for row in self.store.read(id, now.saturating_sub(LATELY), i64::MAX) {
+            for row in self.store.read(id, now.saturating_sub(RECENT_WINDOW), i64::MAX) {
                 match metrics.get_mut(key.metric()) {
-                    Some(all) => {
+                    Some(total) => {
                         let (latest, last) =
-                            if row.at >= all.at { (row.at, row.last) } else { (all.at, all.last) };
-                        all.merge(&row);
-                        (all.at, all.last) = (latest, last);
+                            if row.at >= total.at { (row.at, row.last) } else { (total.at, total.last) };
+                        total.merge(&row);
+                        (total.at, total.last) = (latest, last);
                     }
                     None => drop(metrics.insert(key.metric().to_owned(), row)),
                 }
             }
         }
-        let lately =
-            |all: Aggregate| Lately { current: all.last, avg: all.mean(), min: all.min, max: all.max };
-        metrics.into_iter().map(|(metric, all)| (metric, lately(all))).collect()
+        let summarize = |total: Aggregate| RecentValues {
+            current: total.last,
+            avg: total.mean(),
+            min: total.min,
+            max: total.max,
+        };
+        metrics.into_iter().map(|(metric, total)| (metric, summarize(total))).collect()
     }
 
-    /// The alerts asked for, the latest first.
+    /// Returns the alerts that match `filter`, newest first.
     #[must_use]
-    pub fn get_alerts(&self, asked: &Asked<'_>) -> Vec<&Alert> {
-        self.book.alerts(asked)
+    pub fn get_alerts(&self, filter: &AlertFilter<'_>) -> Vec<&Alert> {
+        self.alert_store.alerts(filter)
     }
 
-    /// What is needed to analyse `edge` from `from` up to before `to`. [`Evidence::analyse`] needs no lock any more.
+    /// Copies the data needed to analyse `edge` over `from..to`, so that [`Evidence::analyse`] can run without a lock.
     #[must_use]
     pub fn evidence(&self, edge: &str, from: i64, to: i64) -> Evidence {
         let ids = self.store.select(&Selector { edge: Some(edge), ..Selector::default() });
-        let series = ids.iter().take(ANALYSED).filter_map(|id| {
+        let series = ids.iter().take(MAX_ANALYSED_SERIES).filter_map(|id| {
             let key = self.store.key(*id)?;
             let tags: Vec<_> = key.tags().map(|(name, value)| format!("{name}={value:?}")).collect();
             let name = if tags.is_empty() { String::new() } else { format!("{{{}}}", tags.join(",")) };
@@ -263,37 +270,43 @@ impl Monitor {
                 quantiles: self.store.quantiles(*id, from, to),
             })
         });
-        let alerts = self.book.alerts(&Asked { edge: Some(edge), since: Some(from), ..Asked::default() });
+        let alerts = self.alert_store.alerts(&AlertFilter {
+            edge: Some(edge),
+            since: Some(from),
+            ..AlertFilter::default()
+        });
         Evidence {
             edge_node: edge.to_owned(),
             series: series.collect(),
-            omitted: ids.len().saturating_sub(ANALYSED),
+            omitted: ids.len().saturating_sub(MAX_ANALYSED_SERIES),
             anomalies: alerts.into_iter().filter(|alert| alert.cause == Cause::Anomaly).cloned().collect(),
             thresholds: self.thresholds.clone(),
         }
     }
 
-    /// What the metrics of `edge` say from `from` up to before `to`. It takes some milliseconds: behind a lock take
-    /// [`Monitor::evidence`].
+    /// Analyses the metrics of `edge` over `from..to`. This takes a few milliseconds; while holding a lock, call
+    /// [`Monitor::evidence`] instead.
     #[must_use]
     pub fn get_analytics(&self, edge: &str, from: i64, to: i64) -> Analytics {
         self.evidence(edge, from, to).analyse()
     }
 
-    /// Everything in a few figures.
+    /// Returns an overview of the monitor.
     #[must_use]
     pub fn get_summary(&self, now: i64) -> Summary {
         let mut health_summary = BTreeMap::new();
         let (mut total_nodes, mut active_nodes) = (0, 0);
         for edge in self.edges.iter() {
             total_nodes += 1;
-            let lately = now.saturating_sub(edge.heard) < self.settings.health.silence;
-            active_nodes += usize::from(lately);
-            *health_summary.entry(edge.machine.status().name()).or_default() += 1;
+            let is_active = now.saturating_sub(edge.last_seen) < self.settings.health.silence;
+            active_nodes += usize::from(is_active);
+            *health_summary.entry(edge.health.status().name()).or_default() += 1;
         }
         let mut recent_alerts = BTreeMap::new();
         let recent = now.saturating_sub(3_600_000_000);
-        for alert in self.book.alerts(&Asked::default()).iter().filter(|alert| alert.timestamp > recent) {
+        for alert in
+            self.alert_store.alerts(&AlertFilter::default()).iter().filter(|alert| alert.timestamp > recent)
+        {
             *recent_alerts.entry(alert.severity.name()).or_default() += 1;
         }
         Summary {
@@ -304,8 +317,8 @@ impl Monitor {
             recent_alerts,
             total_metrics: self.store.status().samples,
             retention_period: self.settings.store.retention as f64 / 1e6,
-            anomaly_detection: self.detects && self.detectors.is_some(),
-            waiting_notifications: self.book.outbox().waiting().len(),
+            anomaly_detection: self.anomaly_detection && self.detectors.is_some(),
+            waiting_notifications: self.alert_store.outbox().waiting().len(),
             store: self.store.status(),
         }
     }
