@@ -5,7 +5,7 @@
 #[cfg(feature = "testing")]
 pub use kailash_cluster::testing;
 pub use kailash_cluster::{coordination, lifecycle, table};
-pub use kailash_insights::{allocate, anomaly, warm};
+pub use kailash_insights::{anomaly, resources, warming};
 
 /// Monitoring of edges: metrics, health, alerts, analytics, and failure detection.
 pub mod monitor {

@@ -45,10 +45,10 @@ use std::path::PathBuf;
 use kailash_core::{Registry, Result, Services};
 #[cfg(feature = "edge")]
 use kailash_edge::{
-    allocate::Allocation,
     coordination::Coordination,
     monitor::{Detectors, MonitorSettings, Monitoring},
-    warm::Warming,
+    resources::Allocation,
+    warming::Warming,
 };
 
 /// Adds every type of the catalog, and names those that are promised but not built yet.

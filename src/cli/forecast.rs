@@ -5,13 +5,13 @@ use std::{fmt::Write as _, io::Write as _, path::PathBuf, process::ExitCode};
 use anyhow::{Result, bail};
 use jiff::Timestamp;
 use kailash_edge::{
-    allocate::{
-        ResourceKey,
-        scaling::{Forecast, JOINED_SECONDS, Scaler, ScalerSettings},
-    },
     monitor::{
         analytics::{Forecast as Exhaustion, Point, exhaustion, points},
         series::Aggregate,
+    },
+    resources::{
+        ResourceKey,
+        scaling::{Forecast, MAX_INTERPOLATION_SECONDS, Scaler, ScalerSettings},
     },
 };
 use serde_json::json;
@@ -113,7 +113,7 @@ fn recent(past: &[Point]) -> &[Point] {
 /// Whether `past` has too few values for the time that it covers.
 fn are_few(past: &[Point]) -> bool {
     let [first, .., last] = past else { return false };
-    (last.at - first.at) / (past.len() as i64 - 1) > i64::from(JOINED_SECONDS) * 1_000_000
+    (last.at - first.at) / (past.len() as i64 - 1) > i64::from(MAX_INTERPOLATION_SECONDS) * 1_000_000
 }
 
 fn ahead(past: &[Point], minutes: u32) -> Result<Vec<Expected>> {

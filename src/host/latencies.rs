@@ -10,7 +10,7 @@ use std::time::Duration;
 use kailash_core::{Text, exec::Timestamp};
 use kailash_edge::{
     monitor::{LOCAL, Measurement, Monitoring},
-    warm::{Warming, predict::Usage},
+    warming::{Warming, predict::Usage},
 };
 use tokio::{sync::mpsc, task::spawn_blocking};
 
@@ -97,7 +97,7 @@ async fn learn(warming: Warming, mut told: mpsc::Receiver<Use>) {
 fn note(warming: &Warming, told: &Use) {
     let Use { workflow, began, seconds } = told;
     if let Some(seconds) = seconds {
-        warming.took(workflow, *began, *seconds);
+        warming.record_duration(workflow, *began, *seconds);
         return;
     }
     let usage = Usage {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use kailash_core::{Error, Result, Value};
-use kailash_edge::allocate::cost::PriceTable;
+use kailash_edge::resources::cost::PriceTable;
 use kailash_nodes::data::table::{Inference, Table, TableSettings};
 
 use super::unusable::UnusableFiles;
@@ -69,7 +69,7 @@ fn refused(path: &Path, message: String) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use kailash_edge::allocate::cost::Provider;
+    use kailash_edge::resources::cost::Provider;
 
     use super::*;
 

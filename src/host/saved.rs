@@ -7,7 +7,7 @@ use std::{
 };
 
 use kailash_core::{Error, Result};
-use kailash_edge::{allocate::Allocation, warm::Warming};
+use kailash_edge::{resources::Allocation, warming::Warming};
 use tokio::{
     task::spawn_blocking,
     time::{sleep, timeout},

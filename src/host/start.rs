@@ -4,8 +4,8 @@ use std::{fs, path::Path, sync::Arc, time::Duration};
 
 use kailash_core::{DEFAULT_MAX_VALUE_BYTES, Error, Registry, Result, Services};
 use kailash_edge::{
-    allocate::Allocation, coordination::Coordination, lifecycle::Signal, monitor::Monitoring,
-    monitor::collect::usable_memory, warm::Warming,
+    coordination::Coordination, lifecycle::Signal, monitor::Monitoring, monitor::collect::usable_memory,
+    resources::Allocation, warming::Warming,
 };
 use kailash_nodes::{Surroundings, ops::NodeMetrics, policy::NodePolicy};
 use kailash_runtime::Settings;

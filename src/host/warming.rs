@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
 use kailash_core::{Error, ErrorKind, Result};
-use kailash_edge::warm::{Warm, Warmed};
+use kailash_edge::warming::{Warm, WarmReport};
 use kailash_runtime::Runtime;
 use tokio::time::Instant;
 
@@ -31,7 +31,7 @@ impl Warmer {
 
 #[async_trait]
 impl Warm for Warmer {
-    async fn warm(&self, name: &str) -> Result<Warmed> {
+    async fn warm(&self, name: &str) -> Result<WarmReport> {
         let begun = Instant::now();
         let version = self.workflows.newest(name)?;
         let gone = || Error::new(ErrorKind::Unavailable, "warming.stopped", "the host has stopped");
@@ -45,7 +45,7 @@ impl Warm for Warmer {
                 Err(error) => what += &format!(", without {} ({error})", one.what),
             }
         }
-        Ok(Warmed { what, took: begun.elapsed() })
+        Ok(WarmReport { what, took: begun.elapsed() })
     }
 
     fn knows(&self, name: &str) -> bool {

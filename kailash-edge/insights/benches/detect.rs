@@ -1,44 +1,46 @@
-//! What judging a reading costs, and a stream, in both grades.
+//! Benchmark of anomaly detection: time per reading and memory per stream, for the fast and the deep detector.
 //!
-//! `cargo bench --bench detect`; one thread. The streams are made up: a daily wave with noise, every five minutes.
-#![expect(clippy::print_stdout, reason = "figures are what it is for")]
+//! Run with `cargo bench --bench detect`. It uses one thread. The streams are synthetic: a daily wave with noise,
+//! sampled every five minutes.
+#![expect(clippy::print_stdout, reason = "the benchmark prints its results")]
 
-#[expect(dead_code, reason = "memory is told by the detector itself")]
+#[expect(dead_code, reason = "the detector reports its own memory use")]
 mod support;
 
 use std::hint::black_box;
 
 use kailash_insights::anomaly::{Detector, DetectorQuality};
-use support::{Noise, spent};
+use support::{XorshiftRng, cpu_nanos};
 
 const STEP: i64 = 300_000_000;
 const START: i64 = 1_800_000_000_000_000;
-/// Readings of each stream before time is taken, and those that are timed.
-const BEFORE: i64 = 600;
-const TIMED: i64 = 50;
+/// Readings per stream before the measurement starts, and during it.
+const WARMUP_READINGS: i64 = 600;
+const TIMED_READINGS: i64 = 50;
 
 fn main() {
-    // Streams take turns, as on a host: what is known of one is in no cache when its next reading comes.
-    judged("fast", DetectorQuality::Fast, 100_000);
-    judged("deep", DetectorQuality::Deep, 10_000);
+    // The streams are interleaved, as on a host, so the state of a stream is out of the CPU cache when its next reading
+    // arrives.
+    bench_detector("fast", DetectorQuality::Fast, 100_000);
+    bench_detector("deep", DetectorQuality::Deep, 10_000);
 }
 
-fn judged(name: &str, grade: DetectorQuality, streams: usize) {
-    let mut detectors: Vec<Detector> = (0..streams).map(|_| Detector::new(grade)).collect();
-    let (mut noise, mut took) = (Noise(7), 0.0);
-    for number in 0..BEFORE + TIMED {
-        let wave = (number as f64 / 288.0 * std::f64::consts::TAU).sin() * 10.0;
+fn bench_detector(name: &str, quality: DetectorQuality, streams: usize) {
+    let mut detectors: Vec<Detector> = (0..streams).map(|_| Detector::new(quality)).collect();
+    let (mut noise, mut elapsed) = (XorshiftRng(7), 0.0);
+    for index in 0..WARMUP_READINGS + TIMED_READINGS {
+        let wave = (index as f64 / 288.0 * std::f64::consts::TAU).sin() * 10.0;
         let values: Vec<f64> = (0..streams).map(|_| 50.0 + wave + noise.next()).collect();
-        let begin = spent();
+        let started = cpu_nanos();
         for (detector, value) in detectors.iter_mut().zip(&values) {
-            black_box(detector.observe(START + number * STEP, *value));
+            black_box(detector.observe(START + index * STEP, *value));
         }
-        took += if number < BEFORE { 0.0 } else { spent() - begin };
+        elapsed += if index < WARMUP_READINGS { 0.0 } else { cpu_nanos() - started };
     }
-    let each = took / (TIMED as f64 * streams as f64);
+    let ns_per_reading = elapsed / (TIMED_READINGS as f64 * streams as f64);
     let bytes = detectors.first().map_or(0, Detector::bytes);
     println!(
-        "{name}, {streams:>6} streams: {each:>5.0} ns a reading, {:>5.2} million /s; {bytes} bytes a stream",
-        1e3 / each
+        "{name}, {streams:>6} streams: {ns_per_reading:>5.0} ns per reading, {:>5.2} million /s; {bytes} bytes per stream",
+        1e3 / ns_per_reading
     );
 }

@@ -1,7 +1,8 @@
-//! What a sample, a quiet series, a question and a restart cost.
+//! Benchmark of the monitor: the cost of a sample, an idle series, a query and a restart.
 //!
-//! `cargo bench --bench monitor`; one thread, its own processor time (Linux), so that a busy machine hardly matters.
-#![expect(clippy::print_stdout, reason = "figures are what it is for")]
+//! Run with `cargo bench --bench monitor`. It measures the CPU time of one thread (Linux), so other load on the machine
+//! has little effect.
+#![expect(clippy::print_stdout, reason = "the benchmark prints its results")]
 
 mod support;
 
@@ -12,7 +13,7 @@ use kailash_insights::monitor::{
     journal::Replay,
     series::{Selector, SeriesKey, StoreSettings},
 };
-use support::{Noise, resident, spent};
+use support::{XorshiftRng, cpu_nanos, resident_bytes};
 
 const SECOND: i64 = 1_000_000;
 const START: i64 = 1_800_000_000 * SECOND;
@@ -23,18 +24,18 @@ fn monitor(budget: usize) -> Monitor {
     Monitor::new(MonitorSettings { store, ..MonitorSettings::default() }, None)
 }
 
-fn timed<T>(what: &str, count: usize, work: impl FnOnce() -> T) -> T {
-    let begin = spent();
-    let result = work();
-    let took = spent() - begin;
-    let each = took / count as f64;
-    println!("{what:<56} {each:>9.0} ns each {:>11.0} /s {:>8.1} ms", 1e9 / each, took / 1e6);
+fn timed<T>(label: &str, count: usize, operation: impl FnOnce() -> T) -> T {
+    let started = cpu_nanos();
+    let result = operation();
+    let elapsed = cpu_nanos() - started;
+    let ns_each = elapsed / count as f64;
+    println!("{label:<56} {ns_each:>9.0} ns each {:>11.0} /s {:>8.1} ms", 1e9 / ns_each, elapsed / 1e6);
     result
 }
 
-fn packed() {
-    type Value = fn(&mut Noise, i64) -> f64;
-    let kinds: [(&str, Value); 5] = [
+fn bench_compression() {
+    type ValueGenerator = fn(&mut XorshiftRng, i64) -> f64;
+    let kinds: [(&str, ValueGenerator); 5] = [
         ("constant", |_, _| 0.25),
         ("counter", |_, at| at as f64),
         ("two decimals", |noise, _| (noise.next() * 100.0).round() / 100.0),
@@ -42,12 +43,12 @@ fn packed() {
         ("any number", |noise, _| noise.next()),
     ];
     for (name, value) in kinds {
-        for (jitter, stamps) in [(0.0, "exact"), (2000.0, "2 ms off")] {
+        for (jitter, timing) in [(0.0, "exact"), (2000.0, "2 ms off")] {
             let mut monitor = monitor(1 << 30);
             let id =
                 monitor.series(START, &SeriesKey::new("x", "", []).unwrap_or_else(|_| unreachable!())).ok();
             let before = monitor.store().status().bytes;
-            let mut noise = Noise(7);
+            let mut noise = XorshiftRng(7);
             for second in 0..3600 {
                 let at = START + second * SECOND + (noise.next() * jitter) as i64;
                 let value = value(&mut noise, second);
@@ -55,54 +56,54 @@ fn packed() {
             }
             let bytes = (monitor.store().status().bytes - before) as f64 / 3600.0;
             println!(
-                "packed: {:<44} {bytes:>5.1} bytes a sample (plain: 16)",
-                format!("{name}, stamps {stamps}")
+                "compressed: {:<44} {bytes:>5.1} bytes per sample (raw: 16)",
+                format!("{name}, timestamps {timing}")
             );
         }
     }
 }
 
-/// What it takes to say something about 64 series of a thousand samples.
-fn analysed() {
+/// Measures the analysis of 64 series with 1000 samples each.
+fn bench_analysis() {
     let mut monitor = monitor(64 << 20);
-    let mut noise = Noise(5);
+    let mut noise = XorshiftRng(5);
     for series in 0..64 {
         let service = series.to_string();
         for minute in 0..1000 {
             let now = START + minute * 60 * SECOND;
             let tags = [("service", service.as_str())];
             let value = noise.next() * 0.1 + minute as f64 / 5000.0;
-            let measured = Measurement {
+            let measurement = Measurement {
                 edge_node: "west",
                 metric: "resource_usage",
                 tags: &tags,
                 value,
                 at: Some(now),
             };
-            black_box(monitor.record_metric(now, &measured).ok());
+            black_box(monitor.record_metric(now, &measurement).ok());
         }
     }
     timed("evidence about 64 series of 1000 samples", 50, || {
         (0..50).map(|_| monitor.evidence("west", 0, i64::MAX).series.len()).sum::<usize>()
     });
-    timed("its analysis", 5, || {
+    timed("analysis of the same series", 5, || {
         (0..5).map(|_| monitor.get_analytics("west", 0, i64::MAX).trends.len()).sum::<usize>()
     });
 }
 
 fn main() {
-    packed();
+    bench_compression();
     let names: Vec<(String, String)> =
         (0..KEYS).map(|key| (format!("edge-{:03}", key % 500), format!("service-{}", key / 500))).collect();
-    let before = resident();
+    let before = resident_bytes();
     let mut monitor = monitor(512 << 20);
     let measure = |monitor: &mut Monitor, round: i64, key: usize, value: f64| {
         let tags = [("region", "eu-west"), ("service", names[key].1.as_str())];
-        let measured =
+        let measurement =
             Measurement { edge_node: &names[key].0, metric: "latency", tags: &tags, value, at: None };
-        monitor.record_metric(START + round * 10 * SECOND, &measured)
+        monitor.record_metric(START + round * 10 * SECOND, &measurement)
     };
-    let mut noise = Noise(3);
+    let mut noise = XorshiftRng(3);
     timed("first sample of 100,000 new series", KEYS, || {
         (0..KEYS).filter_map(|key| measure(&mut monitor, 0, key, 0.1).ok()).count()
     });
@@ -114,9 +115,9 @@ fn main() {
         }
     });
     let status = monitor.store().status();
-    let (told, real) = (status.bytes / status.series, (resident() - before) / status.series);
+    let (reported, actual) = (status.bytes / status.series, (resident_bytes() - before) / status.series);
     println!(
-        "memory of a quiet series: {told} bytes by its own account, {real} resident ({} series)",
+        "memory of an idle series: {reported} bytes reported, {actual} resident ({} series)",
         status.series
     );
 
@@ -154,9 +155,9 @@ fn main() {
     });
     let status = monitor.store().status();
     println!(
-        "memory: {} MB of 537 by its own account, {} MB resident",
+        "memory: {} MB of 537 reported, {} MB resident",
         status.bytes / 1_000_000,
-        resident() / 1_000_000
+        resident_bytes() / 1_000_000
     );
 
     timed("tick", 20, || (0..20).for_each(|tick| monitor.tick(now + tick * SECOND)));
@@ -166,7 +167,7 @@ fn main() {
         (0..10).map(|_| monitor.query_metrics(&query).count).sum::<usize>()
     });
     timed("health of one edge", 10, || (0..10).for_each(|_| drop(monitor.get_health(now, "edge-007"))));
-    analysed();
+    bench_analysis();
 
     monitor.keep_journal();
     let mut records =

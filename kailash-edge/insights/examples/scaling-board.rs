@@ -1,11 +1,12 @@
-//! The scoreboard for scaling: plays recorded demand to the scaler and to simple rivals, strictly online.
+//! Accuracy benchmark for scaling: replays recorded demand to the scaler and to simple baselines, strictly online.
 //!
-//! `scaling-board [--learn 0.3] [--strategy hybrid] [--without-regression] FILE.csv...`, each with `timestamp,value`.
-//! Demand is scaled so that its mean in the first part, which nobody is judged on, is ten units. Capacity comes in
-//! whole units and is there five minutes after it was asked for.
+//! Usage: `scaling-board [--learn 0.3] [--strategy hybrid] [--without-regression] FILE.csv...`. Each file has the
+//! columns `timestamp,value`. The first part of a series is for training and is not scored. Demand is normalized to a
+//! mean of ten units in that part. Capacity is provided in whole units, five minutes after it is requested.
 //!
-//! The rivals: a reactive scaler (up above 0.8, down below 0.3 utilisation, back to the middle), a tight one (the same,
-//! but back to 0.8), and the same time yesterday plus a quarter.
+//! There are three baselines. `reactive` scales up above 0.8 and down below 0.3 utilization, back to the midpoint.
+//! `tight` has the same thresholds, but returns to 0.8. `yesterday` provides the demand at the same time yesterday plus
+//! a quarter.
 
 use std::error::Error;
 use std::io::{Write, stdout};
@@ -13,37 +14,37 @@ use std::time::{Duration, Instant};
 
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
-use kailash_insights::allocate::ResourceKey;
-use kailash_insights::allocate::scaling::{Horizon, Scaler, ScalerSettings, Strategy, pinball};
+use kailash_insights::resources::ResourceKey;
+use kailash_insights::resources::scaling::{Horizon, Scaler, ScalerSettings, Strategy, pinball};
 
 const STEP_MINUTES: f64 = 5.0;
-const JUDGED: [f64; 3] = [0.1, 0.5, 0.9];
+const SCORED_LEVELS: [f64; 3] = [0.1, 0.5, 0.9];
 const HORIZONS: [(Horizon, usize); 2] = [(Horizon::Immediate, 1), (Horizon::Medium, 12)];
 const SCALERS: [&str; 4] = ["kailash", "reactive", "tight", "yesterday"];
 
-/// Minutes with more demand than capacity, and capacity times hours.
+/// The minutes in which demand exceeded capacity, and the capacity-hours provided.
 #[derive(Clone, Copy, Default)]
-struct Bill {
+struct ScalerCost {
     short_minutes: f64,
     capacity_hours: f64,
 }
 
-/// Pinball losses of ours, of yesterday's value with the same kind of quantiles, and of the plain value.
-type Losses = [[[f64; 3]; JUDGED.len()]; HORIZONS.len()];
+/// Pinball losses of the scaler, of the seasonal naive forecast with tracked quantiles, and of yesterday's raw value.
+type PinballLosses = [[[f64; 3]; SCORED_LEVELS.len()]; HORIZONS.len()];
 
-/// The bills, the losses, and how long each record and decision took.
-type Judgement = ([Bill; 4], Losses, Vec<Duration>);
+/// The cost of each scaler, the losses, and the duration of each record-and-decide step.
+type SeriesResult = ([ScalerCost; 4], PinballLosses, Vec<Duration>);
 
-struct Options {
-    learn: f64,
+struct BenchmarkOptions {
+    training_fraction: f64,
     strategy: Strategy,
     settings: ScalerSettings,
     files: Vec<String>,
 }
 
-fn options() -> Result<Options, Box<dyn Error>> {
-    let mut options = Options {
-        learn: 0.3,
+fn parse_options() -> Result<BenchmarkOptions, Box<dyn Error>> {
+    let mut options = BenchmarkOptions {
+        training_fraction: 0.3,
         strategy: Strategy::Hybrid,
         settings: ScalerSettings::default(),
         files: Vec::new(),
@@ -51,7 +52,9 @@ fn options() -> Result<Options, Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
     while let Some(argument) = arguments.next() {
         match argument.as_str() {
-            "--learn" => options.learn = arguments.next().ok_or("--learn needs a part")?.parse()?,
+            "--learn" => {
+                options.training_fraction = arguments.next().ok_or("--learn needs a fraction")?.parse()?
+            }
             "--strategy" => {
                 options.strategy = match arguments.next().as_deref() {
                     Some("reactive") => Strategy::Reactive,
@@ -60,7 +63,7 @@ fn options() -> Result<Options, Box<dyn Error>> {
                     Some("hybrid") => Strategy::Hybrid,
                     Some("aggressive") => Strategy::Aggressive,
                     Some("conservative") => Strategy::Conservative,
-                    other => return Err(format!("no strategy `{}`", other.unwrap_or_default()).into()),
+                    other => return Err(format!("unknown strategy `{}`", other.unwrap_or_default()).into()),
                 }
             }
             "--without-regression" => options.settings.regression = false,
@@ -70,8 +73,8 @@ fn options() -> Result<Options, Box<dyn Error>> {
     Ok(options)
 }
 
-/// Reads demand on a grid of five minutes: several values of one step averaged, gaps filled with the last value.
-fn read(path: &str) -> Result<Vec<(i64, f64)>, Box<dyn Error>> {
+/// Reads demand onto a five-minute grid. Averages the values within a step and fills gaps with the previous value.
+fn read_series(path: &str) -> Result<Vec<(i64, f64)>, Box<dyn Error>> {
     let mut steps: Vec<(i64, f64, f64)> = Vec::new();
     for line in std::fs::read_to_string(path)?.lines().skip(1) {
         let (time, value) = line.split_once(',').ok_or("a line needs `timestamp,value`")?;
@@ -94,33 +97,34 @@ fn read(path: &str) -> Result<Vec<(i64, f64)>, Box<dyn Error>> {
     Ok(steps.into_iter().map(|(step, sum, count)| (step * 300_000_000, sum / count)).collect())
 }
 
-fn reactive(demand: f64, capacity: f64, aim: f64) -> f64 {
+fn reactive(demand: f64, capacity: f64, target: f64) -> f64 {
     if (0.3 * capacity..=0.8 * capacity).contains(&demand) {
         capacity
     } else {
-        (demand / aim).ceil().max(1.0)
+        (demand / target).ceil().max(1.0)
     }
 }
 
-fn judge(series: &[(i64, f64)], options: &Options) -> Result<Judgement, Box<dyn Error>> {
-    let learnt = (series.len() as f64 * options.learn) as usize;
-    let unit = series[..learnt].iter().map(|(_, value)| value).sum::<f64>() / learnt as f64 / 10.0;
+fn evaluate(series: &[(i64, f64)], options: &BenchmarkOptions) -> Result<SeriesResult, Box<dyn Error>> {
+    let training_steps = (series.len() as f64 * options.training_fraction) as usize;
+    let unit =
+        series[..training_steps].iter().map(|(_, value)| value).sum::<f64>() / training_steps as f64 / 10.0;
     let demand: Vec<f64> = series.iter().map(|(_, value)| value / unit).collect();
     let key = ResourceKey::new("board", "demand")?;
     let mut scaler = Scaler::new(options.settings.clone())?;
     let mut capacities = [(demand[0] / 0.8).ceil().max(1.0); 4];
-    let mut bills = [Bill::default(); 4];
-    let mut losses = Losses::default();
-    let mut spent = Vec::with_capacity(series.len());
+    let mut costs = [ScalerCost::default(); 4];
+    let mut losses = PinballLosses::default();
+    let mut durations = Vec::with_capacity(series.len());
     for (now, (at, _)) in series.iter().enumerate() {
         let start = Instant::now();
         scaler.record_usage(&key, *at, demand[now], capacities[0])?;
         let ours = scaler.decide(&key, *at, options.strategy, Horizon::Immediate)?.recommended_capacity;
-        spent.push(start.elapsed());
-        if now >= learnt {
-            for (bill, capacity) in bills.iter_mut().zip(capacities) {
-                bill.short_minutes += if demand[now] > capacity { STEP_MINUTES } else { 0.0 };
-                bill.capacity_hours += capacity * STEP_MINUTES / 60.0;
+        durations.push(start.elapsed());
+        if now >= training_steps {
+            for (cost, capacity) in costs.iter_mut().zip(capacities) {
+                cost.short_minutes += if demand[now] > capacity { STEP_MINUTES } else { 0.0 };
+                cost.capacity_hours += capacity * STEP_MINUTES / 60.0;
             }
         }
         let yesterday = (now + 1).checked_sub(288).map_or(demand[now], |same_time| demand[same_time]);
@@ -131,26 +135,27 @@ fn judge(series: &[(i64, f64)], options: &Options) -> Result<Judgement, Box<dyn 
             (yesterday / 0.8).ceil().max(1.0),
         ];
         let forecaster = scaler.forecaster(&key).ok_or("no forecaster")?;
-        for (place, (horizon, ahead)) in HORIZONS.into_iter().enumerate() {
-            let Some(actual) = demand.get(now + ahead).copied().filter(|_| now + ahead >= learnt) else {
+        for (index, (horizon, ahead)) in HORIZONS.into_iter().enumerate() {
+            let Some(actual) = demand.get(now + ahead).copied().filter(|_| now + ahead >= training_steps)
+            else {
                 continue;
             };
             let (mixed, naive) = (forecaster.forecast(horizon), forecaster.seasonal_naive(horizon));
             let plain = (now + ahead).checked_sub(288).map_or(demand[now], |same_time| demand[same_time]);
-            for (level, losses) in JUDGED.into_iter().zip(&mut losses[place]) {
+            for (level, losses) in SCORED_LEVELS.into_iter().zip(&mut losses[index]) {
                 let quantiles = [mixed.quantile(level), naive.quantile(level), plain];
-                let count = (demand.len() - learnt) as f64;
+                let count = (demand.len() - training_steps) as f64;
                 losses.iter_mut().zip(quantiles).for_each(|(loss, quantile)| {
                     *loss += pinball(actual, quantile, level) / count;
                 });
             }
         }
     }
-    Ok((bills, losses, spent))
+    Ok((costs, losses, durations))
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let options = options()?;
+    let options = parse_options()?;
     let mut out = stdout().lock();
     writeln!(
         out,
@@ -158,36 +163,36 @@ fn main() -> Result<(), Box<dyn Error>> {
         "",
         SCALERS.map(|name| format!("{name:>18}")).concat()
     )?;
-    let mut total = [Bill::default(); 4];
+    let mut total = [ScalerCost::default(); 4];
     let mut wins = [0; 4];
     let mut rows = Vec::new();
     let mut times = Vec::new();
     for path in &options.files {
         let name = path.rsplit('/').next().unwrap_or(path);
-        let series = read(path)?;
-        let (bills, losses, spent) = judge(&series, &options)?;
-        times.extend(spent);
+        let series = read_series(path)?;
+        let (costs, losses, durations) = evaluate(&series, &options)?;
+        times.extend(durations);
         write!(out, "{name:42}")?;
-        for (place, bill) in bills.iter().enumerate() {
-            write!(out, "{:>9.0} /{:>7.0}", bill.short_minutes, bill.capacity_hours)?;
-            total[place].short_minutes += bill.short_minutes;
-            total[place].capacity_hours += bill.capacity_hours;
-            let fewer = bills[0].short_minutes < bill.short_minutes
-                || (bills[0].short_minutes == 0.0 && bill.short_minutes == 0.0);
-            wins[place] += u32::from(fewer && bills[0].capacity_hours <= bill.capacity_hours);
+        for (index, cost) in costs.iter().enumerate() {
+            write!(out, "{:>9.0} /{:>7.0}", cost.short_minutes, cost.capacity_hours)?;
+            total[index].short_minutes += cost.short_minutes;
+            total[index].capacity_hours += cost.capacity_hours;
+            let fewer = costs[0].short_minutes < cost.short_minutes
+                || (costs[0].short_minutes == 0.0 && cost.short_minutes == 0.0);
+            wins[index] += u32::from(fewer && costs[0].capacity_hours <= cost.capacity_hours);
         }
         writeln!(out)?;
         rows.push((name, losses));
     }
     write!(out, "{:42}", "total")?;
-    for bill in total {
-        write!(out, "{:>9.0} /{:>7.0}", bill.short_minutes, bill.capacity_hours)?;
+    for cost in total {
+        write!(out, "{:>9.0} /{:>7.0}", cost.short_minutes, cost.capacity_hours)?;
     }
     writeln!(out, "\n{:42}{:18}{:>18}{:>18}{:>18}", "series won on both", "", wins[1], wins[2], wins[3])?;
 
-    writeln!(out, "\npinball loss in units: ours, yesterday with such quantiles, yesterday plain")?;
+    writeln!(out, "\npinball loss in units: ours, yesterday with tracked quantiles, yesterday's raw value")?;
     writeln!(out, "{:42}{:^78}{:^78}", "", "5 minutes ahead: 0.1, 0.5, 0.9", "1 hour ahead: 0.1, 0.5, 0.9")?;
-    let mut ratios = [[[0.0; 2]; JUDGED.len()]; HORIZONS.len()];
+    let mut ratios = [[[0.0; 2]; SCORED_LEVELS.len()]; HORIZONS.len()];
     for (name, losses) in &rows {
         write!(out, "{name:42}")?;
         for (losses, ratios) in losses.iter().flatten().zip(ratios.iter_mut().flatten()) {
@@ -203,13 +208,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         write!(out, "{:8}{:>8.3}{:>8.3}  ", "", naive.exp(), plain.exp())?;
     }
     times.sort_unstable();
-    let [usual, mean] = [
+    let [median, mean] = [
         times.get(times.len() / 2).copied().unwrap_or_default(),
         times.iter().sum::<Duration>() / times.len().max(1) as u32,
     ];
-    writeln!(
-        out,
-        "\na record that closes a step, and a decision: {usual:.1?} usually, {mean:.1?} with refits"
-    )?;
+    writeln!(out, "\ntime to close a step and decide: median {median:.1?}, mean {mean:.1?} with refits")?;
     Ok(())
 }

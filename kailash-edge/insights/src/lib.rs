@@ -1,9 +1,9 @@
 //! Statistics of Kailash hosts: monitoring, anomaly detection, forecasts, warming and costs.
 //!
-//! Log targets begin with `kailash_edge`, the crate that re-exports this one.
+//! Log targets start with `kailash_edge`, the crate that re-exports this one.
 
-pub mod allocate;
 pub mod anomaly;
-mod kept;
 pub mod monitor;
-pub mod warm;
+pub mod resources;
+mod state_file;
+pub mod warming;

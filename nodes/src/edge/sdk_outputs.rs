@@ -2,8 +2,8 @@
 
 use kailash_core::{Map, Text, Value, value};
 use kailash_edge::{
-    allocate::analysis::{Analysis, Trend},
     coordination::state::Hlc,
+    resources::analysis::{Analysis, Trend},
 };
 
 /// From which severity a shortage counts as critical.

@@ -3,7 +3,7 @@
 use std::{fmt::Write, path::Path, time::Duration};
 
 use anyhow::{Result, bail};
-use kailash_edge::warm::{Config, Decision, Policy};
+use kailash_edge::warming::{Config, Decision, Policy};
 use serde_json::json;
 
 use super::{
@@ -26,7 +26,7 @@ pub(super) fn compare(args: &Args, path: &Path) -> Result<()> {
     }
     uses.sort_unstable();
     let mut policy = Policy::new(Config::default())?;
-    let learnt = replay(&uses, |key, minute, count| policy.used(&key, minute * MINUTE, count));
+    let learnt = replay(&uses, |key, minute, count| policy.record_use(&key, minute * MINUTE, count));
     let keep_alive = Duration::from_secs(60 * u64::from(args.keep_alive));
     let fixed = replay(&uses, |_, _, _| Decision { prewarm: Duration::ZERO, keep_alive });
     let kept = format!("kept for {} min", args.keep_alive);

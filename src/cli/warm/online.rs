@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::Result;
-use kailash_edge::warm::{Config, Decision, Policy};
+use kailash_edge::warming::{Config, Decision, Policy};
 
 use super::{MINUTE, minutes};
 use crate::cli::term::{err, out};
@@ -18,7 +18,7 @@ pub(super) fn decide() -> Result<()> {
     for line in stdin().lock().lines() {
         let line = line?;
         let decision = if let Some((key, minute, count)) = used(&line) {
-            policy.used(&key.to_owned(), minute.saturating_mul(MINUTE), count)
+            policy.record_use(&key.to_owned(), minute.saturating_mul(MINUTE), count)
         } else {
             writeln!(err(), "`{line}` is not I,KEY,MINUTE,COUNT,IDLE")?;
             Decision { prewarm: Duration::ZERO, keep_alive: Duration::ZERO }

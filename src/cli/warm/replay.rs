@@ -10,7 +10,7 @@
 
 use std::{collections::HashMap, ops::Range};
 
-use kailash_edge::warm::Decision;
+use kailash_edge::warming::Decision;
 
 use super::minutes;
 
@@ -80,7 +80,7 @@ pub(super) fn replay<'a>(uses: &'a [Use], mut decide: impl FnMut(&'a str, i64, u
 mod tests {
     use std::time::Duration;
 
-    use kailash_edge::warm::{Config, Policy};
+    use kailash_edge::warming::{Config, Policy};
 
     use super::*;
     use crate::cli::warm::MINUTE;
@@ -115,7 +115,7 @@ mod tests {
         let (cold, idle) = fixed(&uses, 0, 10);
         assert_eq!((cold.len(), idle), (48, 47 * 10 + 1));
         let mut policy = Policy::new(Config::default()).unwrap();
-        let learnt = replay(&uses, |key, minute, count| policy.used(&key, minute * MINUTE, count));
+        let learnt = replay(&uses, |key, minute, count| policy.record_use(&key, minute * MINUTE, count));
         assert!(learnt.cold.len() < 5 && learnt.idle_minutes() < idle, "{learnt:?}");
     }
 }

@@ -6,7 +6,7 @@ use kailash_core::{
     node::{Body, BuildContext, Effect, Input, NodeType, Output, Setup, Spec},
     value,
 };
-use kailash_edge::allocate::{
+use kailash_edge::resources::{
     Allocation, Routine,
     analysis::{Amounts, Analyzer, AnalyzerSettings},
 };

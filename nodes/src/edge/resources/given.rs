@@ -8,7 +8,7 @@ use kailash_core::{
     from_value,
     node::{Inputs, Ports},
 };
-use kailash_edge::{allocate::ResourceKey, monitor::LOCAL};
+use kailash_edge::{monitor::LOCAL, resources::ResourceKey};
 use serde::de::DeserializeOwned;
 
 use crate::{sdk::OutputForm, seconds::seconds};

@@ -8,7 +8,7 @@ use kailash_core::{
     node::{Body, BuildContext, Effect, Input, NodeType, Output, Setup, Spec},
     value,
 };
-use kailash_edge::allocate::{
+use kailash_edge::resources::{
     Allocation, Routine,
     cost::{
         CostOptimizer, CostRecord, CostStrategy, Machine, OptimizerSettings, Pricing, Provider, RiskTolerance,

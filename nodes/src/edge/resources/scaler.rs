@@ -8,7 +8,7 @@ use kailash_core::{
     node::{Body, BuildContext, Effect, Input, NodeType, Output, Setup, Spec},
     value,
 };
-use kailash_edge::allocate::{
+use kailash_edge::resources::{
     Allocation, Routine,
     scaling::{Action, Decision, Forecast, Horizon, Outcome, ScalerSettings, ScalingError, Strategy},
 };

@@ -1,7 +1,7 @@
 //! Nodes that share what a host knows of resources.
 
 use kailash_core::{ErrorKind, Result, Services, Value, node::NodeType, testing::NodeTest, value};
-use kailash_edge::allocate::{Allocation, ResourceKey};
+use kailash_edge::resources::{Allocation, ResourceKey};
 
 use super::{ResourceAnalyzer, ResourceOptimizer, ResourceScaler};
 use crate::edge::told::time;

@@ -4,7 +4,7 @@ use kailash_core::{
     ErrorKind, Map, Result, Text,
     node::{Body, BuildContext, Ports, Setup},
 };
-use kailash_edge::allocate::{Allocation, Routine};
+use kailash_edge::resources::{Allocation, Routine};
 
 use super::given::Given;
 use crate::{
@@ -79,7 +79,7 @@ pub(super) fn start(
     // Inputs that are wrong would be refused later each time, and nobody would hear of it.
     settled(work(allocation, given))?;
     let given = given.clone();
-    allocation.repeat(routine, every, move |allocation| {
+    allocation.start_routine(routine, every, move |allocation| {
         let mut told = settled(work(allocation, &given)).unwrap_or_else(|error| failed(&error));
         told.push(("timestamp", time(allocation.now())));
         told.into_iter().map(|(name, value)| (Text::from(name), value)).collect::<Map>().into()
@@ -88,7 +88,7 @@ pub(super) fn start(
 
 /// Ends what the host does by itself, and tells what came out last.
 pub(super) fn stop(allocation: &Allocation, routine: Routine, active: &'static str) -> Told {
-    let latest = allocation.rest(routine).map(|latest| ("latest", latest));
+    let latest = allocation.stop_routine(routine).map(|latest| ("latest", latest));
     latest.into_iter().chain([(active, false.into())]).collect()
 }
 

@@ -7,9 +7,9 @@ use kailash_core::{
     comparison::as_number,
     node::{Inputs, Ports},
 };
-use kailash_edge::warm::{
-    Auto,
-    predict::{Place, Strategy},
+use kailash_edge::warming::{
+    AutoWarmSettings,
+    predict::{GeoPoint, Strategy},
 };
 
 use crate::{operation, seconds::seconds};
@@ -77,7 +77,7 @@ impl Given {
         })
     }
 
-    pub(super) fn location(&self) -> Result<Option<Place>> {
+    pub(super) fn location(&self) -> Result<Option<GeoPoint>> {
         let Some(given) = self.get("location").and_then(Value::as_list) else { return Ok(None) };
         let [latitude, longitude] = given else {
             let message = format!("a location has two numbers, not {}", given.len());
@@ -86,7 +86,7 @@ impl Given {
                 .with_hint("give latitude and longitude, such as [52.52, 13.4]"));
         };
         let [latitude, longitude] = [latitude, longitude].map(|degrees| degrees.as_f64().unwrap_or(f64::NAN));
-        Place::new(latitude, longitude).map(Some)
+        GeoPoint::new(latitude, longitude).map(Some)
     }
 
     /// The names of what is to be warmed.
@@ -117,7 +117,7 @@ impl Given {
     }
 
     /// What the host is to go by.
-    pub(super) fn auto(&self) -> Result<Auto> {
+    pub(super) fn auto(&self) -> Result<AutoWarmSettings> {
         let confidence_threshold = self.number("confidence_threshold").unwrap_or_default();
         if !(0.0..=1.0).contains(&confidence_threshold) {
             let message = format!("{confidence_threshold} is no probability");
@@ -125,7 +125,7 @@ impl Given {
                 .at("confidence_threshold")
                 .with_hint("give a number from 0 to 1"));
         }
-        Ok(Auto {
+        Ok(AutoWarmSettings {
             confidence_threshold,
             max_prewarmed_nodes: self.count("max_prewarmed_nodes")?,
             prediction_horizon: self.time("prediction_horizon")?,

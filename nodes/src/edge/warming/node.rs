@@ -5,7 +5,7 @@ use kailash_core::{
     import::SdkNode,
     node::{Body, BuildContext, Effect, Input, NodeType, Output, Setup, Spec},
 };
-use kailash_edge::warm::Warming;
+use kailash_edge::warming::Warming;
 use schemars::JsonSchema;
 use serde::Deserialize;
 

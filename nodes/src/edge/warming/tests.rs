@@ -1,7 +1,7 @@
 //! Nodes that share what a host knows of uses.
 
 use kailash_core::{ErrorKind, Result, Services, Value, testing::NodeTest, value};
-use kailash_edge::warm::Warming;
+use kailash_edge::warming::Warming;
 
 use super::EdgeWarming;
 

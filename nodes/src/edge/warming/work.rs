@@ -7,9 +7,9 @@ use kailash_core::{
     node::{Outputs, Ports},
     to_value, value,
 };
-use kailash_edge::warm::{
-    Tended, Warming,
-    predict::{Prediction, Question, Usage},
+use kailash_edge::warming::{
+    WarmOutcome, Warming,
+    predict::{Prediction, PredictionQuery, Usage},
 };
 
 use super::given::Given;
@@ -91,7 +91,7 @@ fn record(warming: &Warming, given: &Given) -> Result<Told> {
 
 async fn predict(warming: &Warming, given: &Given) -> Result<Told> {
     let (auto, most) = (given.auto()?, given.most()?);
-    let question = Question {
+    let question = PredictionQuery {
         strategy: given.strategy()?,
         user_id: given.text("user_id"),
         location: given.location()?,
@@ -128,7 +128,7 @@ async fn warm(warming: &Warming, names: Vec<String>) -> Told {
     told
 }
 
-fn outcome(tended: &Tended) -> Value {
+fn outcome(tended: &WarmOutcome) -> Value {
     let name = tended.edge_node.as_str();
     match &tended.outcome {
         Ok(done) => value!({
