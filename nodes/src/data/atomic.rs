@@ -1,4 +1,4 @@
-//! A file that appears whole or not at all: written beside its target, synced, then renamed onto it.
+//! Atomic file replacement: writes a temporary file next to the target, syncs it, then renames it.
 //!
 //! ```text
 //! create ──> temporary file beside it ──write──> commit: flush, fsync, rename, fsync of the directory
@@ -19,7 +19,7 @@ use super::temporary;
 
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// A file under way to its place. Dropping it without [`AtomicFile::commit`] leaves no trace.
+/// A file that replaces its target atomically. Dropping it without [`AtomicFile::commit`] removes the temporary file.
 pub struct AtomicFile {
     out: BufWriter<NamedTempFile>,
     target: PathBuf,
@@ -27,30 +27,31 @@ pub struct AtomicFile {
 }
 
 impl AtomicFile {
-    /// Starts a file that is to be `target`. Blocks.
+    /// Creates a temporary file that replaces `target` on commit. Blocks.
     ///
     /// # Errors
-    /// A missing directory, a target that is no regular file, or no permission.
+    /// Fails if the directory is missing, the target is not a regular file, or permission is denied.
     pub fn create(target: &Path) -> Result<Self> {
         Self::with_mode(target, 0o666, true)
     }
 
-    /// [`AtomicFile::create`], for the eyes of its owner alone, whatever was there before.
+    /// Like [`AtomicFile::create`], but only the owner can access the file, regardless of the target's previous
+    /// permissions.
     ///
     /// # Errors
-    /// As [`AtomicFile::create`].
+    /// See [`AtomicFile::create`].
     pub fn private(target: &Path) -> Result<Self> {
         Self::with_mode(target, 0o600, false)
     }
 
-    /// Removes the temporary files that killed processes left in `directory`, as each new file does. Blocks.
+    /// Removes the temporary files that killed processes left in `directory`. Creating a file also does this. Blocks.
     pub fn remove_abandoned(directory: &Path) {
         temporary::remove_abandoned_files(directory);
     }
 
-    fn with_mode(target: &Path, mode: u32, as_before: bool) -> Result<Self> {
+    fn with_mode(target: &Path, mode: u32, preserve_permissions: bool) -> Result<Self> {
         let fail = |error| Error::io(target, error);
-        // Through a link to what it leads to: renaming onto the link would cut it.
+        // Resolve symlinks, because renaming onto a symlink would replace the link itself.
         let target = fs::canonicalize(target).unwrap_or_else(|_| target.to_owned());
         let existing = match fs::metadata(&target) {
             Ok(metadata) if metadata.is_dir() => return Err(fail(io::ErrorKind::IsADirectory.into())),
@@ -58,38 +59,39 @@ impl AtomicFile {
                 let message = format!("{} is a device or pipe, not a file", target.display());
                 return Err(Error::invalid("file.not_regular", message));
             }
-            Ok(metadata) => as_before.then(|| metadata.permissions()),
+            Ok(metadata) => preserve_permissions.then(|| metadata.permissions()),
             Err(_) => None,
         };
         let directory = match target.parent() {
             Some(parent) if !parent.as_os_str().is_empty() => parent,
             _ => Path::new("."),
         };
-        let temp = temporary::create_file(directory, mode)
-            .map_err(|error| fail(error.kind().into()).with_hint("is the directory there, and writable?"))?;
+        let temp = temporary::create_file(directory, mode).map_err(|error| {
+            fail(error.kind().into()).with_hint("check that the directory exists and is writable")
+        })?;
         if let Some(permissions) = existing {
             temp.as_file().set_permissions(permissions).map_err(fail)?;
         }
         Ok(Self { out: BufWriter::with_capacity(BUFFER_BYTES, temp), target, bytes: 0 })
     }
 
-    /// The bytes written so far.
+    /// Returns the number of bytes written so far.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// What was written so far, from its beginning. Blocks.
+    /// Opens the data written so far for reading from the start. Blocks.
     pub(crate) fn reopen(&mut self) -> Result<File> {
         let fail = |error| Error::io(&self.target, error);
         self.out.flush().map_err(fail)?;
         self.out.get_ref().reopen().map_err(fail)
     }
 
-    /// Puts the file in its place. Blocks until it is on the disk.
+    /// Replaces the target with this file. Blocks until the file is durable.
     ///
     /// # Errors
-    /// A full disk, or a target that cannot be replaced; the target is then as it was.
+    /// Fails if the disk is full or the target cannot be replaced. The target is then unchanged.
     pub fn commit(self) -> Result<()> {
         let target = self.target;
         let fail = |error| Error::io(&target, error);
@@ -112,7 +114,7 @@ impl Write for AtomicFile {
     }
 }
 
-/// Makes the renaming itself durable, where directories can be synced.
+/// Makes the rename durable on platforms that can sync directories.
 fn sync_directory(target: &Path) -> io::Result<()> {
     if cfg!(unix)
         && let Some(parent) = target.parent()
@@ -133,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_file_leaves_the_target_and_nothing_else() {
+    fn drop_leaves_the_target_unchanged_and_no_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
         let target = dir.path().join("out.txt");
         fs::write(&target, "old").unwrap();
@@ -145,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_committed_file_replaces_the_target_and_keeps_its_permissions() {
+    fn commit_replaces_the_target_and_preserves_its_permissions() {
         use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().unwrap();
         let target = dir.path().join("out.txt");
@@ -161,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_is_written_through() {
+    fn commit_follows_a_symlink() {
         let dir = tempfile::tempdir().unwrap();
         let (real, link) = (dir.path().join("real"), dir.path().join("link"));
         fs::write(&real, "old").unwrap();
@@ -174,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_a_directory_and_a_missing_parent_are_refused() {
+    fn create_rejects_a_device_a_directory_and_a_missing_parent() {
         let code = |path: &str| AtomicFile::create(path.as_ref()).err().map(|error| error.code().to_owned());
         assert_eq!(code("/dev/null"), Some("file.not_regular".to_owned()));
         assert_eq!(code("/"), Some("io.is_directory".to_owned()));

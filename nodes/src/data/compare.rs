@@ -1,7 +1,7 @@
-//! The operators of nodes that compare: `==`, `>`, `contains` and so on.
+//! Comparison operators for nodes: `==`, `>`, `contains` and others.
 //!
-//! Text and numbers follow the rule of [`kailash_core::comparison`]. Values without an order between them (`"n/a"` and `10`, or
-//! null) do not match `>`, `<`, `>=`, `<=`.
+//! Text and numbers follow the rules of [`kailash_core::comparison`]. Unordered values (`"n/a"` and `10`, or null) do
+//! not match `>`, `<`, `>=` or `<=`.
 
 use std::cmp::Ordering;
 
@@ -10,7 +10,7 @@ use kailash_core::{Error, Result, Value, comparison::Comparison};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How two values are compared.
+/// A comparison operator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Operator {
     /// Equal.
@@ -20,19 +20,19 @@ pub enum Operator {
     /// Not equal.
     #[serde(rename = "!=")]
     Ne,
-    /// Greater.
+    /// Greater than.
     #[serde(rename = ">")]
     Gt,
-    /// Less.
+    /// Less than.
     #[serde(rename = "<")]
     Lt,
-    /// Greater or equal.
+    /// Greater than or equal.
     #[serde(rename = ">=")]
     Ge,
-    /// Less or equal.
+    /// Less than or equal.
     #[serde(rename = "<=")]
     Le,
-    /// The left text, list or map has the right text, item or key in it.
+    /// The left text, list or map contains the right text, item or key.
     #[serde(rename = "contains")]
     Contains,
     /// The left value is in the right text, list or map.
@@ -75,11 +75,13 @@ impl std::str::FromStr for Operator {
     type Err = Error;
 
     fn from_str(name: &str) -> Result<Self> {
-        NAMES.iter().find(|(known, _)| *known == name).map(|(_, operator)| *operator).ok_or_else(|| {
-            let known: Vec<&str> = NAMES.iter().map(|(name, _)| *name).collect();
-            Error::invalid("compare.operator", format!("unknown operator `{name}`"))
-                .with_hint(format!("one of: {}", known.join(" ")))
-        })
+        NAMES.iter().find(|(candidate, _)| *candidate == name).map(|(_, operator)| *operator).ok_or_else(
+            || {
+                let names: Vec<&str> = NAMES.iter().map(|(name, _)| *name).collect();
+                Error::invalid("compare.operator", format!("unknown operator `{name}`"))
+                    .with_hint(format!("one of: {}", names.join(" ")))
+            },
+        )
     }
 }
 
@@ -89,18 +91,18 @@ impl std::fmt::Display for Operator {
     }
 }
 
-/// Whether `left op right` holds.
+/// Evaluates `left op right`.
 ///
 /// # Errors
-/// Kind `Invalid`, code `compare.operand`, if `right` is of a kind that the operator can never work with.
+/// Kind `Invalid`, code `compare.operand`, if the operator does not support the kind of `right`.
 pub fn matches(op: Operator, left: &Value, right: &Value) -> Result<bool> {
     matches_by(Comparison::default(), op, left, right)
 }
 
-/// As [`matches()`], with a `comparison` of text other than the default.
+/// Like [`matches()`], with a custom `comparison` for text.
 ///
 /// # Errors
-/// As [`matches()`].
+/// See [`matches()`].
 pub fn matches_by(comparison: Comparison, op: Operator, left: &Value, right: &Value) -> Result<bool> {
     let order = || comparison.order(left, right);
     Ok(match op {
@@ -110,9 +112,9 @@ pub fn matches_by(comparison: Comparison, op: Operator, left: &Value, right: &Va
         Operator::Lt => order() == Some(Ordering::Less),
         Operator::Ge => order().is_some_and(Ordering::is_ge),
         Operator::Le => order().is_some_and(Ordering::is_le),
-        Operator::Contains => holds(comparison, left, right)?,
-        Operator::In => within(comparison, op, left, right)?,
-        Operator::NotIn => !within(comparison, op, left, right)?,
+        Operator::Contains => contains(comparison, left, right)?,
+        Operator::In => is_member(comparison, op, left, right)?,
+        Operator::NotIn => !is_member(comparison, op, left, right)?,
         Operator::StartsWith => !left.is_null() && text_of(left).starts_with(affix(op, right)?),
         Operator::EndsWith => !left.is_null() && text_of(left).ends_with(affix(op, right)?),
         Operator::IsNull => left.is_null(),
@@ -120,38 +122,38 @@ pub fn matches_by(comparison: Comparison, op: Operator, left: &Value, right: &Va
     })
 }
 
-/// Whether `whole` has `part` in it.
-fn holds(comparison: Comparison, whole: &Value, part: &Value) -> Result<bool> {
-    Ok(match whole {
+/// Returns whether `container` contains `part`.
+fn contains(comparison: Comparison, container: &Value, part: &Value) -> Result<bool> {
+    Ok(match container {
         Value::Null => false,
         Value::List(items) => items.iter().any(|item| comparison.equal(item, part)),
         Value::Array(array) => {
             (0..array.len()).filter_map(|i| array.numbers().get(i)).any(|item| comparison.equal(&item, part))
         }
         Value::Map(map) => part.as_str().is_some_and(|key| map.contains_key(key)),
-        _ if part.is_null() => return Err(operand(Operator::Contains, "a text", part)),
+        _ if part.is_null() => return Err(operand_error(Operator::Contains, "a text", part)),
         other => text_of(other).contains(text_of(part).as_ref()),
     })
 }
 
-fn within(comparison: Comparison, op: Operator, part: &Value, whole: &Value) -> Result<bool> {
-    match whole {
-        Value::List(_) | Value::Array(_) | Value::Map(_) => holds(comparison, whole, part),
+fn is_member(comparison: Comparison, op: Operator, part: &Value, container: &Value) -> Result<bool> {
+    match container {
+        Value::List(_) | Value::Array(_) | Value::Map(_) => contains(comparison, container, part),
         Value::Str(text) => Ok(!part.is_null() && text.contains(text_of(part).as_ref())),
-        other => Err(operand(op, "a list, map or text", other)),
+        other => Err(operand_error(op, "a list, map or text", other)),
     }
 }
 
 fn affix(op: Operator, right: &Value) -> Result<&str> {
-    right.as_str().ok_or_else(|| operand(op, "text", right))
+    right.as_str().ok_or_else(|| operand_error(op, "text", right))
 }
 
-fn operand(op: Operator, wanted: &str, given: &Value) -> Error {
-    let message = format!("`{op}` wants {wanted} on its right side, not {}", given.kind());
+fn operand_error(op: Operator, expected: &str, actual: &Value) -> Error {
+    let message = format!("`{op}` expects {expected} on its right side, not {}", actual.kind());
     Error::invalid("compare.operand", message).with_hint("change `value` or `operator`")
 }
 
-/// The text of a value: itself, or for a number or truth value its JSON form. Other kinds have none.
+/// Returns text unchanged, and the JSON form of a number or boolean. Other kinds yield empty text.
 fn text_of(value: &Value) -> std::borrow::Cow<'_, str> {
     match value {
         Value::Str(text) => text.as_str().into(),
@@ -168,80 +170,80 @@ mod tests {
 
     use super::*;
 
-    fn holds_for(op: &str, left: impl Into<Value>, right: impl Into<Value>) -> bool {
+    fn evaluate(op: &str, left: impl Into<Value>, right: impl Into<Value>) -> bool {
         matches(op.parse().unwrap(), &left.into(), &right.into()).unwrap()
     }
 
     #[test]
     fn numeric_text_compares_with_a_number_by_value() {
-        assert!(holds_for(">=", value!("10"), value!(10)));
-        assert!(holds_for("<", value!("9"), value!(10)));
-        assert!(holds_for("==", value!("10.0"), value!(10)));
-        assert!(holds_for("!=", value!("10"), value!(11)));
-        assert!(holds_for("in", value!("2"), value!([1, 2])));
-        assert!(holds_for(">", value!(" 1e3 "), value!(999.5)));
+        assert!(evaluate(">=", value!("10"), value!(10)));
+        assert!(evaluate("<", value!("9"), value!(10)));
+        assert!(evaluate("==", value!("10.0"), value!(10)));
+        assert!(evaluate("!=", value!("10"), value!(11)));
+        assert!(evaluate("in", value!("2"), value!([1, 2])));
+        assert!(evaluate(">", value!(" 1e3 "), value!(999.5)));
     }
 
     #[test]
-    fn two_texts_are_equal_only_if_they_are_the_same() {
-        assert!(!holds_for("==", value!("1.0"), value!("1")));
-        assert!(holds_for(">", value!("10"), value!("9")));
-        assert!(holds_for("<", value!("apple"), value!("pear")));
-        assert!(holds_for("<", value!("10a"), value!("9")));
+    fn texts_are_equal_only_if_identical() {
+        assert!(!evaluate("==", value!("1.0"), value!("1")));
+        assert!(evaluate(">", value!("10"), value!("9")));
+        assert!(evaluate("<", value!("apple"), value!("pear")));
+        assert!(evaluate("<", value!("10a"), value!("9")));
     }
 
     #[test]
     fn large_integers_in_text_keep_all_digits() {
-        assert!(holds_for("<", value!("9007199254740992"), value!(9_007_199_254_740_993_i64)));
-        assert!(holds_for("==", value!("18446744073709551615"), value!(u64::MAX)));
+        assert!(evaluate("<", value!("9007199254740992"), value!(9_007_199_254_740_993_i64)));
+        assert!(evaluate("==", value!("18446744073709551615"), value!(u64::MAX)));
     }
 
     #[test]
-    fn values_without_an_order_between_them_match_no_order() {
+    fn unordered_values_match_no_ordering_operator() {
         for op in [">", "<", ">=", "<="] {
-            assert!(!holds_for(op, value!("n/a"), value!(10)), "{op}");
-            assert!(!holds_for(op, value!(""), value!(0)), "{op}");
-            assert!(!holds_for(op, value!(null), value!(0)), "{op}");
-            assert!(!holds_for(op, value!("inf"), value!(0)), "{op}");
+            assert!(!evaluate(op, value!("n/a"), value!(10)), "{op}");
+            assert!(!evaluate(op, value!(""), value!(0)), "{op}");
+            assert!(!evaluate(op, value!(null), value!(0)), "{op}");
+            assert!(!evaluate(op, value!("inf"), value!(0)), "{op}");
         }
     }
 
     #[test]
     fn null_equals_only_null() {
-        assert!(holds_for("==", value!(null), value!(null)));
-        assert!(holds_for("!=", value!(null), value!(0)));
-        assert!(holds_for("is_null", value!(null), value!(null)));
-        assert!(holds_for("not_null", value!(0), value!(null)));
+        assert!(evaluate("==", value!(null), value!(null)));
+        assert!(evaluate("!=", value!(null), value!(0)));
+        assert!(evaluate("is_null", value!(null), value!(null)));
+        assert!(evaluate("not_null", value!(0), value!(null)));
     }
 
     #[test]
-    fn texts_lists_and_maps_contain() {
-        assert!(holds_for("contains", value!("Python Programming"), value!("Python")));
-        assert!(holds_for("contains", value!([1, "2"]), value!(2)));
-        assert!(holds_for("contains", value!({"a": 1}), value!("a")));
-        assert!(holds_for("contains", value!(123), value!("23")));
-        assert!(!holds_for("contains", value!(null), value!("a")));
-        assert!(holds_for("not_in", value!("x"), value!(["a", "b"])));
-        assert!(holds_for("starts_with", value!("abc"), value!("ab")));
-        assert!(holds_for("ends_with", value!("abc"), value!("bc")));
+    fn containment_operators_work_on_texts_lists_and_maps() {
+        assert!(evaluate("contains", value!("Python Programming"), value!("Python")));
+        assert!(evaluate("contains", value!([1, "2"]), value!(2)));
+        assert!(evaluate("contains", value!({"a": 1}), value!("a")));
+        assert!(evaluate("contains", value!(123), value!("23")));
+        assert!(!evaluate("contains", value!(null), value!("a")));
+        assert!(evaluate("not_in", value!("x"), value!(["a", "b"])));
+        assert!(evaluate("starts_with", value!("abc"), value!("ab")));
+        assert!(evaluate("ends_with", value!("abc"), value!("bc")));
     }
 
     #[test]
-    fn an_operand_that_can_never_work_is_an_error() {
+    fn unsupported_operand_is_an_error() {
         let error = matches(Operator::In, &value!(1), &value!(1)).unwrap_err();
         assert_eq!(error.code(), "compare.operand");
         assert!(matches(Operator::StartsWith, &value!("1"), &value!(1)).is_err());
     }
 
     #[test]
-    fn an_unknown_operator_lists_the_known_ones() {
+    fn unknown_operator_error_lists_the_valid_operators() {
         let error = "=>".parse::<Operator>().unwrap_err();
         assert_eq!(error.code(), "compare.operator");
         assert!(error.hint().unwrap().contains(">= <="));
     }
 
     #[test]
-    fn the_names_in_documents_are_those_that_parse() {
+    fn serialized_names_match_parsed_names() {
         for (name, operator) in NAMES {
             let json = serde_json::to_value(operator).unwrap();
             assert_eq!(json, name);

@@ -1,4 +1,4 @@
-//! Where files are and how they are opened: paths of documents resolved, checked and bounded.
+//! File access helpers: path resolution, path validation and size-limited reads.
 
 use std::{
     fs::File,
@@ -8,46 +8,46 @@ use std::{
 
 use kailash_core::{Error, ErrorKind, Result, Retry, node::BuildContext, path_text};
 
-/// What the whole form of a reader takes at most unless its config says otherwise: 256 MiB.
+/// Default size limit for a file that is read at once: 256 MiB.
 pub(super) const DEFAULT_MAX_BYTES: u64 = 256 << 20;
 
-/// What one line, row or record of a file may take: 16 MiB.
+/// Maximum size of one line, row or record: 16 MiB.
 pub(super) const MAX_RECORD_BYTES: usize = 16 << 20;
 
-/// The service that says which directory relative paths of nodes start from. Without it they start from the
-/// process's working directory.
+/// The service that sets the base directory for the relative paths of nodes. Without it, they are relative to the
+/// working directory of the process.
 #[derive(Clone, Debug, Default)]
 pub struct WorkDir(pub PathBuf);
 
 impl WorkDir {
-    /// The host's working directory for nodes.
+    /// Returns the host's working directory for nodes.
     pub(crate) fn of(cx: &BuildContext<'_>) -> Self {
         cx.services.get::<Self>().cloned().unwrap_or_default()
     }
 
-    /// The path that `path` of a document stands for; an absolute one stays as it is. Bytes that are not UTF-8 are
-    /// encoded with [`path_text`].
+    /// Resolves a `path` from a document. An absolute path is unchanged. Bytes that are not UTF-8 are encoded with
+    /// [`path_text`].
     #[must_use]
     pub fn resolve(&self, path: &str) -> PathBuf {
         self.0.join(path_text::decode(path))
     }
 
-    /// Like [`WorkDir::resolve`], for a path that is to be opened.
+    /// Like [`WorkDir::resolve`], but validates that the path can be passed to the file system.
     ///
     /// # Errors
-    /// Kind `Invalid`, code `file.path`, if the path is empty or has a NUL in it.
+    /// Kind `Invalid`, code `file.path`, if the path is empty or contains a NUL character.
     pub fn checked(&self, path: &str) -> Result<PathBuf> {
-        let wrong = |message: &str| Err(Error::invalid("file.path", message).at("file path"));
+        let invalid = |message: &str| Err(Error::invalid("file.path", message).at("file path"));
         match path {
-            "" => wrong("the path is empty"),
-            path if path.contains('\0') => wrong("the path has a NUL character in it"),
+            "" => invalid("the path is empty"),
+            path if path.contains('\0') => invalid("the path contains a NUL character"),
             path => Ok(self.resolve(path)),
         }
     }
 }
 
-/// Makes the directory of the file at `path`, and those around it. Blocks.
-pub(super) fn make_directory(path: &Path) -> Result<()> {
+/// Creates the parent directories of the file at `path`. Blocks.
+pub(super) fn create_parent_dirs(path: &Path) -> Result<()> {
     let Some(directory) = path.parent() else { return Ok(()) };
     std::fs::create_dir_all(directory).map_err(|error| Error::io(directory, error))
 }
@@ -63,8 +63,8 @@ pub(super) fn open(path: &Path) -> Result<File> {
     Ok(file)
 }
 
-/// Whether the file at `path` is packed with gzip or zstd or is a workbook, by its first bytes. Blocks.
-pub(super) fn is_packed(path: &Path) -> Result<bool> {
+/// Returns whether the magic bytes of the file at `path` indicate gzip, zstd or a workbook. Blocks.
+pub(super) fn is_compressed(path: &Path) -> Result<bool> {
     let mut head = Vec::new();
     open(path)?.take(4).read_to_end(&mut head).map_err(|error| Error::io(path, error))?;
     Ok(head.starts_with(&[0x1f, 0x8b])
@@ -72,26 +72,26 @@ pub(super) fn is_packed(path: &Path) -> Result<bool> {
         || super::table::is_workbook(&head))
 }
 
-/// Opens the file at `path` for a reader that keeps it whole and takes at most `max_bytes`. Blocks.
+/// Opens the file at `path` to be read at once, and rejects it if it exceeds `max_bytes`. Blocks.
 pub(super) fn open_bounded(path: &Path, max_bytes: u64) -> Result<File> {
     let file = open(path)?;
     let metadata = file.metadata().map_err(|error| Error::io(path, error))?;
     if metadata.len() > max_bytes { Err(too_large(path, max_bytes)) } else { Ok(file) }
 }
 
-/// The content of the file at `path`, if it takes at most `max_bytes`. Blocks.
+/// Reads the file at `path`, and rejects it if it exceeds `max_bytes`. Blocks.
 pub(super) fn read(path: &Path, max_bytes: u64) -> Result<Vec<u8>> {
     let file = open_bounded(path, max_bytes)?;
     let size = file.metadata().map_err(|error| Error::io(path, error))?.len();
     let mut content = Vec::with_capacity(usize::try_from(size).unwrap_or(0).saturating_add(1));
-    // The size of a pipe or device isn't known before it is read.
+    // The size of a pipe or device is unknown until it is read.
     let mut bounded = file.take(max_bytes.saturating_add(1));
     bounded.read_to_end(&mut content).map_err(|error| Error::io(path, error))?;
     if content.len() as u64 > max_bytes { Err(too_large(path, max_bytes)) } else { Ok(content) }
 }
 
 fn too_large(path: &Path, max_bytes: u64) -> Error {
-    let message = format!("{} takes more than {max_bytes} bytes", path.display());
+    let message = format!("{} is larger than {max_bytes} bytes", path.display());
     Error::new(ErrorKind::Limit, "file.too_large", message)
         .with_retry(Retry::Never)
         .with_hint("connect the output as a stream, or raise `max_bytes`")
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn relative_paths_start_from_the_working_directory_and_absolute_ones_stay() {
+    fn only_relative_paths_resolve_against_the_working_directory() {
         let dir = WorkDir("/srv/flows".into());
         assert_eq!(dir.resolve("in.csv"), PathBuf::from("/srv/flows/in.csv"));
         assert_eq!(dir.resolve("/tmp/in.csv"), PathBuf::from("/tmp/in.csv"));
@@ -110,14 +110,14 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_path_and_one_with_nul_are_refused() {
+    fn checked_rejects_an_empty_path_and_nul() {
         for path in ["", "a\0b"] {
             assert_eq!(WorkDir::default().checked(path).unwrap_err().code(), "file.path");
         }
     }
 
     #[test]
-    fn a_directory_and_a_missing_file_are_named() {
+    fn open_reports_a_directory_and_a_missing_file() {
         let error = open("/".as_ref()).unwrap_err();
         assert_eq!(error.code(), "io.is_directory");
         let error = open("/no/such/file".as_ref()).unwrap_err();
@@ -126,13 +126,13 @@ mod tests {
     }
 
     #[test]
-    fn an_endless_device_is_cut_off_at_the_limit() {
+    fn read_of_an_endless_device_stops_at_the_limit() {
         let error = read("/dev/zero".as_ref(), 1000).unwrap_err();
         assert_eq!((error.code(), error.kind()), ("file.too_large", ErrorKind::Limit));
     }
 
     #[test]
-    fn a_name_that_is_not_utf_8_is_confined_by_what_it_resolves_to() {
+    fn policy_applies_to_the_resolved_path_of_a_non_utf_8_name() {
         use std::{ffi::OsStr, os::unix::ffi::OsStrExt};
 
         use crate::policy::{FileAccess, NodePolicy, PolicySettings};

@@ -1,10 +1,10 @@
-//! Recognises the file that a stored position belongs to, whatever its name is now.
+//! File fingerprints, which identify the file that a stored position belongs to, even after a rename.
 //!
 //! ```text
 //! │ first KiB │ ........ │ last KiB │ ........    a hash of each of the two parts
 //! 0                                 length
 //! ```
-//! The content decides, because inodes are reused, survive a truncation, and change when a file is copied.
+//! A fingerprint is based on content, because inodes are reused, survive truncation, and change when a file is copied.
 
 use std::{
     fs::File,
@@ -15,7 +15,7 @@ use std::{
 
 use kailash_core::{FormatVersion, Result, Value, node::StageState};
 
-/// The format of positions in files. 1.1 adds the fingerprint; a state without a number is 1.0.
+/// Format version of stored file positions. 1.1 adds the fingerprint; a state without a version is 1.0.
 const FORMAT: FormatVersion = FormatVersion::new(1, 1);
 
 const FORMAT_KEY: &str = "format";
@@ -24,54 +24,54 @@ const FINGERPRINT_KEY: &str = "fingerprint";
 /// The size of each hashed part.
 pub(super) const PART_BYTES: usize = 1024;
 
-/// What the first `length` bytes of a file are recognised by.
+/// Identifies the first `length` bytes of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Fingerprint {
-    /// Decides between several files whose content matches.
+    /// Breaks the tie between several files whose content matches.
     pub(crate) inode: u64,
     pub(crate) length: u64,
     hashes: [u64; 2],
 }
 
 impl Fingerprint {
-    /// The fingerprint of the first `length` bytes of `file`, or of all if it has fewer. Blocks.
-    pub(crate) fn of(file: &File, length: u64) -> io::Result<Self> {
+    /// Computes the fingerprint of the first `length` bytes of `file`, or of the whole file if it is shorter. Blocks.
+    pub(crate) fn from_file(file: &File, length: u64) -> io::Result<Self> {
         let metadata = file.metadata()?;
         let length = length.min(metadata.len());
         let [head, tail] = parts(length).map(|part| hash_at(file, part));
         Ok(Self { inode: metadata.ino(), length, hashes: [head?, tail?] })
     }
 
-    /// The fingerprint of the first part of `content`, which the file `inode` unpacks to. Blocks.
-    pub(super) fn of_stream(inode: u64, content: impl Read) -> io::Result<Self> {
-        let head = next_bytes(content, PART_BYTES as u64)?;
+    /// Computes the fingerprint of the first part of `content`, the decompressed data of the file `inode`. Blocks.
+    pub(super) fn from_stream(inode: u64, content: impl Read) -> io::Result<Self> {
+        let head = read_up_to(content, PART_BYTES as u64)?;
         Ok(Self { inode, length: head.len() as u64, hashes: [hash(&head), hash(&[])] })
     }
 
-    /// Whether `file` begins with the bytes that this was computed from. Blocks.
+    /// Returns whether `file` starts with the fingerprinted bytes. Blocks.
     pub(crate) fn matches(&self, file: &File) -> io::Result<bool> {
         let [head, tail] = parts(self.length);
         Ok(hash_at(file, head)? == self.hashes[0] && hash_at(file, tail)? == self.hashes[1])
     }
 
-    /// [`Fingerprint::matches`] for content that can only be read in order. Blocks.
+    /// Like [`Fingerprint::matches`], for content that can only be read sequentially. Blocks.
     pub(super) fn matches_stream(&self, mut content: impl Read) -> io::Result<bool> {
         let [head, tail] = parts(self.length);
-        if hash(&next_bytes(&mut content, head.end)?) != self.hashes[0] {
+        if hash(&read_up_to(&mut content, head.end)?) != self.hashes[0] {
             return Ok(false);
         }
         io::copy(&mut (&mut content).take(tail.start - head.end), &mut io::sink())?;
-        Ok(hash(&next_bytes(content, tail.end - tail.start)?) == self.hashes[1])
+        Ok(hash(&read_up_to(content, tail.end - tail.start)?) == self.hashes[1])
     }
 
-    /// The fingerprint in `state`. Release 0.1.0 stored none.
+    /// Loads the fingerprint from `state`. Release 0.1.0 did not store one.
     ///
     /// # Errors
-    /// Code `format.newer` for the state of a later release.
+    /// Code `format.newer` if a later release wrote the state.
     pub(crate) fn load(state: &StageState) -> Result<Option<Self>> {
         let text = |key| state.get(key).and_then(Value::as_str);
-        if let Some(written) = text(FORMAT_KEY) {
-            FORMAT.check(written.parse()?).map_err(|error| error.at("the stored position in a file"))?;
+        if let Some(version) = text(FORMAT_KEY) {
+            FORMAT.check(version.parse()?).map_err(|error| error.at("the stored position in a file"))?;
         }
         Ok(text(FINGERPRINT_KEY).and_then(|text| {
             let mut numbers = text.split(' ').map(|number| u64::from_str_radix(number, 16).ok());
@@ -80,7 +80,7 @@ impl Fingerprint {
         }))
     }
 
-    /// Puts the fingerprint into `state`, under keys that release 0.1.0 ignores.
+    /// Stores the fingerprint in `state`, under keys that release 0.1.0 ignores.
     pub(crate) fn store(&self, state: &mut StageState) {
         if state.get(FORMAT_KEY).is_none() {
             state.set(FORMAT_KEY, FORMAT.to_string());
@@ -100,7 +100,7 @@ fn parts(length: u64) -> [Range<u64>; 2] {
     [0..head, length.saturating_sub(PART_BYTES as u64).max(head)..length]
 }
 
-/// The hash of as much of `part` as the file has.
+/// Hashes the bytes of `part` that exist in the file.
 fn hash_at(file: &File, part: Range<u64>) -> io::Result<u64> {
     let mut buffer = [0; PART_BYTES];
     let (wanted, mut filled) = ((part.end - part.start) as usize, 0);
@@ -115,7 +115,7 @@ fn hash_at(file: &File, part: Range<u64>) -> io::Result<u64> {
     Ok(hash(&buffer[..filled]))
 }
 
-fn next_bytes(content: impl Read, count: u64) -> io::Result<Vec<u8>> {
+fn read_up_to(content: impl Read, count: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     content.take(count).read_to_end(&mut bytes).map(|_| bytes)
 }
@@ -137,27 +137,28 @@ mod tests {
     }
 
     #[test]
-    fn a_file_may_grow_but_not_shrink_or_change_at_its_start_or_its_position() {
+    fn fingerprint_tolerates_growth_but_not_truncation_or_changes() {
         let content: Vec<u8> = (0..5000_u32).map(|n| (n % 251) as u8).collect();
         for length in [1, 1024, 1025, 2047, 4000] {
-            let fingerprint = Fingerprint::of(&file(&content), length as u64).unwrap();
+            let fingerprint = Fingerprint::from_file(&file(&content), length as u64).unwrap();
             let matches = |other: &[u8]| {
                 let matches = fingerprint.matches(&file(other)).unwrap();
                 assert_eq!(fingerprint.matches_stream(other).unwrap(), matches, "{length}");
                 matches
             };
             assert!(matches(&content) && matches(&content[..length]) && !matches(&content[..length - 1]));
-            for (at, is_same) in [(0, false), (length - 1, false), (length, true)] {
+            for (offset, is_same) in [(0, false), (length - 1, false), (length, true)] {
                 let mut changed = content.clone();
-                changed[at] ^= 1;
-                assert_eq!(matches(&changed), is_same, "byte {at} of {length}");
+                changed[offset] ^= 1;
+                assert_eq!(matches(&changed), is_same, "byte {offset} of {length}");
             }
         }
     }
 
     #[test]
-    fn a_position_of_a_later_major_is_refused() {
-        let (mut state, fingerprint) = (StageState::default(), Fingerprint::of(&file(b"a\n"), 2).unwrap());
+    fn load_rejects_a_later_major_version() {
+        let (mut state, fingerprint) =
+            (StageState::default(), Fingerprint::from_file(&file(b"a\n"), 2).unwrap());
         assert_eq!(Fingerprint::load(&state).unwrap(), None);
         fingerprint.store(&mut state);
         assert_eq!(Fingerprint::load(&state).unwrap(), Some(fingerprint));

@@ -1,4 +1,4 @@
-//! The lines of a file, one after the other, in bounded memory.
+//! A line-by-line file reader with bounded memory use.
 
 use std::{
     io::{BufRead, BufReader, Read},
@@ -7,12 +7,12 @@ use std::{
 
 use kailash_core::{Error, ErrorKind, Result, Retry};
 
-use super::{encoding::without_bom, files::MAX_RECORD_BYTES, table::failure};
+use super::{encoding::without_bom, files::MAX_RECORD_BYTES, table::read_error};
 
 const BUFFER_BYTES: usize = 64 << 10;
 
 /// An open file that is read line by line.
-pub(super) struct Lines {
+pub(super) struct LineReader {
     reader: BufReader<Box<dyn Read + Send>>,
     line: Vec<u8>,
     path: PathBuf,
@@ -20,53 +20,54 @@ pub(super) struct Lines {
     bytes: u64,
 }
 
-impl Lines {
-    /// Starts to read `source`, called `path` in messages.
+impl LineReader {
+    /// Creates a reader for `source`. Messages refer to it as `path`.
     pub(super) fn new(source: impl Read + Send + 'static, path: &Path) -> Self {
         let reader = BufReader::with_capacity(BUFFER_BYTES, Box::new(source) as Box<dyn Read + Send>);
         Self { reader, line: Vec::new(), path: path.to_owned(), number: 0, bytes: 0 }
     }
 
-    /// Reads the next line; whether there was one.
+    /// Reads the next line. Returns `false` at the end of the file.
     ///
     /// # Errors
-    /// Kind `Limit`, code `file.line_size`, for a line over 16 MiB; a failed read.
+    /// Kind `Limit`, code `file.line_size`, for a line over 16 MiB. Also fails on I/O errors.
     pub(super) fn advance(&mut self) -> Result<bool> {
-        // What is appended later would pass for a line of its own.
+        // Bytes appended to an unterminated line would be mistaken for a new line.
         if self.lacks_line_break() {
             return Ok(false);
         }
         self.line.clear();
         let mut bounded = (&mut self.reader).take(MAX_RECORD_BYTES as u64 + 1);
-        let read = bounded.read_until(b'\n', &mut self.line).map_err(|error| failure(&self.path, error))?;
+        let read =
+            bounded.read_until(b'\n', &mut self.line).map_err(|error| read_error(&self.path, error))?;
         self.number += 1;
         self.bytes += read as u64;
         if self.line.len() > MAX_RECORD_BYTES {
-            let message = format!("the line takes more than {MAX_RECORD_BYTES} bytes");
+            let message = format!("the line is longer than {MAX_RECORD_BYTES} bytes");
             let error = Error::new(ErrorKind::Limit, "file.line_size", message);
-            return Err(error.with_retry(Retry::Never).at(self.place()));
+            return Err(error.with_retry(Retry::Never).at(self.location()));
         }
         Ok(read > 0)
     }
 
-    /// The line read last, without its end and without a byte order mark.
+    /// Returns the current line without its line ending and byte order mark.
     pub(super) fn line(&self) -> &[u8] {
         let line = self.line.strip_suffix(b"\n").unwrap_or(&self.line);
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         if self.number == 1 { without_bom(line) } else { line }
     }
 
-    /// Whether the file ends within the line read last.
+    /// Returns whether the file ends within the current line.
     pub(super) fn lacks_line_break(&self) -> bool {
         self.line.last().is_some_and(|byte| *byte != b'\n')
     }
 
-    /// Where the line read last stands, for messages.
-    pub(super) fn place(&self) -> String {
+    /// Returns the location of the current line, for messages.
+    pub(super) fn location(&self) -> String {
         format!("{} line {}", self.path.display(), self.number)
     }
 
-    /// How many bytes the lines so far took.
+    /// Returns the number of bytes read so far.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -81,7 +82,7 @@ mod tests {
     fn lines(content: &[u8]) -> Result<Vec<Vec<u8>>> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), content).unwrap();
-        let mut lines = Lines::new(File::open(file.path()).unwrap(), file.path());
+        let mut lines = LineReader::new(File::open(file.path()).unwrap(), file.path());
         let mut all = Vec::new();
         while lines.advance()? {
             all.push(lines.line().to_vec());
@@ -90,23 +91,23 @@ mod tests {
     }
 
     #[test]
-    fn lines_come_without_their_ends_and_the_byte_order_mark() {
+    fn lines_exclude_line_endings_and_the_byte_order_mark() {
         assert_eq!(lines(b"\xef\xbb\xbfa\r\n\nb").unwrap(), [&b"a"[..], b"", b"b"]);
         assert!(lines(b"").unwrap().is_empty());
     }
 
     #[test]
-    fn a_line_over_the_limit_is_refused() {
+    fn oversized_line_is_rejected() {
         let error = lines(&vec![b'x'; MAX_RECORD_BYTES + 1]).unwrap_err();
         assert_eq!(error.code(), "file.line_size");
         assert!(lines(&vec![b'x'; MAX_RECORD_BYTES]).is_ok());
     }
 
     #[test]
-    fn the_rest_of_a_half_written_line_is_no_line_of_its_own() {
+    fn remainder_of_a_partial_line_is_not_a_new_line() {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         std::io::Write::write_all(&mut file, b"fir").unwrap();
-        let mut lines = Lines::new(File::open(file.path()).unwrap(), file.path());
+        let mut lines = LineReader::new(File::open(file.path()).unwrap(), file.path());
         assert!(lines.advance().unwrap() && lines.lacks_line_break());
         std::io::Write::write_all(&mut file, b"st\n").unwrap();
         assert!(!lines.advance().unwrap());

@@ -1,10 +1,9 @@
-//! Nodes that read, change and write data: files in and out, lists filtered, mapped, sorted, aggregated.
+//! Data nodes: file readers and writers, and list operations such as filter, map, sort and aggregate.
 
 mod atomic;
 pub mod compare;
 mod csv;
 mod directory;
-mod early;
 mod encoding;
 pub(crate) mod field;
 mod files;
@@ -13,6 +12,7 @@ mod json;
 mod lines;
 mod list;
 mod rotation;
+mod static_input;
 mod stream;
 pub mod table;
 mod temporary;
@@ -23,10 +23,10 @@ pub use files::WorkDir;
 use kailash_core::{Registry, Result};
 pub use temporary::TemporaryFolder;
 
-/// Registers every type of the family.
+/// Registers all data node types.
 ///
 /// # Errors
-/// Kind `Conflict` if a name is taken.
+/// Kind `Conflict` if a name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<csv::CsvReader>()?;
     registry.register::<csv::CsvWriter>()?;
@@ -41,12 +41,12 @@ pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<directory::DirectoryReader>()?;
     registry.register::<directory::FileDiscovery>()?;
     registry.register::<directory::FileSearch>()?;
-    registry.register::<list::Filter>()?;
-    registry.register::<list::MapItems>()?;
-    registry.register::<list::Sort>()?;
-    registry.register::<list::Join>()?;
-    registry.register::<list::Aggregate>()?;
-    registry.register::<list::Window>()
+    registry.register::<list::FilterNode>()?;
+    registry.register::<list::MapNode>()?;
+    registry.register::<list::SortNode>()?;
+    registry.register::<list::JoinNode>()?;
+    registry.register::<list::AggregateNode>()?;
+    registry.register::<list::WindowNode>()
 }
 
 #[cfg(test)]
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_type_is_found_by_its_names_and_documents_all_its_parameters() {
+    fn every_type_is_registered_and_documents_its_parameters() {
         let mut registry = Registry::new();
         register(&mut registry).unwrap();
         for name in
@@ -64,17 +64,17 @@ mod tests {
         {
             assert!(registry.get(name).is_ok(), "{name}");
         }
-        for this in registry.types() {
-            assert_eq!(this.spec().category, "data");
-            for (name, property) in this.schema()["properties"].as_object().unwrap() {
+        for node_type in registry.types() {
+            assert_eq!(node_type.spec().category, "data");
+            for (name, property) in node_type.schema()["properties"].as_object().unwrap() {
                 let doc = property["description"].as_str().unwrap_or_default();
-                assert!(!doc.is_empty(), "{}.{name} has no description", this.spec().name);
+                assert!(!doc.is_empty(), "{}.{name} has no description", node_type.spec().name);
             }
         }
     }
 
     #[tokio::test]
-    async fn a_csv_file_is_filtered_into_a_json_file_as_kailash_users_know_it() {
+    async fn sdk_style_csv_to_filtered_json_pipeline_works() {
         let mut registry = Registry::new();
         register(&mut registry).unwrap();
         let dir = tempfile::tempdir().unwrap();
@@ -86,17 +86,17 @@ mod tests {
         let reader = value!({"file_path": "in.csv", "headers": true, "delimiter": ","});
         let read = node("CSVReaderNode", reader).run(value!({})).await.unwrap();
         let filter = node("FilterNode", value!({"field": "value", "operator": ">=", "value": 10}));
-        let kept = filter.run(value!({"data": (read.get("data").cloned())})).await.unwrap();
+        let filtered = filter.run(value!({"data": (read.get("data").cloned())})).await.unwrap();
         let writer = node("JSONWriterNode", value!({"file_path": "out.json", "indent": 2}));
-        let kept = kept.get("filtered_data").cloned();
-        let written = writer.run(value!({"data": (kept.clone())})).await.unwrap();
+        let filtered = filtered.get("filtered_data").cloned();
+        let written = writer.run(value!({"data": (filtered.clone())})).await.unwrap();
         assert_eq!(Value::from(written), value!({"file_path": "out.json"}));
         let expected =
             value!([{"id": "1", "name": "a", "value": "10"}, {"id": "2", "name": "b", "value": "20"}]);
-        assert_eq!(kept, Some(expected.clone()));
-        let back = node("JSONReaderNode", value!({"file_path": "out.json"})).run(value!({})).await.unwrap();
+        assert_eq!(filtered, Some(expected.clone()));
+        let reread = node("JSONReaderNode", value!({"file_path": "out.json"})).run(value!({})).await.unwrap();
         let sort = node("Sort", value!({"field": "value", "reverse": false}));
-        let sorted = sort.run(value!({"data": (back.get("data").cloned())})).await.unwrap();
+        let sorted = sort.run(value!({"data": (reread.get("data").cloned())})).await.unwrap();
         assert_eq!(sorted.get("sorted_data"), Some(&expected));
     }
 }

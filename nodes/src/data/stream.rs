@@ -1,10 +1,10 @@
-//! Files as sources and stages: blocking readers and writers moved to a blocking thread for each batch, and back.
+//! Adapters that run blocking file readers and writers as stream sources and stages, one batch per blocking task.
 //!
 //! ```text
-//! pull:    Held ──take──> cx.blocking(read ≤ 1024 rows, ≤ 1 MiB) ──put back──> Held, emit
-//! process: Held ──take──> cx.blocking(write the batch)           ──put back──> Held
+//! pull:    BlockingHandle ──take──> cx.blocking(read ≤ 1024 rows, ≤ 1 MiB) ──put back──> BlockingHandle, emit
+//! process: BlockingHandle ──take──> cx.blocking(write the batch)           ──put back──> BlockingHandle
 //! ```
-//! A failure or cancellation drops what is held; a writer then removes its temporary file.
+//! A failure or cancellation drops the reader or writer. A dropped writer removes its temporary file.
 
 use async_trait::async_trait;
 use kailash_core::{
@@ -13,20 +13,20 @@ use kailash_core::{
     node::{Context, Emit, Item, Outcome, Outputs, Progress, Source, Stage},
 };
 
-/// Rows of one batch at most.
+/// Maximum number of rows in a batch.
 pub(super) const BATCH_ROWS: usize = 1024;
-/// Bytes after which a batch takes no further row.
+/// A batch is complete once it reaches this size.
 const BATCH_BYTES: u64 = 1 << 20;
 
 /// A blocking reader of rows.
-pub(super) trait Rows: Send + Sized + 'static {
-    /// The next row; `None` at the end.
+pub(super) trait RowReader: Send + Sized + 'static {
+    /// Returns the next row, or `None` at the end.
     fn next_row(&mut self) -> Result<Option<Value>>;
-    /// How many bytes the rows so far took.
+    /// Returns the number of bytes read so far.
     fn bytes_read(&self) -> u64;
 
-    /// Up to `limit` rows; none at the end.
-    fn batch(&mut self, limit: usize) -> Result<Vec<Value>> {
+    /// Reads up to `limit` rows. The result is empty at the end.
+    fn read_batch(&mut self, limit: usize) -> Result<Vec<Value>> {
         let mut rows = Vec::new();
         let start = self.bytes_read();
         while rows.len() < BATCH_ROWS.min(limit) && self.bytes_read() - start < BATCH_BYTES {
@@ -36,21 +36,22 @@ pub(super) trait Rows: Send + Sized + 'static {
         Ok(rows)
     }
 
-    /// The next rows as columns. After `None`, [`Rows::batch`] has them in another form, or shows the end.
-    fn columns(&mut self) -> Result<Option<Columns>> {
+    /// Reads the next rows as columns. After `None`, call [`RowReader::read_batch`], which returns the rows or signals
+    /// the end.
+    fn read_columns(&mut self) -> Result<Option<Columns>> {
         Ok(None)
     }
 
-    /// The next rows, as columns if those are wanted and the rows have that form; none at the end.
-    fn chunk(&mut self, wants_columns: bool, limit: usize) -> Result<Chunk> {
-        match if wants_columns { self.columns()? } else { None } {
-            Some(columns) => Ok(Chunk::Columns(columns)),
-            None => self.batch(limit).map(Chunk::Rows),
+    /// Reads the next rows, as columns if requested and possible. The result is empty at the end.
+    fn read_chunk(&mut self, wants_columns: bool, limit: usize) -> Result<RowChunk> {
+        match if wants_columns { self.read_columns()? } else { None } {
+            Some(columns) => Ok(RowChunk::Columns(columns)),
+            None => self.read_batch(limit).map(RowChunk::Rows),
         }
     }
 
-    /// Skips `count` rows; whether there were as many.
-    fn pass_over(&mut self, count: u64, cx: &Context) -> Result<bool> {
+    /// Skips `count` rows. Returns `false` if there are fewer.
+    fn skip_rows(&mut self, count: u64, cx: &Context) -> Result<bool> {
         for row in 0..count {
             if row % BATCH_ROWS as u64 == 0 {
                 cx.check()?;
@@ -62,8 +63,8 @@ pub(super) trait Rows: Send + Sized + 'static {
         Ok(true)
     }
 
-    /// All rows.
-    fn all(mut self, cx: &Context) -> Result<Vec<Value>> {
+    /// Reads all remaining rows.
+    fn read_all(mut self, cx: &Context) -> Result<Vec<Value>> {
         let mut rows = Vec::new();
         while let Some(row) = self.next_row()? {
             rows.push(row);
@@ -75,13 +76,13 @@ pub(super) trait Rows: Send + Sized + 'static {
     }
 }
 
-/// Rows in either form.
-pub(super) enum Chunk {
+/// A batch of rows, either as values or as columns.
+pub(super) enum RowChunk {
     Rows(Vec<Value>),
     Columns(Columns),
 }
 
-impl Chunk {
+impl RowChunk {
     pub(super) fn len(&self) -> usize {
         match self {
             Self::Rows(rows) => rows.len(),
@@ -97,14 +98,14 @@ impl Chunk {
     }
 }
 
-/// A blocking writer of rows that leaves no trace unless it is finished.
-pub(super) trait Sink: Send + Sized + 'static {
+/// A blocking writer of rows. It leaves no file behind unless it is finished.
+pub(super) trait RowWriter: Send + Sized + 'static {
     /// Writes a row.
     fn write_row(&mut self, row: &Value) -> Result<()>;
-    /// Completes the file and says how many rows it has.
+    /// Completes the file and returns its row count.
     fn finish(self) -> Result<u64>;
 
-    /// Writes rows, looking now and then whether to go on.
+    /// Writes rows and checks for cancellation periodically.
     fn write_all(&mut self, rows: &[Value], cx: &Context) -> Result<()> {
         for segment in segments(rows) {
             cx.check()?;
@@ -116,84 +117,84 @@ pub(super) trait Sink: Send + Sized + 'static {
         Ok(())
     }
 
-    /// Writes the given rows of `columns`.
+    /// Writes the selected `rows` of `columns`.
     fn write_columns(&mut self, columns: &Columns, rows: &[u32]) -> Result<()> {
         rows.iter().try_for_each(|row| self.write_row(&columns.row(*row).into()))
     }
 }
 
-type Open<T> = Box<dyn FnOnce() -> Result<T> + Send>;
+type OpenFn<T> = Box<dyn FnOnce() -> Result<T> + Send>;
 
-/// Something blocking, opened at its first use and gone after its first failure.
-pub(super) enum Held<T> {
+/// A blocking resource that is opened on first use and dropped on its first failure.
+pub(super) enum BlockingHandle<T> {
     /// Not opened yet.
-    Closed(Open<T>),
-    /// At hand.
+    Closed(OpenFn<T>),
+    /// Open and idle.
     Ready(T),
-    /// At work, finished, or failed.
-    Gone,
+    /// In use, finished or failed.
+    Consumed,
 }
 
-impl<T: Send + 'static> Held<T> {
-    /// Something to be opened on a blocking thread.
-    pub(super) fn closed(open: impl FnOnce() -> Result<T> + Send + 'static) -> Self {
+impl<T: Send + 'static> BlockingHandle<T> {
+    /// Creates a handle that calls `open` on a blocking thread at first use.
+    pub(super) fn lazy(open: impl FnOnce() -> Result<T> + Send + 'static) -> Self {
         Self::Closed(Box::new(open))
     }
 
-    fn ready(self) -> Result<T> {
+    fn into_inner(self) -> Result<T> {
         match self {
             Self::Closed(open) => open(),
-            Self::Ready(thing) => Ok(thing),
-            Self::Gone => Err(Error::internal("a file was used after its end or failure")),
+            Self::Ready(resource) => Ok(resource),
+            Self::Consumed => Err(Error::internal("a file was used after it was finished or had failed")),
         }
     }
 
-    /// Runs `job` on it, on a blocking thread.
+    /// Runs `job` with the resource on a blocking thread.
     pub(super) async fn with<R: Send + 'static>(
         &mut self,
         cx: &Context,
         job: impl FnOnce(&mut T) -> Result<R> + Send + 'static,
     ) -> Result<R> {
-        let held = std::mem::replace(self, Self::Gone);
-        let work = move || {
-            let mut thing = held.ready()?;
-            job(&mut thing).map(|result| (thing, result))
+        let handle = std::mem::replace(self, Self::Consumed);
+        let task = move || {
+            let mut resource = handle.into_inner()?;
+            job(&mut resource).map(|result| (resource, result))
         };
-        let (thing, result) = cx.blocking(work).await?;
-        *self = Self::Ready(thing);
+        let (resource, result) = cx.blocking(task).await?;
+        *self = Self::Ready(resource);
         Ok(result)
     }
 
-    /// Runs `job` on it for the last time.
-    async fn end<R: Send + 'static>(
+    /// Runs `job` on a blocking thread and consumes the resource.
+    async fn consume<R: Send + 'static>(
         &mut self,
         cx: &Context,
         job: impl FnOnce(T) -> Result<R> + Send + 'static,
     ) -> Result<R> {
-        let held = std::mem::replace(self, Self::Gone);
-        cx.blocking(move || job(held.ready()?)).await
+        let handle = std::mem::replace(self, Self::Consumed);
+        cx.blocking(move || job(handle.into_inner()?)).await
     }
 }
 
-/// A source of rows that keeps no position.
+/// A source of rows that does not checkpoint its position.
 pub(super) struct FileSource<R> {
-    rows: Held<R>,
-    /// The output port that rows leave from.
+    rows: BlockingHandle<R>,
+    /// The output port on which rows are emitted.
     port: usize,
 }
 
-impl<R: Rows> FileSource<R> {
-    /// A source of `rows`, which leave from output `port`.
-    pub(super) fn new(rows: Held<R>, port: usize) -> Self {
+impl<R: RowReader> FileSource<R> {
+    /// Creates a source that emits `rows` on output `port`.
+    pub(super) fn new(rows: BlockingHandle<R>, port: usize) -> Self {
         Self { rows, port }
     }
 }
 
 #[async_trait]
-impl<R: Rows> Source for FileSource<R> {
+impl<R: RowReader> Source for FileSource<R> {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
         let (wants_columns, limit) = (out.carries_columns(), out.room());
-        let chunk = self.rows.with(cx, move |rows| rows.chunk(wants_columns, limit)).await?;
+        let chunk = self.rows.with(cx, move |rows| rows.read_chunk(wants_columns, limit)).await?;
         if chunk.len() == 0 {
             return Ok(Progress::End);
         }
@@ -202,16 +203,16 @@ impl<R: Rows> Source for FileSource<R> {
     }
 }
 
-/// A stage that writes the rows it gets to a file and gives `file_path` and `rows_written`.
+/// A stage that writes its input rows to a file and outputs `file_path` and `rows_written`.
 pub(super) struct FileStage<S> {
     /// The writer.
-    pub(super) sink: Held<S>,
-    /// The path as it was given.
+    pub(super) sink: BlockingHandle<S>,
+    /// The path as configured.
     pub(super) file_path: Text,
 }
 
 #[async_trait]
-impl<S: Sink> Stage for FileStage<S> {
+impl<S: RowWriter> Stage for FileStage<S> {
     async fn process(
         &mut self,
         _port: usize,
@@ -219,8 +220,8 @@ impl<S: Sink> Stage for FileStage<S> {
         cx: &Context,
         _out: &mut dyn Emit,
     ) -> Result<()> {
-        let (rows, check) = (Item::values(items), cx.clone());
-        self.sink.with(cx, move |sink| sink.write_all(&rows, &check)).await
+        let (rows, task_cx) = (Item::values(items), cx.clone());
+        self.sink.with(cx, move |sink| sink.write_all(&rows, &task_cx)).await
     }
 
     async fn process_columns(
@@ -234,27 +235,27 @@ impl<S: Sink> Stage for FileStage<S> {
     }
 
     async fn finish(&mut self, cx: &Context, _out: &mut dyn Emit) -> Result<Outputs> {
-        let rows = self.sink.end(cx, S::finish).await?;
-        Ok(written(&self.file_path, rows))
+        let rows = self.sink.consume(cx, S::finish).await?;
+        Ok(writer_outputs(&self.file_path, rows))
     }
 }
 
-/// Writes `rows` as a whole and gives `file_path` and `rows_written`.
-pub(super) async fn write_whole<S: Sink>(
+/// Writes all `rows` at once and outputs `file_path` and `rows_written`.
+pub(super) async fn write_rows<S: RowWriter>(
     open: impl FnOnce() -> Result<S> + Send + 'static,
     rows: Vec<Value>,
     file_path: Text,
     cx: &Context,
 ) -> Result<Outcome> {
-    let check = cx.clone();
+    let task_cx = cx.clone();
     let rows = cx.blocking(move || {
         let mut sink = open()?;
-        sink.write_all(&rows, &check)?;
+        sink.write_all(&rows, &task_cx)?;
         sink.finish()
     });
-    Ok(written(&file_path, rows.await?).into())
+    Ok(writer_outputs(&file_path, rows.await?).into())
 }
 
-fn written(file_path: &Text, rows: u64) -> Outputs {
+fn writer_outputs(file_path: &Text, rows: u64) -> Outputs {
     [Some(Value::Str(file_path.clone())), Some(Value::from(rows))].into_iter().collect()
 }

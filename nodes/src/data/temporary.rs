@@ -1,7 +1,8 @@
-//! Temporary files and folders that do not pile up when their process is killed. Everything here blocks.
+//! Temporary files and folders that are cleaned up after their process is killed. All functions block.
 //!
-//! Each is called `.kailash-RANDOM.tmp`, and its creator holds a lock on it (`flock`). The kernel releases the lock when the
-//! process ends, so one that can be locked is abandoned. Making one removes the abandoned ones beside it.
+//! Each is named `.kailash-RANDOM.tmp`, and its creator holds a lock on it (`flock`). The kernel releases the lock when
+//! the process ends, so an entry that can be locked is abandoned. Creating an entry removes the abandoned ones in the
+//! same folder.
 
 use std::{
     collections::VecDeque,
@@ -18,18 +19,20 @@ use tempfile::{Builder, NamedTempFile, TempDir};
 
 const PREFIX: &str = ".kailash-";
 const SUFFIX: &str = ".tmp";
-/// So many that no name which a person chose has this form.
+/// Long enough that no user-chosen name has this form.
 const RANDOM_CHARACTERS: usize = 20;
 
-/// A folder with more entries is listed once in [`SWEEP_INTERVAL`], so that filling it does not take quadratic time.
+/// A folder with more entries is swept only once per [`SWEEP_INTERVAL`], so that filling it does not take quadratic
+/// time.
 const LARGE_FOLDER_ENTRIES: usize = 256;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 const MAX_LARGE_FOLDERS: usize = 256;
 
-/// The large folders that were swept lately, the oldest first. Only a cache: writers have no service to keep it in.
+/// Recently swept large folders, oldest first. This is only a cache; it is static because writers have no service to
+/// store it in.
 static LARGE_FOLDERS: Mutex<VecDeque<(PathBuf, Instant)>> = Mutex::new(VecDeque::new());
 
-/// A folder for its owner alone, which is removed when it is dropped.
+/// A folder that only its owner can access. It is removed on drop.
 #[derive(Debug)]
 pub struct TemporaryFolder {
     folder: TempDir,
@@ -37,13 +40,13 @@ pub struct TemporaryFolder {
 }
 
 impl TemporaryFolder {
-    /// Makes a folder in `parent`.
+    /// Creates a temporary folder in `parent`.
     ///
     /// # Errors
-    /// A parent that is missing or cannot be written.
+    /// Fails if `parent` is missing or not writable.
     pub fn new_in(parent: &Path) -> Result<Self> {
         Self::remove_abandoned(parent);
-        let make = || loop {
+        let create = || loop {
             let folder = builder(0o700).tempdir_in(parent)?;
             match File::open(folder.path()) {
                 Ok(lock) if claim(&lock, folder.path()) => return Ok(Self { folder, _lock: lock }),
@@ -51,10 +54,10 @@ impl TemporaryFolder {
                 _ => {}
             }
         };
-        make().map_err(|error| Error::io(parent, error))
+        create().map_err(|error| Error::io(parent, error))
     }
 
-    /// Where it is.
+    /// Returns the path of the folder.
     #[must_use]
     pub fn path(&self) -> &Path {
         self.folder.path()
@@ -66,10 +69,11 @@ impl TemporaryFolder {
     }
 }
 
-/// Makes a temporary file in `folder`.
+/// Creates a temporary file in `folder`.
 pub(super) fn create_file(folder: &Path, mode: u32) -> io::Result<NamedTempFile> {
     let large_folders = || LARGE_FOLDERS.lock().unwrap_or_else(PoisonError::into_inner);
-    let was_swept = large_folders().iter().any(|(path, at)| path == folder && at.elapsed() < SWEEP_INTERVAL);
+    let was_swept =
+        large_folders().iter().any(|(path, swept_at)| path == folder && swept_at.elapsed() < SWEEP_INTERVAL);
     if !was_swept && remove_abandoned_files(folder) > LARGE_FOLDER_ENTRIES {
         let mut large_folders = large_folders();
         if large_folders.len() >= MAX_LARGE_FOLDERS {
@@ -97,12 +101,12 @@ fn builder(mode: u32) -> Builder<'static, 'static> {
     builder
 }
 
-/// Locks what was just made at `path`. False if a sweep was faster and has removed it.
-fn claim(made: &File, path: &Path) -> bool {
-    match made.try_lock() {
+/// Locks the newly created entry at `path`. Returns `false` if a concurrent sweep got to it first.
+fn claim(file: &File, path: &Path) -> bool {
+    match file.try_lock() {
         Ok(()) => fs::symlink_metadata(path).is_ok(),
         Err(fs::TryLockError::WouldBlock) => false,
-        // The file system has no locks, so no sweep gets one either.
+        // The file system does not support locks, so a sweep cannot lock the entry either.
         Err(fs::TryLockError::Error(_)) => true,
     }
 }
@@ -119,7 +123,7 @@ fn sweep(folder: &Path, is_wanted: fn(&FileType) -> bool, remove: fn(&Path) -> i
         {
             continue;
         }
-        // In a shared folder, another user may have put a link or a pipe there since it was listed.
+        // In a shared folder, another user may have replaced the entry with a symlink or a pipe since the listing.
         let (path, flags) = (entry.path(), libc::O_NOFOLLOW | libc::O_NONBLOCK);
         let Ok(file) = File::options().read(true).custom_flags(flags).open(&path) else { continue };
         if file.try_lock_shared().is_ok() {
@@ -145,10 +149,10 @@ mod tests {
     use crate::AtomicFile;
 
     #[test]
-    fn a_writer_removes_abandoned_files_and_nothing_else() {
+    fn writer_removes_only_abandoned_files() {
         let dir = tempfile::tempdir().unwrap();
-        let mut living = AtomicFile::create(&dir.path().join("living.txt")).unwrap();
-        // Closed without being removed, as by a kill.
+        let mut live = AtomicFile::create(&dir.path().join("living.txt")).unwrap();
+        // Close the file without removing it, as a killed process would.
         let (_, abandoned) = create_file(dir.path(), 0o600).unwrap().keep().unwrap();
         let others = [".tmpAb12Cd", ".kailash-settings.tmp", "kept.txt"].map(|name| dir.path().join(name));
         others.iter().for_each(|path| fs::write(path, "x").unwrap());
@@ -158,13 +162,13 @@ mod tests {
         AtomicFile::create(&dir.path().join("other.txt")).unwrap().commit().unwrap();
         assert!(!abandoned.exists());
         assert!(others.iter().all(|path| path.exists()) && link.exists());
-        living.write_all(b"whole").unwrap();
-        living.commit().unwrap();
+        live.write_all(b"whole").unwrap();
+        live.commit().unwrap();
         assert_eq!(fs::read(dir.path().join("living.txt")).unwrap(), b"whole");
     }
 
     #[test]
-    fn writers_in_one_folder_never_remove_the_files_of_each_other() {
+    fn concurrent_writers_do_not_remove_each_others_files() {
         let dir = tempfile::tempdir().unwrap();
         std::thread::scope(|scope| {
             for _ in 0..4 {
@@ -180,13 +184,13 @@ mod tests {
     }
 
     #[test]
-    fn a_new_folder_removes_abandoned_folders_and_leaves_living_ones() {
+    fn new_folder_removes_only_abandoned_folders() {
         let dir = tempfile::tempdir().unwrap();
-        let living = TemporaryFolder::new_in(dir.path()).unwrap();
+        let live = TemporaryFolder::new_in(dir.path()).unwrap();
         let abandoned = builder(0o700).tempdir_in(dir.path()).unwrap().keep();
         fs::write(abandoned.join("socket"), "").unwrap();
         let new = TemporaryFolder::new_in(dir.path()).unwrap();
-        assert!(living.path().exists() && !abandoned.exists());
+        assert!(live.path().exists() && !abandoned.exists());
         assert_eq!(fs::metadata(new.path()).unwrap().mode() & 0o777, 0o700);
     }
 }

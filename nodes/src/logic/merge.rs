@@ -155,7 +155,7 @@ fn merge_maps(values: Vec<Value>, key: Option<&str>, cx: &Context) -> Result<Val
     let mut rows: Vec<Map> = Vec::new();
     let mut places: HashMap<String, usize> = HashMap::new();
     let values: Vec<Value> = values.into_iter().flat_map(items).collect();
-    Field::new(key).check_in(&values, cx)?;
+    Field::new(key).check_present(&values, cx)?;
     for value in values {
         let row = value.into_map().map_err(|other| {
             Error::invalid(

@@ -204,7 +204,7 @@ impl Files {
 
     fn fingerprint(&self) -> Result<Fingerprint> {
         let file = self.file.as_ref().ok_or_else(|| Error::internal("no file is open"))?;
-        Fingerprint::of(file, self.length).map_err(|error| Error::io(&self.path(self.number), error))
+        Fingerprint::from_file(file, self.length).map_err(|error| Error::io(&self.path(self.number), error))
     }
 
     /// Creates a file with a number that was not used yet.

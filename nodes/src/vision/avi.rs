@@ -87,7 +87,7 @@ impl Avi {
 
     /// What the file is recognised by, up to the next chunk.
     pub(super) fn fingerprint(&self) -> Result<Fingerprint> {
-        Fingerprint::of(&self.file, self.at).map_err(|error| Error::io(&self.path, error))
+        Fingerprint::from_file(&self.file, self.at).map_err(|error| Error::io(&self.path, error))
     }
 
     /// Whether this is the file that `fingerprint` was computed from.

@@ -1,16 +1,16 @@
-//! Rows are added to files of all kinds, and nothing that was in them is lost.
+//! Tests that appending rows to a CSV file preserves its existing content.
 
 use std::path::Path;
 
 use kailash_core::{Error, Result, Value, value};
 
 use super::{
-    row_text::{LineEnding, RowFormat},
-    table_file::{Extra, Options, TableFile},
+    row_format::{LineEnding, RowFormat},
+    table_file::{CsvFileWriter, CsvWriteOptions, ExtraKeys},
 };
-use crate::data::stream::Sink;
+use crate::data::stream::RowWriter;
 
-fn options() -> Options {
+fn options() -> CsvWriteOptions {
     let rows = RowFormat {
         delimiter: b',',
         line_ending: LineEnding::Lf,
@@ -18,17 +18,24 @@ fn options() -> Options {
         for_spreadsheets: false,
     };
     let encoding = "utf-8".parse().unwrap();
-    Options { headers: true, append: true, extra: Extra::Add, encoding, rows, create_directories: false }
+    CsvWriteOptions {
+        headers: true,
+        append: true,
+        extra: ExtraKeys::Add,
+        encoding,
+        rows,
+        create_directories: false,
+    }
 }
 
-fn append(path: &Path, options: Options, rows: &Value) -> Result<u64> {
-    let mut file = TableFile::create(path, options)?;
+fn append(path: &Path, options: CsvWriteOptions, rows: &Value) -> Result<u64> {
+    let mut file = CsvFileWriter::create(path, options)?;
     rows.as_list().unwrap().iter().try_for_each(|row| file.write_row(row))?;
     file.finish()
 }
 
-/// What the file `name` with `content` holds after `rows` were added.
-fn appended(name: &str, content: &[u8], options: Options, rows: &Value) -> (Vec<u8>, Option<Error>) {
+/// Returns the content of the file `name` after `rows` are appended to `content`, and the error, if any.
+fn appended(name: &str, content: &[u8], options: CsvWriteOptions, rows: &Value) -> (Vec<u8>, Option<Error>) {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join(name);
     std::fs::write(&path, content).unwrap();
@@ -44,7 +51,7 @@ fn text(content: &str, rows: &Value) -> String {
 }
 
 #[test]
-fn without_a_new_column_the_file_stays_as_it_was() {
+fn append_without_new_columns_preserves_existing_bytes() {
     for (content, row, line) in [
         ("city,,note\nWien,x,good\nGraz,y,\n", value!({"city": "Linz", "note": "ok"}), "Linz,,ok\n"),
         ("Report\n\nday,km\nMo,5\n", value!({"km": 6, "day": "Tu"}), "Tu,6\n"),
@@ -56,8 +63,8 @@ fn without_a_new_column_the_file_stays_as_it_was() {
 }
 
 #[test]
-fn a_new_column_leaves_lines_above_and_cells_as_they_were() {
-    for (content, row, wanted) in [
+fn new_column_preserves_the_preamble_and_existing_cells() {
+    for (content, row, expected) in [
         (
             "city,,note\nWien,x,good\nGraz,y,\n",
             value!({"city": "Linz", "km": 5}),
@@ -71,19 +78,19 @@ fn a_new_column_leaves_lines_above_and_cells_as_they_were() {
         ("a,a,\n1,2,\n", value!({"a": 3, "b": 4}), "a,a,,b\n1,2,,\n3,,,4\n"),
         ("a, b\n1, \"2, 3\"\n", value!({"a": 4, "c": 5}), "a, b, c\n1, \"2, 3\", \n4,,5\n"),
     ] {
-        assert_eq!(text(content, &value!([row])), wanted);
+        assert_eq!(text(content, &value!([row])), expected);
     }
 }
 
 #[test]
-fn what_cannot_be_added_to_safely_is_refused_and_stays() {
+fn unsafe_append_is_rejected_and_leaves_the_file_unchanged() {
     let row = value!([{"day": "Tu", "new": 1}]);
     let gzip = b"\x1f\x8b\x08\0\0\0\0\0\0\x03\x03\0\0\0\0\0\0\0\0\0";
     for (name, content, code, hint) in [
-        ("log.csv.gz", &gzip[..], "csv.append", "unpack it"),
-        ("log.csv", &gzip[..], "csv.append", "unpack it"),
-        ("log.csv.ZST", b"", "csv.append", "unpack it"),
-        ("log.csv", b"day,km\nMo,5,6\n", "csv.row", "before the row is mended"),
+        ("log.csv.gz", &gzip[..], "csv.append", "decompress it"),
+        ("log.csv", &gzip[..], "csv.append", "decompress it"),
+        ("log.csv.ZST", b"", "csv.append", "decompress it"),
+        ("log.csv", b"day,km\nMo,5,6\n", "csv.row", "fix the row"),
         ("log.csv", b"day,km\nMo,5\nTu,\"6\n", "csv.quote", "close the quote"),
         ("log.csv", b"Report\n\nname,km\nAnn,5\n", "csv.append", "a column of the file"),
         ("log.csv", b"Report, \"new\n\nday,km\nMo,5\n", "csv.append", "a column of the file"),
@@ -93,14 +100,14 @@ fn what_cannot_be_added_to_safely_is_refused_and_stays() {
         assert_eq!((error.code(), after.as_slice()), (code, content), "{error:?}");
         assert!(error.hint().unwrap().contains(hint), "{error:?}");
     }
-    let latin = Options { encoding: "windows-1252".parse().unwrap(), ..options() };
+    let latin = CsvWriteOptions { encoding: "windows-1252".parse().unwrap(), ..options() };
     let (_, error) = appended("t.csv", "day\nMärz\n".as_bytes(), latin, &row);
     assert_eq!(error.unwrap().hint(), Some("set `encoding` to `utf-8`"));
 }
 
 #[test]
-fn encodings_and_marked_names_are_kept() {
-    let utf_16 = Options { encoding: "utf-16".parse().unwrap(), ..options() };
+fn append_preserves_the_encoding_and_escaped_names() {
+    let utf_16 = CsvWriteOptions { encoding: "utf-16".parse().unwrap(), ..options() };
     let bytes = |text: &str| {
         let units = std::iter::once(0xfeff).chain(text.encode_utf16());
         units.flat_map(u16::to_le_bytes).collect::<Vec<u8>>()
@@ -110,14 +117,14 @@ fn encodings_and_marked_names_are_kept() {
     assert!(error.is_none(), "{error:?}");
     assert_eq!(after, bytes("day,new\nMärz,\nTu,ж\n"));
 
-    let mut marked = options();
-    marked.rows.for_spreadsheets = true;
-    let (after, _) = appended("t.csv", b"'=a,km\n=1,2\n", marked, &value!([{"=a": 3, "b": "=4"}]));
+    let mut escaped = options();
+    escaped.rows.for_spreadsheets = true;
+    let (after, _) = appended("t.csv", b"'=a,km\n=1,2\n", escaped, &value!([{"=a": 3, "b": "=4"}]));
     assert_eq!(String::from_utf8(after).unwrap(), "'=a,km,b\n=1,2,\n3,,'=4\n");
 }
 
 #[test]
-fn runs_that_append_at_the_same_time_lose_no_rows() {
+fn concurrent_appends_lose_no_rows() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("log.csv");
     std::thread::scope(|scope| {

@@ -1,7 +1,7 @@
-//! The file that rows are added to: where its table begins, and a copy of it that has room for new columns.
+//! The target file of an append: locates its header and copies it, adding new columns if needed.
 //!
-//! Without a new column the copy has the same bytes. With one, each row gets cells at its end and stays as it stands
-//! otherwise: with its quotes, its line end, and the lines above the header.
+//! Without new columns, the copy is byte-identical. With new columns, each row gains cells at its end. Quotes, line
+//! endings and the lines above the header are preserved.
 
 use std::{
     fs::File,
@@ -12,8 +12,8 @@ use std::{
 use kailash_core::{Error, Result, Text, Value};
 
 use super::{
-    records::{Record, Records},
-    table_file::Options,
+    records::{RawRecord, RawRecordReader},
+    table_file::CsvWriteOptions,
 };
 use crate::data::{
     atomic::AtomicFile,
@@ -22,39 +22,40 @@ use crate::data::{
     table::{Table, TableSettings},
 };
 
-/// Lines among which a header is looked for.
+/// Maximum number of lines searched for the header.
 const MAX_LINES_ABOVE: u64 = 1000;
-/// Lines among which another header is looked for if the one that was found has no key of the row.
+/// Number of lines searched for another header if the detected one shares no key with the row.
 const TITLE_LINES: u64 = 20;
 
-/// A file with a table.
+/// An existing CSV file that rows are appended to.
 pub(super) struct ExistingFile {
     path: PathBuf,
-    /// The names by which rows have their cells, also for columns that the header leaves unnamed.
+    /// The column names, including generated names for columns that the header leaves unnamed.
     pub(super) columns: Vec<Text>,
     lines_above: u64,
-    /// Whether a space stands behind each delimiter.
+    /// Whether a space follows each delimiter.
     is_spaced: bool,
 }
 
 impl ExistingFile {
-    /// Looks at the file at `path`, to which `first` and other rows are to be added; `None` if it is not there or empty.
+    /// Inspects the file at `path`. `first` is the first row to append. Returns `None` if the file is missing or empty.
     ///
     /// # Errors
-    /// Code `csv.append` if the file has another delimiter or encoding than the rows would get, or no certain header.
-    pub(super) fn open(path: &Path, options: &Options, first: &Value) -> Result<Option<Self>> {
+    /// Code `csv.append` if the file's delimiter or encoding differs from that of the new rows, or its header is
+    /// ambiguous.
+    pub(super) fn open(path: &Path, options: &CsvWriteOptions, first: &Value) -> Result<Option<Self>> {
         if !path.exists() || byte_order_mark(path)?.1 {
             return Ok(None);
         }
-        let table = recognised(path, options)?;
+        let table = open_table(path, options)?;
         check_format(&table, path, options)?;
-        let (lines_above, mut columns) = header(&table, path, options, first)?;
+        let (lines_above, mut columns) = find_header(&table, path, options, first)?;
         let mut file = Self { path: path.to_owned(), columns: Vec::new(), lines_above, is_spaced: false };
         if options.headers {
             let rows = file.first_rows(options)?;
-            file.is_spaced = rows.len() == 2 && rows.iter().all(Record::has_spaces);
+            file.is_spaced = rows.len() == 2 && rows.iter().all(RawRecord::has_spaces);
             let rows = if file.is_spaced { file.first_rows(options)? } else { rows };
-            // The reader leaves out columns at the end that have neither a name nor cells.
+            // The reader omits trailing columns that have neither a name nor cells.
             let width = rows.first().map_or(0, |header| header.cells.len());
             while columns.len() < width {
                 let numbered = (2..).map(|number| Text::from(format!("_{number}")));
@@ -67,10 +68,10 @@ impl ExistingFile {
         Ok(Some(file))
     }
 
-    /// The header and the row below it.
-    fn first_rows(&self, options: &Options) -> Result<Vec<Record>> {
+    /// Returns the header and the first row below it.
+    fn first_rows(&self, options: &CsvWriteOptions) -> Result<Vec<RawRecord>> {
         let (mut records, mut rows) = (self.records(options)?, Vec::new());
-        records.pass_over(self.lines_above, |_| Ok(()))?;
+        records.forward_lines(self.lines_above, |_| Ok(()))?;
         while rows.len() < 2
             && let Some(record) = records.next()?
         {
@@ -81,8 +82,13 @@ impl ExistingFile {
         Ok(rows)
     }
 
-    /// Writes the file to `out`, its rows as wide as `columns`, and ends its last line.
-    pub(super) fn copy(&self, out: &mut AtomicFile, columns: &[Text], options: &Options) -> Result<()> {
+    /// Copies the file to `out`, pads its rows to the width of `columns`, and terminates its last line.
+    pub(super) fn copy(
+        &self,
+        out: &mut AtomicFile,
+        columns: &[Text],
+        options: &CsvWriteOptions,
+    ) -> Result<()> {
         let new = columns.get(self.columns.len()..).unwrap_or_default();
         if !new.is_empty() {
             return self.copy_widened(out, new, options);
@@ -96,7 +102,7 @@ impl ExistingFile {
         Ok(())
     }
 
-    fn copy_widened(&self, out: &mut AtomicFile, new: &[Text], options: &Options) -> Result<()> {
+    fn copy_widened(&self, out: &mut AtomicFile, new: &[Text], options: &CsvWriteOptions) -> Result<()> {
         let fail = |error| Error::io(&self.path, error);
         out.write_all(&byte_order_mark(&self.path)?.0).map_err(fail)?;
         let mut write = |text: &[u8]| match std::str::from_utf8(text) {
@@ -107,75 +113,80 @@ impl ExistingFile {
         };
         let (width, delimiter, line_end) =
             (self.columns.len(), options.rows.delimiter, options.rows.line_end());
-        let between = format!("{}{}", char::from(delimiter), if self.is_spaced { " " } else { "" });
-        let names: String =
-            new.iter().map(|name| between.clone() + &options.rows.name(name)).collect::<Vec<_>>().concat();
+        let separator = format!("{}{}", char::from(delimiter), if self.is_spaced { " " } else { "" });
+        let names: String = new
+            .iter()
+            .map(|name| separator.clone() + &options.rows.format_name(name))
+            .collect::<Vec<_>>()
+            .concat();
         let mut records = self.records(options)?;
-        records.pass_over(self.lines_above, &mut write)?;
+        records.forward_lines(self.lines_above, &mut write)?;
         let mut header: Option<Vec<u8>> = None;
         while let Some(record) = records.next()? {
             let (text, end) = record.text.split_at(record.end);
             write(text)?;
             let is_fence = record.cells.len() == 1 && text.starts_with(b"```");
             if record.is_blank(delimiter) || is_fence {
-                // No row.
-            } else if options.headers && header.as_ref().is_none_or(|one| one == text && self.can_repeat()) {
+                // Not a row.
+            } else if options.headers
+                && header.as_ref().is_none_or(|first_header| first_header == text && self.header_can_repeat())
+            {
                 write(names.as_bytes())?;
                 header = Some(text.to_owned());
             } else if record.has_text_from(width, delimiter) {
                 let message = format!("the row has {} fields, the header {width}", record.cells.len());
                 return Err(Error::invalid("csv.row", message)
                     .at(format!("{} line {}", self.path.display(), record.line))
-                    .with_hint("no column can be added before the row is mended"));
+                    .with_hint("fix the row before adding a column"));
             } else {
                 let missing = (width + new.len()).saturating_sub(record.cells.len());
-                write(between.repeat(missing).as_bytes())?;
+                write(separator.repeat(missing).as_bytes())?;
             }
             write(if end.is_empty() { line_end.as_bytes() } else { end })?;
         }
         Ok(())
     }
 
-    /// Whether the reader takes a row with the text of the header for the header of a joined file.
-    fn can_repeat(&self) -> bool {
+    /// Returns whether the reader treats a repeated header row as the header of a concatenated file.
+    fn header_can_repeat(&self) -> bool {
         let is_plain = |name: &Text| {
             !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
         };
         self.columns.len() > 1 && self.columns.iter().any(is_plain)
     }
 
-    fn records(&self, options: &Options) -> Result<Records> {
-        Records::open(&self.path, options.encoding, options.rows.delimiter, self.is_spaced)
+    fn records(&self, options: &CsvWriteOptions) -> Result<RawRecordReader> {
+        RawRecordReader::open(&self.path, options.encoding, options.rows.delimiter, self.is_spaced)
     }
 }
 
-/// Refuses files in which rows of text would stand behind packed data.
-pub(super) fn check_unpacked(path: &Path) -> Result<()> {
-    let is_named_so = path.extension().is_some_and(|ending| {
-        ["gz", "zst", "xlsx", "ods"].iter().any(|packed| ending.eq_ignore_ascii_case(packed))
+/// Rejects compressed files and workbooks, where appended text would follow binary data.
+pub(super) fn check_uncompressed(path: &Path) -> Result<()> {
+    let has_compressed_extension = path.extension().is_some_and(|extension| {
+        ["gz", "zst", "xlsx", "ods"].iter().any(|candidate| extension.eq_ignore_ascii_case(candidate))
     });
-    let is_packed = is_named_so || (path.is_file() && files::is_packed(path)?);
-    if !is_packed {
+    let is_compressed = has_compressed_extension || (path.is_file() && files::is_compressed(path)?);
+    if !is_compressed {
         return Ok(());
     }
-    Err(Error::invalid("csv.append", "rows cannot be added to a packed file or a workbook")
+    Err(Error::invalid("csv.append", "cannot append rows to a compressed file or a workbook")
         .at(path.display().to_string())
         .with_hint(
-            "unpack it or save it as CSV, and append to that file, such as `log.csv`; pack that when it is complete",
+            "decompress it or save it as CSV, and append to that file, such as `log.csv`; compress it when it is complete",
         ))
 }
 
-/// The byte order mark of the file at `path`, and whether nothing follows it.
+/// Returns the byte order mark of the file at `path`, and whether the file is otherwise empty.
 fn byte_order_mark(path: &Path) -> Result<(Vec<u8>, bool)> {
     let (mut head, fail) = (Vec::new(), |error| Error::io(path, error));
     files::open(path)?.take(4).read_to_end(&mut head).map_err(fail)?;
-    let (length, mark) = (head.len(), Encoding::of_mark(&head).map_or(0, |(_, mark)| mark));
-    head.truncate(mark);
-    Ok((head, length == mark))
+    let (length, bom_len) = (head.len(), Encoding::from_bom(&head).map_or(0, |(_, bom_len)| bom_len));
+    head.truncate(bom_len);
+    Ok((head, length == bom_len))
 }
 
 /// Opens the table as `CSVReader` does.
-fn recognised(path: &Path, options: &Options) -> Result<Table> {
+fn open_table(path: &Path, options: &CsvWriteOptions) -> Result<Table> {
     match Table::open(path, settings(options)) {
         Err(error) if error.code() == "table.ambiguous" => {
             let delimiter = Some(char::from(options.rows.delimiter));
@@ -185,77 +196,86 @@ fn recognised(path: &Path, options: &Options) -> Result<Table> {
     }
 }
 
-fn settings(options: &Options) -> TableSettings {
+fn settings(options: &CsvWriteOptions) -> TableSettings {
     let encoding = (!options.encoding.is_utf_8()).then(|| options.encoding.name());
     TableSettings { headers: options.headers, encoding, ..TableSettings::default() }
 }
 
-fn check_format(table: &Table, path: &Path, options: &Options) -> Result<()> {
-    let differs = |name: &str, has: &str, wanted: &str| {
+fn check_format(table: &Table, path: &Path, options: &CsvWriteOptions) -> Result<()> {
+    let mismatch = |name: &str, actual: &str, configured: &str| {
         Err(Error::invalid(
             "csv.append",
-            format!("the file has {name} `{has}`, the rows would get `{wanted}`"),
+            format!("the file has {name} `{actual}`, but the new rows would use `{configured}`"),
         )
         .at(path.display().to_string())
-        .with_hint(format!("set `{name}` to `{has}`")))
+        .with_hint(format!("set `{name}` to `{actual}`")))
     };
-    let (has, wanted) = (table.format().delimiter(), char::from(options.rows.delimiter));
-    if table.columns().len() > 1 && has != wanted {
-        return differs("delimiter", &has.to_string(), &wanted.to_string());
+    let (actual, configured) = (table.format().delimiter(), char::from(options.rows.delimiter));
+    if table.columns().len() > 1 && actual != configured {
+        return mismatch("delimiter", &actual.to_string(), &configured.to_string());
     }
-    let wanted = options.encoding.name();
-    if let Some(has) = table.format().encoding().filter(|has| *has != wanted) {
-        return differs("encoding", &has, &wanted);
+    let configured = options.encoding.name();
+    if let Some(actual) = table.format().encoding().filter(|actual| *actual != configured) {
+        return mismatch("encoding", &actual, &configured);
     }
-    // Any bytes are text in windows-1252, so that only a look without it shows UTF-8.
+    // Any bytes are valid windows-1252, so UTF-8 is detected only when no encoding is declared.
     let undeclared = TableSettings { encoding: None, ..settings(options) };
     if !options.encoding.is_utf_8()
         && let Ok(table) = Table::open(path, undeclared)
         && table.format().encoding().as_deref() == Some("utf-8")
     {
-        return differs("encoding", "utf-8", &wanted);
+        return mismatch("encoding", "utf-8", &configured);
     }
     Ok(())
 }
 
-/// How many lines stand above the header, and the names in it.
+/// Returns the number of lines above the header, and the column names.
 ///
-/// What looks like a title can be a header that lacks names: the keys of the row decide.
-fn header(table: &Table, path: &Path, options: &Options, first: &Value) -> Result<(u64, Vec<Text>)> {
+/// An apparent title line can be a header with missing names. The keys of the first row resolve this.
+fn find_header(
+    table: &Table,
+    path: &Path,
+    options: &CsvWriteOptions,
+    first: &Value,
+) -> Result<(u64, Vec<Text>)> {
     let keys = first.as_map();
     let has_key = |name: &str| keys.is_some_and(|keys| keys.contains_key(name));
     let names = |table: &Table| -> Vec<Text> {
         let name = |name: &str| match name.strip_prefix('\'') {
-            // The mark is that of this writer.
-            Some(unmarked) if !has_key(name) && options.rows.marks(unmarked) => Text::from(unmarked),
+            // This writer added the apostrophe to escape a formula.
+            Some(unescaped) if !has_key(name) && options.rows.needs_escape(unescaped) => {
+                Text::from(unescaped)
+            }
             _ => Text::from(name),
         };
         table.columns().iter().map(|column| name(column.name())).collect()
     };
-    let below = |lines| {
+    let names_after = |lines| {
         let delimiter = Some(char::from(options.rows.delimiter));
         let settings = TableSettings { delimiter, skip_lines: Some(lines), ..settings(options) };
         Table::open(path, settings).map(|table| names(&table))
     };
-    let (found, at_top) = (names(table), below(0).unwrap_or_default());
-    let known = |names: &[Text]| names.iter().filter(|name| has_key(name)).count();
-    let is_at_top = found == at_top;
-    let other_header = || (1..=TITLE_LINES).any(|lines| below(lines).is_ok_and(|names| known(&names) > 0));
-    match (known(&found), known(&at_top)) {
-        _ if !options.headers => return Ok((0, found)),
+    let (detected, at_top) = (names(table), names_after(0).unwrap_or_default());
+    let count_matching = |names: &[Text]| names.iter().filter(|name| has_key(name)).count();
+    let is_at_top = detected == at_top;
+    let other_header =
+        || (1..=TITLE_LINES).any(|lines| names_after(lines).is_ok_and(|names| count_matching(&names) > 0));
+    match (count_matching(&detected), count_matching(&at_top)) {
+        _ if !options.headers => return Ok((0, detected)),
         (0, 0) if keys.is_some() && (!is_at_top || other_header()) => {}
         (below_titles, first_line) if is_at_top || first_line > below_titles => return Ok((0, at_top)),
         _ => {
-            let lines = (1..=MAX_LINES_ABOVE).find(|lines| below(*lines).is_ok_and(|names| names == found));
+            let lines =
+                (1..=MAX_LINES_ABOVE).find(|lines| names_after(*lines).is_ok_and(|names| names == detected));
             if let Some(lines) = lines {
-                return Ok((lines, found));
+                return Ok((lines, detected));
             }
         }
     }
-    let message = "lines may stand above the table, and no key of the row shows which one names its columns";
+    let message = "the table may have title lines above it, and no key of the row identifies its header";
     Err(Error::invalid("csv.append", message)
         .at(path.display().to_string())
-        .with_hint("give the first row a key that is a column of the file"))
+        .with_hint("include a column of the file among the keys of the first row"))
 }
 
 fn ends_with(file: &mut File, end: &[u8]) -> std::io::Result<bool> {

@@ -1,4 +1,4 @@
-//! CSV (RFC 4180): comma-separated files to rows and back.
+//! Nodes that read and write CSV files (RFC 4180).
 
 #[cfg(test)]
 mod append_tests;
@@ -8,7 +8,7 @@ mod reader;
 mod records;
 #[cfg(test)]
 mod round_trip;
-mod row_text;
+mod row_format;
 mod rows;
 mod table_file;
 mod writer;

@@ -1,4 +1,4 @@
-//! `CSVReader`: a CSV file to a list of rows, or to a stream of them.
+//! `CSVReader`: reads a CSV file as a list or a stream of rows.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -13,41 +13,42 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{dialect::delimiter, rows::TableRows};
+use super::{dialect::parse_delimiter, rows::TableRowReader};
 use crate::data::{
-    early,
     encoding::Encoding,
     files::{self, DEFAULT_MAX_BYTES},
-    rotation::{RotatingSource, Segment},
-    stream::Rows,
+    rotation::{FileSegment, RotatingSource},
+    static_input,
+    stream::RowReader,
     table::{ColumnType, DateFormat, Inference, TableSettings},
 };
 use crate::policy::FileAccess;
 
-/// Reads a table: CSV and other delimited text, also packed as `.gz` or `.zst`, or a sheet of an `.xlsx`, `.ods` or `.xls`.
+/// Reads a table from CSV or other delimited text, optionally compressed (`.gz`, `.zst`), or from a sheet of an
+/// `.xlsx`, `.ods` or `.xls` workbook.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(in crate::data) struct CsvReader {
-    /// Whether columns of numbers and truth values become typed, and empty cells null; otherwise every cell is text. All
-    /// cells of a column decide, over a stream connection those of the first 10,000 rows.
+    /// Whether to convert columns of numbers and booleans to typed values, and empty cells to null. Otherwise every
+    /// cell is text. Inference uses all cells of a column, or the first 10,000 rows over a stream connection.
     infer_types: bool,
-    /// Types of columns by name, such as `{ zip: text, price: number }`: text, integer, number, boolean or time.
+    /// Column types by name, such as `{ zip: text, price: number }`: text, integer, number, boolean or time.
     types: BTreeMap<String, ColumnType>,
-    /// The sheet of a workbook; the first visible one with a table if it is not set.
+    /// The sheet to read from a workbook. Defaults to the first visible sheet that contains a table.
     sheet: Option<String>,
-    /// The decimal sign of typed numbers, `.` or `,`; recognised if it is not set.
+    /// The decimal separator of typed numbers: `.` or `,`. Detected if not set.
     decimal: Option<char>,
-    /// What groups the digits of typed numbers by thousands: `,`, `.`, a space or `'`; recognised if it is not set.
+    /// The thousands separator of typed numbers: `,`, `.`, a space or `'`. Detected if not set.
     thousands: Option<char>,
-    /// How columns of the type `time` are spelled; recognised if it is not set.
+    /// The date format of `time` columns. Detected if not set.
     dates: Option<DateFormat>,
-    /// How many lines stand above the table; recognised if it is not set.
+    /// The number of lines to skip above the table. Detected if not set.
     skip_lines: Option<u64>,
-    /// Whether the file is read as Python's `csv` module does: nothing is recognised, spaces stay, cells without a column are
-    /// left out, and a row has no value for a cell that it lacks.
+    /// Whether to read the file like Python's `csv` module: no format detection and no trimming of spaces. Extra cells
+    /// are dropped, and a row has no value for a missing cell.
     plain: bool,
-    /// The size in bytes above which a file is refused unless its rows leave over a stream connection. A packed file may
-    /// unpack to as many, or to 64 MiB if this is not set.
+    /// The maximum file size in bytes, unless the rows are sent over a stream connection. It also limits the
+    /// decompressed size of a compressed file, which is 64 MiB if not set.
     #[schemars(with = "u64", default = "default_max_bytes")]
     max_bytes: Option<u64>,
 }
@@ -56,10 +57,10 @@ fn default_max_bytes() -> u64 {
     DEFAULT_MAX_BYTES
 }
 
-/// What a packed file that is read whole unpacks to at most unless `max_bytes` is set: 64 MiB. Its size does not warn of the
-/// table in it, and rows take about four times the memory of their text: as much as [`DEFAULT_MAX_BYTES`].
-const PACKED_MAX_BYTES: u64 = 64 << 20;
-const MEMORY_PER_BYTE: u64 = DEFAULT_MAX_BYTES / PACKED_MAX_BYTES;
+/// Default limit on the decompressed size of a file that is read at once: 64 MiB. The compressed size does not predict
+/// the table size. Rows need about four times the memory of their text, which equals [`DEFAULT_MAX_BYTES`].
+const DEFAULT_MAX_DECOMPRESSED_BYTES: u64 = 64 << 20;
+const MEMORY_PER_BYTE: u64 = DEFAULT_MAX_BYTES / DEFAULT_MAX_DECOMPRESSED_BYTES;
 
 const FILE_PATH: usize = 0;
 const HEADERS: usize = 1;
@@ -69,47 +70,47 @@ const INDEX_COLUMN: usize = 4;
 
 impl NodeType for CsvReader {
     fn spec() -> Spec {
-        Spec::new("CSVReader", "data", "Reads the rows of a CSV file or of a sheet of a workbook.")
+        Spec::new("CSVReader", "data", "Reads the rows of a CSV file or a workbook sheet.")
             .inputs([
                 Input::required("file_path", Kind::Text, "The file to read."),
                 Input::with_default(
                     "headers",
                     Kind::Bool,
                     true,
-                    "Whether the first line names the columns; then a row is a map, else a list.",
+                    "Whether the first line names the columns. If so, each row is a map, otherwise a list.",
                 ),
                 Input::optional(
                     "delimiter",
                     Kind::Text,
-                    "The character between two fields; recognised if it is not set.",
+                    "The field delimiter. Detected if not set.",
                 ),
                 Input::optional(
                     "encoding",
                     Kind::Text,
-                    "The text encoding, such as utf-8, utf-16 or windows-1252; recognised if it is not set.",
+                    "The text encoding, such as utf-8, utf-16 or windows-1252. Detected if not set.",
                 ),
                 Input::optional(
                     "index_column",
                     Kind::Text,
-                    "The column whose text is the key of `data_indexed`; needs headers.",
+                    "The column whose text is the key of `data_indexed`. Requires headers.",
                 ),
             ])
             .outputs([
                 Output::new(
                     "data",
                     Kind::List,
-                    "The rows: maps of column to text, or without headers lists of text.",
+                    "The rows: maps from column name to text, or lists of text without headers.",
                 )
                 .streaming(),
                 Output::new(
                     "data_indexed",
                     Kind::Map,
-                    "The rows by the text of `index_column`; only with that and not over stream connections.",
+                    "The rows keyed by `index_column`, if that is set. Not available over stream connections.",
                 ),
                 Output::new(
                     "format",
                     Kind::Text,
-                    "What was recognised and is not the usual, such as the encoding; not over stream connections.",
+                    "Detected format details that differ from the defaults, such as the encoding. Not available over stream connections.",
                 ),
             ])
             .effect(Effect::Idempotent)
@@ -120,8 +121,8 @@ impl NodeType for CsvReader {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        early::check(setup, "delimiter", delimiter)?;
-        early::check(setup, "encoding", str::parse::<Encoding>)?;
+        static_input::validate(setup, "delimiter", parse_delimiter)?;
+        static_input::validate(setup, "encoding", str::parse::<Encoding>)?;
         self.settings().check()
     }
 
@@ -129,31 +130,34 @@ impl NodeType for CsvReader {
         let (dir, settings, max_bytes) =
             (FileAccess::of(cx), self.settings(), self.max_bytes.unwrap_or(DEFAULT_MAX_BYTES));
         let (stream_dir, stream_settings) = (dir.clone(), settings.clone());
-        let whole = move |inputs: Inputs, cx: Context| {
-            let request = Request::new(inputs, &dir, settings.clone());
+        let read_all = move |inputs: Inputs, cx: Context| {
+            let request = CsvReadRequest::new(inputs, &dir, settings.clone());
             async move {
-                let (request, check) = (request?, cx.clone());
-                cx.blocking(move || request.read(max_bytes, &check)).await
+                let (request, task_cx) = (request?, cx.clone());
+                cx.blocking(move || request.read(max_bytes, &task_cx)).await
             }
         };
         let source = move |inputs: Inputs, _: &Context| {
-            let Request { path, mut settings, index } =
-                Request::new(inputs, &stream_dir, stream_settings.clone())?;
+            let CsvReadRequest { path, mut settings, index } =
+                CsvReadRequest::new(inputs, &stream_dir, stream_settings.clone())?;
             if index.is_some() {
                 return Err(Error::invalid(
                     "csv.index_stream",
-                    "`data_indexed` holds all rows and cannot be made while `data` is streamed",
+                    "`data_indexed` holds all rows and cannot be built while `data` is streamed",
                 )
-                .with_hint("leave `index_column` out"));
+                .with_hint("remove `index_column`"));
             }
             (settings.is_stream, settings.max_bytes) = (true, u64::MAX);
             let file = path.display().to_string();
-            let open = move |file: &Segment| {
-                TableRows::open(&file.path, TableSettings { is_rotated: file.is_rotated, ..settings.clone() })
+            let open = move |file: &FileSegment| {
+                TableRowReader::open(
+                    &file.path,
+                    TableSettings { is_rotated: file.is_rotated, ..settings.clone() },
+                )
             };
             Ok(Box::new(RotatingSource::new(path, file, 0, &stream_dir.policy, open)) as Box<dyn Source>)
         };
-        Ok(Body::future(whole).with_source(source))
+        Ok(Body::future(read_all).with_source(source))
     }
 }
 
@@ -168,20 +172,20 @@ impl CsvReader {
             dates: self.dates,
             skip_lines: self.skip_lines,
             is_plain: self.plain,
-            max_bytes: self.max_bytes.unwrap_or(PACKED_MAX_BYTES),
+            max_bytes: self.max_bytes.unwrap_or(DEFAULT_MAX_DECOMPRESSED_BYTES),
             ..TableSettings::default()
         }
     }
 }
 
-/// What one run asks for.
-struct Request {
+/// The inputs of one execution.
+struct CsvReadRequest {
     path: PathBuf,
     settings: TableSettings,
     index: Option<String>,
 }
 
-impl Request {
+impl CsvReadRequest {
     fn new(mut inputs: Inputs, dir: &FileAccess, mut settings: TableSettings) -> Result<Self> {
         let path = dir.readable(&inputs.text(FILE_PATH)?)?;
         let mut text = |input: usize| match inputs.get(input) {
@@ -189,7 +193,7 @@ impl Request {
             Some(_) => inputs.text(input).map(|text| Some(text.as_str().to_owned())),
         };
         let index = text(INDEX_COLUMN)?;
-        settings.delimiter = text(DELIMITER)?.map(|text| delimiter(&text)).transpose()?.map(char::from);
+        settings.delimiter = text(DELIMITER)?.map(|text| parse_delimiter(&text)).transpose()?.map(char::from);
         settings.encoding = text(ENCODING)?;
         settings.headers = inputs.bool(HEADERS)?.unwrap_or(true);
         settings.check()?;
@@ -198,32 +202,32 @@ impl Request {
 
     fn read(self, max_bytes: u64, cx: &Context) -> Result<Outcome> {
         files::open_bounded(&self.path, max_bytes)?;
-        let (path, unpacked_bytes) = (self.path.clone(), self.settings.max_bytes);
+        let (path, decompressed_limit) = (self.path.clone(), self.settings.max_bytes);
         self.read_rows(cx).map_err(|error| match error.code() {
             "file.too_large" => {
                 let message = format!(
-                    "{} is packed, and its table is too large for `max_bytes`, {unpacked_bytes} here",
+                    "{} is compressed, and its table exceeds `max_bytes` ({decompressed_limit})",
                     path.display()
                 );
                 Error::new(ErrorKind::Limit, "file.too_large", message)
                     .with_retry(Retry::Never)
-                    .with_hint("connect `data` as a stream, or set `max_bytes` higher")
+                    .with_hint("connect `data` as a stream, or raise `max_bytes`")
             }
             _ => error,
         })
     }
 
     fn read_rows(self, cx: &Context) -> Result<Outcome> {
-        // What a pipe has can be read once only.
-        let is_packed = self.path.is_file() && files::is_packed(&self.path)?;
+        // A pipe can be read only once.
+        let is_compressed = self.path.is_file() && files::is_compressed(&self.path)?;
         let memory = self.settings.max_bytes.saturating_mul(MEMORY_PER_BYTE);
-        let mut rows = TableRows::open(&self.path, self.settings)?;
-        if is_packed {
-            rows = rows.with_memory(memory);
+        let mut rows = TableRowReader::open(&self.path, self.settings)?;
+        if is_compressed {
+            rows = rows.with_memory_limit(memory);
         }
         let format = rows.format().to_string();
         let (data, indexed) = match self.index {
-            None => (rows.all(cx)?, None),
+            None => (rows.read_all(cx)?, None),
             Some(index) => read_indexed(rows, &index, cx).map(|(data, indexed)| (data, Some(indexed)))?,
         };
         let mut outputs = Outputs::none(3);
@@ -238,14 +242,14 @@ impl Request {
     }
 }
 
-fn read_indexed(mut rows: TableRows, index: &str, cx: &Context) -> Result<(Vec<Value>, Map)> {
+fn read_indexed(mut rows: TableRowReader, index: &str, cx: &Context) -> Result<(Vec<Value>, Map)> {
     let column = rows.column(index)?;
     let (mut data, mut indexed) = (Vec::new(), Map::new());
     while let Some(row) = rows.next_row()? {
         let key = rows.cell(column);
         if indexed.insert(&key, row.clone()).is_some() {
-            let message = format!("`{key}` stands twice in index column `{index}`");
-            return Err(rows.place(Error::invalid("csv.index", message)));
+            let message = format!("duplicate key `{key}` in index column `{index}`");
+            return Err(rows.locate(Error::invalid("csv.index", message)));
         }
         data.push(row);
         if data.len() % 1024 == 0 {

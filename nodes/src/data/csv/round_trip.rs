@@ -1,4 +1,4 @@
-//! A table that `CSVWriter` wrote is read back equal, whatever is in it and however it is spelled.
+//! Property test: a table written by `CSVWriter` reads back unchanged, for any content and dialect.
 
 use std::path::Path;
 
@@ -6,15 +6,15 @@ use kailash_core::{Map, Text, Value};
 use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
 
 use super::{
-    row_text::{LineEnding, RowFormat},
-    table_file::{Extra, Options, TableFile},
+    row_format::{LineEnding, RowFormat},
+    table_file::{CsvFileWriter, CsvWriteOptions, ExtraKeys},
 };
 use crate::data::{
-    stream::Sink,
+    stream::RowWriter,
     table::{Table, TableSettings},
 };
 
-/// Text that is hard to write, without signs that windows-1252 lacks.
+/// Generates cell text that is hard to escape, using only characters of windows-1252.
 fn cell() -> impl Strategy<Value = String> {
     prop_oneof![
         "[ab1]{0,2}",
@@ -36,15 +36,15 @@ fn cell() -> impl Strategy<Value = String> {
     ]
 }
 
-/// Names of columns, each once, and rows of as many cells.
+/// Generates unique column names and rows of matching width.
 fn table() -> impl Strategy<Value = (Vec<String>, Vec<Vec<String>>)> {
     let names = vec(prop_oneof![select(vec!["id", "name", "a b"]).prop_map(str::to_owned), cell()], 1..4);
     names.prop_flat_map(|names| {
         let names: Vec<String> = names
             .iter()
             .enumerate()
-            .map(|(at, name)| match names[..at].contains(name) {
-                true => format!("{name}{at}x"),
+            .map(|(index, name)| match names[..index].contains(name) {
+                true => format!("{name}{index}x"),
                 false => name.clone(),
             })
             .collect();
@@ -53,14 +53,21 @@ fn table() -> impl Strategy<Value = (Vec<String>, Vec<Vec<String>>)> {
     })
 }
 
-fn options(delimiter: u8, line_ending: LineEnding, encoding: &str, append: bool) -> Options {
+fn options(delimiter: u8, line_ending: LineEnding, encoding: &str, append: bool) -> CsvWriteOptions {
     let rows = RowFormat { delimiter, line_ending, has_decimal_comma: false, for_spreadsheets: false };
     let encoding = encoding.parse().unwrap();
-    Options { headers: true, append, extra: Extra::Add, encoding, rows, create_directories: false }
+    CsvWriteOptions {
+        headers: true,
+        append,
+        extra: ExtraKeys::Add,
+        encoding,
+        rows,
+        create_directories: false,
+    }
 }
 
-fn write(path: &Path, options: Options, names: &[String], rows: &[Vec<String>]) {
-    let mut file = TableFile::create(path, options).unwrap();
+fn write(path: &Path, options: CsvWriteOptions, names: &[String], rows: &[Vec<String>]) {
+    let mut file = CsvFileWriter::create(path, options).unwrap();
     for row in rows {
         let cells = names.iter().zip(row).map(|(name, cell)| (Text::from(name), Value::from(cell.as_str())));
         file.write_row(&cells.collect::<Map>().into()).unwrap();
@@ -84,7 +91,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, rng_seed: RngSeed::Fixed(18), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_table_is_read_back_as_it_was_written(
+    fn table_round_trips(
         (names, rows) in table(),
         delimiter in select(vec![b',', b';', b'\t', b'|']),
         line_ending in select(vec![LineEnding::Lf, LineEnding::Crlf]),
@@ -100,7 +107,7 @@ proptest! {
             write(&path, options(delimiter, line_ending, encoding, true), &names, rest);
         }
         let written = if encoding == "utf-8" { &rows[..] } else { first };
-        // A few letters do not show which of the code pages they are in.
+        // A few letters are not enough to detect the code page.
         let encoding = (encoding == "windows-1252").then(|| encoding.to_owned());
         let settings = TableSettings { encoding, ..TableSettings::default() };
         let (read_names, read_rows) = read(&path, settings);

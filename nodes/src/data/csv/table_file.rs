@@ -1,11 +1,11 @@
-//! A table on its way into a file: replaced as a whole, or with rows added.
+//! Writes a table to a CSV file, either replacing the file or appending to it.
 //!
 //! ```text
-//! rows ──UTF-8──> temporary file ──┬─ a new file, no column came late ──> renamed
-//!                                  ├─ a column came late, other encoding ──> copied: new header, rows filled up, encoded
-//!                                  └─ append ──> copied behind the rows of the file
+//! rows ──UTF-8──> temporary file ──┬─ new file, no columns added later ──> renamed
+//!                                  ├─ columns added later, or not UTF-8 ──> copied: new header, rows padded, encoded
+//!                                  └─ append ──> copied after the existing rows
 //! ```
-//! Each way ends with a renaming, so that a crash leaves the file as it was.
+//! Every path ends with a rename, so a crash leaves the file unchanged.
 
 use std::{
     fs::File,
@@ -21,68 +21,68 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    existing_file::{ExistingFile, check_unpacked},
-    row_text::{RowFormat, RowText, in_row},
+    existing_file::{ExistingFile, check_uncompressed},
+    row_format::{RowBuffer, RowFormat, row_error},
 };
-use crate::data::{atomic::AtomicFile, encoding::Encoding, files::make_directory, stream::Sink};
+use crate::data::{atomic::AtomicFile, encoding::Encoding, files::create_parent_dirs, stream::RowWriter};
 
-/// What happens to keys that no row before had.
+/// How to handle keys that no earlier row had.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Extra {
-    /// They become columns; the cells of the rows before stay empty.
+pub(super) enum ExtraKeys {
+    /// Add them as columns. Their cells in earlier rows are empty.
     #[default]
     Add,
-    /// The run fails.
+    /// Fail the run.
     Error,
-    /// They are left out.
+    /// Ignore them.
     Ignore,
 }
 
-/// How a file is to be written.
+/// Options for writing a CSV file.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Options {
+pub(super) struct CsvWriteOptions {
     pub(super) headers: bool,
     pub(super) append: bool,
-    pub(super) extra: Extra,
+    pub(super) extra: ExtraKeys,
     pub(super) encoding: Encoding,
     pub(super) rows: RowFormat,
-    /// Whether directories on the way to the file are made if they are not there.
+    /// Whether to create missing parent directories.
     pub(super) create_directories: bool,
 }
 
-enum Shape {
+enum RowShape {
     Maps,
     Lists(usize),
 }
 
-/// A table under way.
-pub(super) struct TableFile {
+/// A CSV file that is being written.
+pub(super) struct CsvFileWriter {
     out: AtomicFile,
-    options: Options,
+    options: CsvWriteOptions,
     path: PathBuf,
-    shape: Option<Shape>,
+    shape: Option<RowShape>,
     columns: Vec<Text>,
-    /// How many columns the rows have from which row on.
+    /// Each change of the row width, as the index of the first row and its column count.
     widths: Vec<(u64, usize)>,
-    /// The file that rows are added to.
+    /// The file that rows are appended to.
     existing: Option<ExistingFile>,
-    /// The first row, by which the header of that file is found.
+    /// The first row, used to locate the header of the existing file.
     first: Option<Value>,
-    /// Whether the rows written so far stand under a header.
+    /// Whether a header precedes the rows written so far.
     has_header: bool,
-    text: RowText,
+    text: RowBuffer,
     rows: u64,
 }
 
-impl TableFile {
-    /// Starts a table that is to be `path`. Blocks.
-    pub(super) fn create(path: &Path, options: Options) -> Result<Self> {
+impl CsvFileWriter {
+    /// Starts writing a table to `path`. Blocks.
+    pub(super) fn create(path: &Path, options: CsvWriteOptions) -> Result<Self> {
         if options.create_directories {
-            make_directory(path)?;
+            create_parent_dirs(path)?;
         }
         if options.append {
-            check_unpacked(path)?;
+            check_uncompressed(path)?;
         }
         Ok(Self {
             out: AtomicFile::create(path)?,
@@ -94,12 +94,12 @@ impl TableFile {
             existing: None,
             first: None,
             has_header: false,
-            text: RowText::default(),
+            text: RowBuffer::default(),
             rows: 0,
         })
     }
 
-    fn begin(&mut self, first: &Value) -> Result<Shape> {
+    fn start_table(&mut self, first: &Value) -> Result<RowShape> {
         if self.options.append && matches!(first, Value::Map(_) | Value::List(_)) {
             self.existing = ExistingFile::open(&self.path, &self.options, first)?;
             self.first = Some(first.clone());
@@ -113,36 +113,38 @@ impl TableFile {
                 };
                 let width = self.columns.len();
                 if let Some(existing) = existing.filter(|existing| *existing > width) {
-                    return Err(self.error(format!("the row has {width} fields, the file {existing}")));
+                    return Err(
+                        self.error(format!("the row has {width} fields, but the file has {existing}"))
+                    );
                 }
                 if existing.is_none() && self.options.headers && width > 0 {
-                    let header = self.options.rows.header(&self.columns);
-                    put(&mut self.out, &header, &self.options, &self.path)?;
+                    let header = self.options.rows.format_header(&self.columns);
+                    write_text(&mut self.out, &header, &self.options, &self.path)?;
                     self.has_header = true;
                 }
                 self.widths = vec![(0, width)];
-                Ok(Shape::Maps)
+                Ok(RowShape::Maps)
             }
             Value::List(items) => {
                 let count = existing.filter(|existing| *existing > 0).unwrap_or(items.len());
                 self.widths = vec![(0, count)];
-                Ok(Shape::Lists(count))
+                Ok(RowShape::Lists(count))
             }
-            other => Err(self.misfit(other, "a map or a list")),
+            other => Err(self.shape_error(other, "a map or a list")),
         }
     }
 
     fn write_map(&mut self, row: &Map) -> Result<()> {
-        let known = self.columns.iter().filter(|column| row.contains_key(column)).count();
-        if known < row.len() && self.options.extra != Extra::Ignore {
+        let matched = self.columns.iter().filter(|column| row.contains_key(column)).count();
+        if matched < row.len() && self.options.extra != ExtraKeys::Ignore {
             let new = row.keys().filter(|key| !self.columns.contains(key));
             let new: Vec<Text> = new.cloned().collect();
-            if self.options.extra == Extra::Error {
+            if self.options.extra == ExtraKeys::Error {
                 let message =
-                    format!("key `{}` is no column of the first row", new.first().map_or("", |key| key));
+                    format!("key `{}` is not a column of the first row", new.first().map_or("", |key| key));
                 return Err(self
                     .error(message)
-                    .with_hint("set `extra` to `add` or `ignore`, or give every row all keys"));
+                    .with_hint("set `extra` to `add` or `ignore`, or use the same keys in every row"));
             }
             self.columns.extend(new);
             self.widths.push((self.rows, self.columns.len()));
@@ -155,22 +157,26 @@ impl TableFile {
     /// Writes a row that has a cell for each column of the file.
     fn write_cells(&mut self, cells: &[Cell<'_>]) -> Result<()> {
         let header = if self.options.headers { &self.columns[..] } else { &[] };
-        let line = self.text.line(&self.options.rows, cells.iter().copied(), header);
-        let line = line.map_err(|error| in_row(error, self.rows + 1))?;
-        put(&mut self.out, line, &self.options, &self.path).map_err(|error| placed(error, self.rows + 1))
+        let line = self.text.format_line(&self.options.rows, cells.iter().copied(), header);
+        let line = line.map_err(|error| row_error(error, self.rows + 1))?;
+        write_text(&mut self.out, line, &self.options, &self.path)
+            .map_err(|error| with_row_location(error, self.rows + 1))
     }
 
     fn write_list(&mut self, count: usize, items: &[Value]) -> Result<()> {
         if items.len() != count {
-            return Err(self.error(format!("the row has {} fields, the first row {count}", items.len())));
+            return Err(
+                self.error(format!("the row has {} fields, but the first row has {count}", items.len()))
+            );
         }
-        let line = self.text.line(&self.options.rows, items.iter().map(Cell::from), &[]);
-        let line = line.map_err(|error| in_row(error, self.rows + 1))?;
-        put(&mut self.out, line, &self.options, &self.path).map_err(|error| placed(error, self.rows + 1))
+        let line = self.text.format_line(&self.options.rows, items.iter().map(Cell::from), &[]);
+        let line = line.map_err(|error| row_error(error, self.rows + 1))?;
+        write_text(&mut self.out, line, &self.options, &self.path)
+            .map_err(|error| with_row_location(error, self.rows + 1))
     }
 
-    fn misfit(&self, row: &Value, wanted: &str) -> Error {
-        self.error(format!("a row is {wanted} here, not {}", row.kind()))
+    fn shape_error(&self, row: &Value, expected: &str) -> Error {
+        self.error(format!("a row must be {expected}, not {}", row.kind()))
     }
 
     fn error(&self, message: String) -> Error {
@@ -178,29 +184,29 @@ impl TableFile {
     }
 }
 
-/// Writes text as UTF-8, once it is sure that the encoding of the file has all its signs.
-fn put(out: &mut AtomicFile, text: &str, options: &Options, path: &Path) -> Result<()> {
+/// Writes `text` as UTF-8, after checking that the file's encoding can represent it.
+fn write_text(out: &mut AtomicFile, text: &str, options: &CsvWriteOptions, path: &Path) -> Result<()> {
     if !options.encoding.is_utf_8() {
         options.encoding.encode(text)?;
     }
     out.write_all(text.as_bytes()).map_err(|error| Error::io(path, error))
 }
 
-fn placed(error: Error, row: u64) -> Error {
+fn with_row_location(error: Error, row: u64) -> Error {
     if error.place().is_some() { error } else { error.at(format!("row {row}")) }
 }
 
-impl Sink for TableFile {
+impl RowWriter for CsvFileWriter {
     fn write_row(&mut self, row: &Value) -> Result<()> {
         let shape = match self.shape.take() {
             Some(shape) => shape,
-            None => self.begin(row)?,
+            None => self.start_table(row)?,
         };
         match (&shape, row) {
-            (Shape::Maps, Value::Map(map)) => self.write_map(map)?,
-            (Shape::Lists(count), Value::List(items)) => self.write_list(*count, items)?,
-            (Shape::Maps, other) => return Err(self.misfit(other, "a map as the first")),
-            (Shape::Lists(_), other) => return Err(self.misfit(other, "a list as the first")),
+            (RowShape::Maps, Value::Map(map)) => self.write_map(map)?,
+            (RowShape::Lists(count), Value::List(items)) => self.write_list(*count, items)?,
+            (RowShape::Maps, other) => return Err(self.shape_error(other, "a map like the first row")),
+            (RowShape::Lists(_), other) => return Err(self.shape_error(other, "a list like the first row")),
         }
         self.shape = Some(shape);
         self.rows += 1;
@@ -208,13 +214,13 @@ impl Sink for TableFile {
     }
 
     fn write_columns(&mut self, columns: &Columns, rows: &[u32]) -> Result<()> {
-        // All rows have the keys of the first, so only that one can start the file, add columns or be refused for its keys.
-        let Some((first, others)) = rows.split_first() else { return Ok(()) };
+        // All rows have the same keys, so only the first can start the file, add columns or be rejected for its keys.
+        let Some((first, rest)) = rows.split_first() else { return Ok(()) };
         self.write_row(&columns.row(*first).into())?;
         let sources: Vec<Option<&Column>> =
             self.columns.iter().map(|name| columns.column(name).map(|column| &**column)).collect();
         let mut cells = vec![Cell::Null; sources.len()];
-        for row in others {
+        for row in rest {
             for (cell, source) in cells.iter_mut().zip(&sources) {
                 *cell = source.map_or(Cell::Null, |column| column.cell(*row));
             }
@@ -231,75 +237,75 @@ impl Sink for TableFile {
             if rows == 0 && std::fs::metadata(&self.path).is_ok_and(|metadata| metadata.len() > 0) {
                 return Ok(0);
             }
-            self.look_again()?;
+            self.reload_existing()?;
         }
-        let is_plain = self.options.encoding.is_utf_8() && self.options.encoding.prefix().is_empty();
+        let is_plain = self.options.encoding.is_utf_8() && self.options.encoding.bom().is_empty();
         match self.existing.is_none() && self.widths.len() == 1 && is_plain {
             true => self.out.commit()?,
-            false => self.copy()?,
+            false => self.rewrite()?,
         }
         Ok(rows)
     }
 }
 
-impl TableFile {
-    /// Takes the file as other runs have left it since the first row.
-    fn look_again(&mut self) -> Result<()> {
+impl CsvFileWriter {
+    /// Reloads the existing file, which other runs may have changed since the first row.
+    fn reload_existing(&mut self) -> Result<()> {
         let Some(first) = &self.first else { return Ok(()) };
-        let now = ExistingFile::open(&self.path, &self.options, first)?;
+        let current = ExistingFile::open(&self.path, &self.options, first)?;
         let width = self.widths.first().map_or(0, |(_, width)| *width);
-        let fits = match (&now, &self.shape) {
+        let is_compatible = match (&current, &self.shape) {
             (None, _) => self.existing.is_none(),
-            (Some(now), Some(Shape::Maps)) if self.options.headers => {
-                self.columns.get(..width) == Some(&now.columns)
+            (Some(current), Some(RowShape::Maps)) if self.options.headers => {
+                self.columns.get(..width) == Some(&current.columns)
             }
-            (Some(now), _) => now.columns.len() <= width,
+            (Some(current), _) => current.columns.len() <= width,
         };
-        if !fits {
+        if !is_compatible {
             let message = "another run changed the columns of the file while rows were written";
             return Err(Error::new(ErrorKind::Conflict, "csv.append", message)
                 .at(self.path.display().to_string())
-                .with_hint("run it again: the rows were not added"));
+                .with_hint("retry the run; no rows were appended"));
         }
-        self.existing = now;
+        self.existing = current;
         Ok(())
     }
 
-    /// Makes a new file of the rows of the old one and of those that were written, all of them as long as the longest.
-    fn copy(mut self) -> Result<()> {
+    /// Writes a new file with the existing rows and the new rows, all padded to the same width.
+    fn rewrite(mut self) -> Result<()> {
         let (options, path) = (self.options, &self.path);
         let fail = |error| Error::io(path, error);
         let mut out = AtomicFile::create(path)?;
         match &self.existing {
             Some(file) => file.copy(&mut out, &self.columns, &options)?,
-            None => out.write_all(options.encoding.prefix()).map_err(fail)?,
+            None => out.write_all(options.encoding.bom()).map_err(fail)?,
         }
         let mut write = |text: &str| out.write_all(&options.encoding.encode(text)?).map_err(fail);
-        let has_names = options.headers && matches!(self.shape, Some(Shape::Maps));
+        let has_names = options.headers && matches!(self.shape, Some(RowShape::Maps));
         if self.existing.is_none() && has_names {
-            write(&options.rows.header(&self.columns))?;
+            write(&options.rows.format_header(&self.columns))?;
         }
         let rows = BufReader::new(self.out.reopen()?);
-        let (mut widths, mut missing, mut number) = (self.widths.iter().peekable(), String::new(), 0_u64);
+        let (mut widths, mut padding, mut number) = (self.widths.iter().peekable(), String::new(), 0_u64);
         let (width, delimiter) = (self.columns.len(), String::from(char::from(options.rows.delimiter)));
         let mut is_header = self.has_header;
-        each_row(rows, path, |row| {
+        for_each_row(rows, path, |row| {
             if std::mem::take(&mut is_header) {
                 return Ok(());
             }
-            while let Some((_, has)) = widths.next_if(|(from, _)| *from <= number) {
-                missing = delimiter.repeat(width.saturating_sub(*has));
+            while let Some((_, row_width)) = widths.next_if(|(from, _)| *from <= number) {
+                padding = delimiter.repeat(width.saturating_sub(*row_width));
             }
             number += 1;
             let end = options.rows.line_end();
-            write(&[row.strip_suffix(end).unwrap_or(row), &missing, end].concat())
+            write(&[row.strip_suffix(end).unwrap_or(row), &padding, end].concat())
         })?;
         out.commit()
     }
 }
 
-/// Makes other runs wait that add rows to a file of the same directory: of two copies, one would lose the rows of the other.
-/// `None` where directories cannot be locked.
+/// Locks the directory against other appending runs. Of two concurrent copies, one would lose the rows of the other.
+/// Returns `None` if the directory cannot be locked.
 fn lock_directory(path: &Path) -> Option<File> {
     let path = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
@@ -308,8 +314,12 @@ fn lock_directory(path: &Path) -> Option<File> {
     Some(directory)
 }
 
-/// Hands on the rows of text that [`RowFormat`] wrote, each with its line end.
-fn each_row(mut source: impl BufRead, path: &Path, mut row: impl FnMut(&str) -> Result<()>) -> Result<()> {
+/// Calls `on_row` for each row that [`RowFormat`] wrote, including its line ending.
+fn for_each_row(
+    mut source: impl BufRead,
+    path: &Path,
+    mut on_row: impl FnMut(&str) -> Result<()>,
+) -> Result<()> {
     let (mut text, mut quotes) = (String::new(), 0);
     loop {
         let length = text.len();
@@ -317,9 +327,9 @@ fn each_row(mut source: impl BufRead, path: &Path, mut row: impl FnMut(&str) -> 
             return Ok(());
         }
         quotes += text.bytes().skip(length).filter(|byte| *byte == b'"').count();
-        // Within a quoted cell a line end is text.
+        // A line ending inside a quoted cell is part of the cell.
         if quotes.is_multiple_of(2) {
-            row(&text)?;
+            on_row(&text)?;
             text.clear();
         }
     }

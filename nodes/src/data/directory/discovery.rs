@@ -1,4 +1,4 @@
-//! `FileDiscovery`: files below a folder by name, size, age and kind, as a list or as a stream.
+//! `FileDiscovery`: finds files under a directory by name, size, age and kind, as a list or a stream.
 
 use kailash_core::{
     Error, Kind, Result, Value,
@@ -16,31 +16,31 @@ use serde::Deserialize;
 
 use super::{
     pattern::check_configured,
-    reader::patterns,
-    scan::Query,
-    search::{Discovering, Search, Wanted},
+    reader::read_patterns,
+    scan::DirectoryQuery,
+    search::{DiscoverySource, FileFilter, FilteredWalk},
 };
-use crate::data::stream::{FileSource, Held, Rows};
+use crate::data::stream::{BlockingHandle, FileSource, RowReader};
 use crate::policy::FileAccess;
 
-/// Finds files below a directory. Links to files count as files; links to directories are not followed.
+/// Finds files under a directory. Symlinks to files count as files; symlinks to directories are not followed.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(in crate::data) struct FileDiscovery {
-    /// How many levels of directories are looked into; 1 is the directory itself. Without it all of them.
+    /// The maximum directory depth; 1 is the directory itself. Unlimited if not set.
     max_depth: Option<usize>,
-    /// Whether files and directories whose name begins with a dot are looked at.
+    /// Whether to include files and directories whose names start with a dot.
     include_hidden: bool,
-    /// The least bytes a file has.
+    /// The minimum file size in bytes.
     min_size_bytes: u64,
-    /// The most bytes a file has.
+    /// The maximum file size in bytes.
     max_size_bytes: Option<u64>,
-    /// The kinds of files to find, such as csv, json or image; all, if there are none.
+    /// The kinds of files to find, such as csv, json or image. An empty list matches all kinds.
     types: Vec<String>,
-    /// Whether a file is opened to see what kind it is by its first bytes; otherwise, and where they don't tell, its name
-    /// says it.
+    /// Whether to detect the kind of a file from its first bytes. Otherwise, or if they are not recognized, the
+    /// extension decides.
     detect_content: bool,
-    /// How many files there may be.
+    /// The maximum number of matching files; more are an error.
     max_files: usize,
 }
 
@@ -66,50 +66,49 @@ const MODIFIED_BEFORE: usize = 4;
 
 impl NodeType for FileDiscovery {
     fn spec() -> Spec {
-        Spec::new("FileDiscovery", "data", "Finds files below a directory by name, size, age and kind.")
+        Spec::new("FileDiscovery", "data", "Finds files under a directory by name, size, age and kind.")
             .inputs([
-                Input::required("directory_path", Kind::Text, "The directory."),
+                Input::required("directory_path", Kind::Text, "The directory to search."),
                 Input::with_default(
                     "patterns",
                     Kind::List,
                     Value::list(Vec::new()),
-                    "Patterns of which a file's name must fit one, such as `*.csv`; one with `/` is for the path within the \
-                     directory, such as `2026/**/*.csv`.",
+                    "Glob patterns, such as `*.csv`; a file's name must match one. A pattern with `/` matches the relative path, such as `2026/**/*.csv`.",
                 ),
                 Input::with_default(
                     "exclude_patterns",
                     Kind::List,
                     Value::list(Vec::new()),
-                    "Patterns of which a file must fit none.",
+                    "Glob patterns of files to exclude.",
                 ),
-                Input::optional("modified_after", Kind::Text, "Only files changed at or after this time (RFC 3339)."),
-                Input::optional("modified_before", Kind::Text, "Only files changed before this time (RFC 3339)."),
+                Input::optional("modified_after", Kind::Text, "Only files modified at or after this time (RFC 3339)."),
+                Input::optional("modified_before", Kind::Text, "Only files modified before this time (RFC 3339)."),
             ])
             .outputs([
                 Output::new(
                     "files",
                     Kind::List,
-                    "The files in order of their paths: maps of path, name, size (bytes), modified (RFC 3339) and type.",
+                    "The files, sorted by path: maps of path, name, size (bytes), modified (RFC 3339) and type.",
                 )
                 .streaming(),
-                Output::new("count", Kind::Int, "How many files there are."),
-                Output::new("total_size", Kind::Int, "How many bytes they have together."),
+                Output::new("count", Kind::Int, "The number of files."),
+                Output::new("total_size", Kind::Int, "The total size of the files in bytes."),
             ])
             .effect(Effect::Idempotent)
     }
 
     fn sdk(_: &str) -> SdkNode {
         SdkNode::new().rewrite(|config| {
-            // What only this type has means that the document was written for it.
-            let own =
+            // A key that only this type has shows that the document was written for this type.
+            let native_keys =
                 ["directory_path", "patterns", "min_size_bytes", "max_size_bytes", "types", "detect_content"];
-            if own.iter().any(|key| config.get(key).is_some() || config.has_input(key)) {
+            if native_keys.iter().any(|key| config.get(key).is_some() || config.has_input(key)) {
                 return;
             }
-            if config.take("include_checksums").is_some_and(|wanted| wanted.is_truthy()) {
+            if config.take("include_checksums").is_some_and(|value| value.is_truthy()) {
                 config.refuse(
                     "include_checksums",
-                    "`include_checksums` cannot be `true`: there are no checksums here",
+                    "`include_checksums` cannot be `true`: checksums are not supported",
                 );
             }
             config.set_type("FileSearch");
@@ -121,14 +120,14 @@ impl NodeType for FileDiscovery {
             let issue = Issue::error("directory.max_depth", "max_depth is 0").at("config.max_depth");
             setup.issues.push(issue.hint("1 is the directory itself"));
         }
-        if self.max_size_bytes.is_some_and(|most| most < self.min_size_bytes) {
+        if self.max_size_bytes.is_some_and(|max| max < self.min_size_bytes) {
             let issue = Issue::error("directory.size", "max_size_bytes is less than min_size_bytes");
             setup.issues.push(issue.at("config.max_size_bytes"));
         }
         check_configured(setup, &["patterns", "exclude_patterns"]);
         for name in ["modified_after", "modified_before"] {
             if let Some(value @ Value::Str(_)) = setup.config.get(name) {
-                time(value).map_err(|error| error.at(name))?;
+                parse_time(value).map_err(|error| error.at(name))?;
             }
         }
         Ok(())
@@ -137,14 +136,14 @@ impl NodeType for FileDiscovery {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let (dir, this) = (FileAccess::of(cx), self.clone());
         let (stream_dir, streamed) = (dir.clone(), self.clone());
-        let whole = move |inputs: Inputs, cx: Context| {
-            let search = this.search(inputs, &dir);
+        let list_all = move |inputs: Inputs, cx: Context| {
+            let search = this.parse_inputs(inputs, &dir);
             async move {
-                let (query, wanted) = search?;
-                let check = cx.clone();
+                let (query, filter) = search?;
+                let task_cx = cx.clone();
                 let (files, size) = cx
                     .blocking(move || {
-                        let mut search = Search::new(query.walk()?, wanted, check);
+                        let mut search = FilteredWalk::new(query.walk()?, filter, task_cx);
                         let mut files = Vec::new();
                         while let Some(file) = search.next_row()? {
                             files.push(file);
@@ -158,44 +157,43 @@ impl NodeType for FileDiscovery {
             }
         };
         let source = move |inputs: Inputs, cx: &Context| {
-            let (query, wanted) = streamed.search(inputs, &stream_dir)?;
+            let (query, filter) = streamed.parse_inputs(inputs, &stream_dir)?;
             let cx = cx.clone();
-            let rows = Held::closed(move || Ok(Search::new(query.walk()?, wanted, cx)));
+            let rows = BlockingHandle::lazy(move || Ok(FilteredWalk::new(query.walk()?, filter, cx)));
             let files = FileSource::new(rows, 0);
-            Ok(Box::new(Discovering::new(files)) as Box<dyn Source>)
+            Ok(Box::new(DiscoverySource::new(files)) as Box<dyn Source>)
         };
-        Ok(Body::future(whole).with_source(source))
+        Ok(Body::future(list_all).with_source(source))
     }
 }
 
 impl FileDiscovery {
-    fn search(&self, mut inputs: Inputs, dir: &FileAccess) -> Result<(Query, Wanted)> {
-        let given = |index: usize| inputs.get(index).filter(|value| !value.is_null());
-        let wanted = Wanted {
-            after: given(MODIFIED_AFTER).map(time).transpose()?,
-            before: given(MODIFIED_BEFORE).map(time).transpose()?,
-            least: self.min_size_bytes,
-            most: self.max_size_bytes.unwrap_or(u64::MAX),
+    fn parse_inputs(&self, mut inputs: Inputs, dir: &FileAccess) -> Result<(DirectoryQuery, FileFilter)> {
+        let input = |index: usize| inputs.get(index).filter(|value| !value.is_null());
+        let filter = FileFilter {
+            after: input(MODIFIED_AFTER).map(parse_time).transpose()?,
+            before: input(MODIFIED_BEFORE).map(parse_time).transpose()?,
+            min_bytes: self.min_size_bytes,
+            max_bytes: self.max_size_bytes.unwrap_or(u64::MAX),
             types: self.types.clone(),
-            by_content: self.detect_content,
+            detect_content: self.detect_content,
         };
-        let query = Query {
+        let query = DirectoryQuery {
             directory: dir.readable(&inputs.text(DIRECTORY_PATH)?)?,
             depth: self.max_depth.unwrap_or(usize::MAX),
             include_hidden: self.include_hidden,
-            patterns: patterns(&mut inputs, PATTERNS)?,
-            exclude: patterns(&mut inputs, EXCLUDE_PATTERNS)?,
+            patterns: read_patterns(&mut inputs, PATTERNS)?,
+            exclude: read_patterns(&mut inputs, EXCLUDE_PATTERNS)?,
             max_files: self.max_files,
             policy: dir.policy.clone(),
         };
-        Ok((query, wanted))
+        Ok((query, filter))
     }
 }
 
-fn time(value: &Value) -> Result<Timestamp> {
-    from_value(value).map_err(|_| {
-        Error::invalid("directory.time", "that is no time").with_hint("write it as 2026-01-31T12:00:00Z")
-    })
+fn parse_time(value: &Value) -> Result<Timestamp> {
+    from_value(value)
+        .map_err(|_| Error::invalid("directory.time", "that is no time").with_hint("not a valid timestamp"))
 }
 
 #[cfg(test)]
@@ -222,8 +220,8 @@ mod tests {
         ] {
             let path = dir.path().join(name);
             fs::write(&path, content).unwrap();
-            let at = SystemTime::UNIX_EPOCH + Duration::from_secs(day * 86_400);
-            File::open(&path).unwrap().set_modified(at).unwrap();
+            let modified = SystemTime::UNIX_EPOCH + Duration::from_secs(day * 86_400);
+            File::open(&path).unwrap().set_modified(modified).unwrap();
         }
         std::os::unix::fs::symlink(dir.path(), dir.path().join("sub/loop")).unwrap();
         dir
@@ -257,48 +255,48 @@ mod tests {
             (value!({"types": ["csv"], "detect_content": true}), vec!["b.csv", "d.csv"]),
             (value!({"types": ["image"], "detect_content": true}), vec!["a.csv"]),
         ] {
-            let got = find(&dir, config.clone()).await.unwrap();
-            assert_eq!(names(got.get("files").and_then(Value::as_list).unwrap()), expected, "{config:?}");
-            assert_eq!(got.get("count"), Some(&value!(expected.len())));
+            let outputs = find(&dir, config.clone()).await.unwrap();
+            assert_eq!(names(outputs.get("files").and_then(Value::as_list).unwrap()), expected, "{config:?}");
+            assert_eq!(outputs.get("count"), Some(&value!(expected.len())));
         }
     }
 
     #[tokio::test]
-    async fn a_file_is_told_with_its_path_size_time_and_kind() {
+    async fn file_entry_has_path_size_time_and_kind() {
         let dir = tree();
-        let got = find(&dir, value!({"patterns": ["b.csv"]})).await.unwrap();
+        let outputs = find(&dir, value!({"patterns": ["b.csv"]})).await.unwrap();
         let expected = value!({
             "path": (dir.path().join("./b.csv").display().to_string()),
             "name": "b.csv", "size": 5, "modified": "1970-01-02T00:00:00Z", "type": "csv",
         });
-        assert_eq!(got.get("files").and_then(Value::as_list).unwrap()[0], expected);
-        assert_eq!(got.get("total_size"), Some(&value!(5)));
+        assert_eq!(outputs.get("files").and_then(Value::as_list).unwrap()[0], expected);
+        assert_eq!(outputs.get("total_size"), Some(&value!(5)));
     }
 
     #[tokio::test]
-    async fn a_stream_gives_what_the_whole_form_gives() {
+    async fn stream_and_list_return_the_same_files() {
         let dir = tree();
         for number in 0..3000 {
             fs::write(dir.path().join(format!("sub/n{number:04}")), "x").unwrap();
         }
-        let whole = find(&dir, value!({})).await.unwrap();
-        let given = value!({"directory_path": "."});
-        let streamed = node(&dir, value!({})).unwrap().stream(given, vec![]).await.unwrap();
-        assert_eq!(whole.get("files"), Some(&Value::list(streamed.items[0].clone())));
+        let listed = find(&dir, value!({})).await.unwrap();
+        let inputs = value!({"directory_path": "."});
+        let streamed = node(&dir, value!({})).unwrap().stream(inputs, vec![]).await.unwrap();
+        assert_eq!(listed.get("files"), Some(&Value::list(streamed.items[0].clone())));
         for name in ["count", "total_size"] {
-            assert_eq!(streamed.outputs.get(name), whole.get(name));
+            assert_eq!(streamed.outputs.get(name), listed.get(name));
         }
     }
 
     #[tokio::test]
-    async fn what_cannot_be_searched_is_refused() {
+    async fn invalid_searches_are_rejected() {
         let dir = tree();
         let error = find(&dir, value!({"max_files": 3})).await.unwrap_err();
         assert_eq!(error.code(), "directory.max_files");
         let error = node(&dir, value!({"max_files": 3})).unwrap();
         let error = error.stream(value!({"directory_path": "."}), vec![]).await.unwrap_err();
         assert_eq!(error.code(), "directory.max_files");
-        for (given, code) in [
+        for (inputs, code) in [
             (value!({"directory_path": "none"}), "io.not_found"),
             (value!({"directory_path": "b.csv"}), "io.not_directory"),
             (value!({"directory_path": ""}), "file.path"),
@@ -306,7 +304,7 @@ mod tests {
             (value!({"directory_path": ".", "patterns": ["[bad"]}), "directory.pattern"),
             (value!({"directory_path": ".", "modified_after": "today"}), "directory.time"),
         ] {
-            let error = node(&dir, value!({})).unwrap().run(given).await.unwrap_err();
+            let error = node(&dir, value!({})).unwrap().run(inputs).await.unwrap_err();
             assert_eq!(error.code(), code);
         }
         for (config, code) in [

@@ -1,4 +1,4 @@
-//! `FileSearch`: files below several directories, each with what the system knows of it, and a summary.
+//! `FileSearch`: finds files under several directories and returns their metadata and a summary.
 //!
 //! This is the FileDiscoveryNode of the Kailash SDK for Python, with its parameters and outputs.
 
@@ -17,32 +17,32 @@ use serde::Deserialize;
 use walkdir::WalkDir;
 
 use super::{
-    file_details::{self, Age},
+    file_details::{self, FileAge},
     pattern::check_configured,
-    reader::patterns,
-    summary::{Counts, summary},
+    reader::read_patterns,
+    summary::{ScanCounts, summary},
 };
 use crate::policy::{FileAccess, NodePolicy};
 
-/// Finds files below several directories.
+/// Finds files under several directories.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(in crate::data) struct FileSearch {
-    /// How many levels of directories below each of `search_paths` are looked into.
+    /// The maximum depth of subdirectories to search under each of `search_paths`.
     max_depth: usize,
-    /// Whether files have their MIME type, permissions and, if they are text, the beginning of their content.
+    /// Whether to include each file's MIME type, permissions and, for text files, a content sample.
     include_metadata: bool,
-    /// The least megabytes (2^20 bytes) a file has.
+    /// The minimum file size in megabytes (2^20 bytes).
     min_size_mb: Option<f64>,
-    /// The most megabytes a file has.
+    /// The maximum file size in megabytes.
     max_size_mb: Option<f64>,
-    /// Only files that were changed at least so many days ago.
+    /// The minimum number of days since a file was modified.
     older_than_days: Option<f64>,
-    /// Only files that were changed at most so many days ago.
+    /// The maximum number of days since a file was modified.
     newer_than_days: Option<f64>,
-    /// Whether links to directories are followed.
+    /// Whether to follow symlinks to directories.
     follow_symlinks: bool,
-    /// How many files there may be.
+    /// The maximum number of matching files; more are an error.
     max_files: usize,
 }
 
@@ -64,20 +64,20 @@ impl Default for FileSearch {
 impl NodeType for FileSearch {
     fn spec() -> Spec {
         let none = || Value::list(Vec::new());
-        Spec::new("FileSearch", "data", "Finds files below several directories, with details and a summary.")
+        Spec::new("FileSearch", "data", "Finds files under several directories, with details and a summary.")
             .inputs([
-                Input::required("search_paths", Kind::List, "The directories."),
+                Input::required("search_paths", Kind::List, "The directories to search."),
                 Input::with_default(
                     "file_patterns",
                     Kind::List,
                     none(),
-                    "Patterns of which a file's name must fit one.",
+                    "Glob patterns; a file's name must match one.",
                 ),
                 Input::with_default(
                     "exclude_patterns",
                     Kind::List,
                     none(),
-                    "Patterns of which a file's name must fit none.",
+                    "Glob patterns of file names to exclude.",
                 ),
             ])
             .outputs([
@@ -91,8 +91,8 @@ impl NodeType for FileSearch {
                     Kind::Map,
                     "Sizes, and counts by extension, MIME type and size.",
                 ),
-                Output::new("discovery_stats", Kind::Map, "How many directories and files were looked at."),
-                Output::new("total_files", Kind::Int, "How many files there are."),
+                Output::new("discovery_stats", Kind::Map, "The numbers of directories and files scanned."),
+                Output::new("total_files", Kind::Int, "The number of matching files."),
             ])
             .effect(Effect::Idempotent)
     }
@@ -115,27 +115,28 @@ impl NodeType for FileSearch {
                     };
                     roots.push((path_text::decode(name), dir.readable(name)?));
                 }
-                let (wanted, unwanted) = (patterns(&mut inputs, 1)?, patterns(&mut inputs, 2)?);
-                let check = cx.clone();
-                cx.blocking(move || this.search(&roots, &wanted, &unwanted, &dir.policy, &check)).await
+                let (include, exclude) = (read_patterns(&mut inputs, 1)?, read_patterns(&mut inputs, 2)?);
+                let task_cx = cx.clone();
+                cx.blocking(move || this.search(&roots, &include, &exclude, &dir.policy, &task_cx)).await
             }
         }))
     }
 }
 
 impl FileSearch {
-    /// Looks into `roots`, each as the document names it and as it is opened. Blocks.
+    /// Searches `roots`. Each is a pair of the path in the document and the resolved path. Blocks.
     fn search(
         &self,
         roots: &[(PathBuf, PathBuf)],
-        wanted: &[String],
-        unwanted: &[String],
+        include: &[String],
+        exclude: &[String],
         policy: &NodePolicy,
         cx: &Context,
     ) -> Result<Outcome> {
-        let fits = |name: &str, patterns: &[String]| patterns.iter().any(|pattern| glob_match(pattern, name));
-        let (mut files, mut counts) = (Vec::new(), Counts::default());
-        for (named, root) in roots {
+        let matches_any =
+            |name: &str, patterns: &[String]| patterns.iter().any(|pattern| glob_match(pattern, name));
+        let (mut files, mut counts) = (Vec::new(), ScanCounts::default());
+        for (display_root, root) in roots {
             std::fs::metadata(root).map_err(|error| Error::io(root, error))?;
             let walk = WalkDir::new(root).max_depth(self.max_depth.saturating_add(1)).sort_by_file_name();
             let walk = walk.follow_links(self.follow_symlinks).into_iter();
@@ -154,14 +155,18 @@ impl FileSearch {
                 }
                 counts.found += 1;
                 let name = path_text::encode(entry.file_name());
-                if fits(&name, unwanted) || !(wanted.is_empty() || fits(&name, wanted)) {
+                if matches_any(&name, exclude) || !(include.is_empty() || matches_any(&name, include)) {
                     continue;
                 }
-                let within = entry.path().strip_prefix(root).unwrap_or(entry.path());
-                let told = if within.as_os_str().is_empty() { named.clone() } else { named.join(within) };
-                if let Some(file) = self.describe(&told, entry.path()) {
+                let relative = entry.path().strip_prefix(root).unwrap_or(entry.path());
+                let display_path = if relative.as_os_str().is_empty() {
+                    display_root.clone()
+                } else {
+                    display_root.join(relative)
+                };
+                if let Some(file) = self.describe(&display_path, entry.path()) {
                     if files.len() >= self.max_files {
-                        let message = format!("there are more than {} such files", self.max_files);
+                        let message = format!("more than {} files match", self.max_files);
                         return Err(Error::new(ErrorKind::Limit, "directory.max_files", message)
                             .with_hint("narrow `file_patterns`, or raise `max_files`"));
                     }
@@ -175,18 +180,18 @@ impl FileSearch {
         Ok(Outcome::Done(outputs.into_iter().map(Some).collect::<Outputs>()))
     }
 
-    /// What is said of a file, if its size and age are wanted.
-    fn describe(&self, told: &Path, path: &Path) -> Option<Value> {
-        let file = file_details::of(told, path, self.include_metadata);
+    /// Returns the details of a file if its size and age pass the filters.
+    fn describe(&self, display_path: &Path, path: &Path) -> Option<Value> {
+        let file = file_details::collect(display_path, path, self.include_metadata);
         let size = file.get("size_mb").and_then(Value::as_f64).unwrap_or_default();
-        let age = Age::of(path);
-        let wanted = self.min_size_mb.is_none_or(|least| size >= least)
-            && self.max_size_mb.is_none_or(|most| size <= most)
-            && age.is_none_or(|Age(days)| {
-                self.older_than_days.is_none_or(|least| days >= least)
-                    && self.newer_than_days.is_none_or(|most| days <= most)
+        let age = FileAge::from_path(path);
+        let is_match = self.min_size_mb.is_none_or(|min| size >= min)
+            && self.max_size_mb.is_none_or(|max| size <= max)
+            && age.is_none_or(|FileAge(days)| {
+                self.older_than_days.is_none_or(|min| days >= min)
+                    && self.newer_than_days.is_none_or(|max| days <= max)
             });
-        wanted.then(|| file.into())
+        is_match.then(|| file.into())
     }
 }
 
@@ -210,9 +215,9 @@ mod tests {
 
     #[tokio::test]
     async fn files_have_details_and_a_summary() {
-        let found = search(value!({"file_patterns": ["*.txt"]})).await;
-        assert_eq!(found.get("total_files"), Some(&value!(2)));
-        let first = &found.get("discovered_files").and_then(Value::as_list).unwrap()[0];
+        let outputs = search(value!({"file_patterns": ["*.txt"]})).await;
+        assert_eq!(outputs.get("total_files"), Some(&value!(2)));
+        let first = &outputs.get("discovered_files").and_then(Value::as_list).unwrap()[0];
         for (name, expected) in [
             ("path", value!("docs/a.txt")),
             ("directory", value!("docs")),
@@ -223,17 +228,17 @@ mod tests {
         ] {
             assert_eq!(first.get(name), Some(&expected), "{name}");
         }
-        let summary = found.get("discovery_summary").unwrap();
+        let summary = outputs.get("discovery_summary").unwrap();
         assert_eq!(summary.get("extension_distribution"), Some(&value!({".txt": 2})));
         let stats = value!({
             "total_directories_scanned": 2, "total_files_found": 3, "total_files_matching": 2,
             "access_errors": 0, "broken_symlinks": 0,
         });
-        assert_eq!(found.get("discovery_stats"), Some(&stats));
+        assert_eq!(outputs.get("discovery_stats"), Some(&stats));
     }
 
     #[tokio::test]
-    async fn depth_size_and_age_choose() {
+    async fn files_are_filtered_by_depth_size_and_age() {
         for (config, count) in [
             (value!({"max_depth": 0}), 1),
             (value!({"min_size_mb": 1}), 0),

@@ -1,8 +1,8 @@
-//! MIME types of files by the ends of their names.
+//! MIME type lookup by file extension.
 
 use std::path::Path;
 
-const TYPES: &[(&str, &str)] = &[
+const MIME_TYPES: &[(&str, &str)] = &[
     ("txt", "text/plain"),
     ("csv", "text/csv"),
     ("tsv", "text/tab-separated-values"),
@@ -51,10 +51,10 @@ const TYPES: &[(&str, &str)] = &[
     ("bin", "application/octet-stream"),
 ];
 
-/// The MIME type that the name of the file at `path` tells, if it is a known one.
-pub(super) fn of(path: &Path) -> Option<&'static str> {
+/// Returns the MIME type for the extension of `path`, if it is known.
+pub(super) fn from_path(path: &Path) -> Option<&'static str> {
     let extension = path.extension()?.to_str()?;
-    TYPES.iter().find(|(known, _)| known.eq_ignore_ascii_case(extension)).map(|(_, mime)| *mime)
+    MIME_TYPES.iter().find(|(candidate, _)| candidate.eq_ignore_ascii_case(extension)).map(|(_, mime)| *mime)
 }
 
 #[cfg(test)]
@@ -62,9 +62,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_name_tells_the_type() {
-        assert_eq!(of("docs/a.CSV".as_ref()), Some("text/csv"));
-        assert_eq!(of("docs/a.yaml".as_ref()), None);
-        assert_eq!(of("docs/Makefile".as_ref()), None);
+    fn extension_determines_the_type() {
+        assert_eq!(from_path("docs/a.CSV".as_ref()), Some("text/csv"));
+        assert_eq!(from_path("docs/a.yaml".as_ref()), None);
+        assert_eq!(from_path("docs/Makefile".as_ref()), None);
     }
 }

@@ -1,9 +1,9 @@
-//! Directories listed and searched.
+//! Nodes that list and search directories.
 
-mod content;
 mod discovery;
 mod file_details;
 mod file_search;
+mod magic;
 mod mime;
 mod pattern;
 mod reader;

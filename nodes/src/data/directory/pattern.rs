@@ -1,53 +1,57 @@
-//! Patterns for names of files: what one must be made of, so that it can fit anything at all.
+//! Syntax validation of glob patterns for file names.
 
 use kailash_core::{Error, Result, Value, node::Setup, validate::Issue};
 
-/// A pattern as it is given: text in which every group that is opened is closed.
+/// Returns the pattern in `value`, which must be text without unclosed groups.
 ///
 /// # Errors
 /// Kind `Invalid`, code `directory.pattern`.
-pub(super) fn pattern(given: &Value) -> Result<&str> {
-    let wrong = |message: String| Error::invalid("directory.pattern", message);
-    let Value::Str(text) = given else {
-        return Err(wrong(format!("a pattern is text, not {}", given.kind())).with_hint("such as \"*.csv\""));
+pub(super) fn validate_pattern(value: &Value) -> Result<&str> {
+    let invalid = |message: String| Error::invalid("directory.pattern", message);
+    let Value::Str(text) = value else {
+        return Err(
+            invalid(format!("a pattern must be text, not {}", value.kind())).with_hint("such as \"*.csv\"")
+        );
     };
-    match unfinished(text.as_bytes()) {
+    match find_unclosed(text.as_bytes()) {
         None => Ok(text),
-        Some((sign, close)) => Err(wrong(format!("`{text}` has a `{sign}` that nothing follows up"))
-            .with_hint(format!("write `{close}`, or `\\{sign}` for the sign itself"))),
+        Some((symbol, close)) => Err(invalid(format!("`{text}` has an unterminated `{symbol}`"))
+            .with_hint(format!("add `{close}`, or write `\\{symbol}` to match the character literally"))),
     }
 }
 
-/// Reports the patterns of the config that are none; `inputs` name the inputs that have them, one or a list.
+/// Reports invalid patterns in the config. `inputs` names the inputs that hold a pattern or a list of patterns.
 pub(super) fn check_configured(setup: &mut Setup<'_>, inputs: &[&str]) {
     for name in inputs {
-        let found: Vec<(String, Error)> = match setup.config.get(name) {
+        let errors: Vec<(String, Error)> = match setup.config.get(name) {
             Some(Value::List(list)) => {
-                let wrong = |(at, one)| Some((format!("{name}[{at}]"), pattern(one).err()?));
-                list.iter().enumerate().filter_map(wrong).collect()
+                let check_entry =
+                    |(index, value)| Some((format!("{name}[{index}]"), validate_pattern(value).err()?));
+                list.iter().enumerate().filter_map(check_entry).collect()
             }
-            Some(one @ Value::Str(_)) => {
-                pattern(one).err().map(|error| ((*name).to_owned(), error)).into_iter().collect()
+            Some(value @ Value::Str(_)) => {
+                validate_pattern(value).err().map(|error| ((*name).to_owned(), error)).into_iter().collect()
             }
             _ => Vec::new(),
         };
-        let issues = found.into_iter().map(|(place, error)| Issue::from_error(&error.at(place)).in_config());
+        let issues =
+            errors.into_iter().map(|(location, error)| Issue::from_error(&error.at(location)).in_config());
         setup.issues.extend(issues);
     }
 }
 
-/// The sign that opens something which is never closed, and what would close it.
-fn unfinished(pattern: &[u8]) -> Option<(char, &'static str)> {
-    let (mut at, mut groups) = (0, 0_usize);
-    while let Some(sign) = pattern.get(at) {
-        at += 1;
-        match sign {
-            b'\\' if at == pattern.len() => return Some(('\\', "\\\\")),
-            b'\\' => at += 1,
+/// Returns an unterminated opening character, and the text that would terminate it.
+fn find_unclosed(pattern: &[u8]) -> Option<(char, &'static str)> {
+    let (mut offset, mut groups) = (0, 0_usize);
+    while let Some(symbol) = pattern.get(offset) {
+        offset += 1;
+        match symbol {
+            b'\\' if offset == pattern.len() => return Some(('\\', "\\\\")),
+            b'\\' => offset += 1,
             b'{' => groups += 1,
             b'}' => groups = groups.saturating_sub(1),
-            b'[' => match behind_class(pattern, at) {
-                Some(behind) => at = behind,
+            b'[' => match class_end(pattern, offset) {
+                Some(end) => offset = end,
                 None => return Some(('[', "]")),
             },
             _ => {}
@@ -56,17 +60,17 @@ fn unfinished(pattern: &[u8]) -> Option<(char, &'static str)> {
     (groups > 0).then_some(('{', "}"))
 }
 
-/// Where what follows a class of signs begins, whose own first sign is at `at`. A `]` right there is one of its signs.
-fn behind_class(pattern: &[u8], mut at: usize) -> Option<usize> {
-    if matches!(pattern.get(at), Some(b'^' | b'!')) {
-        at += 1;
+/// Returns the offset after the character class whose content starts at `offset`. A `]` in first position is a literal.
+fn class_end(pattern: &[u8], mut offset: usize) -> Option<usize> {
+    if matches!(pattern.get(offset), Some(b'^' | b'!')) {
+        offset += 1;
     }
-    let first = at;
+    let first = offset;
     loop {
-        match pattern.get(at)? {
-            b']' if at > first => return Some(at + 1),
-            b'\\' => at += 2,
-            _ => at += 1,
+        match pattern.get(offset)? {
+            b']' if offset > first => return Some(offset + 1),
+            b'\\' => offset += 2,
+            _ => offset += 1,
         }
     }
 }
@@ -76,22 +80,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_opened_is_closed() {
+    fn unclosed_groups_are_detected() {
         for good in
             ["*.csv", "[ab]*", "[!a-z]?", "[]a]", "{a,b{c,d}}", "\\[x", "a]b", "a}b", "", "**/[a]/{b}"]
         {
-            assert_eq!(unfinished(good.as_bytes()), None, "{good}");
+            assert_eq!(find_unclosed(good.as_bytes()), None, "{good}");
         }
-        for (bad, sign) in
+        for (bad, symbol) in
             [("[bad", '['), ("a[]", '['), ("[!]", '['), ("{a,b", '{'), ("{a,{b}", '{'), ("a\\", '\\')]
         {
-            assert_eq!(unfinished(bad.as_bytes()).map(|(sign, _)| sign), Some(sign), "{bad}");
+            assert_eq!(find_unclosed(bad.as_bytes()).map(|(symbol, _)| symbol), Some(symbol), "{bad}");
         }
     }
 
     #[test]
-    fn a_pattern_that_fits_nothing_is_refused_with_what_it_lacks() {
-        let error = pattern(&Value::from("[bad")).unwrap_err();
+    fn unclosed_pattern_error_names_the_missing_character() {
+        let error = validate_pattern(&Value::from("[bad")).unwrap_err();
         assert_eq!(error.code(), "directory.pattern");
         assert!(error.message().contains("`[bad`") && error.hint().unwrap().contains("`]`"), "{error:?}");
     }

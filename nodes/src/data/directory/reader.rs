@@ -1,4 +1,4 @@
-//! `DirectoryReader`: the files of a directory, by type and with their sizes.
+//! `DirectoryReader`: lists the files of a directory with their types and sizes.
 
 use kailash_core::{
     Error, Kind, Map, Result, Value,
@@ -12,8 +12,8 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{
-    pattern::{check_configured, pattern},
-    scan::{Found, Query},
+    pattern::{check_configured, validate_pattern},
+    scan::{DirectoryQuery, FileEntry},
 };
 use crate::policy::FileAccess;
 
@@ -21,11 +21,11 @@ use crate::policy::FileAccess;
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(in crate::data) struct DirectoryReader {
-    /// How many files there may be.
+    /// The maximum number of matching files; more are an error.
     max_files: usize,
     /// Whether `file_path` is absolute even if `directory_path` is not.
     absolute_paths: bool,
-    /// Whether files have a `mime_type`, by their names.
+    /// Whether to add a `mime_type` to each file, based on its extension.
     mime_types: bool,
 }
 
@@ -44,39 +44,38 @@ const PATTERN: usize = 5;
 
 impl NodeType for DirectoryReader {
     fn spec() -> Spec {
-        let patterns = "Patterns of which a file's name must fit one, such as `*.csv`; `*`, `?`, `[a-z]`, `{a,b}`. \
-                        One with `/` is for the path within the directory.";
+        let patterns = "Glob patterns with `*`, `?`, `[a-z]` and `{a,b}`, such as `*.csv`; a file's name must match one. A pattern with `/` matches the relative path.";
         Spec::new("DirectoryReader", "data", "Lists the files of a directory.")
             .inputs([
-                Input::required("directory_path", Kind::Text, "The directory."),
-                Input::with_default("recursive", Kind::Bool, false, "Whether directories in it are listed too."),
+                Input::required("directory_path", Kind::Text, "The directory to list."),
+                Input::with_default("recursive", Kind::Bool, false, "Whether to list subdirectories too."),
                 Input::with_default("file_patterns", Kind::List, Value::list(Vec::new()), patterns),
                 Input::with_default(
                     "exclude_patterns",
                     Kind::List,
                     Value::list(Vec::new()),
-                    "Patterns of which a file must fit none.",
+                    "Glob patterns of files to exclude.",
                 ),
                 Input::with_default(
                     "include_hidden",
                     Kind::Bool,
                     false,
-                    "Whether files and directories whose name begins with a dot are listed.",
+                    "Whether to list files and directories whose names start with a dot.",
                 ),
-                Input::optional("pattern", Kind::Text, "One more of `file_patterns`."),
+                Input::optional("pattern", Kind::Text, "A single pattern that is added to `file_patterns`."),
             ])
             .outputs([
                 Output::new(
                     "discovered_files",
                     Kind::List,
-                    "The files by path: maps of file_path, file_name, file_type, file_extension, file_size (bytes) \
+                    "The files, sorted by path: maps of file_path, file_name, file_type, file_extension, file_size (bytes) \
                      and modified_time (RFC 3339).",
                 ),
-                Output::new("files_by_type", Kind::Map, "The same maps in lists by `file_type`."),
+                Output::new("files_by_type", Kind::Map, "The same maps, grouped into lists by `file_type`."),
                 Output::new(
                     "directory_stats",
                     Kind::Map,
-                    "Total_files, total_size (bytes), file_types, files_by_type_count, directory_path, recursive.",
+                    "A map of total_files, total_size (bytes), file_types, files_by_type_count, directory_path and recursive.",
                 ),
             ])
             .effect(Effect::Idempotent)
@@ -97,36 +96,36 @@ impl NodeType for DirectoryReader {
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
-                let given = inputs.value(DIRECTORY_PATH)?;
+                let directory_path = inputs.value(DIRECTORY_PATH)?;
                 let recursive = inputs.bool(RECURSIVE)?.unwrap_or(false);
-                let mut patterns = patterns(&mut inputs, FILE_PATTERNS)?;
-                if let Some(one @ Value::Str(_)) = inputs.get(PATTERN) {
-                    patterns.push(pattern(one)?.to_owned());
+                let mut patterns = read_patterns(&mut inputs, FILE_PATTERNS)?;
+                if let Some(value @ Value::Str(_)) = inputs.get(PATTERN) {
+                    patterns.push(validate_pattern(value)?.to_owned());
                 }
-                let mut query = Query {
-                    directory: dir.readable(given.as_str().unwrap_or_default())?,
+                let mut query = DirectoryQuery {
+                    directory: dir.readable(directory_path.as_str().unwrap_or_default())?,
                     depth: if recursive { usize::MAX } else { 1 },
                     include_hidden: inputs.bool(INCLUDE_HIDDEN)?.unwrap_or(false),
                     patterns,
-                    exclude: self::patterns(&mut inputs, EXCLUDE_PATTERNS)?,
+                    exclude: read_patterns(&mut inputs, EXCLUDE_PATTERNS)?,
                     max_files,
                     policy: dir.policy,
                 };
-                let check = cx.clone();
-                let found = cx.blocking(move || {
+                let task_cx = cx.clone();
+                let entries = cx.blocking(move || {
                     if absolute {
                         let directory = &query.directory;
                         query.directory =
                             std::fs::canonicalize(directory).map_err(|error| Error::io(directory, error))?;
                     }
-                    let mut found = query.scan(&check)?;
+                    let mut entries = query.scan(&task_cx)?;
                     if mime_types {
-                        found.iter_mut().for_each(Found::add_mime_type);
+                        entries.iter_mut().for_each(FileEntry::add_mime_type);
                     }
-                    Ok(found)
+                    Ok(entries)
                 });
-                let found = found.await?;
-                Ok(Outcome::Done(outputs(&found, given, recursive)))
+                let entries = entries.await?;
+                Ok(Outcome::Done(outputs(&entries, directory_path, recursive)))
             }
         }))
     }
@@ -136,13 +135,13 @@ impl NodeType for DirectoryReader {
     }
 }
 
-pub(super) fn patterns(inputs: &mut Inputs, index: usize) -> Result<Vec<String>> {
-    inputs.list(index)?.iter().map(|given| pattern(given).map(str::to_owned)).collect()
+pub(super) fn read_patterns(inputs: &mut Inputs, index: usize) -> Result<Vec<String>> {
+    inputs.list(index)?.iter().map(|value| validate_pattern(value).map(str::to_owned)).collect()
 }
 
-fn outputs(found: &[Found], directory: Value, recursive: bool) -> Outputs {
+fn outputs(entries: &[FileEntry], directory: Value, recursive: bool) -> Outputs {
     let mut types: Vec<(&'static str, Vec<Value>)> = Vec::new();
-    for file in found {
+    for file in entries {
         match types.iter_mut().find(|(kind, _)| *kind == file.kind) {
             Some((_, files)) => files.push(file.info.clone()),
             None => types.push((file.kind, vec![file.info.clone()])),
@@ -151,14 +150,14 @@ fn outputs(found: &[Found], directory: Value, recursive: bool) -> Outputs {
     let counts: Map = types.iter().map(|(kind, files)| ((*kind).into(), files.len().into())).collect();
     let names: Value = types.iter().map(|(kind, _)| Value::from(*kind)).collect();
     let stats = value!({
-        "total_files": (found.len()),
-        "total_size": (found.iter().map(|file| file.size).sum::<u64>()),
+        "total_files": (entries.len()),
+        "total_size": (entries.iter().map(|file| file.size).sum::<u64>()),
         "file_types": names,
         "files_by_type_count": counts,
         "directory_path": directory,
         "recursive": recursive,
     });
-    let files: Value = found.iter().map(|file| file.info.clone()).collect();
+    let files: Value = entries.iter().map(|file| file.info.clone()).collect();
     let by_type: Map = types.into_iter().map(|(kind, files)| (kind.into(), files.into())).collect();
     [Some(files), Some(by_type.into()), Some(stats)].into_iter().collect()
 }
@@ -195,16 +194,16 @@ mod tests {
     }
 
     async fn names(dir: &tempfile::TempDir, config: Value) -> Vec<String> {
-        let got = list(dir, config).await.unwrap();
-        let files = got.get("discovered_files").and_then(Value::as_list).unwrap().iter();
+        let listing = list(dir, config).await.unwrap();
+        let files = listing.get("discovered_files").and_then(Value::as_list).unwrap().iter();
         files.map(|file| file.get("file_name").and_then(Value::as_str).unwrap().to_owned()).collect()
     }
 
     #[tokio::test]
     async fn files_are_listed_by_path_with_type_and_size() {
         let dir = tree();
-        let got = list(&dir, value!({})).await.unwrap();
-        let first = got.get("discovered_files").and_then(Value::as_list).unwrap()[0].clone();
+        let listing = list(&dir, value!({})).await.unwrap();
+        let first = listing.get("discovered_files").and_then(Value::as_list).unwrap()[0].clone();
         assert_eq!(first.get("file_name"), Some(&value!("a.JSON")));
         assert_eq!(first.get("file_type"), Some(&value!("json")));
         assert_eq!(first.get("file_extension"), Some(&value!(".json")));
@@ -214,13 +213,13 @@ mod tests {
             "total_files": 2, "total_size": 3, "file_types": ["json", "csv"],
             "files_by_type_count": {"json": 1, "csv": 1}, "directory_path": ".", "recursive": false,
         });
-        assert_eq!(got.get("directory_stats"), Some(&stats));
-        let csv = got.get("files_by_type").and_then(|types| types.get("csv")).and_then(Value::as_list);
+        assert_eq!(listing.get("directory_stats"), Some(&stats));
+        let csv = listing.get("files_by_type").and_then(|types| types.get("csv")).and_then(Value::as_list);
         assert_eq!(csv.map(<[Value]>::len), Some(1));
     }
 
     #[tokio::test]
-    async fn patterns_choose_and_hidden_files_need_a_word() {
+    async fn patterns_filter_files_and_hidden_files_are_opt_in() {
         let dir = tree();
         assert_eq!(names(&dir, value!({"file_patterns": ["*.csv", "?.txt"]})).await, ["b.csv"]);
         assert_eq!(names(&dir, value!({"pattern": "a.*"})).await, ["a.JSON"]);
@@ -236,7 +235,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_loop_of_links_ends() {
+    async fn symlink_loop_terminates() {
         let dir = tree();
         std::os::unix::fs::symlink(dir.path(), dir.path().join("sub/loop")).unwrap();
         std::os::unix::fs::symlink(dir.path().join("b.csv"), dir.path().join("link.csv")).unwrap();
@@ -245,12 +244,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn bad_input_is_refused() {
+    async fn invalid_input_is_rejected() {
         let dir = tree();
         let error = list(&dir, value!({"max_files": 1})).await.unwrap_err();
         assert_eq!(error.code(), "directory.max_files");
-        for wrong in [value!({"file_patterns": [1]}), value!({"pattern": "[bad"})] {
-            let error = list(&dir, wrong).await.unwrap_err();
+        for config in [value!({"file_patterns": [1]}), value!({"pattern": "[bad"})] {
+            let error = list(&dir, config).await.unwrap_err();
             assert!(error.message().contains("[directory.pattern]"), "{error}");
         }
         let node = NodeTest::new::<DirectoryReader>(value!({}), &Services::default()).unwrap();

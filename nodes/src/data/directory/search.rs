@@ -1,4 +1,4 @@
-//! A search for files under way: which of those found are wanted, and how many there were.
+//! The file filter and the streaming source of `FileDiscovery`.
 
 use async_trait::async_trait;
 use kailash_core::{
@@ -9,35 +9,36 @@ use kailash_core::{
 };
 
 use super::{
-    content,
-    scan::{Found, Walk},
+    magic,
+    scan::{DirectoryWalk, FileEntry},
 };
-use crate::data::stream::{FileSource, Rows};
+use crate::data::stream::{FileSource, RowReader};
 
-/// Which of the files that the names select are wanted.
-pub(super) struct Wanted {
+/// Filters on time, size and kind, applied to files whose names match.
+pub(super) struct FileFilter {
     pub(super) after: Option<Timestamp>,
     pub(super) before: Option<Timestamp>,
-    pub(super) least: u64,
-    pub(super) most: u64,
+    pub(super) min_bytes: u64,
+    pub(super) max_bytes: u64,
     pub(super) types: Vec<String>,
-    pub(super) by_content: bool,
+    pub(super) detect_content: bool,
 }
 
-impl Wanted {
-    /// Whether `file` is wanted; looks into it if it has to. Blocks.
-    fn wants(&self, file: &mut Found) -> bool {
-        let in_time = match file.modified {
-            Some(at) => {
-                self.after.is_none_or(|after| at >= after) && self.before.is_none_or(|before| at < before)
+impl FileFilter {
+    /// Returns whether `file` passes the filter. Reads its first bytes if needed. Blocks.
+    fn accepts(&self, file: &mut FileEntry) -> bool {
+        let in_time_range = match file.modified {
+            Some(modified) => {
+                self.after.is_none_or(|after| modified >= after)
+                    && self.before.is_none_or(|before| modified < before)
             }
             None => self.after.is_none() && self.before.is_none(),
         };
-        if !in_time || !(self.least..=self.most).contains(&file.size) {
+        if !in_time_range || !(self.min_bytes..=self.max_bytes).contains(&file.size) {
             return false;
         }
-        if self.by_content
-            && let Some(kind) = content::kind_of(&file.path)
+        if self.detect_content
+            && let Some(kind) = magic::detect_kind(&file.path)
         {
             file.kind = kind;
         }
@@ -45,69 +46,68 @@ impl Wanted {
     }
 }
 
-/// A search under way, file by file.
-pub(super) struct Search {
-    walk: Walk,
-    wanted: Wanted,
+/// A directory walk that yields the files that pass a filter.
+pub(super) struct FilteredWalk {
+    walk: DirectoryWalk,
+    filter: FileFilter,
     cx: Context,
     size: u64,
 }
 
-impl Search {
-    /// The files of `walk` that are wanted.
-    pub(super) fn new(walk: Walk, wanted: Wanted, cx: Context) -> Self {
-        Self { walk, wanted, cx, size: 0 }
+impl FilteredWalk {
+    /// Applies `filter` to the files of `walk`.
+    pub(super) fn new(walk: DirectoryWalk, filter: FileFilter, cx: Context) -> Self {
+        Self { walk, filter, cx, size: 0 }
     }
 
-    /// How many bytes the files found so far have together.
+    /// Returns the total size in bytes of the files found so far.
     pub(super) fn size(&self) -> u64 {
         self.size
     }
 }
 
-impl Rows for Search {
+impl RowReader for FilteredWalk {
     fn next_row(&mut self) -> Result<Option<Value>> {
-        let wanted = &self.wanted;
-        let found = self.walk.next_file(&self.cx, |file| wanted.wants(file))?;
-        Ok(found.map(|file| {
+        let filter = &self.filter;
+        let entry = self.walk.next_file(&self.cx, |file| filter.accepts(file))?;
+        Ok(entry.map(|file| {
             self.size += file.size;
             value!({
                 "path": (path_text::encode(&file.path).into_owned()),
                 "name": (path_text::encode(file.path.file_name().unwrap_or_default()).into_owned()),
                 "size": (file.size),
-                "modified": (file.modified.map(|at| at.to_string())),
+                "modified": (file.modified.map(|modified| modified.to_string())),
                 "type": (file.kind),
             })
         }))
     }
 
-    /// Files are only listed, so that a batch is bounded by their number alone.
+    /// Files are listed but not read, so only their number limits a batch.
     fn bytes_read(&self) -> u64 {
         0
     }
 }
 
-/// The stream of a search, which counts what leaves.
-pub(super) struct Discovering {
-    files: FileSource<Search>,
+/// The stream source of a search. It counts the emitted files and their bytes.
+pub(super) struct DiscoverySource {
+    files: FileSource<FilteredWalk>,
     count: usize,
     size: u64,
 }
 
-impl Discovering {
-    /// Nothing is found yet.
-    pub(super) fn new(files: FileSource<Search>) -> Self {
+impl DiscoverySource {
+    pub(super) fn new(files: FileSource<FilteredWalk>) -> Self {
         Self { files, count: 0, size: 0 }
     }
 }
 
 #[async_trait]
-impl Source for Discovering {
+impl Source for DiscoverySource {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
-        let mut counted = Counted { out, count: 0, size: 0 };
-        let progress = self.files.pull(cx, &mut counted).await?;
-        self.count += counted.count;
-        self.size += counted.size;
+        let mut counter = CountingEmitter { out, count: 0, size: 0 };
+        let progress = self.files.pull(cx, &mut counter).await?;
+        self.count += counter.count;
+        self.size += counter.size;
         Ok(progress)
     }
 
@@ -119,14 +119,14 @@ impl Source for Discovering {
     }
 }
 
-struct Counted<'o> {
+struct CountingEmitter<'o> {
     out: &'o mut dyn Emit,
     count: usize,
     size: u64,
 }
 
 #[async_trait]
-impl Emit for Counted<'_> {
+impl Emit for CountingEmitter<'_> {
     async fn emit(&mut self, port: usize, items: Vec<Item>) -> Result<()> {
         self.count += items.len();
         self.size += items.iter().filter_map(|item| item.value.get("size")?.as_u64()).sum::<u64>();

@@ -1,4 +1,4 @@
-//! `JSONLinesReader`: a file of one JSON value a line to a list or a stream of values.
+//! `JSONLinesReader`: reads a file with one JSON value per line as a list or a stream.
 
 use std::{
     io::{BufRead, BufReader, Read},
@@ -19,9 +19,9 @@ use serde::Deserialize;
 use crate::data::{
     encoding::Encoding,
     files::{self, DEFAULT_MAX_BYTES},
-    lines::Lines,
-    rotation::{RotatingSource, Segment},
-    stream::Rows,
+    lines::LineReader,
+    rotation::{FileSegment, RotatingSource},
+    stream::RowReader,
     table::Transcoder,
 };
 use crate::policy::FileAccess;
@@ -30,7 +30,7 @@ use crate::policy::FileAccess;
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(in crate::data) struct JsonLinesReader {
-    /// The size in bytes above which a file is refused unless its values leave over a stream connection.
+    /// The maximum file size in bytes, unless the values are sent over a stream connection.
     max_bytes: u64,
 }
 
@@ -42,25 +42,25 @@ impl Default for JsonLinesReader {
 
 impl NodeType for JsonLinesReader {
     fn spec() -> Spec {
-        Spec::new("JSONLinesReader", "data", "Reads a file of one JSON value a line.")
+        Spec::new("JSONLinesReader", "data", "Reads a file with one JSON value per line.")
             .inputs([Input::required(
                 "file_path",
                 Kind::Text,
-                "The file to read; UTF-8 or UTF-16, empty lines are skipped.",
+                "The file to read, in UTF-8 or UTF-16. Empty lines are skipped.",
             )])
-            .outputs([Output::new("data", Kind::List, "The values, one for each line.").streaming()])
+            .outputs([Output::new("data", Kind::List, "The values, one per line.").streaming()])
             .effect(Effect::Idempotent)
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let (dir, max_bytes) = (FileAccess::of(cx), self.max_bytes);
         let source_dir = dir.clone();
-        let whole = move |mut inputs: Inputs, cx: Context| {
+        let read_all = move |mut inputs: Inputs, cx: Context| {
             let path = inputs.text(0).and_then(|path| dir.readable(&path));
             async move {
-                let (path, check) = (path?, cx.clone());
+                let (path, task_cx) = (path?, cx.clone());
                 let rows = cx.blocking(move || {
-                    JsonRows::new(files::open_bounded(&path, max_bytes)?, &path)?.all(&check)
+                    JsonRowReader::new(files::open_bounded(&path, max_bytes)?, &path)?.read_all(&task_cx)
                 });
                 Ok(Outcome::Done(Outputs::one(rows.await?)))
             }
@@ -68,32 +68,35 @@ impl NodeType for JsonLinesReader {
         let source = move |mut inputs: Inputs, _: &Context| {
             let name = inputs.text(0)?;
             let path = source_dir.readable(&name)?;
-            let open = |file: &Segment| {
-                Ok(JsonRows { is_rotated: file.is_rotated, ..JsonRows::new(file.content()?, &file.path)? })
+            let open = |file: &FileSegment| {
+                Ok(JsonRowReader {
+                    is_rotated: file.is_rotated,
+                    ..JsonRowReader::new(file.content()?, &file.path)?
+                })
             };
             Ok(Box::new(RotatingSource::new(path, name, 0, &source_dir.policy, open)) as Box<dyn Source>)
         };
-        Ok(Body::future(whole).with_source(source))
+        Ok(Body::future(read_all).with_source(source))
     }
 }
 
-struct JsonRows {
-    lines: Lines,
-    /// Whether a last line that was cut off is left out instead of refused.
+struct JsonRowReader {
+    lines: LineReader,
+    /// Whether a truncated last line is skipped instead of rejected.
     is_rotated: bool,
 }
 
-impl JsonRows {
-    /// Reads `file` as UTF-8, unless it begins with a byte order mark or with the zeros of UTF-16.
+impl JsonRowReader {
+    /// Reads `file` as UTF-8, unless it starts with a byte order mark or with the zero bytes of UTF-16.
     fn new(file: impl Read + Send + 'static, path: &Path) -> Result<Self> {
         let mut file = BufReader::new(file);
         let head = file.fill_buf().map_err(|error| Error::io(path, error))?;
         let declared = head.iter().take(2).all(|byte| *byte != 0).then_some(Encoding::UTF_8);
-        let lines = Lines::new(Transcoder::new(Box::new(file), declared, Arc::default()), path);
+        let lines = LineReader::new(Transcoder::new(Box::new(file), declared, Arc::default()), path);
         Ok(Self { lines, is_rotated: false })
     }
 
-    /// Reads the next line; whether there was one.
+    /// Reads the next line. Returns `false` at the end of the file.
     fn advance(&mut self) -> Result<bool> {
         // The decoder's hint names the setting `encoding`, which this node does not have.
         self.lines.advance().map_err(|error| match error.code() {
@@ -103,18 +106,18 @@ impl JsonRows {
     }
 }
 
-impl Rows for JsonRows {
+impl RowReader for JsonRowReader {
     fn next_row(&mut self) -> Result<Option<Value>> {
         while self.advance()? {
             let line = self.lines.line();
             if line.iter().all(u8::is_ascii_whitespace) {
                 continue;
             }
-            return match Value::from_external_json(line).map_err(|error| error.at(self.lines.place())) {
+            return match Value::from_external_json(line).map_err(|error| error.at(self.lines.location())) {
                 Ok(value) => Ok(Some(value)),
                 Err(error) if !self.lines.lacks_line_break() => Err(error),
                 Err(error) if self.is_rotated => {
-                    tracing::warn!(%error, "the last line of a rotated file is cut off, and is left out");
+                    tracing::warn!(%error, "skipped the truncated last line of a rotated file");
                     Ok(None)
                 }
                 Err(error) => Err(error
@@ -144,7 +147,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_line_is_a_value_whole_or_streamed() {
+    async fn each_line_is_a_value_in_a_list_or_stream() {
         let (_file, node) = node("{\"a\":1}\n\n[2]\r\n3");
         let expected = value!([{"a": 1}, [2], 3]);
         assert_eq!(node.run(value!({})).await.unwrap().get("data"), Some(&expected));
@@ -153,8 +156,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn utf_16_is_read_whole_or_streamed() {
-        // U+010A has the byte of a line feed.
+    async fn utf_16_is_read_as_a_list_or_stream() {
+        // U+010A contains the byte of a line feed.
         let text = "{\"a\": \"ü € \u{10a} 🦀\"}\r\n".repeat(3000);
         let expected = Value::list(vec![value!({"a": "ü € \u{10a} 🦀"}); 3000]);
         let (little, big): (Vec<u8>, Vec<u8>) = (
@@ -167,15 +170,15 @@ mod tests {
             let streamed = node.stream(value!({}), vec![]).await.unwrap();
             assert_eq!(Value::list(streamed.items[0].clone()), expected);
         }
-        let (_file, without_mark) = node(b"1\0\n\x002\0");
-        assert_eq!(without_mark.run(value!({})).await.unwrap().get("data"), Some(&value!([1, 2])));
-        let (_file, cut) = node(b"\xff\xfe1\0\n\x002");
-        let error = cut.run(value!({})).await.unwrap_err();
+        let (_file, without_bom) = node(b"1\0\n\x002\0");
+        assert_eq!(without_bom.run(value!({})).await.unwrap().get("data"), Some(&value!([1, 2])));
+        let (_file, truncated) = node(b"\xff\xfe1\0\n\x002");
+        let error = truncated.run(value!({})).await.unwrap_err();
         assert_eq!((error.code(), error.hint()), ("text.encoding", Some("save the file as UTF-8")));
     }
 
     #[tokio::test]
-    async fn a_broken_line_is_named() {
+    async fn syntax_error_has_the_line_number() {
         let (file, node) = node("1\n{\"a\n");
         let error = node.run(value!({})).await.unwrap_err();
         assert_eq!(error.code(), "json.syntax");
@@ -183,7 +186,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_line_that_is_cut_off_is_worth_a_retry() {
+    async fn only_a_truncated_line_is_retryable() {
         for (content, retry) in [("1\n{\"a", Retry::After(Duration::ZERO)), ("1\n{\"a\n", Retry::Never)] {
             let (_file, node) = node(content);
             let error = node.run(value!({})).await.unwrap_err();

@@ -1,4 +1,4 @@
-//! `JSONLinesWriter`: a list or a stream of values to a file of one JSON value a line.
+//! `JSONLinesWriter`: writes a list or a stream of values to a file, one JSON value per line.
 
 use std::{
     io::Write,
@@ -12,10 +12,10 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::writer::failure;
+use super::writer::serialize_error;
 use crate::data::{
     atomic::AtomicFile,
-    stream::{FileStage, Held, Sink, write_whole},
+    stream::{BlockingHandle, FileStage, RowWriter, write_rows},
 };
 use crate::policy::FileAccess;
 
@@ -26,14 +26,14 @@ pub(in crate::data) struct JsonLinesWriter {}
 
 impl NodeType for JsonLinesWriter {
     fn spec() -> Spec {
-        Spec::new("JSONLinesWriter", "data", "Writes values to a file of one JSON value a line.")
+        Spec::new("JSONLinesWriter", "data", "Writes values to a file, one JSON value per line.")
             .inputs([
-                Input::required("data", Kind::List, "The values, one for each line.").streaming(),
-                Input::required("file_path", Kind::Text, "The file to write; it is replaced as a whole."),
+                Input::required("data", Kind::List, "The values, one per line.").streaming(),
+                Input::required("file_path", Kind::Text, "The file to write. It is replaced atomically."),
             ])
             .outputs([
-                Output::new("file_path", Kind::Text, "The path as it was given."),
-                Output::new("rows_written", Kind::Int, "How many lines the file has."),
+                Output::new("file_path", Kind::Text, "The `file_path` input, unchanged."),
+                Output::new("rows_written", Kind::Int, "The number of lines written."),
             ])
             .effect(Effect::Idempotent)
     }
@@ -41,41 +41,41 @@ impl NodeType for JsonLinesWriter {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let dir = FileAccess::of(cx);
         let stage_dir = dir.clone();
-        let whole = move |mut inputs: Inputs, cx: Context| {
+        let write_all = move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
                 let (rows, file_path) = (inputs.list(0)?, inputs.text(1)?);
                 let path = dir.writable(&file_path)?;
-                write_whole(move || JsonRows::create(&path), rows, file_path, &cx).await
+                write_rows(move || JsonRowWriter::create(&path), rows, file_path, &cx).await
             }
         };
         let stage = move |mut inputs: Inputs, _: &Context| {
             let file_path = inputs.text(1)?;
             let path = stage_dir.writable(&file_path)?;
-            let sink = Held::closed(move || JsonRows::create(&path));
+            let sink = BlockingHandle::lazy(move || JsonRowWriter::create(&path));
             Ok(Box::new(FileStage { sink, file_path }) as Box<dyn Stage>)
         };
-        Ok(Body::future(whole).with_stage(stage))
+        Ok(Body::future(write_all).with_stage(stage))
     }
 }
 
-struct JsonRows {
+struct JsonRowWriter {
     file: AtomicFile,
     path: PathBuf,
     rows: u64,
 }
 
-impl JsonRows {
+impl JsonRowWriter {
     fn create(path: &Path) -> Result<Self> {
         Ok(Self { file: AtomicFile::create(path)?, path: path.to_owned(), rows: 0 })
     }
 }
 
-impl Sink for JsonRows {
+impl RowWriter for JsonRowWriter {
     fn write_row(&mut self, row: &Value) -> Result<()> {
         self.rows += 1;
         serde_json::to_writer(&mut self.file, row)
-            .map_err(|error| failure(&self.path, error).at(format!("row {}", self.rows)))?;
+            .map_err(|error| serialize_error(&self.path, error).at(format!("row {}", self.rows)))?;
         self.file.write_all(b"\n").map_err(|error| Error::io(&self.path, error))
     }
 
@@ -97,12 +97,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn values_are_written_one_a_line_whole_or_streamed() {
+    async fn values_are_written_one_per_line_from_a_list_or_stream() {
         let dir = tempfile::tempdir().unwrap();
         let rows = vec![value!({"a": "x\ny"}), value!([1]), value!(null)];
         let content = || std::fs::read_to_string(dir.path().join("out.jsonl")).unwrap();
-        let got = node(dir.path()).run(value!({"data": (rows.clone())})).await.unwrap();
-        assert_eq!(Value::from(got), value!({"file_path": "out.jsonl", "rows_written": 3}));
+        let outputs = node(dir.path()).run(value!({"data": (rows.clone())})).await.unwrap();
+        assert_eq!(Value::from(outputs), value!({"file_path": "out.jsonl", "rows_written": 3}));
         assert_eq!(content(), "{\"a\":\"x\\ny\"}\n[1]\nnull\n");
         let batches = rows.into_iter().map(|row| vec![row]).collect();
         let streamed = node(dir.path()).stream(value!({}), batches).await.unwrap();
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_value_without_a_form_in_json_is_named_by_its_row_and_leaves_nothing() {
+    async fn unserializable_value_reports_its_row_and_leaves_no_file() {
         let dir = tempfile::tempdir().unwrap();
         let batches = vec![vec![value!(1)], vec![value!(f64::INFINITY)]];
         let error = node(dir.path()).stream(value!({}), batches).await.unwrap_err();

@@ -1,4 +1,4 @@
-//! JSON (RFC 8259) files and JSON Lines files, one value a line.
+//! Nodes that read and write JSON (RFC 8259) and JSON Lines files.
 
 mod lines_reader;
 mod lines_writer;

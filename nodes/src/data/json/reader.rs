@@ -1,4 +1,4 @@
-//! `JSONReader`: a JSON file to a value.
+//! `JSONReader`: reads a JSON file as one value.
 
 use std::path::Path;
 
@@ -16,7 +16,7 @@ use crate::policy::FileAccess;
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(in crate::data) struct JsonReader {
-    /// The size in bytes above which a file is refused.
+    /// The maximum file size in bytes.
     max_bytes: u64,
 }
 
@@ -29,7 +29,7 @@ impl Default for JsonReader {
 impl NodeType for JsonReader {
     fn spec() -> Spec {
         Spec::new("JSONReader", "data", "Reads the value in a JSON file.")
-            .inputs([Input::required("file_path", Kind::Text, "The file to read; UTF-8 or UTF-16.")])
+            .inputs([Input::required("file_path", Kind::Text, "The file to read, in UTF-8 or UTF-16.")])
             .outputs([Output::new("data", Kind::Any, "The value in the file.")])
             .effect(Effect::Idempotent)
     }
@@ -50,11 +50,11 @@ impl NodeType for JsonReader {
 fn read(path: &Path, max_bytes: u64) -> Result<Value> {
     let content = files::read(path, max_bytes)?;
     Value::from_external_json(&content).map_err(|error| {
-        let place = match error.place() {
-            Some(place) => format!("{} {place}", path.display()),
+        let location = match error.place() {
+            Some(location) => format!("{} {location}", path.display()),
             None => path.display().to_string(),
         };
-        error.at(place)
+        error.at(location)
     })
 }
 
@@ -72,13 +72,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_value_in_the_file_is_read() {
-        let got = read(b"\xef\xbb\xbf[{\"a\": 1.0, \"b\": null}]").await.unwrap();
-        assert_eq!(got.get("data"), Some(&value!([{"a": 1.0, "b": null}])));
+    async fn file_content_is_parsed() {
+        let outputs = read(b"\xef\xbb\xbf[{\"a\": 1.0, \"b\": null}]").await.unwrap();
+        assert_eq!(outputs.get("data"), Some(&value!([{"a": 1.0, "b": null}])));
     }
 
     #[tokio::test]
-    async fn a_file_of_windows_in_utf_16_is_read() {
+    async fn utf_16_file_is_read() {
         let text = "[{\"a\": \"ü €\"}]";
         let units =
             |to_bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(to_bytes).collect::<Vec<u8>>();
@@ -90,9 +90,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_last_value_of_a_key_that_stands_twice_counts() {
-        let got = read(b"[{\"a\": 1, \"b\": {\"c\": 1, \"c\": 2}, \"a\": 3}]").await.unwrap();
-        assert_eq!(got.get("data"), Some(&value!([{"a": 3, "b": {"c": 2}}])));
+    async fn last_duplicate_key_wins() {
+        let outputs = read(b"[{\"a\": 1, \"b\": {\"c\": 1, \"c\": 2}, \"a\": 3}]").await.unwrap();
+        assert_eq!(outputs.get("data"), Some(&value!([{"a": 3, "b": {"c": 2}}])));
     }
 
     #[tokio::test]
@@ -100,13 +100,13 @@ mod tests {
         let error = read(b"{\"a\": 1,\n \"b\": }").await.unwrap_err();
         assert_eq!(error.code(), "json.syntax");
         assert!(error.place().unwrap().ends_with(" line 2 column 7"), "{error}");
-        for wrong in [&b""[..], b"[1] 2", b"\"\xff\""] {
-            assert_eq!(read(wrong).await.unwrap_err().code(), "json.syntax");
+        for invalid in [&b""[..], b"[1] 2", b"\"\xff\""] {
+            assert_eq!(read(invalid).await.unwrap_err().code(), "json.syntax");
         }
     }
 
     #[tokio::test]
-    async fn a_file_over_the_limit_is_refused() {
+    async fn oversized_file_is_rejected() {
         assert_eq!(read(&[b' '; 101]).await.unwrap_err().code(), "file.too_large");
     }
 }

@@ -1,4 +1,4 @@
-//! `JSONWriter`: a value to a JSON file that appears whole or not at all.
+//! `JSONWriter`: writes a value to a JSON file atomically.
 
 use std::path::Path;
 
@@ -11,14 +11,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::ser::{PrettyFormatter, Serializer};
 
-use crate::data::{atomic::AtomicFile, files::make_directory};
+use crate::data::{atomic::AtomicFile, files::create_parent_dirs};
 use crate::policy::FileAccess;
 
 /// Writes a JSON file.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(in crate::data) struct JsonWriter {
-    /// Whether directories on the way to the file are made if they are not there.
+    /// Whether to create missing parent directories.
     create_directories: bool,
 }
 
@@ -28,16 +28,16 @@ impl NodeType for JsonWriter {
     fn spec() -> Spec {
         Spec::new("JSONWriter", "data", "Writes a value to a JSON file.")
             .inputs([
-                Input::required("file_path", Kind::Text, "The file to write; it is replaced as a whole."),
-                Input::required("data", Kind::Any, "The value."),
+                Input::required("file_path", Kind::Text, "The file to write. It is replaced atomically."),
+                Input::required("data", Kind::Any, "The value to write."),
                 Input::with_default(
                     "indent",
                     Kind::Int,
                     2,
-                    "Spaces for each level, 0 to 16; 0 puts all on one line.",
+                    "The number of spaces per indentation level, 0 to 16. 0 writes a single line.",
                 ),
             ])
-            .outputs([Output::new("file_path", Kind::Text, "The path as it was given.")])
+            .outputs([Output::new("file_path", Kind::Text, "The `file_path` input, unchanged.")])
             .effect(Effect::Idempotent)
     }
 
@@ -46,17 +46,17 @@ impl NodeType for JsonWriter {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, directories) = (FileAccess::of(cx), self.create_directories);
+        let (dir, create_directories) = (FileAccess::of(cx), self.create_directories);
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
                 let file_path = inputs.text(0)?;
                 let path = dir.writable(&file_path)?;
                 let data = inputs.value(1)?;
-                let indent = indent(inputs.int(2)?)?;
+                let indent = validate_indent(inputs.int(2)?)?;
                 let written = cx.blocking(move || {
-                    if directories {
-                        make_directory(&path)?;
+                    if create_directories {
+                        create_parent_dirs(&path)?;
                     }
                     write(&path, &data, indent)
                 });
@@ -67,8 +67,8 @@ impl NodeType for JsonWriter {
     }
 }
 
-fn indent(given: Option<i64>) -> Result<usize> {
-    let indent = given.unwrap_or(0);
+fn validate_indent(value: Option<i64>) -> Result<usize> {
+    let indent = value.unwrap_or(0);
     usize::try_from(indent).ok().filter(|_| indent <= MAX_INDENT).ok_or_else(|| {
         Error::invalid("json.indent", format!("indent {indent} is not between 0 and {MAX_INDENT}"))
     })
@@ -83,16 +83,16 @@ fn write(path: &Path, data: &Value, indent: usize) -> Result<()> {
         let formatter = PrettyFormatter::with_indent(&spaces);
         data.serialize(&mut Serializer::with_formatter(&mut file, formatter))
     };
-    written.map_err(|error| failure(path, error))?;
+    written.map_err(|error| serialize_error(path, error))?;
     file.commit()
 }
 
-/// What serde_json says, as an error about the file or about the value.
-pub(super) fn failure(path: &Path, error: serde_json::Error) -> Error {
+/// Converts a serde_json error to an I/O error or an invalid-value error.
+pub(super) fn serialize_error(path: &Path, error: serde_json::Error) -> Error {
     if error.is_io() {
         return Error::io(path, error.into());
     }
-    Error::invalid("json.value", error.to_string()).with_hint("replace NaN and infinities by null")
+    Error::invalid("json.value", error.to_string()).with_hint("replace NaN and infinities with null")
 }
 
 #[cfg(test)]
@@ -102,19 +102,19 @@ mod tests {
     use super::*;
     use crate::data::WorkDir;
 
-    async fn write(dir: &Path, mut given: Value) -> Result<Map> {
-        if let Value::Map(map) = &mut given {
+    async fn write(dir: &Path, mut inputs: Value) -> Result<Map> {
+        if let Value::Map(map) = &mut inputs {
             std::sync::Arc::make_mut(map).insert("file_path", "out.json");
         }
         let services = Services::builder().with(WorkDir(dir.into())).unwrap().build();
-        NodeTest::new::<JsonWriter>(value!({}), &services).unwrap().run(given).await
+        NodeTest::new::<JsonWriter>(value!({}), &services).unwrap().run(inputs).await
     }
 
     #[tokio::test]
-    async fn a_value_is_written_with_two_spaces_and_only_its_path_is_given() {
+    async fn default_indent_is_two_and_the_only_output_is_the_path() {
         let dir = tempfile::tempdir().unwrap();
-        let got = write(dir.path(), value!({"data": [{"id": "é"}]})).await.unwrap();
-        assert_eq!(Value::from(got), value!({"file_path": "out.json"}));
+        let outputs = write(dir.path(), value!({"data": [{"id": "é"}]})).await.unwrap();
+        assert_eq!(Value::from(outputs), value!({"file_path": "out.json"}));
         let content = std::fs::read_to_string(dir.path().join("out.json")).unwrap();
         assert_eq!(content, "[\n  {\n    \"id\": \"é\"\n  }\n]");
         write(dir.path(), value!({"data": [1, 2], "indent": 0})).await.unwrap();
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_has_no_form_in_json_leaves_the_old_file() {
+    async fn unserializable_value_leaves_the_old_file() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("out.json"), "old").unwrap();
         let error = write(dir.path(), value!({"data": [1, (f64::NAN)]})).await.unwrap_err();
@@ -132,10 +132,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_wrong_indent_is_refused() {
+    async fn invalid_indent_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
-        for wrong in [-1, 17] {
-            let error = write(dir.path(), value!({"data": 1, "indent": wrong})).await.unwrap_err();
+        for invalid in [-1, 17] {
+            let error = write(dir.path(), value!({"data": 1, "indent": invalid})).await.unwrap_err();
             assert_eq!(error.code(), "json.indent");
         }
     }

@@ -1,4 +1,5 @@
-//! `Aggregate`: metrics over the groups of a list or a stream, in memory that only the number of groups bounds.
+//! `Aggregate`: computes metrics over the groups of a list or a stream. Memory use depends only on the number of
+//! groups.
 
 use std::sync::Arc;
 
@@ -15,24 +16,24 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{
-    group::{DurableAggregate, Groups, Plan},
-    metric::{Metrics, Op},
+    group::{AggregatePlan, DurableAggregate, GroupTable},
+    metric::{MetricOp, Metrics},
 };
-use crate::data::field::{CHECK_EVERY, UnseenFields};
+use crate::data::field::{CANCEL_CHECK_ITEMS, UnseenFields};
 
 /// Computes metrics over groups of items.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(in crate::data) struct Aggregate {
-    /// The fields whose values make a group, also dot paths; without them all items are one group.
+pub(in crate::data) struct AggregateNode {
+    /// The fields or dot paths to group by. Without them, all items form one group.
     #[serde(default)]
     group_by: Vec<String>,
-    /// The metrics by the name of their result: `{"total": {"op": "sum", "field": "price"}}`.
+    /// The metrics, keyed by result name: `{"total": {"op": "sum", "field": "price"}}`.
     metrics: Metrics,
-    /// How many groups there may be.
+    /// The maximum number of groups.
     #[serde(default = "default_max_groups")]
     max_groups: usize,
-    /// Whether it is no error if no item has one of the fields.
+    /// Whether to accept a field that no item has.
     #[serde(default)]
     optional: bool,
 }
@@ -41,62 +42,62 @@ fn default_max_groups() -> usize {
     1_000_000
 }
 
-impl NodeType for Aggregate {
+impl NodeType for AggregateNode {
     fn spec() -> Spec {
         Spec::new("Aggregate", "data", "Computes counts, sums, means and extremes over groups of items.")
             .inputs([Input::required("data", Kind::List, "The items.").streaming()])
             .outputs([Output::new(
                 "result",
                 Kind::List,
-                "One map for each group, in the order first seen: its fields, then its metrics.",
+                "One map per group, in order of first appearance: the group's fields, then its metrics.",
             )])
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
-        let wrong = |message: String| Err(Error::invalid("aggregate.metrics", message).at("metrics"));
+        let invalid = |message: String| Err(Error::invalid("aggregate.metrics", message).at("metrics"));
         if self.metrics.0.is_empty() {
-            return wrong("there is no metric".to_owned());
+            return invalid("no metrics are defined".to_owned());
         }
         for (i, (name, metric)) in self.metrics.0.iter().enumerate() {
-            if metric.field.is_none() && metric.op != Op::Count {
-                return wrong(format!("`{name}` needs a `field`"));
+            if metric.field.is_none() && metric.op != MetricOp::Count {
+                return invalid(format!("`{name}` needs a `field`"));
             }
-            let taken = self.group_by.iter().any(|field| *name == **field);
-            if taken || self.metrics.0[..i].iter().any(|(other, _)| other == name) {
-                return wrong(format!("`{name}` names two results"));
+            let is_group_field = self.group_by.iter().any(|field| *name == **field);
+            if is_group_field || self.metrics.0[..i].iter().any(|(other, _)| other == name) {
+                return invalid(format!("duplicate result name `{name}`"));
             }
         }
         Ok(())
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        let plan = Arc::new(Plan::new(&self.group_by, &self.metrics, self.max_groups));
+        let plan = Arc::new(AggregatePlan::new(&self.group_by, &self.metrics, self.max_groups));
         let (stage_plan, optional) = (plan.clone(), self.optional);
-        let whole = move |mut inputs: Inputs, cx: &Context| {
-            let mut groups = Groups::default();
+        let aggregate_list = move |mut inputs: Inputs, cx: &Context| {
+            let mut groups = GroupTable::default();
             let data = inputs.value(0)?;
             if let (Some(items), false) = (data.as_list(), optional) {
-                plan.fields().try_for_each(|field| field.check_in(items, cx))?;
+                plan.fields().try_for_each(|field| field.check_present(items, cx))?;
             }
-            add(&mut groups, &plan, &data, cx)?;
+            add_items(&mut groups, &plan, &data, cx)?;
             Ok(Outcome::Done(Outputs::one(groups.finish(&plan))))
         };
         let stage = move |_: Inputs, cx: &Context| {
-            let needed = stage_plan.fields().filter(|_| !optional).cloned();
-            let unseen = UnseenFields::new(needed);
+            let required = stage_plan.fields().filter(|_| !optional).cloned();
+            let unseen = UnseenFields::new(required);
             if cx.is_behind_durable_link() {
                 return Ok(Box::new(DurableAggregate::new(stage_plan.clone(), unseen)) as Box<dyn Stage>);
             }
-            let stage = AggregateStage { plan: stage_plan.clone(), groups: Groups::default(), unseen };
+            let stage = AggregateStage { plan: stage_plan.clone(), groups: GroupTable::default(), unseen };
             Ok(Box::new(stage) as Box<dyn Stage>)
         };
-        Ok(Body::compute(whole).with_stage(stage))
+        Ok(Body::compute(aggregate_list).with_stage(stage))
     }
 }
 
-fn add(groups: &mut Groups, plan: &Plan, data: &Value, cx: &Context) -> Result<()> {
+fn add_items(groups: &mut GroupTable, plan: &AggregatePlan, data: &Value, cx: &Context) -> Result<()> {
     let items = data.as_list().ok_or_else(|| {
-        Error::invalid("input.kind", format!("`data` wants a list of maps, not {}", data.kind()))
+        Error::invalid("input.kind", format!("`data` must be a list of maps, not {}", data.kind()))
     })?;
     for segment in segments(items) {
         if let Some((columns, rows)) = &segment.batch
@@ -106,7 +107,7 @@ fn add(groups: &mut Groups, plan: &Plan, data: &Value, cx: &Context) -> Result<(
             groups.add_rows(plan, &columns, rows)?;
             continue;
         }
-        for chunk in segment.items.chunks(CHECK_EVERY) {
+        for chunk in segment.items.chunks(CANCEL_CHECK_ITEMS) {
             cx.check()?;
             chunk.iter().try_for_each(|item| groups.add(plan, item).map(drop))?;
         }
@@ -115,15 +116,15 @@ fn add(groups: &mut Groups, plan: &Plan, data: &Value, cx: &Context) -> Result<(
 }
 
 struct AggregateStage {
-    plan: Arc<Plan>,
-    groups: Groups,
+    plan: Arc<AggregatePlan>,
+    groups: GroupTable,
     unseen: UnseenFields,
 }
 
 #[async_trait]
 impl Stage for AggregateStage {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, _: &mut dyn Emit) -> Result<()> {
-        self.unseen.look(&items, cx);
+        self.unseen.observe(&items, cx);
         items.iter().try_for_each(|item| self.groups.add(&self.plan, &item.value).map(drop))
     }
 
@@ -134,9 +135,9 @@ impl Stage for AggregateStage {
         cx: &Context,
         out: &mut dyn Emit,
     ) -> Result<()> {
-        if let Some(needed) = self.plan.columns(&columns) {
+        if let Some(plan_columns) = self.plan.columns(&columns) {
             self.unseen.clear();
-            return self.groups.add_rows(&self.plan, &needed, &columns.all_rows());
+            return self.groups.add_rows(&self.plan, &plan_columns, &columns.all_rows());
         }
         for items in columns.items() {
             cx.check()?;
@@ -159,20 +160,20 @@ mod tests {
     use super::*;
 
     fn node(config: Value) -> Result<NodeTest> {
-        NodeTest::new::<Aggregate>(config, &Services::default())
+        NodeTest::new::<AggregateNode>(config, &Services::default())
     }
 
     async fn aggregate(config: Value, data: Value) -> Result<Value> {
-        let got = node(config)?.run(value!({"data": data})).await?;
-        Ok(got.get("result").cloned().unwrap_or_default())
+        let outputs = node(config)?.run(value!({"data": data})).await?;
+        Ok(outputs.get("result").cloned().unwrap_or_default())
     }
 
-    fn problem(config: Value) -> Error {
+    fn config_error(config: Value) -> Error {
         node(config).err().unwrap()
     }
 
     #[tokio::test]
-    async fn groups_come_in_the_order_first_seen_and_metrics_in_that_of_the_config() {
+    async fn groups_are_in_input_order_and_metrics_in_config_order() {
         let config = value!({"group_by": ["city"], "metrics": {
             "total": {"op": "sum", "field": "n"}, "avg": {"op": "mean", "field": "n"}, "count": {"op": "count"},
         }});
@@ -193,7 +194,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn bad_input_is_refused_with_its_place() {
+    async fn invalid_input_is_rejected_with_its_location() {
         let config = value!({"metrics": {"s": {"op": "sum", "field": "v"}}});
         let error = aggregate(config, value!([{"v": 1}, {"v": "x"}])).await.unwrap_err();
         assert_eq!((error.code(), error.place()), ("aggregate.number", Some("item 1")));
@@ -201,15 +202,17 @@ mod tests {
         let config = value!({"group_by": ["g"], "max_groups": 1, "metrics": {"n": {"op": "count"}}});
         let error = aggregate(config, value!([{"g": 1}, {"g": 1.0}, {"g": "1"}])).await.unwrap_err();
         assert_eq!((error.code(), error.place()), ("aggregate.groups", Some("item 2")));
-        assert!(problem(value!({"metrics": {}})).message().contains("no metric"));
-        assert!(problem(value!({"metrics": {"s": {"op": "sum"}}})).message().contains("needs a `field`"));
-        let twice = value!({"group_by": ["n"], "metrics": {"n": {"op": "count"}}});
-        assert!(problem(twice).message().contains("two results"));
+        assert!(config_error(value!({"metrics": {}})).message().contains("no metric"));
+        assert!(
+            config_error(value!({"metrics": {"s": {"op": "sum"}}})).message().contains("needs a `field`")
+        );
+        let duplicate = value!({"group_by": ["n"], "metrics": {"n": {"op": "count"}}});
+        assert!(config_error(duplicate).message().contains("duplicate result name"));
     }
 
     proptest! {
         #[test]
-        fn a_stream_gives_what_the_whole_gives(
+        fn stream_and_list_have_the_same_result(
             rows in prop::collection::vec((0_u8..4, -1e6_f64..1e6), 0..80),
             size in 1_usize..20,
         ) {
@@ -220,10 +223,10 @@ mod tests {
                     "min": {"op": "min", "field": "v"}, "last": {"op": "last", "field": "v"},
                 }});
                 let items: Vec<Value> = rows.into_iter().map(|(g, v)| value!({"g": g, "v": v})).collect();
-                let whole = aggregate(config.clone(), Value::list(items.clone())).await.unwrap();
+                let expected = aggregate(config.clone(), Value::list(items.clone())).await.unwrap();
                 let batches = items.chunks(size).map(<[Value]>::to_vec).collect();
                 let streamed = node(config).unwrap().stream(value!({}), batches).await.unwrap();
-                assert_eq!(streamed.outputs.get("result"), Some(&whole));
+                assert_eq!(streamed.outputs.get("result"), Some(&expected));
             });
         }
     }

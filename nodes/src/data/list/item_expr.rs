@@ -1,4 +1,4 @@
-//! The expression of a node over its items, for single items and for columns.
+//! Evaluation of a node's expression on single items and on column batches.
 
 use std::sync::OnceLock;
 
@@ -9,12 +9,12 @@ use kailash_core::{
     node::Context,
 };
 
-use crate::data::field::{CHECK_EVERY, ITEM, eval};
+use crate::data::field::{CANCEL_CHECK_ITEMS, ITEM, eval};
 
-/// An expression over the keys of an item, and `item`.
+/// An expression over the keys of an item and over `item`.
 pub(super) struct ItemExpr {
     expr: Expr,
-    /// Translated at the first batch of columns, which most nodes never get.
+    /// Compiled lazily for the first column batch, which most nodes never receive.
     columnar: OnceLock<Option<Box<ColumnExpr>>>,
 }
 
@@ -23,31 +23,32 @@ impl ItemExpr {
         Ok(Self { expr: Expr::compile(source)?, columnar: OnceLock::new() })
     }
 
-    /// The value for the item at position `index`.
+    /// Evaluates the expression for the item at position `index`.
     pub(super) fn eval(&self, item: &Value, index: usize) -> Result<Value> {
         eval(&self.expr, item, index)
     }
 
-    /// Calls `each` with every one of `rows` and its value. `None` if a row fails, `each` gives up, or the run stops.
+    /// Calls `on_row` with each of `rows` and its value. Returns `None` if a row fails, `on_row` returns `None`, or the
+    /// run is cancelled.
     pub(super) fn eval_rows(
         &self,
         columns: &Columns,
         rows: &[u32],
         cx: &Context,
-        mut each: impl FnMut(u32, Cell<'_>) -> Option<()>,
+        mut on_row: impl FnMut(u32, Cell<'_>) -> Option<()>,
     ) -> Option<()> {
         let cells = self.columnar().map_or_else(|| vec![None; rows.len()], |expr| expr.cells(columns, rows));
         let mut evaluated = 0_usize;
         for (&row, cell) in rows.iter().zip(cells) {
             if let Some(cell) = cell {
-                each(row, cell)?;
+                on_row(row, cell)?;
                 continue;
             }
-            if evaluated.is_multiple_of(CHECK_EVERY) {
+            if evaluated.is_multiple_of(CANCEL_CHECK_ITEMS) {
                 cx.check().ok()?;
             }
             evaluated += 1;
-            each(row, Cell::from(&self.expr.eval_item(ITEM, &columns.row(row).into()).ok()?))?;
+            on_row(row, Cell::from(&self.expr.eval_item(ITEM, &columns.row(row).into()).ok()?))?;
         }
         Some(())
     }

@@ -1,4 +1,4 @@
-//! `Map`: each item of a list changed by an operation or an expression.
+//! `Map`: transforms each item of a list with an operation or an expression.
 
 use kailash_core::{
     Error, Kind, Result, Size, Text, Value,
@@ -15,17 +15,18 @@ use serde::Deserialize;
 
 use super::item_expr::ItemExpr;
 use crate::data::{
-    early,
-    field::{CHECK_EVERY, Field, at_item, note_columns},
+    field::{CANCEL_CHECK_ITEMS, Field, at_item, record_columns},
+    static_input,
 };
 
-/// Changes the items of a list.
+/// Transforms the items of a list.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub(in crate::data) struct MapItems {
-    /// An expression over the item's keys and `item` that gives the new value, in place of `operation`: `price * 1.19`.
+pub(in crate::data) struct MapNode {
+    /// An expression over the item's keys and `item` that computes the new value, instead of `operation`: `price *
+    /// 1.19`.
     expression: Option<String>,
-    /// Whether it is no error if no item has `field`.
+    /// Whether to accept a `field` that no item has.
     optional: bool,
 }
 
@@ -35,37 +36,37 @@ const NEW_FIELD: usize = 2;
 const OPERATION: usize = 3;
 const VALUE: usize = 4;
 
-/// Rows whose new values take more than this are changed as items, of which a batch has fewer.
+/// If the new values of a column batch exceed this size, its rows are processed as items, which use smaller batches.
 const MAX_BATCH_BYTES: u64 = 8 << 20;
 
-impl NodeType for MapItems {
+impl NodeType for MapNode {
     fn spec() -> Spec {
-        Spec::new("Map", "data", "Changes each item of a list.")
+        Spec::new("Map", "data", "Transforms each item of a list.")
             .inputs([
                 Input::required("data", Kind::List, "The items.").streaming(),
                 Input::optional(
                     "field",
                     Kind::Text,
-                    "The field that the operation takes, also a dot path; maps stay as they are without it.",
+                    "The field or dot path that the operation reads. If not set, map items are unchanged.",
                 ),
                 Input::optional(
                     "new_field",
                     Kind::Text,
-                    "The field that gets the result; without it `field` does. An expression without either replaces the item.",
+                    "The field that receives the result. Defaults to `field`. With neither, an expression replaces the whole item.",
                 ),
                 Input::with_default(
                     "operation",
                     Kind::Text,
                     "identity",
-                    "One of identity upper lower multiply add string. Null stays null; multiply and add take numbers, also in text, and give doubles; text is added to text by joining.",
+                    "One of identity upper lower multiply add string. Null stays null. multiply and add accept numbers and numeric text, and return doubles. add concatenates two texts.",
                 ),
-                Input::optional("value", Kind::Any, "What is multiplied by or added."),
+                Input::optional("value", Kind::Any, "The operand of multiply or add."),
             ])
-            .outputs([Output::new("mapped_data", Kind::List, "The changed items, in their order.").streaming()])
+            .outputs([Output::new("mapped_data", Kind::List, "The transformed items, in input order.").streaming()])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        early::check(setup, "operation", Operation::parse)?;
+        static_input::validate(setup, "operation", MapOperation::parse)?;
         match &self.expression {
             Some(expression) => Expr::compile(expression).map(drop).map_err(|error| error.at("expression")),
             None => Ok(()),
@@ -88,33 +89,33 @@ struct MapBody {
 impl Run for MapBody {
     fn run(&self, mut inputs: Inputs, cx: &Context) -> Result<Outcome> {
         let mut items = inputs.list(DATA)?;
-        let change = Change::new(&mut inputs, self.expression.as_ref())?;
-        let needed = change.field.as_ref().filter(|_| !self.optional && change.expression.is_none());
-        needed.map_or(Ok(()), |field| field.check_in(&items, cx))?;
+        let transform = MapTransform::new(&mut inputs, self.expression.as_ref())?;
+        let required = transform.field.as_ref().filter(|_| !self.optional && transform.expression.is_none());
+        required.map_or(Ok(()), |field| field.check_present(&items, cx))?;
         let first = cx.first_index(items.len());
-        let (limit, mut bytes, mut done) = (cx.max_value_bytes(), 0_u64, 0);
-        while done < items.len() {
-            let Some(segment) = segments(&items[done..]).next() else { break };
-            let positions = done..done + segment.items.len();
-            done = positions.end;
-            let by_columns = segment
+        let (limit, mut bytes, mut next) = (cx.max_value_bytes(), 0_u64, 0);
+        while next < items.len() {
+            let Some(segment) = segments(&items[next..]).next() else { break };
+            let positions = next..next + segment.items.len();
+            next = positions.end;
+            let columnar = segment
                 .batch
-                .and_then(|(columns, rows)| change.apply_columns(&columns.take(&rows), limit - bytes, cx));
-            if let Some((changed, new_bytes)) = by_columns {
+                .and_then(|(columns, rows)| transform.apply_columns(&columns.take(&rows), limit - bytes, cx));
+            if let Some((mapped, new_bytes)) = columnar {
                 cx.check()?;
                 let mut rows = Vec::new();
-                changed.shared_rows(&mut rows);
+                mapped.shared_rows(&mut rows);
                 items[positions].swap_with_slice(&mut rows);
                 bytes += new_bytes;
                 continue;
             }
-            for at in positions {
-                if (first + at).is_multiple_of(CHECK_EVERY) {
+            for index in positions {
+                if (first + index).is_multiple_of(CANCEL_CHECK_ITEMS) {
                     cx.check()?;
                 }
-                bytes = bytes.saturating_add(change.apply(&mut items[at], first + at, limit)?);
+                bytes = bytes.saturating_add(transform.apply(&mut items[index], first + index, limit)?);
                 if bytes > limit {
-                    return Err(Size::exceeded("the changed items", limit));
+                    return Err(Size::exceeded("the mapped items", limit));
                 }
             }
         }
@@ -122,46 +123,46 @@ impl Run for MapBody {
     }
 
     fn run_columns(&self, columns: &Columns, mut inputs: Inputs, cx: &Context) -> Option<Columns> {
-        let change = Change::new(&mut inputs, self.expression.as_ref()).ok()?;
-        let (changed, _) = change.apply_columns(columns, cx.max_value_bytes(), cx)?;
-        note_columns(columns, cx);
-        Some(changed)
+        let transform = MapTransform::new(&mut inputs, self.expression.as_ref()).ok()?;
+        let (mapped, _) = transform.apply_columns(columns, cx.max_value_bytes(), cx)?;
+        record_columns(columns, cx);
+        Some(mapped)
     }
 }
 
-struct Change<'a> {
+struct MapTransform<'a> {
     field: Option<Field>,
     target: Option<Text>,
-    operation: Operation,
+    operation: MapOperation,
     value: Value,
     expression: Option<&'a ItemExpr>,
 }
 
-impl<'a> Change<'a> {
+impl<'a> MapTransform<'a> {
     fn new(inputs: &mut Inputs, expression: Option<&'a ItemExpr>) -> Result<Self> {
-        let field = Field::of_input(inputs, FIELD);
-        let new_field = Field::of_input(inputs, NEW_FIELD);
+        let field = Field::from_input(inputs, FIELD);
+        let new_field = Field::from_input(inputs, NEW_FIELD);
         let target = new_field.as_ref().or(field.as_ref()).map(|field| Text::from(field.name()));
-        let operation = Operation::parse(&inputs.text(OPERATION)?)?;
+        let operation = MapOperation::parse(&inputs.text(OPERATION)?)?;
         let value = inputs.take(VALUE).unwrap_or_default();
         if expression.is_none() && operation.needs_value() && value.is_null() {
             let error = Error::missing("map.value", "`multiply` and `add` need a `value`");
-            return Err(error.with_hint("give `value` in the config or as a run parameter"));
+            return Err(error.with_hint("set `value` in the config or as a run parameter"));
         }
         Ok(Self { field, target, operation, value, expression })
     }
 
-    /// Changes `item`, and returns the bytes of the new value; measuring stops above `limit`.
+    /// Transforms `item` in place and returns the size of the new value in bytes. Measuring stops above `limit`.
     fn apply(&self, item: &mut Value, index: usize, limit: u64) -> Result<u64> {
         let result = match (self.expression, &self.field) {
             (Some(expression), _) => expression.eval(item, index)?,
             (None, None) if item.as_map().is_some() => return Ok(0),
             (None, field) => {
-                let before = match field {
-                    Some(field) if item.as_map().is_some() => field.of(item).unwrap_or_default(),
+                let input = match field {
+                    Some(field) if item.as_map().is_some() => field.get(item).unwrap_or_default(),
                     _ => item.clone(),
                 };
-                self.operation.apply(before, &self.value).map_err(|error| at_item(error, index))?
+                self.operation.apply(input, &self.value).map_err(|error| at_item(error, index))?
             }
         };
         let bytes = Size::of(&result, limit).bytes;
@@ -174,8 +175,8 @@ impl<'a> Change<'a> {
         Ok(bytes)
     }
 
-    /// What [`Change::apply`] makes of all rows, and the bytes of the new values. `None` if the result is no batch, if the
-    /// field is no column, if a row fails, or if the bytes exceed `limit`.
+    /// Applies [`MapTransform::apply`] to all rows, and returns the result and the size of the new values. Returns
+    /// `None` if the result is not a batch, the field is not a column, a row fails, or the size exceeds `limit`.
     fn apply_columns(&self, columns: &Columns, limit: u64, cx: &Context) -> Option<(Columns, u64)> {
         let rows = columns.all_rows();
         let (mut values, mut bytes) = (Vec::with_capacity(rows.len()), 0_u64);
@@ -205,7 +206,7 @@ impl<'a> Change<'a> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Operation {
+enum MapOperation {
     Identity,
     Upper,
     Lower,
@@ -214,7 +215,7 @@ enum Operation {
     Text,
 }
 
-impl Operation {
+impl MapOperation {
     fn parse(name: &str) -> Result<Self> {
         Ok(match name {
             "identity" => Self::Identity,
@@ -238,25 +239,25 @@ impl Operation {
         Ok(match self {
             _ if item.is_null() => item,
             Self::Identity => item,
-            Self::Upper => text(&item)?.to_uppercase().into(),
-            Self::Lower => text(&item)?.to_lowercase().into(),
-            Self::Text => text(&item)?.into(),
-            Self::Multiply => (number(&item)? * number(value)?).into(),
+            Self::Upper => to_text(&item)?.to_uppercase().into(),
+            Self::Lower => to_text(&item)?.to_lowercase().into(),
+            Self::Text => to_text(&item)?.into(),
+            Self::Multiply => (to_number(&item)? * to_number(value)?).into(),
             Self::Add
                 if item.as_str().is_some() && as_number(value).is_none_or(|_| value.as_str().is_some()) =>
             {
-                (text(&item)? + &text(value)?).into()
+                (to_text(&item)? + &to_text(value)?).into()
             }
-            Self::Add => (number(&item)? + number(value)?).into(),
+            Self::Add => (to_number(&item)? + to_number(value)?).into(),
         })
     }
 }
 
-fn text(value: &Value) -> Result<String> {
+fn to_text(value: &Value) -> Result<String> {
     value.as_str().map_or_else(|| value.to_json(), |text| Ok(text.to_owned()))
 }
 
-fn number(value: &Value) -> Result<f64> {
+fn to_number(value: &Value) -> Result<f64> {
     as_number(value).and_then(|number| number.as_f64()).ok_or_else(|| {
         not_a_number("map.number", value).with_hint("filter such items out first, or use `expression`")
     })
@@ -270,17 +271,17 @@ mod tests {
     use super::*;
 
     async fn map(config: Value, data: Value) -> Result<Value> {
-        let node = NodeTest::new::<MapItems>(config, &Services::default())?;
-        let got = node.run(value!({"data": data})).await?;
-        Ok(got.get("mapped_data").cloned().unwrap_or_default())
+        let node = NodeTest::new::<MapNode>(config, &Services::default())?;
+        let outputs = node.run(value!({"data": data})).await?;
+        Ok(outputs.get("mapped_data").cloned().unwrap_or_default())
     }
 
-    async fn refused(config: Value, data: Value) -> Error {
+    async fn map_error(config: Value, data: Value) -> Error {
         map(config, data).await.unwrap_err()
     }
 
     #[tokio::test]
-    async fn the_operations_of_items() {
+    async fn operations_transform_items() {
         let cases = [
             ("identity", value!(null), value!(["a", 1]), value!(["a", 1])),
             ("upper", value!(null), value!(["a", null]), value!(["A", null])),
@@ -299,7 +300,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_result_goes_to_the_field_or_to_a_new_one() {
+    async fn result_is_stored_in_field_or_new_field() {
         let data = value!([{"p": "2", "q": 1}, {"q": 1}]);
         let same = value!({"field": "p", "operation": "multiply", "value": 3});
         assert_eq!(map(same, data.clone()).await.unwrap(), value!([{"p": 6.0, "q": 1}, {"q": 1, "p": null}]));
@@ -310,7 +311,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_expression_gives_the_new_value() {
+    async fn expression_computes_the_new_value() {
         let data = value!([{"a": 1, "b": 2}]);
         let new = value!({"expression": "a + b", "new_field": "c"});
         assert_eq!(map(new, data.clone()).await.unwrap(), value!([{"a": 1, "b": 2, "c": 3}]));
@@ -320,27 +321,28 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn bad_input_is_refused_with_its_place() {
-        let error = refused(value!({"operation": "cube"}), value!([1])).await;
+    async fn invalid_input_is_rejected_with_its_location() {
+        let error = map_error(value!({"operation": "cube"}), value!([1])).await;
         assert!(error.message().contains("map.operation"), "{error}");
-        assert_eq!(refused(value!({"operation": "add"}), value!([1])).await.code(), "map.value");
-        let error = refused(value!({"operation": "multiply", "value": 2}), value!([1, "x"])).await;
+        assert_eq!(map_error(value!({"operation": "add"}), value!([1])).await.code(), "map.value");
+        let error = map_error(value!({"operation": "multiply", "value": 2}), value!([1, "x"])).await;
         assert_eq!((error.code(), error.place()), ("map.number", Some("item 1")));
         assert_eq!(error.message(), "`x` is not a number");
-        let error = refused(value!({"operation": "add", "value": 2}), value!(["n/a"])).await;
+        let error = map_error(value!({"operation": "add", "value": 2}), value!(["n/a"])).await;
         assert_eq!((error.code(), error.message()), ("map.number", "`n/a` is not a number"));
         let error =
-            refused(value!({"expression": "p * 2", "field": "p"}), value!([{"p": "1"}, {"p": "n/a"}])).await;
+            map_error(value!({"expression": "p * 2", "field": "p"}), value!([{"p": "1"}, {"p": "n/a"}]))
+                .await;
         assert_eq!(error.place(), Some("item 1"));
         assert!(error.message().ends_with("`n/a` is not a number"), "{error}");
-        let error = refused(value!({"field": "q", "operation": "upper"}), value!([{"p": "1"}])).await;
+        let error = map_error(value!({"field": "q", "operation": "upper"}), value!([{"p": "1"}])).await;
         assert_eq!(error.code(), "data.field");
-        let error = refused(value!({"expression": "("}), value!([])).await;
+        let error = map_error(value!({"expression": "("}), value!([])).await;
         assert!(error.message().contains("expression.syntax"), "{error}");
     }
 
     #[tokio::test]
-    async fn shared_items_stay_as_they_are() {
+    async fn shared_input_items_are_not_modified() {
         let data = value!([{"a": "x"}]);
         map(value!({"field": "a", "operation": "upper"}), data.clone()).await.unwrap();
         assert_eq!(data, value!([{"a": "x"}]));
@@ -348,17 +350,17 @@ mod tests {
 
     proptest! {
         #[test]
-        fn batches_give_what_the_whole_gives(numbers in prop::collection::vec(-50_i64..50, 0..60), size in 1_usize..20) {
+        fn batches_and_list_have_the_same_result(numbers in prop::collection::vec(-50_i64..50, 0..60), size in 1_usize..20) {
             let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
             runtime.block_on(async {
                 let config = value!({"operation": "multiply", "value": 3});
                 let items: Vec<Value> = numbers.into_iter().map(Value::from).collect();
-                let whole = map(config.clone(), Value::list(items.clone())).await.unwrap();
+                let expected = map(config.clone(), Value::list(items.clone())).await.unwrap();
                 let mut parts = Vec::new();
                 for batch in items.chunks(size) {
                     parts.extend(map(config.clone(), Value::list(batch.to_vec())).await.unwrap().into_list().unwrap());
                 }
-                assert_eq!(Value::list(parts), whole);
+                assert_eq!(Value::list(parts), expected);
             });
         }
     }

@@ -1,4 +1,4 @@
-//! Lists: filtered, mapped, sorted, joined, aggregated and cut into windows.
+//! Nodes that filter, map, sort, join, aggregate and window lists and streams.
 
 mod aggregate;
 mod filter;
@@ -12,11 +12,11 @@ mod restarts;
 mod sort;
 mod window;
 
-pub(super) use aggregate::Aggregate;
-pub(super) use filter::Filter;
-pub(super) use join::Join;
-pub(super) use map::MapItems;
-pub(super) use sort::Sort;
-pub(super) use window::Window;
+pub(super) use aggregate::AggregateNode;
+pub(super) use filter::FilterNode;
+pub(super) use join::JoinNode;
+pub(super) use map::MapNode;
+pub(super) use sort::SortNode;
+pub(super) use window::WindowNode;
 
 use super::field;

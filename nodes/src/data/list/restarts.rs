@@ -1,4 +1,4 @@
-//! For tests: a stage that is reopened from its state before every batch, as after a crash.
+//! Test helper that restores a stage from its state before every batch, as after a crash.
 
 use std::collections::HashMap;
 
@@ -8,18 +8,18 @@ use kailash_core::{
     node::{Emit, Item, Outputs, Stage},
 };
 
-/// What the stage did in all batches.
+/// The results of a stage over all batches.
 #[derive(Debug, Default)]
-pub(super) struct Done {
+pub(super) struct StageRecording {
     pub(super) items: Vec<Value>,
     pub(super) errors: Vec<Error>,
     pub(super) outputs: Outputs,
-    /// How many entries of the state were set or removed before the end.
+    /// The number of state entries that were set or removed before the stage finished.
     pub(super) entries_written: usize,
 }
 
 #[async_trait]
-impl Emit for Done {
+impl Emit for StageRecording {
     async fn emit(&mut self, _: usize, items: Vec<Item>) -> Result<()> {
         self.items.extend(Item::values(items));
         Ok(())
@@ -31,32 +31,33 @@ impl Emit for Done {
     }
 }
 
-/// Processes `values` in chunks of `batch`, each in a new stage that `open` makes from its index. One more stage finishes.
+/// Processes `values` in chunks of `batch`. `open` creates a new stage for each chunk index, and a last one that
+/// finishes.
 pub(super) fn with_restarts(
     open: impl Fn(usize) -> Box<dyn Stage>,
     values: &[Value],
     batch: usize,
-) -> Result<Done> {
+) -> Result<StageRecording> {
     let cx = crate::testing::context(1);
-    let (mut done, mut stored) = (Done::default(), HashMap::<Text, Value>::new());
+    let (mut recording, mut stored) = (StageRecording::default(), HashMap::<Text, Value>::new());
     tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
         for (index, values) in values.chunks(batch).map(Some).chain([None]).enumerate() {
             let mut stage = open(index);
             *stage.state().unwrap() = stored.clone().into_iter().collect();
             stage.resume(&cx).await?;
             let Some(values) = values else {
-                done.outputs = stage.finish(&cx, &mut done).await?;
+                recording.outputs = stage.finish(&cx, &mut recording).await?;
                 break;
             };
-            stage.process(0, Item::all(values.to_vec()), &cx, &mut done).await?;
+            stage.process(0, Item::all(values.to_vec()), &cx, &mut recording).await?;
             for (key, value) in stage.state().unwrap().take_changes() {
-                done.entries_written += 1;
+                recording.entries_written += 1;
                 match value {
                     Some(value) => stored.insert(key, value),
                     None => stored.remove(&key),
                 };
             }
         }
-        Ok(done)
+        Ok(recording)
     })
 }

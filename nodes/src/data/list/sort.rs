@@ -1,4 +1,4 @@
-//! `Sort`: a list in order, by its items or by a field of them.
+//! `Sort`: sorts a list by its items or by one of their fields.
 
 use std::cmp::Ordering;
 
@@ -13,34 +13,35 @@ use serde::Deserialize;
 
 use crate::data::field::Field;
 
-/// Sorts a list. Equal items keep their order, also in reverse.
+/// Sorts a list. The sort is stable, also in reverse.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub(in crate::data) struct Sort {
-    /// `number`: text that holds a number sorts among the numbers, by value; `text`: all text sorts by code points.
+pub(in crate::data) struct SortNode {
+    /// How text is ordered: `number` sorts numeric text by value among the numbers, and `text` sorts all text by code
+    /// points.
     compare: Comparison,
-    /// Whether it is no error if no item has `field`.
+    /// Whether to accept a `field` that no item has.
     optional: bool,
 }
 
-impl NodeType for Sort {
+impl NodeType for SortNode {
     fn spec() -> Spec {
         Spec::new("Sort", "data", "Sorts a list.")
             .inputs([
                 Input::required(
                     "data",
                     Kind::List,
-                    "The items. Truth values come before numbers (also those in text), then other text (by code points), bytes, lists, maps.",
+                    "The items. Kinds sort in this order: booleans, numbers (including numeric text), other text (by code points), bytes, lists, maps.",
                 ),
-                Input::optional("field", Kind::Text, "The field of map items to sort by, also a dot path."),
+                Input::optional("field", Kind::Text, "The field or dot path to sort map items by."),
                 Input::with_default(
                     "reverse",
                     Kind::Bool,
                     false,
-                    "Whether the greatest comes first; null and missing fields come last all the same.",
+                    "Whether to sort in descending order. Null and missing fields always come last.",
                 ),
             ])
-            .outputs([Output::new("sorted_data", Kind::List, "The items in order.")])
+            .outputs([Output::new("sorted_data", Kind::List, "The sorted items.")])
     }
 
     fn sdk(_: &str) -> SdkNode {
@@ -48,23 +49,23 @@ impl NodeType for Sort {
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        let (by, optional) = (self.compare, self.optional);
+        let (comparison, optional) = (self.compare, self.optional);
         Ok(Body::compute(move |mut inputs: Inputs, cx: &Context| {
             let items = inputs.list(0)?;
-            let field = Field::of_input(&inputs, 1);
+            let field = Field::from_input(&inputs, 1);
             let reverse = inputs.bool(2)?.unwrap_or(false);
             let sorted = match field {
                 None => {
-                    let order = order(&items, by, reverse);
-                    arrange(items, order)
+                    let order = sorted_indices(&items, comparison, reverse);
+                    permute(items, order)
                 }
                 Some(field) => {
                     if !optional {
-                        field.check_in(&items, cx)?;
+                        field.check_present(&items, cx)?;
                     }
                     let values: Vec<Value> =
-                        items.iter().map(|item| field.of(item).unwrap_or_default()).collect();
-                    arrange(items, order(&values, by, reverse))
+                        items.iter().map(|item| field.get(item).unwrap_or_default()).collect();
+                    permute(items, sorted_indices(&values, comparison, reverse))
                 }
             };
             Ok(Outcome::Done(Outputs::one(sorted)))
@@ -72,9 +73,9 @@ impl NodeType for Sort {
     }
 }
 
-/// The positions of `values` in order; null comes last either way.
-fn order(values: &[Value], by: Comparison, reverse: bool) -> Vec<usize> {
-    let keys: Vec<SortKey<'_>> = values.iter().map(|value| SortKey::new(by, value)).collect();
+/// Returns the indices of `values` in sorted order. Null is last in both directions.
+fn sorted_indices(values: &[Value], comparison: Comparison, reverse: bool) -> Vec<usize> {
+    let keys: Vec<SortKey<'_>> = values.iter().map(|value| SortKey::new(comparison, value)).collect();
     let compare = |a: usize, b: usize| -> Ordering {
         let order = keys[a].cmp(&keys[b]);
         if reverse && !values[a].is_null() && !values[b].is_null() { order.reverse() } else { order }
@@ -84,9 +85,9 @@ fn order(values: &[Value], by: Comparison, reverse: bool) -> Vec<usize> {
     order
 }
 
-fn arrange(items: Vec<Value>, order: Vec<usize>) -> Vec<Value> {
+fn permute(items: Vec<Value>, order: Vec<usize>) -> Vec<Value> {
     let mut items: Vec<Option<Value>> = items.into_iter().map(Some).collect();
-    order.into_iter().filter_map(|at| items.get_mut(at)?.take()).collect()
+    order.into_iter().filter_map(|index| items.get_mut(index)?.take()).collect()
 }
 
 #[cfg(test)]
@@ -96,12 +97,12 @@ mod tests {
     use super::*;
 
     async fn sort(config: Value, data: Value) -> Value {
-        let node = NodeTest::new::<Sort>(config, &Services::default()).unwrap();
+        let node = NodeTest::new::<SortNode>(config, &Services::default()).unwrap();
         node.run(value!({"data": data})).await.unwrap().get("sorted_data").cloned().unwrap()
     }
 
     #[tokio::test]
-    async fn items_are_sorted_either_way_and_numbers_in_text_by_value() {
+    async fn items_sort_in_both_directions_with_numeric_text_by_value() {
         assert_eq!(sort(value!({}), value!([3, 1.5, 2])).await, value!([1.5, 2, 3]));
         assert_eq!(sort(value!({"reverse": true}), value!(["9", "10", "b"])).await, value!(["b", "10", "9"]));
         let prices = value!(["100", "n/a", "7.50", 20, "", "03"]);
@@ -111,7 +112,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_field_sorts_maps_stably_with_missing_ones_last() {
+    async fn sort_by_field_is_stable_with_missing_values_last() {
         let data =
             value!([{"i": 1, "v": 2}, {"i": 2}, {"i": 3, "v": 1}, {"i": 4, "v": 2}, {"i": 5, "v": null}]);
         let ids = |sorted: Value| {
@@ -129,10 +130,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_field_that_no_item_has_is_an_error_unless_it_is_optional() {
+    async fn unknown_field_is_an_error_unless_optional() {
         let data = value!([{"Qty": 1}, {"Qty": 2}]);
         let run = async |config| {
-            let node = NodeTest::new::<Sort>(config, &Services::default()).unwrap();
+            let node = NodeTest::new::<SortNode>(config, &Services::default()).unwrap();
             node.run(value!({"data": (data.clone())})).await
         };
         let error = run(value!({"field": "qtty"})).await.unwrap_err();

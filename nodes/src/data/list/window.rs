@@ -1,4 +1,4 @@
-//! `Window`: a list or a stream cut into windows of a number of items, side by side or overlapping.
+//! `Window`: splits a list or a stream into tumbling or sliding windows with a fixed item count.
 //!
 //! ```text
 //! size 3, step 3:  [a b c] [d e f] [g]        size 3, step 2:  [a b c] [c d e] [e f g]
@@ -21,18 +21,18 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use self::durable::DurableWindow;
-use crate::data::field::CHECK_EVERY;
+use crate::data::field::CANCEL_CHECK_ITEMS;
 
-/// Cuts items into windows.
+/// Splits items into windows.
 #[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(in crate::data) struct Window {
-    /// How many items a window has.
+pub(in crate::data) struct WindowNode {
+    /// The number of items in a window.
     size: usize,
-    /// How many items after the start of a window the next one starts; as many as it has if absent.
+    /// The number of items between the starts of two consecutive windows. Defaults to `size`.
     #[serde(default)]
     step: Option<usize>,
-    /// Whether items at the end that stand in no full window make a shorter one.
+    /// Whether trailing items that are in no full window form a shorter last window.
     #[serde(default = "default_partial")]
     partial: bool,
 }
@@ -41,11 +41,11 @@ fn default_partial() -> bool {
     true
 }
 
-const MAX_SIZE: usize = 1_000_000;
+const MAX_WINDOW_SIZE: usize = 1_000_000;
 
-impl NodeType for Window {
+impl NodeType for WindowNode {
     fn spec() -> Spec {
-        Spec::new("Window", "data", "Cuts a list into windows of a number of items.")
+        Spec::new("Window", "data", "Splits a list into windows with a fixed number of items.")
             .inputs([Input::required("data", Kind::List, "The items.").streaming()])
             .outputs([Output::new(
                 "windows",
@@ -56,8 +56,8 @@ impl NodeType for Window {
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
-        if !(1..=MAX_SIZE).contains(&self.size) {
-            let message = format!("`size` must be between 1 and {MAX_SIZE}");
+        if !(1..=MAX_WINDOW_SIZE).contains(&self.size) {
+            let message = format!("`size` must be between 1 and {MAX_WINDOW_SIZE}");
             return Err(Error::invalid("window.size", message).at("size"));
         }
         if self.step == Some(0) {
@@ -68,48 +68,48 @@ impl NodeType for Window {
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let this = *self;
-        let whole = move |mut inputs: Inputs, cx: &Context| {
-            let (mut cutter, mut windows) = (Cutter::new(this), Vec::new());
+        let split_list = move |mut inputs: Inputs, cx: &Context| {
+            let (mut buffer, mut windows) = (WindowBuffer::new(this), Vec::new());
             for (index, item) in inputs.list(0)?.into_iter().enumerate() {
-                if index % CHECK_EVERY == 0 {
+                if index % CANCEL_CHECK_ITEMS == 0 {
                     cx.check()?;
                 }
-                windows.extend(cutter.push(item));
-                cutter.check_size(windows.len(), cx)?;
+                windows.extend(buffer.push(item));
+                buffer.check_size(windows.len(), cx)?;
             }
-            windows.extend(cutter.rest());
+            windows.extend(buffer.partial_window());
             Ok(Outcome::Done(Outputs::one(windows)))
         };
         let stage = move |_: Inputs, cx: &Context| -> Result<Box<dyn Stage>> {
-            let cutter = Cutter::new(this);
+            let buffer = WindowBuffer::new(this);
             Ok(if cx.is_behind_durable_link() {
-                Box::new(DurableWindow::new(cutter))
+                Box::new(DurableWindow::new(buffer))
             } else {
-                Box::new(cutter)
+                Box::new(buffer)
             })
         };
-        Ok(Body::compute(whole).with_stage(stage))
+        Ok(Body::compute(split_list).with_stage(stage))
     }
 }
 
-/// The items that later windows still need.
-struct Cutter {
+/// Buffers the items that later windows need.
+struct WindowBuffer {
     size: usize,
     step: usize,
     partial: bool,
-    held: VecDeque<Value>,
-    /// Items to pass over before the next window starts.
+    buffered: VecDeque<Value>,
+    /// The number of items to skip before the next window starts.
     skip: usize,
-    /// Items held that stood in a full window already.
+    /// The number of buffered items that were already part of a full window.
     seen: usize,
     index: u64,
 }
 
-impl Cutter {
-    fn new(window: Window) -> Self {
-        let Window { size, step, partial } = window;
-        let held = VecDeque::new();
-        Self { size, step: step.unwrap_or(size), partial, held, skip: 0, seen: 0, index: 0 }
+impl WindowBuffer {
+    fn new(window: WindowNode) -> Self {
+        let WindowNode { size, step, partial } = window;
+        let buffered = VecDeque::new();
+        Self { size, step: step.unwrap_or(size), partial, buffered, skip: 0, seen: 0, index: 0 }
     }
 
     fn push(&mut self, item: Value) -> Option<Value> {
@@ -117,19 +117,19 @@ impl Cutter {
             self.skip -= 1;
             return None;
         }
-        self.held.push_back(item);
-        if self.held.len() < self.size {
+        self.buffered.push_back(item);
+        if self.buffered.len() < self.size {
             return None;
         }
-        let window = self.window();
-        let gone = self.step.min(self.size);
-        self.held.drain(..gone);
-        self.skip = self.step - gone;
-        self.seen = self.held.len();
+        let window = self.next_window();
+        let evicted = self.step.min(self.size);
+        self.buffered.drain(..evicted);
+        self.skip = self.step - evicted;
+        self.seen = self.buffered.len();
         Some(window)
     }
 
-    /// Refuses `count` windows that would not fit in memory: with overlap, each item stands in many of them.
+    /// Fails if `count` windows exceed the memory limit. With overlap, each item appears in many windows.
     fn check_size(&self, count: usize, cx: &Context) -> Result<()> {
         cx.check_value_bytes(
             "the windows",
@@ -137,19 +137,19 @@ impl Cutter {
         )
     }
 
-    fn rest(&mut self) -> Option<Value> {
-        (self.partial && self.held.len() > self.seen).then(|| self.window())
+    fn partial_window(&mut self) -> Option<Value> {
+        (self.partial && self.buffered.len() > self.seen).then(|| self.next_window())
     }
 
-    fn window(&mut self) -> Value {
-        let items: Value = self.held.iter().cloned().collect();
+    fn next_window(&mut self) -> Value {
+        let items: Value = self.buffered.iter().cloned().collect();
         self.index += 1;
         value!({"index": (self.index - 1), "items": items})
     }
 }
 
 #[async_trait]
-impl Stage for Cutter {
+impl Stage for WindowBuffer {
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
         let mut windows = Vec::new();
         for item in items {
@@ -160,7 +160,7 @@ impl Stage for Cutter {
     }
 
     async fn finish(&mut self, _: &Context, out: &mut dyn Emit) -> Result<Outputs> {
-        if let Some(window) = self.rest() {
+        if let Some(window) = self.partial_window() {
             out.emit(0, vec![window.into()]).await?;
         }
         Ok(Outputs::default())
@@ -175,13 +175,13 @@ mod tests {
     use super::*;
 
     fn node(config: Value) -> Result<NodeTest> {
-        NodeTest::new::<Window>(config, &Services::default())
+        NodeTest::new::<WindowNode>(config, &Services::default())
     }
 
     async fn windows(config: Value, count: i64) -> Vec<Vec<i64>> {
         let data: Value = (0..count).map(Value::from).collect();
-        let got = node(config).unwrap().run(value!({"data": data})).await.unwrap();
-        let windows = got.get("windows").and_then(Value::as_list).unwrap().iter().enumerate();
+        let outputs = node(config).unwrap().run(value!({"data": data})).await.unwrap();
+        let windows = outputs.get("windows").and_then(Value::as_list).unwrap().iter().enumerate();
         let items = |(i, window): (usize, &Value)| {
             assert_eq!(window.get("index"), Some(&value!(i)));
             let items = window.get("items").and_then(Value::as_list).unwrap();
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn windows_stand_side_by_side_overlap_or_leave_gaps() {
+    async fn windows_tumble_overlap_or_leave_gaps() {
         assert_eq!(windows(value!({"size": 2}), 5).await, [vec![0, 1], vec![2, 3], vec![4]]);
         assert_eq!(windows(value!({"size": 2, "partial": false}), 3).await, [[0, 1]]);
         assert_eq!(windows(value!({"size": 3, "step": 1}), 5).await, [[0, 1, 2], [1, 2, 3], [2, 3, 4]]);
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_and_steps_of_zero_are_refused() {
+    fn zero_size_and_step_are_rejected() {
         let message = |config| node(config).err().unwrap().message().to_owned();
         assert!(message(value!({"size": 0})).contains("window.size"));
         assert!(message(value!({"size": 1, "step": 0})).contains("window.step"));
@@ -208,17 +208,17 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_stream_gives_what_the_whole_gives(
+        fn stream_and_list_have_the_same_result(
             count in 0_i64..60, size in 1_usize..8, step in 1_usize..10, batch in 1_usize..9,
         ) {
             let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
             runtime.block_on(async {
                 let node = node(value!({"size": size, "step": step})).unwrap();
                 let items: Vec<Value> = (0..count).map(Value::from).collect();
-                let whole = node.run(value!({"data": (items.clone())})).await.unwrap();
+                let listed = node.run(value!({"data": (items.clone())})).await.unwrap();
                 let batches = items.chunks(batch).map(<[Value]>::to_vec).collect();
                 let streamed = node.stream(value!({}), batches).await.unwrap();
-                assert_eq!(Some(&Value::list(streamed.items[0].clone())), whole.get("windows"));
+                assert_eq!(Some(&Value::list(streamed.items[0].clone())), listed.get("windows"));
             });
         }
     }

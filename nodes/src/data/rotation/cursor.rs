@@ -1,67 +1,72 @@
-//! Reads batches of rows across rotations. Everything here blocks.
+//! A cursor that reads batches of rows across file rotations. All functions block.
 //!
-//! A batch counts only if the file still matches the fingerprint after it was read. Otherwise the file was truncated
-//! meanwhile, and the cursor looks for its position again as it does after a restart.
+//! A batch is valid only if the file still matches the fingerprint after the read. Otherwise the file was truncated
+//! during the read, and the cursor searches for its position again, as after a restart.
 
 use std::{fs::File, os::unix::fs::MetadataExt, path::PathBuf, sync::Arc};
 
 use kailash_core::{Error, Result, Value, node::Context};
 
-use super::segments::{Segment, Segments};
+use super::segments::{FileSegment, SegmentFinder};
 use crate::{
     data::{
         files,
         fingerprint::{Fingerprint, PART_BYTES},
-        stream::Rows,
+        stream::RowReader,
     },
     policy::NodePolicy,
 };
 
 /// Opens a file at its first row.
-pub(super) type Opener<R> = Arc<dyn Fn(&Segment) -> Result<R> + Send + Sync>;
+pub(super) type SegmentOpener<R> = Arc<dyn Fn(&FileSegment) -> Result<R> + Send + Sync>;
 
-/// How many rows of which file were read.
+/// A file, identified by its fingerprint, and the number of rows read from it.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Position {
+pub(super) struct ReadPosition {
     pub(super) rows: u64,
-    /// `None` before the first row, for a pipe, and in a position of release 0.1.0.
+    /// `None` before the first row, for a pipe, and in a position stored by release 0.1.0.
     pub(super) fingerprint: Option<Fingerprint>,
 }
 
-/// A reader of a file and of what it was rotated to.
-pub(super) struct Cursor<R> {
-    segments: Segments,
-    open: Opener<R>,
-    position: Position,
-    current: Option<Current<R>>,
+/// Reads a file and its rotated copies.
+pub(super) struct RotationCursor<R> {
+    segments: SegmentFinder,
+    open: SegmentOpener<R>,
+    position: ReadPosition,
+    current: Option<OpenSegment<R>>,
 }
 
 /// The file that is being read.
-struct Current<R> {
+struct OpenSegment<R> {
     rows: R,
-    segment: Segment,
-    /// For fingerprints; `None` for a pipe or a device.
+    segment: FileSegment,
+    /// Used for fingerprints; `None` for a pipe or a device.
     file: Option<File>,
 }
 
-impl<R: Rows> Cursor<R> {
-    pub(super) fn new(path: PathBuf, policy: NodePolicy, open: Opener<R>, position: Position) -> Self {
-        Self { segments: Segments::new(path, policy), open, position, current: None }
+impl<R: RowReader> RotationCursor<R> {
+    pub(super) fn new(
+        path: PathBuf,
+        policy: NodePolicy,
+        open: SegmentOpener<R>,
+        position: ReadPosition,
+    ) -> Self {
+        Self { segments: SegmentFinder::new(path, policy), open, position, current: None }
     }
 
-    /// Up to `limit` rows, and the position after them; `None` at the end of the newest file.
+    /// Reads up to `limit` rows and returns them with the new position. Returns `None` at the end of the newest file.
     pub(super) fn next_batch(
         &mut self,
         limit: usize,
         cx: &Context,
-    ) -> Result<Option<(Vec<Value>, Position)>> {
+    ) -> Result<Option<(Vec<Value>, ReadPosition)>> {
         loop {
             cx.check()?;
             let next = match self.current.take() {
                 None => self.resume()?,
                 Some(mut current) => match self.read(&mut current, limit)? {
                     None => continue,
-                    Some(rows) if rows.is_empty() => self.after_end()?,
+                    Some(rows) if rows.is_empty() => self.next_segment()?,
                     Some(rows) => {
                         self.current = Some(current);
                         return Ok(Some((rows, self.position)));
@@ -73,36 +78,36 @@ impl<R: Rows> Cursor<R> {
         }
     }
 
-    /// The next rows of `current`; `None` if it has to be looked for again.
-    fn read(&mut self, current: &mut Current<R>, limit: usize) -> Result<Option<Vec<Value>>> {
-        let rows = current.rows.batch(limit);
+    /// Reads the next rows of `current`. Returns `None` if the file must be located again.
+    fn read(&mut self, current: &mut OpenSegment<R>, limit: usize) -> Result<Option<Vec<Value>>> {
+        let rows = current.rows.read_batch(limit);
         let mut fingerprint = self.position.fingerprint;
-        // A packed file does not change, and keeps the fingerprint that it was found by.
-        if let (Some(file), Some(before)) = (&current.file, fingerprint)
-            && !current.segment.is_packed
+        // A compressed file does not change, so it keeps the fingerprint that located it.
+        if let (Some(file), Some(previous)) = (&current.file, fingerprint)
+            && !current.segment.is_compressed
         {
-            let failed = |error| Error::io(&current.segment.path, error);
-            let length = current.rows.bytes_read().max(before.length);
-            // Taken before the check, so that it is never that of new content.
-            fingerprint = Some(Fingerprint::of(file, length).map_err(failed)?);
-            if !before.matches(file).map_err(failed)? {
+            let io_error = |error| Error::io(&current.segment.path, error);
+            let length = current.rows.bytes_read().max(previous.length);
+            // Compute this before the check, so that it never describes new content.
+            fingerprint = Some(Fingerprint::from_file(file, length).map_err(io_error)?);
+            if !previous.matches(file).map_err(io_error)? {
                 return Ok(None);
             }
-            // A last row that was cut off is no error once the file is rotated.
+            // A truncated last row is not an error once the file is rotated.
             if rows.is_err()
                 && !current.segment.is_rotated
-                && self.segments.find(&before)?.is_some_and(|found| found.is_rotated)
+                && self.segments.find(&previous)?.is_some_and(|located| located.is_rotated)
             {
                 return Ok(None);
             }
         }
         let rows = rows?;
-        self.position = Position { rows: self.position.rows + rows.len() as u64, fingerprint };
+        self.position = ReadPosition { rows: self.position.rows + rows.len() as u64, fingerprint };
         Ok(Some(rows))
     }
 
-    /// Where reading resumes.
-    fn resume(&self) -> Result<Option<(Segment, Position)>> {
+    /// Returns the file and position at which reading resumes.
+    fn resume(&self) -> Result<Option<(FileSegment, ReadPosition)>> {
         let Some(fingerprint) = &self.position.fingerprint else {
             return Ok(Some((self.segments.live()?, self.position)));
         };
@@ -113,34 +118,35 @@ impl<R: Rows> Cursor<R> {
         tracing::warn!(
             path = %live.path.display(),
             rows_read = self.position.rows,
-            "the file was replaced or truncated and is read from its beginning; its former content was not found beside it, \
-             so unread rows of that are lost"
+            "file was replaced or truncated and no rotated copy was found; reading from the start, and unread rows of the old content are lost"
         );
-        Ok((!live.is_empty()).then(|| (live, Position::default())))
+        Ok((!live.is_empty()).then(|| (live, ReadPosition::default())))
     }
 
-    /// What follows the end of the current file.
-    fn after_end(&self) -> Result<Option<(Segment, Position)>> {
+    /// Returns the file and position that follow the end of the current file.
+    fn next_segment(&self) -> Result<Option<(FileSegment, ReadPosition)>> {
         let Some(fingerprint) = &self.position.fingerprint else { return Ok(None) };
         let next = match self.segments.find(fingerprint)? {
             // A copy, which may have more rows.
-            Some(found) if found.inode != Some(fingerprint.inode) => return Ok(Some((found, self.position))),
-            Some(found) if found.is_rotated => self.segments.after(Some(&found))?,
+            Some(located) if located.inode != Some(fingerprint.inode) => {
+                return Ok(Some((located, self.position)));
+            }
+            Some(located) if located.is_rotated => self.segments.after(Some(&located))?,
             Some(_) => None,
             None => self.segments.after(None)?,
         };
-        Ok(next.map(|segment| (segment, Position::default())))
+        Ok(next.map(|segment| (segment, ReadPosition::default())))
     }
 
-    /// Makes `segment` the current file, at `position`. Changes nothing if another file has taken its name meanwhile.
-    fn open(&mut self, segment: &Segment, position: Position, cx: &Context) -> Result<()> {
+    /// Opens `segment` at `position` as the current file. Does nothing if its path now refers to another file.
+    fn open(&mut self, segment: &FileSegment, position: ReadPosition, cx: &Context) -> Result<()> {
         let open = || -> Result<_> {
             let file = segment.inode.map(|_| files::open(&segment.path)).transpose()?;
             let fingerprint =
-                file.as_ref().map(|file| first_fingerprint(segment, file, position)).transpose()?;
+                file.as_ref().map(|file| initial_fingerprint(segment, file, position)).transpose()?;
             let mut rows = (self.open)(segment)?;
-            let has_all_rows = rows.pass_over(position.rows, cx)?;
-            Ok((Current { rows, segment: segment.clone(), file }, fingerprint, has_all_rows))
+            let has_all_rows = rows.skip_rows(position.rows, cx)?;
+            Ok((OpenSegment { rows, segment: segment.clone(), file }, fingerprint, has_all_rows))
         };
         let opened = open();
         if segment.has_moved() {
@@ -151,29 +157,31 @@ impl<R: Rows> Cursor<R> {
             tracing::warn!(
                 %path,
                 rows_read = position.rows,
-                "the file has fewer rows than were read of it, and is read from its beginning"
+                "file has fewer rows than the stored position; reading from the start"
             );
-            self.position = Position::default();
+            self.position = ReadPosition::default();
             return Ok(());
         }
         if segment.is_rotated {
             tracing::info!(%path, after_rows = position.rows, "reading a rotated file");
         }
-        (self.current, self.position) = (Some(current), Position { rows: position.rows, fingerprint });
+        (self.current, self.position) = (Some(current), ReadPosition { rows: position.rows, fingerprint });
         Ok(())
     }
 }
 
-/// The fingerprint of a file that was just opened at `position`.
-fn first_fingerprint(segment: &Segment, file: &File, position: Position) -> Result<Fingerprint> {
-    let failed = |error| Error::io(&segment.path, error);
-    let inode = file.metadata().map_err(failed)?.ino();
+/// Returns the fingerprint of a file that was just opened at `position`.
+fn initial_fingerprint(segment: &FileSegment, file: &File, position: ReadPosition) -> Result<Fingerprint> {
+    let io_error = |error| Error::io(&segment.path, error);
+    let inode = file.metadata().map_err(io_error)?.ino();
     match position.fingerprint {
         Some(mut fingerprint) => {
             fingerprint.inode = inode;
             Ok(fingerprint)
         }
-        None if segment.is_packed => Fingerprint::of_stream(inode, segment.content()?).map_err(failed),
-        None => Fingerprint::of(file, PART_BYTES as u64).map_err(failed),
+        None if segment.is_compressed => {
+            Fingerprint::from_stream(inode, segment.content()?).map_err(io_error)
+        }
+        None => Fingerprint::from_file(file, PART_BYTES as u64).map_err(io_error),
     }
 }

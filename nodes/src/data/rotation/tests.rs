@@ -1,4 +1,4 @@
-//! Every reader that keeps a position, under each way of rotating a file.
+//! Tests every resumable reader with each method of file rotation.
 
 use std::{
     fs::{self, File},
@@ -23,11 +23,11 @@ use crate::{
 
 const READERS: [&str; 3] = ["JSONLinesReader", "TextReader", "CSVReader"];
 
-/// More than a reader buffers.
+/// More rows than a reader buffers.
 const OLD_ROWS: u64 = 5000;
 
-/// A reader of `app.log`, with the state that a flow would keep for it. Each row holds one number.
-struct Log {
+/// A reader of `app.log` with the state that a flow would store for it. Each row holds one number.
+struct LogFixture {
     reader: &'static str,
     dir: tempfile::TempDir,
     policy: NodePolicy,
@@ -37,7 +37,7 @@ struct Log {
 }
 
 #[async_trait]
-impl Emit for Log {
+impl Emit for LogFixture {
     async fn emit(&mut self, _: usize, items: Vec<Item>) -> Result<()> {
         let number = |row: &Value| match row.as_list() {
             Some(list) => list[0].as_u64(),
@@ -50,9 +50,9 @@ impl Emit for Log {
     }
 }
 
-impl Log {
-    /// One that has read the first batch of the rows up to [`OLD_ROWS`].
-    async fn begun(reader: &'static str) -> Self {
+impl LogFixture {
+    /// Creates a log of [`OLD_ROWS`] rows and reads its first batch.
+    async fn started(reader: &'static str) -> Self {
         let (dir, policy, state) =
             (tempfile::tempdir().unwrap(), NodePolicy::default(), StageState::default());
         let mut log = Self { reader, dir, policy, source: None, state, numbers: Vec::new() };
@@ -62,12 +62,12 @@ impl Log {
         log
     }
 
-    /// Each reader twice: stopped, and running.
+    /// Returns two fixtures for each reader: one stopped and one running.
     async fn all() -> Vec<Self> {
         let mut logs = Vec::new();
         for reader in READERS {
-            logs.push(Self { source: None, ..Self::begun(reader).await });
-            logs.push(Self::begun(reader).await);
+            logs.push(Self { source: None, ..Self::started(reader).await });
+            logs.push(Self::started(reader).await);
         }
         logs
     }
@@ -84,7 +84,7 @@ impl Log {
         numbers.map(row).collect()
     }
 
-    /// Truncates the file if it is there.
+    /// Writes the rows, truncating an existing file.
     fn write(&self, name: &str, numbers: Range<u64>) {
         let header = if self.reader == "CSVReader" { "n,pad\n" } else { "" };
         fs::write(self.path(name), format!("{header}{}", self.rows(numbers))).unwrap();
@@ -110,8 +110,8 @@ impl Log {
         let body =
             node.build(&BuildContext { services: &services, node: &"read".into(), inputs: &names }).unwrap();
         let mut inputs = Inputs::new();
-        for (input, given) in node.ports.inputs.iter().zip(&node.inputs) {
-            inputs.push(given.clone().or_else(|| input.default.clone()));
+        for (input, configured) in node.ports.inputs.iter().zip(&node.inputs) {
+            inputs.push(configured.clone().or_else(|| input.default.clone()));
         }
         let Some(Streaming::Source(factory)) = &body.streaming else { panic!("no source") };
         factory.open(inputs, &context(1)).unwrap()
@@ -139,7 +139,7 @@ impl Log {
         );
     }
 
-    /// Expects the rows that were read so far, and then `numbers`.
+    /// Expects the rows read so far, followed by `numbers`.
     async fn expect_next(self, numbers: Range<u64>) {
         let expected: Vec<u64> = self.numbers.iter().copied().chain(numbers).collect();
         self.expect(expected).await;
@@ -147,17 +147,17 @@ impl Log {
 }
 
 fn gzip(path: &Path) {
-    let packed = File::create(format!("{}.gz", path.display())).unwrap();
-    let mut packer = flate2::write::GzEncoder::new(packed, flate2::Compression::fast());
-    packer.write_all(&fs::read(path).unwrap()).unwrap();
-    packer.finish().unwrap();
+    let compressed = File::create(format!("{}.gz", path.display())).unwrap();
+    let mut encoder = flate2::write::GzEncoder::new(compressed, flate2::Compression::fast());
+    encoder.write_all(&fs::read(path).unwrap()).unwrap();
+    encoder.finish().unwrap();
     fs::remove_file(path).unwrap();
 }
 
 #[tokio::test]
-async fn a_renamed_file_is_finished_before_the_new_one_whether_that_is_shorter_or_longer() {
+async fn renamed_file_is_finished_before_a_shorter_or_longer_successor() {
     for new_rows in [10, 2 * OLD_ROWS] {
-        for log in Log::all().await {
+        for log in LogFixture::all().await {
             log.rename("app.log", "app.log.1");
             log.append("app.log.1", &log.rows(OLD_ROWS..OLD_ROWS + 5));
             log.write("app.log", OLD_ROWS + 5..OLD_ROWS + new_rows);
@@ -167,9 +167,9 @@ async fn a_renamed_file_is_finished_before_the_new_one_whether_that_is_shorter_o
 }
 
 #[tokio::test]
-async fn a_copied_and_truncated_file_is_finished_in_its_copy() {
+async fn copytruncate_resumes_in_the_copy() {
     for new_rows in [10, 2 * OLD_ROWS] {
-        for log in Log::all().await {
+        for log in LogFixture::all().await {
             fs::copy(log.path("app.log"), log.path("app.log-20270104")).unwrap();
             log.write("app.log", OLD_ROWS..OLD_ROWS + new_rows);
             log.expect(0..OLD_ROWS + new_rows).await;
@@ -178,8 +178,8 @@ async fn a_copied_and_truncated_file_is_finished_in_its_copy() {
 }
 
 #[tokio::test]
-async fn several_rotations_are_read_in_order_also_compressed_and_with_a_stop_after_each_batch() {
-    for mut log in Log::all().await {
+async fn multiple_compressed_rotations_are_read_in_order_across_restarts() {
+    for mut log in LogFixture::all().await {
         log.write("app.log.4", 90_000..90_010);
         log.write("app2.log.1", 90_000..90_010);
         log.rename("app.log", "app.log.3");
@@ -196,8 +196,8 @@ async fn several_rotations_are_read_in_order_also_compressed_and_with_a_stop_aft
 }
 
 #[tokio::test]
-async fn a_new_file_with_the_same_rows_is_another_file() {
-    for log in Log::all().await {
+async fn new_file_with_identical_rows_is_read_again() {
+    for log in LogFixture::all().await {
         log.rename("app.log", "yesterday");
         log.write("app.log", 0..OLD_ROWS);
         log.expect((0..OLD_ROWS).chain(0..OLD_ROWS)).await;
@@ -205,9 +205,9 @@ async fn a_new_file_with_the_same_rows_is_another_file() {
 }
 
 #[tokio::test]
-async fn a_new_file_that_is_missing_or_empty_ends_the_source() {
+async fn missing_or_empty_successor_ends_the_source() {
     for is_created in [false, true] {
-        for log in Log::all().await {
+        for log in LogFixture::all().await {
             log.rename("app.log", "app.log.1");
             if is_created {
                 File::create(log.path("app.log")).unwrap();
@@ -218,16 +218,16 @@ async fn a_new_file_that_is_missing_or_empty_ends_the_source() {
 }
 
 #[tokio::test]
-async fn a_file_that_was_truncated_without_a_copy_is_read_from_its_beginning() {
-    for log in Log::all().await {
+async fn truncated_file_without_a_copy_is_read_from_the_start() {
+    for log in LogFixture::all().await {
         log.write("app.log", OLD_ROWS..3 * OLD_ROWS);
         log.expect_next(OLD_ROWS..3 * OLD_ROWS).await;
     }
 }
 
 #[tokio::test]
-async fn a_longer_copy_in_the_place_of_the_file_is_the_same_file() {
-    for log in Log::all().await {
+async fn longer_replacement_with_the_same_prefix_is_resumed() {
+    for log in LogFixture::all().await {
         log.write("next", 0..OLD_ROWS + 10);
         log.rename("next", "app.log");
         log.expect(0..OLD_ROWS + 10).await;
@@ -235,8 +235,8 @@ async fn a_longer_copy_in_the_place_of_the_file_is_the_same_file() {
 }
 
 #[tokio::test]
-async fn a_row_that_was_cut_off_stops_the_reader_only_until_the_file_is_rotated() {
-    for mut log in Log::all().await.into_iter().filter(|log| log.reader != "TextReader") {
+async fn truncated_row_fails_only_until_the_file_is_rotated() {
+    for mut log in LogFixture::all().await.into_iter().filter(|log| log.reader != "TextReader") {
         log.append("app.log", "[7");
         if log.source.is_none() {
             let error = loop {
@@ -254,11 +254,12 @@ async fn a_row_that_was_cut_off_stops_the_reader_only_until_the_file_is_rotated(
 }
 
 #[tokio::test]
-async fn a_position_of_0_1_0_resumes_unless_the_file_is_too_short_for_it() {
+async fn position_from_0_1_0_resumes_unless_the_file_is_too_short() {
     for reader in READERS {
         for is_rotated in [false, true] {
-            let mut log = Log { source: None, ..Log::begun(reader).await };
-            let old_keys = [FILE, ROWS].map(|key| (Text::from(key), log.state.get(key).unwrap().clone()));
+            let mut log = LogFixture { source: None, ..LogFixture::started(reader).await };
+            let old_keys =
+                [FILE_KEY, ROWS_KEY].map(|key| (Text::from(key), log.state.get(key).unwrap().clone()));
             log.state = old_keys.into_iter().collect();
             if is_rotated {
                 log.write("app.log", OLD_ROWS..OLD_ROWS + 10);
@@ -271,8 +272,8 @@ async fn a_position_of_0_1_0_resumes_unless_the_file_is_too_short_for_it() {
 }
 
 #[tokio::test]
-async fn a_rotated_file_that_nodes_may_not_read_stays_closed() {
-    let mut log = Log { source: None, ..Log::begun("TextReader").await };
+async fn rotated_file_denied_by_policy_is_not_read() {
+    let mut log = LogFixture { source: None, ..LogFixture::started("TextReader").await };
     log.rename("app.log", "app.log.1");
     log.write("app.log", OLD_ROWS..OLD_ROWS + 10);
     let mut settings = PolicySettings::default();

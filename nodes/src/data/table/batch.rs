@@ -1,4 +1,4 @@
-//! Some rows of a table, as values or as typed columns.
+//! A batch of table rows, accessible as values or as typed columns.
 
 use std::{ops::Range, path::Path, sync::Arc};
 
@@ -8,92 +8,95 @@ use kailash_core::{
 };
 
 use super::{
-    cells::Cells,
-    number::Number,
-    schema::{Column, Schema},
+    cells::CellBuffer,
+    number::ParsedNumber,
+    schema::{Column, TableSchema},
     settings::ColumnType,
 };
 
-/// Rows of a table.
+/// A batch of rows of a table.
 #[derive(Clone, Debug)]
 pub struct Batch {
     pub(super) text: String,
-    pub(super) cells: Cells,
-    pub(super) schema: Arc<Schema>,
+    pub(super) cells: CellBuffer,
+    pub(super) schema: Arc<TableSchema>,
     pub(super) path: Arc<Path>,
 }
 
-/// The values of a column; a missing one is `None`.
+/// The values of a column. A missing value is `None`.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum ColumnData<'a> {
-    /// Texts.
+    /// Text values.
     Text(Vec<&'a str>),
-    /// Whole numbers.
+    /// Integers.
     Integer(Vec<Option<i64>>),
-    /// Numbers.
+    /// Floating-point numbers.
     Number(Vec<Option<f64>>),
-    /// Truth values.
+    /// Booleans.
     Boolean(Vec<Option<bool>>),
-    /// Points in time, in microseconds since 1970.
+    /// Timestamps in microseconds since the Unix epoch.
     Time(Vec<Option<i64>>),
 }
 
 impl Batch {
-    /// How many rows there are.
+    /// Returns the number of rows.
     #[must_use]
     pub fn len(&self) -> usize {
         self.cells.len()
     }
 
-    /// Whether there is no row.
+    /// Returns whether the batch has no rows.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The columns.
+    /// Returns the columns.
     #[must_use]
     pub fn columns(&self) -> &[Column] {
         &self.schema.columns
     }
 
-    /// The line of the file on which a row begins.
+    /// Returns the number of the line on which `row` starts.
     #[must_use]
     pub fn line(&self, row: usize) -> u64 {
         self.cells.line(row)
     }
 
-    /// The text of a cell; that of one which is not there is empty.
+    /// Returns the text of a cell, which is empty if the cell does not exist.
     #[inline]
     #[must_use]
     pub fn text(&self, row: usize, column: usize) -> &str {
         self.text.get(self.cells.range(row, column)).unwrap_or_default()
     }
 
-    /// A row: a map of column to value, or without headers a list.
+    /// Returns a row as a map from column name to value, or as a list without headers.
     ///
     /// # Errors
-    /// Code `table.value` for a cell that does not fit the type of its column, with file and line.
+    /// Code `table.value`, with file and line, for a cell that does not match its column type.
     pub fn row(&self, row: usize) -> Result<Value> {
-        self.schema.row(&self.text, &self.cells, row).map_err(|error| self.place(row, error))
+        self.schema.row(&self.text, &self.cells, row).map_err(|error| self.locate(row, error))
     }
 
-    /// The number in a cell; `None` if it is missing.
+    /// Returns the number in a cell, or `None` if the value is missing.
     ///
     /// # Errors
-    /// Code `table.value` for other text, with file and line.
+    /// Code `table.value`, with file and line, if the cell is not a number.
     pub fn number(&self, row: usize, column: usize) -> Result<Option<f64>> {
-        let number =
-            self.schema.columns.get(column).map_or(Ok(None), |one| one.number(self.text(row, column)));
-        number.map(|number| number.map(Number::value)).map_err(|error| self.place(row, error))
+        let number = self
+            .schema
+            .columns
+            .get(column)
+            .map_or(Ok(None), |column_def| column_def.number(self.text(row, column)));
+        number.map(|number| number.map(ParsedNumber::value)).map_err(|error| self.locate(row, error))
     }
 
-    /// The values of the column at `index`, in the order of the rows.
+    /// Returns the values of the column at `index`, in row order.
     ///
     /// # Errors
-    /// Code `table.value` for a cell that does not fit the type of its column, with file and line; `csv.column` if there is no
-    /// such column.
+    /// Code `table.value`, with file and line, for a cell that does not match its column type. Code `csv.column` if the
+    /// column does not exist.
     pub fn column(&self, index: usize) -> Result<ColumnData<'_>> {
         let Some(column) = self.schema.columns.get(index) else {
             return Err(Error::missing("csv.column", format!("there is no column {}", index + 1)));
@@ -101,22 +104,26 @@ impl Batch {
         Ok(match column.kind() {
             ColumnType::Text => ColumnData::Text((0..self.len()).map(|row| self.text(row, index)).collect()),
             ColumnType::Integer => {
-                let whole = |number| match number {
-                    Number::Int(number) => number,
-                    Number::Float(number) => number as i64,
+                let to_integer = |number| match number {
+                    ParsedNumber::Int(number) => number,
+                    ParsedNumber::Float(number) => number as i64,
                 };
-                ColumnData::Integer(self.each(index, |text| Ok(column.number(text)?.map(whole)))?)
+                ColumnData::Integer(
+                    self.parse_column(index, |text| Ok(column.number(text)?.map(to_integer)))?,
+                )
             }
-            ColumnType::Number => {
-                ColumnData::Number(self.each(index, |text| Ok(column.number(text)?.map(Number::value)))?)
+            ColumnType::Number => ColumnData::Number(
+                self.parse_column(index, |text| Ok(column.number(text)?.map(ParsedNumber::value)))?,
+            ),
+            ColumnType::Boolean => {
+                ColumnData::Boolean(self.parse_column(index, |text| column.boolean(text))?)
             }
-            ColumnType::Boolean => ColumnData::Boolean(self.each(index, |text| column.boolean(text))?),
-            ColumnType::Time => ColumnData::Time(self.each(index, |text| column.time(text))?),
+            ColumnType::Time => ColumnData::Time(self.parse_column(index, |text| column.time(text))?),
         })
     }
 
-    /// The given rows, with the values that [`Batch::row`] gives. `None` if they are no maps with the same keys,
-    /// or if a cell does not fit its type.
+    /// Converts `rows` to columns with the same values as [`Batch::row`]. Returns `None` if the rows are not maps with
+    /// the same keys, or if a cell does not match its type.
     pub(crate) fn to_columns(&self, rows: Range<usize>) -> Option<Columns> {
         let schema = &self.schema;
         let is_short = |row| self.cells.row(row).len() < schema.columns.len();
@@ -137,20 +144,24 @@ impl Batch {
         Columns::new(named).ok()
     }
 
-    /// Its cells with their text again.
-    pub(super) fn into_cells(mut self) -> Cells {
+    /// Converts the batch back into its cell buffer, including the text.
+    pub(super) fn into_cells(mut self) -> CellBuffer {
         self.cells.text = self.text.into_bytes();
         self.cells
     }
 
-    fn each<T>(&self, index: usize, read: impl Fn(&str) -> Result<Option<T>>) -> Result<Vec<Option<T>>> {
+    fn parse_column<T>(
+        &self,
+        index: usize,
+        read: impl Fn(&str) -> Result<Option<T>>,
+    ) -> Result<Vec<Option<T>>> {
         (0..self.len())
-            .map(|row| read(self.text(row, index)).map_err(|error| self.place(row, error)))
+            .map(|row| read(self.text(row, index)).map_err(|error| self.locate(row, error)))
             .collect()
     }
 
-    /// `error` with the file and line of a row.
-    pub(crate) fn place(&self, row: usize, error: Error) -> Error {
+    /// Adds the file and line of `row` to `error`.
+    pub(crate) fn locate(&self, row: usize, error: Error) -> Error {
         error.at(format!("{} line {}", self.path.display(), self.line(row)))
     }
 }

@@ -1,4 +1,4 @@
-//! What was recognised in a table, for the report to its user.
+//! The detected format of a table, as reported to the user.
 
 use std::{
     fmt,
@@ -9,36 +9,36 @@ use kailash_core::Text;
 
 use crate::data::encoding::Encoding;
 
-/// How a table was read, where that was recognised and is not the usual.
+/// The format of a table. Its `Display` form lists the detected details that differ from the defaults.
 #[derive(Clone, Debug, Default)]
 pub struct TableFormat {
-    /// The sheet of a workbook with several, if no setting named it.
+    /// The automatically selected sheet, if the workbook has several.
     pub(super) picked_sheet: Option<String>,
     pub(super) delimiter: u8,
-    /// What the settings said, which needs no report.
-    pub(super) declared: Declared,
+    /// The details that were set explicitly and are therefore not reported.
+    pub(super) declared: DeclaredSettings,
     pub(super) encoding: Arc<OnceLock<Encoding>>,
     pub(super) skipped_lines: u64,
     pub(super) renamed: Vec<Text>,
-    /// Columns that stay text, as their numbers may be codes or can be read in two ways.
-    pub(super) undecided: Vec<Text>,
+    /// Columns that remain text because their numbers may be identifiers or are ambiguous.
+    pub(super) ambiguous_columns: Vec<Text>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Declared {
+pub(super) struct DeclaredSettings {
     pub(super) delimiter: bool,
     pub(super) encoding: bool,
     pub(super) skipped_lines: bool,
 }
 
 impl TableFormat {
-    /// The character between two cells.
+    /// Returns the delimiter.
     #[must_use]
     pub fn delimiter(&self) -> char {
         char::from(self.delimiter)
     }
 
-    /// The encoding, as far as text beyond ASCII has shown it.
+    /// Returns the encoding, if it is known. Text that is pure ASCII so far does not reveal it.
     #[must_use]
     pub fn encoding(&self) -> Option<String> {
         self.encoding.get().map(|encoding| encoding.name())
@@ -64,8 +64,8 @@ impl fmt::Display for TableFormat {
         if !self.renamed.is_empty() {
             parts.push(format!("repeated column names became `{}`", self.renamed.join("`, `")));
         }
-        if !self.undecided.is_empty() {
-            let names = self.undecided.join("`, `");
+        if !self.ambiguous_columns.is_empty() {
+            let names = self.ambiguous_columns.join("`, `");
             parts.push(format!(
                 "`{names}` stayed text, as the digits can be read in several ways: set `types`"
             ));

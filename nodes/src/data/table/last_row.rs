@@ -1,51 +1,58 @@
-//! Notices a last row that was cut off, because its writer has not finished or lost power.
+//! Detects a truncated last row, left by a writer that is still running or lost power.
 //!
-//! Many complete files lack the last line break, and some leave out empty cells at the end of rows. So a row counts as cut
-//! off only if it has no line break and fewer cells than every row before it.
+//! Many complete files lack the final line break, and some omit trailing empty cells. A row therefore counts as
+//! truncated only if it has no line break and fewer cells than every earlier row.
 
 use std::{path::Path, time::Duration};
 
 use kailash_core::{Error, Result, Retry};
 
-use super::cells::Cells;
+use super::cells::CellBuffer;
 
-/// Watches the rows of one table.
+/// Tracks the row widths of one table to detect a truncated last row.
 pub(super) struct LastRowCheck {
-    /// Whether such a row is left out instead of refused.
-    leaves_out: bool,
-    fewest_cells: Option<usize>,
+    /// Whether a truncated row is skipped instead of rejected.
+    skip_truncated: bool,
+    min_cells: Option<usize>,
 }
 
 impl LastRowCheck {
-    pub(super) fn new(leaves_out: bool) -> Self {
-        Self { leaves_out, fewest_cells: None }
+    pub(super) fn new(skip_truncated: bool) -> Self {
+        Self { skip_truncated, min_cells: None }
     }
 
-    /// Takes the next rows. A row that `lacks_line_break` is the last one, and comes alone.
+    /// Checks the next rows. If `lacks_line_break` is set, `cells` holds only the last row of the file.
     ///
     /// # Errors
     /// Code `csv.incomplete`.
-    pub(super) fn check(&mut self, cells: &mut Cells, lacks_line_break: bool, path: &Path) -> Result<()> {
+    pub(super) fn check(
+        &mut self,
+        cells: &mut CellBuffer,
+        lacks_line_break: bool,
+        path: &Path,
+    ) -> Result<()> {
         let count = cells.row(0).len();
-        if let Some(fewest) = self.fewest_cells.filter(|fewest| lacks_line_break && count < *fewest) {
-            let place = format!("{} line {}", path.display(), cells.line(0));
-            if self.leaves_out {
-                tracing::warn!(place, "the last row of a rotated file is cut off, and is left out");
-                cells.undo();
+        if let Some(min) = self.min_cells.filter(|min| lacks_line_break && count < *min) {
+            let location = format!("{} line {}", path.display(), cells.line(0));
+            if self.skip_truncated {
+                tracing::warn!(location, "skipped the truncated last row of a rotated file");
+                cells.pop_row();
                 return Ok(());
             }
-            let message = format!("the file ends within a row, after {count} of {fewest} fields");
+            let message = format!("the file ends within a row, after {count} of {min} fields");
             return Err(Error::invalid("csv.incomplete", message)
                 .with_retry(Retry::After(Duration::ZERO))
-                .at(place)
+                .at(location)
                 .with_hint(
                     "if it is still being written, try again; if it is complete, end it with a line break",
                 ));
         }
         // Some programs end the header with a delimiter.
-        let first_row = || (0..count).rfind(|column| !cells.at(0, *column).is_empty()).map_or(0, |at| at + 1);
-        let fewest = self.fewest_cells.unwrap_or_else(first_row);
-        self.fewest_cells = Some((0..cells.len()).map(|row| cells.row(row).len()).fold(fewest, usize::min));
+        let first_row = || {
+            (0..count).rfind(|column| !cells.cell_bytes(0, *column).is_empty()).map_or(0, |index| index + 1)
+        };
+        let min = self.min_cells.unwrap_or_else(first_row);
+        self.min_cells = Some((0..cells.len()).map(|row| cells.row(row).len()).fold(min, usize::min));
         Ok(())
     }
 }
@@ -64,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_last_row_without_a_line_break_is_refused_with_its_line() {
+    fn short_last_row_without_a_line_break_is_rejected() {
         let long = format!("a,b,c\r\n{}4,5", "1,2,3\r\n".repeat(50_000));
         for (text, line) in
             [("a,b,c\n1,2,3\n4,5", 3), ("a,b,c\n4", 2), ("a;b;c\n1;2;\n\"4\"", 3), (long.as_str(), 50_002)]

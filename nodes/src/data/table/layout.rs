@@ -1,202 +1,217 @@
-//! How a text file is laid out: its delimiter, and the line on which the table begins.
+//! Detects the layout of a text table: its delimiter and the line on which it starts.
 //!
-//! Each delimiter is tried on the first part of the file. One that the header lacks, or that gives rows of many lengths,
-//! is none. If two remain, the one that makes more numbers and dates of the cells is right.
+//! Each delimiter is tried on a sample of the file. A delimiter is ruled out if the header lacks it or if it yields
+//! irregular rows. If two remain, the one that yields more numbers and dates wins.
 
 use std::{io::Cursor, path::Path};
 
 use kailash_core::{Error, Result};
 
 use super::{
-    cells::{Cell, Cells},
-    number::Spellings,
-    scanner::{Marks, Scanner},
+    cells::{CellBuffer, CellSpan},
+    number::NumberFormatSet,
+    scanner::{CsvDialect, RowScanner},
     schema::is_missing,
-    time::DateOrders,
+    time::DateFormatSet,
 };
 
-/// Delimiters that are recognised.
+/// The delimiters that can be detected.
 const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
 
-/// Rows that are looked at.
-const ROWS: usize = 200;
+/// Maximum number of rows inspected.
+const SAMPLE_ROWS: usize = 200;
 
-/// How a file is laid out.
+/// The layout of a text table.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Layout {
-    pub(super) marks: Marks,
-    /// Bytes and lines that stand above the table.
+pub(super) struct TextLayout {
+    pub(super) dialect: CsvDialect,
+    /// The number of bytes and lines above the table.
     pub(super) skipped: (usize, u64),
-    /// Whether the table stands between two lines of three backticks.
+    /// Whether the table is enclosed in a Markdown code fence.
     pub(super) is_fenced: bool,
 }
 
-/// What is known of the layout beforehand.
+/// The layout settings that are known before detection.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wanted {
+pub(super) struct LayoutSettings {
     pub(super) delimiter: Option<u8>,
     pub(super) skip_lines: Option<u64>,
-    /// Whether a row names the columns. Without one, nothing tells a title from a row.
+    /// Whether a row names the columns. Without a header, titles cannot be distinguished from rows.
     pub(super) has_header: bool,
-    /// Whether spaces behind delimiters stay.
+    /// Whether spaces after delimiters are preserved.
     pub(super) is_plain: bool,
 }
 
-impl Layout {
-    /// The layout of the file `path`, which begins with `sample`.
+impl TextLayout {
+    /// Detects the layout of the file `path`, which starts with `sample`.
     ///
     /// # Errors
-    /// Code `table.ambiguous` if two delimiters fit as well.
-    pub(super) fn of(sample: &[u8], is_whole: bool, wanted: Wanted, path: &Path) -> Result<Self> {
-        let (mut at, mut line, mut delimiter, mut is_fenced) = (0, 0, wanted.delimiter, false);
-        if let Some(lines) = wanted.skip_lines {
-            (at, line) = (after_lines(sample, lines), lines);
+    /// Code `table.ambiguous` if two delimiters fit equally well.
+    pub(super) fn detect(
+        sample: &[u8],
+        is_complete: bool,
+        settings: LayoutSettings,
+        path: &Path,
+    ) -> Result<Self> {
+        let (mut offset, mut line, mut delimiter, mut is_fenced) = (0, 0, settings.delimiter, false);
+        if let Some(lines) = settings.skip_lines {
+            (offset, line) = (after_lines(sample, lines), lines);
         } else {
-            let (first, behind) = first_line(sample);
-            if let Some(named) = separator_line(first) {
-                (at, line, delimiter) = (behind, 1, delimiter.or(Some(named)));
+            let (first, next_line) = first_line(sample);
+            if let Some(declared) = separator_line(first) {
+                (offset, line, delimiter) = (next_line, 1, delimiter.or(Some(declared)));
             } else if first.starts_with(b"```") {
-                (at, line, is_fenced) = (behind, 1, true);
+                (offset, line, is_fenced) = (next_line, 1, true);
             }
         }
-        let table = sample.get(at..).unwrap_or_default();
-        let candidates: Vec<Candidate> = match delimiter {
-            Some(delimiter) => vec![Candidate::of(table, is_whole, delimiter, wanted)],
-            None => DELIMITERS.map(|delimiter| Candidate::of(table, is_whole, delimiter, wanted)).into(),
+        let table = sample.get(offset..).unwrap_or_default();
+        let candidates: Vec<DelimiterCandidate> = match delimiter {
+            Some(delimiter) => vec![DelimiterCandidate::evaluate(table, is_complete, delimiter, settings)],
+            None => DELIMITERS
+                .map(|delimiter| DelimiterCandidate::evaluate(table, is_complete, delimiter, settings))
+                .into(),
         };
         let chosen = choose(&candidates, path)?;
-        if wanted.skip_lines.is_none() && chosen.above > 0 {
-            at += after_lines(table, chosen.above);
-            line += chosen.above;
+        if settings.skip_lines.is_none() && chosen.lines_above > 0 {
+            offset += after_lines(table, chosen.lines_above);
+            line += chosen.lines_above;
         }
-        Ok(Self { marks: chosen.marks, skipped: (at, line), is_fenced })
+        Ok(Self { dialect: chosen.dialect, skipped: (offset, line), is_fenced })
     }
 }
 
-/// A delimiter, and what the file looks like with it.
-struct Candidate {
-    marks: Marks,
-    /// Lines above the header.
-    above: u64,
-    /// The cells of the header.
+/// A delimiter, and statistics of the sample when parsed with it.
+struct DelimiterCandidate {
+    dialect: CsvDialect,
+    /// The number of lines above the header.
+    lines_above: u64,
+    /// The number of cells in the header.
     width: usize,
-    /// Whether rows stand above the header.
+    /// Whether there are rows above the header.
     has_titles: bool,
-    /// Whether the row of the header is beyond doubt.
+    /// Whether the header row is unambiguous.
     has_clear_header: bool,
-    /// Whether quotes or spaces stand where they should not with this delimiter.
-    is_odd: bool,
-    /// The part of the rows that are as long as the header.
-    regular: f64,
-    /// The part of the cells that are numbers, dates or empty.
-    typed: f64,
+    /// Whether this delimiter leaves quotes or spaces in unexpected positions.
+    is_suspicious: bool,
+    /// The fraction of rows that are as wide as the header.
+    regular_fraction: f64,
+    /// The fraction of cells that are numbers, dates or empty.
+    typed_fraction: f64,
 }
 
-impl Candidate {
-    fn of(text: &[u8], is_whole: bool, delimiter: u8, wanted: Wanted) -> Self {
+impl DelimiterCandidate {
+    fn evaluate(text: &[u8], is_complete: bool, delimiter: u8, settings: LayoutSettings) -> Self {
         let scan = |is_spaced| {
-            let marks = Marks { delimiter, is_spaced };
-            let mut scanner = Scanner::new(Box::new(Cursor::new(text.to_vec())), marks, 1);
-            let mut cells = Cells::default();
-            // A sample may end amid a quoted cell; a quote that never closes is found when the rows are read.
-            if scanner.read(&mut cells, Path::new("")).is_err() || (!is_whole && cells.len() > 1) {
-                cells.undo();
+            let dialect = CsvDialect { delimiter, is_spaced };
+            let mut scanner = RowScanner::new(Box::new(Cursor::new(text.to_vec())), dialect, 1);
+            let mut cells = CellBuffer::default();
+            // A sample may end inside a quoted cell. An unclosed quote is reported later, when the rows are read.
+            if scanner.read(&mut cells, Path::new("")).is_err() || (!is_complete && cells.len() > 1) {
+                cells.pop_row();
             }
-            (marks, cells, scanner.has_odd_quotes())
+            (dialect, cells, scanner.has_odd_quotes())
         };
-        let (mut marks, mut cells, mut is_odd) = scan(false);
-        if !wanted.is_plain && is_spaced(&cells) {
-            (marks, cells, is_odd) = scan(true);
+        let (mut dialect, mut cells, mut is_suspicious) = scan(false);
+        if !settings.is_plain && is_spaced(&cells) {
+            (dialect, cells, is_suspicious) = scan(true);
         }
-        let is_first = wanted.skip_lines.is_some() || !wanted.has_header;
-        let (header, has_clear_header) = if is_first { (0, true) } else { header(&cells) };
+        let is_first = settings.skip_lines.is_some() || !settings.has_header;
+        let (header, has_clear_header) = if is_first { (0, true) } else { find_header(&cells) };
         let width = cells.row(header).len();
-        let rows = (header + 1..cells.len()).take(ROWS);
-        let (mut regular, mut typed, mut all) = (0, 0, 0);
+        let rows = (header + 1..cells.len()).take(SAMPLE_ROWS);
+        let (mut regular, mut typed, mut total) = (0, 0, 0);
         for row in rows.clone() {
             regular += usize::from(cells.row(row).len() == width);
-            all += cells.row(row).len();
+            total += cells.row(row).len();
             typed += cells.row(row).iter().filter(|cell| is_typed(cells.bytes(**cell))).count();
         }
-        let part = |count: usize, of: usize| if of == 0 { 1.0 } else { count as f64 / of as f64 };
+        let fraction = |count: usize, denominator: usize| {
+            if denominator == 0 { 1.0 } else { count as f64 / denominator as f64 }
+        };
         Self {
-            marks,
-            above: cells.line(header).saturating_sub(1),
+            dialect,
+            lines_above: cells.line(header).saturating_sub(1),
             width,
             has_titles: header > 0,
             has_clear_header,
-            is_odd: is_odd
+            is_suspicious: is_suspicious
                 || has_spaces_in_header_only(&cells, header)
                 || cells.row(header).iter().any(|cell| !cell.is_quoted && cells.bytes(*cell).contains(&b'"')),
-            regular: part(regular, rows.len()),
-            typed: part(typed, all),
+            regular_fraction: fraction(regular, rows.len()),
+            typed_fraction: fraction(typed, total),
         }
     }
 }
 
-/// The delimiter that fits best; the comma for a single column.
-fn choose<'a>(candidates: &'a [Candidate], path: &Path) -> Result<&'a Candidate> {
+/// Chooses the best delimiter. A single-column table gets the comma.
+fn choose<'a>(candidates: &'a [DelimiterCandidate], path: &Path) -> Result<&'a DelimiterCandidate> {
     let Some(first) = candidates.first() else { return Err(Error::internal("no delimiter was tried")) };
-    // What has no comma in its first line is a table of one column, unless that line is clearly a title.
-    let is_likely = |one: &&Candidate| {
-        one.width > 1 && (one.has_clear_header || one.marks.delimiter == first.marks.delimiter)
+    // If the first line has no comma, the table has one column, unless that line is clearly a title.
+    let is_likely = |candidate: &&DelimiterCandidate| {
+        candidate.width > 1
+            && (candidate.has_clear_header || candidate.dialect.delimiter == first.dialect.delimiter)
     };
-    let mut fitting: Vec<&Candidate> = candidates.iter().filter(is_likely).collect();
-    if fitting.iter().any(|one| !one.is_odd) {
-        fitting.retain(|one| !one.is_odd);
+    let mut plausible: Vec<&DelimiterCandidate> = candidates.iter().filter(is_likely).collect();
+    if plausible.iter().any(|candidate| !candidate.is_suspicious) {
+        plausible.retain(|candidate| !candidate.is_suspicious);
     }
-    if fitting.iter().any(|one| !one.has_titles && one.regular > 0.9) {
-        fitting.retain(|one| !one.has_titles);
+    if plausible.iter().any(|candidate| !candidate.has_titles && candidate.regular_fraction > 0.9) {
+        plausible.retain(|candidate| !candidate.has_titles);
     }
-    let most = fitting.iter().map(|one| one.regular).fold(0.0, f64::max);
-    fitting.retain(|one| one.regular > most - 0.1);
-    let most = fitting.iter().map(|one| one.typed).fold(0.0, f64::max);
-    // Numbers alone do not outweigh commas that part all rows as they part the header, unless these are punctuation, as in
-    // `Smith, Ann`.
-    let is_regular_comma =
-        |one: &Candidate| one.marks.delimiter == b',' && !one.marks.is_spaced && one.regular > 0.99;
-    fitting.retain(|one| one.typed > most - 0.05 || is_regular_comma(one));
-    match fitting[..] {
+    let max = plausible.iter().map(|candidate| candidate.regular_fraction).fold(0.0, f64::max);
+    plausible.retain(|candidate| candidate.regular_fraction > max - 0.1);
+    let max = plausible.iter().map(|candidate| candidate.typed_fraction).fold(0.0, f64::max);
+    // More numeric cells alone do not outweigh commas that split every row like the header, unless the commas are
+    // punctuation, as in `Smith, Ann`.
+    let is_regular_comma = |candidate: &DelimiterCandidate| {
+        candidate.dialect.delimiter == b','
+            && !candidate.dialect.is_spaced
+            && candidate.regular_fraction > 0.99
+    };
+    plausible.retain(|candidate| candidate.typed_fraction > max - 0.05 || is_regular_comma(candidate));
+    match plausible[..] {
         [] => Ok(first),
-        [one] => Ok(one),
-        [one, other, ..] => {
-            let name = |one: &Candidate| char::from(one.marks.delimiter).escape_default().to_string();
-            let (one, other) = (name(one), name(other));
-            let message = format!("`delimiter: \"{one}\"` and `delimiter: \"{other}\"` both fit the file");
+        [candidate] => Ok(candidate),
+        [best, other, ..] => {
+            let name = |candidate: &DelimiterCandidate| {
+                char::from(candidate.dialect.delimiter).escape_default().to_string()
+            };
+            let (best, other) = (name(best), name(other));
+            let message = format!("`delimiter: \"{best}\"` and `delimiter: \"{other}\"` both fit the file");
             Err(Error::invalid("table.ambiguous", message)
                 .at(path.display().to_string())
-                .with_hint("set `delimiter` to the one that is meant"))
+                .with_hint("set `delimiter` to the intended one"))
         }
     }
 }
 
-/// The row that names the columns: the first, unless titles stand above it. Also, whether that is beyond doubt.
+/// Returns the index of the header row, and whether it is unambiguous. It is the first row unless titles precede it.
 ///
-/// A title is not mistaken for a header that lacks columns, nor the other way round: something must set it apart, such as
-/// an empty line behind it, a `#`, or numbers below names.
-fn header(cells: &Cells) -> (usize, bool) {
+/// A title can look like a header with missing columns. To count as a title, it needs evidence such as a blank line
+/// after it, a `#`, or numbers below the names.
+fn find_header(cells: &CellBuffer) -> (usize, bool) {
     let filled = |row: usize| {
-        let is_filled = |cell: &Cell| cell.is_quoted || !cells.bytes(*cell).trim_ascii().is_empty();
+        let is_filled = |cell: &CellSpan| cell.is_quoted || !cells.bytes(*cell).trim_ascii().is_empty();
         cells.row(row).iter().rposition(is_filled).map_or(0, |last| last + 1)
     };
-    let widths: Vec<usize> = (0..cells.len().min(ROWS)).map(filled).collect();
-    // A row with `n/a` in it is one of values.
-    let is_name = |cell: &Cell| {
+    let widths: Vec<usize> = (0..cells.len().min(SAMPLE_ROWS)).map(filled).collect();
+    // A row that contains `n/a` is a data row.
+    let is_name = |cell: &CellSpan| {
         let text = cells.bytes(*cell);
         !is_typed(text) && !std::str::from_utf8(text).is_ok_and(is_missing)
     };
     let typed_columns = |header: usize| {
         let rows = header + 1..widths.len();
         let is_column_typed = |column: &usize| {
-            let is_filled = |row: &usize| !cells.at(*row, *column).trim_ascii().is_empty();
+            let is_filled = |row: &usize| !cells.cell_bytes(*row, *column).trim_ascii().is_empty();
             rows.clone().filter(is_filled).count() * 2 > rows.len()
-                && rows.clone().all(|row| is_typed(cells.at(row, *column)))
+                && rows.clone().all(|row| is_typed(cells.cell_bytes(row, *column)))
         };
         (0..cells.row(header).len()).filter(is_column_typed).count()
     };
     let (first, second) = (cells.row(0), cells.row(1));
-    // Names of groups over several columns stand above the names of the columns. A header that lacks a name looks the same,
-    // and a word in one column of numbers may be a value.
+    // Group names that span several columns can precede the column names. But a header with a missing name looks the
+    // same, and a word in a single numeric column may be a value.
     let has_groups = first.iter().skip(1).any(|cell| !cell.is_quoted && cells.bytes(*cell).is_empty());
     if has_groups && first.len() == second.len() && second.iter().all(is_name) {
         let typed = typed_columns(1);
@@ -204,16 +219,18 @@ fn header(cells: &Cells) -> (usize, bool) {
             return (1, true);
         }
     }
-    let usual = widths
+    let common_width = widths
         .iter()
         .copied()
         .max_by_key(|width| (widths.iter().filter(|other| *other == width).count(), *width));
-    let Some(usual) = usual.filter(|usual| *usual > 1 && widths.first() < Some(usual)) else {
+    let Some(common_width) =
+        common_width.filter(|common_width| *common_width > 1 && widths.first() < Some(common_width))
+    else {
         return (0, true);
     };
-    let Some(header) = widths.iter().position(|width| *width >= usual) else { return (0, true) };
-    let mut names = cells.row(header).iter().take(usual);
-    // The column of row numbers may have no name.
+    let Some(header) = widths.iter().position(|width| *width >= common_width) else { return (0, true) };
+    let mut names = cells.row(header).iter().take(common_width);
+    // A column of row numbers may have no name.
     let has_value_first = names
         .next()
         .map(|cell| cells.bytes(*cell))
@@ -221,26 +238,26 @@ fn header(cells: &Cells) -> (usize, bool) {
     if has_value_first || !names.all(is_name) {
         return (0, true);
     }
-    let is_marked = (0..header).all(|row| cells.at(row, 0).starts_with(b"#"));
-    let is_apart = cells.line(header) > cells.line(header - 1) + 1;
+    let is_comment = (0..header).all(|row| cells.cell_bytes(row, 0).starts_with(b"#"));
+    let has_blank_line = cells.line(header) > cells.line(header - 1) + 1;
     let typed = if widths.iter().take(header).all(|width| *width == 1) { typed_columns(header) } else { 0 };
-    let is_clear = is_marked || is_apart || typed > 1;
-    // With delimiters behind its only name, the first line may be a header that lacks the others.
+    let is_clear = is_comment || has_blank_line || typed > 1;
+    // If delimiters follow its only name, the first line may be a header whose other names are missing.
     if is_clear || (typed == 1 && first.len() == 1) { (header, is_clear) } else { (0, true) }
 }
 
-/// Whether a space stands behind each delimiter: the header and the next row show it.
-fn is_spaced(cells: &Cells) -> bool {
-    let behind = |row: usize| {
+/// Returns whether a space follows each delimiter in the first two rows.
+fn is_spaced(cells: &CellBuffer) -> bool {
+    let has_spaces = |row: usize| {
         let mut others = cells.row(row).iter().skip(1).peekable();
         others.peek().is_some() && others.all(|cell| !cell.is_quoted && cells.bytes(*cell).starts_with(b" "))
     };
-    cells.len() > 1 && behind(0) && behind(1)
+    cells.len() > 1 && has_spaces(0) && has_spaces(1)
 }
 
-/// Whether spaces stand behind the delimiters of the header, but not of the next row: as in `Amount, EUR` above `12,50`.
-fn has_spaces_in_header_only(cells: &Cells, header: usize) -> bool {
-    let is_spaced = |cell: &Cell| cells.bytes(*cell).starts_with(b" ");
+/// Returns whether spaces follow delimiters in the header but not in the next row, as with `Amount, EUR` above `12,50`.
+fn has_spaces_in_header_only(cells: &CellBuffer, header: usize) -> bool {
+    let is_spaced = |cell: &CellSpan| cells.bytes(*cell).starts_with(b" ");
     let (names, values) = (cells.row(header), cells.row(header + 1));
     names.iter().skip(1).any(is_spaced) && values.len() > 1 && !values.iter().skip(1).any(is_spaced)
 }
@@ -248,10 +265,12 @@ fn has_spaces_in_header_only(cells: &Cells, header: usize) -> bool {
 fn is_typed(text: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(text) else { return false };
     let text = text.trim();
-    text.is_empty() || !Spellings::of(text).is_empty() || !DateOrders::of(text).is_empty()
+    text.is_empty()
+        || !NumberFormatSet::matching(text).is_empty()
+        || !DateFormatSet::matching(text).is_empty()
 }
 
-/// The delimiter that a line such as `sep=;` names, as Excel reads and writes it.
+/// Parses the delimiter from a line such as `sep=;`, which Excel reads and writes.
 fn separator_line(line: &[u8]) -> Option<u8> {
     match line {
         [b's' | b'S', b'e' | b'E', b'p' | b'P', b'=', delimiter] if delimiter.is_ascii() => Some(*delimiter),
@@ -259,16 +278,16 @@ fn separator_line(line: &[u8]) -> Option<u8> {
     }
 }
 
-/// The first line without its end, and where the next one begins.
+/// Returns the first line without its ending, and the offset of the next line.
 fn first_line(text: &[u8]) -> (&[u8], usize) {
     let end = text.iter().position(|byte| matches!(byte, b'\n' | b'\r')).unwrap_or(text.len());
-    let behind = end + if text.get(end..).is_some_and(|rest| rest.starts_with(b"\r\n")) { 2 } else { 1 };
-    (text.get(..end).unwrap_or_default(), behind.min(text.len()))
+    let next_line = end + if text.get(end..).is_some_and(|rest| rest.starts_with(b"\r\n")) { 2 } else { 1 };
+    (text.get(..end).unwrap_or_default(), next_line.min(text.len()))
 }
 
-/// Where the text behind the first `lines` begins.
+/// Returns the offset after the first `lines` lines.
 fn after_lines(text: &[u8], lines: u64) -> usize {
-    (0..lines).fold(0, |at, _| at + first_line(text.get(at..).unwrap_or_default()).1)
+    (0..lines).fold(0, |offset, _| offset + first_line(text.get(offset..).unwrap_or_default()).1)
 }
 
 #[cfg(test)]
@@ -276,13 +295,14 @@ mod tests {
     use super::*;
 
     fn layout(text: &str) -> Result<(char, u64)> {
-        let wanted = Wanted { delimiter: None, skip_lines: None, has_header: true, is_plain: false };
-        let layout = Layout::of(text.as_bytes(), true, wanted, "t.csv".as_ref())?;
-        Ok((char::from(layout.marks.delimiter), layout.skipped.1))
+        let settings =
+            LayoutSettings { delimiter: None, skip_lines: None, has_header: true, is_plain: false };
+        let layout = TextLayout::detect(text.as_bytes(), true, settings, "t.csv".as_ref())?;
+        Ok((char::from(layout.dialect.delimiter), layout.skipped.1))
     }
 
     #[test]
-    fn the_delimiter_is_the_one_that_makes_a_table() {
+    fn delimiter_is_detected() {
         for (text, delimiter) in [
             ("id,name\n1,a\n", ','),
             ("id;city;amount\r\n1;Wien;1250\r\n", ';'),
@@ -307,8 +327,8 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_above_the_header_is_passed_over() {
-        for (text, above) in [
+    fn lines_above_the_header_are_skipped() {
+        for (text, lines_above) in [
             ("sep=;\nid;name\n1;Ann\n", 1),
             ("Account statement\nIBAN;CH00\n\nDate;Text;Amount\n01.02.2024;Coffee;-4.50\n", 3),
             ("Report,\n,\ntime,value\n2024-01-01,1\n2024-01-02,2\n", 2),
@@ -317,12 +337,12 @@ mod tests {
             ("```csv\na,b\n1,2\n```\n", 1),
             ("Person,,Values\nid,name,value\n1,a,10\n2,b,20\n", 1),
         ] {
-            assert_eq!(layout(text).unwrap().1, above, "{text}");
+            assert_eq!(layout(text).unwrap().1, lines_above, "{text}");
         }
     }
 
     #[test]
-    fn a_header_that_lacks_a_column_is_no_title() {
+    fn header_with_a_missing_column_is_not_a_title() {
         for text in [
             "a,b\n1,2,3\n4,5,6\n",
             "name,age\nSmith, John,42\nDoe, Jane,37\n",

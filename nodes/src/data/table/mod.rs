@@ -1,10 +1,11 @@
-//! One reader for tables: delimited text and sheets of workbooks to batches of typed columns.
+//! The table reader: parses delimited text and workbook sheets into batches of typed columns.
 //!
 //! ```text
-//! Input ──unpack, decode──> text ──Layout──> Scanner ──> Cells ──Schema──> Batch: rows of values, or typed columns
+//! TableInput ──decompress, decode──> text ──TextLayout──> RowScanner ──> CellBuffer ──TableSchema──> Batch
 //! ```
-//! Settings that are missing are recognised: encoding, delimiter, the line of the header, how numbers and dates are spelled. If two
-//! readings are as likely, the error names both settings. [`Table::format`] tells what was found.
+//! A [`Batch`] provides rows of values or typed columns. Missing settings are detected: the encoding, the delimiter,
+//! the header line, and the formats of numbers and dates. If two interpretations are equally likely, the error names
+//! both settings. [`Table::format`] returns the detected format.
 
 mod batch;
 mod cells;
@@ -26,7 +27,7 @@ mod time;
 mod workbook;
 mod zstd;
 
-pub(super) use input::{Transcoder, failure, open_unpacked};
+pub(super) use input::{Transcoder, open_decompressed, read_error};
 pub(super) use workbook::is_workbook;
 
 pub use batch::{Batch, ColumnData};

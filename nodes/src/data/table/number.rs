@@ -1,7 +1,7 @@
-//! Numbers as files spell them: `1234.5`, `1234,5`, `1,234.5`, `1.234,5`, `1 234,5`, `1'234.5`.
+//! Parses numbers in regional formats: `1234.5`, `1234,5`, `1,234.5`, `1.234,5`, `1 234,5`, `1'234.5`.
 //!
-//! A single cell can often be read in several ways (`1.234`), a column rarely: [`Spellings`] is the set of those ways
-//! that fit all cells so far.
+//! A single cell such as `1.234` is often ambiguous, but a whole column rarely is. [`NumberFormatSet`] holds the
+//! formats that match all cells so far.
 
 use kailash_core::{
     Error, Result,
@@ -9,12 +9,12 @@ use kailash_core::{
 };
 use serde::{Deserialize, Serialize};
 
-/// How numbers are spelled: the decimal sign, and what groups digits by thousands.
+/// A number format: the decimal separator and the thousands separator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NumberFormat {
     /// `.` or `,`.
     pub decimal: char,
-    /// `,`, `.`, a space or `'`; none if digits are not grouped.
+    /// `,`, `.`, a space or `'`; `None` if digits are not grouped.
     pub thousands: Option<char>,
 }
 
@@ -24,16 +24,16 @@ impl Default for NumberFormat {
     }
 }
 
-/// A number that was read.
+/// A parsed number.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Number {
+pub(super) enum ParsedNumber {
     Int(i64),
     Float(f64),
 }
 
-impl Number {
+impl ParsedNumber {
     #[inline]
-    pub(super) fn of(decimal: Decimal) -> Option<Self> {
+    pub(super) fn from_decimal(decimal: Decimal) -> Option<Self> {
         match decimal.number {
             Cell::Int(number) => Some(Self::Int(number)),
             Cell::Float(number) => Some(Self::Float(number)),
@@ -60,54 +60,54 @@ const FORMATS: [(char, Option<char>); 8] = [
     (',', Some('\'')),
 ];
 
-/// Signs that group digits as a space does: no-break and thin ones, as programs write them.
+/// Characters that group digits like a space, including the no-break and thin spaces that programs write.
 const SPACES: [char; 4] = [' ', '\u{a0}', '\u{202f}', '\u{2009}'];
-/// Signs that group digits as an apostrophe does.
+/// Characters that group digits like an apostrophe.
 const APOSTROPHES: [char; 2] = ['\'', '\u{2019}'];
 
 /// A set of formats, one bit for each of [`FORMATS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Spellings(u8);
+pub(super) struct NumberFormatSet(u8);
 
-impl Spellings {
+impl NumberFormatSet {
     pub(super) const ALL: Self = Self(0xff);
-    /// The decimal point, with any groups but commas and none.
+    /// All formats with a decimal point, with or without digit grouping.
     const POINT: Self = Self(0b0101_0101);
 
-    /// The formats in which digits with this decimal sign are a number. If `could_group`, as in `1.234`, that includes the
-    /// one in which the sign groups thousands.
-    pub(super) fn of_decimal(point: u8, could_group: bool) -> Self {
+    /// Returns the formats that match digits with the decimal separator `point`. If `could_group` is set, as for
+    /// `1.234`, they include the format that uses it as the thousands separator.
+    pub(super) fn for_decimal(point: u8, could_group: bool) -> Self {
         match point {
             b'.' => Self(Self::POINT.0 | u8::from(could_group) << 3),
             _ => Self(!Self::POINT.0 | u8::from(could_group) << 2),
         }
     }
 
-    /// The formats that `settings` leave open.
+    /// Returns the formats that the `decimal` and `thousands` settings allow.
     pub(super) fn allowed(decimal: Option<char>, thousands: Option<char>) -> Self {
         let fits = |(point, group): (char, Option<char>)| {
-            decimal.is_none_or(|wanted| wanted == point) && (thousands.is_none() || group == thousands)
+            decimal.is_none_or(|expected| expected == point) && (thousands.is_none() || group == thousands)
         };
         Self(FORMATS.iter().enumerate().map(|(bit, format)| u8::from(fits(*format)) << bit).sum())
     }
 
-    /// The formats in which `text` is a number.
-    pub(super) fn of(text: &str) -> Self {
+    /// Returns the formats in which `text` is a number.
+    pub(super) fn matching(text: &str) -> Self {
         let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
         if !digits.bytes().any(|byte| matches!(byte, b',' | b'.' | b' ' | b'\'')) && digits.is_ascii() {
-            return if NumberFormat::default().read(text).is_some() { Self::ALL } else { Self(0) };
+            return if NumberFormat::default().parse(text).is_some() { Self::ALL } else { Self(0) };
         }
-        // Most numbers: a decimal point that can mean nothing else.
-        if let Some((whole, part)) = digits.split_once('.')
-            && (part.len() != 3 || whole.is_empty() || whole.len() > 3 || whole.starts_with('0'))
-            && whole.bytes().chain(part.bytes()).all(|byte| byte.is_ascii_digit())
-            && whole.len() + part.len() > 0
+        // Fast path for most numbers: an unambiguous decimal point.
+        if let Some((integer, fraction)) = digits.split_once('.')
+            && (fraction.len() != 3 || integer.is_empty() || integer.len() > 3 || integer.starts_with('0'))
+            && integer.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit())
+            && integer.len() + fraction.len() > 0
         {
             return Self::POINT;
         }
         let fits = |format: &(char, Option<char>)| {
             let format = NumberFormat { decimal: format.0, thousands: format.1 };
-            u8::from(format.read(text).is_some())
+            u8::from(format.parse(text).is_some())
         };
         Self(FORMATS.iter().enumerate().map(|(bit, format)| fits(format) << bit).sum())
     }
@@ -116,18 +116,19 @@ impl Spellings {
         self.0 == 0
     }
 
-    pub(super) fn and(self, other: Self) -> Self {
+    pub(super) fn intersect(self, other: Self) -> Self {
         Self(self.0 & other.0)
     }
 
-    /// The simplest format of the set, and another one that reads the decimal sign of the first otherwise, if there is one.
+    /// Returns the simplest format of the set and, if present, a conflicting format that uses its decimal separator for
+    /// thousands.
     pub(super) fn best(self) -> Option<(NumberFormat, Option<NumberFormat>)> {
         let formats = FORMATS.iter().enumerate().filter(|(bit, _)| self.0 >> bit & 1 == 1);
         let mut formats = formats
             .map(|(_, (decimal, thousands))| NumberFormat { decimal: *decimal, thousands: *thousands });
         let first = formats.next()?;
         if self == Self::ALL {
-            // Whole numbers, which all formats read the same.
+            // Plain integers, which all formats parse alike.
             return Some((first, None));
         }
         Some((first, formats.find(|other| other.thousands == Some(first.decimal))))
@@ -135,43 +136,43 @@ impl Spellings {
 }
 
 impl NumberFormat {
-    /// A format by its two signs.
+    /// Validates a pair of separators.
     ///
     /// # Errors
-    /// Code `table.number` for signs that cannot stand there, or are the same.
+    /// Code `table.number` if a separator is not supported or both are the same.
     pub(super) fn check(decimal: Option<char>, thousands: Option<char>) -> Result<()> {
-        let wrong = |message: String| Err(Error::invalid("table.number", message));
+        let invalid = |message: String| Err(Error::invalid("table.number", message));
         match (decimal, thousands) {
-            (Some(sign), _) if !matches!(sign, '.' | ',') => {
-                wrong(format!("`{sign}` is no decimal sign: give `.` or `,`"))
+            (Some(symbol), _) if !matches!(symbol, '.' | ',') => {
+                invalid(format!("`{symbol}` is not a decimal separator: use `.` or `,`"))
             }
-            (_, Some(sign)) if !matches!(sign, '.' | ',' | ' ' | '\'') => {
-                wrong(format!("`{sign}` does not group digits: give `,`, `.`, a space or `'`"))
+            (_, Some(symbol)) if !matches!(symbol, '.' | ',' | ' ' | '\'') => {
+                invalid(format!("`{symbol}` is not a thousands separator: use `,`, `.`, a space or `'`"))
             }
             (decimal, thousands) if decimal.is_some() && decimal == thousands => {
-                wrong("`decimal` and `thousands` are the same sign".to_owned())
+                invalid("`decimal` and `thousands` are the same character".to_owned())
             }
             _ => Ok(()),
         }
     }
 
-    /// The number that `text` is.
-    pub(super) fn read(self, text: &str) -> Option<Number> {
-        self.read_decimal(text).or_else(|| self.read_any_spelling(text))
+    /// Parses `text` as a number.
+    pub(super) fn parse(self, text: &str) -> Option<ParsedNumber> {
+        self.parse_decimal(text).or_else(|| self.parse_general(text))
     }
 
-    /// The number that `text` is, if it is a [`Decimal`] with the sign of this format.
+    /// Parses `text` if it is a [`Decimal`] with this format's decimal separator.
     #[inline]
-    pub(super) fn read_decimal(self, text: &str) -> Option<Number> {
+    pub(super) fn parse_decimal(self, text: &str) -> Option<ParsedNumber> {
         let decimal = Decimal::parse(text)?;
         if decimal.point.is_none_or(|point| char::from(point) == self.decimal) {
-            Number::of(decimal)
+            ParsedNumber::from_decimal(decimal)
         } else {
             None
         }
     }
 
-    fn read_any_spelling(self, text: &str) -> Option<Number> {
+    fn parse_general(self, text: &str) -> Option<ParsedNumber> {
         let Self { decimal, thousands } = self;
         let first = text.as_bytes().first()?;
         if !first.is_ascii_digit() && !matches!(first, b'-' | b'+' | b'.' | b',') {
@@ -180,56 +181,59 @@ impl NumberFormat {
         if decimal == '.'
             && text.bytes().all(|byte| byte.is_ascii_digit() || matches!(byte, b'.' | b'-' | b'+'))
         {
-            return plain(text);
+            return parse_plain(text);
         }
         let is_plain = |c: char| c.is_ascii_digit() || matches!(c, 'e' | 'E' | '+' | '-');
-        let (mut normal, mut group, mut is_grouped) = (String::with_capacity(text.len()), 0, false);
-        for sign in text.chars() {
-            if thousands.is_some_and(|wanted| wanted == sign || is_same_group(wanted, sign)) {
-                // Behind one to three digits, and before three and no more.
-                let right = if is_grouped { group == 3 } else { (1..=3).contains(&group) };
-                if !right || normal.contains(['.', 'e', 'E']) {
+        let (mut normalized, mut group, mut is_grouped) = (String::with_capacity(text.len()), 0, false);
+        for symbol in text.chars() {
+            if thousands
+                .is_some_and(|expected| expected == symbol || is_equivalent_separator(expected, symbol))
+            {
+                // A separator follows one to three digits and precedes exactly three.
+                let is_valid = if is_grouped { group == 3 } else { (1..=3).contains(&group) };
+                if !is_valid || normalized.contains(['.', 'e', 'E']) {
                     return None;
                 }
                 (group, is_grouped) = (0, true);
-            } else if sign == decimal {
-                if (is_grouped && group != 3) || normal.contains('.') {
+            } else if symbol == decimal {
+                if (is_grouped && group != 3) || normalized.contains('.') {
                     return None;
                 }
                 (group, is_grouped) = (0, false);
-                normal.push('.');
-            } else if is_plain(sign) {
-                group += usize::from(sign.is_ascii_digit());
-                normal.push(sign);
+                normalized.push('.');
+            } else if is_plain(symbol) {
+                group += usize::from(symbol.is_ascii_digit());
+                normalized.push(symbol);
             } else {
                 return None;
             }
         }
-        if is_grouped && (group != 3 || normal.trim_start_matches(['-', '+']).starts_with('0')) {
+        if is_grouped && (group != 3 || normalized.trim_start_matches(['-', '+']).starts_with('0')) {
             return None;
         }
-        plain(&normal)
+        parse_plain(&normalized)
     }
 }
 
-fn is_same_group(wanted: char, sign: char) -> bool {
-    (wanted == ' ' && SPACES.contains(&sign)) || (wanted == '\'' && APOSTROPHES.contains(&sign))
+fn is_equivalent_separator(expected: char, symbol: char) -> bool {
+    (expected == ' ' && SPACES.contains(&symbol)) || (expected == '\'' && APOSTROPHES.contains(&symbol))
 }
 
-/// A number in the form that programs use.
-fn plain(text: &str) -> Option<Number> {
-    if let Ok(whole) = text.parse::<i64>() {
-        return Some(Number::Int(whole));
+/// Parses a number in plain programming notation.
+fn parse_plain(text: &str) -> Option<ParsedNumber> {
+    if let Ok(integer) = text.parse::<i64>() {
+        return Some(ParsedNumber::Int(integer));
     }
-    // Neither `inf` nor a long number of a parcel is a quantity.
+    // Neither `inf` nor a long tracking number is a quantity.
     let number: f64 = text.parse().ok().filter(|number: &f64| number.is_finite())?;
-    let is_whole = text.bytes().all(|byte| byte.is_ascii_digit() || matches!(byte, b'-' | b'+'));
-    (!is_whole).then_some(Number::Float(number))
+    let is_integer = text.bytes().all(|byte| byte.is_ascii_digit() || matches!(byte, b'-' | b'+'));
+    (!is_integer).then_some(ParsedNumber::Float(number))
 }
 
-/// Whether the start of `text` shows that it is a number in no format: words, dates, and codes such as `12-B`.
+/// Returns whether the start of `text` rules out every number format, as for words, dates and identifiers such as
+/// `12-B`.
 #[inline]
-pub(super) fn starts_as_no_number(text: &str) -> bool {
+pub(super) fn has_non_numeric_prefix(text: &str) -> bool {
     let bytes = text.as_bytes();
     let digits = bytes.iter().take_while(|byte| byte.is_ascii_digit()).count();
     match bytes.get(digits) {
@@ -240,8 +244,8 @@ pub(super) fn starts_as_no_number(text: &str) -> bool {
     }
 }
 
-/// Whether `text` looks like a number but is a code: with zeros before it, a plus, or spaces around.
-pub(super) fn is_code(text: &str) -> bool {
+/// Returns whether numeric `text` is an identifier: it has leading zeros, a plus sign or surrounding spaces.
+pub(super) fn is_identifier(text: &str) -> bool {
     let digits = text.strip_prefix('-').unwrap_or(text).as_bytes();
     match digits {
         [b'0', next, ..] => next.is_ascii_digit(),
@@ -253,16 +257,16 @@ pub(super) fn is_code(text: &str) -> bool {
 /// Digits in groups of three without decimals, such as `12 345 678`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct DigitGroups {
-    /// Digits before the first separator.
+    /// The number of digits before the first separator.
     pub(super) first: usize,
     pub(super) separators: usize,
 }
 
 impl DigitGroups {
-    /// The groups of `text`, if it has at least two.
-    pub(super) fn of(text: &str) -> Option<Self> {
+    /// Parses the groups of `text`, if it has at least two.
+    pub(super) fn parse(text: &str) -> Option<Self> {
         let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
-        let separator = digits.chars().find(|sign| !sign.is_ascii_digit())?;
+        let separator = digits.chars().find(|symbol| !symbol.is_ascii_digit())?;
         let mut groups = digits.split(separator);
         // 0.125 has decimals.
         let first = groups.next().filter(|group| !group.starts_with('0'))?.len();
@@ -277,7 +281,7 @@ mod tests {
     use super::*;
 
     fn read(decimal: char, thousands: Option<char>, text: &str) -> Option<f64> {
-        NumberFormat { decimal, thousands }.read(text).map(Number::value)
+        NumberFormat { decimal, thousands }.parse(text).map(ParsedNumber::value)
     }
 
     #[test]
@@ -299,18 +303,21 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn decimals_are_read_as_any_other_spelling(text in "-?[0-9]{1,20}([.,][0-9]{1,5})?") {
+        fn decimal_fast_path_matches_the_general_parser(text in "-?[0-9]{1,20}([.,][0-9]{1,5})?") {
             for (decimal, thousands) in FORMATS {
                 let format = NumberFormat { decimal, thousands };
-                proptest::prop_assert_eq!(format.read(&text), format.read_any_spelling(&text));
+                proptest::prop_assert_eq!(format.parse(&text), format.parse_general(&text));
             }
         }
     }
 
     #[test]
-    fn a_column_shows_how_its_numbers_are_spelled() {
+    fn number_format_is_detected_from_a_column() {
         let column = |cells: &[&str]| {
-            cells.iter().fold(Spellings::ALL, |all, cell| all.and(Spellings::of(cell))).best()
+            cells
+                .iter()
+                .fold(NumberFormatSet::ALL, |all, cell| all.intersect(NumberFormatSet::matching(cell)))
+                .best()
         };
         let format = |decimal, thousands| NumberFormat { decimal, thousands };
         assert_eq!(column(&["5", "-7"]).unwrap().0, format('.', None));

@@ -1,4 +1,4 @@
-//! The rows of a table as cells of text: finds the header, and leaves out rows that repeat it.
+//! Reads the rows of a table as text cells. Parses the header and skips rows that repeat it.
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -10,128 +10,131 @@ use std::{
 use kailash_core::{Error, Result, Text};
 
 use super::{
-    cells::Cells,
-    format::{Declared, TableFormat},
-    input::{self, Input, Packing, Transcoder},
+    cells::CellBuffer,
+    format::{DeclaredSettings, TableFormat},
+    input::{self, CompressionFormat, TableInput, Transcoder},
     last_row::LastRowCheck,
-    layout::{Layout, Wanted},
-    scanner::Scanner,
+    layout::{LayoutSettings, TextLayout},
+    scanner::RowScanner,
     settings::TableSettings,
     workbook,
 };
 
-/// Bytes by which the layout is recognised.
+/// Number of bytes sampled to detect the layout.
 const SAMPLE_BYTES: usize = 64 << 10;
 
-/// Where rows come from.
-pub(super) struct Rows {
-    scanner: Scanner,
-    /// Read already, but not given.
-    pub(super) waiting: VecDeque<Cells>,
-    header: Option<Header>,
+/// Reads the data rows of a table.
+pub(super) struct BodyReader {
+    scanner: RowScanner,
+    /// Rows that were read but not yet returned.
+    pub(super) pending: VecDeque<CellBuffer>,
+    header: Option<HeaderRow>,
     is_fenced: bool,
     is_sheet: bool,
     last_row: Option<LastRowCheck>,
 }
 
-/// The header as it stands in the file, so that it is known again where files were joined.
-struct Header(Vec<(Vec<u8>, bool)>);
+/// The raw header, used to recognize repeated headers in concatenated files.
+struct HeaderRow(Vec<(Vec<u8>, bool)>);
 
-impl Rows {
-    /// Opens `input` and reads its header: the rows below it, the names of the columns, and what was recognised.
-    pub(super) fn open(input: &Input, settings: &TableSettings) -> Result<(Self, Vec<Text>, TableFormat)> {
-        let declared = Declared {
+impl BodyReader {
+    /// Opens `input` and reads its header. Returns the reader, the column names and the detected format.
+    pub(super) fn open(
+        input: &TableInput,
+        settings: &TableSettings,
+    ) -> Result<(Self, Vec<Text>, TableFormat)> {
+        let declared = DeclaredSettings {
             delimiter: settings.delimiter.is_some(),
             encoding: settings.encoding.is_some(),
             skipped_lines: settings.skip_lines.is_some(),
         };
         let mut format = TableFormat { delimiter: b',', declared, ..TableFormat::default() };
-        let (scanner, is_fenced) = scanner(input, settings, &mut format)?;
+        let (scanner, is_fenced) = open_scanner(input, settings, &mut format)?;
         let is_sheet = settings.is_sheet;
         let last_row =
             (!is_fenced && !is_sheet && !settings.is_plain).then(|| LastRowCheck::new(settings.is_rotated));
         let mut rows =
-            Self { scanner, waiting: VecDeque::new(), header: None, is_fenced, is_sheet, last_row };
-        let names = rows.columns(input.path(), settings, &mut format)?;
+            Self { scanner, pending: VecDeque::new(), header: None, is_fenced, is_sheet, last_row };
+        let names = rows.read_column_names(input.path(), settings, &mut format)?;
         Ok((rows, names, format))
     }
 
-    /// How many bytes of text the rows so far took.
+    /// Returns the number of text bytes read so far.
     pub(super) fn bytes_read(&self) -> u64 {
         self.scanner.bytes()
     }
 
-    /// The names of the columns, from the header or counted.
-    fn columns(
+    /// Reads the column names from the header, or numbers the columns if there is none.
+    fn read_column_names(
         &mut self,
         path: &Path,
         settings: &TableSettings,
         format: &mut TableFormat,
     ) -> Result<Vec<Text>> {
-        let Some(mut cells) = self.next(Cells::default(), path)? else {
+        let Some(mut cells) = self.next(CellBuffer::default(), path)? else {
             if !settings.headers {
                 return Ok(Vec::new());
             }
             let error = Error::invalid("csv.empty", "the file is empty, without a header");
             let error = error.at(format!("{} line 1", path.display()));
-            return Err(error.with_hint("set `headers` to false if an empty file is fine"));
+            return Err(error.with_hint("set `headers` to false to accept an empty file"));
         };
         let is_used = |column: usize| {
             (0..cells.len().min(1000)).any(|row| {
                 cells.row(row).get(column).is_some_and(|cell| cell.is_quoted)
-                    || !cells.at(row, column).trim_ascii().is_empty()
+                    || !cells.cell_bytes(row, column).trim_ascii().is_empty()
             })
         };
         let mut width = cells.row(0).len();
         if !settings.headers {
-            // The first row may lack its empty end.
+            // The first row may omit trailing empty cells.
             width = (0..cells.len().min(100)).map(|row| cells.row(row).len()).fold(width, usize::max);
         }
-        // Some programs end each row with a delimiter. Without names, an empty cell may as well be meant.
+        // Some programs end each row with a delimiter. Without a header, an empty last cell may be intentional.
         while settings.headers && !settings.is_plain && width > 1 && !is_used(width - 1) {
             width -= 1;
         }
         if !settings.headers {
-            self.waiting.push_front(cells);
+            self.pending.push_front(cells);
             return Ok((1..=width).map(|number| Text::from(number.to_string())).collect());
         }
         let mut names: Vec<Text> = Vec::with_capacity(width);
         let header: Vec<(Vec<u8>, bool)> =
             cells.row(0).iter().map(|cell| (cells.bytes(*cell).to_vec(), cell.is_quoted)).collect();
         let in_header: HashSet<&[u8]> = header.iter().map(|(bytes, _)| bytes.as_slice()).collect();
-        let (mut taken, mut last_numbers) = (HashSet::new(), HashMap::new());
+        let (mut used_names, mut last_numbers) = (HashSet::new(), HashMap::new());
         for (bytes, is_quoted) in header.iter().take(width) {
             let text = std::str::from_utf8(bytes).map_err(|_| {
                 Error::invalid("csv.utf8", "the header is not UTF-8")
                     .at(format!("{} line {}", path.display(), cells.line(0)))
-                    .with_hint("set `encoding` to the one that the file is in, such as `windows-1252`")
+                    .with_hint("set `encoding` to the encoding of the file, such as `windows-1252`")
             })?;
             let text = if *is_quoted || settings.is_plain { text } else { text.trim() };
             let mut name = Text::from(text);
-            if taken.contains(&name) {
+            if used_names.contains(&name) {
                 let last_number = last_numbers.entry(text).or_insert(1_usize);
-                while taken.contains(&name) || in_header.contains(name.as_bytes()) {
+                while used_names.contains(&name) || in_header.contains(name.as_bytes()) {
                     *last_number += 1;
                     name = Text::from(format!("{text}_{last_number}"));
                 }
                 format.renamed.push(name.clone());
             }
-            taken.insert(name.clone());
+            used_names.insert(name.clone());
             names.push(name);
         }
-        self.header = Header::new(header).filter(|_| !settings.is_plain);
+        self.header = HeaderRow::new(header).filter(|_| !settings.is_plain);
         cells.retain(|_, row| row > 0);
-        self.waiting.push_front(cells);
+        self.pending.push_front(cells);
         Ok(names)
     }
 
-    /// The next rows, without those that repeat the header; `None` at the end.
-    pub(super) fn next(&mut self, mut memory: Cells, path: &Path) -> Result<Option<Cells>> {
+    /// Reads the next rows, skipping repeated headers. Returns `None` at the end.
+    pub(super) fn next(&mut self, mut buffer: CellBuffer, path: &Path) -> Result<Option<CellBuffer>> {
         loop {
-            let mut cells = match self.waiting.pop_front() {
+            let mut cells = match self.pending.pop_front() {
                 Some(cells) => cells,
                 None => {
-                    let mut cells = std::mem::take(&mut memory);
+                    let mut cells = std::mem::take(&mut buffer);
                     self.scanner.read(&mut cells, path)?;
                     if cells.len() == 0 {
                         return Ok(None);
@@ -149,7 +152,7 @@ impl Rows {
             };
             if self.is_fenced {
                 cells.retain(|cells, row| {
-                    !(cells.row(row).len() == 1 && cells.at(row, 0).starts_with(b"```"))
+                    !(cells.row(row).len() == 1 && cells.cell_bytes(row, 0).starts_with(b"```"))
                 });
             }
             if let Some(header) = &self.header {
@@ -162,8 +165,9 @@ impl Rows {
     }
 }
 
-impl Header {
-    /// A header that can be known again: our writers quote a row of the same texts otherwise, if a name has no need of quotes.
+impl HeaderRow {
+    /// Returns the header if repetitions are detectable. That requires a name that needs no quotes, because this
+    /// crate's writers quote a data row that equals the header.
     fn new(cells: Vec<(Vec<u8>, bool)>) -> Option<Self> {
         let is_plain = |text: &[u8]| {
             !text.is_empty() && text.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
@@ -171,8 +175,8 @@ impl Header {
         (cells.len() > 1 && cells.iter().any(|(text, _)| is_plain(text))).then_some(Self(cells))
     }
 
-    fn is_repeated(&self, cells: &Cells, row: usize) -> bool {
-        let same = |(cell, (text, is_quoted)): (&super::cells::Cell, &(Vec<u8>, bool))| {
+    fn is_repeated(&self, cells: &CellBuffer, row: usize) -> bool {
+        let same = |(cell, (text, is_quoted)): (&super::cells::CellSpan, &(Vec<u8>, bool))| {
             cell.is_quoted == *is_quoted && cells.bytes(*cell) == text
         };
         let row = cells.row(row);
@@ -180,18 +184,22 @@ impl Header {
     }
 }
 
-/// A scanner that stands at the first line of the table, and whether that stands between lines of backticks.
-fn scanner(input: &Input, settings: &TableSettings, format: &mut TableFormat) -> Result<(Scanner, bool)> {
-    let (packing, source) = input.open()?;
-    let failed = |error| input::failure(input.path(), error);
-    let source = input::unpacked(packing, source, settings.max_bytes);
+/// Opens a scanner at the first line of the table. Also returns whether the table is in a Markdown code fence.
+fn open_scanner(
+    input: &TableInput,
+    settings: &TableSettings,
+    format: &mut TableFormat,
+) -> Result<(RowScanner, bool)> {
+    let (compression, source) = input.open()?;
+    let io_error = |error| input::read_error(input.path(), error);
+    let source = input::decompress(compression, source, settings.max_bytes);
     let mut text = Transcoder::new(source, settings.declared_encoding()?, Arc::clone(&format.encoding));
-    let (mut sample, mut piece, mut is_whole) = (Vec::new(), vec![0; SAMPLE_BYTES], false);
-    // Of a pipe, two lines must do: more may never come.
-    let is_file = packing != Packing::Plain
+    let (mut sample, mut chunk, mut is_complete) = (Vec::new(), vec![0; SAMPLE_BYTES], false);
+    // For a pipe, two lines must suffice, because more may never arrive.
+    let is_file = compression != CompressionFormat::Uncompressed
         || match input {
-            Input::Bytes(..) => true,
-            Input::File(path) => std::fs::metadata(path).is_ok_and(|metadata| metadata.is_file()),
+            TableInput::Bytes(..) => true,
+            TableInput::File(path) => std::fs::metadata(path).is_ok_and(|metadata| metadata.is_file()),
         };
     let lines_above = settings.skip_lines.unwrap_or(0);
     loop {
@@ -202,27 +210,30 @@ fn scanner(input: &Input, settings: &TableSettings, format: &mut TableFormat) ->
         if sample.len() >= SAMPLE_BYTES && lines_above == 0 {
             break;
         }
-        let count = text.read(&mut piece).map_err(failed)?;
-        is_whole = count == 0;
-        if is_whole {
+        let count = text.read(&mut chunk).map_err(io_error)?;
+        is_complete = count == 0;
+        if is_complete {
             break;
         }
-        sample.extend_from_slice(piece.get(..count).unwrap_or_default());
+        sample.extend_from_slice(chunk.get(..count).unwrap_or_default());
     }
     if sample.iter().take(1024).any(|byte| *byte == 0) {
         return Err(Error::invalid("table.format", "the file is not text")
             .at(input.path().display().to_string())
             .with_hint("save it as CSV"));
     }
-    let wanted = Wanted {
+    let layout_settings = LayoutSettings {
         delimiter: settings.delimiter_byte()?,
         skip_lines: settings.skip_lines.or(settings.is_plain.then_some(0)),
         has_header: settings.headers,
         is_plain: settings.is_plain,
     };
-    let layout = Layout::of(&sample, is_whole, wanted, input.path())?;
+    let layout = TextLayout::detect(&sample, is_complete, layout_settings, input.path())?;
     let (skipped, lines) = layout.skipped;
-    (format.delimiter, format.skipped_lines) = (layout.marks.delimiter, lines);
+    (format.delimiter, format.skipped_lines) = (layout.dialect.delimiter, lines);
     sample.drain(..skipped);
-    Ok((Scanner::new(Box::new(Cursor::new(sample).chain(text)), layout.marks, lines + 1), layout.is_fenced))
+    Ok((
+        RowScanner::new(Box::new(Cursor::new(sample).chain(text)), layout.dialect, lines + 1),
+        layout.is_fenced,
+    ))
 }

@@ -1,11 +1,11 @@
-//! Delimited text to rows of cells: quotes, line ends and line numbers.
+//! Splits delimited text into rows of cells, handling quotes, line endings and line numbers.
 //!
 //! ```text
-//! reader ──> buffer │ whole rows ─────────────────> Cells, which are parts of the same memory
-//!                   │ beginning of the next row ──> buffer of the next call
+//! reader ──> buffer │ complete rows ─────────> CellBuffer, which takes over the same memory
+//!                   │ start of the next row ─> buffer of the next call
 //! ```
-//! The crate `csv` counts lines wrongly after `\r\n`, and takes a quote that never closes for text up to the end of the
-//! file; both matter to whoever has to mend a file. Cells need no copy of their own here.
+//! The `csv` crate miscounts lines after `\r\n`, and treats an unclosed quote as text up to the end of the file. Both
+//! matter to a user who has to fix a file. This scanner also avoids copying cells.
 
 use std::{
     io::{self, Read},
@@ -15,105 +15,105 @@ use std::{
 use kailash_core::{Error, ErrorKind, Result, Retry};
 use memchr::{memchr, memchr_iter};
 
-use super::cells::Cells;
+use super::cells::CellBuffer;
 use crate::data::files::MAX_RECORD_BYTES;
 
-/// Bytes that are read at once.
+/// Number of bytes read at once.
 const FILL_BYTES: usize = 256 << 10;
 
-/// How cells are set apart.
+/// How cells are separated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Marks {
+pub(super) struct CsvDialect {
     pub(super) delimiter: u8,
-    /// Whether a space stands behind each delimiter and belongs to no cell.
+    /// Whether a space follows each delimiter and is not part of a cell.
     pub(super) is_spaced: bool,
 }
 
 /// A reader of delimited text.
-pub(super) struct Scanner {
+pub(super) struct RowScanner {
     source: Box<dyn Read + Send>,
-    marks: Marks,
-    /// What was read and belongs to no row yet.
+    dialect: CsvDialect,
+    /// Bytes that were read but are not yet part of a row.
     rest: Vec<u8>,
     is_at_end: bool,
-    /// The line on which the rest begins.
+    /// The line on which `rest` starts.
     line: u64,
     bytes: u64,
     has_odd_quotes: bool,
 }
 
-/// What became of a row.
-enum Scanned {
-    /// It ends before this position.
+/// The result of scanning a row.
+enum RowScan {
+    /// The row ends before this offset.
     Row(usize),
     /// More bytes are needed.
-    Unfinished,
-    /// Its quotes are wrong: in so many lines after its first, and why.
-    Wrong(u64, &'static str),
+    Incomplete,
+    /// The quoting is invalid. Holds the line offset within the row and the reason.
+    BadQuote(u64, &'static str),
 }
 
-/// What became of a quoted cell.
-enum Quoted {
-    /// Its text ends here, the cell there. Quotes in the text have to be taken out if `is_raw`.
-    Cell { text_end: usize, end: usize, is_raw: bool },
-    /// It is not closed.
-    Open,
+/// The result of scanning a quoted cell.
+enum QuotedScan {
+    /// The text ends at `text_end` and the cell at `end`. If `needs_unescape` is set, the text still contains quotes.
+    Cell { text_end: usize, end: usize, needs_unescape: bool },
+    /// The closing quote is missing.
+    Unclosed,
 }
 
-impl Scanner {
-    /// Reads `source`, whose first line has the number `line`.
-    pub(super) fn new(source: Box<dyn Read + Send>, marks: Marks, line: u64) -> Self {
-        Self { source, marks, rest: Vec::new(), is_at_end: false, line, bytes: 0, has_odd_quotes: false }
+impl RowScanner {
+    /// Creates a scanner for `source`, whose first line has the number `line`.
+    pub(super) fn new(source: Box<dyn Read + Send>, dialect: CsvDialect, line: u64) -> Self {
+        Self { source, dialect, rest: Vec::new(), is_at_end: false, line, bytes: 0, has_odd_quotes: false }
     }
 
-    /// How many bytes the rows so far took.
+    /// Returns the number of bytes scanned so far.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Whether the source has ended. That shows only when no complete row is left to read.
+    /// Returns whether the source has ended. This is detected only when no complete row is left.
     pub(super) fn is_at_end(&self) -> bool {
         self.is_at_end
     }
 
-    /// Whether text stood behind a closing quote: a sign of another delimiter.
+    /// Returns whether text followed a closing quote, which suggests a different delimiter.
     pub(super) fn has_odd_quotes(&self) -> bool {
         self.has_odd_quotes
     }
 
-    /// Replaces `cells` by the next rows; by none at the end. Rows without any text are left out.
+    /// Replaces `cells` with the next rows, or empties it at the end. Blank rows are skipped.
     ///
     /// # Errors
-    /// A failed read, a quote that never closes, a row over 16 MiB.
-    pub(super) fn read(&mut self, cells: &mut Cells, path: &Path) -> Result<()> {
+    /// Fails on an I/O error, an unclosed quote, or a row over 16 MiB.
+    pub(super) fn read(&mut self, cells: &mut CellBuffer, path: &Path) -> Result<()> {
         cells.clear();
         std::mem::swap(&mut cells.text, &mut self.rest);
         let mut from = 0;
         while !self.is_at_end || from < cells.text.len() {
-            match self.row(cells, from) {
-                Scanned::Row(end) => {
+            match self.scan_row(cells, from) {
+                RowScan::Row(end) => {
                     self.bytes += (end - from) as u64;
                     from = end;
                     if cells.is_last_empty() {
-                        cells.undo();
+                        cells.pop_row();
                     }
                 }
-                Scanned::Unfinished => {
-                    cells.undo();
+                RowScan::Incomplete => {
+                    cells.pop_row();
                     if cells.len() > 0 {
                         break;
                     }
                     cells.text.drain(..from);
                     from = 0;
                     if cells.text.len() > MAX_RECORD_BYTES {
-                        return Err(too_long(path, self.line));
+                        return Err(row_too_long_error(path, self.line));
                     }
-                    self.fill(&mut cells.text).map_err(|error| super::input::failure(path, error))?;
+                    self.fill(&mut cells.text).map_err(|error| super::input::read_error(path, error))?;
                 }
-                Scanned::Wrong(lines, message) => {
+                RowScan::BadQuote(lines, message) => {
                     return Err(Error::invalid("csv.quote", message)
                         .at(format!("{} line {}", path.display(), self.line + lines))
-                        .with_hint("close the quote; a quote within a quoted cell is written twice"));
+                        .with_hint("close the quote; double a quote inside a quoted cell"));
                 }
             }
         }
@@ -124,112 +124,118 @@ impl Scanner {
     }
 
     fn fill(&mut self, text: &mut Vec<u8>) -> io::Result<()> {
-        // In proportion to what is there, so that a long row is not looked at too often.
-        let (length, wanted) = (text.len(), FILL_BYTES.max(text.len()));
-        text.resize(length + wanted, 0);
-        // Once: what a pipe has is not kept waiting for more.
+        // Grow in proportion to the buffer, so that a long row is not rescanned too often.
+        let (length, additional) = (text.len(), FILL_BYTES.max(text.len()));
+        text.resize(length + additional, 0);
+        // Read only once, so that available data from a pipe is not delayed.
         let read = self.source.read(&mut text[length..]);
         text.truncate(length + *read.as_ref().unwrap_or(&0));
         self.is_at_end = read? == 0;
         Ok(())
     }
 
-    /// Adds the row that begins at `from` to `cells`.
-    fn row(&mut self, cells: &mut Cells, from: usize) -> Scanned {
-        if !self.marks.is_spaced
-            && let Some(next) = cells.push_simple_row(from, self.marks.delimiter, self.line)
+    /// Adds the row that starts at `from` to `cells`.
+    fn scan_row(&mut self, cells: &mut CellBuffer, from: usize) -> RowScan {
+        if !self.dialect.is_spaced
+            && let Some(next) = cells.push_simple_row(from, self.dialect.delimiter, self.line)
         {
             self.line += 1;
-            return Scanned::Row(next);
+            return RowScan::Row(next);
         }
-        cells.begin(self.line);
-        let (mut at, mut breaks, mut has_raw) = (from, 0, false);
+        cells.start_row(self.line);
+        let (mut offset, mut breaks, mut has_escapes) = (from, 0, false);
         let end = loop {
-            if self.marks.is_spaced && at > from && cells.text.get(at) == Some(&b' ') {
-                at += 1;
+            if self.dialect.is_spaced && offset > from && cells.text.get(offset) == Some(&b' ') {
+                offset += 1;
             }
-            if cells.text.get(at) == Some(&b'"') {
-                match self.quoted(&cells.text, at + 1) {
-                    Quoted::Cell { text_end, end, is_raw } => {
-                        let inner = cells.text.get(at + 1..end).unwrap_or_default();
+            if cells.text.get(offset) == Some(&b'"') {
+                match self.scan_quoted(&cells.text, offset + 1) {
+                    QuotedScan::Cell { text_end, end, needs_unescape } => {
+                        let inner = cells.text.get(offset + 1..end).unwrap_or_default();
                         let inner_breaks = line_breaks(inner);
-                        let behind = cells.text.get(text_end + 1..end).unwrap_or_default();
-                        let has_text_behind = !behind.trim_ascii().is_empty();
-                        self.has_odd_quotes |= has_text_behind;
-                        if inner_breaks > 0 && has_text_behind {
-                            let message = "a quoted cell that begins here takes in the next lines and is followed by more text";
-                            return Scanned::Wrong(breaks, message);
+                        let trailing = cells.text.get(text_end + 1..end).unwrap_or_default();
+                        let has_trailing_text = !trailing.trim_ascii().is_empty();
+                        self.has_odd_quotes |= has_trailing_text;
+                        if inner_breaks > 0 && has_trailing_text {
+                            let message = "a quoted cell that starts here spans the next lines and is followed by more text";
+                            return RowScan::BadQuote(breaks, message);
                         }
                         breaks += inner_breaks;
-                        has_raw |= is_raw;
-                        cells.push(at + 1..if is_raw { end } else { text_end }, true);
-                        at = end;
+                        has_escapes |= needs_unescape;
+                        cells.push(offset + 1..if needs_unescape { end } else { text_end }, true);
+                        offset = end;
                     }
-                    Quoted::Open if self.is_at_end => {
-                        return Scanned::Wrong(breaks, "a quote is opened here and never closed");
+                    QuotedScan::Unclosed if self.is_at_end => {
+                        return RowScan::BadQuote(breaks, "a quote is opened here and never closed");
                     }
-                    Quoted::Open => return Scanned::Unfinished,
+                    QuotedScan::Unclosed => return RowScan::Incomplete,
                 }
             } else {
-                let end = self.unquoted(&cells.text, at);
-                cells.push(at..end, false);
-                at = end;
+                let end = self.scan_unquoted(&cells.text, offset);
+                cells.push(offset..end, false);
+                offset = end;
             }
-            match (cells.text.get(at), cells.text.get(at + 1)) {
-                (Some(sign), _) if *sign == self.marks.delimiter => at += 1,
-                (Some(b'\r'), Some(b'\n')) => break at + 2,
-                (Some(b'\r'), None) | (None, _) if !self.is_at_end => return Scanned::Unfinished,
-                (Some(_), _) => break at + 1,
-                (None, _) => break at,
+            match (cells.text.get(offset), cells.text.get(offset + 1)) {
+                (Some(byte), _) if *byte == self.dialect.delimiter => offset += 1,
+                (Some(b'\r'), Some(b'\n')) => break offset + 2,
+                (Some(b'\r'), None) | (None, _) if !self.is_at_end => return RowScan::Incomplete,
+                (Some(_), _) => break offset + 1,
+                (None, _) => break offset,
             }
         };
-        if has_raw {
-            cells.take_out_quotes();
+        if has_escapes {
+            cells.unescape_quotes();
         }
         self.line += 1 + breaks;
-        Scanned::Row(end)
+        RowScan::Row(end)
     }
 
-    /// The quoted cell whose text begins at `from`.
-    fn quoted(&self, text: &[u8], from: usize) -> Quoted {
-        let (mut at, mut is_raw) = (from, false);
+    /// Scans the quoted cell whose text starts at `from`.
+    fn scan_quoted(&self, text: &[u8], from: usize) -> QuotedScan {
+        let (mut offset, mut needs_unescape) = (from, false);
         loop {
-            let Some(next) = memchr(b'"', text.get(at..).unwrap_or_default()) else { return Quoted::Open };
-            let quote = at + next;
+            let Some(next) = memchr(b'"', text.get(offset..).unwrap_or_default()) else {
+                return QuotedScan::Unclosed;
+            };
+            let quote = offset + next;
             match text.get(quote + 1) {
                 Some(b'"') => {
-                    at = quote + 2;
-                    is_raw = true;
+                    offset = quote + 2;
+                    needs_unescape = true;
                 }
-                None if !self.is_at_end => return Quoted::Open,
+                None if !self.is_at_end => return QuotedScan::Unclosed,
                 _ => {
-                    let end = self.unquoted(text, quote + 1);
-                    return Quoted::Cell { text_end: quote, end, is_raw: is_raw || end > quote + 1 };
+                    let end = self.scan_unquoted(text, quote + 1);
+                    return QuotedScan::Cell {
+                        text_end: quote,
+                        end,
+                        needs_unescape: needs_unescape || end > quote + 1,
+                    };
                 }
             }
         }
     }
 
-    /// Where the text that begins at `from` comes to a delimiter or to the end of its line.
-    fn unquoted(&self, text: &[u8], from: usize) -> usize {
-        let ends = |byte: &u8| *byte == self.marks.delimiter || *byte == b'\n' || *byte == b'\r';
+    /// Returns the offset of the first delimiter or line ending at or after `from`.
+    fn scan_unquoted(&self, text: &[u8], from: usize) -> usize {
+        let ends = |byte: &u8| *byte == self.dialect.delimiter || *byte == b'\n' || *byte == b'\r';
         let rest = text.get(from..).unwrap_or_default();
         from + rest.iter().position(ends).unwrap_or(rest.len())
     }
 }
 
-/// How many lines end in `text`, with `\n`, `\r\n` or `\r`.
+/// Counts the line endings (`\n`, `\r\n` or `\r`) in `text`.
 fn line_breaks(text: &[u8]) -> u64 {
     let ends = memchr_iter(b'\n', text).count();
-    let alone = memchr_iter(b'\r', text).filter(|at| text.get(at + 1) != Some(&b'\n')).count();
-    (ends + alone) as u64
+    let lone_returns = memchr_iter(b'\r', text).filter(|offset| text.get(offset + 1) != Some(&b'\n')).count();
+    (ends + lone_returns) as u64
 }
 
-fn too_long(path: &Path, line: u64) -> Error {
-    Error::new(ErrorKind::Limit, "csv.row_size", format!("the row takes more than {MAX_RECORD_BYTES} bytes"))
+fn row_too_long_error(path: &Path, line: u64) -> Error {
+    Error::new(ErrorKind::Limit, "csv.row_size", format!("the row is longer than {MAX_RECORD_BYTES} bytes"))
         .with_retry(Retry::Never)
         .at(format!("{} line {line}", path.display()))
-        .with_hint("is a quote never closed?")
+        .with_hint("check for an unclosed quote")
 }
 
 #[cfg(test)]
@@ -237,9 +243,9 @@ mod tests {
     use super::*;
 
     fn scan(text: &str, delimiter: u8, is_spaced: bool) -> Result<Vec<(u64, Vec<String>)>> {
-        // Read byte by byte, so that each row is cut everywhere.
-        struct Slow(std::vec::IntoIter<u8>);
-        impl Read for Slow {
+        // Read byte by byte, so that each row is split at every position.
+        struct OneByteReader(std::vec::IntoIter<u8>);
+        impl Read for OneByteReader {
             fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
                 Ok(self.0.next().map_or(0, |byte| {
                     buffer[0] = byte;
@@ -247,7 +253,7 @@ mod tests {
                 }))
             }
         }
-        scan_from(Box::new(Slow(text.as_bytes().to_vec().into_iter())), delimiter, is_spaced)
+        scan_from(Box::new(OneByteReader(text.as_bytes().to_vec().into_iter())), delimiter, is_spaced)
     }
 
     fn scan_from(
@@ -255,8 +261,8 @@ mod tests {
         delimiter: u8,
         is_spaced: bool,
     ) -> Result<Vec<(u64, Vec<String>)>> {
-        let mut scanner = Scanner::new(source, Marks { delimiter, is_spaced }, 1);
-        let (mut cells, mut rows) = (Cells::default(), Vec::new());
+        let mut scanner = RowScanner::new(source, CsvDialect { delimiter, is_spaced }, 1);
+        let (mut cells, mut rows) = (CellBuffer::default(), Vec::new());
         loop {
             scanner.read(&mut cells, "t.csv".as_ref())?;
             if cells.len() == 0 {
@@ -274,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_have_the_number_of_their_line_with_every_line_end() {
+    fn line_numbers_are_correct_for_every_line_ending() {
         for end in ["\n", "\r\n", "\r"] {
             let text = format!("a,b{end}1,\"x{end}\"\"y\"\"\"{end}{end},{end}  {end}2,{end}");
             let quoted = format!("x{end}\"y\"");
@@ -292,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quote_that_never_closes_is_named_by_its_line() {
+    fn unclosed_quote_error_has_the_line_number() {
         for text in ["a,b\r\n1,\"x\r\n2,y\r\n", "a,b\n1,\"x\n2,\"y\"\n"] {
             let error = scan(text, b',', false).unwrap_err();
             assert_eq!((error.code(), error.place()), ("csv.quote", Some("t.csv line 2")), "{text:?}");
@@ -300,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn simple_rows_are_scanned_as_all_others() {
+    fn fast_path_matches_the_general_scanner() {
         use proptest::prelude::*;
         // Without spaces in the text, `is_spaced` only turns the fast path off.
         proptest!(|(text in "(([aä\\x0b-]{0,10}|\"[a,]{0,9}\"|[a\"\r\n]{0,2})(,|,|\n|\r\n)){0,20}")| {
@@ -312,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn well_formed_text_is_read_as_the_crate_csv_reads_it() {
+    fn well_formed_text_from_the_csv_crate_round_trips() {
         use proptest::prelude::*;
         let cell = prop_oneof!["[a-c ]{0,3}", "[a,\"\r\n;]{0,5}"];
         let table = proptest::collection::vec(proptest::collection::vec(cell, 2..4), 0..5);

@@ -1,18 +1,18 @@
-//! The columns of a table: their names, types, and how text becomes a value.
+//! The schema of a table: column names, types, and the conversion of text to values.
 
 use jiff::Timestamp;
 use kailash_core::{Error, Map, Result, Text, Value, columns::Cell, nearest};
 
 use super::{
-    cells::Cells,
-    number::{Number, NumberFormat, Spellings},
-    profile::{Profile, boolean},
+    cells::CellBuffer,
+    number::{NumberFormat, NumberFormatSet, ParsedNumber},
+    profile::{ColumnProfile, parse_boolean},
     settings::{ColumnType, Inference, TableSettings},
     time::DateFormat,
 };
 
-/// Texts that stand for a missing number or time.
-const MISSING: [&str; 12] =
+/// Texts that represent a missing number or time.
+const MISSING_MARKERS: [&str; 12] =
     ["", "-", "na", "n/a", "nan", "null", "none", "nil", "inf", "-inf", "infinity", "-infinity"];
 
 /// A column of a table.
@@ -20,72 +20,73 @@ const MISSING: [&str; 12] =
 pub struct Column {
     pub(super) name: Text,
     pub(super) kind: ColumnType,
-    usual: ColumnType,
-    numbers: NumberFormat,
-    dates: DateFormat,
-    /// Whether an empty cell of text is null.
+    majority_kind: ColumnType,
+    number_format: NumberFormat,
+    date_format: DateFormat,
+    /// Whether an empty text cell is null.
     has_nulls: bool,
-    /// Whether rows of the file decided its type, not a setting.
+    /// Whether the type was inferred from the rows instead of being set.
     is_inferred: bool,
 }
 
-/// What all batches of a table share.
+/// The schema that all batches of a table share.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Schema {
+pub(super) struct TableSchema {
     pub(super) columns: Vec<Column>,
-    /// A row of nulls, whose keys are shared by all rows; none if rows are lists.
+    /// A row of nulls whose keys all rows share, or `None` if rows are lists.
     template: Option<Map>,
-    /// Whether a row has no value for a cell that it lacks.
+    /// Whether missing cells are omitted from a row.
     pub(super) omits_missing: bool,
 }
 
 impl Column {
-    /// Its name in the header; without headers its number, from 1.
+    /// Returns the name from the header, or the 1-based column number without headers.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The type of its values.
+    /// Returns the type of the column's values.
     #[must_use]
     pub fn kind(&self) -> ColumnType {
         self.kind
     }
 
-    /// The type of more than half of its cells, if the table was read with [`Inference`].
+    /// Returns the type of more than half of the cells, if the table was read with [`Inference`].
     #[must_use]
     pub fn usual_type(&self) -> ColumnType {
-        self.usual
+        self.majority_kind
     }
 
-    /// The value of a cell.
+    /// Converts the text of a cell to a value.
     pub(super) fn value(&self, text: &str) -> Result<Value> {
         Ok(match self.kind {
             ColumnType::Text if text.is_empty() && self.has_nulls => Value::Null,
             ColumnType::Text => Value::from(text),
             ColumnType::Integer | ColumnType::Number => match self.number(text)? {
                 None => Value::Null,
-                Some(Number::Int(number)) => Value::Int(number),
-                Some(Number::Float(number)) => Value::Float(number),
+                Some(ParsedNumber::Int(number)) => Value::Int(number),
+                Some(ParsedNumber::Float(number)) => Value::Float(number),
             },
             ColumnType::Boolean => self.boolean(text)?.map_or(Value::Null, Value::Bool),
             ColumnType::Time => match self.time(text)? {
                 None => Value::Null,
-                Some(at) => Timestamp::from_microsecond(at)
+                Some(micros) => Timestamp::from_microsecond(micros)
                     .map(|time| Value::from(time.to_string()))
-                    .map_err(|_| self.misfit(text))?,
+                    .map_err(|_| self.type_error(text))?,
             },
         })
     }
 
-    /// Sets each of `cells` to the [value](Column::value) of its text. `None` where that fails, and for times, whose text
-    /// has to be made.
+    /// Sets each of `cells` to the [value](Column::value) of its text. Returns `None` if that fails, and for times,
+    /// whose text would have to be allocated.
     pub(super) fn read_cells<'a>(
         &self,
         texts: impl Iterator<Item = &'a str>,
         cells: &mut [Cell<'a>],
     ) -> Option<()> {
-        // Each arm stores its own cell. One that is returned and then copied stalls the processor for longer than all else.
+        // Each arm stores its own cell. Returning a cell and then copying it causes a processor stall that dominates
+        // the loop.
         if self.kind == ColumnType::Text {
             for (cell, text) in cells.iter_mut().zip(texts) {
                 match text.is_empty() && self.has_nulls {
@@ -96,9 +97,11 @@ impl Column {
             return Some(());
         }
         for (cell, text) in cells.iter_mut().zip(texts) {
-            match (self.kind, self.numbers.read_decimal(text)) {
-                (ColumnType::Integer | ColumnType::Number, Some(Number::Int(n))) => *cell = Cell::Int(n),
-                (ColumnType::Number, Some(Number::Float(x))) => *cell = Cell::Float(x),
+            match (self.kind, self.number_format.parse_decimal(text)) {
+                (ColumnType::Integer | ColumnType::Number, Some(ParsedNumber::Int(n))) => {
+                    *cell = Cell::Int(n)
+                }
+                (ColumnType::Number, Some(ParsedNumber::Float(x))) => *cell = Cell::Float(x),
                 _ => match self.value(text).ok()? {
                     Value::Null => *cell = Cell::Null,
                     Value::Bool(b) => *cell = Cell::Bool(b),
@@ -111,76 +114,80 @@ impl Column {
         Some(())
     }
 
-    pub(super) fn number(&self, text: &str) -> Result<Option<Number>> {
-        let number = self.numbers.read(text.trim());
+    pub(super) fn number(&self, text: &str) -> Result<Option<ParsedNumber>> {
+        let number = self.number_format.parse(text.trim());
         match number {
-            Some(Number::Float(_)) if self.kind == ColumnType::Integer => Err(self.misfit(text)),
-            None if !is_missing(text) => Err(self.misfit(text)),
+            Some(ParsedNumber::Float(_)) if self.kind == ColumnType::Integer => Err(self.type_error(text)),
+            None if !is_missing(text) => Err(self.type_error(text)),
             number => Ok(number),
         }
     }
 
     pub(super) fn time(&self, text: &str) -> Result<Option<i64>> {
-        let time = match self.dates.is_count() {
-            true => self.numbers.read(text.trim()).and_then(|number| self.dates.count(number.value())),
-            false => self.dates.read(text.trim()),
+        let time = match self.date_format.is_numeric() {
+            true => self
+                .number_format
+                .parse(text.trim())
+                .and_then(|number| self.date_format.number_to_micros(number.value())),
+            false => self.date_format.read(text.trim()),
         };
         match time {
-            None if !is_missing(text) => Err(self.misfit(text)),
+            None if !is_missing(text) => Err(self.type_error(text)),
             time => Ok(time),
         }
     }
 
     pub(super) fn boolean(&self, text: &str) -> Result<Option<bool>> {
-        match boolean(text.trim()) {
-            None if !is_missing(text) => Err(self.misfit(text)),
-            found => Ok(found),
+        match parse_boolean(text.trim()) {
+            None if !is_missing(text) => Err(self.type_error(text)),
+            value => Ok(value),
         }
     }
 
-    fn misfit(&self, text: &str) -> Error {
-        let wanted = match self.kind {
-            ColumnType::Integer => "no whole number",
-            ColumnType::Number => "no number",
+    fn type_error(&self, text: &str) -> Error {
+        let problem = match self.kind {
+            ColumnType::Integer => "not an integer",
+            ColumnType::Number => "not a number",
             ColumnType::Boolean => "neither true nor false",
-            ColumnType::Time => "no time",
-            ColumnType::Text => "no text",
+            ColumnType::Time => "not a time",
+            ColumnType::Text => "not text",
         };
-        let shown: String = text.chars().take(60).collect();
+        let preview: String = text.chars().take(60).collect();
         let name = &self.name;
-        let error = Error::invalid("table.value", format!("`{shown}` in column `{name}` is {wanted}"));
+        let error = Error::invalid("table.value", format!("`{preview}` in column `{name}` is {problem}"));
         // From 1973 to 2286, in milliseconds.
-        let is_milliseconds = |number: Number| (1e11..1e13).contains(&number.value());
+        let is_milliseconds = |number: ParsedNumber| (1e11..1e13).contains(&number.value());
         if self.kind == ColumnType::Time
-            && self.dates == DateFormat::Seconds
-            && self.numbers.read(text.trim()).is_some_and(is_milliseconds)
+            && self.date_format == DateFormat::Seconds
+            && self.number_format.parse(text.trim()).is_some_and(is_milliseconds)
         {
-            return error.with_hint("set `dates: milliseconds` if it counts them since 1970");
+            return error.with_hint("set `dates: milliseconds` if the values are milliseconds since 1970");
         }
         match self.is_inferred {
-            true => error
-                .with_hint(format!("the rows before it decided the type; set `types: {{ {name}: text }}`")),
+            true => error.with_hint(format!(
+                "the type was inferred from earlier rows; set `types: {{ {name}: text }}`"
+            )),
             false => error,
         }
     }
 }
 
-/// Whether `text` stands for a missing value.
+/// Returns whether `text` represents a missing value.
 pub(super) fn is_missing(text: &str) -> bool {
     let text = text.trim();
-    // `#N/A` and `#DIV/0!` are errors of spreadsheets.
-    text.starts_with('#') || MISSING.iter().any(|missing| missing.eq_ignore_ascii_case(text))
+    // `#N/A` and `#DIV/0!` are spreadsheet errors.
+    text.starts_with('#') || MISSING_MARKERS.iter().any(|missing| missing.eq_ignore_ascii_case(text))
 }
 
-impl Schema {
-    /// Columns of text with these names; rows are lists without `headers`.
+impl TableSchema {
+    /// Creates text columns with these names. Without `headers`, rows are lists.
     pub(super) fn new(names: &[Text], headers: bool, inference: Inference) -> Self {
         let column = |name: &Text| Column {
             name: name.clone(),
             kind: ColumnType::Text,
-            usual: ColumnType::Text,
-            numbers: NumberFormat::default(),
-            dates: DateFormat::YearFirst,
+            majority_kind: ColumnType::Text,
+            number_format: NumberFormat::default(),
+            date_format: DateFormat::YearFirst,
             has_nulls: inference == Inference::Values,
             is_inferred: false,
         };
@@ -188,84 +195,90 @@ impl Schema {
         Self { columns: names.iter().map(column).collect(), template, omits_missing: false }
     }
 
-    /// Whether rows are maps.
+    /// Returns whether rows are maps.
     pub(super) fn has_names(&self) -> bool {
         self.template.is_some()
     }
 
-    /// The position of the column called `name`.
+    /// Returns the index of the column `name`.
     pub(super) fn position(&self, name: &str) -> Result<usize> {
         self.columns.iter().position(|column| column.name == *name).ok_or_else(|| {
             let error = Error::missing("csv.column", format!("there is no column `{name}`"));
             match nearest(name, self.columns.iter().map(|column| column.name.as_str())) {
                 Some(near) => error.with_hint(format!("did you mean `{near}`?")),
-                None => error.with_hint("is `headers` true, and the name spelled as in the first line?"),
+                None => {
+                    error.with_hint("check that `headers` is true and that the name matches the first line")
+                }
             }
         })
     }
 
-    /// Gives the columns the types that `settings` or their `profiles` say. Returns the names of those that stay text, as
-    /// their numbers may be codes or can be read in two ways.
+    /// Assigns column types from `settings` or from the `profiles`. Returns the names of columns that remain text
+    /// because their numbers may be identifiers or are ambiguous.
     ///
     /// # Errors
-    /// Code `table.ambiguous` if a column whose type was asked for can be read in two ways.
-    pub(super) fn decide(
+    /// Code `table.ambiguous` if a column with a declared type has an ambiguous format.
+    pub(super) fn resolve_types(
         &mut self,
-        profiles: &[Profile],
+        profiles: &[ColumnProfile],
         settings: &TableSettings,
         delimiter: u8,
     ) -> Result<Vec<Text>> {
-        let mut undecided = Vec::new();
-        let allowed = Spellings::allowed(settings.decimal, settings.thousands);
-        let others =
-            profiles.iter().fold(Spellings::ALL, |all, profile| all.and(profile.certain_spellings()));
+        let mut ambiguous = Vec::new();
+        let allowed = NumberFormatSet::allowed(settings.decimal, settings.thousands);
+        let others = profiles
+            .iter()
+            .fold(NumberFormatSet::ALL, |all, profile| all.intersect(profile.unambiguous_formats()));
         for (column, profile) in self.columns.iter_mut().zip(profiles) {
-            let wanted = settings.types.iter().find(|(name, _)| column.name == **name).map(|(_, kind)| *kind);
-            column.usual = profile.usual_type();
-            column.is_inferred = wanted.is_none();
-            column.kind = wanted.unwrap_or(match settings.inference {
+            let declared =
+                settings.types.iter().find(|(name, _)| column.name == **name).map(|(_, kind)| *kind);
+            column.majority_kind = profile.majority_type();
+            column.is_inferred = declared.is_none();
+            column.kind = declared.unwrap_or(match settings.inference {
                 Inference::Off | Inference::Series => ColumnType::Text,
                 Inference::Values => profile.common_type(allowed),
             });
-            let profile = if wanted.is_some() { &profile.clone().declared() } else { profile };
-            let spelled = column.spell(profile, settings, allowed, others, delimiter);
-            if wanted.is_some() || !matches!(column.kind, ColumnType::Integer | ColumnType::Number) {
-                spelled?;
+            let profile = if declared.is_some() { &profile.clone().declared() } else { profile };
+            let detection = column.detect_formats(profile, settings, allowed, others, delimiter);
+            if declared.is_some() || !matches!(column.kind, ColumnType::Integer | ColumnType::Number) {
+                detection?;
                 continue;
             }
-            // Who sets how digits are grouped has numbers in mind.
+            // An explicit digit grouping shows that the user expects numbers.
             let is_grouping_set = settings.thousands.is_some()
                 || (settings.decimal.is_some() && profile.has_single_separators());
-            let has_codes =
-                column.numbers.thousands.is_some() && profile.has_grouped_codes() && !is_grouping_set;
-            if spelled.is_err() || has_codes {
-                (column.kind, column.numbers) = (ColumnType::Text, NumberFormat::default());
-                undecided.push(column.name.clone());
+            let has_identifiers = column.number_format.thousands.is_some()
+                && profile.has_grouped_identifiers()
+                && !is_grouping_set;
+            if detection.is_err() || has_identifiers {
+                (column.kind, column.number_format) = (ColumnType::Text, NumberFormat::default());
+                ambiguous.push(column.name.clone());
             }
         }
-        Ok(undecided)
+        Ok(ambiguous)
     }
 
-    /// Gives the column at `index` a type, whatever its cells look like.
+    /// Sets the type of the column at `index`, overriding inference.
     pub(super) fn set_type(
         &mut self,
         (index, kind): (usize, ColumnType),
-        profiles: &[Profile],
+        profiles: &[ColumnProfile],
         settings: &TableSettings,
         delimiter: u8,
     ) -> Result<()> {
-        let allowed = Spellings::allowed(settings.decimal, settings.thousands);
-        let others =
-            profiles.iter().fold(Spellings::ALL, |all, profile| all.and(profile.certain_spellings()));
+        let allowed = NumberFormatSet::allowed(settings.decimal, settings.thousands);
+        let others = profiles
+            .iter()
+            .fold(NumberFormatSet::ALL, |all, profile| all.intersect(profile.unambiguous_formats()));
         if let (Some(column), Some(profile)) = (self.columns.get_mut(index), profiles.get(index)) {
             (column.kind, column.is_inferred) = (kind, false);
-            column.spell(profile, settings, allowed, others, delimiter)?;
+            column.detect_formats(profile, settings, allowed, others, delimiter)?;
         }
         Ok(())
     }
 
-    /// The value of a row.
-    pub(super) fn row(&self, text: &str, cells: &Cells, row: usize) -> Result<Value> {
+    /// Converts a row to a value.
+    pub(super) fn row(&self, text: &str, cells: &CellBuffer, row: usize) -> Result<Value> {
         let value = |index: usize, column: &Column| {
             column.value(text.get(cells.range(row, index)).unwrap_or_default())
         };
@@ -275,19 +288,19 @@ impl Schema {
                 self.columns.iter().enumerate().take(width).map(|(index, column)| value(index, column));
             return Ok(Value::list(values.collect::<Result<Vec<_>>>()?));
         };
-        // A copy keeps the table of keys, which would have to be hashed otherwise.
-        let (mut map, mut index, mut failed) = (template.clone(), 0, None);
+        // Cloning the template reuses its key table and avoids rehashing.
+        let (mut map, mut index, mut first_error) = (template.clone(), 0, None);
         map.retain(|_, slot| {
             if let Some(column) = self.columns.get(index).filter(|_| index < width) {
                 match value(index, column) {
                     Ok(value) => *slot = value,
-                    Err(error) => failed = failed.take().or(Some(error)),
+                    Err(error) => first_error = first_error.take().or(Some(error)),
                 }
             }
             index += 1;
             index <= width
         });
-        match failed {
+        match first_error {
             Some(error) => Err(error),
             None => Ok(map.into()),
         }
@@ -295,26 +308,28 @@ impl Schema {
 }
 
 impl Column {
-    /// Decides how numbers and points in time are spelled in the column, if it has any.
-    fn spell(
+    /// Detects the number and date formats of the column, if its type needs them.
+    fn detect_formats(
         &mut self,
-        profile: &Profile,
+        profile: &ColumnProfile,
         settings: &TableSettings,
-        allowed: Spellings,
-        others: Spellings,
+        allowed: NumberFormatSet,
+        others: NumberFormatSet,
         delimiter: u8,
     ) -> Result<()> {
         match self.kind {
             ColumnType::Integer | ColumnType::Number => {
-                self.numbers = profile.numbers(&self.name, allowed, others, delimiter == b',')?;
+                self.number_format =
+                    profile.detect_number_format(&self.name, allowed, others, delimiter == b',')?;
             }
             ColumnType::Time => {
-                self.dates = match settings.dates {
-                    Some(dates) => dates,
-                    None => profile.dates(&self.name)?,
+                self.date_format = match settings.dates {
+                    Some(date_format) => date_format,
+                    None => profile.detect_date_format(&self.name)?,
                 };
-                if self.dates.is_count() {
-                    self.numbers = profile.numbers(&self.name, allowed, others, delimiter == b',')?;
+                if self.date_format.is_numeric() {
+                    self.number_format =
+                        profile.detect_number_format(&self.name, allowed, others, delimiter == b',')?;
                 }
             }
             ColumnType::Text | ColumnType::Boolean => {}

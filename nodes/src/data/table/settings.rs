@@ -1,4 +1,4 @@
-//! What users can say about a table. All of it is optional.
+//! User settings for reading a table. All are optional.
 
 use kailash_core::{Error, Result};
 use schemars::JsonSchema;
@@ -12,11 +12,11 @@ use crate::data::encoding::Encoding;
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum ColumnType {
-    /// Text as it stands in the file.
+    /// Text, exactly as in the file.
     #[default]
     #[serde(alias = "string", alias = "str")]
     Text,
-    /// Whole numbers.
+    /// Integers.
     #[serde(alias = "int")]
     Integer,
     /// Numbers.
@@ -25,58 +25,60 @@ pub enum ColumnType {
     /// `true` and `false`.
     #[serde(alias = "bool")]
     Boolean,
-    /// Points in time.
+    /// Dates and timestamps.
     #[serde(alias = "date", alias = "datetime", alias = "timestamp")]
     Time,
 }
 
-/// Which columns get a type that `types` doesn't give them.
+/// Type inference for the columns that `types` does not list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Inference {
-    /// None: all are text.
+    /// No inference: all columns are text.
     #[default]
     Off,
-    /// Those of numbers and truth values.
+    /// Infer numbers and booleans.
     Values,
-    /// All stay text, but [`Column::usual_type`](super::Column::usual_type) tells what most of their cells are.
+    /// All columns remain text, but [`Column::usual_type`](super::Column::usual_type) returns the type of most of their
+    /// cells.
     Series,
 }
 
-/// How a table is to be read. What is not set is recognised.
+/// Settings for reading a table. Unset options are detected.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct TableSettings {
     /// Whether the first row names the columns.
     pub headers: bool,
-    /// The sheet of a workbook; the first visible one with a table if it is not set.
+    /// The sheet to read from a workbook. Defaults to the first visible sheet that contains a table.
     pub sheet: Option<String>,
-    /// The character between two cells.
+    /// The field delimiter.
     pub delimiter: Option<char>,
     /// The encoding, by its WHATWG name, such as `utf-8` or `windows-1252`.
     pub encoding: Option<String>,
-    /// The decimal sign: `.` or `,`.
+    /// The decimal separator: `.` or `,`.
     pub decimal: Option<char>,
-    /// What groups digits by thousands: `,`, `.`, a space or `'`.
+    /// The thousands separator: `,`, `.`, a space or `'`.
     pub thousands: Option<char>,
-    /// How points in time are spelled.
+    /// The format of dates and timestamps.
     pub dates: Option<DateFormat>,
-    /// How many lines stand above the table.
+    /// The number of lines to skip above the table.
     pub skip_lines: Option<u64>,
-    /// Whether the table is read as Python's `csv` module does: nothing is recognised, spaces stay, cells without a column
-    /// are left out, and a row has no value for a cell that it lacks.
+    /// Whether to read the table like Python's `csv` module: no format detection and no trimming of spaces. Extra cells
+    /// are dropped, and a row has no value for a missing cell.
     pub is_plain: bool,
-    /// Types of columns by their names.
+    /// Column types by name.
     pub types: Vec<(String, ColumnType)>,
-    /// Which other columns get a type.
+    /// Type inference for the other columns.
     pub inference: Inference,
-    /// Whether the first 10,000 rows decide the types, so that a file is read once; else all rows do, and it is read twice.
+    /// Whether to infer types from the first 10,000 rows, so that the file is read once. Otherwise inference uses all
+    /// rows, and the file is read twice.
     pub is_stream: bool,
-    /// How many bytes a packed file may unpack to.
+    /// The maximum decompressed size of a compressed file, in bytes.
     pub max_bytes: u64,
-    /// Whether the text was made of a sheet.
+    /// Whether the text was converted from a workbook sheet.
     pub(crate) is_sheet: bool,
-    /// Whether a last row that was cut off is left out instead of refused, because the file is no longer written.
+    /// Whether a truncated last row is skipped instead of rejected, because the file is no longer written.
     pub(crate) is_rotated: bool,
 }
 
@@ -103,27 +105,27 @@ impl Default for TableSettings {
 }
 
 impl TableSettings {
-    /// Checks what can be checked without a file.
+    /// Validates the settings without opening a file.
     ///
     /// # Errors
-    /// Kind `Invalid` for an unknown encoding, or signs that cannot stand where they should.
+    /// Kind `Invalid` for an unknown encoding, or an invalid delimiter or separator.
     pub fn check(&self) -> Result<()> {
         self.delimiter_byte()?;
         self.declared_encoding()?;
         NumberFormat::check(self.decimal, self.thousands)
     }
 
-    /// Whether points in time are looked for.
+    /// Returns whether timestamps must be detected.
     pub(super) fn has_times(&self) -> bool {
         self.inference == Inference::Series || self.types.iter().any(|(_, kind)| *kind == ColumnType::Time)
     }
 
     pub(super) fn delimiter_byte(&self) -> Result<Option<u8>> {
-        let Some(sign) = self.delimiter.or(self.is_plain.then_some(',')) else { return Ok(None) };
-        match u8::try_from(sign) {
+        let Some(delimiter) = self.delimiter.or(self.is_plain.then_some(',')) else { return Ok(None) };
+        match u8::try_from(delimiter) {
             Ok(byte) if byte.is_ascii() && !matches!(byte, b'"' | b'\n' | b'\r' | 0) => Ok(Some(byte)),
-            _ => Err(Error::invalid("csv.delimiter", format!("{sign:?} is not a delimiter"))
-                .with_hint("give one ASCII character that is neither a quote nor a line end: , ; | \\t")),
+            _ => Err(Error::invalid("csv.delimiter", format!("{delimiter:?} is not a delimiter"))
+                .with_hint("use one ASCII character that is neither a quote nor a line ending: , ; | \\t")),
         }
     }
 

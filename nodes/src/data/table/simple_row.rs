@@ -1,13 +1,13 @@
-//! The fast path of the scanner: rows on one line whose quotes, if any, just enclose cells.
+//! The fast path of the scanner, for single-line rows whose quotes only enclose whole cells.
 
-use super::cells::Cell;
+use super::cells::CellSpan;
 
 const ONES: u64 = u64::from_le_bytes([1; 8]);
 
-/// Adds the cells of the row that begins at `from`, and returns where the next row begins. `None` for any other kind of
-/// row and for one that is cut off; some of its cells may have been added then.
+/// Adds the cells of the row that starts at `from`, and returns the offset of the next row. Returns `None` for any
+/// other kind of row and for a truncated row; some of its cells may then have been added.
 #[inline]
-pub(super) fn scan(text: &[u8], from: usize, delimiter: u8, cells: &mut Vec<Cell>) -> Option<usize> {
+pub(super) fn scan(text: &[u8], from: usize, delimiter: u8, cells: &mut Vec<CellSpan>) -> Option<usize> {
     let mut start = from;
     loop {
         let end = if *text.get(start)? == b'"' {
@@ -15,11 +15,11 @@ pub(super) fn scan(text: &[u8], from: usize, delimiter: u8, cells: &mut Vec<Cell
             if *text.get(quote)? != b'"' {
                 return None;
             }
-            cells.push(Cell::new(start + 1..quote, true));
+            cells.push(CellSpan::new(start + 1..quote, true));
             quote + 1
         } else {
             let end = find(text, start, delimiter)?;
-            cells.push(Cell::new(start..end, false));
+            cells.push(CellSpan::new(start..end, false));
             end
         };
         match *text.get(end)? {
@@ -31,22 +31,23 @@ pub(super) fn scan(text: &[u8], from: usize, delimiter: u8, cells: &mut Vec<Cell
     }
 }
 
-/// The position of the first `wanted` byte or line end from `at` on. `None` if it may be among the last seven bytes.
+/// Returns the offset of the first `needle` byte or line ending at or after `offset`. Returns `None` if it may be among
+/// the last seven bytes.
 ///
 /// Cells are too short for `memchr` to pay off, so this compares eight bytes at a time in a word.
 #[inline(always)]
-fn find(text: &[u8], mut at: usize, wanted: u8) -> Option<usize> {
+fn find(text: &[u8], mut offset: usize, needle: u8) -> Option<usize> {
     loop {
-        let word = u64::from_le_bytes(*text.get(at..)?.first_chunk()?);
-        let found = matches(word, wanted) | matches(word, b'\n') | matches(word, b'\r');
-        if found != 0 {
-            return Some(at + found.trailing_zeros() as usize / 8);
+        let word = u64::from_le_bytes(*text.get(offset..)?.first_chunk()?);
+        let mask = matches(word, needle) | matches(word, b'\n') | matches(word, b'\r');
+        if mask != 0 {
+            return Some(offset + mask.trailing_zeros() as usize / 8);
         }
-        at += 8;
+        offset += 8;
     }
 }
 
-/// A word whose lowest set bit lies in the first byte of `word` that equals `byte`; 0 if none does.
+/// Returns a word whose lowest set bit is in the first byte of `word` that equals `byte`, or 0 if there is none.
 #[inline(always)]
 fn matches(word: u64, byte: u8) -> u64 {
     let difference = word ^ (ONES * u64::from(byte));

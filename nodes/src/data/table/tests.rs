@@ -1,4 +1,4 @@
-//! Tables that could be misread without any error.
+//! Tests with tables that could be misread silently.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,7 @@ fn typed(column: &str, kind: ColumnType) -> TableSettings {
     TableSettings { types: vec![(column.to_owned(), kind)], ..TableSettings::default() }
 }
 
-/// The texts of all rows.
+/// Returns the cell texts of all rows.
 fn texts(table: &mut Table) -> Vec<Vec<String>> {
     let (columns, mut rows) = (table.columns().len(), Vec::new());
     while let Some(batch) = table.next_batch().unwrap() {
@@ -29,20 +29,20 @@ fn texts(table: &mut Table) -> Vec<Vec<String>> {
 }
 
 #[test]
-fn without_headers_every_row_and_cell_stays() {
+fn without_headers_all_rows_and_cells_are_preserved() {
     for (text, rows, width) in [
         ("Ann,,x\nBob,Graz,y\nCy,Linz,5\n", 3, 3),
         ("Report\n\nname,age\nann,7\nbob,8\n", 4, 2),
         ("a,b,\nc,d,\n", 2, 3),
     ] {
         let settings = TableSettings { headers: false, ..TableSettings::default() };
-        let found = texts(&mut open(text, settings).unwrap());
-        assert_eq!((found.len(), found[0].len()), (rows, width), "{text}");
+        let cells = texts(&mut open(text, settings).unwrap());
+        assert_eq!((cells.len(), cells[0].len()), (rows, width), "{text}");
     }
 }
 
 #[test]
-fn codes_in_groups_of_digits_stay_text() {
+fn grouped_identifiers_remain_text() {
     for cells in [
         ["192.168.100.101", "192.168.100.102", "10.168.100.103"],
         ["732 829 320", "552 100 554", "444 608 442"],
@@ -53,7 +53,7 @@ fn codes_in_groups_of_digits_stay_text() {
         assert_eq!(kinds, [ColumnType::Text, ColumnType::Number], "{cells:?}");
         assert!(table.format().to_string().contains("`x` stayed text"), "{}", table.format());
     }
-    // Codes say nothing of the decimal signs in other columns.
+    // Identifiers do not affect the decimal separator of other columns.
     let text = "ip,x\n192.168.100.101,1.234\n192.168.100.102,2.345\n192.168.100.103,3.456\n";
     let mut table = open(text, inferred()).unwrap();
     let batch = table.next_batch().unwrap().unwrap();
@@ -61,7 +61,7 @@ fn codes_in_groups_of_digits_stay_text() {
 }
 
 #[test]
-fn amounts_in_groups_of_digits_are_numbers() {
+fn grouped_amounts_are_numbers() {
     for text in ["x\n\"1,250\"\n89\n\"12,000\"\n", "x;y\n1 250;a\n89;b\n12 000;c\n"] {
         let mut table = open(text, inferred()).unwrap();
         let batch = table.next_batch().unwrap().unwrap();
@@ -72,7 +72,7 @@ fn amounts_in_groups_of_digits_are_numbers() {
 }
 
 #[test]
-fn decimal_commas_are_numbers_and_long_or_mixed_codes_text() {
+fn decimal_commas_are_numbers_and_long_or_mixed_identifiers_are_text() {
     use ColumnType::{Number, Text};
     for (text, kinds) in [
         ("Ort;Betrag\nWien;89,90\nGraz;7,25\nLinz;1250,50\n", [Text, Number]),
@@ -88,7 +88,7 @@ fn decimal_commas_are_numbers_and_long_or_mixed_codes_text() {
 }
 
 #[test]
-fn an_ambiguous_column_fails_only_if_its_type_was_asked_for() {
+fn ambiguous_column_fails_only_with_a_declared_type() {
     for text in ["x,y\n\"1,234\",a\n\"2,345\",b\n\"3,456\",c\n", "x\ty\n1.234\ta\n2.345\tb\n3.456\tc\n"] {
         let table = open(text, inferred()).unwrap();
         assert_eq!(table.columns()[0].kind(), ColumnType::Text, "{text}");
@@ -101,7 +101,7 @@ fn an_ambiguous_column_fails_only_if_its_type_was_asked_for() {
 }
 
 #[test]
-fn times_without_separators_are_recognised_or_explained() {
+fn times_without_separators_are_detected_or_get_a_hint() {
     let mut table = open("t\n20240101\n20240229\n", typed("t", ColumnType::Time)).unwrap();
     let batch = table.next_batch().unwrap().unwrap();
     let days = ["2024-01-01", "2024-02-29"].map(|day| DateFormat::YearFirst.read(day));
@@ -113,7 +113,7 @@ fn times_without_separators_are_recognised_or_explained() {
 }
 
 #[test]
-fn a_year_of_two_digits_is_not_taken_for_a_day() {
+fn two_digit_year_is_not_mistaken_for_a_day() {
     let error = open("t\n24-01-30\n24-01-31\n", typed("t", ColumnType::Time)).err().unwrap();
     assert!(error.message().contains("`dates: year_first` and `dates: day_first`"), "{error}");
     assert!(open("t\n24-01-30\n32-01-31\n", typed("t", ColumnType::Time)).is_ok());
@@ -121,16 +121,16 @@ fn a_year_of_two_digits_is_not_taken_for_a_day() {
 }
 
 #[test]
-fn many_equal_names_are_numbered_at_once() {
-    let begin = Instant::now();
+fn many_duplicate_names_are_numbered_quickly() {
+    let started = Instant::now();
     let table = open(format!("x_3{}\n", ",x".repeat(4000)), TableSettings::default()).unwrap();
     let names: Vec<&str> = table.columns().iter().take(5).map(|column| column.name()).collect();
     assert_eq!(names, ["x_3", "x", "x_2", "x_4", "x_5"]);
-    assert!(begin.elapsed() < Duration::from_secs(5), "{:?}", begin.elapsed());
+    assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
 }
 
 #[test]
-fn text_of_dos_is_refused_wherever_its_first_letter_stands() {
+fn dos_encoded_text_is_rejected_after_an_ascii_prefix() {
     let error = open(b"city,n\nK\x94ln,1\n", TableSettings::default()).err().unwrap();
     assert!(error.hint().unwrap().contains("`encoding"), "{error}");
     assert_eq!(texts(&mut open(b"city\nK\xf6ln\n", TableSettings::default()).unwrap()), [["Köln"]]);

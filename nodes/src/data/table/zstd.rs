@@ -1,4 +1,4 @@
-//! Zstandard files, which may be several frames behind each other.
+//! Decompression of Zstandard files, which may consist of several frames.
 
 use std::io::{self, BufRead, BufReader, Read};
 
@@ -7,7 +7,7 @@ use ruzstd::decoding::{
     errors::{FrameDecoderError, ReadFrameHeaderError},
 };
 
-/// A reader of what a Zstandard file unpacks to.
+/// A reader that decompresses a Zstandard file.
 pub(super) struct ZstdReader<R> {
     source: BufReader<R>,
     decoder: FrameDecoder,
@@ -15,12 +15,12 @@ pub(super) struct ZstdReader<R> {
 }
 
 impl<R: Read> ZstdReader<R> {
-    /// Unpacks `source`.
+    /// Creates a reader that decompresses `source`.
     pub(super) fn new(source: R) -> Self {
         Self { source: BufReader::new(source), decoder: FrameDecoder::new(), has_frame: false }
     }
 
-    /// Begins the next frame; whether there is one.
+    /// Starts the next frame. Returns `false` if there is none.
     fn next_frame(&mut self) -> io::Result<bool> {
         while !self.source.fill_buf()?.is_empty() {
             match self.decoder.init(&mut self.source) {
@@ -28,7 +28,7 @@ impl<R: Read> ZstdReader<R> {
                     self.has_frame = true;
                     return Ok(true);
                 }
-                // Of other programs, for themselves.
+                // Skippable frames hold private data of other programs.
                 Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame {
                     length,
                     ..
@@ -57,11 +57,11 @@ impl<R: Read> Read for ZstdReader<R> {
             if count > 0 || buffer.is_empty() {
                 return Ok(count);
             }
-            let told = self.decoder.get_checksum_from_data();
-            if told.is_some() && told != self.decoder.get_calculated_checksum() {
+            let stored_checksum = self.decoder.get_checksum_from_data();
+            if stored_checksum.is_some() && stored_checksum != self.decoder.get_calculated_checksum() {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,
-                    "the file is damaged: its checksum differs",
+                    "the file is damaged: checksum mismatch",
                 ));
             }
             self.has_frame = false;

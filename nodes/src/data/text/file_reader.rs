@@ -1,4 +1,4 @@
-//! `FileReader`: a file to bytes.
+//! `FileReader`: reads a file as raw bytes.
 
 use kailash_core::{
     Kind, Result, Value,
@@ -10,11 +10,11 @@ use serde::Deserialize;
 use crate::data::files::{self, DEFAULT_MAX_BYTES};
 use crate::policy::FileAccess;
 
-/// Reads a file as it is.
+/// Reads a file as raw bytes.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(in crate::data) struct FileReader {
-    /// The size in bytes above which a file is refused.
+    /// The maximum file size in bytes.
     max_bytes: u64,
 }
 
@@ -52,12 +52,12 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_bytes_of_a_file_are_read() {
+    async fn file_is_read_as_bytes() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), b"\x00\xff").unwrap();
         let config = value!({"file_path": (file.path().to_str().unwrap())});
         let node = NodeTest::new::<FileReader>(config, &Services::default()).unwrap();
-        let got = node.run(value!({})).await.unwrap();
-        assert_eq!(got.get("data"), Some(&Value::bytes(b"\x00\xff".to_vec())));
+        let outputs = node.run(value!({})).await.unwrap();
+        assert_eq!(outputs.get("data"), Some(&Value::bytes(b"\x00\xff".to_vec())));
     }
 }

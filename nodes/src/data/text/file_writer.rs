@@ -1,4 +1,4 @@
-//! `FileWriter`: bytes to a file that appears whole or not at all.
+//! `FileWriter`: writes raw bytes to a file atomically.
 
 use std::{io::Write, path::Path};
 
@@ -12,7 +12,7 @@ use serde::Deserialize;
 use crate::data::atomic::AtomicFile;
 use crate::policy::FileAccess;
 
-/// Writes a file as it is.
+/// Writes raw bytes to a file.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(in crate::data) struct FileWriter {}
@@ -21,12 +21,12 @@ impl NodeType for FileWriter {
     fn spec() -> Spec {
         Spec::new("FileWriter", "data", "Writes bytes to a file.")
             .inputs([
-                Input::required("file_path", Kind::Text, "The file to write; it is replaced as a whole."),
-                Input::required("data", Kind::Bytes, "The content."),
+                Input::required("file_path", Kind::Text, "The file to write. It is replaced atomically."),
+                Input::required("data", Kind::Bytes, "The bytes to write."),
             ])
             .outputs([
-                Output::new("file_path", Kind::Text, "The path as it was given."),
-                Output::new("bytes_written", Kind::Int, "How many bytes the file has."),
+                Output::new("file_path", Kind::Text, "The `file_path` input, unchanged."),
+                Output::new("bytes_written", Kind::Int, "The number of bytes written."),
             ])
             .effect(Effect::Idempotent)
     }
@@ -48,7 +48,7 @@ impl NodeType for FileWriter {
 
 fn write(path: &Path, data: &Value) -> Result<u64> {
     let content = data.as_bytes().ok_or_else(|| {
-        let message = format!("`data` wants bytes, not {}", data.kind());
+        let message = format!("`data` must be bytes, not {}", data.kind());
         Error::invalid("input.kind", message).with_hint("write text with TextWriter")
     })?;
     let mut file = AtomicFile::create(path)?;
@@ -68,8 +68,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let services = Services::builder().with(WorkDir(dir.path().into())).unwrap().build();
         let node = NodeTest::new::<FileWriter>(value!({"file_path": "f"}), &services).unwrap();
-        let got = node.run(value!({"data": (Value::bytes(vec![0_u8, 255]))})).await.unwrap();
-        assert_eq!(Value::from(got), value!({"file_path": "f", "bytes_written": 2}));
+        let outputs = node.run(value!({"data": (Value::bytes(vec![0_u8, 255]))})).await.unwrap();
+        assert_eq!(Value::from(outputs), value!({"file_path": "f", "bytes_written": 2}));
         assert_eq!(std::fs::read(dir.path().join("f")).unwrap(), [0, 255]);
     }
 }

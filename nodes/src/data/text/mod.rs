@@ -1,4 +1,4 @@
-//! Text files, and files as they are: raw bytes.
+//! Nodes that read and write text files and binary files.
 
 mod file_reader;
 mod file_writer;

@@ -1,4 +1,4 @@
-//! `TextReader`: a text file to one text, or to a stream of its lines.
+//! `TextReader`: reads a text file as one text or as a stream of lines.
 
 use std::{path::Path, sync::Arc};
 
@@ -13,12 +13,12 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::data::{
-    early,
     encoding::Encoding,
     files::{self, DEFAULT_MAX_BYTES},
-    lines::Lines,
-    rotation::{RotatingSource, Segment},
-    stream::Rows,
+    lines::LineReader,
+    rotation::{FileSegment, RotatingSource},
+    static_input,
+    stream::RowReader,
     table::Transcoder,
 };
 use crate::policy::FileAccess;
@@ -27,7 +27,7 @@ use crate::policy::FileAccess;
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(in crate::data) struct TextReader {
-    /// The size in bytes above which a file is refused unless its lines leave over a stream connection.
+    /// The maximum file size in bytes, unless the lines are sent over a stream connection.
     max_bytes: u64,
 }
 
@@ -52,11 +52,11 @@ impl NodeType for TextReader {
                 ),
             ])
             .outputs([
-                Output::new("text", Kind::Text, "The whole text; not over stream connections."),
+                Output::new("text", Kind::Text, "The whole text. Not available over stream connections."),
                 Output::new(
                     "lines",
                     Kind::Text,
-                    "The lines without their ends; only over stream connections.",
+                    "The lines without their line endings. Available only over stream connections.",
                 )
                 .streaming(),
             ])
@@ -64,13 +64,13 @@ impl NodeType for TextReader {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        early::check(setup, "encoding", str::parse::<Encoding>)
+        static_input::validate(setup, "encoding", str::parse::<Encoding>)
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let (dir, max_bytes) = (FileAccess::of(cx), self.max_bytes);
         let source_dir = dir.clone();
-        let whole = move |mut inputs: Inputs, cx: Context| {
+        let read_all = move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
                 let path = dir.readable(&inputs.text(0)?)?;
@@ -84,45 +84,45 @@ impl NodeType for TextReader {
         let source = move |mut inputs: Inputs, _: &Context| {
             let path = source_dir.readable(&inputs.text(0)?)?;
             let (file, encoding) = (path.display().to_string(), inputs.text(1)?.parse()?);
-            let open = move |file: &Segment| {
+            let open = move |file: &FileSegment| {
                 let text = Transcoder::new(file.content()?, Some(encoding), Arc::default());
-                Ok(TextRows(Lines::new(text, &file.path)))
+                Ok(TextRowReader(LineReader::new(text, &file.path)))
             };
             let source = RotatingSource::new(path, file, LINES_PORT, &source_dir.policy, open);
             Ok(Box::new(source) as Box<dyn Source>)
         };
-        Ok(Body::future(whole).with_source(source))
+        Ok(Body::future(read_all).with_source(source))
     }
 }
 
 fn read(path: &Path, encoding: Encoding, max_bytes: u64) -> Result<Text> {
     let content = files::read(path, max_bytes)?;
-    let (encoding, mark) = Encoding::of_mark(&content).unwrap_or((encoding, 0));
-    let content = content.get(mark..).unwrap_or_default();
+    let (encoding, bom_len) = Encoding::from_bom(&content).unwrap_or((encoding, 0));
+    let content = content.get(bom_len..).unwrap_or_default();
     let text = encoding.decode(content).map_err(|valid| {
         let line = content[..valid].split(|byte| *byte == b'\n').count();
-        not_text(format!("{} line {line}", path.display()))
+        utf8_error(format!("{} line {line}", path.display()))
     })?;
     Ok(Text::from(&*text))
 }
 
-fn not_text(place: String) -> Error {
-    Error::invalid("text.utf8", "the line is not UTF-8").at(place).with_hint(
-        "set `encoding` to the one of the file, such as `windows-1252`, or read bytes with FileReader",
+fn utf8_error(location: String) -> Error {
+    Error::invalid("text.utf8", "the line is not UTF-8").at(location).with_hint(
+        "set `encoding` to the encoding of the file, such as `windows-1252`, or read bytes with FileReader",
     )
 }
 
-/// The lines of a file that is decoded as it is read.
-struct TextRows(Lines);
+/// Reads the lines of a file, decoding it incrementally.
+struct TextRowReader(LineReader);
 
-impl Rows for TextRows {
+impl RowReader for TextRowReader {
     fn next_row(&mut self) -> Result<Option<Value>> {
         if !self.0.advance()? {
             return Ok(None);
         }
         match std::str::from_utf8(self.0.line()) {
             Ok(text) => Ok(Some(Value::from(text))),
-            Err(_) => Err(not_text(self.0.place())),
+            Err(_) => Err(utf8_error(self.0.location())),
         }
     }
 
@@ -145,17 +145,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_whole_text_is_read_and_nothing_else_given() {
+    async fn whole_text_is_the_only_output() {
         let (_file, node) = node("a\r\nö\n".as_bytes());
-        let got = node.run(value!({})).await.unwrap();
-        assert_eq!(Value::from(got), value!({"text": "a\r\nö\n"}));
+        let result = node.run(value!({})).await.unwrap();
+        assert_eq!(Value::from(result), value!({"text": "a\r\nö\n"}));
     }
 
     #[tokio::test]
-    async fn a_stream_gives_the_lines() {
+    async fn stream_emits_lines() {
         let (_file, node) = node(b"a\r\n\ncaf\xe9");
-        let got = node.stream(value!({"encoding": "latin-1"}), vec![]).await.unwrap();
-        assert_eq!(got.items[LINES_PORT], [value!("a"), value!(""), value!("café")]);
+        let result = node.stream(value!({"encoding": "latin-1"}), vec![]).await.unwrap();
+        assert_eq!(result.items[LINES_PORT], [value!("a"), value!(""), value!("café")]);
     }
 
     #[tokio::test]
@@ -163,12 +163,12 @@ mod tests {
         let (_file, node) = node(b"\xff\xfe\xfc\0\n\0\x0a\x0b\n\0");
         let text = Value::from(node.run(value!({})).await.unwrap());
         assert_eq!(text, value!({"text": "ü\n\u{b0a}\n"}));
-        let got = node.stream(value!({}), vec![]).await.unwrap();
-        assert_eq!(got.items[LINES_PORT], [value!("ü"), value!("\u{b0a}")]);
+        let result = node.stream(value!({}), vec![]).await.unwrap();
+        assert_eq!(result.items[LINES_PORT], [value!("ü"), value!("\u{b0a}")]);
     }
 
     #[tokio::test]
-    async fn bytes_that_are_no_text_are_named_by_their_line() {
+    async fn invalid_utf_8_error_has_the_line_number() {
         let (_file, node) = node(b"a\nb\n\xff\n");
         for error in
             [node.run(value!({})).await.unwrap_err(), node.stream(value!({}), vec![]).await.unwrap_err()]

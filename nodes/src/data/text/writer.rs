@@ -1,4 +1,4 @@
-//! `TextWriter`: a text to a file, replacing it as a whole or appending to it.
+//! `TextWriter`: replaces a file with a text, or appends the text to it.
 
 use std::{fs::OpenOptions, io::Write, path::Path};
 
@@ -12,17 +12,17 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::data::{atomic::AtomicFile, early, encoding::Encoding, files::make_directory};
+use crate::data::{atomic::AtomicFile, encoding::Encoding, files::create_parent_dirs, static_input};
 use crate::policy::FileAccess;
 
 /// Writes a text file.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(in crate::data) struct TextWriter {
-    /// Whether the text goes to the end of the file; otherwise the file is replaced as a whole. It cannot be given at
-    /// a run: a node that appends is not repeated after a crash amid it.
+    /// Whether to append the text instead of replacing the file. This cannot be set per run, because an appending node
+    /// is not re-executed after a crash during the append.
     append: bool,
-    /// Whether directories on the way to the file are made if they are not there.
+    /// Whether to create missing parent directories.
     create_directories: bool,
 }
 
@@ -31,7 +31,7 @@ impl NodeType for TextWriter {
         Spec::new("TextWriter", "data", "Writes a text to a file, or appends it.")
             .inputs([
                 Input::required("file_path", Kind::Text, "The file to write."),
-                Input::required("text", Kind::Text, "The text."),
+                Input::required("text", Kind::Text, "The text to write."),
                 Input::with_default(
                     "encoding",
                     Kind::Text,
@@ -40,8 +40,8 @@ impl NodeType for TextWriter {
                 ),
             ])
             .outputs([
-                Output::new("file_path", Kind::Text, "The path as it was given."),
-                Output::new("bytes_written", Kind::Int, "How many bytes the text took in the file."),
+                Output::new("file_path", Kind::Text, "The `file_path` input, unchanged."),
+                Output::new("bytes_written", Kind::Int, "The number of bytes written."),
             ])
             .effect(Effect::Idempotent)
     }
@@ -54,11 +54,11 @@ impl NodeType for TextWriter {
         if self.append {
             setup.effect = Effect::Effectful;
         }
-        early::check(setup, "encoding", str::parse::<Encoding>)
+        static_input::validate(setup, "encoding", str::parse::<Encoding>)
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let (dir, append, directories) = (FileAccess::of(cx), self.append, self.create_directories);
+        let (dir, append, create_directories) = (FileAccess::of(cx), self.append, self.create_directories);
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
             let dir = dir.clone();
             async move {
@@ -67,8 +67,8 @@ impl NodeType for TextWriter {
                 let encoding: Encoding = inputs.text(2)?.parse()?;
                 let bytes = cx.blocking(move || {
                     let content = encoding.encode(&text)?;
-                    if directories {
-                        make_directory(&path)?;
+                    if create_directories {
+                        create_parent_dirs(&path)?;
                     }
                     if append {
                         self::append(&path, &content, encoding)
@@ -86,7 +86,7 @@ impl NodeType for TextWriter {
 fn replace(path: &Path, content: &[u8], encoding: Encoding) -> Result<u64> {
     let mut file = AtomicFile::create(path)?;
     let fail = |error| Error::io(path, error);
-    file.write_all(encoding.prefix()).and_then(|()| file.write_all(content)).map_err(fail)?;
+    file.write_all(encoding.bom()).and_then(|()| file.write_all(content)).map_err(fail)?;
     let bytes = file.bytes();
     file.commit().map(|()| bytes)
 }
@@ -95,8 +95,8 @@ fn append(path: &Path, content: &[u8], encoding: Encoding) -> Result<u64> {
     let fail = |error| Error::io(path, error);
     let mut file = OpenOptions::new().append(true).create(true).open(path).map_err(fail)?;
     let metadata = file.metadata().map_err(fail)?;
-    let prefix = if metadata.len() == 0 { encoding.prefix() } else { b"" };
-    // One write, so that writers of the same file don't mix within a text.
+    let prefix = if metadata.len() == 0 { encoding.bom() } else { b"" };
+    // Use a single write, so that concurrent writers do not interleave within a text.
     let bytes = [prefix, content].concat();
     file.write_all(&bytes).map_err(fail)?;
     if metadata.is_file() {
@@ -122,11 +122,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_text_replaces_the_file_or_goes_to_its_end() {
+    async fn text_replaces_the_file_or_is_appended() {
         let dir = tempfile::tempdir().unwrap();
         let content = || std::fs::read(dir.path().join("t.txt")).unwrap();
-        let got = node(dir.path()).run(value!({"text": "é\n"})).await.unwrap();
-        assert_eq!(Value::from(got), value!({"file_path": "t.txt", "bytes_written": 3}));
+        let outputs = node(dir.path()).run(value!({"text": "é\n"})).await.unwrap();
+        assert_eq!(Value::from(outputs), value!({"file_path": "t.txt", "bytes_written": 3}));
         node_with(dir.path(), true).run(value!({"text": "b"})).await.unwrap();
         assert_eq!(content(), "é\nb".as_bytes());
         node(dir.path()).run(value!({"text": "é", "encoding": "utf-8-sig"})).await.unwrap();
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_writer_that_appends_is_effectful() {
+    fn only_an_appending_writer_is_effectful() {
         let mut registry = Registry::new();
         registry.register::<TextWriter>().unwrap();
         let effect = |append: bool| {
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_text_that_the_encoding_lacks_leaves_the_old_file() {
+    async fn unencodable_text_leaves_the_old_file() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("t.txt"), "old").unwrap();
         let error = node(dir.path()).run(value!({"text": "€", "encoding": "latin-1"})).await.unwrap_err();
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_missing_directory_is_an_error_with_a_hint() {
+    async fn missing_directory_is_an_error_with_a_hint() {
         let node = node("/no/such".as_ref());
         let error = node.run(value!({"text": "a"})).await.unwrap_err();
         assert_eq!(error.code(), "io.not_found");

@@ -79,10 +79,10 @@ impl Decision {
             return Ok(());
         }
         let Some(stream) = cx.stream() else {
-            return input.as_list().map_or(Ok(()), |items| field.check_in(items, cx));
+            return input.as_list().map_or(Ok(()), |items| field.check_present(items, cx));
         };
         let items = input.as_list().unwrap_or(std::slice::from_ref(input));
-        field.check_in(items, cx)?;
+        field.check_present(items, cx)?;
         stream.advance(items.len());
         Ok(())
     }
@@ -114,7 +114,7 @@ impl Decision {
 
     fn checked(&self, value: &Value) -> Result<Value> {
         match (&self.checked, value) {
-            (Checked::Field(field), Value::Map(_)) => Ok(field.of(value).unwrap_or_default()),
+            (Checked::Field(field), Value::Map(_)) => Ok(field.get(value).unwrap_or_default()),
             (Checked::Expression(expression), value) => expression.eval_item("input_data", value),
             (_, value) => Ok(value.clone()),
         }

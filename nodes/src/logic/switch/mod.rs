@@ -205,7 +205,7 @@ impl NodeType for Switch {
                 Some(name) => name.parse()?,
                 None => Operator::default(),
             };
-            let field = Field::of_input(&inputs, FIELD);
+            let field = Field::from_input(&inputs, FIELD);
             let checked = match (&expression, field) {
                 (Some(expression), _) => Checked::Expression(Arc::clone(expression)),
                 (None, Some(field)) => Checked::Field(field),

@@ -1,4 +1,4 @@
-//! Grouping the rows of a batch of columns.
+//! Grouping of the rows of a column batch.
 
 use std::hint::black_box;
 
@@ -7,23 +7,23 @@ use kailash_core::{
     columns::{Column, Columns, key_numbers},
 };
 
-use super::{Groups, Plan, Tally, push_fingerprint};
+use super::{Accumulator, AggregatePlan, GroupTable, push_encoded_key};
 use crate::data::field::{Field, at_item};
 
-/// About how many groups stay in the cache of a core.
+/// Approximate number of groups that fit in the cache of one core.
 const CACHED_GROUPS: usize = 4096;
 
 /// The columns of a batch that a plan reads.
 pub(in crate::data::list) struct PlanColumns<'a> {
     keys: Vec<&'a Column>,
-    /// For each metric its field, if it has one.
+    /// The field and column of each metric, if it has a field.
     metrics: Vec<Option<(&'a Field, &'a Column)>>,
 }
 
-impl Plan {
-    /// The columns of its fields; `None` if a field is no column.
+impl AggregatePlan {
+    /// Returns the columns of the plan's fields, or `None` if a field is not a column.
     pub(in crate::data::list) fn columns<'a>(&'a self, columns: &'a Columns) -> Option<PlanColumns<'a>> {
-        let metric = |(_, field, _): &'a (Text, Option<Field>, Tally)| match field {
+        let metric = |(_, field, _): &'a (Text, Option<Field>, Accumulator)| match field {
             Some(field) => field.column(columns).map(|column| Some((field, column))),
             None => Some(None),
         };
@@ -34,47 +34,49 @@ impl Plan {
     }
 }
 
-impl Groups {
-    /// [`Groups::add`] for each of `rows`.
+impl GroupTable {
+    /// Like [`GroupTable::add`], for each of `rows`.
     pub(in crate::data::list) fn add_rows(
         &mut self,
-        plan: &Plan,
+        plan: &AggregatePlan,
         columns: &PlanColumns<'_>,
         rows: &[u32],
     ) -> Result<()> {
         let first = self.items;
         self.items += rows.len();
-        // The error of a row without a group comes last: a metric may fail in a row before it.
+        // Report a grouping error last, because a metric may fail in an earlier row.
         let mut positions = Vec::with_capacity(rows.len());
-        let found = self.find_groups(plan, &columns.keys, rows, &mut positions);
+        let lookup = self.find_groups(plan, &columns.keys, rows, &mut positions);
         if self.groups.len() > CACHED_GROUPS {
             self.prefetch(&positions);
         }
         for (index, (position, row)) in (first..).zip(positions.iter().zip(rows)) {
-            for (tally, metric) in self.groups[*position].tallies.iter_mut().zip(&columns.metrics) {
+            for (accumulator, metric) in self.groups[*position].accumulators.iter_mut().zip(&columns.metrics)
+            {
                 match metric {
-                    Some((field, column)) => tally.add_value(field, column.value(*row)),
-                    None => tally.add(None, &Value::Null),
+                    Some((field, column)) => accumulator.add_value(field, column.value(*row)),
+                    None => accumulator.add(None, &Value::Null),
                 }
                 .map_err(|error| at_item(error, index))?;
             }
         }
-        found.map_err(|error| at_item(error, first + positions.len()))
+        lookup.map_err(|error| at_item(error, first + positions.len()))
     }
 
-    /// Loads the tallies of groups into the cache. In a loop this short, the processor waits for many of them at once.
+    /// Loads the accumulators of the groups into the cache. The loop is short, so the processor overlaps many cache
+    /// misses.
     fn prefetch(&self, positions: &[usize]) {
         for position in positions {
-            for tally in &self.groups[*position].tallies {
-                black_box(matches!(tally, Tally::Count(_)));
+            for accumulator in &self.groups[*position].accumulators {
+                black_box(matches!(accumulator, Accumulator::Count(_)));
             }
         }
     }
 
-    /// Adds the position of the group of each row to `positions`. Each distinct key is looked up once.
+    /// Appends the group index of each row to `positions`. Each distinct key is looked up once.
     fn find_groups(
         &mut self,
-        plan: &Plan,
+        plan: &AggregatePlan,
         keys: &[&Column],
         rows: &[u32],
         positions: &mut Vec<usize>,
@@ -83,7 +85,7 @@ impl Groups {
         for (number, row) in key_numbers(keys, rows).into_iter().zip(rows) {
             if number as usize == by_number.len() {
                 key.clear();
-                keys.iter().try_for_each(|column| push_fingerprint(&mut key, column.cell(*row)))?;
+                keys.iter().try_for_each(|column| push_encoded_key(&mut key, column.cell(*row)))?;
                 by_number.push(match self.by_key.get(key.as_str()) {
                     Some(position) => *position,
                     None => self.insert(

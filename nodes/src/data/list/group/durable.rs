@@ -1,9 +1,9 @@
-//! `Aggregate` behind a durable link: each group is an entry of the state, so a checkpoint writes only the groups that it changes.
+//! `Aggregate` after a durable link. Each group is a state entry, so a checkpoint writes only the changed groups.
 //!
 //! ```text
-//! "aggregate"   [[fields of group_by], [[field, initial tally], ...]]    what the tallies mean
-//! "items"       how many items were received
-//! "group/7"     [[keys], [tally, ...]]                                   the eighth group, in the order first seen
+//! "aggregate"   [[fields of group_by], [[field, initial accumulator], ...]]   the settings of the stored groups
+//! "items"       the number of items received
+//! "group/7"     [[keys], [accumulator, ...]]                                  the eighth group, by first appearance
 //! ```
 
 use std::{collections::BTreeSet, sync::Arc};
@@ -14,36 +14,39 @@ use kailash_core::{
     node::{Context, Emit, Item, Outputs, Stage, StageState},
 };
 
-use super::{Group, Groups, Plan, fingerprint, fresh};
+use super::{AggregatePlan, GroupState, GroupTable, encode_keys, new_accumulators};
 use crate::data::{
     field::{UnseenFields, at_item},
-    list::metric::Tally,
+    list::metric::Accumulator,
 };
 
-const SETTINGS: &str = "aggregate";
-const ITEMS: &str = "items";
+const SETTINGS_KEY: &str = "aggregate";
+const ITEMS_KEY: &str = "items";
 
 fn group_key(position: usize) -> String {
     format!("group/{position}")
 }
 
-/// Groups that survive the process.
+/// An aggregation stage whose groups survive a restart.
 pub(in crate::data::list) struct DurableAggregate {
-    plan: Arc<Plan>,
-    groups: Groups,
+    plan: Arc<AggregatePlan>,
+    groups: GroupTable,
     unseen: UnseenFields,
     state: StageState,
 }
 
 impl DurableAggregate {
-    pub(in crate::data::list) fn new(plan: Arc<Plan>, unseen: UnseenFields) -> Self {
-        Self { plan, groups: Groups::default(), unseen, state: StageState::default() }
+    pub(in crate::data::list) fn new(plan: Arc<AggregatePlan>, unseen: UnseenFields) -> Self {
+        Self { plan, groups: GroupTable::default(), unseen, state: StageState::default() }
     }
 
-    /// What must be the same for stored groups to be continued. The names of the results may change.
+    /// Returns the settings that must match for stored groups to be reused. Result names may change.
     fn settings(&self) -> Value {
-        let metrics = self.plan.metrics.iter().map(|(_, field, tally)| {
-            Value::list(vec![field.as_ref().map_or(Value::Null, |field| field.name().into()), encode(tally)])
+        let metrics = self.plan.metrics.iter().map(|(_, field, accumulator)| {
+            Value::list(vec![
+                field.as_ref().map_or(Value::Null, |field| field.name().into()),
+                encode(accumulator),
+            ])
         });
         Value::list(vec![
             self.plan.group_by.iter().map(|field| Value::from(field.name())).collect(),
@@ -51,23 +54,26 @@ impl DurableAggregate {
         ])
     }
 
-    /// Adds an item to all metrics of its group, or to none if it fails. Returns the position of the group.
+    /// Adds an item to all metrics of its group, or to none if one fails. Returns the index of the group.
     fn add(&mut self, item: &Value) -> Result<usize> {
         let (plan, groups) = (&*self.plan, &mut self.groups);
-        // Whether a tally fails depends on the item alone, so fresh ones show it before anything has changed.
-        let mut trial = fresh(plan).into_iter().zip(&plan.metrics);
-        if let Err(error) = trial.try_for_each(|(mut tally, (_, field, _))| tally.add(field.as_ref(), item)) {
+        // Failure depends only on the item, so a trial with new accumulators detects it before any state changes.
+        let mut trial = new_accumulators(plan).into_iter().zip(&plan.metrics);
+        if let Err(error) =
+            trial.try_for_each(|(mut accumulator, (_, field, _))| accumulator.add(field.as_ref(), item))
+        {
             groups.items += 1;
             return Err(at_item(error, groups.items - 1));
         }
         groups.add(plan, item)
     }
 
-    fn decode_group(&self, stored: &Value) -> Option<Group> {
-        let [keys, tallies] = stored.as_list()? else { return None };
-        let tallies = fresh(&self.plan).into_iter().zip(tallies.as_list()?);
-        let tallies = tallies.map(|(initial, stored)| decode(&initial, stored)).collect::<Option<_>>()?;
-        Some(Group { keys: keys.as_list()?.to_vec(), tallies })
+    fn decode_group(&self, stored: &Value) -> Option<GroupState> {
+        let [keys, accumulators] = stored.as_list()? else { return None };
+        let accumulators = new_accumulators(&self.plan).into_iter().zip(accumulators.as_list()?);
+        let accumulators =
+            accumulators.map(|(initial, stored)| decode(&initial, stored)).collect::<Option<_>>()?;
+        Some(GroupState { keys: keys.as_list()?.to_vec(), accumulators })
     }
 }
 
@@ -75,41 +81,41 @@ impl DurableAggregate {
 impl Stage for DurableAggregate {
     async fn resume(&mut self, _: &Context) -> Result<()> {
         let settings = self.settings();
-        if self.state.get(SETTINGS) != Some(&settings) {
+        if self.state.get(SETTINGS_KEY) != Some(&settings) {
             if self.state.get(&group_key(0)).is_some() {
-                let message = "the stored groups were computed with other `group_by` or `metrics`";
+                let message = "the stored groups were computed with different `group_by` or `metrics`";
                 return Err(Error::invalid("flow.state", message)
-                    .with_hint("let the flow end with its previous settings, or remove it to start again"));
+                    .with_hint("finish the flow with its previous settings, or remove it to start again"));
             }
-            self.state.set(SETTINGS, settings);
+            self.state.set(SETTINGS_KEY, settings);
         }
         while let Some(stored) = self.state.get(&group_key(self.groups.groups.len())) {
             let group =
-                self.decode_group(stored).ok_or_else(|| Error::internal("a stored group cannot be read"))?;
-            self.groups.by_key.insert(fingerprint(&group.keys)?, self.groups.groups.len());
+                self.decode_group(stored).ok_or_else(|| Error::internal("cannot decode a stored group"))?;
+            self.groups.by_key.insert(encode_keys(&group.keys)?, self.groups.groups.len());
             self.groups.groups.push(group);
         }
-        let items = self.state.get(ITEMS).and_then(Value::as_u64).unwrap_or(0);
+        let items = self.state.get(ITEMS_KEY).and_then(Value::as_u64).unwrap_or(0);
         self.groups.items = usize::try_from(items).unwrap_or(0);
         Ok(())
     }
 
     async fn process(&mut self, _: usize, items: Vec<Item>, cx: &Context, out: &mut dyn Emit) -> Result<()> {
-        self.unseen.look(&items, cx);
+        self.unseen.observe(&items, cx);
         let mut changed = BTreeSet::new();
         for item in items {
             match self.add(&item.value) {
                 Ok(position) => drop(changed.insert(position)),
-                // Failing the whole batch would have the flow restore all groups for each bad item.
+                // Failing the whole batch would make the flow restore all groups for each invalid item.
                 Err(error) => out.leave_out(item, error).await?,
             }
         }
         for position in changed {
-            let Group { keys, tallies } = &self.groups.groups[position];
-            let stored = vec![Value::list(keys.clone()), tallies.iter().map(encode).collect()];
+            let GroupState { keys, accumulators } = &self.groups.groups[position];
+            let stored = vec![Value::list(keys.clone()), accumulators.iter().map(encode).collect()];
             self.state.set(group_key(position), Value::list(stored));
         }
-        self.state.set(ITEMS, self.groups.items);
+        self.state.set(ITEMS_KEY, self.groups.items);
         Ok(())
     }
 
@@ -123,48 +129,49 @@ impl Stage for DurableAggregate {
     }
 }
 
-/// A tally as it is stored: its operation, then its fields. Doubles are stored as bits, which keeps infinities and NaN.
-fn encode(tally: &Tally) -> Value {
+/// Encodes an accumulator as its operation followed by its fields. Doubles are stored as bits to preserve infinities
+/// and NaN.
+fn encode(accumulator: &Accumulator) -> Value {
     let bits = |number: &f64| Value::from(number.to_bits());
-    Value::list(match tally {
-        Tally::Count(n) => vec!["count".into(), (*n).into()],
-        Tally::Sum { whole, sum, correction } => {
-            let whole = whole.map_or(Value::Null, |whole| whole.to_string().into());
-            vec!["sum".into(), whole, bits(sum), bits(correction)]
+    Value::list(match accumulator {
+        Accumulator::Count(n) => vec!["count".into(), (*n).into()],
+        Accumulator::Sum { integer_sum, sum, correction } => {
+            let integer_sum = integer_sum.map_or(Value::Null, |integer_sum| integer_sum.to_string().into());
+            vec!["sum".into(), integer_sum, bits(sum), bits(correction)]
         }
-        Tally::Moments { n, mean, squares, deviation } => {
-            vec![if *deviation { "std" } else { "mean" }.into(), (*n).into(), bits(mean), bits(squares)]
+        Accumulator::Moments { n, mean, squares, is_std } => {
+            vec![if *is_std { "std" } else { "mean" }.into(), (*n).into(), bits(mean), bits(squares)]
         }
-        Tally::Extreme { best, greatest } => {
-            vec![if *greatest { "max" } else { "min" }.into(), best.clone().into()]
+        Accumulator::Extreme { best, is_max } => {
+            vec![if *is_max { "max" } else { "min" }.into(), best.clone().into()]
         }
-        Tally::First(value) => vec!["first".into(), value.clone().into()],
-        Tally::Last(value) => vec!["last".into(), value.clone().into()],
+        Accumulator::First(value) => vec!["first".into(), value.clone().into()],
+        Accumulator::Last(value) => vec!["last".into(), value.clone().into()],
     })
 }
 
-/// The `stored` tally, which has the operation of `initial`.
-fn decode(initial: &Tally, stored: &Value) -> Option<Tally> {
+/// Decodes the `stored` accumulator, which has the same operation as `initial`.
+fn decode(initial: &Accumulator, stored: &Value) -> Option<Accumulator> {
     let double = |bits: &Value| bits.as_u64().map(f64::from_bits);
-    // Tallies never hold null.
-    let held = |value: &Value| (!value.is_null()).then(|| value.clone());
+    // Accumulators never hold null.
+    let non_null = |value: &Value| (!value.is_null()).then(|| value.clone());
     Some(match (initial, stored.as_list()?) {
-        (Tally::Count(_), [_, n]) => Tally::Count(n.as_u64()?),
-        (Tally::Sum { .. }, [_, whole, sum, correction]) => {
-            let whole = whole.as_str().map(str::parse).transpose().ok()?;
-            Tally::Sum { whole, sum: double(sum)?, correction: double(correction)? }
+        (Accumulator::Count(_), [_, n]) => Accumulator::Count(n.as_u64()?),
+        (Accumulator::Sum { .. }, [_, integer_sum, sum, correction]) => {
+            let integer_sum = integer_sum.as_str().map(str::parse).transpose().ok()?;
+            Accumulator::Sum { integer_sum, sum: double(sum)?, correction: double(correction)? }
         }
-        (Tally::Moments { deviation, .. }, [_, n, mean, squares]) => Tally::Moments {
+        (Accumulator::Moments { is_std, .. }, [_, n, mean, squares]) => Accumulator::Moments {
             n: n.as_u64()?,
             mean: double(mean)?,
             squares: double(squares)?,
-            deviation: *deviation,
+            is_std: *is_std,
         },
-        (Tally::Extreme { greatest, .. }, [_, best]) => {
-            Tally::Extreme { best: held(best), greatest: *greatest }
+        (Accumulator::Extreme { is_max, .. }, [_, best]) => {
+            Accumulator::Extreme { best: non_null(best), is_max: *is_max }
         }
-        (Tally::First(_), [_, value]) => Tally::First(held(value)),
-        (Tally::Last(_), [_, value]) => Tally::Last(held(value)),
+        (Accumulator::First(_), [_, value]) => Accumulator::First(non_null(value)),
+        (Accumulator::Last(_), [_, value]) => Accumulator::Last(non_null(value)),
         _ => return None,
     })
 }
@@ -177,10 +184,10 @@ mod tests {
     use super::*;
     use crate::data::list::restarts::with_restarts;
 
-    fn plan(ops: &[&str]) -> Arc<Plan> {
+    fn plan(ops: &[&str]) -> Arc<AggregatePlan> {
         let metrics: kailash_core::Map =
             ops.iter().map(|op| ((*op).into(), value!({"op": (*op), "field": "v"}))).collect();
-        Arc::new(Plan::new(&["g".to_owned()], &from_value(&metrics.into()).unwrap(), 1000))
+        Arc::new(AggregatePlan::new(&["g".to_owned()], &from_value(&metrics.into()).unwrap(), 1000))
     }
 
     fn open(ops: &[&str]) -> Box<dyn Stage> {
@@ -188,24 +195,24 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_item_counts_in_no_metric_and_makes_no_group() {
+    fn invalid_item_affects_no_metric_and_creates_no_group() {
         let items = [value!({"g": 1, "v": 2}), value!({"g": 1, "v": "x"}), value!({"g": 2, "v": "y"})];
-        let done = with_restarts(|_| open(&["count", "sum"]), &items, 2).unwrap();
-        assert_eq!(done.outputs.get(0), Some(&value!([{"g": 1, "count": 1, "sum": 2}])));
+        let recording = with_restarts(|_| open(&["count", "sum"]), &items, 2).unwrap();
+        assert_eq!(recording.outputs.get(0), Some(&value!([{"g": 1, "count": 1, "sum": 2}])));
         assert_eq!(
-            done.errors.iter().map(Error::place).collect::<Vec<_>>(),
+            recording.errors.iter().map(Error::place).collect::<Vec<_>>(),
             [Some("item 1"), Some("item 2")]
         );
     }
 
     #[test]
-    fn a_checkpoint_writes_only_the_groups_that_it_changes() {
+    fn checkpoint_writes_only_changed_groups() {
         let items: Vec<_> = (0..500).map(|n| value!({"g": n, "v": n})).collect();
         assert_eq!(with_restarts(|_| open(&["sum"]), &items, 5).unwrap().entries_written, 1 + 500 + 100);
     }
 
     #[test]
-    fn stored_groups_of_other_metrics_are_refused() {
+    fn resume_rejects_groups_stored_with_other_metrics() {
         let open = |batch| open(if batch == 0 { &["min"] } else { &["max"] });
         let error = with_restarts(open, &[value!({"g": 1, "v": 2})], 1).unwrap_err();
         assert_eq!(error.code(), "flow.state");
@@ -213,7 +220,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn restarts_change_no_metric(
+        fn restarts_do_not_change_metrics(
             rows in prop::collection::vec((0_u8..4, prop_oneof![
                 any::<i64>().prop_map(Value::from), (-1e6_f64..1e6).prop_map(Value::from), Just(Value::Null),
             ]), 0..40),
@@ -221,12 +228,12 @@ mod tests {
         ) {
             let ops = ["count", "sum", "mean", "std", "min", "max", "first", "last"];
             let items: Vec<Value> = rows.into_iter().map(|(g, v)| value!({"g": g, "v": v})).collect();
-            let (plan, mut groups) = (plan(&ops), Groups::default());
+            let (plan, mut groups) = (plan(&ops), GroupTable::default());
             for item in &items {
                 groups.add(&plan, item).unwrap();
             }
-            let done = with_restarts(|_| open(&ops), &items, batch).unwrap();
-            prop_assert_eq!(done.outputs, Outputs::one(groups.finish(&plan)));
+            let recording = with_restarts(|_| open(&ops), &items, batch).unwrap();
+            prop_assert_eq!(recording.outputs, Outputs::one(groups.finish(&plan)));
         }
     }
 }

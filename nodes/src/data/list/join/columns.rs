@@ -1,4 +1,4 @@
-//! The columns of the two sides, and what they are called in the result.
+//! Maps the columns of both sides of a join to their names in the result.
 
 use std::collections::{HashMap, HashSet};
 
@@ -8,42 +8,42 @@ use serde::{Deserialize, Serialize};
 
 use super::super::field::Field;
 
-/// What happens to a column that both sides have and that is no key.
+/// How to handle a non-key column that both sides have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum SameNames {
-    /// The result has both; the name of the right one gets `suffix`.
+    /// Keep both, and add `suffix` to the name of the right one.
     #[default]
     Both,
-    /// The result has the left one.
+    /// Keep the left one.
     Left,
-    /// The result has the right one where a row matches, and the left one elsewhere.
+    /// Use the right one where a row matches, and the left one elsewhere.
     Right,
-    /// The join fails.
+    /// Fail the join.
     Refuse,
 }
 
-/// How the columns of the right side are called.
+/// The rules for naming the columns of the right side.
 #[derive(Clone, Debug)]
-pub(super) struct Names {
+pub(super) struct NamingRules {
     pub(super) same: SameNames,
     pub(super) prefix: String,
     pub(super) suffix: String,
 }
 
-/// The names of the columns of several rows, in the order first seen.
+/// The column names of a set of rows, in order of first appearance.
 #[derive(Clone, Default)]
-pub(super) struct Columns {
+pub(super) struct ColumnSet {
     names: Vec<Text>,
-    known: HashSet<Text>,
+    seen: HashSet<Text>,
 }
 
-impl Columns {
-    /// Takes the columns of `row`.
+impl ColumnSet {
+    /// Adds the columns of `row`.
     pub(super) fn add(&mut self, row: &Map) {
         for (index, name) in row.keys().enumerate() {
             // Most rows have the same columns in the same order.
-            if self.names.get(index) != Some(name) && self.known.insert(name.clone()) {
+            if self.names.get(index) != Some(name) && self.seen.insert(name.clone()) {
                 self.names.push(name.clone());
             }
         }
@@ -53,84 +53,92 @@ impl Columns {
         &self.names
     }
 
-    fn has(&self, name: &str) -> bool {
-        self.known.contains(name)
+    fn contains(&self, name: &str) -> bool {
+        self.seen.contains(name)
     }
 }
 
 /// A column of the right side.
-struct Column {
+struct RightColumn {
     name: Text,
-    /// Its name in rows that have both sides; `None` if they do not have it.
+    /// Its name in matched rows, or `None` if they omit it.
     joined: Option<Text>,
-    /// Its name in rows that have the right side alone.
-    alone: Option<Text>,
+    /// Its name in unmatched rows of the right side.
+    unmatched: Option<Text>,
 }
 
 /// The columns of the right side with their names in the result.
-pub(super) struct Naming {
-    columns: Vec<Column>,
+pub(super) struct ColumnMapping {
+    columns: Vec<RightColumn>,
     positions: HashMap<Text, usize>,
-    /// The names that stand for a column of the right side.
-    taken: HashSet<Text>,
+    /// The result names that are assigned to columns of the right side.
+    used_names: HashSet<Text>,
 }
 
-impl Naming {
+impl ColumnMapping {
     /// # Errors
     /// Kind `Invalid`, code `join.columns`, if two columns of the result would have the same name.
-    pub(super) fn new(names: &Names, keys: &[Field], left: &Columns, right: &Columns) -> Result<Self> {
+    pub(super) fn new(
+        rules: &NamingRules,
+        keys: &[Field],
+        left: &ColumnSet,
+        right: &ColumnSet,
+    ) -> Result<Self> {
         let is_key = |name: &Text| keys.iter().any(|key| key.name() == name.as_str());
         let mut columns = Vec::with_capacity(right.names().len());
-        let mut taken = HashSet::new();
+        let mut used_names = HashSet::new();
         for name in right.names() {
             if is_key(name) {
-                columns.push(Column { name: name.clone(), joined: None, alone: None });
+                columns.push(RightColumn { name: name.clone(), joined: None, unmatched: None });
                 continue;
             }
-            let plain = Text::from(format!("{}{name}", names.prefix));
-            let (joined, alone) = match names.same {
-                _ if !left.has(&plain) => (Some(plain.clone()), plain),
+            let prefixed = Text::from(format!("{}{name}", rules.prefix));
+            let (joined, unmatched) = match rules.same {
+                _ if !left.contains(&prefixed) => (Some(prefixed.clone()), prefixed),
                 SameNames::Both => {
-                    let renamed = Text::from(format!("{plain}{}", names.suffix));
+                    let renamed = Text::from(format!("{prefixed}{}", rules.suffix));
                     (Some(renamed.clone()), renamed)
                 }
-                SameNames::Left => (None, plain),
-                SameNames::Right => (Some(plain.clone()), plain),
+                SameNames::Left => (None, prefixed),
+                SameNames::Right => (Some(prefixed.clone()), prefixed),
                 SameNames::Refuse => {
                     return Err(Error::invalid(
                         "join.columns",
-                        format!("both sides have a column `{plain}`"),
+                        format!("both sides have a column `{prefixed}`"),
                     )
                     .with_hint("set `same_names` to both, left or right, or set `prefix`"));
                 }
             };
-            let is_new = joined.as_ref().is_none_or(|joined| taken.insert(joined.clone()));
-            if !is_new || names.same == SameNames::Both && left.has(&alone) {
-                let message = format!("column `{name}` of `right` would be `{alone}`, which is taken");
+            let is_new = joined.as_ref().is_none_or(|joined| used_names.insert(joined.clone()));
+            if !is_new || rules.same == SameNames::Both && left.contains(&unmatched) {
+                let message = format!(
+                    "column `{name}` of `right` would be named `{unmatched}`, which is already in use"
+                );
                 return Err(Error::invalid("join.columns", message)
-                    .with_hint("set `prefix` or `suffix` to a text that no other column has there"));
+                    .with_hint("set `prefix` or `suffix` to a text that makes the name unique"));
             }
-            columns.push(Column { name: name.clone(), joined, alone: Some(alone) });
+            columns.push(RightColumn { name: name.clone(), joined, unmatched: Some(unmatched) });
         }
-        let positions = columns.iter().enumerate().map(|(at, column)| (column.name.clone(), at)).collect();
-        Ok(Self { columns, positions, taken })
+        let positions =
+            columns.iter().enumerate().map(|(index, column)| (column.name.clone(), index)).collect();
+        Ok(Self { columns, positions, used_names })
     }
 
-    fn column(&self, index: usize, name: &Text) -> Option<&Column> {
+    fn column(&self, index: usize, name: &Text) -> Option<&RightColumn> {
         // Most rows have the same columns in the same order.
         let at_index = self.columns.get(index).filter(|column| column.name == *name);
-        at_index.or_else(|| self.positions.get(name).map(|at| &self.columns[*at]))
+        at_index.or_else(|| self.positions.get(name).map(|index| &self.columns[*index]))
     }
 
-    /// Takes a row of the left side that came after the names were decided.
+    /// Checks and records the columns of a left row that arrives after the names were assigned.
     ///
     /// # Errors
-    /// Kind `Invalid`, code `join.columns`, if it has a new column with the name of one of the right side.
-    pub(super) fn check_late(&self, left: &mut Columns, row: &Map) -> Result<()> {
-        if row.keys().all(|name| left.has(name)) {
+    /// Kind `Invalid`, code `join.columns`, if the row has a new column whose name is assigned to the right side.
+    pub(super) fn check_late_row(&self, left: &mut ColumnSet, row: &Map) -> Result<()> {
+        if row.keys().all(|name| left.contains(name)) {
             return Ok(());
         }
-        match row.keys().find(|name| !left.has(name) && self.taken.contains(*name)) {
+        match row.keys().find(|name| !left.contains(name) && self.used_names.contains(*name)) {
             None => {
                 left.add(row);
                 Ok(())
@@ -139,13 +147,14 @@ impl Naming {
                 let message = format!(
                     "both sides have a column `{name}`, but earlier rows of the stream at `left` lack it"
                 );
-                Err(Error::invalid("join.columns", message)
-                    .with_hint("set `prefix`, so that names of the right side never depend on the left one"))
+                Err(Error::invalid("join.columns", message).with_hint(
+                    "set `prefix`, so that the names of right columns do not depend on the left side",
+                ))
             }
         }
     }
 
-    /// One row of two that match.
+    /// Merges two matching rows.
     pub(super) fn join(&self, mut left: Map, right: &Map) -> Value {
         for (index, (name, value)) in right.iter().enumerate() {
             if let Some(joined) = self.column(index, name).and_then(|column| column.joined.as_ref()) {
@@ -155,8 +164,8 @@ impl Naming {
         left.into()
     }
 
-    /// A row of the left side that matches none.
-    pub(super) fn left_alone(&self, mut left: Map) -> Value {
+    /// Builds the result for an unmatched left row.
+    pub(super) fn unmatched_left(&self, mut left: Map) -> Value {
         for joined in self.columns.iter().filter_map(|column| column.joined.as_ref()) {
             if !left.contains_key(joined) {
                 left.insert(joined.clone(), Value::Null);
@@ -165,21 +174,21 @@ impl Naming {
         left.into()
     }
 
-    /// A row of the right side that matches none: its key stands in the key columns of the left side.
-    pub(super) fn right_alone(
+    /// Builds the result for an unmatched right row. Its key is stored in the key columns of the left side.
+    pub(super) fn unmatched_right(
         &self,
-        left: &Columns,
+        left: &ColumnSet,
         (left_keys, right_keys): (&[Field], &[Field]),
         row: &Value,
     ) -> Value {
         let mut map: Map = left.names().iter().map(|name| (name.clone(), Value::Null)).collect();
         for (index, (name, value)) in row.as_map().into_iter().flatten().enumerate() {
-            if let Some(alone) = self.column(index, name).and_then(|column| column.alone.as_ref()) {
-                map.insert(alone.clone(), value.clone());
+            if let Some(unmatched) = self.column(index, name).and_then(|column| column.unmatched.as_ref()) {
+                map.insert(unmatched.clone(), value.clone());
             }
         }
         for (left, right) in left_keys.iter().zip(right_keys) {
-            map.insert(left.name(), right.of(row).unwrap_or_default());
+            map.insert(left.name(), right.get(row).unwrap_or_default());
         }
         map.into()
     }

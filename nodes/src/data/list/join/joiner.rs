@@ -1,103 +1,119 @@
-//! The join itself: which rows match, and the rows that they give.
+//! The hash join: finds matching rows and builds the result rows.
 
 use kailash_core::{Error, ErrorKind, Result, Retry, Value, node::Context};
 
 use super::{
-    super::field::{CHECK_EVERY, Field},
-    How,
-    columns::{Columns, Names, Naming},
-    key::{Key, KeyCheck},
+    super::field::{CANCEL_CHECK_ITEMS, Field},
+    JoinType,
+    columns::{ColumnMapping, ColumnSet, NamingRules},
+    key::{JoinKey, KeyCheck},
     row_error,
-    table::Table,
+    table::LookupTable,
 };
 
-/// What a config asks for; runs share it.
+/// The settings of a join. Shared between runs.
 #[derive(Debug)]
-pub(super) struct Plan {
-    pub(super) how: How,
+pub(super) struct JoinPlan {
+    pub(super) join_type: JoinType,
     /// The key columns of both sides, in the same order.
     pub(super) left: Vec<Field>,
     pub(super) right: Vec<Field>,
-    pub(super) names: Names,
+    pub(super) names: NamingRules,
     pub(super) max_right_rows: usize,
     pub(super) max_rows: usize,
 }
 
-/// The memory of one entry of a row, without the text in it.
+/// Memory use of one entry of a row, excluding its text.
 const CELL_BYTES: u64 = 56;
 
-impl Plan {
-    /// The right side, ready to be looked up.
+impl JoinPlan {
+    /// Builds the lookup table from the rows of the right side.
     ///
     /// # Errors
-    /// As [`Table::new`].
-    pub(super) fn table(&self, rows: Vec<Value>, cx: &Context) -> Result<Table> {
-        Table::new(rows, self.right.clone(), self.max_right_rows, cx)
+    /// See [`LookupTable::new`].
+    pub(super) fn build_table(&self, rows: Vec<Value>, cx: &Context) -> Result<LookupTable> {
+        LookupTable::new(rows, self.right.clone(), self.max_right_rows, cx)
     }
 }
 
-/// The rows of both sides with the names of their columns.
-pub(super) struct Joiner {
-    pub(super) table: Table,
-    pub(super) naming: Naming,
-    pub(super) left: Columns,
-    /// Which rows of the right side matched; only a full join needs it.
+/// The state of a join: the lookup table and the column names of both sides.
+pub(super) struct HashJoiner {
+    pub(super) table: LookupTable,
+    pub(super) naming: ColumnMapping,
+    pub(super) left: ColumnSet,
+    /// Which right rows have matched. Only a full join needs this.
     matched: Vec<bool>,
-    /// How many rows of the left side matched nothing.
+    /// The number of left rows without a match.
     pub(super) unmatched: u64,
 }
 
-impl Joiner {
+impl HashJoiner {
     /// # Errors
     /// Kind `Invalid`, code `join.columns`, if two columns of the result would have the same name.
-    pub(super) fn new(plan: &Plan, table: Table, left: Columns) -> Result<Self> {
-        let naming = Naming::new(&plan.names, &plan.right, &left, &table.columns)?;
-        let matched = if plan.how == How::Full { vec![false; table.rows.len()] } else { Vec::new() };
+    pub(super) fn new(plan: &JoinPlan, table: LookupTable, left: ColumnSet) -> Result<Self> {
+        let naming = ColumnMapping::new(&plan.names, &plan.right, &left, &table.columns)?;
+        let matched =
+            if plan.join_type == JoinType::Full { vec![false; table.rows.len()] } else { Vec::new() };
         Ok(Self { table, naming, left, matched, unmatched: 0 })
     }
 
-    /// The positions of the right rows that match `row`; an anti join needs one of them.
-    pub(super) fn find(&mut self, plan: &Plan, row: &Value) -> Vec<u32> {
-        let most = if plan.how == How::Anti { 1 } else { usize::MAX };
-        let found = Key::of(&plan.left, row).map(|key| self.table.find(&key, most)).unwrap_or_default();
+    /// Returns the positions of the right rows that match `row`. An anti join needs only one match.
+    pub(super) fn find(&mut self, plan: &JoinPlan, row: &Value) -> Vec<u32> {
+        let limit = if plan.join_type == JoinType::Anti { 1 } else { usize::MAX };
+        let positions =
+            JoinKey::from_row(&plan.left, row).map(|key| self.table.find(&key, limit)).unwrap_or_default();
         if !self.matched.is_empty() {
-            found.iter().for_each(|position| self.matched[*position as usize] = true);
+            positions.iter().for_each(|position| self.matched[*position as usize] = true);
         }
-        self.unmatched += u64::from(found.is_empty());
-        found
+        self.unmatched += u64::from(positions.is_empty());
+        positions
     }
 
-    /// Gives `emit` the rows that `row` becomes, which matches those at `found`.
-    pub(super) fn rows(&self, how: How, row: Value, found: &[u32], mut emit: impl FnMut(Value)) {
-        match (how, found) {
-            (How::Inner, []) => {}
-            (How::Anti, []) => emit(row),
-            (How::Anti, _) => {}
-            (How::Left | How::Full, []) => emit(self.naming.left_alone(row.into_map().unwrap_or_default())),
-            (How::Inner | How::Left | How::Full, found) => {
+    /// Calls `emit` with each result row for `row`, which matches the right rows at `positions`.
+    pub(super) fn rows(
+        &self,
+        join_type: JoinType,
+        row: Value,
+        positions: &[u32],
+        mut emit: impl FnMut(Value),
+    ) {
+        match (join_type, positions) {
+            (JoinType::Inner, []) => {}
+            (JoinType::Anti, []) => emit(row),
+            (JoinType::Anti, _) => {}
+            (JoinType::Left | JoinType::Full, []) => {
+                emit(self.naming.unmatched_left(row.into_map().unwrap_or_default()))
+            }
+            (JoinType::Inner | JoinType::Left | JoinType::Full, positions) => {
                 let left = row.into_map().unwrap_or_default();
-                let right = found.iter().filter_map(|position| self.table.rows[*position as usize].as_map());
+                let right =
+                    positions.iter().filter_map(|position| self.table.rows[*position as usize].as_map());
                 right.for_each(|right| emit(self.naming.join(left.clone(), right)));
             }
         }
     }
 
-    /// The rows of the right side that nothing matched, if the result has them.
-    pub(super) fn rest(&self, plan: &Plan) -> impl Iterator<Item = Value> {
-        let alone = self.matched.iter().zip(&self.table.rows).filter(|(is_matched, _)| !**is_matched);
-        alone.map(|(_, row)| self.naming.right_alone(&self.left, (&plan.left, &plan.right), row))
+    /// Returns the unmatched right rows, if the join type includes them.
+    pub(super) fn unmatched_right_rows(&self, plan: &JoinPlan) -> impl Iterator<Item = Value> {
+        let unmatched = self.matched.iter().zip(&self.table.rows).filter(|(is_matched, _)| !**is_matched);
+        unmatched.map(|(_, row)| self.naming.unmatched_right(&self.left, (&plan.left, &plan.right), row))
     }
 }
 
-/// Joins two lists. Gives the rows, and how many of `left` matched nothing.
+/// Joins two lists. Returns the result rows and the number of unmatched rows of `left`.
 ///
 /// # Errors
 /// Kind `Invalid`: codes `join.row`, `join.key`, `join.columns`; kind `Limit`: codes `join.table`, `join.rows`.
-pub(super) fn join(plan: &Plan, left: Vec<Value>, right: Vec<Value>, cx: &Context) -> Result<(Value, u64)> {
-    let table = plan.table(right, cx)?;
-    let (mut columns, mut check) = (Columns::default(), KeyCheck::new(&plan.left));
+pub(super) fn join(
+    plan: &JoinPlan,
+    left: Vec<Value>,
+    right: Vec<Value>,
+    cx: &Context,
+) -> Result<(Value, u64)> {
+    let table = plan.build_table(right, cx)?;
+    let (mut columns, mut check) = (ColumnSet::default(), KeyCheck::new(&plan.left));
     for (index, row) in left.iter().enumerate() {
-        if index.is_multiple_of(CHECK_EVERY) {
+        if index.is_multiple_of(CANCEL_CHECK_ITEMS) {
             cx.check()?;
         }
         columns.add(row.as_map().ok_or_else(|| row_error(row, "left").at(format!("row {index}")))?);
@@ -105,37 +121,39 @@ pub(super) fn join(plan: &Plan, left: Vec<Value>, right: Vec<Value>, cx: &Contex
     }
     check.finish(&plan.left, "left", columns.names())?;
     let row_bytes = CELL_BYTES * (columns.names().len() + table.columns.names().len()) as u64;
-    let mut joiner = Joiner::new(plan, table, columns)?;
+    let mut joiner = HashJoiner::new(plan, table, columns)?;
 
-    // Counted before any row is made: keys that stand often on both sides give more rows than any memory holds.
+    // Count before building rows: keys that repeat on both sides can produce more rows than fit in memory.
     let (mut matches, mut count) = (Vec::with_capacity(left.len()), 0);
     for (index, row) in left.iter().enumerate() {
-        if index.is_multiple_of(CHECK_EVERY) {
+        if index.is_multiple_of(CANCEL_CHECK_ITEMS) {
             cx.check()?;
         }
-        let found = joiner.find(plan, row);
-        count += found.len();
-        if count > plan.max_rows && plan.how != How::Anti {
-            return Err(too_many(plan.max_rows, index + 1, left.len()));
+        let positions = joiner.find(plan, row);
+        count += positions.len();
+        if count > plan.max_rows && plan.join_type != JoinType::Anti {
+            return Err(too_many_rows_error(plan.max_rows, index + 1, left.len()));
         }
-        let each = if plan.how == How::Anti { size_of::<u32>() as u64 } else { row_bytes };
-        cx.check_value_bytes("the joined rows", (count as u64).saturating_mul(each))?;
-        matches.push(found);
+        let bytes_per_match =
+            if plan.join_type == JoinType::Anti { size_of::<u32>() as u64 } else { row_bytes };
+        cx.check_value_bytes("the joined rows", (count as u64).saturating_mul(bytes_per_match))?;
+        matches.push(positions);
     }
     let mut rows = Vec::new();
-    for (index, (row, found)) in left.into_iter().zip(matches).enumerate() {
-        if index.is_multiple_of(CHECK_EVERY) {
+    for (index, (row, positions)) in left.into_iter().zip(matches).enumerate() {
+        if index.is_multiple_of(CANCEL_CHECK_ITEMS) {
             cx.check()?;
         }
-        joiner.rows(plan.how, row, &found, |row| rows.push(row));
+        joiner.rows(plan.join_type, row, &positions, |row| rows.push(row));
     }
-    rows.extend(joiner.rest(plan));
+    rows.extend(joiner.unmatched_right_rows(plan));
     Ok((Value::list(rows), joiner.unmatched))
 }
 
-fn too_many(most: usize, at: usize, all: usize) -> Error {
-    let message = format!("the result has more than {most} rows after {at} of {all} rows of `left`");
+fn too_many_rows_error(limit: usize, processed: usize, total: usize) -> Error {
+    let message =
+        format!("the result has more than {limit} rows after {processed} of {total} rows of `left`");
     Error::new(ErrorKind::Limit, "join.rows", message).with_retry(Retry::Never).with_hint(
-        "join by columns that name one row of `right`, connect `joined_data` as a stream, or raise `max_rows`",
+        "join by columns that are unique in `right`, connect `joined_data` as a stream, or raise `max_rows`",
     )
 }

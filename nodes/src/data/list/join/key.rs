@@ -1,47 +1,47 @@
-//! Key values of rows, and the form in which they are looked up.
+//! Join keys and their normalized form for hash lookups.
 //!
-//! Two texts match if they are the same text, two numbers if they are equal. A text matches a number if it reads as that
-//! number. So the form of a key depends on which of its values are text on either side.
+//! Two texts match if they are identical, and two numbers if they are equal. A text matches a number if it parses as
+//! that number. The normalized form therefore depends on which key values are text on each side.
 
 use kailash_core::{Error, Result, Text, Value};
 
 use super::super::field::Field;
 use crate::data::compare::parse_number;
 
-/// The most key columns: which of them hold text is one bit each.
+/// Maximum number of key columns. A [`TextMask`] has one bit for each.
 pub(super) const MAX_KEYS: usize = 16;
 
-/// Which values of a key are text: bit 0 is the first one.
-pub(super) type Texts = u16;
+/// A bit mask of the key values that are text. Bit 0 is the first value.
+pub(super) type TextMask = u16;
 
-/// The key values of one row; none of them is missing.
-pub(super) struct Key(Vec<Value>);
+/// The key values of one row. None of them is missing.
+pub(super) struct JoinKey(Vec<Value>);
 
-impl Key {
-    /// The key of `row`; `None` if one of its values is missing.
-    pub(super) fn of(fields: &[Field], row: &Value) -> Option<Self> {
-        let values = fields.iter().map(|field| field.of(row).filter(|value| !is_missing(value)));
+impl JoinKey {
+    /// Returns the key of `row`, or `None` if one of its values is missing.
+    pub(super) fn from_row(fields: &[Field], row: &Value) -> Option<Self> {
+        let values = fields.iter().map(|field| field.get(row).filter(|value| !is_missing(value)));
         values.collect::<Option<Vec<_>>>().map(Self)
     }
 
-    pub(super) fn texts(&self) -> Texts {
+    pub(super) fn text_mask(&self) -> TextMask {
         let texts = self.0.iter().enumerate().filter(|(_, value)| value.as_str().is_some());
         texts.fold(0, |bits, (index, _)| bits | 1 << index)
     }
 
-    /// What to look up in, or to enter into, an index of keys that have text where `other` says so. `None` if the key
-    /// can match none of them.
-    pub(super) fn parts(&self, other: Texts) -> Option<Box<[Part]>> {
+    /// Normalizes the key for comparison with keys whose text mask is `other`. Returns `None` if it cannot match any of
+    /// them.
+    pub(super) fn parts(&self, other: TextMask) -> Option<Box<[KeyPart]>> {
         let part = |(index, value): (usize, &Value)| match value {
-            Value::Str(text) if other & 1 << index == 0 => Part::number(&parse_number(text)?),
-            Value::Str(text) => Some(Part::Text(text.clone())),
-            number => Part::number(number).or_else(|| Part::other(number)),
+            Value::Str(text) if other & 1 << index == 0 => KeyPart::number(&parse_number(text)?),
+            Value::Str(text) => Some(KeyPart::Text(text.clone())),
+            number => KeyPart::number(number).or_else(|| KeyPart::other(number)),
         };
         self.0.iter().enumerate().map(part).collect()
     }
 }
 
-/// Whether a key value stands for nothing. An empty cell of a CSV file is an empty text.
+/// Returns whether a key value counts as missing. An empty CSV cell is empty text.
 fn is_missing(value: &Value) -> bool {
     match value {
         Value::Null => true,
@@ -51,18 +51,18 @@ fn is_missing(value: &Value) -> bool {
     }
 }
 
-/// One value of a key. Equal numbers of different types are the same part.
+/// One normalized key value. Equal numbers of different types have the same part.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Part {
+pub(super) enum KeyPart {
     Integer(i128),
-    /// The bits of a number that is no integer.
+    /// The bits of a non-integer number.
     Float(u64),
     Text(Text),
-    /// The JSON form of a truth value, list or map.
+    /// The JSON form of a boolean, list or map.
     Other(String),
 }
 
-impl Part {
+impl KeyPart {
     fn number(value: &Value) -> Option<Self> {
         match value {
             Value::Int(number) => Some(Self::Integer((*number).into())),
@@ -81,25 +81,25 @@ impl Part {
     }
 }
 
-/// The error for a key column that none of `rows` rows has; `columns` are those that they have.
-pub(super) fn unknown(field: &Field, side: &str, columns: &[Text]) -> Error {
+/// Builds the error for a key column that no row has. `columns` are the columns that the rows do have.
+pub(super) fn unknown_key_error(field: &Field, side: &str, columns: &[Text]) -> Error {
     let error =
         Error::invalid("join.key", format!("no row of `{side}` has the key column `{}`", field.name()));
     match kailash_core::nearest(field.name(), columns.iter().map(Text::as_str)) {
-        Some(near) => error.with_hint(format!("did you mean `{near}`?")),
-        None => error.with_hint(format!("the columns are: {}", listed(columns))),
+        Some(suggestion) => error.with_hint(format!("did you mean `{suggestion}`?")),
+        None => error.with_hint(format!("the columns are: {}", format_columns(columns))),
     }
 }
 
-/// The first names of `columns`, for a message.
-fn listed(columns: &[Text]) -> String {
-    const SHOWN: usize = 12;
-    let shown: Vec<&str> = columns.iter().take(SHOWN).map(Text::as_str).collect();
-    let more = if columns.len() > SHOWN { " ..." } else { "" };
+/// Formats the first names of `columns` for a message.
+fn format_columns(columns: &[Text]) -> String {
+    const MAX_LISTED: usize = 12;
+    let shown: Vec<&str> = columns.iter().take(MAX_LISTED).map(Text::as_str).collect();
+    let more = if columns.len() > MAX_LISTED { " ..." } else { "" };
     format!("{}{more}", shown.join(", "))
 }
 
-/// Finds out whether key columns exist, row by row.
+/// Tracks which key columns have appeared in any row.
 pub(super) struct KeyCheck {
     is_seen: Vec<bool>,
 }
@@ -111,11 +111,11 @@ impl KeyCheck {
 
     pub(super) fn add(&mut self, fields: &[Field], row: &Value) {
         for (is_seen, field) in self.is_seen.iter_mut().zip(fields) {
-            *is_seen = *is_seen || field.of(row).is_some();
+            *is_seen = *is_seen || field.get(row).is_some();
         }
     }
 
-    /// The first key column that no row had.
+    /// Returns the first key column that no row had.
     pub(super) fn unseen<'f>(&self, fields: &'f [Field]) -> Option<&'f Field> {
         self.is_seen.iter().zip(fields).find(|(is_seen, _)| !**is_seen).map(|(_, field)| field)
     }
@@ -124,7 +124,7 @@ impl KeyCheck {
     /// Kind `Invalid`, code `join.key`, if there were rows and none of them had one of the key columns.
     pub(super) fn finish(&self, fields: &[Field], side: &str, columns: &[Text]) -> Result<()> {
         match self.unseen(fields) {
-            Some(field) if !columns.is_empty() => Err(unknown(field, side, columns)),
+            Some(field) if !columns.is_empty() => Err(unknown_key_error(field, side, columns)),
             _ => Ok(()),
         }
     }

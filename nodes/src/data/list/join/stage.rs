@@ -1,4 +1,4 @@
-//! The streaming form of a join: rows of the left side flow past the table at the right side.
+//! The streaming join: looks up each row of the left stream in the right table.
 
 use std::sync::Arc;
 
@@ -9,49 +9,54 @@ use kailash_core::{
 };
 
 use super::{
-    How,
-    columns::Columns,
-    joiner::{Joiner, Plan},
-    key::{KeyCheck, unknown},
+    JoinType,
+    columns::ColumnSet,
+    joiner::{HashJoiner, JoinPlan},
+    key::{KeyCheck, unknown_key_error},
     row_error,
 };
 
-/// Rows that leave together at most: one row may match many.
-const BATCH: usize = 1024;
-/// Rows after which a key column that none of them had is reported.
-const WARN_AFTER: u64 = 1000;
+/// Number of result rows at which a batch is emitted. One row may have many matches.
+const MAX_BATCH_ROWS: usize = 1024;
+/// Number of rows after which a missing key column is logged.
+const MISSING_KEY_WARN_ROWS: u64 = 1000;
 
 /// Joins a stream with a table.
 pub(super) struct JoinStage {
-    plan: Arc<Plan>,
-    /// The table at the right side, until the first rows arrive.
+    plan: Arc<JoinPlan>,
+    /// The rows of the right side, held until the first left rows arrive.
     right: Vec<Value>,
-    joiner: Option<Joiner>,
+    joiner: Option<HashJoiner>,
     check: KeyCheck,
     rows: u64,
 }
 
 impl JoinStage {
-    pub(super) fn new(plan: Arc<Plan>, right: Vec<Value>) -> Self {
+    pub(super) fn new(plan: Arc<JoinPlan>, right: Vec<Value>) -> Self {
         let check = KeyCheck::new(&plan.left);
         Self { plan, right, joiner: None, check, rows: 0 }
     }
 
-    /// Makes the joiner; `first` are the first rows, which decide what the columns of the result are called.
-    async fn open(&mut self, first: &[Item], cx: &Context) -> Result<Joiner> {
-        let mut left = Columns::default();
+    /// Creates the joiner. The rows in `first` determine the column names of the result.
+    async fn open(&mut self, first: &[Item], cx: &Context) -> Result<HashJoiner> {
+        let mut left = ColumnSet::default();
         first.iter().filter_map(|item| item.value.as_map()).for_each(|row| left.add(row));
-        let (plan, right, check) = (Arc::clone(&self.plan), std::mem::take(&mut self.right), cx.clone());
-        cx.blocking(move || Joiner::new(&plan, plan.table(right, &check)?, left)).await
+        let (plan, right, task_cx) = (Arc::clone(&self.plan), std::mem::take(&mut self.right), cx.clone());
+        cx.blocking(move || HashJoiner::new(&plan, plan.build_table(right, &task_cx)?, left)).await
     }
 
-    /// Warns once of a key column that no row had so far.
-    fn warn(&mut self, joiner: &Joiner) {
-        if self.rows == WARN_AFTER
+    /// Logs one warning for a key column that no row has had so far.
+    fn warn_missing_key(&mut self, joiner: &HashJoiner) {
+        if self.rows == MISSING_KEY_WARN_ROWS
             && let Some(field) = self.check.unseen(&self.plan.left)
         {
-            let error = unknown(field, "left", joiner.left.names());
-            tracing::warn!(rows = self.rows, hint = error.hint(), "{}", error.message());
+            let error = unknown_key_error(field, "left", joiner.left.names());
+            tracing::warn!(
+                rows = self.rows,
+                hint = error.hint(),
+                error = error.message(),
+                "key column is missing from the stream"
+            );
         }
     }
 }
@@ -66,7 +71,7 @@ impl Stage for JoinStage {
         let mut joined = Vec::with_capacity(items.len());
         for item in items {
             let checked = match item.value.as_map() {
-                Some(row) => joiner.naming.check_late(&mut joiner.left, row),
+                Some(row) => joiner.naming.check_late_row(&mut joiner.left, row),
                 None => Err(row_error(&item.value, "left")),
             };
             if let Err(error) = checked {
@@ -75,12 +80,13 @@ impl Stage for JoinStage {
             }
             self.check.add(&self.plan.left, &item.value);
             self.rows += 1;
-            self.warn(&joiner);
-            let found = joiner.find(&self.plan, &item.value);
-            for found in found.chunks(BATCH).chain(found.is_empty().then_some(&[][..])) {
-                joiner
-                    .rows(self.plan.how, item.value.clone(), found, |row| joined.push(item.with_value(row)));
-                if joined.len() >= BATCH {
+            self.warn_missing_key(&joiner);
+            let positions = joiner.find(&self.plan, &item.value);
+            for positions in positions.chunks(MAX_BATCH_ROWS).chain(positions.is_empty().then_some(&[][..])) {
+                joiner.rows(self.plan.join_type, item.value.clone(), positions, |row| {
+                    joined.push(item.with_value(row))
+                });
+                if joined.len() >= MAX_BATCH_ROWS {
                     out.emit(0, std::mem::take(&mut joined)).await?;
                 }
             }
@@ -90,7 +96,7 @@ impl Stage for JoinStage {
     }
 
     fn keeps_state(&self) -> bool {
-        self.plan.how == How::Full
+        self.plan.join_type == JoinType::Full
     }
 
     async fn finish(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Outputs> {
@@ -99,9 +105,9 @@ impl Stage for JoinStage {
             None => self.open(&[], cx).await?,
         };
         self.check.finish(&self.plan.left, "left", joiner.left.names())?;
-        let mut rest = joiner.rest(&self.plan).peekable();
+        let mut rest = joiner.unmatched_right_rows(&self.plan).peekable();
         while rest.peek().is_some() {
-            out.emit(0, Item::all(rest.by_ref().take(BATCH))).await?;
+            out.emit(0, Item::all(rest.by_ref().take(MAX_BATCH_ROWS))).await?;
         }
         let mut outputs = Outputs::none(2);
         outputs.set(1, joiner.unmatched);

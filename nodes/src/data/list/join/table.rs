@@ -1,34 +1,34 @@
-//! The table at the right side of a join: rows that are found by their keys.
+//! The lookup table of a join: the right rows, indexed by key.
 
 use std::collections::HashMap;
 
 use kailash_core::{Error, ErrorKind, Result, Retry, Value, node::Context};
 
 use super::{
-    super::field::{CHECK_EVERY, Field},
-    columns::Columns,
-    key::{Key, KeyCheck, Part, Texts},
+    super::field::{CANCEL_CHECK_ITEMS, Field},
+    columns::ColumnSet,
+    key::{JoinKey, KeyCheck, KeyPart, TextMask},
     row_error,
 };
 
-/// Positions of rows by their keys.
-type Index = HashMap<Box<[Part]>, Vec<u32>>;
+/// Row positions by key.
+type KeyIndex = HashMap<Box<[KeyPart]>, Vec<u32>>;
 
 /// The rows of the right side.
-pub(super) struct Table {
+pub(super) struct LookupTable {
     pub(super) rows: Vec<Value>,
-    pub(super) columns: Columns,
+    pub(super) columns: ColumnSet,
     fields: Vec<Field>,
-    /// The rows that have a key, by which of its values are text.
-    keyed: Vec<(Texts, Vec<u32>)>,
-    /// One index for each pair of what is text on the right and on the left side; made when it is needed.
-    indexes: HashMap<(Texts, Texts), Index>,
+    /// The positions of the rows that have a key, grouped by text mask.
+    keyed: Vec<(TextMask, Vec<u32>)>,
+    /// One index for each pair of right and left text masks, built on demand.
+    indexes: HashMap<(TextMask, TextMask), KeyIndex>,
 }
 
-impl Table {
+impl LookupTable {
     /// # Errors
-    /// Kind `Limit`, code `join.table`, for more than `max_rows` rows; kind `Invalid` for rows without columns
-    /// (`join.row`) and for a key column that none of them has (`join.key`).
+    /// Kind `Limit`, code `join.table`, for more than `max_rows` rows. Kind `Invalid` for a row that is not a map
+    /// (`join.row`) and for a key column that no row has (`join.key`).
     pub(super) fn new(rows: Vec<Value>, fields: Vec<Field>, max_rows: usize, cx: &Context) -> Result<Self> {
         if rows.len() > max_rows.min(u32::MAX as usize) {
             let message = format!("the table at `right` has {} rows, more than {max_rows}", rows.len());
@@ -37,19 +37,19 @@ impl Table {
                 .with_hint("connect the larger side to `left`, or raise `max_right_rows`"));
         }
         let mut check = KeyCheck::new(&fields);
-        let mut columns = Columns::default();
-        let mut keyed: Vec<(Texts, Vec<u32>)> = Vec::new();
+        let mut columns = ColumnSet::default();
+        let mut keyed: Vec<(TextMask, Vec<u32>)> = Vec::new();
         for (index, row) in rows.iter().enumerate() {
-            if index.is_multiple_of(CHECK_EVERY) {
+            if index.is_multiple_of(CANCEL_CHECK_ITEMS) {
                 cx.check()?;
             }
             columns.add(row.as_map().ok_or_else(|| row_error(row, "right").at(format!("row {index}")))?);
             check.add(&fields, row);
-            let Some(key) = Key::of(&fields, row) else { continue };
-            let texts = key.texts();
-            #[expect(clippy::cast_possible_truncation, reason = "there are fewer rows than u32 counts")]
+            let Some(key) = JoinKey::from_row(&fields, row) else { continue };
+            let texts = key.text_mask();
+            #[expect(clippy::cast_possible_truncation, reason = "the row count fits in u32")]
             let position = index as u32;
-            match keyed.iter_mut().find(|(known, _)| *known == texts) {
+            match keyed.iter_mut().find(|(mask, _)| *mask == texts) {
                 Some((_, positions)) => positions.push(position),
                 None => keyed.push((texts, vec![position])),
             }
@@ -58,15 +58,16 @@ impl Table {
         Ok(Self { rows, columns, fields, keyed, indexes: HashMap::new() })
     }
 
-    /// The positions of the rows that match `key`, in their order; `most` at most of those whose keys have the same types.
-    pub(super) fn find(&mut self, key: &Key, most: usize) -> Vec<u32> {
-        let left = key.texts();
-        let mut found = Vec::new();
+    /// Returns the positions of the rows that match `key`, in row order. Each text mask contributes at most `limit`
+    /// positions.
+    pub(super) fn find(&mut self, key: &JoinKey, limit: usize) -> Vec<u32> {
+        let left = key.text_mask();
+        let mut matches = Vec::new();
         for (right, positions) in &self.keyed {
             let index = self.indexes.entry((*right, left)).or_insert_with(|| {
-                let mut index = Index::with_capacity(positions.len());
+                let mut index = KeyIndex::with_capacity(positions.len());
                 for position in positions {
-                    let key = Key::of(&self.fields, &self.rows[*position as usize]);
+                    let key = JoinKey::from_row(&self.fields, &self.rows[*position as usize]);
                     if let Some(parts) = key.and_then(|key| key.parts(left)) {
                         index.entry(parts).or_default().push(*position);
                     }
@@ -74,11 +75,11 @@ impl Table {
                 index
             });
             let positions = key.parts(*right).and_then(|parts| index.get(&parts));
-            found.extend(positions.into_iter().flatten().take(most));
+            matches.extend(positions.into_iter().flatten().take(limit));
         }
         if self.keyed.len() > 1 {
-            found.sort_unstable();
+            matches.sort_unstable();
         }
-        found
+        matches
     }
 }

@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn profile(cells: &[&str]) -> Profile {
-    let mut profile = Profile::default();
+fn profile(cells: &[&str]) -> ColumnProfile {
+    let mut profile = ColumnProfile::default();
     cells.iter().for_each(|cell| profile.add(cell, true));
     profile
 }
@@ -12,8 +12,8 @@ proptest::proptest! {
     #![proptest_config(proptest::test_runner::Config::with_cases(3000))]
 
     #[test]
-    fn common_cells_are_counted_as_all_others(text in "-?[0-9]{1,5}([.,][0-9]{1,4})?|[019.,' eEa:+-]{1,6}|true") {
-        let (mut fast, mut general) = (Profile::default(), Profile { cells: 1, ..Profile::default() });
+    fn fast_path_matches_the_general_profile(text in "-?[0-9]{1,5}([.,][0-9]{1,4})?|[019.,' eEa:+-]{1,6}|true") {
+        let (mut fast, mut general) = (ColumnProfile::default(), ColumnProfile { cells: 1, ..ColumnProfile::default() });
         fast.add(&text, false);
         general.add_any(&text, false);
         proptest::prop_assert_eq!(format!("{fast:?}"), format!("{general:?}"));
@@ -21,8 +21,8 @@ proptest::proptest! {
 }
 
 #[test]
-fn a_column_has_one_type() {
-    let common = |cells: &[&str]| profile(cells).common_type(Spellings::ALL);
+fn column_has_one_common_type() {
+    let common = |cells: &[&str]| profile(cells).common_type(NumberFormatSet::ALL);
     assert_eq!(common(&["10", "", "-3"]), ColumnType::Integer);
     assert_eq!(common(&["10", "0.5", "1e3"]), ColumnType::Number);
     assert_eq!(common(&["21,5", "9"]), ColumnType::Number);
@@ -46,22 +46,24 @@ fn a_column_has_one_type() {
 }
 
 #[test]
-fn two_readings_that_are_as_likely_are_named_with_their_settings() {
-    let numbers = |cells: &[&str], others| profile(cells).numbers("x", Spellings::ALL, others, false);
-    let message = numbers(&["1.234", "2.345", "7"], Spellings::ALL).unwrap_err().to_string();
+fn ambiguity_error_names_both_settings() {
+    let numbers = |cells: &[&str], others| {
+        profile(cells).detect_number_format("x", NumberFormatSet::ALL, others, false)
+    };
+    let message = numbers(&["1.234", "2.345", "7"], NumberFormatSet::ALL).unwrap_err().to_string();
     assert!(message.contains("`decimal: \".\"`") && message.contains("`decimal: \",\"`"), "{message}");
-    let others = profile(&["7,5"]).certain_spellings();
+    let others = profile(&["7,5"]).unambiguous_formats();
     assert_eq!(numbers(&["1.234", "2.345", "7"], others).unwrap().decimal, ',');
-    let message = profile(&["01/02/2024"]).dates("day").unwrap_err().to_string();
+    let message = profile(&["01/02/2024"]).detect_date_format("day").unwrap_err().to_string();
     assert!(message.contains("dates: day_first") && message.contains("dates: month_first"), "{message}");
 }
 
 #[test]
-fn numbers_are_seconds_or_days_of_spreadsheets() {
-    let dates = |cells: &[&str]| profile(cells).dates("t").unwrap();
+fn numeric_dates_are_seconds_or_spreadsheet_days() {
+    let dates = |cells: &[&str]| profile(cells).detect_date_format("t").unwrap();
     assert_eq!(dates(&["0", "60"]), DateFormat::Seconds);
     assert_eq!(dates(&["1404172800.5"]), DateFormat::Seconds);
     assert_eq!(dates(&["41705.1534722222", "41705.1569444444"]), DateFormat::Spreadsheet);
-    let message = profile(&["41705", "41706"]).dates("t").unwrap_err().to_string();
+    let message = profile(&["41705", "41706"]).detect_date_format("t").unwrap_err().to_string();
     assert!(message.contains("dates: spreadsheet") && message.contains("dates: seconds"), "{message}");
 }

@@ -1,54 +1,56 @@
-//! Refuses small workbooks that would unpack to more than the memory allows, before calamine loads them.
+//! Rejects workbooks that would expand beyond the memory limit, before calamine loads them.
 
 use std::io::{self, BufReader, Read, Seek};
 
 use kailash_core::{Error, ErrorKind, Result, Retry};
 use quick_xml::events::{BytesStart, Event};
 
-use super::damaged;
+use super::damaged_error;
 
-/// The text of a sheet over a stream connection, which has no `max_bytes`: it is held in memory all the same.
-const STREAM_TEXT_BYTES: u64 = 256 << 20;
-/// XML takes about this many times the bytes of the same table as CSV.
+/// Maximum text size of a sheet over a stream connection. `max_bytes` does not apply there, but the text is still held
+/// in memory.
+const MAX_STREAM_TEXT_BYTES: u64 = 256 << 20;
+/// Approximate size ratio of a table in XML to the same table in CSV.
 const XML_PER_TEXT_BYTE: u64 = 8;
-/// The memory that calamine takes for a cell of `.ods` or `.xls`, with its formula.
+/// The memory that calamine uses for an `.ods` or `.xls` cell, including its formula.
 const CELL_BYTES: u64 = 56;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Limits {
-    /// The most bytes of a sheet as comma-separated text.
+pub(super) struct WorkbookLimits {
+    /// The maximum size of a sheet as comma-separated text.
     pub(super) text_bytes: u64,
-    /// The most bytes of XML, and of cells in memory.
-    unpacked_bytes: u64,
+    /// The maximum size of the XML, and of the cells in memory.
+    decompressed_bytes: u64,
 }
 
-impl Limits {
+impl WorkbookLimits {
     pub(super) fn new(max_bytes: u64) -> Self {
-        let text_bytes = if max_bytes == u64::MAX { STREAM_TEXT_BYTES } else { max_bytes };
-        Self { text_bytes, unpacked_bytes: text_bytes.saturating_mul(XML_PER_TEXT_BYTE) }
+        let text_bytes = if max_bytes == u64::MAX { MAX_STREAM_TEXT_BYTES } else { max_bytes };
+        Self { text_bytes, decompressed_bytes: text_bytes.saturating_mul(XML_PER_TEXT_BYTE) }
     }
 
-    /// The most cells that are loaded at once, empty ones included.
-    pub(super) fn cells(self) -> usize {
-        usize::try_from(self.unpacked_bytes / CELL_BYTES).unwrap_or(usize::MAX)
+    /// Returns the maximum number of cells to load at once, including empty ones.
+    pub(super) fn max_cells(self) -> usize {
+        usize::try_from(self.decompressed_bytes / CELL_BYTES).unwrap_or(usize::MAX)
     }
 
-    /// Unpacks every part and counts its bytes, because the sizes that an archive states may be false.
+    /// Decompresses every entry and counts its bytes, because the sizes stated in an archive may be false.
     pub(super) fn check_archive<R: Read + Seek>(self, archive: &mut zip::ZipArchive<R>) -> Result<()> {
-        let mut left = self.unpacked_bytes;
+        let mut remaining = self.decompressed_bytes;
         for index in 0..archive.len() {
-            let part = archive.by_index(index).map_err(damaged)?;
-            if part.size() > left {
-                return Err(too_large());
+            let part = archive.by_index(index).map_err(damaged_error)?;
+            if part.size() > remaining {
+                return Err(too_large_error());
             }
-            let bytes = io::copy(&mut part.take(left.saturating_add(1)), &mut io::sink()).map_err(damaged)?;
-            left = left.checked_sub(bytes).ok_or_else(too_large)?;
+            let bytes = io::copy(&mut part.take(remaining.saturating_add(1)), &mut io::sink())
+                .map_err(damaged_error)?;
+            remaining = remaining.checked_sub(bytes).ok_or_else(too_large_error)?;
         }
         Ok(())
     }
 
-    /// Estimates the memory of all sheets in the `content.xml` of an `.ods`, where one attribute can repeat a cell a
-    /// million times.
+    /// Checks the estimated memory use of all sheets in the `content.xml` of an `.ods`. One attribute there can repeat
+    /// a cell a million times.
     pub(super) fn check_ods_cells(self, content: impl Read) -> Result<()> {
         let mut reader = quick_xml::Reader::from_reader(BufReader::new(content));
         reader.config_mut().expand_empty_elements = true;
@@ -56,7 +58,7 @@ impl Limits {
         loop {
             buffer.clear();
             let start = reader.buffer_position();
-            match reader.read_event_into(&mut buffer).map_err(damaged)? {
+            match reader.read_event_into(&mut buffer).map_err(damaged_error)? {
                 Event::Start(element) => match element.name().as_ref() {
                     "table:table" => size.begin_sheet(),
                     "table:table-row" => size.begin_row(repeats(&element, "table:number-rows-repeated")),
@@ -73,8 +75,8 @@ impl Limits {
                 _ => {}
             }
             size.add_xml(reader.buffer_position() - start);
-            if size.bytes() > self.unpacked_bytes {
-                return Err(too_large());
+            if size.bytes() > self.decompressed_bytes {
+                return Err(too_large_error());
             }
         }
     }
@@ -85,7 +87,7 @@ fn repeats(element: &BytesStart<'_>, attribute: &str) -> u64 {
     found.and_then(|attribute| attribute.value.parse().ok()).unwrap_or(1)
 }
 
-/// The rectangles of used cells in the sheets so far, and the content of repeated cells.
+/// A running size estimate: the used cell ranges of the sheets, and the content of repeated cells.
 #[derive(Default)]
 struct OdsSize {
     cells_of_earlier_sheets: u64,
@@ -94,7 +96,7 @@ struct OdsSize {
     used_rows: u64,
     used_columns: u64,
     row_repeats: u64,
-    /// How often the current cell is copied.
+    /// The number of extra copies of the current cell.
     copies: u64,
     copied_bytes: u64,
 }
@@ -134,8 +136,8 @@ impl OdsSize {
     }
 }
 
-pub(super) fn too_large() -> Error {
-    Error::new(ErrorKind::Limit, "table.workbook_size", "the workbook is too large to unpack in memory")
+pub(super) fn too_large_error() -> Error {
+    Error::new(ErrorKind::Limit, "table.workbook_size", "the workbook is too large to decompress in memory")
         .with_retry(Retry::Never)
-        .with_hint("save the sheet as CSV, which streams in any size, or raise `max_bytes`")
+        .with_hint("save the sheet as CSV, which can be streamed at any size, or raise `max_bytes`")
 }

@@ -1,6 +1,7 @@
-//! Workbooks (`.xlsx`, `.ods`, `.xls`): one sheet becomes comma-separated text, which is read like any other table.
+//! Workbook support (`.xlsx`, `.ods`, `.xls`): converts one sheet to comma-separated text for the table reader.
 //!
-//! So titles, empty rows, types and messages follow one set of rules. Line `n` of the text is row `n` of the sheet.
+//! Titles, empty rows, types and messages therefore follow the same rules as for CSV. Line `n` of the text is row `n`
+//! of the sheet.
 
 mod limits;
 #[cfg(test)]
@@ -18,46 +19,47 @@ use calamine::{
 use kailash_core::{Error, Result, nearest};
 
 pub(super) use self::text::restore_line_breaks;
-use self::{limits::Limits, text::SheetText};
-use super::{input::Input, settings::TableSettings};
+use self::{limits::WorkbookLimits, text::SheetText};
+use super::{input::TableInput, settings::TableSettings};
 use crate::data::files;
 
-const ZIP: &[u8] = b"PK\x03\x04";
-/// The container of Excel 97, and of encrypted workbooks of later versions.
-const COMPOUND_FILE: &[u8] = &[0xd0, 0xcf, 0x11, 0xe0];
+const ZIP_MAGIC: &[u8] = b"PK\x03\x04";
+/// The container format of Excel 97, and of encrypted workbooks of later versions.
+const COMPOUND_FILE_MAGIC: &[u8] = &[0xd0, 0xcf, 0x11, 0xe0];
 
-/// Whether a file that begins with these four bytes may be a workbook.
+/// Returns whether a file that starts with these four bytes may be a workbook.
 pub(in crate::data) fn is_workbook(head: &[u8]) -> bool {
-    head == ZIP || head == COMPOUND_FILE
+    head == ZIP_MAGIC || head == COMPOUND_FILE_MAGIC
 }
 
-/// A sheet of a workbook as text.
-pub(super) struct Sheet {
+/// A workbook sheet converted to text.
+pub(super) struct ConvertedSheet {
     pub(super) text: Vec<u8>,
-    /// Its name, if it was picked from several without a setting.
+    /// The sheet name, if it was selected automatically from several.
     pub(super) picked: Option<String>,
-    /// The decimal sign of its number cells, if one of them could be misread, such as `1.234`.
+    /// The decimal separator of the number cells, if one of them is ambiguous, such as `1.234`.
     pub(super) decimal: Option<char>,
 }
 
-/// Reads the sheet that `settings` name, or the first visible one with a table; `None` if `input` is no workbook. Blocks.
-pub(super) fn read(input: &Input, settings: &TableSettings) -> Result<Option<Sheet>> {
+/// Reads the sheet named in `settings`, or the first visible one with a table. Returns `None` if `input` is not a
+/// workbook. Blocks.
+pub(super) fn read(input: &TableInput, settings: &TableSettings) -> Result<Option<ConvertedSheet>> {
     let sheet = match input {
-        Input::Bytes(bytes, _) => read_from(Cursor::new(bytes), settings),
-        Input::File(path) if path.is_file() => read_from(BufReader::new(files::open(path)?), settings),
-        // A pipe can be read once only, and has no end to seek to.
-        Input::File(_) => Ok(None),
+        TableInput::Bytes(bytes, _) => read_from(Cursor::new(bytes), settings),
+        TableInput::File(path) if path.is_file() => read_from(BufReader::new(files::open(path)?), settings),
+        // A pipe can be read only once and is not seekable.
+        TableInput::File(_) => Ok(None),
     };
     sheet.map_err(|error| error.at(input.path().display().to_string()))
 }
 
-fn read_from<R: Read + Seek>(mut source: R, settings: &TableSettings) -> Result<Option<Sheet>> {
+fn read_from<R: Read + Seek>(mut source: R, settings: &TableSettings) -> Result<Option<ConvertedSheet>> {
     let mut head = Vec::new();
-    (&mut source).take(4).read_to_end(&mut head).map_err(damaged)?;
+    (&mut source).take(4).read_to_end(&mut head).map_err(damaged_error)?;
     if !is_workbook(&head) {
         return Ok(None);
     }
-    let limits = Limits::new(settings.max_bytes);
+    let limits = WorkbookLimits::new(settings.max_bytes);
     let mut workbook = open(source, &head, limits)?;
     let sheets: Vec<_> = workbook
         .sheets_metadata()
@@ -67,9 +69,9 @@ fn read_from<R: Read + Seek>(mut source: R, settings: &TableSettings) -> Result<
         .collect();
     let names = || sheets.iter().map(|sheet| sheet.name.as_str());
     let candidates: Vec<&str> = match &settings.sheet {
-        Some(wanted) => {
-            let found = names().find(|name| name.to_lowercase() == wanted.to_lowercase());
-            vec![found.ok_or_else(|| unknown_sheet(wanted, &names().collect::<Vec<_>>()))?]
+        Some(requested) => {
+            let found = names().find(|name| name.to_lowercase() == requested.to_lowercase());
+            vec![found.ok_or_else(|| unknown_sheet_error(requested, &names().collect::<Vec<_>>()))?]
         }
         None => {
             let visible = sheets.iter().filter(|sheet| sheet.visible == SheetVisible::Visible);
@@ -88,57 +90,60 @@ fn read_from<R: Read + Seek>(mut source: R, settings: &TableSettings) -> Result<
         chosen = chosen.or((!text.is_empty()).then_some((name, text)));
     }
     let Some((name, text)) = chosen else {
-        return Ok(Some(Sheet { text: Vec::new(), picked: None, decimal: None }));
+        return Ok(Some(ConvertedSheet { text: Vec::new(), picked: None, decimal: None }));
     };
-    Ok(Some(Sheet {
+    Ok(Some(ConvertedSheet {
         picked: (settings.sheet.is_none() && sheets.len() > 1).then(|| name.to_owned()),
         decimal: text.has_ambiguous_numbers().then_some(decimal),
         text: text.finish(),
     }))
 }
 
-fn open<R: Read + Seek>(mut source: R, head: &[u8], limits: Limits) -> Result<Sheets<R>> {
-    if head == COMPOUND_FILE {
-        source.rewind().map_err(damaged)?;
+fn open<R: Read + Seek>(mut source: R, head: &[u8], limits: WorkbookLimits) -> Result<Sheets<R>> {
+    if head == COMPOUND_FILE_MAGIC {
+        source.rewind().map_err(damaged_error)?;
         if matches!(Xlsx::new(&mut source), Err(XlsxError::Password)) {
-            return Err(encrypted());
+            return Err(encrypted_error());
         }
-        source.rewind().map_err(damaged)?;
+        source.rewind().map_err(damaged_error)?;
         let mut options = XlsOptions::default();
-        options.max_cells = limits.cells();
+        options.max_cells = limits.max_cells();
         return Xls::new_with_options(source, options).map(Sheets::Xls).map_err(|error| match error {
-            XlsError::Password => encrypted(),
-            XlsError::CellLimitExceeded { .. } => limits::too_large(),
-            other => damaged(other),
+            XlsError::Password => encrypted_error(),
+            XlsError::CellLimitExceeded { .. } => limits::too_large_error(),
+            other => damaged_error(other),
         });
     }
-    let mut archive = zip::ZipArchive::new(&mut source).map_err(damaged)?;
+    let mut archive = zip::ZipArchive::new(&mut source).map_err(damaged_error)?;
     limits.check_archive(&mut archive)?;
     let has = |name: &str| archive.index_for_name(name).is_some();
     let (is_ods, is_xlsx) = (has("content.xml"), has("[Content_Types].xml") && !has("xl/workbook.bin"));
     if is_ods {
-        limits.check_ods_cells(archive.by_name("content.xml").map_err(damaged)?)?;
+        limits.check_ods_cells(archive.by_name("content.xml").map_err(damaged_error)?)?;
     }
-    source.rewind().map_err(damaged)?;
+    source.rewind().map_err(damaged_error)?;
     match (is_ods, is_xlsx) {
-        (true, _) => Ods::new(source).map(Sheets::Ods).map_err(damaged),
-        (_, true) => Xlsx::new(source).map(Sheets::Xlsx).map_err(damaged),
-        _ => Err(Error::invalid("table.format", "the file is a ZIP archive, but no .xlsx or .ods workbook")
-            .with_hint("unpack it, or save the sheet as .xlsx or CSV")),
+        (true, _) => Ods::new(source).map(Sheets::Ods).map_err(damaged_error),
+        (_, true) => Xlsx::new(source).map(Sheets::Xlsx).map_err(damaged_error),
+        _ => Err(Error::invalid(
+            "table.format",
+            "the file is a ZIP archive, but not an .xlsx or .ods workbook",
+        )
+        .with_hint("extract it, or save the sheet as .xlsx or CSV")),
     }
 }
 
 fn write_cells<R: Read + Seek>(workbook: &mut Sheets<R>, name: &str, text: &mut SheetText) -> Result<()> {
     let Sheets::Xlsx(workbook) = workbook else {
-        let range = workbook.worksheet_range(name).map_err(damaged)?;
+        let range = workbook.worksheet_range(name).map_err(damaged_error)?;
         let (top, left) = range.start().unwrap_or_default();
         return range
             .used_cells()
             .try_for_each(|(row, column, value)| text.push((top + row as u32, left + column as u32), value));
     };
-    // Cell by cell: a range would take memory for every empty cell between two that are far apart.
-    let mut cells = workbook.worksheet_cells_reader(name).map_err(damaged)?;
-    while let Some(cell) = cells.next_cell_with_formula_metadata().map_err(damaged)? {
+    // Read cell by cell: a range would allocate every empty cell between two distant ones.
+    let mut cells = workbook.worksheet_cells_reader(name).map_err(damaged_error)?;
+    while let Some(cell) = cells.next_cell_with_formula_metadata().map_err(damaged_error)? {
         let value = Data::from(cell.value);
         if cell.formula.is_some() && value == Data::Empty {
             let message = format!("the formula in cell {} has no stored result", text::cell_name(cell.pos));
@@ -150,19 +155,19 @@ fn write_cells<R: Read + Seek>(workbook: &mut Sheets<R>, name: &str, text: &mut 
     Ok(())
 }
 
-fn unknown_sheet(wanted: &str, names: &[&str]) -> Error {
-    let hint = match nearest(wanted, names.iter().copied()) {
-        Some(near) => format!("did you mean `{near}`?"),
+fn unknown_sheet_error(requested: &str, names: &[&str]) -> Error {
+    let hint = match nearest(requested, names.iter().copied()) {
+        Some(suggestion) => format!("did you mean `{suggestion}`?"),
         None => format!("the workbook has `{}`", names.join("`, `")),
     };
-    Error::missing("table.sheet", format!("there is no sheet `{wanted}`")).with_hint(hint)
+    Error::missing("table.sheet", format!("there is no sheet `{requested}`")).with_hint(hint)
 }
 
-fn encrypted() -> Error {
+fn encrypted_error() -> Error {
     Error::invalid("table.format", "the workbook is encrypted").with_hint("save it without a password")
 }
 
-fn damaged(cause: impl Display) -> Error {
+fn damaged_error(cause: impl Display) -> Error {
     Error::invalid("table.format", format!("the workbook cannot be read: {cause}"))
         .with_hint("check that the file is complete, or save it again as .xlsx, .ods or CSV")
 }

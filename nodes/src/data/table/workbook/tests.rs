@@ -1,4 +1,5 @@
-//! Workbooks that other programs wrote (`nodes/tests/workbooks/make.py`), and damaged or inflated ones.
+//! Tests with workbooks written by other programs (`nodes/tests/workbooks/make.py`), and with damaged or oversized
+//! ones.
 
 use std::{
     io::{Cursor, Write},
@@ -47,7 +48,7 @@ fn archive(parts: &[(&str, &[u8])]) -> Vec<u8> {
 }
 
 #[test]
-fn every_format_gives_the_values_that_the_sheet_shows() {
+fn every_format_yields_the_displayed_values() {
     let expected = value!([
         {"zip": "01067", "note": "two\nlines, \"quoted\"", "kg": 1.234, "sum": 0.3, "paid": true, "due": "2026-03-02", "start": "08:30:00"},
         {"zip": "10115", "note": "Zoë", "kg": 2.345, "sum": 12, "paid": false, "due": "2026-03-13 12:30:00", "start": "17:00:05"},
@@ -66,7 +67,7 @@ fn every_format_gives_the_values_that_the_sheet_shows() {
 }
 
 #[test]
-fn number_cells_keep_their_value_whatever_text_cells_and_settings_say() {
+fn number_cells_are_unaffected_by_text_cells_and_settings() {
     for name in ORDERS {
         let read = |settings| rows(Table::open(&sample(name), settings).unwrap()).unwrap();
         assert_eq!(
@@ -79,7 +80,7 @@ fn number_cells_keep_their_value_whatever_text_cells_and_settings_say() {
 }
 
 #[test]
-fn errors_name_the_row_of_the_sheet_and_the_nearest_sheet() {
+fn errors_name_the_sheet_row_and_suggest_a_sheet() {
     for name in ORDERS {
         let types = vec![("sum".to_owned(), ColumnType::Integer), ("note".to_owned(), ColumnType::Text)];
         let error =
@@ -93,15 +94,15 @@ fn errors_name_the_row_of_the_sheet_and_the_nearest_sheet() {
 }
 
 #[test]
-fn a_formula_without_a_result_is_not_read_as_empty() {
+fn formula_without_a_result_is_an_error() {
     let error = Table::open(&sample("orders.xlsx"), sheet("Formulas")).err().unwrap();
     assert_eq!(error.message(), "the formula in cell B2 has no stored result");
 }
 
 #[test]
-fn other_archives_and_cut_off_workbooks_are_refused() {
+fn other_archives_and_truncated_workbooks_are_rejected() {
     let error = read_bytes(&archive(&[("a.csv", b"a\n1\n")]), inferred()).unwrap_err();
-    assert_eq!(error.message(), "the file is a ZIP archive, but no .xlsx or .ods workbook");
+    assert_eq!(error.message(), "the file is a ZIP archive, but not an .xlsx or .ods workbook");
     for name in ORDERS {
         let bytes = std::fs::read(sample(name)).unwrap();
         for length in (4..bytes.len() / 2).step_by(97) {
@@ -115,7 +116,7 @@ fn other_archives_and_cut_off_workbooks_are_refused() {
 }
 
 #[test]
-fn a_small_workbook_cannot_fill_the_memory() {
+fn decompression_bomb_is_rejected() {
     let inflated = archive(&[("[Content_Types].xml", &vec![b' '; 1 << 20])]);
     let small = TableSettings { max_bytes: 1 << 16, ..inferred() };
     assert_eq!(read_bytes(&inflated, small).unwrap_err().code(), "table.workbook_size");

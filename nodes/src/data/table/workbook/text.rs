@@ -1,4 +1,4 @@
-//! Writes the cells of a sheet as comma-separated text, one line for each row.
+//! Converts the cells of a sheet to comma-separated text, one line per row.
 
 use std::borrow::Cow;
 
@@ -6,14 +6,15 @@ use calamine::{Data, ExcelDateTime};
 use jiff::SignedDuration;
 use kailash_core::Result;
 
-use super::{damaged, limits};
-use crate::data::table::number::Spellings;
+use super::{damaged_error, limits};
+use crate::data::table::number::NumberFormatSet;
 
-/// Stand-ins for line breaks within cells, so that lines count rows. Neither byte occurs in UTF-8 or in a byte order mark.
+/// Placeholders for line breaks within cells, so that line numbers equal row numbers. Neither byte occurs in UTF-8 or
+/// in a byte order mark.
 const LINE_FEED: u8 = 0xf8;
 const CARRIAGE_RETURN: u8 = 0xf9;
 
-/// Puts back the line breaks within cells, once the text is split into rows.
+/// Restores the line breaks within cells after the text is split into rows.
 pub(in crate::data::table) fn restore_line_breaks(text: &mut [u8]) {
     for byte in text {
         *byte = match *byte {
@@ -30,7 +31,7 @@ pub(super) struct SheetText {
     last: Option<(u32, u32)>,
     first_column: u32,
     cells: u64,
-    /// Whether a row has two cells, or a cell is no text.
+    /// Whether a row has two cells, or a cell is not text.
     is_tabular: bool,
     decimal: char,
     has_ambiguous_numbers: bool,
@@ -55,7 +56,7 @@ impl SheetText {
         self.cells == 0
     }
 
-    /// Whether the sheet has at most a title and a note below it.
+    /// Returns whether this is a cover sheet, with at most a title and a note below it.
     pub(super) fn is_cover(&self) -> bool {
         self.cells <= 2 && !self.is_tabular
     }
@@ -64,19 +65,19 @@ impl SheetText {
         self.has_ambiguous_numbers
     }
 
-    /// Adds a cell. Cells come row by row, from left to right.
+    /// Adds a cell. Cells must arrive row by row, from left to right.
     pub(super) fn push(&mut self, (row, column): (u32, u32), value: &Data) -> Result<()> {
         let cell = self.format(value);
         if cell.is_empty() {
             return Ok(());
         }
         if self.last.is_some_and(|last| last >= (row, column)) {
-            return Err(damaged(format!("cell {} is out of order", cell_name((row, column)))));
+            return Err(damaged_error(format!("cell {} is out of order", cell_name((row, column)))));
         }
         let (last_row, last_column) = self.last.unwrap_or_default();
         let (lines, commas) = (row - last_row, if row == last_row { column - last_column } else { column });
         if (self.text.len() + cell.len()) as u64 + u64::from(lines) + u64::from(commas) > self.max_bytes {
-            return Err(limits::too_large());
+            return Err(limits::too_large_error());
         }
         self.text.extend(std::iter::repeat_n(b'\n', lines as usize));
         self.text.extend(std::iter::repeat_n(b',', commas as usize));
@@ -95,13 +96,13 @@ impl SheetText {
         Ok(())
     }
 
-    /// The text, without the empty columns to the left of the table.
+    /// Returns the text without the empty columns to the left of the table.
     pub(super) fn finish(mut self) -> Vec<u8> {
         let mut to_skip = self.first_column;
         self.text.retain(|byte| {
-            let is_kept = *byte == b'\n' || to_skip == 0;
+            let keep = *byte == b'\n' || to_skip == 0;
             to_skip = if *byte == b'\n' { self.first_column } else { to_skip.saturating_sub(1) };
-            is_kept
+            keep
         });
         self.text
     }
@@ -112,7 +113,7 @@ impl SheetText {
             Data::String(text) => text.into(),
             Data::Int(number) => number.to_string().into(),
             Data::Float(number) => self.format_number(*number).into(),
-            Data::Bool(truth) => truth.to_string().into(),
+            Data::Bool(flag) => flag.to_string().into(),
             Data::DateTime(time) => format_time(time).into(),
             Data::DateTimeIso(time) => time.trim_end_matches("T00:00:00").replacen('T', " ", 1).into(),
             Data::DurationIso(text) => text.parse::<SignedDuration>().map_or(text.into(), |duration| {
@@ -123,16 +124,16 @@ impl SheetText {
     }
 
     fn format_number(&mut self, number: f64) -> String {
-        // Spreadsheets show 15 digits: the stored sum of 0.1 and 0.2 is 0.3 to their users.
-        let shown =
+        // Spreadsheets display 15 digits, so their users see the stored sum of 0.1 and 0.2 as 0.3.
+        let displayed =
             if number.fract() == 0.0 { number } else { format!("{number:.14e}").parse().unwrap_or(number) };
-        let text = if shown.abs() < 9e18 { shown.to_string() } else { format!("{shown:e}") };
-        self.has_ambiguous_numbers |= matches!(Spellings::of(&text).best(), Some((_, Some(_))));
+        let text = if displayed.abs() < 9e18 { displayed.to_string() } else { format!("{displayed:e}") };
+        self.has_ambiguous_numbers |= matches!(NumberFormatSet::matching(&text).best(), Some((_, Some(_))));
         if self.decimal == ',' { text.replace('.', ",") } else { text }
     }
 }
 
-/// `2026-03-02`, `2026-03-02 12:30:00`, or `12:30:00` for a time of day or a duration.
+/// Formats as `2026-03-02` or `2026-03-02 12:30:00`, or as `12:30:00` for a time of day or a duration.
 fn format_time(time: &ExcelDateTime) -> String {
     if time.is_duration() || time.as_f64() < 1.0 {
         return format_clock((time.as_f64() * 86_400_000.0).round() as i64);
@@ -154,12 +155,12 @@ fn format_clock(millis: i64) -> String {
     }
 }
 
-/// The name of a cell in a spreadsheet, such as `AB12`.
+/// Returns the spreadsheet name of a cell, such as `AB12`.
 pub(super) fn cell_name((row, column): (u32, u32)) -> String {
-    let (mut letters, mut left) = (String::new(), u64::from(column) + 1);
-    while left > 0 {
-        letters.insert(0, char::from(b'A' + ((left - 1) % 26) as u8));
-        left = (left - 1) / 26;
+    let (mut letters, mut remaining) = (String::new(), u64::from(column) + 1);
+    while remaining > 0 {
+        letters.insert(0, char::from(b'A' + ((remaining - 1) % 26) as u8));
+        remaining = (remaining - 1) / 26;
     }
     format!("{letters}{}", u64::from(row) + 1)
 }
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_without_rows_and_a_single_value_are_no_cover() {
+    fn header_only_and_single_value_sheets_are_not_covers() {
         let text = || Data::String("a".to_owned());
         assert!(sheet(&[((0, 0), text()), ((2, 0), text())]).is_cover());
         assert!(!sheet(&[((0, 0), text()), ((0, 1), text())]).is_cover());
@@ -184,9 +185,11 @@ mod tests {
     }
 
     #[test]
-    fn line_breaks_in_the_first_cell_are_no_byte_order_mark() {
+    fn line_breaks_in_the_first_cell_are_not_a_byte_order_mark() {
         for cell in ["\r\nid", "\n\rid"] {
-            assert!(Encoding::of_mark(&sheet(&[((0, 0), Data::String(cell.to_owned()))]).finish()).is_none());
+            assert!(
+                Encoding::from_bom(&sheet(&[((0, 0), Data::String(cell.to_owned()))]).finish()).is_none()
+            );
         }
     }
 }

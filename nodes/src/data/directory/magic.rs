@@ -1,12 +1,12 @@
-//! What a file is by its first bytes.
+//! File type detection from magic bytes.
 
 use std::{fs::File, io::Read, path::Path};
 
-/// How many bytes are looked at.
-const HEAD: u64 = 16;
+/// Number of bytes inspected.
+const HEAD_BYTES: u64 = 16;
 
-/// First bytes that tell what a file is.
-const SIGNS: [(&str, &[u8]); 20] = [
+/// File kinds and their magic bytes.
+const SIGNATURES: [(&str, &[u8]); 20] = [
     ("image", b"\x89PNG\r\n\x1a\n"),
     ("image", b"\xff\xd8\xff"),
     ("image", b"GIF8"),
@@ -29,13 +29,14 @@ const SIGNS: [(&str, &[u8]); 20] = [
     ("xml", b"<?xml"),
 ];
 
-/// The kind of the file at `path` by its first bytes, if they tell. Blocks.
-pub(super) fn kind_of(path: &Path) -> Option<&'static str> {
+/// Returns the kind of the file at `path` if its magic bytes are recognized. Blocks.
+pub(super) fn detect_kind(path: &Path) -> Option<&'static str> {
     let mut head = Vec::with_capacity(16);
-    // A file that cannot be read is of the kind that its name says.
-    File::open(path).ok()?.take(HEAD).read_to_end(&mut head).ok()?;
-    let by_start = SIGNS.iter().find(|(_, sign)| head.starts_with(sign)).map(|(kind, _)| *kind);
-    by_start.or_else(|| match (head.get(..4)?, head.get(8..12)?) {
+    // For an unreadable file, the caller falls back to the extension.
+    File::open(path).ok()?.take(HEAD_BYTES).read_to_end(&mut head).ok()?;
+    let by_prefix =
+        SIGNATURES.iter().find(|(_, signature)| head.starts_with(signature)).map(|(kind, _)| *kind);
+    by_prefix.or_else(|| match (head.get(..4)?, head.get(8..12)?) {
         (b"RIFF", b"WAVE") => Some("audio"),
         (b"RIFF", b"WEBP") => Some("image"),
         (b"RIFF", b"AVI ") => Some("video"),
@@ -49,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn first_bytes_tell_what_a_file_is() {
+    fn magic_bytes_determine_the_kind() {
         let dir = tempfile::tempdir().unwrap();
         for (content, kind) in [
             (&b"\x89PNG\r\n\x1a\n..."[..], Some("image")),
@@ -61,8 +62,8 @@ mod tests {
         ] {
             let path = dir.path().join("file.csv");
             std::fs::write(&path, content).unwrap();
-            assert_eq!(kind_of(&path), kind, "{content:?}");
+            assert_eq!(detect_kind(&path), kind, "{content:?}");
         }
-        assert_eq!(kind_of(&dir.path().join("none")), None);
+        assert_eq!(detect_kind(&dir.path().join("none")), None);
     }
 }
