@@ -1,7 +1,5 @@
 //! The catalog of node types.
 
-#[cfg(all(feature = "gateway", feature = "http"))]
-pub mod answers;
 pub mod code;
 pub mod data;
 #[cfg(feature = "edge")]
@@ -10,6 +8,8 @@ pub mod edge;
 pub mod gateway;
 #[cfg(feature = "http")]
 pub mod http;
+#[cfg(all(feature = "gateway", feature = "http"))]
+pub mod http_server;
 mod imported;
 #[cfg(feature = "kafka")]
 pub mod kafka;
@@ -66,7 +66,7 @@ pub fn register_all(registry: &mut Registry) -> Result<()> {
     ops::register(registry)?;
     sdk::register(registry)?;
     #[cfg(all(feature = "gateway", feature = "http"))]
-    answers::register(registry)?;
+    http_server::register(registry)?;
     #[cfg(feature = "edge")]
     edge::register(registry)?;
     #[cfg(feature = "gateway")]

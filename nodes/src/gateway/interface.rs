@@ -1,51 +1,53 @@
-//! What a gateway shows its items through, by name.
+//! The `Interface` trait, and the registry of the interfaces that a gateway can use.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use kailash_core::{Error, Result, Text, nearest, node::Item};
 
-use super::{node::Gateway, web::Web};
+use super::{node::Gateway, web::WebInterface};
 
-/// Shows the items of a gateway to somebody.
+/// Presents the items of a gateway to people or other programs.
 ///
-/// It works beside the flow, in a task of its own. The gateway hands over what arrived together; while an interface works on
-/// that, one more such batch waits for it, and then the gateway does. Meanwhile each link to the gateway does what it is for:
-/// a `realtime` one keeps the newest item, a `durable` one holds its producer back. An interface whose own readers may be slow
-/// therefore lets them miss something rather than wait for them.
+/// Each interface runs in its own task, concurrently with the flow. The gateway passes items in batches. While the
+/// interface processes one batch, one more can be queued; after that the gateway blocks. Each link to the gateway then
+/// applies its policy: a `realtime` link keeps the newest item, a `durable` link blocks its producer. An interface
+/// whose clients may be slow should therefore drop items for them instead of waiting.
 ///
-/// One that fails, panics or takes longer than 10 s for its setup or for an item is left out from then on. The others go on,
-/// and so does the flow. It is dropped together with the gateway, so that a port that it holds can be taken again at once.
+/// An interface is disabled if it fails, panics, or takes longer than 10 s for its setup or for an item. The other
+/// interfaces and the flow continue. An interface is dropped together with its gateway, so a port that it holds can be
+/// bound again immediately.
 #[async_trait]
 pub trait Interface: Send + Sync + 'static {
-    /// Gets ready; called once, before the first item.
+    /// Prepares the interface. Called once, before the first item.
     ///
     /// # Errors
-    /// Whatever keeps it from showing anything.
+    /// Any error disables the interface.
     async fn setup(&mut self) -> Result<()> {
         Ok(())
     }
 
-    /// Shows an item that arrived at the input `stream`.
+    /// Handles an item that arrived at the input `stream`.
     ///
     /// # Errors
-    /// Whatever keeps it from showing more.
+    /// Any error disables the interface.
     async fn on_item(&self, stream: &str, item: &Item) -> Result<()>;
 
-    /// Works beside the items from the setup on: serves, polls, sends. It is dropped when the gateway ends, and may return
-    /// earlier.
+    /// Runs background work after the setup, concurrently with the items: serving, polling or sending. The future is
+    /// dropped when the gateway ends, and may return earlier.
     ///
     /// # Errors
-    /// Whatever keeps it from showing more.
+    /// Any error disables the interface.
     async fn run(&self) -> Result<()> {
         Ok(())
     }
 }
 
-/// Makes an interface for a gateway that opens.
-pub(super) type Make = Arc<dyn Fn(&Gateway) -> Result<Box<dyn Interface>> + Send + Sync>;
+/// Creates an interface when a gateway opens.
+pub(super) type InterfaceFactory = Arc<dyn Fn(&Gateway) -> Result<Box<dyn Interface>> + Send + Sync>;
 
-/// The service that says which interfaces gateways may name: `web`, and those that are added. Without it there is `web` alone.
+/// The service that lists the interfaces available to gateways: `web` and any added ones. Without this service, only
+/// `web` is available.
 ///
 /// ```
 /// use async_trait::async_trait;
@@ -66,40 +68,41 @@ pub(super) type Make = Arc<dyn Fn(&Gateway) -> Result<Box<dyn Interface>> + Send
 /// # Ok::<(), kailash_core::Error>(())
 /// ```
 #[derive(Clone)]
-pub struct GatewayInterfaces(BTreeMap<Text, Make>);
+pub struct GatewayInterfaces(BTreeMap<Text, InterfaceFactory>);
 
 impl GatewayInterfaces {
-    /// Those that are built in.
+    /// Creates a registry with the built-in interfaces.
     #[must_use]
     pub fn new() -> Self {
-        Self(BTreeMap::new()).with("web", Web::open)
+        Self(BTreeMap::new()).with("web", WebInterface::open)
     }
 
-    /// The same and one more, in place of one that has this name. `make` is called whenever a gateway that names it opens, with the
-    /// config of that; it may not block, and the gateway does not open if it fails.
+    /// Adds an interface, replacing any with the same name. `factory` is called with the gateway's config whenever a
+    /// gateway that uses the interface opens. It must not block. If it fails, the gateway does not open.
     #[must_use]
     pub fn with<I: Interface>(
         mut self,
         name: &str,
-        make: impl Fn(&Gateway) -> Result<I> + Send + Sync + 'static,
+        factory: impl Fn(&Gateway) -> Result<I> + Send + Sync + 'static,
     ) -> Self {
-        let make = move |gateway: &Gateway| -> Result<Box<dyn Interface>> { Ok(Box::new(make(gateway)?)) };
-        self.0.insert(name.into(), Arc::new(make));
+        let factory =
+            move |gateway: &Gateway| -> Result<Box<dyn Interface>> { Ok(Box::new(factory(gateway)?)) };
+        self.0.insert(name.into(), Arc::new(factory));
         self
     }
 
-    /// What makes the interface `name`.
+    /// Returns the factory of the interface `name`.
     ///
     /// # Errors
-    /// Kind `Missing`, code `gateway.interface`, if there is none.
-    pub(super) fn get(&self, name: &str) -> Result<Make> {
+    /// Kind `Missing`, code `gateway.interface`, for an unknown name.
+    pub(super) fn get(&self, name: &str) -> Result<InterfaceFactory> {
         self.0.get(name).cloned().ok_or_else(|| {
-            let known: Vec<&str> = self.0.keys().map(Text::as_str).collect();
-            let hint = match nearest(name, known.iter().copied()) {
-                Some(near) => format!("did you mean `{near}`?"),
-                None => format!("this host has: {}", known.join(", ")),
+            let names: Vec<&str> = self.0.keys().map(Text::as_str).collect();
+            let hint = match nearest(name, names.iter().copied()) {
+                Some(suggestion) => format!("did you mean `{suggestion}`?"),
+                None => format!("available interfaces: {}", names.join(", ")),
             };
-            let message = format!("there is no interface `{name}`");
+            let message = format!("unknown interface `{name}`");
             Error::missing("gateway.interface", message).at("interfaces").with_hint(hint)
         })
     }

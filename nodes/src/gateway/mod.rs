@@ -1,13 +1,13 @@
-//! The end of a flow, where people and other programs look at what arrives.
+//! The `Gateway` sink, which exposes the items of a flow to people and other programs.
 //!
 //! ```text
-//! camera ──┐              ┌──> web           pages, pictures and JSON over HTTP
+//! camera ──┐              ┌──> web           pages, images and JSON over HTTP
 //! lidar  ──┼──> Gateway ──┤
-//! alarms ──┘              └──> one's own     whatever implements Interface
+//! alarms ──┘              └──> custom        any type that implements Interface
 //! ```
 
-mod guest;
 mod interface;
+mod interface_task;
 mod node;
 pub(crate) mod task;
 pub(crate) mod web;
@@ -16,10 +16,10 @@ pub use interface::{GatewayInterfaces, Interface};
 use kailash_core::{Registry, Result};
 pub use node::Gateway;
 
-/// Adds the types of this family.
+/// Registers the node types of this module.
 ///
 /// # Errors
-/// A name that is taken.
+/// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<Gateway>()
 }

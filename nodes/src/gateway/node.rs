@@ -1,4 +1,4 @@
-//! `Gateway`: the node, which hands what arrives to its interfaces.
+//! The `Gateway` node, which passes incoming items to its interfaces.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -15,24 +15,24 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{
-    guest::{Batch, Guest},
     interface::GatewayInterfaces,
+    interface_task::{InterfaceTask, StreamBatch},
     web::guard::check_address,
 };
 use crate::secret::SecretRef;
 
-/// Shows what arrives to people and other programs.
+/// Exposes incoming items to people and other programs.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Gateway {
-    /// The address of its pages. Port 0 takes any that is free; the log says which.
+    /// The address on which the `web` interface listens. Port 0 selects a free port, which is logged.
     pub listen: SocketAddr,
-    /// Where the token is found that every request then needs: `env:NAME` or `file:PATH`. Only an address of this machine alone
-    /// (127.0.0.1) does without.
+    /// The token that every request must present, as `env:NAME` or `file:PATH`. Required unless `listen` is a loopback
+    /// address (127.0.0.1).
     pub token: Option<SecretRef>,
-    /// The names of the inputs, 1 to 16, each for a stream.
+    /// The names of the inputs, one per stream, 1 to 16.
     pub streams: Vec<Text>,
-    /// The names of what shows the items: `web`, and what else the host has.
+    /// The interfaces that present the items: `web`, and any others that the host has registered.
     pub interfaces: Vec<Text>,
 }
 
@@ -48,26 +48,29 @@ impl Default for Gateway {
 }
 
 fn input(name: &str) -> Input {
-    Input::required(name, Kind::List, "Items of one stream. `streams` names others.").streaming()
+    Input::required(name, Kind::List, "The items of one stream. Set `streams` to use other input names.")
+        .streaming()
 }
 
-/// Notes a list that is not of 1 to 16 names, each once.
-fn check_names(setup: &mut Setup<'_>, place: &str, names: &[Text]) {
-    let is_wrong = |(at, name): (usize, &Text)| name.is_empty() || names[..at].contains(name);
-    if !(1..=16).contains(&names.len()) || names.iter().enumerate().any(is_wrong) {
-        let issue = Issue::error("gateway.names", format!("`{place}` are 1 to 16 names, each once"));
-        setup.issues.push(issue.at(format!("config.{place}")));
+/// Reports an issue unless `names` holds 1 to 16 distinct, non-empty names.
+fn check_names(setup: &mut Setup<'_>, field: &str, names: &[Text]) {
+    let is_invalid = |(index, name): (usize, &Text)| name.is_empty() || names[..index].contains(name);
+    if !(1..=16).contains(&names.len()) || names.iter().enumerate().any(is_invalid) {
+        let issue =
+            Issue::error("gateway.names", format!("`{field}` must be 1 to 16 distinct, non-empty names"));
+        setup.issues.push(issue.at(format!("config.{field}")));
     }
 }
 
 impl NodeType for Gateway {
     fn spec() -> Spec {
-        let about = "Shows what arrives to people and other programs: as a page, as video, as JSON.";
-        Spec::new("Gateway", "stream", about)
+        let description =
+            "Exposes incoming items to people and other programs as a web page, as video and as JSON.";
+        Spec::new("Gateway", "stream", description)
             .inputs([input("items")])
             .outputs([
-                Output::new("shown", Kind::Int, "How many items were taken."),
-                Output::new("left_out", Kind::Int, "How many interfaces failed and were left out."),
+                Output::new("shown", Kind::Int, "The number of items received."),
+                Output::new("left_out", Kind::Int, "The number of interfaces that failed and were disabled."),
             ])
             .effect(Effect::Idempotent)
             .host_local()
@@ -84,35 +87,36 @@ impl NodeType for Gateway {
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         super::web::guard::check_policy(cx, self.listen, self.token.as_ref())?;
-        let known = cx.services.get::<GatewayInterfaces>().cloned().unwrap_or_default();
-        let named = self.interfaces.iter().map(|name| Ok((name.clone(), known.get(name)?)));
-        let named = named.collect::<Result<Vec<_>>>()?;
+        let registry = cx.services.get::<GatewayInterfaces>().cloned().unwrap_or_default();
+        let factories = self.interfaces.iter().map(|name| Ok((name.clone(), registry.get(name)?)));
+        let factories = factories.collect::<Result<Vec<_>>>()?;
         let (gateway, node) = (self.clone(), cx.node.clone());
         Ok(Body::stage(move |_: Inputs, _: &Context| {
-            let guests = named.iter().map(|(name, make)| {
-                let interface = make(&gateway)?;
-                Ok(Guest::new(node.clone(), name.clone(), interface))
+            let tasks = factories.iter().map(|(name, factory)| {
+                let interface = factory(&gateway)?;
+                Ok(InterfaceTask::spawn(node.clone(), name.clone(), interface))
             });
-            let guests = guests.collect::<Result<_>>()?;
-            Ok(Box::new(Showing { streams: gateway.streams.clone(), guests, shown: 0 }) as Box<dyn Stage>)
+            let tasks = tasks.collect::<Result<_>>()?;
+            Ok(Box::new(GatewayStage { streams: gateway.streams.clone(), tasks, received: 0 })
+                as Box<dyn Stage>)
         }))
     }
 }
 
-/// An open gateway.
-struct Showing {
+/// The stage of a running gateway.
+struct GatewayStage {
     streams: Vec<Text>,
-    guests: Vec<Guest>,
-    shown: usize,
+    tasks: Vec<InterfaceTask>,
+    received: usize,
 }
 
 #[async_trait]
-impl Stage for Showing {
+impl Stage for GatewayStage {
     async fn process(&mut self, port: usize, items: Vec<Item>, _: &Context, _: &mut dyn Emit) -> Result<()> {
-        self.shown += items.len();
-        let batch = Arc::new(Batch { stream: self.streams[port].clone(), items });
-        for guest in &self.guests {
-            guest.take(Arc::clone(&batch)).await;
+        self.received += items.len();
+        let batch = Arc::new(StreamBatch { stream: self.streams[port].clone(), items });
+        for task in &self.tasks {
+            task.send(Arc::clone(&batch)).await;
         }
         Ok(())
     }
@@ -122,11 +126,11 @@ impl Stage for Showing {
     }
 
     async fn finish(&mut self, _: &Context, _: &mut dyn Emit) -> Result<Outputs> {
-        let mut left_out = 0_usize;
-        for guest in std::mem::take(&mut self.guests) {
-            left_out += usize::from(!guest.finish().await);
+        let mut failed = 0_usize;
+        for task in std::mem::take(&mut self.tasks) {
+            failed += usize::from(!task.finish().await);
         }
-        Ok([self.shown, left_out].map(|count| Some(Value::from(count))).into_iter().collect())
+        Ok([self.received, failed].map(|count| Some(Value::from(count))).into_iter().collect())
     }
 }
 
@@ -138,30 +142,30 @@ mod tests {
     use super::*;
     use crate::gateway::Interface;
 
-    /// Passes on what it is shown.
-    struct Passing(UnboundedSender<(String, Value)>);
+    /// Forwards every item to a channel.
+    struct ForwardingInterface(UnboundedSender<(String, Value)>);
 
     #[async_trait]
-    impl Interface for Passing {
+    impl Interface for ForwardingInterface {
         async fn on_item(&self, stream: &str, item: &Item) -> Result<()> {
             self.0.send((stream.to_owned(), item.value.clone())).unwrap();
             Ok(())
         }
     }
 
-    struct Failing;
+    struct FailingInterface;
 
     #[async_trait]
-    impl Interface for Failing {
+    impl Interface for FailingInterface {
         async fn on_item(&self, _: &str, _: &Item) -> Result<()> {
             Err(Error::node("test", "no"))
         }
     }
 
-    struct Panicking;
+    struct PanickingInterface;
 
     #[async_trait]
-    impl Interface for Panicking {
+    impl Interface for PanickingInterface {
         async fn setup(&mut self) -> Result<()> {
             panic!("no")
         }
@@ -171,17 +175,17 @@ mod tests {
         }
     }
 
-    fn refused(config: Value) -> Error {
+    fn config_error(config: Value) -> Error {
         NodeTest::new::<Gateway>(config, &Services::default()).err().unwrap()
     }
 
     #[tokio::test]
-    async fn ones_own_interface_gets_every_item_and_those_that_fail_stop_nobody() {
-        let (passing, mut passed) = unbounded_channel();
+    async fn custom_interface_receives_every_item_although_others_fail() {
+        let (sender, mut receiver) = unbounded_channel();
         let interfaces = GatewayInterfaces::new()
-            .with("failing", |_| Ok(Failing))
-            .with("panicking", |_| Ok(Panicking))
-            .with("passing", move |_| Ok(Passing(passing.clone())));
+            .with("failing", |_| Ok(FailingInterface))
+            .with("panicking", |_| Ok(PanickingInterface))
+            .with("passing", move |_| Ok(ForwardingInterface(sender.clone())));
         let services = Services::builder().with(interfaces).unwrap().build();
         let config = value!({"streams": ["numbers"], "interfaces": ["failing", "panicking", "passing"]});
         let node = NodeTest::new::<Gateway>(config, &services).unwrap();
@@ -189,32 +193,32 @@ mod tests {
         let outputs = node.stream(value!({}), batches).await.unwrap().outputs;
         assert_eq!(Value::from(outputs), value!({"shown": 3, "left_out": 2}));
         for number in 1..=3 {
-            assert_eq!(passed.recv().await, Some(("numbers".to_owned(), value!(number))));
+            assert_eq!(receiver.recv().await, Some(("numbers".to_owned(), value!(number))));
         }
     }
 
     #[test]
-    fn an_address_that_others_can_reach_needs_a_token() {
-        let error = refused(value!({"listen": "0.0.0.0:0"}));
-        assert!(error.message().contains("there is no token"), "{error}");
+    fn non_loopback_address_requires_a_token() {
+        let error = config_error(value!({"listen": "0.0.0.0:0"}));
+        assert!(error.message().contains("no token is set"), "{error}");
         let config = value!({"listen": "0.0.0.0:0", "token": "env:TOKEN"});
         assert!(NodeTest::new::<Gateway>(config, &Services::default()).is_ok());
     }
 
     #[test]
-    fn an_unknown_interface_is_refused_with_the_nearest_name() {
-        let error = refused(value!({"interfaces": ["webb"]}));
+    fn unknown_interface_is_rejected_with_a_suggestion() {
+        let error = config_error(value!({"interfaces": ["webb"]}));
         assert_eq!((error.code(), error.hint()), ("gateway.interface", Some("did you mean `web`?")));
     }
 
     #[tokio::test]
-    async fn a_taken_port_is_an_error_at_once_and_a_free_one_can_be_taken_again() {
-        let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let config = value!({"listen": (taken.local_addr().unwrap().to_string())});
+    async fn port_in_use_fails_immediately_and_free_port_can_be_rebound() {
+        let occupied = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let config = value!({"listen": (occupied.local_addr().unwrap().to_string())});
         let node = NodeTest::new::<Gateway>(config, &Services::default()).unwrap();
         let error = node.stream(value!({}), vec![]).await.unwrap_err();
         assert_eq!((error.code(), error.place()), ("gateway.bind", Some("config.listen")));
-        drop(taken);
+        drop(occupied);
         for _ in 0..2 {
             assert!(node.stream(value!({}), vec![]).await.is_ok());
         }

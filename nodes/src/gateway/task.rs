@@ -1,7 +1,7 @@
-//! Tasks that end with their owner.
+//! Tasks whose futures are dropped together with their owner.
 //!
-//! tokio drops what an aborted task holds some time later. A port would still be taken then when the gateway is opened again, so what
-//! these tasks work on is dropped by the owner itself.
+//! tokio drops the future of an aborted task some time later. Its port would still be bound when the gateway reopens,
+//! so the owner drops the future itself.
 
 use std::{
     future::poll_fn,
@@ -12,29 +12,29 @@ use std::{
 use kailash_core::node::BoxFuture;
 use tokio::task::JoinHandle;
 
-/// Work under way, if its owner has not dropped it.
-type Work = Mutex<Option<BoxFuture<'static, bool>>>;
+/// The future of a task; `None` after the owner has dropped it.
+type FutureSlot = Mutex<Option<BoxFuture<'static, bool>>>;
 
-/// A task whose future is gone as soon as this is dropped.
+/// A task handle that drops the future synchronously when it is dropped.
 pub(crate) struct OwnedTask {
-    work: Arc<Work>,
+    future: Arc<FutureSlot>,
     task: JoinHandle<bool>,
 }
 
 impl OwnedTask {
-    /// Begins `work`, which says at its end whether it went well.
-    pub(crate) fn spawn(work: impl Future<Output = bool> + Send + 'static) -> Self {
-        let work: BoxFuture<'static, bool> = Box::pin(work);
-        let work = Arc::new(Mutex::new(Some(work)));
-        let shared = Arc::clone(&work);
+    /// Spawns `future`, whose output reports whether it succeeded.
+    pub(crate) fn spawn(future: impl Future<Output = bool> + Send + 'static) -> Self {
+        let future: BoxFuture<'static, bool> = Box::pin(future);
+        let future = Arc::new(Mutex::new(Some(future)));
+        let shared = Arc::clone(&future);
         let task = tokio::spawn(poll_fn(move |cx| match &mut *lock(&shared) {
-            Some(work) => work.as_mut().poll(cx),
+            Some(future) => future.as_mut().poll(cx),
             None => Poll::Ready(false),
         }));
-        Self { work, task }
+        Self { future, task }
     }
 
-    /// Waits for its end. Returns whether it went well.
+    /// Waits for the task to end. Returns whether it succeeded.
     pub(super) async fn join(mut self) -> bool {
         (&mut self.task).await.unwrap_or(false)
     }
@@ -42,14 +42,14 @@ impl OwnedTask {
 
 impl Drop for OwnedTask {
     fn drop(&mut self) {
-        let work = lock(&self.work).take();
-        drop(work);
+        let future = lock(&self.future).take();
+        drop(future);
         self.task.abort();
     }
 }
 
-fn lock(work: &Work) -> MutexGuard<'_, Option<BoxFuture<'static, bool>>> {
-    work.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(slot: &FutureSlot) -> MutexGuard<'_, Option<BoxFuture<'static, bool>>> {
+    slot.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -57,18 +57,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_a_task_holds_is_gone_with_its_owner() {
-        let held = Arc::new(());
-        let holding = Arc::clone(&held);
+    async fn future_is_dropped_with_its_owner() {
+        let resource = Arc::new(());
+        let task_ref = Arc::clone(&resource);
         let task = OwnedTask::spawn(async move {
             std::future::pending::<()>().await;
-            drop(holding);
+            drop(task_ref);
             true
         });
         tokio::task::yield_now().await;
-        assert_eq!(Arc::strong_count(&held), 2);
+        assert_eq!(Arc::strong_count(&resource), 2);
         drop(task);
-        assert_eq!(Arc::strong_count(&held), 1);
+        assert_eq!(Arc::strong_count(&resource), 1);
         assert!(OwnedTask::spawn(async { true }).join().await);
     }
 }

@@ -1,4 +1,4 @@
-//! How a request proves who sends it. Documents carry references to secrets, never secrets.
+//! The authentication schemes of requests. Documents contain references to secrets, never the secrets themselves.
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use kailash_core::{Error, Result, node::Context};
@@ -6,31 +6,31 @@ use reqwest::header::{AUTHORIZATION, HeaderName, HeaderValue};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{ClientCredentials, exchange::Secret};
+use super::{ClientCredentials, executor::AuthHeader};
 pub(super) use crate::SecretRef;
 
-/// How a request proves who sends it.
+/// The authentication scheme of a request.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Auth {
     /// A bearer token (RFC 6750).
     Bearer(SecretRef),
-    /// A name and a password (RFC 7617).
+    /// A user name and a password (RFC 7617).
     Basic {
-        /// The name.
+        /// The user name.
         username: String,
-        /// Where the password is found.
+        /// The password, as `env:NAME` or `file:PATH`.
         password: SecretRef,
     },
-    /// A key in a header of its own.
+    /// An API key in a dedicated header.
     ApiKey {
-        /// The header.
+        /// The name of the header.
         #[serde(default = "api_key_header")]
         header: String,
-        /// Where the key is found.
+        /// The key, as `env:NAME` or `file:PATH`.
         value: SecretRef,
     },
-    /// A bearer token that is fetched with a client's credentials (RFC 6749, 4.4).
+    /// A bearer token obtained with the client credentials grant (RFC 6749, 4.4).
     #[serde(rename = "oauth2")]
     OAuth2(ClientCredentials),
 }
@@ -40,17 +40,17 @@ fn api_key_header() -> String {
 }
 
 impl Auth {
-    /// Whether it can work at all.
-    pub(super) fn check(&self) -> Result<()> {
+    /// Validates the header name or the token URL.
+    pub(super) fn validate(&self) -> Result<()> {
         match self {
-            Self::ApiKey { header, .. } => name(header).map(drop),
-            Self::OAuth2(grant) => grant.check(),
+            Self::ApiKey { header, .. } => header_name(header).map(drop),
+            Self::OAuth2(grant) => grant.validate(),
             Self::Bearer(_) | Self::Basic { .. } => Ok(()),
         }
     }
 
-    /// Where its secret is found.
-    pub(super) fn reference(&self) -> &SecretRef {
+    /// Returns the reference to the secret.
+    pub(super) fn secret_ref(&self) -> &SecretRef {
         match self {
             Self::Bearer(secret)
             | Self::Basic { password: secret, .. }
@@ -59,8 +59,8 @@ impl Auth {
         }
     }
 
-    /// The header to send, marked as sensitive; none for tokens, which are the host's.
-    pub(super) async fn header(&self, cx: &Context) -> Result<Option<Secret>> {
+    /// Returns the header to send, marked as sensitive. Returns `None` for OAuth 2.0, whose tokens the host manages.
+    pub(super) async fn header(&self, cx: &Context) -> Result<Option<AuthHeader>> {
         let (name, text) = match self {
             Self::Bearer(token) => {
                 (AUTHORIZATION, format!("Bearer {}", token.read("http.secret", cx).await?))
@@ -69,25 +69,26 @@ impl Auth {
                 let pair = format!("{username}:{}", password.read("http.secret", cx).await?);
                 (AUTHORIZATION, format!("Basic {}", BASE64.encode(pair)))
             }
-            Self::ApiKey { header, value } => (name(header)?, value.read("http.secret", cx).await?),
+            Self::ApiKey { header, value } => (header_name(header)?, value.read("http.secret", cx).await?),
             Self::OAuth2(_) => return Ok(None),
         };
-        Ok(Some((name, sensitive(text)?)))
+        Ok(Some((name, sensitive_value(text)?)))
     }
 }
 
-/// The value of a header that nobody else may see.
-pub(super) fn sensitive(text: String) -> Result<HeaderValue> {
-    let mut value = HeaderValue::try_from(text)
-        .map_err(|_| Error::invalid("http.secret", "the secret has signs that no header can carry"))?;
+/// Creates a header value that is marked as sensitive.
+pub(super) fn sensitive_value(text: String) -> Result<HeaderValue> {
+    let mut value = HeaderValue::try_from(text).map_err(|_| {
+        Error::invalid("http.secret", "the secret contains characters that are not allowed in a header")
+    })?;
     value.set_sensitive(true);
     Ok(value)
 }
 
-/// The name of a header.
-pub(super) fn name(header: &str) -> Result<HeaderName> {
+/// Parses a header name.
+pub(super) fn header_name(header: &str) -> Result<HeaderName> {
     HeaderName::try_from(header)
-        .map_err(|_| Error::invalid("http.header", format!("`{header}` is not the name of a header")))
+        .map_err(|_| Error::invalid("http.header", format!("`{header}` is not a valid header name")))
 }
 
 #[cfg(test)]
@@ -97,13 +98,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_literal_secret_is_refused_and_not_shown() {
+    fn literal_secret_is_rejected_and_not_shown() {
         let error = from_value::<Auth>(&value!({"bearer": "hunter2"})).unwrap_err();
         assert!(error.message().contains("env:NAME") && !error.to_string().contains("hunter2"), "{error}");
     }
 
     #[test]
-    fn references_are_read() {
+    fn secret_references_are_parsed() {
         let auth: Auth = from_value(&value!({"api_key": {"value": "file:/run/secrets/key"}})).unwrap();
         assert!(matches!(auth, Auth::ApiKey { header, value: SecretRef::File(_) } if header == "X-API-Key"));
         let auth: Auth = from_value(&value!({"basic": {"username": "u", "password": "env:P"}})).unwrap();

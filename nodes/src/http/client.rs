@@ -1,4 +1,4 @@
-//! The HTTP client of a host: connections are kept and shared by all nodes.
+//! The HTTP client of a host, with a connection pool that all nodes share.
 
 use std::{
     collections::HashMap,
@@ -10,133 +10,156 @@ use blake3::Hash;
 use kailash_core::{Error, Result, Services, node::Context};
 use reqwest::{Client, ClientBuilder};
 
-use super::confined::{self, confine};
+use super::policy_client::{self, apply_policy};
 use crate::{
     policy::NodePolicy,
     tls::{Trust, optional_config},
 };
 
-/// A handle to a host's HTTP client, which is made when the first request is sent: reading the trusted certificates
-/// takes more than 10 ms.
+/// A handle to the HTTP client of a host. The client is built on the first request, because loading the trusted
+/// certificates takes more than 10 ms.
 #[derive(Clone, Debug, Default)]
 pub struct HttpClient {
-    clients: Arc<Clients>,
-    /// The certificates that are trusted in place of those of the platform.
+    clients: Arc<ClientCache>,
+    /// A file with the certificates to trust instead of those of the platform.
     ca_file: Option<Arc<Path>>,
     policy: NodePolicy,
 }
 
 #[derive(Debug, Default)]
-struct Clients {
-    /// For requests.
-    any: OnceLock<Client>,
-    /// For servers with certificates of certain files: by the content of the file, and whether connections turn into something
-    /// else.
-    of_files: Mutex<HashMap<(Hash, bool), Client>>,
-    /// For connections that turn into something else, which only HTTP/1.1 allows.
+struct ClientCache {
+    /// The client for ordinary requests.
+    general: OnceLock<Client>,
+    /// The clients for nodes with a `ca_file`, keyed by the hash of the file and by whether the client is for upgrades.
+    by_ca_file: Mutex<HashMap<(Hash, bool), Client>>,
+    /// The client for protocol upgrades, which require HTTP/1.1.
     upgrading: OnceLock<Client>,
-    /// For listeners of this machine.
+    /// The client for listeners on this machine.
     #[cfg(feature = "gateway")]
     loopback: OnceLock<Client>,
 }
 
-/// How many clients for certain files are kept.
-const MAX_OF_FILES: usize = 64;
+/// The maximum number of cached clients for CA files.
+const MAX_CA_FILE_CLIENTS: usize = 64;
 
-/// How long an idle connection to a listener of this machine is kept: less than the 10 s after which the gateway closes it,
-/// perhaps just when a request is on its way.
+/// How long an idle connection to a local listener stays in the pool. The gateway closes it after 10 s, which could
+/// race with a request.
 #[cfg(feature = "gateway")]
-const KEPT: std::time::Duration = std::time::Duration::from_secs(5);
+const LOOPBACK_IDLE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 impl HttpClient {
-    /// The client among `services`, under their node policy.
-    pub(crate) fn of(services: &Services) -> Self {
+    /// Returns the client from `services`, restricted by their node policy.
+    pub(crate) fn from_services(services: &Services) -> Self {
         Self { policy: NodePolicy::of(services), ..services.get::<Self>().cloned().unwrap_or_default() }
     }
 
-    /// A handle for requests to servers whose certificate, or that of its authority, is in `ca_file`.
+    /// Returns a handle that trusts only the server or CA certificates in `ca_file`.
     pub(super) fn with_ca_file(self, ca_file: Option<PathBuf>) -> Self {
         Self { ca_file: ca_file.map(Into::into), ..self }
     }
 
-    /// The client for requests, made now if this is its first use.
-    pub(crate) async fn get(&self, cx: &Context) -> Result<confined::Client> {
+    /// Returns the client for ordinary requests. Builds it on first use.
+    pub(crate) async fn get(&self, cx: &Context) -> Result<policy_client::PolicyClient> {
         match &self.ca_file {
             None => {
-                self.shared(
-                    &self.clients.any,
-                    |policy| make(confine(Client::builder(), policy)?, &Trust::Platform, BOTH),
+                self.get_or_build(
+                    &self.clients.general,
+                    |policy| {
+                        build_client(
+                            apply_policy(Client::builder(), policy)?,
+                            &Trust::Platform,
+                            ALPN_PROTOCOLS,
+                        )
+                    },
                     cx,
                 )
                 .await
             }
-            Some(file) => self.of_file(file, false, cx).await,
+            Some(file) => self.for_ca_file(file, false, cx).await,
         }
     }
 
-    /// The client for connections that turn into something else, made now if this is its first use.
-    pub(super) async fn upgrading(&self, cx: &Context) -> Result<confined::Client> {
+    /// Returns the client for protocol upgrades. Builds it on first use.
+    pub(super) async fn upgrading(&self, cx: &Context) -> Result<policy_client::PolicyClient> {
         if let Some(file) = &self.ca_file {
-            return self.of_file(file, true, cx).await;
+            return self.for_ca_file(file, true, cx).await;
         }
-        let make = |policy: &NodePolicy| {
-            make(confine(Client::builder().http1_only(), policy)?, &Trust::Platform, &BOTH[1..])
+        let build = |policy: &NodePolicy| {
+            build_client(
+                apply_policy(Client::builder().http1_only(), policy)?,
+                &Trust::Platform,
+                &ALPN_PROTOCOLS[1..],
+            )
         };
-        self.shared(&self.clients.upgrading, make, cx).await
+        self.get_or_build(&self.clients.upgrading, build, cx).await
     }
 
-    async fn of_file(&self, file: &Arc<Path>, upgrades: bool, cx: &Context) -> Result<confined::Client> {
+    async fn for_ca_file(
+        &self,
+        file: &Arc<Path>,
+        upgrades: bool,
+        cx: &Context,
+    ) -> Result<policy_client::PolicyClient> {
         let (clients, file) = (Arc::clone(&self.clients), Arc::clone(file));
         let policy = self.policy.clone();
         cx.blocking(move || {
-            Ok(confined::Client { inner: clients.of_file(&file, upgrades, &policy)?, policy })
+            Ok(policy_client::PolicyClient { inner: clients.for_ca_file(&file, upgrades, &policy)?, policy })
         })
         .await
     }
 
-    /// The client in `place`, made now if this is its first use.
-    async fn shared(
+    /// Returns the client in `cell`. Builds it on first use.
+    async fn get_or_build(
         &self,
-        place: &OnceLock<Client>,
-        make: fn(&NodePolicy) -> Result<Client>,
+        cell: &OnceLock<Client>,
+        build: fn(&NodePolicy) -> Result<Client>,
         cx: &Context,
-    ) -> Result<confined::Client> {
-        let inner = match place.get() {
+    ) -> Result<policy_client::PolicyClient> {
+        let inner = match cell.get() {
             Some(client) => client,
             None => {
                 let policy = self.policy.clone();
-                let made = cx.blocking(move || make(&policy)).await?;
-                place.get_or_init(|| made)
+                let built = cx.blocking(move || build(&policy)).await?;
+                cell.get_or_init(|| built)
             }
         };
-        Ok(confined::Client { inner: inner.clone(), policy: self.policy.clone() })
+        Ok(policy_client::PolicyClient { inner: inner.clone(), policy: self.policy.clone() })
     }
 
-    /// The client for listeners of this machine, to which no proxy leads, made now if this is its first use.
+    /// Returns the client for listeners on this machine, which bypasses any proxy. Builds it on first use.
     #[cfg(feature = "gateway")]
-    pub(crate) async fn loopback(&self, cx: &Context) -> Result<confined::Client> {
-        let make = |policy: &NodePolicy| {
-            make(confined::direct(Client::builder(), policy).pool_idle_timeout(KEPT), &Trust::Platform, BOTH)
+    pub(crate) async fn loopback(&self, cx: &Context) -> Result<policy_client::PolicyClient> {
+        let build = |policy: &NodePolicy| {
+            build_client(
+                policy_client::without_proxy(Client::builder(), policy)
+                    .pool_idle_timeout(LOOPBACK_IDLE_TIMEOUT),
+                &Trust::Platform,
+                ALPN_PROTOCOLS,
+            )
         };
-        self.shared(&self.clients.loopback, make, cx).await
+        self.get_or_build(&self.clients.loopback, build, cx).await
     }
 }
 
-impl Clients {
-    /// The client for servers with certificates of `file`. The file is read each time: certificates are renewed. Blocks.
-    fn of_file(&self, file: &Path, upgrades: bool, policy: &NodePolicy) -> Result<Client> {
+impl ClientCache {
+    /// Returns the client that trusts the certificates in `file`. Reads the file on every call, because certificates
+    /// are renewed. Blocks.
+    fn for_ca_file(&self, file: &Path, upgrades: bool, policy: &NodePolicy) -> Result<Client> {
         policy.check_read(file)?;
         let pem = std::fs::read(file).map_err(|error| Error::io(file, error))?;
         let key = (blake3::hash(&pem), upgrades);
-        let mut clients = self.of_files.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.by_ca_file.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(client) = clients.get(&key) {
             return Ok(client.clone());
         }
-        let (builder, protocols) =
-            if upgrades { (Client::builder().http1_only(), &BOTH[1..]) } else { (Client::builder(), BOTH) };
-        let client = make(confine(builder, policy)?, &Trust::Only(&pem), protocols);
+        let (builder, protocols) = if upgrades {
+            (Client::builder().http1_only(), &ALPN_PROTOCOLS[1..])
+        } else {
+            (Client::builder(), ALPN_PROTOCOLS)
+        };
+        let client = build_client(apply_policy(builder, policy)?, &Trust::Only(&pem), protocols);
         let client = client.map_err(|error| error.at(file.display().to_string()))?;
-        if clients.len() >= MAX_OF_FILES {
+        if clients.len() >= MAX_CA_FILE_CLIENTS {
             clients.clear();
         }
         clients.insert(key, client.clone());
@@ -144,14 +167,14 @@ impl Clients {
     }
 }
 
-/// The versions of HTTP as TLS names them, the best first.
-const BOTH: &[&str] = &["h2", "http/1.1"];
+/// The ALPN names of the HTTP versions, in order of preference.
+const ALPN_PROTOCOLS: &[&str] = &["h2", "http/1.1"];
 
-fn make(builder: ClientBuilder, trust: &Trust<'_>, protocols: &[&str]) -> Result<Client> {
-    // Redirects are followed by `send`, which knows what of a request is secret.
+fn build_client(builder: ClientBuilder, trust: &Trust<'_>, protocols: &[&str]) -> Result<Client> {
+    // `send` follows redirects itself, because it must remove the secrets from a request.
     let builder = builder
         .tls_backend_preconfigured(optional_config(trust, protocols, "http.ca_file")?)
         .redirect(reqwest::redirect::Policy::none())
         .user_agent(concat!("kailash/", env!("CARGO_PKG_VERSION")));
-    builder.build().map_err(|error| Error::internal("the HTTP client cannot be made").with_source(error))
+    builder.build().map_err(|error| Error::internal("cannot build the HTTP client").with_source(error))
 }

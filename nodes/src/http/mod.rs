@@ -1,20 +1,20 @@
-//! Nodes that speak HTTP.
+//! Client nodes for HTTP, REST, GraphQL and WebSocket.
 
 mod auth;
 mod charset;
 mod client;
 mod config;
-mod confined;
 pub(crate) mod error;
-mod exchange;
+mod executor;
 mod form;
 mod graphql;
 mod input_auth;
-mod message;
 mod oauth;
 mod origin;
 mod pages;
 pub(crate) mod parts;
+mod policy_client;
+mod prepared_request;
 mod probe;
 mod rate;
 mod request;
@@ -31,12 +31,12 @@ mod websocket;
 
 pub use auth::Auth;
 pub use client::HttpClient;
-#[cfg(feature = "gateway")]
-pub(crate) use confined::Client;
 pub use graphql::{ConnectionPages, GraphQl};
 use kailash_core::{Registry, Result};
 pub use oauth::{ClientCredentials, CredentialsIn, OAuthTokens};
-pub(crate) use probe::{ask_status, probe};
+#[cfg(feature = "gateway")]
+pub(crate) use policy_client::PolicyClient;
+pub(crate) use probe::{fetch_status, probe};
 pub use rate::{RateLimitedApi, RateLimits, Strategy};
 pub use request::HttpRequest;
 pub use response::ResponseFormat;
@@ -45,10 +45,10 @@ pub use websocket::{MessageFormat, OnFull, WebSocket};
 
 pub use crate::secret::SecretRef;
 
-/// Adds the types of this family.
+/// Registers the node types of this module.
 ///
 /// # Errors
-/// A name that is taken.
+/// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<HttpRequest>()?;
     registry.register::<RestClient>()?;

@@ -1,8 +1,8 @@
-//! Tokens by client credentials (RFC 6749, 4.4), fetched once for all nodes and runs of a host.
+//! OAuth 2.0 client credentials tokens (RFC 6749, 4.4), fetched once for all nodes and runs of a host.
 //!
 //! ```text
-//! nobody has one ──fetch──> held until shortly before its end ──401──> forgotten, fetched anew once
-//!                  └fails─> told to all who waited for it; who comes later fetches
+//! no token ──fetch──> cached until shortly before it expires ──401──> evicted, fetched again once
+//!            └fails─> all waiting requests get the error; a later request fetches again
 //! ```
 
 use std::{
@@ -25,73 +25,73 @@ use tokio::{sync::Mutex as AsyncMutex, time::Instant};
 
 use super::{
     SecretRef,
-    auth::sensitive,
-    confined::Client,
-    error::{shown, timeout},
-    exchange::Secret,
-    message::Message,
-    parts::url,
-    response::Answer,
-    send::Sending,
+    auth::sensitive_value,
+    error::{redacted_url, timeout},
+    executor::AuthHeader,
+    parts::parse_url,
+    policy_client::PolicyClient,
+    prepared_request::PreparedRequest,
+    response::BufferedResponse,
+    send::RequestSender,
 };
 
-/// The most bytes of a token server's answer.
-const MAX_ANSWER: usize = 64 << 10;
-/// How long a token is held whose server does not say when it ends.
-const UNKNOWN_LIFE: Duration = Duration::from_secs(300);
-/// How long before its end a token is replaced, if it lives that long.
-const MARGIN: Duration = Duration::from_secs(30);
+/// The maximum size of a response from the token endpoint.
+const MAX_RESPONSE_BYTES: usize = 64 << 10;
+/// The lifetime of a token whose response has no `expires_in`.
+const DEFAULT_TOKEN_LIFETIME: Duration = Duration::from_secs(300);
+/// How long before its expiry a token is replaced, if its lifetime is that long.
+const REFRESH_MARGIN: Duration = Duration::from_secs(30);
 
-/// Client credentials of OAuth 2.0, for a token that is fetched when it is needed and held until it ends.
+/// OAuth 2.0 client credentials. The token is fetched on demand and cached until it expires.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ClientCredentials {
-    /// The address that gives tokens.
+    /// The URL of the token endpoint.
     pub token_url: String,
-    /// Who asks.
+    /// The client id.
     pub client_id: String,
-    /// Where the client's secret is found.
+    /// The client secret, as `env:NAME` or `file:PATH`.
     pub client_secret: SecretRef,
-    /// What the token is to allow, several things separated by spaces.
+    /// The scopes to request, separated by spaces.
     #[serde(default)]
     pub scope: Option<String>,
-    /// For whom the token is meant, where the server asks for that.
+    /// The audience of the token, for servers that require one.
     #[serde(default)]
     pub audience: Option<String>,
-    /// Where id and secret stand in the request for a token.
+    /// The location of the client id and secret in the token request.
     #[serde(default)]
     pub credentials_in: CredentialsIn,
 }
 
-/// Where id and secret stand in a request for a token.
+/// The location of the client id and secret in a token request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CredentialsIn {
-    /// In the header `Authorization`.
+    /// In the `Authorization` header.
     #[default]
     Header,
-    /// In the content, beside the grant.
+    /// In the request body, next to the grant type.
     Body,
 }
 
-/// A handle to the tokens of a host.
+/// A handle to the token cache of a host.
 #[derive(Clone, Default)]
-pub struct OAuthTokens(Arc<Mutex<HashMap<ClientCredentials, Slot>>>);
+pub struct OAuthTokens(Arc<Mutex<HashMap<ClientCredentials, TokenSlot>>>);
 
-/// One token; whoever holds the lock fetches it, all others wait for that.
-type Slot = Arc<AsyncMutex<Held>>;
+/// The cache entry of one token. The holder of the lock fetches the token while all other requests wait.
+type TokenSlot = Arc<AsyncMutex<TokenState>>;
 
-/// What became of the last fetch.
+/// The result of the last fetch.
 #[derive(Default)]
-struct Held {
-    token: Option<Token>,
-    /// Why there is no token, and since when.
+struct TokenState {
+    token: Option<AccessToken>,
+    /// The error of a failed fetch, and when it occurred.
     failure: Option<(Error, Instant)>,
 }
 
-struct Token {
+struct AccessToken {
     header: HeaderValue,
-    until: Instant,
+    refresh_at: Instant,
 }
 
 impl fmt::Debug for OAuthTokens {
@@ -101,76 +101,81 @@ impl fmt::Debug for OAuthTokens {
 }
 
 impl OAuthTokens {
-    fn slot(&self, grant: &ClientCredentials) -> Slot {
+    fn slot(&self, grant: &ClientCredentials) -> TokenSlot {
         let mut slots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(slots.entry(grant.clone()).or_default())
     }
 
-    /// The header with a token that has not ended. Waits for a token that somebody else fetches as long as one attempt of
-    /// a request may take.
+    /// Returns the header with a valid token. If another request is fetching the token, waits for up to the timeout of
+    /// one attempt.
     ///
     /// # Errors
-    /// Kind `Denied` or that of the failure, codes `http.token` and those of requests.
+    /// Code `http.token`, with kind `Denied` or the kind of the failure; also the errors of requests.
     pub(super) async fn header(
         &self,
         grant: &ClientCredentials,
-        client: &Client,
-        sending: &Sending,
+        client: &PolicyClient,
+        sender: &RequestSender,
         cx: &Context,
-    ) -> Result<Secret> {
+    ) -> Result<AuthHeader> {
         let slot = self.slot(grant);
-        let asked = Instant::now();
-        let Ok(mut held) = tokio::time::timeout(sending.timeout, slot.lock()).await else {
-            return Err(timeout(&url(&grant.token_url)?, Some(sending.timeout), true));
+        let requested_at = Instant::now();
+        let Ok(mut state) = tokio::time::timeout(sender.timeout, slot.lock()).await else {
+            return Err(timeout(&parse_url(&grant.token_url)?, Some(sender.timeout), true));
         };
-        if let Some(token) = held.token.as_ref().filter(|token| token.until > Instant::now()) {
+        if let Some(token) = state.token.as_ref().filter(|token| token.refresh_at > Instant::now()) {
             return Ok((AUTHORIZATION, token.header.clone()));
         }
-        if let Some((error, _)) = held.failure.as_ref().filter(|(_, since)| asked <= *since) {
+        if let Some((error, _)) = state.failure.as_ref().filter(|(_, since)| requested_at <= *since) {
             return Err(error.clone());
         }
-        match fetch(grant, client, sending, cx).await {
+        match fetch_token(grant, client, sender, cx).await {
             Ok(token) => {
                 let header = token.header.clone();
-                *held = Held { token: Some(token), failure: None };
+                *state = TokenState { token: Some(token), failure: None };
                 Ok((AUTHORIZATION, header))
             }
             Err(error) => {
-                // That one run has ended is nothing to the others.
+                // Do not share errors that concern only this run, such as a cancellation.
                 let is_shared = error.code().starts_with("http.");
-                held.failure = is_shared.then(|| (error.clone(), Instant::now()));
+                state.failure = is_shared.then(|| (error.clone(), Instant::now()));
                 Err(error)
             }
         }
     }
 
-    /// Gives the token `refused` up, unless it was replaced already.
-    pub(super) async fn forget(&self, grant: &ClientCredentials, refused: &HeaderValue) {
+    /// Evicts the token `rejected`, unless it has already been replaced.
+    pub(super) async fn invalidate(&self, grant: &ClientCredentials, rejected: &HeaderValue) {
         let slot = self.slot(grant);
-        let mut held = slot.lock().await;
-        if held.token.as_ref().is_some_and(|token| token.header == *refused) {
-            held.token = None;
+        let mut state = slot.lock().await;
+        if state.token.as_ref().is_some_and(|token| token.header == *rejected) {
+            state.token = None;
         }
     }
 }
 
 impl ClientCredentials {
-    /// Whether it can work at all.
-    pub(super) fn check(&self) -> Result<()> {
-        url(&self.token_url).map(drop)
+    /// Validates the token URL.
+    pub(super) fn validate(&self) -> Result<()> {
+        parse_url(&self.token_url).map(drop)
     }
 }
 
-async fn fetch(grant: &ClientCredentials, client: &Client, sending: &Sending, cx: &Context) -> Result<Token> {
-    let place = url(&grant.token_url)?;
+async fn fetch_token(
+    grant: &ClientCredentials,
+    client: &PolicyClient,
+    sender: &RequestSender,
+    cx: &Context,
+) -> Result<AccessToken> {
+    let token_url = parse_url(&grant.token_url)?;
     let secret = grant.client_secret.read("http.secret", cx).await?;
     let mut form = vec![("grant_type", "client_credentials")];
     form.extend(grant.scope.as_deref().map(|scope| ("scope", scope)));
     form.extend(grant.audience.as_deref().map(|audience| ("audience", audience)));
-    let proof = match grant.credentials_in {
+    let auth_header = match grant.credentials_in {
         CredentialsIn::Header => {
-            let pair = format!("{}:{}", encoded(&grant.client_id), encoded(&secret));
-            Some((AUTHORIZATION, sensitive(format!("Basic {}", BASE64.encode(pair)))?))
+            let pair = format!("{}:{}", encode_component(&grant.client_id), encode_component(&secret));
+            Some((AUTHORIZATION, sensitive_value(format!("Basic {}", BASE64.encode(pair)))?))
         }
         CredentialsIn::Body => {
             form.extend([("client_id", grant.client_id.as_str()), ("client_secret", secret.as_str())]);
@@ -181,58 +186,75 @@ async fn fetch(grant: &ClientCredentials, client: &Client, sending: &Sending, cx
         (ACCEPT, HeaderValue::from_static("application/json")),
         (CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded")),
     ]);
-    let body = Some(Bytes::from(form_text(&form)));
-    // Asking twice gives two tokens and does no harm.
-    let message = Message { method: Method::POST, url: place, headers, body, harmless: true, secret: None };
-    let sending = Sending { most: MAX_ANSWER, follow: false, within: None, gate: None, ..sending.clone() };
-    token(&sending.send(client, message, proof, cx).await?)
+    let body = Some(Bytes::from(encode_pairs(&form)));
+    // A repeated request only issues a second token, so it is safe to retry.
+    let request = PreparedRequest {
+        method: Method::POST,
+        url: token_url,
+        headers,
+        body,
+        idempotent: true,
+        secret: None,
+    };
+    let sender = RequestSender {
+        max_response_bytes: MAX_RESPONSE_BYTES,
+        follow_redirects: false,
+        allowed_origins: None,
+        gate: None,
+        ..sender.clone()
+    };
+    parse_token(&sender.send(client, request, auth_header, cx).await?)
 }
 
-fn token(answer: &Answer) -> Result<Token> {
-    let wrong = |kind, message: String| {
-        Error::new(kind, "http.token", message).with_retry(Retry::Never).at(shown(&answer.url))
+fn parse_token(response: &BufferedResponse) -> Result<AccessToken> {
+    let token_error = |kind, message: String| {
+        Error::new(kind, "http.token", message).with_retry(Retry::Never).at(redacted_url(&response.url))
     };
-    let status = answer.status;
-    let data = Value::from_external_json(&answer.body).unwrap_or_default();
+    let status = response.status;
+    let data = Value::from_external_json(&response.body).unwrap_or_default();
     if !status.is_success() {
         let reason = data.get("error").and_then(Value::as_str).filter(|code| is_error_code(code));
         let reason = reason.map_or_else(String::new, |reason| format!(" ({reason})"));
-        let message = format!("the token server answered {status}{reason}");
-        return Err(match answer.effective_status().as_u16() {
+        let message = format!("the token endpoint returned {status}{reason}");
+        return Err(match response.effective_status().as_u16() {
             429 | 500..=599 => {
-                wrong(ErrorKind::Unavailable, message).with_retry(Retry::After(Duration::ZERO))
+                token_error(ErrorKind::Unavailable, message).with_retry(Retry::After(Duration::ZERO))
             }
-            _ => wrong(ErrorKind::Denied, message),
+            _ => token_error(ErrorKind::Denied, message),
         });
     }
     let text = |name| data.get(name).and_then(Value::as_str);
     let bearer = text("token_type").is_none_or(|kind| kind.eq_ignore_ascii_case("bearer"));
     let Some(token) = text("access_token").filter(|token| bearer && !token.is_empty()) else {
-        let message = "the token server's answer has no `access_token` of type bearer".to_owned();
-        return Err(wrong(ErrorKind::Invalid, message));
+        let message = "the token response has no `access_token` of type bearer".to_owned();
+        return Err(token_error(ErrorKind::Invalid, message));
     };
-    let life = data.get("expires_in").and_then(Value::as_f64);
-    let life = life.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()).unwrap_or(UNKNOWN_LIFE);
-    // A day at most: nobody knows what a server means by more.
-    let life = life.min(Duration::from_secs(86_400));
-    let until = Instant::now() + life.checked_sub(MARGIN).unwrap_or(life / 2);
-    Ok(Token { header: sensitive(format!("Bearer {token}"))?, until })
+    let lifetime = data.get("expires_in").and_then(Value::as_f64);
+    let lifetime = lifetime
+        .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())
+        .unwrap_or(DEFAULT_TOKEN_LIFETIME);
+    // Cap the lifetime at one day, because larger values are not reliable.
+    let lifetime = lifetime.min(Duration::from_secs(86_400));
+    let refresh_at = Instant::now() + lifetime.checked_sub(REFRESH_MARGIN).unwrap_or(lifetime / 2);
+    Ok(AccessToken { header: sensitive_value(format!("Bearer {token}"))?, refresh_at })
 }
 
-/// Codes are short words (RFC 6749, 5.2); nothing else of the answer is shown.
+/// Returns whether `code` looks like an OAuth error code (RFC 6749, 5.2). No other part of the response is shown.
 fn is_error_code(code: &str) -> bool {
     code.len() <= 40 && code.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_')
 }
 
-fn form_text(pairs: &[(&str, &str)]) -> String {
-    let pairs: Vec<String> =
-        pairs.iter().map(|(name, value)| format!("{}={}", encoded(name), encoded(value))).collect();
+fn encode_pairs(pairs: &[(&str, &str)]) -> String {
+    let pairs: Vec<String> = pairs
+        .iter()
+        .map(|(name, value)| format!("{}={}", encode_component(name), encode_component(value)))
+        .collect();
     pairs.join("&")
 }
 
-/// `text` as a form carries it; `%20` for a space is read everywhere.
-fn encoded(text: &str) -> String {
-    super::parts::percent_encoded(text)
+/// Percent-encodes `text` for a form. All servers accept `%20` for a space.
+fn encode_component(text: &str) -> String {
+    super::parts::percent_encode(text)
 }
 
 #[cfg(test)]
@@ -240,15 +262,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_form_carries_every_sign() {
+    fn form_encoding_escapes_special_characters() {
         assert_eq!(
-            form_text(&[("scope", "a b"), ("client_secret", "p&q=%é")]),
+            encode_pairs(&[("scope", "a b"), ("client_secret", "p&q=%é")]),
             "scope=a%20b&client_secret=p%26q%3D%25%C3%A9"
         );
     }
 
     #[test]
-    fn only_words_of_an_error_are_shown() {
+    fn only_error_codes_are_shown() {
         assert!(is_error_code("invalid_client"));
         assert!(!is_error_code("the secret hunter2 is wrong") && !is_error_code(&"x".repeat(41)));
     }

@@ -1,4 +1,4 @@
-//! Answers that come page by page: collected into a list, or as a source that asks for a page when it is pulled.
+//! Paginated responses, either collected into a list or exposed as a source that fetches one page per pull.
 
 use std::future::Future;
 
@@ -8,17 +8,17 @@ use kailash_core::{
     node::{Context, Emit, Item, Outputs, Progress, Source},
 };
 
-/// Pages, one after the other.
-pub(super) trait Pages: Send + 'static {
-    /// The items of the next page; `None` behind the last one.
+/// A sequence of pages.
+pub(super) trait PageStream: Send + 'static {
+    /// Fetches the items of the next page. Returns `None` after the last page.
     fn next(&mut self, cx: &Context) -> impl Future<Output = Result<Option<Vec<Value>>>> + Send;
 
-    /// The outputs beside the items, of port 0, after the last page.
+    /// Returns the outputs other than the items on port 0. Called after the last page.
     fn outputs(&self) -> Outputs;
 }
 
-/// All items as a list on port 0, and the other outputs.
-pub(super) async fn collect(mut pages: impl Pages, cx: &Context) -> Result<Outputs> {
+/// Fetches all pages. Returns their items as a list on port 0, with the other outputs.
+pub(super) async fn collect(mut pages: impl PageStream, cx: &Context) -> Result<Outputs> {
     let mut items = Vec::new();
     while let Some(page) = pages.next(cx).await? {
         items.extend(page);
@@ -29,11 +29,11 @@ pub(super) async fn collect(mut pages: impl Pages, cx: &Context) -> Result<Outpu
     Ok(outputs)
 }
 
-/// A source of the items of pages, on port 0.
+/// A source that emits the items of each page on port 0.
 pub(super) struct PageSource<P>(pub(super) P);
 
 #[async_trait]
-impl<P: Pages> Source for PageSource<P> {
+impl<P: PageStream> Source for PageSource<P> {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
         let Some(items) = self.0.next(cx).await? else { return Ok(Progress::End) };
         out.emit(0, Item::all(items)).await?;
@@ -45,84 +45,85 @@ impl<P: Pages> Source for PageSource<P> {
     }
 }
 
-/// A page that came before comes again.
-pub(super) fn repeated() -> Error {
-    Error::new(ErrorKind::Conflict, "http.pages_repeat", "the service gives a page again")
+/// Creates the error for a page that the service has already returned.
+pub(super) fn repeated_page() -> Error {
+    Error::new(ErrorKind::Conflict, "http.pages_repeat", "the service returned the same page again")
         .with_retry(Retry::Never)
 }
 
-/// How much of all pages is taken.
+/// The limits on pages, items and bytes, and the usage so far.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Measure {
-    /// Pages at most.
+pub(super) struct PageBudget {
+    /// The maximum number of pages.
     pub(super) max_pages: u32,
-    /// Items at most.
+    /// The maximum number of items.
     pub(super) max_items: u64,
     /// Pages so far.
     pub(super) pages: u32,
     /// Items so far.
     pub(super) items: u64,
-    /// Whether there is more than was taken.
+    /// Whether a limit cut off further items.
     pub(super) truncated: bool,
-    /// How many more bytes may come, if there is a limit.
+    /// The remaining bytes, if there is a limit.
     pub(super) bytes_left: Option<u64>,
 }
 
-impl Measure {
-    /// Nothing so far.
+impl PageBudget {
+    /// Creates an unused budget.
     pub(super) fn new(max_pages: u32, max_items: u64, bytes_left: Option<u64>) -> Self {
         Self { max_pages, max_items, pages: 0, items: 0, truncated: false, bytes_left }
     }
 
-    /// Takes note of a page of `bytes` bytes.
+    /// Records a page of `bytes` bytes.
     ///
     /// # Errors
-    /// Kind `Limit`, code `http.too_large`, if all pages together have too many.
-    pub(super) fn weigh(&mut self, bytes: usize) -> Result<()> {
+    /// Kind `Limit`, code `http.too_large`, if the total size of the pages exceeds the limit.
+    pub(super) fn record_bytes(&mut self, bytes: usize) -> Result<()> {
         let Some(left) = &mut self.bytes_left else { return Ok(()) };
         *left = left.checked_sub(bytes as u64).ok_or_else(|| {
-            Error::new(ErrorKind::Limit, "http.too_large", "all pages together have too many bytes")
+            Error::new(ErrorKind::Limit, "http.too_large", "the total size of the pages exceeds the limit")
                 .with_retry(Retry::Never)
                 .with_hint("connect `data` as a stream, or raise `pagination.max_total_bytes`")
         })?;
         Ok(())
     }
 
-    /// Takes a page in, cuts off what is too much, and says whether another one may be asked for. `more` says whether
-    /// there is one.
-    pub(super) fn take(&mut self, items: &mut Vec<Value>, more: bool) -> bool {
+    /// Records a page and truncates `items` to the limit. Returns whether to fetch another page. `has_more` is whether
+    /// one exists.
+    pub(super) fn record_page(&mut self, items: &mut Vec<Value>, has_more: bool) -> bool {
         self.pages += 1;
-        let left = usize::try_from(self.max_items - self.items).unwrap_or(usize::MAX);
-        self.truncated = items.len() > left || more && (items.len() == left || self.pages >= self.max_pages);
-        items.truncate(left);
+        let remaining = usize::try_from(self.max_items - self.items).unwrap_or(usize::MAX);
+        self.truncated =
+            items.len() > remaining || has_more && (items.len() == remaining || self.pages >= self.max_pages);
+        items.truncate(remaining);
         self.items += items.len() as u64;
-        more && !self.truncated
+        has_more && !self.truncated
     }
 }
 
-/// A single page with one item, which is output 0 of what `answer` gives.
-pub(super) fn once<F, Fut>(answer: F) -> Once<F>
+/// Creates a single page whose only item is output 0 of `fetch`.
+pub(super) fn single_page<F, Fut>(fetch: F) -> SinglePage<F>
 where
     F: FnOnce(Context) -> Fut + Send + 'static,
     Fut: Future<Output = Result<Outputs>> + Send,
 {
-    Once { answer: Some(answer), outputs: Outputs::default() }
+    SinglePage { fetch: Some(fetch), outputs: Outputs::default() }
 }
 
-/// See [`once`].
-pub(super) struct Once<F> {
-    answer: Option<F>,
+/// See [`single_page`].
+pub(super) struct SinglePage<F> {
+    fetch: Option<F>,
     outputs: Outputs,
 }
 
-impl<F, Fut> Pages for Once<F>
+impl<F, Fut> PageStream for SinglePage<F>
 where
     F: FnOnce(Context) -> Fut + Send + 'static,
     Fut: Future<Output = Result<Outputs>> + Send,
 {
     async fn next(&mut self, cx: &Context) -> Result<Option<Vec<Value>>> {
-        let Some(answer) = self.answer.take() else { return Ok(None) };
-        self.outputs = answer(cx.clone()).await?;
+        let Some(fetch) = self.fetch.take() else { return Ok(None) };
+        self.outputs = fetch(cx.clone()).await?;
         Ok(Some(self.outputs.take(0).into_iter().collect()))
     }
 

@@ -1,4 +1,4 @@
-//! Sends an HTTP request and gives the answer.
+//! `HTTPRequest`: sends an HTTP request and returns the response.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,12 +10,12 @@ use kailash_core::{
 
 use super::{
     ResponseFormat,
-    config::{bind, check_seconds, check_url, duration, request_config},
-    exchange::Exchange,
+    config::{bind_auth, check_seconds, check_url, duration, request_config},
+    executor::RequestExecutor,
     input_auth::InputAuth,
-    message::Message,
-    parts::method,
-    sdk_config::{as_python, sdk_request},
+    parts::parse_method,
+    prepared_request::PreparedRequest,
+    sdk_config::{format_bools_as_python, sdk_request},
     status_check::StatusCheck,
 };
 use crate::sdk::OutputForm;
@@ -29,13 +29,13 @@ pub(super) const JSON_DATA: usize = 5;
 pub(super) const DATA: usize = 6;
 
 request_config! {
-    /// Sends an HTTP request and gives the answer.
+    /// Sends an HTTP request and returns the response.
     ///
-    /// Its method may come with a run, so it always counts as effectful: after a crash a request in doubt is repeated
-    /// only if `idempotent` is set. Methods that are not idempotent carry an `Idempotency-Key` that is the same for
+    /// A run can supply the method, so the node always counts as having side effects. After a crash, a request in doubt
+    /// is repeated only if `idempotent` is set. Non-idempotent methods carry an `Idempotency-Key` that is the same for
     /// every attempt.
     pub struct HttpRequest {
-        /// What the content of the answer becomes.
+        /// The format in which the response body is decoded.
         #[serde(default)]
         response_format: ResponseFormat,
         /// Whether a status other than 2xx fails the node.
@@ -43,58 +43,58 @@ request_config! {
         raise_for_status: bool,
         #[serde(skip)]
         status_check: StatusCheck,
-        /// Seconds to wait before the request.
+        /// The delay before the request in seconds.
         #[serde(default, alias = "rate_limit_delay")]
         delay_s: f64,
-        /// Which form `response` has: `own`, or `sdk` as the Kailash SDK for Python gives it, with header names such as
-        /// `Content-Type`, and text as content that is not the JSON it should be.
+        /// The form of `response`: `own`, or `sdk` to match the Kailash SDK for Python. With `sdk`, header names are
+        /// capitalized (`Content-Type`), and invalid JSON is returned as text.
         #[serde(default)]
         outputs: OutputForm,
     }
 }
 
-/// The inputs that make a request.
+/// Returns the input ports that describe a request.
 pub(super) fn inputs() -> [Input; 7] {
     [
-        Input::required("url", Kind::Text, "The address, http or https."),
+        Input::required("url", Kind::Text, "The URL, http or https."),
         Input::with_default("method", Kind::Text, "GET", "GET, HEAD, POST, PUT, PATCH, DELETE or OPTIONS"),
-        Input::optional("headers", Kind::Map, "Headers by name; not for secrets, which `auth` is for."),
+        Input::optional("headers", Kind::Map, "Headers by name. Use `auth` for secrets."),
         Input::optional("params", Kind::Map, "Query parameters by name; a list repeats the parameter."),
         Input::optional(
             "body",
             Kind::Any,
-            "The content: text, bytes, or a map, list or other value sent as JSON.",
+            "The request body: text, bytes, or a map, list or other value that is sent as JSON.",
         ),
         Input::optional(
             "json_data",
             Kind::Any,
-            "Content that is sent as JSON whatever it is, in place of body.",
+            "A request body that is always sent as JSON; an alternative to `body`.",
         ),
         Input::optional(
             "data",
             Kind::Any,
-            "Text or bytes that are sent without a media type, or a map or a list of pairs that is sent as a form, in \
-             place of body.",
+            "Text or bytes to send without a media type, or a map or a list of pairs to send as a form; \
+             an alternative to `body`.",
         ),
     ]
 }
 
-/// The outputs that an answer makes.
+/// Returns the output ports that describe a response.
 pub(super) fn outputs() -> [Output; 3] {
     [
         Output::new(
             "response",
             Kind::Map,
-            "Status_code, headers, content_type, content, response_time_ms (of the last attempt) and url.",
+            "A map of status_code, headers, content_type, content, response_time_ms (of the last attempt) and url.",
         ),
-        Output::new("status_code", Kind::Int, "The status of the answer."),
+        Output::new("status_code", Kind::Int, "The status of the response."),
         Output::new("success", Kind::Bool, "Whether the status is 2xx."),
     ]
 }
 
 impl NodeType for HttpRequest {
     fn spec() -> Spec {
-        Spec::new("HTTPRequest", "http", "Sends an HTTP request and gives the answer.")
+        Spec::new("HTTPRequest", "http", "Sends an HTTP request and returns the response.")
             .inputs(inputs())
             .outputs(outputs())
             .effect(Effect::Effectful)
@@ -107,34 +107,34 @@ impl NodeType for HttpRequest {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         setup.honours_key = self.idempotent;
-        self.status_check = StatusCheck::of(self.raise_for_status, setup);
-        self.how().check(setup);
+        self.status_check = StatusCheck::from_config(self.raise_for_status, setup);
+        self.send_options().validate(setup);
         check_url(setup);
-        self.home = bind(setup, self.auth.as_ref(), "url", crate::http::parts::url);
+        self.bound_url = bind_auth(setup, self.auth.as_ref(), "url", crate::http::parts::parse_url);
         check_seconds(setup, "delay_s", self.delay_s, 0.0);
         match setup.config.get("method").and_then(Value::as_str) {
-            Some(name) => method(name).map(drop).map_err(|error| error.at("method")),
+            Some(name) => parse_method(name).map(drop).map_err(|error| error.at("method")),
             None => Ok(()),
         }
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let requester = Arc::new(Requester {
-            exchange: self.how().exchange(cx.services)?,
+        let runner = Arc::new(RequestRunner {
+            executor: self.send_options().executor(cx.services)?,
             format: self.response_format,
-            raise: self.status_check,
+            status_check: self.status_check,
             idempotent: self.idempotent,
-            auth: self.how().input_auth(inputs().len())?,
+            auth: self.send_options().input_auth(inputs().len())?,
             form: self.outputs,
         });
         let delay = duration(self.delay_s)?;
         Ok(Body::future(move |inputs, cx| {
-            let requester = Arc::clone(&requester);
+            let runner = Arc::clone(&runner);
             async move {
                 if !delay.is_zero() {
                     tokio::time::sleep(delay).await;
                 }
-                requester.run(inputs, &cx).await.map(|(outputs, _)| outputs.into())
+                runner.run(inputs, &cx).await.map(|(outputs, _)| outputs.into())
             }
         }))
     }
@@ -144,34 +144,36 @@ impl NodeType for HttpRequest {
     }
 }
 
-/// Makes requests of inputs and outputs of answers.
-pub(super) struct Requester {
-    pub(super) exchange: Exchange,
+/// Builds a request from inputs, sends it, and converts the response to outputs.
+pub(super) struct RequestRunner {
+    pub(super) executor: RequestExecutor,
     pub(super) format: ResponseFormat,
-    pub(super) raise: StatusCheck,
+    pub(super) status_check: StatusCheck,
     pub(super) idempotent: bool,
-    /// Who sends requests, if inputs say it.
+    /// The authentication that reads its secrets from inputs, if any.
     pub(super) auth: Option<InputAuth>,
     pub(super) form: OutputForm,
 }
 
-impl Requester {
-    /// Sends one request; gives the outputs and how long it waited for a rate limit.
+impl RequestRunner {
+    /// Sends one request. Returns the outputs and the time spent waiting for a rate limit.
     pub(super) async fn run(&self, mut inputs: Inputs, cx: &Context) -> Result<(Outputs, Duration)> {
         if self.form.is_sdk() {
-            [PARAMS, DATA].into_iter().for_each(|at| as_python(&mut inputs, at));
+            [PARAMS, DATA].into_iter().for_each(|index| format_bools_as_python(&mut inputs, index));
         }
-        let secret = self.auth.as_ref().map(|auth| auth.secret(&mut inputs)).transpose()?;
-        let mut message = Message::read(inputs)?.keyed(self.idempotent, cx);
-        message.secret = secret;
-        let harmless = message.harmless;
-        let answer = self.exchange.send(message, cx).await?;
-        let status = answer.status;
-        if !status.is_success() && self.raise.fails(&["status_code", "success", "response.status_code"], cx) {
-            return Err(answer.failure(harmless, cx));
+        let secret = self.auth.as_ref().map(|auth| auth.auth_header(&mut inputs)).transpose()?;
+        let mut request = PreparedRequest::from_inputs(inputs)?.with_idempotency_key(self.idempotent, cx);
+        request.secret = secret;
+        let idempotent = request.idempotent;
+        let received = self.executor.send(request, cx).await?;
+        let status = received.status;
+        if !status.is_success()
+            && self.status_check.fails(&["status_code", "success", "response.status_code"], cx)
+        {
+            return Err(received.status_error(idempotent, cx));
         }
-        let response = answer.describe_as(self.format, self.form)?;
+        let response = received.to_value_as(self.format, self.form)?;
         let outputs = [response, status.as_u16().into(), status.is_success().into()];
-        Ok((outputs.into_iter().map(Some).collect(), answer.waited))
+        Ok((outputs.into_iter().map(Some).collect(), received.waited))
     }
 }

@@ -1,15 +1,15 @@
-//! Answers as the Kailash SDK for Python gives them.
+//! Converts responses to the output form of the Kailash SDK for Python.
 //!
-//! It names headers as servers write them (`Content-Type`), while a parsed answer has them in lower case, and takes
-//! content for text that is not the JSON it should be.
+//! The SDK keeps header names as servers write them (`Content-Type`), whereas a parsed response has them in lower case.
+//! It also returns invalid JSON as text.
 
 use kailash_core::{Map, Result, Value};
 
-use super::{ResponseFormat, response::Answer};
+use super::{ResponseFormat, response::BufferedResponse};
 use crate::sdk::OutputForm;
 
-/// Names of headers that servers don't write with one capital for each word.
-const SPELT: [&str; 14] = [
+/// Header names that servers do not write with one capital per word.
+const IRREGULAR_HEADER_NAMES: [&str; 14] = [
     "CF-RAY",
     "Content-MD5",
     "DNT",
@@ -26,15 +26,15 @@ const SPELT: [&str; 14] = [
     "X-XSS-Protection",
 ];
 
-impl Answer {
-    /// The map that goes out as `response`.
+impl BufferedResponse {
+    /// Builds the map for the `response` output in `form`.
     ///
     /// # Errors
-    /// As [`Answer::describe`], which `OutputForm::Own` is.
-    pub(super) fn describe_as(&self, format: ResponseFormat, form: OutputForm) -> Result<Value> {
-        let response = match self.describe(format) {
+    /// As [`BufferedResponse::to_value`], to which `OutputForm::Own` is equivalent.
+    pub(super) fn to_value_as(&self, format: ResponseFormat, form: OutputForm) -> Result<Value> {
+        let response = match self.to_value(format) {
             Err(error) if form.is_sdk() && error.code() == "http.json" => {
-                self.describe(ResponseFormat::Text)?
+                self.to_value(ResponseFormat::Text)?
             }
             other => other?,
         };
@@ -47,10 +47,10 @@ impl Answer {
         Ok(map.into())
     }
 
-    /// The content as `format` asks for it.
+    /// Decodes the body in `format`, following the rules of `form`.
     ///
     /// # Errors
-    /// As [`Answer::content`], which `OutputForm::Own` is.
+    /// As [`BufferedResponse::content`], to which `OutputForm::Own` is equivalent.
     pub(super) fn content_as(&self, format: ResponseFormat, form: OutputForm) -> Result<Value> {
         match self.content(format) {
             _ if form.is_sdk() && self.body.is_empty() => Ok("".into()),
@@ -59,37 +59,41 @@ impl Answer {
         }
     }
 
-    /// The headers by name.
+    /// Returns the headers by name in `form`.
     pub(super) fn headers_as(&self, form: OutputForm) -> Map {
         match form {
             OutputForm::Own => self.headers(),
-            OutputForm::Sdk => {
-                self.headers().iter().map(|(name, value)| (spell(name).into(), joined(value))).collect()
-            }
+            OutputForm::Sdk => self
+                .headers()
+                .iter()
+                .map(|(name, value)| (canonical_name(name).into(), join_cookies(value)))
+                .collect(),
         }
     }
 }
 
-/// Several cookies as one text.
-fn joined(value: &Value) -> Value {
+/// Joins a list of cookies into one string.
+fn join_cookies(value: &Value) -> Value {
     match value.as_list() {
-        Some(several) => several.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(", ").into(),
+        Some(values) => values.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(", ").into(),
         None => value.clone(),
     }
 }
 
-/// The header `name`, which is in lower case, as servers write it.
-fn spell(name: &str) -> String {
-    if let Some(spelt) = SPELT.iter().find(|spelt| spelt.eq_ignore_ascii_case(name)) {
-        return (*spelt).to_owned();
+/// Converts the lower-case header `name` to its conventional capitalization.
+fn canonical_name(name: &str) -> String {
+    if let Some(canonical) =
+        IRREGULAR_HEADER_NAMES.iter().find(|canonical| canonical.eq_ignore_ascii_case(name))
+    {
+        return (*canonical).to_owned();
     }
     let mut is_start = true;
-    let capital = |sign: char| {
-        let sign = if is_start { sign.to_ascii_uppercase() } else { sign };
-        is_start = sign == '-';
-        sign
+    let capitalize = |c: char| {
+        let c = if is_start { c.to_ascii_uppercase() } else { c };
+        is_start = c == '-';
+        c
     };
-    name.chars().map(capital).collect()
+    name.chars().map(capitalize).collect()
 }
 
 #[cfg(test)]
@@ -97,14 +101,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn header_names_are_written_as_servers_do() {
-        for (name, spelt) in [
+    fn header_names_get_their_conventional_capitalization() {
+        for (name, canonical) in [
             ("content-type", "Content-Type"),
             ("etag", "ETag"),
             ("x-ratelimit-remaining", "X-RateLimit-Remaining"),
             ("x-request-id", "X-Request-Id"),
         ] {
-            assert_eq!(spell(name), spelt);
+            assert_eq!(canonical_name(name), canonical);
         }
     }
 }

@@ -1,9 +1,9 @@
-//! Sends a request: one time limit per attempt, redirects followed without secrets, failures tried again.
+//! Sends a request with a timeout per attempt, retries, and redirects that do not leak secrets.
 //!
 //! ```text
-//! attempt ─> exchange ─> 3xx: next exchange (secrets only within one origin)
+//! attempt ─> request ──> 3xx: next request (secrets only within one origin)
 //!    ^          │
-//!    └─ wait <──┴─ no connection, 429, 5xx: again, if repeating is harmless and attempts are left
+//!    └─ wait <──┴─ no connection, 429, 5xx: retry, if that is safe and attempts remain
 //! ```
 
 use std::time::Duration;
@@ -15,158 +15,170 @@ use reqwest::{
 };
 
 use super::{
-    confined::Client,
-    error::{sending, shown, timeout, uncertain},
-    exchange::Secret,
-    message::Message,
-    origin::Origins,
-    rate::{Gate, RATE_LIMITED},
-    response::{Answer, read_body},
+    error::{after_redirect, from_reqwest, redacted_url, timeout},
+    executor::AuthHeader,
+    origin::AllowedOrigins,
+    policy_client::PolicyClient,
+    prepared_request::PreparedRequest,
+    rate::{RATE_LIMITED, RateLimitGate},
+    response::{BufferedResponse, read_body},
     throttling,
 };
 
-/// How many redirects are followed.
+/// The maximum number of redirects to follow.
 const MAX_REDIRECTS: usize = 10;
-/// The longest wait before another attempt; a server that asks for more gets no other attempt.
-const MAX_WAIT: Duration = Duration::from_secs(60);
+/// The maximum delay before a retry. If the server requests a longer one, the request is not retried.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
-/// How requests are sent.
+/// Sends requests with the timeout, size limit, redirect and retry settings of a node.
 #[derive(Clone, Debug)]
-pub(super) struct Sending {
+pub(super) struct RequestSender {
     pub(super) timeout: Duration,
-    pub(super) most: usize,
-    /// The character set of answers, if the config says so.
+    pub(super) max_response_bytes: usize,
+    /// The character set of responses from the config, if any.
     pub(super) encoding: Option<&'static encoding_rs::Encoding>,
-    pub(super) follow: bool,
+    pub(super) follow_redirects: bool,
     pub(super) retries: u32,
     pub(super) backoff: Duration,
-    /// Where requests may go; anywhere without it.
-    pub(super) within: Option<Origins>,
-    /// What every request waits at.
-    pub(super) gate: Option<Gate>,
+    /// The origins that requests may access. `None` allows all.
+    pub(super) allowed_origins: Option<AllowedOrigins>,
+    /// The rate limit that every request must pass.
+    pub(super) gate: Option<RateLimitGate>,
 }
 
-impl Sending {
-    /// Sends `message` with the header `secret` and gives the answer, whatever its status.
+impl RequestSender {
+    /// Sends `request` with the header `secret` and returns the response, regardless of its status.
     ///
     /// # Errors
-    /// What the last attempt failed with.
+    /// The error of the last attempt.
     pub(super) async fn send(
         &self,
-        client: &Client,
-        message: Message,
-        secret: Option<Secret>,
+        client: &PolicyClient,
+        request: PreparedRequest,
+        secret: Option<AuthHeader>,
         cx: &Context,
-    ) -> Result<Answer> {
+    ) -> Result<BufferedResponse> {
         let mut attempt = 0;
         let mut waited = Duration::ZERO;
         loop {
             cx.check()?;
-            let outcome = self.attempt(client, message.clone(), secret.clone(), &mut waited, cx).await;
-            let again = attempt < self.retries && worth_another(&outcome, message.harmless);
+            let outcome = self.attempt(client, request.clone(), secret.clone(), &mut waited, cx).await;
+            let should_retry = attempt < self.retries && is_retryable(&outcome, request.idempotent);
             let wait = match &outcome {
-                Ok(answer) => throttling::wait(answer.status, &answer.headers, cx),
+                Ok(response) => throttling::requested_delay(response.status, &response.headers, cx),
                 Err(_) => None,
             };
-            let wait = wait.unwrap_or_else(|| self.pause(attempt));
-            if !again || wait > MAX_WAIT || cx.deadline().is_some_and(|left| left <= wait) {
-                return outcome.map(|answer| Answer { waited, ..answer });
+            let wait = wait.unwrap_or_else(|| self.retry_delay(attempt));
+            if !should_retry
+                || wait > MAX_RETRY_DELAY
+                || cx.deadline().is_some_and(|remaining| remaining <= wait)
+            {
+                return outcome.map(|response| BufferedResponse { waited, ..response });
             }
             attempt += 1;
-            tracing::debug!(url = shown(&message.url), attempt, ?wait, "an HTTP request is tried again");
+            tracing::debug!(url = redacted_url(&request.url), attempt, ?wait, "retrying HTTP request");
             tokio::time::sleep(wait).await;
         }
     }
 
-    /// The wait after attempt number `attempt`, from 0, where the server asks for none.
-    fn pause(&self, attempt: u32) -> Duration {
-        self.backoff.saturating_mul(1 << attempt.min(16)).min(MAX_WAIT)
+    /// Returns the backoff after the zero-based `attempt`, for use when the server requests no delay.
+    fn retry_delay(&self, attempt: u32) -> Duration {
+        self.backoff.saturating_mul(1 << attempt.min(16)).min(MAX_RETRY_DELAY)
     }
 
-    /// One request and the redirects that it leads to. The time at the gate is added to `waited` and does not count.
+    /// Sends one request and follows its redirects. Time spent at the gate is added to `waited` and does not count
+    /// towards the timeout.
     ///
     /// # Errors
-    /// Code `http.in_doubt` once a redirect has answered a request that may not be repeated: what it asked for may be
-    /// done.
+    /// Code `http.in_doubt` if a non-idempotent request fails after a redirect, because the server may have executed
+    /// it.
     async fn attempt(
         &self,
-        client: &Client,
-        message: Message,
-        secret: Option<Secret>,
+        client: &PolicyClient,
+        request: PreparedRequest,
+        secret: Option<AuthHeader>,
         waited: &mut Duration,
         cx: &Context,
-    ) -> Result<Answer> {
-        let harmless = message.harmless;
+    ) -> Result<BufferedResponse> {
+        let idempotent = request.idempotent;
         let has_secret_url =
-            kailash_core::secrets::mask_urls(message.url.to_string()) != message.url.as_str();
+            kailash_core::secrets::mask_urls(request.url.to_string()) != request.url.as_str();
         let mut redirected = false;
-        match self.hops(client, message, secret, waited, &mut redirected, cx).await {
-            Ok(answer) => Ok(Answer { redirected, has_secret_url, ..answer }),
-            Err(error) if redirected && !harmless => Err(uncertain(error)),
+        match self.send_and_follow(client, request, secret, waited, &mut redirected, cx).await {
+            Ok(response) => Ok(BufferedResponse { redirected, has_secret_url, ..response }),
+            Err(error) if redirected && !idempotent => Err(after_redirect(error)),
             Err(error) => Err(error),
         }
     }
 
-    /// As [`Self::attempt`], but for its errors; `redirected` becomes true with the first redirect.
-    async fn hops(
+    /// As [`Self::attempt`], but returns errors unchanged. Sets `redirected` at the first redirect.
+    async fn send_and_follow(
         &self,
-        client: &Client,
-        mut message: Message,
-        mut secret: Option<Secret>,
+        client: &PolicyClient,
+        mut request: PreparedRequest,
+        mut secret: Option<AuthHeader>,
         waited: &mut Duration,
         redirected: &mut bool,
         cx: &Context,
-    ) -> Result<Answer> {
-        let mut took = Duration::ZERO;
+    ) -> Result<BufferedResponse> {
+        let mut elapsed = Duration::ZERO;
         for _ in 0..=MAX_REDIRECTS {
-            if let Some(origins) = &self.within {
-                origins.check(&message.url)?;
+            if let Some(origins) = &self.allowed_origins {
+                origins.check(&request.url)?;
             }
             if let Some(gate) = &self.gate {
-                *waited += gate.pass(&message.url).await?;
+                *waited += gate.acquire(&request.url).await?;
             }
-            let began = cx.clock().monotonic();
-            let hop =
-                tokio::time::timeout(self.timeout.saturating_sub(took), self.hop(client, &message, &secret));
+            let started = cx.clock().monotonic();
+            let hop = tokio::time::timeout(
+                self.timeout.saturating_sub(elapsed),
+                self.hop(client, &request, &secret),
+            );
             let hop = hop
                 .await
-                .unwrap_or_else(|_| Err(timeout(&message.url, Some(self.timeout), message.harmless)))?;
-            took += cx.clock().monotonic().saturating_since(began);
+                .unwrap_or_else(|_| Err(timeout(&request.url, Some(self.timeout), request.idempotent)))?;
+            elapsed += cx.clock().monotonic().saturating_since(started);
             match hop {
-                Hop::Moved(status, next) => {
+                HopOutcome::Redirect(status, next) => {
                     *redirected = true;
-                    redirect(&mut message, &mut secret, status, next);
+                    apply_redirect(&mut request, &mut secret, status, next);
                 }
-                Hop::Arrived(answer) => {
+                HopOutcome::Final(response) => {
                     if let Some(gate) = &self.gate {
-                        let wait = throttling::wait(answer.status, &answer.headers, cx);
-                        gate.heard(&message.url, answer.effective_status(), wait);
+                        let wait = throttling::requested_delay(response.status, &response.headers, cx);
+                        gate.record_response(&request.url, response.effective_status(), wait);
                     }
-                    return Ok(Answer { took, ..answer });
+                    return Ok(BufferedResponse { elapsed, ..response });
                 }
             }
         }
-        let message = format!("more than {MAX_REDIRECTS} redirects, the last one to {}", shown(&message.url));
+        let message =
+            format!("more than {MAX_REDIRECTS} redirects, the last one to {}", redacted_url(&request.url));
         Err(Error::new(ErrorKind::Limit, "http.redirects", message).with_retry(Retry::Never))
     }
 
-    /// One request with its answer.
-    async fn hop(&self, client: &Client, message: &Message, secret: &Option<Secret>) -> Result<Hop> {
-        let response = exchange(client, message, secret.as_ref()).await?;
+    /// Sends one request and reads its response.
+    async fn hop(
+        &self,
+        client: &PolicyClient,
+        request: &PreparedRequest,
+        secret: &Option<AuthHeader>,
+    ) -> Result<HopOutcome> {
+        let response = send_once(client, request, secret.as_ref()).await?;
         let status = response.status();
-        if let Some(next) = self.follow.then(|| next_url(&response)).flatten() {
-            return next.map(|next| Hop::Moved(status, next));
+        if let Some(next) = self.follow_redirects.then(|| next_url(&response)).flatten() {
+            return next.map(|next| HopOutcome::Redirect(status, next));
         }
         let (headers, url) = (response.headers().clone(), response.url().clone());
-        let body = read_body(response, self.most, message.harmless).await?;
-        let (took, waited) = (Duration::ZERO, Duration::ZERO);
+        let body = read_body(response, self.max_response_bytes, request.idempotent).await?;
+        let (elapsed, waited) = (Duration::ZERO, Duration::ZERO);
         let encoding = self.encoding;
-        Ok(Hop::Arrived(Answer {
+        Ok(HopOutcome::Final(BufferedResponse {
             status,
             headers,
             url,
             body,
-            took,
+            elapsed,
             waited,
             redirected: false,
             has_secret_url: false,
@@ -175,30 +187,30 @@ impl Sending {
     }
 }
 
-/// What one request led to.
-enum Hop {
-    Moved(StatusCode, Url),
-    Arrived(Answer),
+/// The outcome of one request in a redirect chain.
+enum HopOutcome {
+    Redirect(StatusCode, Url),
+    Final(BufferedResponse),
 }
 
-/// Sends `message` as it is and gives the answer as soon as its head is there.
-pub(super) async fn exchange(
-    client: &Client,
-    message: &Message,
-    secret: Option<&Secret>,
+/// Sends `request` unchanged and returns the response as soon as its head has arrived.
+pub(super) async fn send_once(
+    client: &PolicyClient,
+    request: &PreparedRequest,
+    secret: Option<&AuthHeader>,
 ) -> Result<Response> {
-    let mut headers = message.headers.clone();
+    let mut headers = request.headers.clone();
     if let Some((name, value)) = secret {
         headers.insert(name, value.clone());
     }
-    let mut request = client.request(message.method.clone(), &message.url)?.headers(headers);
-    if let Some(body) = &message.body {
-        request = request.body(body.clone());
+    let mut builder = client.request(request.method.clone(), &request.url)?.headers(headers);
+    if let Some(body) = &request.body {
+        builder = builder.body(body.clone());
     }
-    request.send().await.map_err(|error| sending(error, &message.url, message.harmless))
+    builder.send().await.map_err(|error| from_reqwest(error, &request.url, request.idempotent))
 }
 
-/// Where a redirect leads.
+/// Returns the target of a redirect.
 fn next_url(response: &Response) -> Option<Result<Url>> {
     if !matches!(response.status().as_u16(), 301 | 302 | 303 | 307 | 308) {
         return None;
@@ -207,50 +219,55 @@ fn next_url(response: &Response) -> Option<Result<Url>> {
     let next = location.to_str().ok().and_then(|location| response.url().join(location).ok());
     let next = next.filter(|url| matches!(url.scheme(), "http" | "https"));
     Some(next.ok_or_else(|| {
-        Error::new(ErrorKind::Invalid, "http.redirect", "a redirect leads to no address of http or https")
-            .at(shown(response.url()))
+        Error::new(ErrorKind::Invalid, "http.redirect", "the redirect target is not an http or https URL")
+            .at(redacted_url(response.url()))
     }))
 }
 
-/// Turns `message` to `next` (RFC 9110, 15.4). What proves who sends it stays behind when the origin changes.
-fn redirect(message: &mut Message, secret: &mut Option<Secret>, status: StatusCode, next: Url) {
+/// Redirects `request` to `next` (RFC 9110, 15.4). Removes the credentials if the origin changes.
+fn apply_redirect(
+    request: &mut PreparedRequest,
+    secret: &mut Option<AuthHeader>,
+    status: StatusCode,
+    next: Url,
+) {
     let becomes_get = match status.as_u16() {
-        303 => message.method != Method::HEAD,
-        301 | 302 => message.method == Method::POST,
+        303 => request.method != Method::HEAD,
+        301 | 302 => request.method == Method::POST,
         _ => false,
     };
     if becomes_get {
-        message.method = Method::GET;
-        message.body = None;
-        message.headers.remove(CONTENT_TYPE);
-        message.headers.remove(CONTENT_LENGTH);
+        request.method = Method::GET;
+        request.body = None;
+        request.headers.remove(CONTENT_TYPE);
+        request.headers.remove(CONTENT_LENGTH);
     }
-    if next.origin() != message.url.origin() {
+    if next.origin() != request.url.origin() {
         *secret = None;
-        leave_origin(&mut message.headers);
+        strip_secret_headers(&mut request.headers);
     }
-    message.url = next;
+    request.url = next;
 }
 
-/// Takes out what proves who sends a request, before it goes to another origin.
-pub(super) fn leave_origin(headers: &mut HeaderMap) {
-    let secret: Vec<_> = headers.keys().filter(|name| is_secret_name(name.as_str())).cloned().collect();
-    for name in secret {
+/// Removes the headers with credentials before a request goes to another origin.
+pub(super) fn strip_secret_headers(headers: &mut HeaderMap) {
+    let secret_names: Vec<_> = headers.keys().filter(|name| is_secret_name(name.as_str())).cloned().collect();
+    for name in secret_names {
         headers.remove(name);
     }
 }
 
-/// Whether another attempt may do better and can do no harm.
-fn worth_another(outcome: &Result<Answer>, repeatable: bool) -> bool {
+/// Returns whether a retry may succeed and is safe.
+fn is_retryable(outcome: &Result<BufferedResponse>, idempotent: bool) -> bool {
     match outcome {
-        Ok(answer) => {
-            let status = answer.effective_status();
-            repeatable && (status == StatusCode::TOO_MANY_REQUESTS || status.is_server_error())
+        Ok(response) => {
+            let status = response.effective_status();
+            idempotent && (status == StatusCode::TOO_MANY_REQUESTS || status.is_server_error())
         }
-        // Without a connection nothing was sent, unless a redirect came before: then the code is another one.
+        // Without a connection, nothing was sent. After a redirect, a non-idempotent request has a different code.
         Err(error) if error.code() == "http.connect" => true,
         Err(error) if error.code() == RATE_LIMITED => false,
-        Err(error) => repeatable && error.retry() != Retry::Never,
+        Err(error) => idempotent && error.retry() != Retry::Never,
     }
 }
 
@@ -259,21 +276,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_up_to_the_longest_and_never_give_up() {
-        let sending = Sending {
+    fn backoff_doubles_up_to_the_maximum_without_overflow() {
+        let sender = RequestSender {
             timeout: Duration::from_secs(1),
-            most: 1,
+            max_response_bytes: 1,
             encoding: None,
-            follow: true,
+            follow_redirects: true,
             retries: u32::MAX,
             backoff: Duration::from_millis(500),
-            within: None,
+            allowed_origins: None,
             gate: None,
         };
-        assert_eq!(sending.pause(0), Duration::from_millis(500));
-        assert_eq!(sending.pause(3), Duration::from_secs(4));
+        assert_eq!(sender.retry_delay(0), Duration::from_millis(500));
+        assert_eq!(sender.retry_delay(3), Duration::from_secs(4));
         for attempt in [7, 16, u32::MAX] {
-            assert_eq!(sending.pause(attempt), MAX_WAIT);
+            assert_eq!(sender.retry_delay(attempt), MAX_RETRY_DELAY);
         }
     }
 }

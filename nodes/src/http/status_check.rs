@@ -1,4 +1,4 @@
-//! When a status other than 2xx fails a node.
+//! Decides whether a status other than 2xx fails a node.
 
 use kailash_core::node::{Context, Setup};
 
@@ -7,14 +7,14 @@ use kailash_core::node::{Context, Setup};
 pub(super) enum StatusCheck {
     Always,
     Never,
-    /// In a flow in which no link carries the status: the item would be lost and counted as a success.
+    /// Only in a flow where no link carries the status. Otherwise the item would be lost but counted as a success.
     #[default]
     IfDiscarded,
 }
 
 impl StatusCheck {
-    /// The check for `raise_for_status`, which is false also if the config leaves it out.
-    pub(super) fn of(raise_for_status: bool, setup: &Setup<'_>) -> Self {
+    /// Selects the check for `raise_for_status`, distinguishing an explicit false from an omitted field.
+    pub(super) fn from_config(raise_for_status: bool, setup: &Setup<'_>) -> Self {
         match (raise_for_status, setup.config.get("raise_for_status")) {
             (true, _) => Self::Always,
             (false, Some(_)) => Self::Never,
@@ -22,12 +22,12 @@ impl StatusCheck {
         }
     }
 
-    /// Whether the node fails. `reports` are the outputs in which it reports the status.
-    pub(super) fn fails(self, reports: &[&str], cx: &Context) -> bool {
+    /// Returns whether the node fails. `status_outputs` are the outputs that report the status.
+    pub(super) fn fails(self, status_outputs: &[&str], cx: &Context) -> bool {
         match self {
             Self::Always => true,
             Self::Never => false,
-            Self::IfDiscarded => reports.iter().all(|output| cx.discards(output)),
+            Self::IfDiscarded => status_outputs.iter().all(|output| cx.discards(output)),
         }
     }
 }

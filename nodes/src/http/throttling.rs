@@ -1,4 +1,4 @@
-//! How a server reports that a client sends too many requests, and when it may send again.
+//! Parses the rate limit signals of a server: status 429 or 403, `Retry-After` and rate limit headers.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use reqwest::{
     header::{DATE, HeaderMap, RETRY_AFTER},
 };
 
-/// How the names of rate limit headers begin.
-const PREFIXES: [&str; 3] = ["x-ratelimit", "x-rate-limit", "ratelimit"];
-/// A reset from this number on is a Unix time in seconds, and from a thousand times as much in milliseconds.
-const UNIX_TIME: f64 = 1e9;
+/// The name prefixes of rate limit headers.
+const HEADER_PREFIXES: [&str; 3] = ["x-ratelimit", "x-rate-limit", "ratelimit"];
+/// A reset value of at least this is a Unix time in seconds. From 1000 times this, it is in milliseconds.
+const MIN_UNIX_SECONDS: f64 = 1e9;
 
-/// The status that an answer stands for. Some services, such as GitHub, report a rate limit as 403: that counts as 429.
+/// Returns the status, with 429 instead of a 403 that reports a rate limit, as GitHub and other services send it.
 pub(super) fn effective_status(status: StatusCode, headers: &HeaderMap) -> StatusCode {
     match status {
         StatusCode::FORBIDDEN if headers.contains_key(RETRY_AFTER) || is_exhausted(headers) => {
@@ -23,14 +23,14 @@ pub(super) fn effective_status(status: StatusCode, headers: &HeaderMap) -> Statu
     }
 }
 
-/// The wait that the server asks for: by `Retry-After`, or else until the exhausted rate limit is reset.
-pub(super) fn wait(status: StatusCode, headers: &HeaderMap, cx: &Context) -> Option<Duration> {
+/// Returns the delay that the server requests: `Retry-After`, or else the time until the exhausted rate limit resets.
+pub(super) fn requested_delay(status: StatusCode, headers: &HeaderMap, cx: &Context) -> Option<Duration> {
     let is_limited =
         effective_status(status, headers) == StatusCode::TOO_MANY_REQUESTS && is_exhausted(headers);
     retry_after(headers, cx).or_else(|| is_limited.then(|| until_reset(headers, cx))?)
 }
 
-/// `Retry-After`: seconds, or a date (RFC 9110, 10.2.3).
+/// Parses `Retry-After` as seconds or as a date (RFC 9110, 10.2.3).
 fn retry_after(headers: &HeaderMap, cx: &Context) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     if let Ok(seconds) = text.parse::<u64>() {
@@ -41,27 +41,27 @@ fn retry_after(headers: &HeaderMap, cx: &Context) -> Option<Duration> {
 }
 
 fn is_exhausted(headers: &HeaderMap) -> bool {
-    number(headers, "remaining") == Some(0.0)
+    header_number(headers, "remaining") == Some(0.0)
 }
 
-/// The time until the rate limit is reset; none if that is past.
+/// Returns the time until the rate limit resets, or `None` if that time has passed.
 fn until_reset(headers: &HeaderMap, cx: &Context) -> Option<Duration> {
     let now = server_time(headers, cx) as f64 / 1e3;
-    let seconds = match number(headers, "reset")? {
-        millis if millis >= UNIX_TIME * 1e3 => millis / 1e3 - now,
-        seconds if seconds >= UNIX_TIME => seconds - now,
+    let seconds = match header_number(headers, "reset")? {
+        millis if millis >= MIN_UNIX_SECONDS * 1e3 => millis / 1e3 - now,
+        seconds if seconds >= MIN_UNIX_SECONDS => seconds - now,
         seconds => seconds,
     };
     Duration::try_from_secs_f64(seconds).ok().filter(|wait| !wait.is_zero())
 }
 
-/// The number in the rate limit header whose name ends in `field`.
-fn number(headers: &HeaderMap, field: &str) -> Option<f64> {
-    let value = PREFIXES.iter().find_map(|prefix| headers.get(format!("{prefix}-{field}")))?;
+/// Parses the rate limit header whose name ends in `field`.
+fn header_number(headers: &HeaderMap, field: &str) -> Option<f64> {
+    let value = HEADER_PREFIXES.iter().find_map(|prefix| headers.get(format!("{prefix}-{field}")))?;
     value.to_str().ok()?.trim().parse().ok()
 }
 
-/// The server's time in Unix milliseconds, or else that of this device, whose clock may be far off.
+/// Returns the server's time in Unix milliseconds. Falls back to the local clock, which may be far off.
 fn server_time(headers: &HeaderMap, cx: &Context) -> i64 {
     let date = headers.get(DATE).and_then(|date| unix_millis(date.to_str().ok()?));
     date.unwrap_or_else(|| cx.clock().now().unix_millis())

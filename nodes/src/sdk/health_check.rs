@@ -39,7 +39,7 @@ pub(super) fn spec() -> Spec {
 
 pub(super) fn build(cx: &BuildContext<'_>) -> Result<Body> {
     #[cfg(feature = "http")]
-    let client = crate::http::HttpClient::of(cx.services);
+    let client = crate::http::HttpClient::from_services(cx.services);
     #[cfg(not(feature = "http"))]
     let client = cx.node.clone();
     let policy = NodePolicy::of(cx.services);
@@ -136,7 +136,7 @@ impl Prober {
         let method = service.get("method").and_then(Value::as_str).unwrap_or("GET");
         let nothing = Map::new();
         let headers = service.get("headers").and_then(Value::as_map).unwrap_or(&nothing);
-        let (status, time) = crate::http::ask_status(&self.client, method, url, headers, cx).await?;
+        let (status, time) = crate::http::fetch_status(&self.client, method, url, headers, cx).await?;
         let expected = match service.get("expected_status") {
             None | Some(Value::Null) => vec![200],
             Some(Value::List(several)) => several.iter().filter_map(Value::as_u64).collect(),

@@ -22,7 +22,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{multipart::Parts, picture::is_jpeg};
 use crate::{
-    http::{HttpClient, error, parts::url},
+    http::{HttpClient, error, parts::parse_url},
     seconds::{check_seconds, seconds},
 };
 
@@ -61,16 +61,16 @@ impl NodeType for MjpegCamera {
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         check_seconds(setup, "timeout_s", self.timeout_s);
         match setup.config.get("url").and_then(Value::as_str) {
-            Some(text) => url(text).map(drop).map_err(|error| error.at("url")),
+            Some(text) => parse_url(text).map(drop).map_err(|error| error.at("url")),
             None => Ok(()),
         }
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let client = HttpClient::of(cx.services);
+        let client = HttpClient::from_services(cx.services);
         let patience = seconds(self.timeout_s)?;
         Ok(Body::source(move |mut inputs: Inputs, _: &Context| {
-            let camera = Camera { client: client.clone(), url: url(&inputs.text(0)?)?, patience };
+            let camera = Camera { client: client.clone(), url: parse_url(&inputs.text(0)?)?, patience };
             Ok(Box::new(Watching { camera, connection: None }) as Box<dyn Source>)
         }))
     }
@@ -105,7 +105,7 @@ impl Camera {
         let request = self.client.get(cx).await?.request(reqwest::Method::GET, &self.url)?;
         let answered = timeout(self.patience, request.send()).await;
         let answered = answered.map_err(|_| error::timeout(&self.url, Some(self.patience), true))?;
-        let response = answered.map_err(|error| error::sending(error, &self.url, true))?;
+        let response = answered.map_err(|error| error::from_reqwest(error, &self.url, true))?;
         if !response.status().is_success() {
             return Err(error::status(response.status(), response.headers(), &self.url, None, true, false));
         }
@@ -119,7 +119,7 @@ impl Camera {
     }
 
     fn failure(&self, kind: ErrorKind, code: &'static str, message: &str) -> Error {
-        Error::new(kind, code, message).at(error::shown(&self.url))
+        Error::new(kind, code, message).at(error::redacted_url(&self.url))
     }
 }
 
@@ -149,7 +149,7 @@ impl Source for Watching {
         };
         let left = camera.patience.saturating_sub(connection.seen.elapsed());
         let piece = match timeout(left.min(PAUSE), connection.response.chunk()).await {
-            Ok(piece) => piece.map_err(|error| error::sending(error, &camera.url, true))?,
+            Ok(piece) => piece.map_err(|error| error::from_reqwest(error, &camera.url, true))?,
             Err(_) if left > PAUSE => return Ok(Progress::More),
             Err(_) => {
                 let message = format!("no picture came for {:?}", camera.patience);
@@ -159,7 +159,8 @@ impl Source for Watching {
         let Some(piece) = piece else {
             return Err(camera.failure(ErrorKind::Unavailable, "camera.closed", "the camera hung up"));
         };
-        let pictures = connection.pictures(&piece).map_err(|error| error.at(error::shown(&camera.url)))?;
+        let pictures =
+            connection.pictures(&piece).map_err(|error| error.at(error::redacted_url(&camera.url)))?;
         if !pictures.is_empty() {
             out.emit(0, pictures).await?;
             connection.seen = Instant::now();
@@ -190,7 +191,7 @@ mod tests {
     /// Watches a camera that sends two pictures, and then hangs up or only stays.
     async fn watching(stays: bool) -> Watching {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = url(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
+        let url = parse_url(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
         tokio::spawn(async move {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut request = [0; 4096];

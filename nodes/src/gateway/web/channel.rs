@@ -1,8 +1,8 @@
-//! One stream as it is shown.
+//! Publishes the items of one stream to its viewers.
 //!
 //! ```text
-//! item ──> latest (watch) ─────> whoever asks; videos, woken by each picture
-//!      └─> events (broadcast) ─> whoever wants every item, and is told how many it missed
+//! item ──> latest (watch) ─────> single requests; videos, notified of each image
+//!      └─> events (broadcast) ─> readers of every item, with a count of the items that they missed
 //! ```
 
 use std::time::Instant;
@@ -16,131 +16,131 @@ use kailash_core::{
 use serde::Serialize;
 use tokio::sync::{broadcast, watch};
 
-use super::{json::Shown, pace::Pace, picture::Picture};
+use super::{image::EncodedImage, json::JsonView, rate_meter::RateMeter};
 
-/// How many events wait for a slow reader before it misses some.
-pub(super) const MAX_WAITING: usize = 1024;
+/// The number of events queued for a slow reader before it misses some.
+pub(super) const MAX_QUEUED_EVENTS: usize = 1024;
 
-/// One stream as it is shown.
-pub(super) struct Channel {
+/// The latest state and the event broadcast of one stream.
+pub(super) struct StreamChannel {
     pub(super) name: Text,
-    began: Instant,
-    latest: watch::Sender<Latest>,
+    started: Instant,
+    latest: watch::Sender<StreamSnapshot>,
     events: broadcast::Sender<Event>,
 }
 
-/// What came last.
+/// The latest state of a stream.
 #[derive(Default)]
-pub(super) struct Latest {
+pub(super) struct StreamSnapshot {
     items: u64,
-    pace: Pace,
-    pub(super) newest: Option<Newest>,
-    /// The newest picture. Other items may have come behind it.
-    pub(super) picture: Option<Picture>,
+    rate: RateMeter,
+    pub(super) newest: Option<NewestItem>,
+    /// The newest image. Other items may have arrived after it.
+    pub(super) image: Option<EncodedImage>,
 }
 
-/// The newest item.
-pub(super) struct Newest {
+/// The newest item of a stream.
+pub(super) struct NewestItem {
     number: u64,
-    /// When it was made, or came if that is not known.
+    /// The creation time of the item, or its arrival time if that is unknown.
     at: Timestamp,
-    pub(super) is_picture: bool,
-    /// What is told of it in JSON.
+    pub(super) is_image: bool,
+    /// The part of the item that is sent as JSON.
     pub(super) value: Value,
     meta: Option<Value>,
 }
 
-/// An item as events tell it.
+/// The JSON payload of the event for an item.
 #[derive(Serialize)]
-struct Told<'a> {
+struct ItemEvent<'a> {
     stream: &'a str,
     at: Timestamp,
     picture: bool,
-    value: Shown<'a>,
-    meta: Option<Shown<'a>>,
+    value: JsonView<'a>,
+    meta: Option<JsonView<'a>>,
 }
 
-/// How a stream stands.
+/// An entry of `GET /streams`.
 #[derive(Serialize)]
-pub(super) struct Standing<'a> {
+pub(super) struct StreamStatus<'a> {
     name: &'a str,
     items: u64,
     per_second: f64,
-    /// When the newest item was made, and how many seconds ago: the clocks of viewers may be wrong.
+    /// The creation time of the newest item. `age_s` is its age in seconds, because the clock of a viewer may be wrong.
     at: Option<Timestamp>,
     age_s: Option<f64>,
     pictures: bool,
 }
 
-impl Newest {
-    fn event(&self, stream: &str) -> Event {
-        let (at, picture) = (self.at, self.is_picture);
-        let (value, meta) = (Shown(&self.value), self.meta.as_ref().map(Shown));
+impl NewestItem {
+    fn to_event(&self, stream: &str) -> Event {
+        let (at, is_image) = (self.at, self.is_image);
+        let (value, meta) = (JsonView(&self.value), self.meta.as_ref().map(JsonView));
         let event = Event::default().id(self.number.to_string());
-        let event = event.json_data(Told { stream, at, picture, value, meta });
+        let event = event.json_data(ItemEvent { stream, at, picture: is_image, value, meta });
         event.unwrap_or_else(|error| Event::default().comment(error.to_string()))
     }
 }
 
-impl Channel {
-    /// A stream of which nothing came yet.
+impl StreamChannel {
+    /// Creates a stream without items.
     pub(super) fn new(name: Text) -> Self {
-        let (latest, events) = (watch::Sender::default(), broadcast::Sender::new(MAX_WAITING));
-        Self { name, began: Instant::now(), latest, events }
+        let (latest, events) = (watch::Sender::default(), broadcast::Sender::new(MAX_QUEUED_EVENTS));
+        Self { name, started: Instant::now(), latest, events }
     }
 
-    /// Shows an item to everybody.
-    pub(super) fn show(&self, item: &Item) {
+    /// Publishes an item to all viewers.
+    pub(super) fn publish(&self, item: &Item) {
         let at = item.origin.map_or_else(|| SystemClock::default().now(), |origin| origin.at);
-        let (picture, value) = Picture::split(&item.value);
-        let (is_picture, meta) = (picture.is_some(), item.meta.clone().map(Value::Map));
+        let (image, value) = EncodedImage::split(&item.value);
+        let (is_image, meta) = (image.is_some(), item.meta.clone().map(Value::Map));
         self.latest.send_if_modified(|latest| {
             latest.items += 1;
-            latest.pace.count(self.began.elapsed());
-            let newest = Newest { number: latest.items, at, is_picture, value, meta };
+            latest.rate.record(self.started.elapsed());
+            let newest = NewestItem { number: latest.items, at, is_image, value, meta };
             if self.events.receiver_count() > 0 {
-                // Whoever listened may have left just now.
-                drop(self.events.send(newest.event(&self.name)));
+                // The last reader may have just disconnected.
+                drop(self.events.send(newest.to_event(&self.name)));
             }
             latest.newest = Some(newest);
-            if is_picture {
-                latest.picture = picture;
+            if is_image {
+                latest.image = image;
             }
-            // Only videos wait for a change.
-            is_picture
+            // Only video streams watch for changes.
+            is_image
         });
     }
 
-    /// What came last.
-    pub(super) fn latest(&self) -> watch::Ref<'_, Latest> {
+    /// Returns the latest state.
+    pub(super) fn latest(&self) -> watch::Ref<'_, StreamSnapshot> {
         self.latest.borrow()
     }
 
-    /// Wakes its holder whenever a picture came, at first also for one that is there.
-    pub(super) fn pictures(&self) -> watch::Receiver<Latest> {
+    /// Returns a receiver that is notified of each new image, and initially of the current one.
+    pub(super) fn watch_images(&self) -> watch::Receiver<StreamSnapshot> {
         let mut latest = self.latest.subscribe();
         latest.mark_changed();
         latest
     }
 
-    /// The newest item, and all that come behind it.
-    pub(super) fn events(&self) -> (Option<Event>, broadcast::Receiver<Event>) {
-        // No item comes between the two while this is borrowed.
+    /// Returns the event of the newest item, and a receiver for all later events.
+    pub(super) fn subscribe(&self) -> (Option<Event>, broadcast::Receiver<Event>) {
+        // While this borrow is held, no item can arrive between the snapshot and the subscription.
         let latest = self.latest.borrow();
-        (latest.newest.as_ref().map(|newest| newest.event(&self.name)), self.events.subscribe())
+        (latest.newest.as_ref().map(|newest| newest.to_event(&self.name)), self.events.subscribe())
     }
 
-    /// How it stands.
-    pub(super) fn standing(&self) -> Standing<'_> {
+    /// Returns the status of the stream.
+    pub(super) fn status(&self) -> StreamStatus<'_> {
         let (latest, now) = (self.latest.borrow(), SystemClock::default().now());
         let at = latest.newest.as_ref().map(|newest| newest.at);
-        Standing {
+        StreamStatus {
             name: &self.name,
             items: latest.items,
-            per_second: latest.pace.per_second(self.began.elapsed()),
+            per_second: latest.rate.per_second(self.started.elapsed()),
             at,
             age_s: at.map(|at| now.saturating_since(at).as_secs_f64()),
-            pictures: latest.picture.is_some(),
+            pictures: latest.image.is_some(),
         }
     }
 }

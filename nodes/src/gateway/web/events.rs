@@ -1,4 +1,4 @@
-//! Every item as a server-sent event, for as long as a reader keeps up.
+//! Sends every item as a server-sent event, as long as the reader keeps up.
 
 use std::{convert::Infallible, slice, time::Duration};
 
@@ -15,55 +15,58 @@ use serde_json::json;
 use tokio::sync::broadcast::{Receiver, error::RecvError};
 
 use super::{
-    app::{App, Viewer},
-    channel::Channel,
-    problem::Problem,
+    channel::StreamChannel,
+    problem::HttpProblem,
+    routes::{ViewerPermit, WebState},
 };
 
-/// How often a stream without events shows that it is alive.
-const KEEP_ALIVE: Duration = Duration::from_secs(15);
+/// The interval of keep-alive messages on an idle connection.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Somebody who reads the events of one stream.
-struct Reader {
+/// The subscription of a client to the events of one stream.
+struct EventReader {
     stream: Text,
     events: Receiver<Event>,
-    viewer: Viewer,
+    viewer: ViewerPermit,
 }
 
-/// `GET /events`: of all streams over one connection. Browsers allow a page few of them.
-pub(super) async fn of_all(State(app): State<App>) -> Result<Response, Problem> {
-    Ok(told(&app.channels, &app.viewer()?))
+/// `GET /events`: the events of all streams over one connection, because browsers limit the connections of a page.
+pub(super) async fn all_events(State(state): State<WebState>) -> Result<Response, HttpProblem> {
+    Ok(sse_response(&state.channels, &state.acquire_viewer()?))
 }
 
 /// `GET /streams/{name}/events`
-pub(super) async fn of_one(State(app): State<App>, Path(name): Path<String>) -> Result<Response, Problem> {
-    Ok(told(slice::from_ref(app.channel(&name)?), &app.viewer()?))
+pub(super) async fn stream_events(
+    State(state): State<WebState>,
+    Path(name): Path<String>,
+) -> Result<Response, HttpProblem> {
+    Ok(sse_response(slice::from_ref(state.channel(&name)?), &state.acquire_viewer()?))
 }
 
-/// The newest item of each of `channels`, and all that come behind it.
-fn told(channels: &[Channel], viewer: &Viewer) -> Response {
+/// Streams the newest item of each of `channels`, followed by all later items.
+fn sse_response(channels: &[StreamChannel], viewer: &ViewerPermit) -> Response {
     let events = channels.iter().map(|channel| {
-        let (newest, events) = channel.events();
-        let reader = Reader { stream: channel.name.clone(), events, viewer: viewer.clone() };
-        stream::iter(newest).chain(stream::unfold(reader, Reader::next)).boxed()
+        let (newest, events) = channel.subscribe();
+        let reader = EventReader { stream: channel.name.clone(), events, viewer: viewer.clone() };
+        stream::iter(newest).chain(stream::unfold(reader, EventReader::next)).boxed()
     });
     let events = stream::select_all(events).map(Ok::<_, Infallible>);
-    Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response()
+    Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE_INTERVAL)).into_response()
 }
 
-impl Reader {
+impl EventReader {
     async fn next(mut self) -> Option<(Event, Self)> {
         let event = tokio::select! {
-            // What came before the end is told first.
+            // Deliver queued events before the shutdown.
             biased;
             event = self.events.recv() => event,
-            () = self.viewer.ended.cancelled() => return None,
+            () = self.viewer.shutdown.cancelled() => return None,
         };
         let event = match event {
             Ok(event) => event,
             Err(RecvError::Lagged(missed)) => {
-                let told = json!({"stream": self.stream, "missed": missed});
-                Event::default().event("missed").data(told.to_string())
+                let payload = json!({"stream": self.stream, "missed": missed});
+                Event::default().event("missed").data(payload.to_string())
             }
             Err(RecvError::Closed) => return None,
         };

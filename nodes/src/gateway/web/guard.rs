@@ -1,4 +1,4 @@
-//! Who may look: whoever knows the token; without one, whoever calls this machine by an address of its own.
+//! Access control: a token if one is configured, otherwise checks of the `Host` and `Origin` headers.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -21,15 +21,15 @@ use kailash_core::{
 use serde::Deserialize;
 use tokio::task::spawn_blocking;
 
-use super::problem::Problem;
+use super::problem::HttpProblem;
 use crate::{policy::NodePolicy, secret::SecretRef};
 
-/// Notes an address that others can reach if there is no token.
+/// Reports an issue if `listen` is not a loopback address and no token is set.
 pub(crate) fn check_address(setup: &mut Setup<'_>, listen: SocketAddr, token: Option<&SecretRef>) {
     if token.is_none() && !listen.ip().is_loopback() {
-        let message = format!("{listen} can be reached by others, and there is no token");
+        let message = format!("{listen} is not a loopback address, and no token is set");
         let issue = Issue::error("gateway.open", message).at("config.listen");
-        setup.issues.push(issue.hint("say where one is, `token: env:NAME`, or listen on 127.0.0.1"));
+        setup.issues.push(issue.hint("set `token: env:NAME`, or listen on 127.0.0.1"));
     }
 }
 
@@ -44,21 +44,21 @@ pub(crate) fn check_policy(
     token.map_or(Ok(()), |token| policy.check_secret(token))
 }
 
-/// What every request passes first.
+/// Authorizes every request before it reaches a handler.
 #[derive(Clone)]
-pub(crate) struct Guard {
-    /// The hash of the token. Comparing hashes takes as long whatever was sent.
+pub(crate) struct RequestGuard {
+    /// The hash of the token. Comparing hashes takes constant time.
     token: Option<Hash>,
 }
 
-/// What a request may say in its address.
+/// The query parameter that can carry the token.
 #[derive(Deserialize)]
-struct Asked {
+struct TokenQuery {
     token: Option<String>,
 }
 
-impl Guard {
-    /// Reads the token, if there is to be one.
+impl RequestGuard {
+    /// Reads the token, if one is configured.
     ///
     /// # Errors
     /// As [`SecretRef::read_blocking`].
@@ -69,19 +69,21 @@ impl Guard {
         Ok(Self { token: Some(blake3::hash(token.as_bytes())) })
     }
 
-    fn admit(&self, request: &Request) -> Result<(), Problem> {
-        let Some(token) = self.token else { return check_names(request.headers()).map_err(Problem::from) };
-        if sent_token(request).is_some_and(|sent| blake3::hash(sent.as_bytes()) == token) {
+    fn admit(&self, request: &Request) -> Result<(), HttpProblem> {
+        let Some(token) = self.token else {
+            return check_host_and_origin(request.headers()).map_err(HttpProblem::from);
+        };
+        if request_token(request).is_some_and(|sent| blake3::hash(sent.as_bytes()) == token) {
             return Ok(());
         }
-        let error = Error::new(ErrorKind::Denied, "gateway.token", "the token is needed here");
-        let hint = "send `Authorization: Bearer TOKEN`, or add `?token=TOKEN` to the address";
-        Err(Problem::from(error.with_hint(hint)).with_status(StatusCode::UNAUTHORIZED))
+        let error = Error::new(ErrorKind::Denied, "gateway.token", "the token is missing or wrong");
+        let hint = "send `Authorization: Bearer TOKEN`, or add `?token=TOKEN` to the URL";
+        Err(HttpProblem::from(error.with_hint(hint)).with_status(StatusCode::UNAUTHORIZED))
     }
 }
 
-/// Lets a request pass, or answers it.
-pub(crate) async fn check(State(guard): State<Guard>, request: Request, next: Next) -> Response {
+/// Middleware that passes a request on or rejects it.
+pub(crate) async fn check(State(guard): State<RequestGuard>, request: Request, next: Next) -> Response {
     let mut response = match guard.admit(&request) {
         Ok(()) => next.run(request).await,
         Err(problem) => problem.into_response(),
@@ -92,30 +94,30 @@ pub(crate) async fn check(State(guard): State<Guard>, request: Request, next: Ne
     response
 }
 
-/// The token in the head of a request; else that in its address, for pictures in pages, which cannot send a head.
-fn sent_token(request: &Request) -> Option<String> {
+/// Returns the token from the `Authorization` header, or else from the query. Images in a page cannot send headers.
+fn request_token(request: &Request) -> Option<String> {
     let bearer = request.headers().get(AUTHORIZATION).and_then(|value| {
         let (scheme, token) = value.to_str().ok()?.split_once(' ')?;
         scheme.eq_ignore_ascii_case("bearer").then(|| token.to_owned())
     });
-    bearer.or_else(|| Query::<Asked>::try_from_uri(request.uri()).ok()?.0.token)
+    bearer.or_else(|| Query::<TokenQuery>::try_from_uri(request.uri()).ok()?.0.token)
 }
 
-/// Refuses pages from elsewhere, also those that got a name for an address of this machine (DNS rebinding).
-fn check_names(headers: &HeaderMap) -> Result<()> {
+/// Rejects requests from pages of other origins, including those whose name resolves to this machine (DNS rebinding).
+fn check_host_and_origin(headers: &HeaderMap) -> Result<()> {
     let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     let host = text(HOST).unwrap_or_default();
-    let is_own = host.parse::<Authority>().is_ok_and(|called| {
-        let name = called.host().trim_matches(['[', ']']);
+    let is_allowed_host = host.parse::<Authority>().is_ok_and(|authority| {
+        let name = authority.host().trim_matches(['[', ']']);
         name.eq_ignore_ascii_case("localhost") || name.parse::<IpAddr>().is_ok()
     });
-    if !is_own {
-        let error = Error::new(ErrorKind::Denied, "gateway.host", "this host is not called so");
-        return Err(error.with_hint("use its address, or give the node a `token`"));
+    if !is_allowed_host {
+        let error = Error::new(ErrorKind::Denied, "gateway.host", "the Host header does not name this host");
+        return Err(error.with_hint("use an IP address or `localhost`, or set `token` in the node's config"));
     }
     match text(ORIGIN) {
         Some(origin) if origin.split_once("://").is_none_or(|(_, from)| from != host) => {
-            Err(Error::new(ErrorKind::Denied, "gateway.origin", "pages of other origins may not ask"))
+            Err(Error::new(ErrorKind::Denied, "gateway.origin", "cross-origin requests are not allowed"))
         }
         _ => Ok(()),
     }

@@ -1,13 +1,13 @@
-//! Values as JSON for whoever looks: what has no form there, or too long a one, is told by its size.
+//! Serializes values as JSON for viewers. Bytes and arrays are replaced by their size or shape.
 
 use kailash_core::Value;
 use serde::{Serialize, Serializer};
 use serde_json::json;
 
-/// A value as it is shown. Numbers that JSON does not know are null.
-pub(super) struct Shown<'a>(pub(super) &'a Value);
+/// A value as viewers receive it. Non-finite numbers become null.
+pub(super) struct JsonView<'a>(pub(super) &'a Value);
 
-impl Serialize for Shown<'_> {
+impl Serialize for JsonView<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self.0 {
             Value::Float(number) if !number.is_finite() => serializer.serialize_unit(),
@@ -15,8 +15,8 @@ impl Serialize for Shown<'_> {
             Value::Array(array) => {
                 json!({"array": array.numbers().dtype(), "shape": array.shape()}).serialize(serializer)
             }
-            Value::List(items) => serializer.collect_seq(items.iter().map(Shown)),
-            Value::Map(map) => serializer.collect_map(map.iter().map(|(key, item)| (key, Shown(item)))),
+            Value::List(items) => serializer.collect_seq(items.iter().map(JsonView)),
+            Value::Map(map) => serializer.collect_map(map.iter().map(|(key, item)| (key, JsonView(item)))),
             other => other.serialize(serializer),
         }
     }
@@ -29,10 +29,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_json_cannot_hold_is_told_by_its_size() {
+    fn bytes_and_arrays_are_summarized_and_nan_is_null() {
         let array = Array::new(Numbers::F32([0.0; 3].into()));
         let value = value!({"a": [(f64::NAN), 1.5], "b": (Value::bytes(vec![0; 9])), "c": array});
-        let json = serde_json::to_string(&Shown(&value)).unwrap();
+        let json = serde_json::to_string(&JsonView(&value)).unwrap();
         assert_eq!(json, r#"{"a":[null,1.5],"b":{"bytes":9},"c":{"array":"f32","shape":[3]}}"#);
     }
 }

@@ -1,20 +1,20 @@
-//! The interface `web`: a page for people, pictures and JSON for programs, over HTTP/1.
+//! The `web` interface: a page for people, and images and JSON for programs, over HTTP/1.
 //!
 //! ```text
-//! item ──> Channel ──newest──> /streams/NAME, /streams/NAME/video
-//!                  └──each───> /streams/NAME/events, /events ──> the page at /
+//! item ──> StreamChannel ──newest──> /streams/NAME, /streams/NAME/video
+//!                        └──each───> /streams/NAME/events, /events ──> the page at /
 //! ```
-//! However many look, and however slowly, items never wait for them.
+//! Viewers never delay items, however many or slow they are.
 
-mod app;
 mod channel;
 mod events;
 pub(crate) mod guard;
+mod image;
 mod json;
-mod pace;
 mod page;
-mod picture;
 pub(crate) mod problem;
+mod rate_meter;
+mod routes;
 pub(crate) mod server;
 #[cfg(test)]
 mod tests;
@@ -27,49 +27,49 @@ use kailash_core::{Result, node::Item};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use self::{app::App, channel::Channel, guard::Guard};
+use self::{channel::StreamChannel, guard::RequestGuard, routes::WebState};
 use super::{interface::Interface, node::Gateway};
 use crate::secret::SecretRef;
 
-/// How many connections there are at a time; others wait.
+/// The maximum number of concurrent connections. Further connections wait.
 const MAX_CONNECTIONS: usize = 256;
 
-/// The interface `web` at its port.
-pub(super) struct Web {
+/// The `web` interface with its listening socket.
+pub(super) struct WebInterface {
     listener: TcpListener,
     token: Option<SecretRef>,
-    channels: Arc<[Channel]>,
+    channels: Arc<[StreamChannel]>,
 }
 
-impl Web {
-    /// Takes the port of `gateway`.
+impl WebInterface {
+    /// Binds the address of `gateway`.
     ///
     /// # Errors
     /// As [`server::bind`].
     pub(super) fn open(gateway: &Gateway) -> Result<Self> {
         let (address, listener) = server::bind(gateway.listen)?;
-        tracing::info!(url = %format_args!("http://{address}/"), "a gateway shows its streams");
-        let channels = gateway.streams.iter().cloned().map(Channel::new).collect();
+        tracing::info!(url = %format_args!("http://{address}/"), "gateway is listening");
+        let channels = gateway.streams.iter().cloned().map(StreamChannel::new).collect();
         Ok(Self { listener, token: gateway.token.clone(), channels })
     }
 }
 
 #[async_trait]
-impl Interface for Web {
+impl Interface for WebInterface {
     async fn on_item(&self, stream: &str, item: &Item) -> Result<()> {
         if let Some(channel) = self.channels.iter().find(|channel| channel.name == stream) {
-            channel.show(item);
+            channel.publish(item);
         }
         Ok(())
     }
 
     async fn run(&self) -> Result<()> {
-        let guard = Guard::new(self.token.clone()).await?;
-        let ended = CancellationToken::new();
-        // Viewers see the end of their streams when this is dropped, with the gateway.
-        let _end = ended.clone().drop_guard();
-        let routes = app::routes(App::new(Arc::clone(&self.channels), ended.clone()), guard);
-        server::serve(&self.listener, &routes, &ended, MAX_CONNECTIONS).await;
+        let guard = RequestGuard::new(self.token.clone()).await?;
+        let shutdown = CancellationToken::new();
+        // Dropping the gateway drops this guard, which ends the streams of all viewers.
+        let _shutdown_guard = shutdown.clone().drop_guard();
+        let routes = routes::routes(WebState::new(Arc::clone(&self.channels), shutdown.clone()), guard);
+        server::serve(&self.listener, &routes, &shutdown, MAX_CONNECTIONS).await;
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! Errors as clients see them: problem details (RFC 9457).
+//! Renders errors as problem details (RFC 9457).
 
 use axum::{
     http::{
@@ -10,27 +10,27 @@ use axum::{
 use kailash_core::{Error, Retry};
 use serde_json::json;
 
-/// An error on its way to a client.
-pub(crate) struct Problem {
+/// An error with the HTTP status of its response.
+pub(crate) struct HttpProblem {
     status: StatusCode,
     error: Error,
 }
 
-impl Problem {
-    /// The same problem with a status of its own, where the kind of the error says too little.
+impl HttpProblem {
+    /// Overrides the status, for cases where the error kind is not specific enough.
     pub(crate) fn with_status(self, status: StatusCode) -> Self {
         Self { status, ..self }
     }
 }
 
-impl From<Error> for Problem {
+impl From<Error> for HttpProblem {
     fn from(error: Error) -> Self {
         let status = StatusCode::from_u16(error.kind().http_status());
         Self { status: status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), error }
     }
 }
 
-impl IntoResponse for Problem {
+impl IntoResponse for HttpProblem {
     fn into_response(self) -> Response {
         let Self { status, error } = self;
         let body = json!({
@@ -40,8 +40,8 @@ impl IntoResponse for Problem {
             "detail": error.message(),
             "hint": error.hint(),
         });
-        let media = [(CONTENT_TYPE, "application/problem+json")];
-        let mut response = (status, media, body.to_string()).into_response();
+        let content_type = [(CONTENT_TYPE, "application/problem+json")];
+        let mut response = (status, content_type, body.to_string()).into_response();
         let headers = response.headers_mut();
         if status == StatusCode::UNAUTHORIZED {
             headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));

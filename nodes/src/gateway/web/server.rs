@@ -1,4 +1,4 @@
-//! Taking connections. Each is served until its client leaves, or a little longer than the gateway is there.
+//! The accept loop. It serves each connection until the client disconnects, or until shortly after the gateway ends.
 
 use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
@@ -16,22 +16,22 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// How long a client may take to say what it wants.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a client may take to send its request headers.
+const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The most bytes that wait for a slow client here, but for the picture that it has begun.
-const BUFFER: usize = 64 << 10;
+/// The maximum number of bytes buffered for a slow client, not counting the image that is being sent.
+const MAX_BUFFER_BYTES: usize = 64 << 10;
 
-/// How long answers under way may take when the gateway has ended.
-const GRACE: Duration = Duration::from_secs(5);
+/// How long responses in flight may take after the gateway has ended.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The wait after a failure to take a connection: most often there are too many open files.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The delay after a failed accept. The usual cause is too many open files.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Takes the port of `listen`. Gives the address too, which port 0 leaves open.
+/// Binds `listen`. Also returns the bound address, which differs for port 0.
 ///
 /// # Errors
-/// Kind `Unavailable`, code `gateway.bind`, if it cannot be had.
+/// Kind `Unavailable`, code `gateway.bind`, if the address cannot be bound.
 pub(crate) fn bind(listen: SocketAddr) -> Result<(SocketAddr, TcpListener)> {
     let bound = std::net::TcpListener::bind(listen).and_then(|listener| {
         listener.set_nonblocking(true)?;
@@ -41,48 +41,53 @@ pub(crate) fn bind(listen: SocketAddr) -> Result<(SocketAddr, TcpListener)> {
         Error::new(ErrorKind::Unavailable, "gateway.bind", format!("{listen}: {error}"))
             .with_retry(Retry::Never)
             .at("config.listen")
-            .with_hint("is the port taken? port 0 takes any that is free")
+            .with_hint("the port may be in use; port 0 selects a free port")
     })
 }
 
-/// Serves whoever comes, over `most` connections at a time; others wait.
-pub(crate) async fn serve(listener: &TcpListener, routes: &Router, ended: &CancellationToken, most: usize) {
-    // Never closed, so that this goes on until it is dropped.
-    let places = Arc::new(Semaphore::new(most));
-    while let Ok(place) = Arc::clone(&places).acquire_owned().await {
+/// Serves up to `max_connections` connections at a time. Further connections wait.
+pub(crate) async fn serve(
+    listener: &TcpListener,
+    routes: &Router,
+    shutdown: &CancellationToken,
+    max_connections: usize,
+) {
+    // The semaphore is never closed, so the loop runs until the future is dropped.
+    let permits = Arc::new(Semaphore::new(max_connections));
+    while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
         match listener.accept().await {
             Ok((stream, _)) => {
-                let (routes, ended) = (routes.clone(), ended.clone());
+                let (routes, shutdown) = (routes.clone(), shutdown.clone());
                 tokio::spawn(async move {
-                    converse(stream, routes, ended).await;
-                    drop(place);
+                    serve_connection(stream, routes, shutdown).await;
+                    drop(permit);
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "a connection could not be taken");
-                sleep(PAUSE).await;
+                tracing::warn!(%error, "cannot accept a connection");
+                sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }
 }
 
-/// Answers the requests of one connection.
-async fn converse(stream: TcpStream, routes: Router, ended: CancellationToken) {
-    // Events are small: they need not wait for each other.
+/// Serves the requests of one connection.
+async fn serve_connection(stream: TcpStream, routes: Router, shutdown: CancellationToken) {
+    // Events are small and should be sent without delay.
     if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%error, "a connection without TCP_NODELAY");
+        tracing::debug!(%error, "cannot set TCP_NODELAY");
     }
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_buf_size(BUFFER);
+    http.timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT).max_buf_size(MAX_BUFFER_BYTES);
     let mut connection = pin!(http.serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes)));
-    let served = tokio::select! {
-        served = &mut connection => served,
-        () = ended.cancelled() => {
+    let result = tokio::select! {
+        result = &mut connection => result,
+        () = shutdown.cancelled() => {
             connection.as_mut().graceful_shutdown();
-            timeout(GRACE, connection).await.unwrap_or(Ok(()))
+            timeout(SHUTDOWN_TIMEOUT, connection).await.unwrap_or(Ok(()))
         }
     };
-    if let Err(error) = served {
-        tracing::debug!(%error, "a connection ended badly");
+    if let Err(error) = result {
+        tracing::debug!(%error, "connection ended with an error");
     }
 }

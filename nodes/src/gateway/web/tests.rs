@@ -1,4 +1,4 @@
-//! The interface `web` as its clients see it.
+//! Tests of the `web` interface through HTTP clients.
 
 use std::sync::Arc;
 
@@ -9,49 +9,49 @@ use tokio::{
     task::JoinHandle,
 };
 
-use super::{Web, channel::MAX_WAITING};
+use super::{WebInterface, channel::MAX_QUEUED_EVENTS};
 use crate::{
     gateway::{Gateway, Interface},
     secret::SecretRef,
 };
 
-const LOCAL: &str = "Host: localhost";
+const LOCAL_HOST_HEADER: &str = "Host: localhost";
 
-struct Bench {
-    web: Arc<Web>,
-    serving: JoinHandle<Result<()>>,
+struct TestGateway {
+    web: Arc<WebInterface>,
+    server_task: JoinHandle<Result<()>>,
 }
 
-type Answer = BufReader<TcpStream>;
+type ResponseReader = BufReader<TcpStream>;
 
-impl Bench {
+impl TestGateway {
     fn new(token: Option<SecretRef>) -> Self {
         let gateway = Gateway { listen: ([127, 0, 0, 1], 0).into(), token, ..Gateway::default() };
-        let web = Arc::new(Web::open(&gateway).unwrap());
-        let served = Arc::clone(&web);
-        Self { web, serving: tokio::spawn(async move { served.run().await }) }
+        let web = Arc::new(WebInterface::open(&gateway).unwrap());
+        let interface = Arc::clone(&web);
+        Self { web, server_task: tokio::spawn(async move { interface.run().await }) }
     }
 
-    async fn show(&self, value: impl Into<Value>) {
+    async fn publish(&self, value: impl Into<Value>) {
         self.web.on_item("items", &Item::from(value)).await.unwrap();
     }
 
-    /// The status and the head of an answer, and what comes behind them.
-    async fn get(&self, path: &str, head: &str) -> (String, String, Answer) {
+    /// Sends a GET request. Returns the status, the response head and a reader for the body.
+    async fn get(&self, path: &str, head: &str) -> (String, String, ResponseReader) {
         let mut stream = TcpStream::connect(self.web.listener.local_addr().unwrap()).await.unwrap();
         stream.write_all(format!("GET {path} HTTP/1.0\r\n{head}\r\n\r\n").as_bytes()).await.unwrap();
-        let mut answer = BufReader::new(stream);
-        let head = lines(&mut answer).await;
-        (head.split(' ').nth(1).unwrap().to_owned(), head, answer)
+        let mut reader = BufReader::new(stream);
+        let head = read_block(&mut reader).await;
+        (head.split(' ').nth(1).unwrap().to_owned(), head, reader)
     }
 }
 
-/// What comes before the next empty line.
-async fn lines(answer: &mut Answer) -> String {
+/// Reads up to the next empty line.
+async fn read_block(reader: &mut ResponseReader) -> String {
     let mut lines = String::new();
     loop {
         let before = lines.len();
-        assert!(answer.read_line(&mut lines).await.unwrap() > 0, "it ended behind {lines:?}");
+        assert!(reader.read_line(&mut lines).await.unwrap() > 0, "unexpected end of stream after {lines:?}");
         if lines[before..].trim().is_empty() {
             lines.truncate(before);
             return lines;
@@ -64,98 +64,99 @@ fn jpeg(number: u8) -> Value {
 }
 
 #[tokio::test]
-async fn every_viewer_sees_the_newest_picture() {
-    let bench = Bench::new(None);
-    bench.show(jpeg(0)).await;
-    bench.show(jpeg(1)).await;
+async fn every_viewer_receives_the_newest_image() {
+    let gateway = TestGateway::new(None);
+    gateway.publish(jpeg(0)).await;
+    gateway.publish(jpeg(1)).await;
     let path = "/streams/items/video";
-    let mut viewers = [bench.get(path, LOCAL).await.2, bench.get(path, LOCAL).await.2];
+    let mut viewers =
+        [gateway.get(path, LOCAL_HOST_HEADER).await.2, gateway.get(path, LOCAL_HOST_HEADER).await.2];
     for number in 1..4 {
         for viewer in &mut viewers {
-            let head = lines(viewer).await;
+            let head = read_block(viewer).await;
             assert!(head.ends_with("Content-Type: image/jpeg\r\nContent-Length: 4\r\n"), "{head}");
-            let mut picture = [0; 6];
-            viewer.read_exact(&mut picture).await.unwrap();
-            assert_eq!(picture, [0xff, 0xd8, 0xff, number, b'\r', b'\n']);
+            let mut image = [0; 6];
+            viewer.read_exact(&mut image).await.unwrap();
+            assert_eq!(image, [0xff, 0xd8, 0xff, number, b'\r', b'\n']);
         }
-        bench.show(jpeg(number + 1)).await;
+        gateway.publish(jpeg(number + 1)).await;
     }
 }
 
 #[tokio::test]
-async fn a_reader_gets_every_item_in_order_or_is_told_how_many_it_missed() {
-    let bench = Bench::new(None);
-    let (.., mut events) = bench.get("/streams/items/events", LOCAL).await;
-    for number in 1..=MAX_WAITING {
-        bench.show(number).await;
+async fn reader_receives_every_item_in_order_or_a_missed_count() {
+    let gateway = TestGateway::new(None);
+    let (.., mut events) = gateway.get("/streams/items/events", LOCAL_HOST_HEADER).await;
+    for number in 1..=MAX_QUEUED_EVENTS {
+        gateway.publish(number).await;
     }
-    for number in 1..=MAX_WAITING {
-        let event = lines(&mut events).await;
+    for number in 1..=MAX_QUEUED_EVENTS {
+        let event = read_block(&mut events).await;
         assert!(event.starts_with(&format!("id: {number}\ndata: ")), "{event}");
         assert!(event.contains(&format!("\"value\":{number},")), "{event}");
     }
-    for _ in 0..MAX_WAITING + 10 {
-        bench.show("more").await;
+    for _ in 0..MAX_QUEUED_EVENTS + 10 {
+        gateway.publish("more").await;
     }
-    let event = lines(&mut events).await;
+    let event = read_block(&mut events).await;
     assert!(event.starts_with("event: missed\ndata: ") && event.contains("\"missed\":10"), "{event}");
-    let event = lines(&mut events).await;
-    assert!(event.starts_with(&format!("id: {}\n", MAX_WAITING + 11)), "{event}");
+    let event = read_block(&mut events).await;
+    assert!(event.starts_with(&format!("id: {}\n", MAX_QUEUED_EVENTS + 11)), "{event}");
 }
 
 #[tokio::test]
-async fn the_newest_item_is_told_as_what_it_is() {
-    let bench = Bench::new(None);
-    assert_eq!(bench.get("/streams/items", LOCAL).await.0, "404");
-    for (item, media, content) in [
+async fn newest_item_is_served_with_its_media_type() {
+    let gateway = TestGateway::new(None);
+    assert_eq!(gateway.get("/streams/items", LOCAL_HOST_HEADER).await.0, "404");
+    for (item, media_type, content) in [
         (value!({"t": 20.5}), "application/json", &br#"{"t":20.5}"#[..]),
         (value!({"faces": 1, "image": (jpeg(7))}), "image/jpeg", &b"\xff\xd8\xff\x07"[..]),
     ] {
-        bench.show(item).await;
-        let (_, head, mut answer) = bench.get("/streams/items", LOCAL).await;
-        assert!(head.contains(&format!("content-type: {media}\r\n")), "{head}");
-        let mut told = Vec::new();
-        answer.read_to_end(&mut told).await.unwrap();
-        assert_eq!(told, content);
+        gateway.publish(item).await;
+        let (_, head, mut reader) = gateway.get("/streams/items", LOCAL_HOST_HEADER).await;
+        assert!(head.contains(&format!("content-type: {media_type}\r\n")), "{head}");
+        let mut body = Vec::new();
+        reader.read_to_end(&mut body).await.unwrap();
+        assert_eq!(body, content);
     }
 }
 
 #[tokio::test]
-async fn whoever_does_not_know_the_token_sees_nothing() {
+async fn request_without_the_token_is_rejected() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "s3cret\n").unwrap();
-    let bench = Bench::new(Some(SecretRef::File(file.path().to_owned())));
+    let gateway = TestGateway::new(Some(SecretRef::File(file.path().to_owned())));
     for (path, head, status) in [
-        ("/", LOCAL, "401"),
-        ("/?token=wrong", LOCAL, "401"),
-        ("/?token=s3cret", LOCAL, "200"),
+        ("/", LOCAL_HOST_HEADER, "401"),
+        ("/?token=wrong", LOCAL_HOST_HEADER, "401"),
+        ("/?token=s3cret", LOCAL_HOST_HEADER, "200"),
         ("/streams", "Authorization: Bearer wrong", "401"),
         ("/streams", "Authorization: Bearer s3cret", "200"),
     ] {
-        assert_eq!(bench.get(path, head).await.0, status, "{path} {head}");
+        assert_eq!(gateway.get(path, head).await.0, status, "{path} {head}");
     }
 }
 
 #[tokio::test]
-async fn without_a_token_pages_from_elsewhere_are_refused() {
-    let bench = Bench::new(None);
+async fn foreign_host_or_origin_is_rejected_if_no_token_is_set() {
+    let gateway = TestGateway::new(None);
     for (head, status) in [
         ("Host: 127.0.0.1:8090", "200"),
         ("Host: [::1]:8090\r\nOrigin: http://[::1]:8090", "200"),
         ("Host: elsewhere.example", "403"),
         ("Host: localhost\r\nOrigin: http://elsewhere.example", "403"),
     ] {
-        assert_eq!(bench.get("/streams", head).await.0, status, "{head}");
+        assert_eq!(gateway.get("/streams", head).await.0, status, "{head}");
     }
 }
 
 #[tokio::test]
-async fn a_reader_gets_what_came_before_the_gateway_ended() {
-    let bench = Bench::new(None);
-    let (.., mut events) = bench.get("/events", LOCAL).await;
-    bench.show("last").await;
-    bench.serving.abort();
-    let mut told = String::new();
-    events.read_to_string(&mut told).await.unwrap();
-    assert!(told.contains("\"value\":\"last\""), "{told}");
+async fn reader_receives_queued_events_after_the_gateway_ends() {
+    let gateway = TestGateway::new(None);
+    let (.., mut events) = gateway.get("/events", LOCAL_HOST_HEADER).await;
+    gateway.publish("last").await;
+    gateway.server_task.abort();
+    let mut body = String::new();
+    events.read_to_string(&mut body).await.unwrap();
+    assert!(body.contains("\"value\":\"last\""), "{body}");
 }

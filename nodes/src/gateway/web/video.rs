@@ -1,10 +1,10 @@
-//! `GET /streams/{name}/video`: pictures one after the other in one answer, as browsers and cameras do it (MJPEG).
+//! `GET /streams/{name}/video`: a sequence of images in one multipart response (MJPEG).
 //!
 //! ```text
 //! --picture  Content-Type, Content-Length  ....  --picture  Content-Type, Content-Length  ....  --picture
 //! ```
-//! Each viewer gets the newest picture whenever it is ready for one. A part ends with the boundary of the next, which browsers wait
-//! for before they show it.
+//! Each viewer receives the newest image whenever it is ready for one. A part ends with the boundary of the next part,
+//! because browsers wait for that boundary before they show the image.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -19,51 +19,55 @@ use kailash_core::Result;
 use tokio::{sync::watch::Receiver, time::sleep};
 
 use super::{
-    app::{App, Viewer},
-    channel::Latest,
-    picture::Picture,
-    problem::Problem,
+    channel::StreamSnapshot,
+    image::EncodedImage,
+    problem::HttpProblem,
+    routes::{ViewerPermit, WebState},
 };
 
-/// How long a viewer sees the same picture before it is sent again, which finds out whether the viewer is still there.
-const REPEAT: Duration = Duration::from_secs(15);
+/// The interval at which an unchanged image is sent again, to detect viewers that have disconnected.
+const RESEND_INTERVAL: Duration = Duration::from_secs(15);
 
-const MEDIA: &str = "multipart/x-mixed-replace; boundary=picture";
+const MEDIA_TYPE: &str = "multipart/x-mixed-replace; boundary=picture";
 
-/// Somebody who watches a stream.
-struct Watcher {
-    latest: Receiver<Latest>,
-    viewer: Viewer,
+/// The subscription of a client to the images of one stream.
+struct ImageWatcher {
+    latest: Receiver<StreamSnapshot>,
+    viewer: ViewerPermit,
 }
 
 /// `GET /streams/{name}/video`
-pub(super) async fn video(State(app): State<App>, Path(name): Path<String>) -> Result<Response, Problem> {
-    let watcher = Watcher { latest: app.channel(&name)?.pictures(), viewer: app.viewer()? };
-    let pictures = stream::unfold(watcher, Watcher::next);
-    let begin = stream::iter([Bytes::from_static(b"--picture\r\n")]);
-    let parts = begin.chain(pictures.map(part).flat_map(stream::iter)).map(Ok::<_, Infallible>);
-    Ok(([(CONTENT_TYPE, MEDIA)], Body::from_stream(parts)).into_response())
+pub(super) async fn video(
+    State(state): State<WebState>,
+    Path(name): Path<String>,
+) -> Result<Response, HttpProblem> {
+    let watcher =
+        ImageWatcher { latest: state.channel(&name)?.watch_images(), viewer: state.acquire_viewer()? };
+    let images = stream::unfold(watcher, ImageWatcher::next);
+    let first_boundary = stream::iter([Bytes::from_static(b"--picture\r\n")]);
+    let parts = first_boundary.chain(images.map(encode_part).flat_map(stream::iter)).map(Ok::<_, Infallible>);
+    Ok(([(CONTENT_TYPE, MEDIA_TYPE)], Body::from_stream(parts)).into_response())
 }
 
-impl Watcher {
-    async fn next(mut self) -> Option<(Picture, Self)> {
+impl ImageWatcher {
+    async fn next(mut self) -> Option<(EncodedImage, Self)> {
         loop {
             tokio::select! {
-                // The last picture is shown before the end.
+                // Deliver the last image before the shutdown.
                 biased;
                 changed = self.latest.changed() => changed.ok()?,
-                () = self.viewer.ended.cancelled() => return None,
-                () = sleep(REPEAT) => {}
+                () = self.viewer.shutdown.cancelled() => return None,
+                () = sleep(RESEND_INTERVAL) => {}
             }
-            let picture = self.latest.borrow_and_update().picture.clone();
-            if let Some(picture) = picture {
-                return Some((picture, self));
+            let image = self.latest.borrow_and_update().image.clone();
+            if let Some(image) = image {
+                return Some((image, self));
             }
         }
     }
 }
 
-fn part(Picture { media, bytes }: Picture) -> [Bytes; 3] {
-    let head = format!("Content-Type: {media}\r\nContent-Length: {}\r\n\r\n", bytes.len());
+fn encode_part(EncodedImage { media_type, bytes }: EncodedImage) -> [Bytes; 3] {
+    let head = format!("Content-Type: {media_type}\r\nContent-Length: {}\r\n\r\n", bytes.len());
     [head.into(), bytes, Bytes::from_static(b"\r\n--picture\r\n")]
 }

@@ -1,4 +1,4 @@
-//! Connections of a GraphQL service, page by page (GraphQL Cursor Connections Specification, Relay).
+//! Reads a GraphQL connection page by page (GraphQL Cursor Connections Specification, Relay).
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -10,36 +10,37 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::node::{Request, Service};
+use super::node::{GraphQlRequest, GraphQlService};
 use crate::http::{
-    pages::{Measure, Pages, repeated},
+    pages::{PageBudget, PageStream, repeated_page},
     parts::dot_path,
 };
 
-/// How a connection is read page by page: the query takes how many items it shall give and behind which one, and asks
-/// for `pageInfo { hasNextPage endCursor }`.
+/// The pagination of a connection. The query must have variables for the page size and the cursor, and must select
+/// `pageInfo { hasNextPage endCursor }`.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ConnectionPages {
-    /// Where the connection stands in the data, as a dot path. Its items are its `nodes`, or the `node` of its `edges`.
+    /// The location of the connection in the data, as a dot path. The items are its `nodes`, or the `node` of each of
+    /// its `edges`.
     pub connection_path: String,
-    /// How many items a page is asked to have.
+    /// The number of items to request per page.
     #[serde(default = "page_size")]
     pub page_size: u32,
-    /// The variable of the query for the size of a page.
+    /// The query variable for the page size.
     #[serde(default = "first_variable")]
     pub first_variable: String,
-    /// The variable of the query for the mark behind which a page begins.
+    /// The query variable for the cursor after which a page starts.
     #[serde(default = "after_variable")]
     pub after_variable: String,
-    /// The most pages that are asked for. More of them is no error, but `page_info.truncated` says so.
+    /// The maximum number of pages to fetch. Further pages are not an error, but set `page_info.truncated`.
     #[serde(default = "max_pages")]
     pub max_pages: u32,
-    /// The most items that are taken. More of them is no error, but `page_info.truncated` says so.
+    /// The maximum number of items to return. Further items are not an error, but set `page_info.truncated`.
     #[serde(default = "max_items")]
     pub max_items: u64,
-    /// The most bytes that all pages may have together, decompressed, if they become one list; a stream has no such
-    /// limit.
+    /// The maximum total size of the pages in bytes, after decompression, when they are collected into a list. It does
+    /// not apply to a stream.
     #[serde(default = "max_total_bytes")]
     pub max_total_bytes: u64,
 }
@@ -69,15 +70,15 @@ fn max_total_bytes() -> u64 {
 }
 
 impl ConnectionPages {
-    /// What cannot work.
+    /// Returns the issues of this config.
     pub(super) fn issues(&self) -> Vec<Issue> {
         let counts = [
             ("page_size", self.page_size == 0),
             ("max_pages", self.max_pages == 0),
             ("max_items", self.max_items == 0),
         ];
-        let wrong = counts.into_iter().filter(|(_, is_zero)| *is_zero);
-        wrong
+        let invalid = counts.into_iter().filter(|(_, is_zero)| *is_zero);
+        invalid
             .map(|(name, _)| {
                 let issue = Issue::error("graphql.pagination", format!("{name} must be at least 1"));
                 issue.at(format!("config.pagination.{name}"))
@@ -85,80 +86,80 @@ impl ConnectionPages {
             .collect()
     }
 
-    /// Whether `query` takes the mark of a page.
+    /// Checks that `query` has the cursor variable.
     ///
     /// # Errors
     /// Kind `Invalid`, code `graphql.pagination`.
-    pub(super) fn check(&self, query: &str) -> Result<()> {
+    pub(super) fn check_query(&self, query: &str) -> Result<()> {
         if query.contains(&format!("${}", self.after_variable)) {
             return Ok(());
         }
         let message = format!(
-            "the query has no variable `${}`, so that it gives its first page only",
+            "the query has no variable `${}`, so it can only return its first page",
             self.after_variable
         );
         Err(Error::invalid("graphql.pagination", message)
             .at("query")
-            .with_hint("`after_variable` says what it is called"))
+            .with_hint("set `after_variable` to the name of the cursor variable"))
     }
 }
 
-/// Pages of a connection that are asked for one by one.
-pub(super) struct Connection {
-    service: Arc<Service>,
-    how: ConnectionPages,
-    request: Request,
-    measure: Measure,
-    is_over: bool,
+/// Fetches the pages of a connection one by one.
+pub(super) struct ConnectionReader {
+    client: Arc<GraphQlService>,
+    config: ConnectionPages,
+    request: GraphQlRequest,
+    budget: PageBudget,
+    finished: bool,
     cursor: Value,
     seen: HashSet<String>,
     extensions: Value,
 }
 
-impl Connection {
-    /// The pages that `request` asks `service` for; `bytes_left` limits all of them together.
+impl ConnectionReader {
+    /// Creates a reader for the pages of `request`. `bytes_left` limits their total size.
     pub(super) fn new(
-        service: Arc<Service>,
-        how: ConnectionPages,
-        request: Request,
+        client: Arc<GraphQlService>,
+        config: ConnectionPages,
+        request: GraphQlRequest,
         bytes_left: Option<u64>,
     ) -> Self {
         Self {
-            service,
+            client,
             request,
-            measure: Measure::new(how.max_pages, how.max_items, bytes_left),
-            how,
-            is_over: false,
+            budget: PageBudget::new(config.max_pages, config.max_items, bytes_left),
+            config,
+            finished: false,
             cursor: Value::Null,
             seen: HashSet::new(),
             extensions: Value::Null,
         }
     }
 
-    fn wrong(&self, message: String) -> Error {
-        Error::invalid("graphql.connection", message).at(format!("data.{}", self.how.connection_path))
+    fn invalid_connection(&self, message: String) -> Error {
+        Error::invalid("graphql.connection", message).at(format!("data.{}", self.config.connection_path))
     }
 
-    /// The mark of the next page, if there is one.
+    /// Returns the cursor of the next page, if there is one.
     fn next_cursor(&self, connection: &Value) -> Result<Option<String>> {
         let Some(info) = connection.get("pageInfo").filter(|info| info.as_map().is_some()) else {
             return Err(self
-                .wrong("the connection has no `pageInfo`".to_owned())
-                .with_hint("ask for `pageInfo { hasNextPage endCursor }`"));
+                .invalid_connection("the connection has no `pageInfo`".to_owned())
+                .with_hint("select `pageInfo { hasNextPage endCursor }` in the query"));
         };
         match info.get("hasNextPage").and_then(Value::as_bool) {
             Some(false) => return Ok(None),
             Some(true) => {}
-            None => return Err(self.wrong("`pageInfo` has no `hasNextPage`".to_owned())),
+            None => return Err(self.invalid_connection("`pageInfo` has no `hasNextPage`".to_owned())),
         }
         let cursor = info.get("endCursor").and_then(Value::as_str).filter(|cursor| !cursor.is_empty());
         cursor
             .map(|cursor| Some(cursor.to_owned()))
-            .ok_or_else(|| self.wrong("`pageInfo` has no `endCursor`".to_owned()))
+            .ok_or_else(|| self.invalid_connection("`pageInfo` has no `endCursor`".to_owned()))
     }
 }
 
-fn items(connection: &Value) -> Option<Vec<Value>> {
+fn connection_items(connection: &Value) -> Option<Vec<Value>> {
     if let Some(nodes) = connection.get("nodes").and_then(Value::as_list) {
         return Some(nodes.to_vec());
     }
@@ -166,32 +167,33 @@ fn items(connection: &Value) -> Option<Vec<Value>> {
     Some(edges.iter().filter_map(|edge| edge.get("node").cloned()).collect())
 }
 
-impl Pages for Connection {
+impl PageStream for ConnectionReader {
     async fn next(&mut self, cx: &Context) -> Result<Option<Vec<Value>>> {
-        if self.is_over {
+        if self.finished {
             return Ok(None);
         }
         let mut variables = self.request.variables.clone();
-        variables.insert(self.how.first_variable.as_str(), self.how.page_size);
-        variables.insert(self.how.after_variable.as_str(), self.cursor.clone());
-        let (reply, bytes) = self.service.ask(&self.request, variables, cx).await?;
-        if let Some(error) = reply.failure(true) {
+        variables.insert(self.config.first_variable.as_str(), self.config.page_size);
+        variables.insert(self.config.after_variable.as_str(), self.cursor.clone());
+        let (reply, bytes) = self.client.send(&self.request, variables, cx).await?;
+        if let Some(error) = reply.to_error(true) {
             return Err(error);
         }
-        self.measure.weigh(bytes)?;
-        let path = &self.how.connection_path;
+        self.budget.record_bytes(bytes)?;
+        let path = &self.config.connection_path;
         let connection = dot_path(path)
             .resolve(&reply.data)
-            .map_err(|segment| self.wrong(format!("the data has no `{segment}` of `{path}`")))?;
-        let mut items = items(&connection)
-            .ok_or_else(|| self.wrong("the connection has neither `nodes` nor `edges`".to_owned()))?;
+            .map_err(|segment| self.invalid_connection(format!("the data has no `{segment}` of `{path}`")))?;
+        let mut items = connection_items(&connection).ok_or_else(|| {
+            self.invalid_connection("the connection has neither `nodes` nor `edges`".to_owned())
+        })?;
         let next = self.next_cursor(&connection)?;
-        let goes_on = self.measure.take(&mut items, next.is_some());
-        self.is_over = !goes_on;
+        let has_more = self.budget.record_page(&mut items, next.is_some());
+        self.finished = !has_more;
         if let Some(cursor) = next {
             if !self.seen.insert(cursor.clone()) {
-                let hint = "does the query give its variable for the mark to the connection?";
-                return Err(repeated().with_hint(hint));
+                let hint = "check that the query passes its cursor variable to the connection";
+                return Err(repeated_page().with_hint(hint));
             }
             self.cursor = cursor.into();
         }
@@ -205,9 +207,9 @@ impl Pages for Connection {
         outputs.set(2, self.extensions.clone());
         outputs.set(3, true);
         let mut info = Map::with_capacity(4);
-        info.insert("pages", self.measure.pages);
-        info.insert("items", self.measure.items);
-        info.insert("truncated", self.measure.truncated);
+        info.insert("pages", self.budget.pages);
+        info.insert("items", self.budget.items);
+        info.insert("truncated", self.budget.truncated);
         info.insert("end_cursor", self.cursor.clone());
         outputs.set(4, info);
         outputs

@@ -1,117 +1,122 @@
-//! The operations of a GraphQL document (GraphQL, October 2021, 2.3): as much of it as it takes to know what they do.
+//! A minimal GraphQL parser that finds the type and name of each operation (GraphQL, October 2021, 2.3).
 
 use kailash_core::{Error, Result};
 
-/// What an operation does.
+/// The type of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Does {
-    /// It reads.
+pub(super) enum OperationType {
+    /// Reads data.
     Query,
-    /// It changes something.
+    /// Changes data.
     Mutation,
-    /// It listens, which takes more than one answer.
+    /// Subscribes to events, which needs more than one response.
     Subscription,
 }
 
 /// One operation of a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Operation<'d> {
-    /// What it does.
-    pub(super) does: Does,
-    /// Its name, if it has one.
+pub(super) struct GraphQlOperation<'d> {
+    pub(super) kind: OperationType,
+    /// `None` for an anonymous operation.
     pub(super) name: Option<&'d str>,
 }
 
-/// The operations of a document.
+/// Parses the operations of a document.
 ///
 /// # Errors
-/// Kind `Invalid`, code `graphql.query`, for text without an operation or with brackets and texts that are never
-/// closed.
-pub(super) fn operations(text: &str) -> Result<Vec<Operation<'_>>> {
-    let mut tokens = Tokens(text);
-    let mut found = Vec::new();
+/// Kind `Invalid`, code `graphql.query`, for a document without an operation, or with unclosed brackets or strings.
+pub(super) fn parse_operations(text: &str) -> Result<Vec<GraphQlOperation<'_>>> {
+    let mut lexer = GraphQlLexer(text);
+    let mut operations = Vec::new();
     let mut depth = 0_u32;
-    // Whether a definition has begun, and whether its name may come next.
-    let (mut within, mut named_next) = (false, false);
-    while let Some(token) = tokens.next()? {
-        let may_be_name = std::mem::take(&mut named_next);
+    // Whether a definition has started, and whether the next token can be its name.
+    let (mut in_definition, mut expects_name) = (false, false);
+    while let Some(token) = lexer.next()? {
+        let may_be_name = std::mem::take(&mut expects_name);
         match token {
-            Token::Name(word) if depth == 0 && !within => {
-                within = true;
-                let does = match word {
-                    "query" => Does::Query,
-                    "mutation" => Does::Mutation,
-                    "subscription" => Does::Subscription,
+            GraphQlToken::Name(word) if depth == 0 && !in_definition => {
+                in_definition = true;
+                let kind = match word {
+                    "query" => OperationType::Query,
+                    "mutation" => OperationType::Mutation,
+                    "subscription" => OperationType::Subscription,
                     "fragment" => continue,
-                    other => return Err(wrong(format!("`{other}` begins no operation and no fragment"))),
+                    other => {
+                        return Err(syntax_error(format!(
+                            "`{other}` does not start an operation or a fragment"
+                        )));
+                    }
                 };
-                found.push(Operation { does, name: None });
-                named_next = true;
+                operations.push(GraphQlOperation { kind, name: None });
+                expects_name = true;
             }
-            Token::Name(word) if may_be_name => {
-                if let Some(operation) = found.last_mut() {
+            GraphQlToken::Name(word) if may_be_name => {
+                if let Some(operation) = operations.last_mut() {
                     operation.name = Some(word);
                 }
             }
-            Token::Sign('{') if depth == 0 && !within => {
-                within = true;
+            GraphQlToken::Punctuator('{') if depth == 0 && !in_definition => {
+                in_definition = true;
                 depth = 1;
-                found.push(Operation { does: Does::Query, name: None });
+                operations.push(GraphQlOperation { kind: OperationType::Query, name: None });
             }
-            Token::Sign('{' | '(' | '[') => depth += 1,
-            Token::Sign(sign @ ('}' | ')' | ']')) => {
-                depth = depth.checked_sub(1).ok_or_else(|| wrong(format!("`{sign}` closes nothing")))?;
-                within = depth > 0 || sign != '}';
+            GraphQlToken::Punctuator('{' | '(' | '[') => depth += 1,
+            GraphQlToken::Punctuator(c @ ('}' | ')' | ']')) => {
+                depth = depth.checked_sub(1).ok_or_else(|| syntax_error(format!("unmatched `{c}`")))?;
+                in_definition = depth > 0 || c != '}';
             }
-            Token::Sign(sign) if !within => return Err(wrong(format!("`{sign}` begins no operation"))),
-            Token::Name(_) | Token::Sign(_) | Token::Text => {}
+            GraphQlToken::Punctuator(c) if !in_definition => {
+                return Err(syntax_error(format!("`{c}` does not start an operation")));
+            }
+            GraphQlToken::Name(_) | GraphQlToken::Punctuator(_) | GraphQlToken::StringLiteral => {}
         }
     }
-    if within || depth > 0 {
-        return Err(wrong("the text ends in the middle of an operation".to_owned()));
+    if in_definition || depth > 0 {
+        return Err(syntax_error("the query ends in the middle of an operation".to_owned()));
     }
-    if found.is_empty() {
-        return Err(wrong("the text has no operation".to_owned()));
+    if operations.is_empty() {
+        return Err(syntax_error("the query has no operation".to_owned()));
     }
-    Ok(found)
+    Ok(operations)
 }
 
-/// The operation called `name`, or the only one.
+/// Selects the operation called `name`, or the only operation.
 ///
 /// # Errors
 /// Kind `Invalid`, code `graphql.operation`.
-pub(super) fn chosen<'d>(operations: &[Operation<'d>], name: Option<&str>) -> Result<Operation<'d>> {
-    let wrong = |message: String| Err(Error::invalid("graphql.operation", message).at("operation_name"));
+pub(super) fn select_operation<'d>(
+    operations: &[GraphQlOperation<'d>],
+    name: Option<&str>,
+) -> Result<GraphQlOperation<'d>> {
+    let invalid = |message: String| Err(Error::invalid("graphql.operation", message).at("operation_name"));
     match (name, operations) {
         (None, [only]) => Ok(*only),
-        (None, _) => wrong("the query has several operations and none is named".to_owned()),
+        (None, _) => invalid("the query has several operations, and `operation_name` is not set".to_owned()),
         (Some(name), _) => match operations.iter().find(|operation| operation.name == Some(name)) {
             Some(operation) => Ok(*operation),
-            None => wrong(format!("the query has no operation `{name}`")),
+            None => invalid(format!("the query has no operation `{name}`")),
         },
     }
 }
 
-fn wrong(message: String) -> Error {
+fn syntax_error(message: String) -> Error {
     Error::invalid("graphql.query", message).at("query")
 }
 
 #[derive(Debug)]
-enum Token<'d> {
+enum GraphQlToken<'d> {
     Name(&'d str),
-    Text,
-    Sign(char),
+    StringLiteral,
+    Punctuator(char),
 }
 
-/// The text that is left.
-struct Tokens<'d>(&'d str);
+/// A lexer over the remaining input.
+struct GraphQlLexer<'d>(&'d str);
 
-impl<'d> Tokens<'d> {
-    fn next(&mut self) -> Result<Option<Token<'d>>> {
+impl<'d> GraphQlLexer<'d> {
+    fn next(&mut self) -> Result<Option<GraphQlToken<'d>>> {
         loop {
-            self.0 = self
-                .0
-                .trim_start_matches(|sign: char| sign.is_whitespace() || matches!(sign, ',' | '\u{feff}'));
+            self.0 = self.0.trim_start_matches(|c: char| c.is_whitespace() || matches!(c, ',' | '\u{feff}'));
             match self.0.strip_prefix('#') {
                 Some(comment) => self.0 = comment.find(['\n', '\r']).map_or("", |end| &comment[end..]),
                 None => break,
@@ -119,25 +124,29 @@ impl<'d> Tokens<'d> {
         }
         let Some(first) = self.0.chars().next() else { return Ok(None) };
         if first == '"' {
-            self.skip_text()?;
-            return Ok(Some(Token::Text));
+            self.skip_string()?;
+            return Ok(Some(GraphQlToken::StringLiteral));
         }
-        let is_part = |sign: char| sign.is_ascii_alphanumeric() || sign == '_';
-        let length = if is_part(first) {
-            self.0.find(|sign| !is_part(sign)).unwrap_or(self.0.len())
+        let is_name_char = |c: char| c.is_ascii_alphanumeric() || c == '_';
+        let length = if is_name_char(first) {
+            self.0.find(|c| !is_name_char(c)).unwrap_or(self.0.len())
         } else {
             first.len_utf8()
         };
         let (token, rest) = self.0.split_at(length);
         self.0 = rest;
-        Ok(Some(if is_part(first) { Token::Name(token) } else { Token::Sign(first) }))
+        Ok(Some(if is_name_char(first) {
+            GraphQlToken::Name(token)
+        } else {
+            GraphQlToken::Punctuator(first)
+        }))
     }
 
-    fn skip_text(&mut self) -> Result<()> {
-        let open = || wrong("a text is never closed".to_owned());
+    fn skip_string(&mut self) -> Result<()> {
+        let unterminated = || syntax_error("unterminated string".to_owned());
         if let Some(mut block) = self.0.strip_prefix("\"\"\"") {
             loop {
-                let end = block.find("\"\"\"").ok_or_else(open)?;
+                let end = block.find("\"\"\"").ok_or_else(unterminated)?;
                 let is_escaped = block[..end].ends_with('\\');
                 block = &block[end + 3..];
                 if !is_escaped {
@@ -146,19 +155,19 @@ impl<'d> Tokens<'d> {
                 }
             }
         }
-        let mut signs = self.0.char_indices().skip(1);
-        while let Some((at, sign)) = signs.next() {
-            match sign {
+        let mut chars = self.0.char_indices().skip(1);
+        while let Some((index, c)) = chars.next() {
+            match c {
                 '"' => {
-                    self.0 = &self.0[at + 1..];
+                    self.0 = &self.0[index + 1..];
                     return Ok(());
                 }
-                '\\' => drop(signs.next()),
+                '\\' => drop(chars.next()),
                 '\n' | '\r' => break,
                 _ => {}
             }
         }
-        Err(open())
+        Err(unterminated())
     }
 }
 
@@ -166,36 +175,40 @@ impl<'d> Tokens<'d> {
 mod tests {
     use super::*;
 
-    fn found(text: &str) -> Vec<(Does, Option<&str>)> {
-        operations(text).unwrap().into_iter().map(|operation| (operation.does, operation.name)).collect()
+    fn parse(text: &str) -> Vec<(OperationType, Option<&str>)> {
+        parse_operations(text)
+            .unwrap()
+            .into_iter()
+            .map(|operation| (operation.kind, operation.name))
+            .collect()
     }
 
     #[test]
-    fn operations_are_told_apart() {
-        assert_eq!(found("{ a }"), [(Does::Query, None)]);
-        assert_eq!(found("query { mutation }"), [(Does::Query, None)]);
+    fn operation_types_and_names_are_parsed() {
+        assert_eq!(parse("{ a }"), [(OperationType::Query, None)]);
+        assert_eq!(parse("query { mutation }"), [(OperationType::Query, None)]);
         assert_eq!(
-            found("mutation M($a: In = {x: [1, \"}\"]}) @d(if: {y: 1}) { a(b: $a) { c } }"),
-            [(Does::Mutation, Some("M"))]
+            parse("mutation M($a: In = {x: [1, \"}\"]}) @d(if: {y: 1}) { a(b: $a) { c } }"),
+            [(OperationType::Mutation, Some("M"))]
         );
-        assert_eq!(found("subscription @d { a }"), [(Does::Subscription, None)]);
+        assert_eq!(parse("subscription @d { a }"), [(OperationType::Subscription, None)]);
         let many = "# mutation { a }\nfragment F on T { b } query Q @mutation { ...F } fragment G on mutation { c } mutation N { d }";
-        assert_eq!(found(many), [(Does::Query, Some("Q")), (Does::Mutation, Some("N"))]);
+        assert_eq!(parse(many), [(OperationType::Query, Some("Q")), (OperationType::Mutation, Some("N"))]);
     }
 
     #[test]
-    fn texts_and_comments_hide_what_is_in_them() {
+    fn strings_and_comments_are_skipped() {
         assert_eq!(
-            found("query A { a(b: \"} mutation M { \\\" \") } # mutation"),
-            [(Does::Query, Some("A"))]
+            parse("query A { a(b: \"} mutation M { \\\" \") } # mutation"),
+            [(OperationType::Query, Some("A"))]
         );
-        assert_eq!(found("{ a(b: \"\"\"} \" \\\"\"\" mutation M {\"\"\") }"), [(Does::Query, None)]);
-        assert_eq!(found("\u{feff},{ a # }\n }"), [(Does::Query, None)]);
-        assert_eq!(found("# x\r\nmutation\n#y\nM{a}"), [(Does::Mutation, Some("M"))]);
+        assert_eq!(parse("{ a(b: \"\"\"} \" \\\"\"\" mutation M {\"\"\") }"), [(OperationType::Query, None)]);
+        assert_eq!(parse("\u{feff},{ a # }\n }"), [(OperationType::Query, None)]);
+        assert_eq!(parse("# x\r\nmutation\n#y\nM{a}"), [(OperationType::Mutation, Some("M"))]);
     }
 
     #[test]
-    fn what_is_no_document_is_refused() {
+    fn invalid_document_is_rejected() {
         for text in [
             "",
             "  # only\n",
@@ -210,24 +223,24 @@ mod tests {
             "\"x\" @",
             "query { a } )",
         ] {
-            assert_eq!(operations(text).unwrap_err().code(), "graphql.query", "{text}");
+            assert_eq!(parse_operations(text).unwrap_err().code(), "graphql.query", "{text}");
         }
     }
 
     #[test]
-    fn one_of_several_operations_is_chosen_by_name() {
-        let several = operations("query A { a } mutation B { b }").unwrap();
-        assert_eq!(chosen(&several, Some("B")).unwrap().does, Does::Mutation);
+    fn operation_is_selected_by_name() {
+        let several = parse_operations("query A { a } mutation B { b }").unwrap();
+        assert_eq!(select_operation(&several, Some("B")).unwrap().kind, OperationType::Mutation);
         for name in [None, Some("C")] {
-            assert_eq!(chosen(&several, name).unwrap_err().code(), "graphql.operation");
+            assert_eq!(select_operation(&several, name).unwrap_err().code(), "graphql.operation");
         }
-        assert_eq!(chosen(&several[..1], None).unwrap().name, Some("A"));
+        assert_eq!(select_operation(&several[..1], None).unwrap().name, Some("A"));
     }
 
     proptest::proptest! {
         #[test]
-        fn nothing_makes_it_hang_or_panic(text in "[{}()\\[\\]\"\\\\#@$ a\nquerymtaionf,é]{0,40}") {
-            drop(operations(&text));
+        fn parser_never_hangs_or_panics(text in "[{}()\\[\\]\"\\\\#@$ a\nquerymtaionf,é]{0,40}") {
+            drop(parse_operations(&text));
         }
     }
 }

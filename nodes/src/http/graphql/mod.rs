@@ -1,9 +1,9 @@
-//! A client of a GraphQL service over HTTP.
+//! The `GraphQL` node: a GraphQL client over HTTP.
 
-mod answer;
 mod connection;
 mod document;
 mod node;
+mod reply;
 
 pub use connection::ConnectionPages;
 pub use node::GraphQl;

@@ -1,4 +1,4 @@
-//! Asks a GraphQL service.
+//! `GraphQL`: sends a query or a mutation to a GraphQL service.
 
 use std::sync::Arc;
 
@@ -16,18 +16,18 @@ use reqwest::{
 };
 
 use super::{
-    answer::Reply,
-    connection::{Connection, ConnectionPages},
-    document::{Does, chosen, operations},
+    connection::{ConnectionPages, ConnectionReader},
+    document::{OperationType, parse_operations, select_operation},
+    reply::GraphQlReply,
 };
 use crate::http::{
     config::request_config,
-    exchange::{Exchange, Secret},
+    executor::{AuthHeader, RequestExecutor},
     input_auth::InputAuth,
-    message::Message,
-    pages::{PageSource, collect, once},
-    parts::{header_map, json, url},
-    sdk_config::without_empty_auth,
+    pages::{PageSource, collect, single_page},
+    parts::{encode_json, header_map, parse_url},
+    prepared_request::PreparedRequest,
+    sdk_config::remove_empty_auth,
 };
 
 const QUERY: usize = 0;
@@ -38,90 +38,90 @@ const HEADERS: usize = 3;
 const METADATA: usize = 5;
 
 request_config! {
-    /// Asks a GraphQL service over HTTP.
+    /// Sends a query or a mutation to a GraphQL service over HTTP.
     ///
-    /// If the config has a query that only reads, or pagination, the node is idempotent and refuses a mutation that a
-    /// run gives in its place; otherwise it is effectful. Mutations carry an `Idempotency-Key` that is the same for
-    /// every attempt.
+    /// If the config has a read-only query or pagination, the node is idempotent and rejects a mutation that a run
+    /// supplies instead. Otherwise it has side effects. Mutations carry an `Idempotency-Key` that is the same for every
+    /// attempt.
     pub struct GraphQl {
-        /// The address of the service, http or https.
+        /// The URL of the service, http or https.
         endpoint: String,
-        /// Whether errors in an answer fail the node. Of several pages, and of a stream, they always do.
-        #[serde(default = "crate::http::config::yes")]
+        /// Whether errors in a response fail the node. With pagination or over a stream, they always do.
+        #[serde(default = "crate::http::config::default_true")]
         raise_for_errors: bool,
-        /// How a connection is read page by page; without it there is one answer.
+        /// The pagination of a connection. Without it, the node sends a single request.
         #[serde(default)]
         pagination: Option<ConnectionPages>,
-        /// Whether data that has a single field is the value of that field; without pagination.
+        /// Whether to replace data that has a single field with the value of that field. Ignored with pagination.
         #[serde(default)]
         flatten_response: bool,
         #[serde(skip)]
-        only_reads: bool,
+        read_only: bool,
     }
 }
 
 impl NodeType for GraphQl {
     fn spec() -> Spec {
-        Spec::new("GraphQL", "http", "Asks a GraphQL service, also page by page.")
-            .aliases(&["GraphQLClient"])
-            .inputs([
-                Input::required("query", Kind::Text, "The GraphQL document: a query or a mutation."),
-                Input::optional("variables", Kind::Map, "The values of the query's variables, by name."),
-                Input::optional(
-                    "operation_name",
-                    Kind::Text,
-                    "Which operation of the query is meant, if it has several.",
-                ),
-                Input::optional(
-                    "headers",
-                    Kind::Map,
-                    "Headers by name; not for secrets, which `auth` is for.",
-                ),
-            ])
-            .outputs([
-                Output::new("data", Kind::Any, "The data; with pagination, the items of the connection.")
-                    .streaming(),
-                Output::new(
-                    "errors",
-                    Kind::List,
-                    "The errors that the service reports: maps of message, path and so on.",
-                ),
-                Output::new("extensions", Kind::Any, "What the service adds to its answer, or null."),
-                Output::new("success", Kind::Bool, "Whether there is no error."),
-                Output::new(
-                    "page_info",
-                    Kind::Map,
-                    "With pagination: pages, items, truncated, and end_cursor of the last page.",
-                ),
-                Output::new(
-                    "metadata",
-                    Kind::Map,
-                    "Without pagination: endpoint, operation_name, status_code and response_time_ms.",
-                ),
-            ])
-            .effect(Effect::Effectful)
+        Spec::new(
+            "GraphQL",
+            "http",
+            "Sends a query or a mutation to a GraphQL service, with optional pagination.",
+        )
+        .aliases(&["GraphQLClient"])
+        .inputs([
+            Input::required("query", Kind::Text, "The GraphQL document: a query or a mutation."),
+            Input::optional("variables", Kind::Map, "The values of the query's variables, by name."),
+            Input::optional(
+                "operation_name",
+                Kind::Text,
+                "The operation to execute, if the query has several.",
+            ),
+            Input::optional("headers", Kind::Map, "Headers by name. Use `auth` for secrets."),
+        ])
+        .outputs([
+            Output::new("data", Kind::Any, "The data; with pagination, the items of the connection.")
+                .streaming(),
+            Output::new(
+                "errors",
+                Kind::List,
+                "The errors that the service reports: maps of message, path and so on.",
+            ),
+            Output::new("extensions", Kind::Any, "The `extensions` of the response, or null."),
+            Output::new("success", Kind::Bool, "Whether there is no error."),
+            Output::new(
+                "page_info",
+                Kind::Map,
+                "With pagination: pages, items, truncated, and end_cursor of the last page.",
+            ),
+            Output::new(
+                "metadata",
+                Kind::Map,
+                "Without pagination: endpoint, operation_name, status_code and response_time_ms.",
+            ),
+        ])
+        .effect(Effect::Effectful)
     }
 
     fn sdk(_: &str) -> SdkNode {
-        SdkNode::new().rewrite(without_empty_auth)
+        SdkNode::new().rewrite(remove_empty_auth)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         setup.honours_key = self.idempotent;
-        self.how().check(setup);
-        self.home = crate::http::config::bind(setup, self.auth.as_ref(), "endpoint", url);
-        if let Err(error) = url(&self.endpoint) {
+        self.send_options().validate(setup);
+        self.bound_url = crate::http::config::bind_auth(setup, self.auth.as_ref(), "endpoint", parse_url);
+        if let Err(error) = parse_url(&self.endpoint) {
             setup.issues.push(Issue::from_error(&error.at("endpoint")).in_config());
         }
         let query = setup.config.get("query").and_then(Value::as_str);
-        self.only_reads = self.pagination.is_some();
+        self.read_only = self.pagination.is_some();
         if let Some(query) = query {
             match self.check_query(query) {
-                Ok(only_reads) => self.only_reads |= only_reads,
+                Ok(read_only) => self.read_only |= read_only,
                 Err(error) => setup.issues.push(Issue::from_error(&error).in_config()),
             }
         }
-        if self.only_reads {
+        if self.read_only {
             setup.effect = Effect::Idempotent;
         }
         setup.issues.extend(self.pagination.iter().flat_map(ConnectionPages::issues));
@@ -129,147 +129,158 @@ impl NodeType for GraphQl {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let service = Arc::new(Service {
-            exchange: self.how().exchange(cx.services)?,
-            endpoint: url(&self.endpoint)?,
-            raise: self.raise_for_errors,
+        let service = Arc::new(GraphQlService {
+            executor: self.send_options().executor(cx.services)?,
+            endpoint: parse_url(&self.endpoint)?,
+            raise_for_errors: self.raise_for_errors,
             idempotent: self.idempotent,
-            only_reads: self.only_reads,
+            read_only: self.read_only,
             flatten: self.flatten_response,
-            auth: self.how().input_auth(Self::spec().ports.inputs.len())?,
+            auth: self.send_options().input_auth(Self::spec().ports.inputs.len())?,
         });
-        let (streamed, pages) = (Arc::clone(&service), self.pagination.clone());
-        let whole = {
-            let pages = pages.clone();
+        let (source_service, pagination) = (Arc::clone(&service), self.pagination.clone());
+        let run_once = {
+            let pagination = pagination.clone();
             move |inputs: Inputs, cx: Context| {
-                let (service, pages) = (Arc::clone(&service), pages.clone());
-                async move { whole(service, pages, inputs, &cx).await.map(Into::into) }
+                let (service, pagination) = (Arc::clone(&service), pagination.clone());
+                async move { fetch_all(service, pagination, inputs, &cx).await.map(Into::into) }
             }
         };
         let source = move |inputs: Inputs, _: &Context| {
-            let request = streamed.request(inputs)?;
-            let service = Arc::clone(&streamed);
-            let Some(how) = pages.clone() else {
-                let answer = move |cx: Context| async move { service.answer(&request, true, &cx).await };
-                return Ok(Box::new(PageSource(once(answer))) as Box<dyn Source>);
+            let request = source_service.build_request(inputs)?;
+            let service = Arc::clone(&source_service);
+            let Some(config) = pagination.clone() else {
+                let fetch =
+                    move |cx: Context| async move { service.fetch_outputs(&request, true, &cx).await };
+                return Ok(Box::new(PageSource(single_page(fetch))) as Box<dyn Source>);
             };
-            how.check(&request.query)?;
-            Ok(Box::new(PageSource(Connection::new(service, how, request, None))) as Box<dyn Source>)
+            config.check_query(&request.query)?;
+            Ok(Box::new(PageSource(ConnectionReader::new(service, config, request, None))) as Box<dyn Source>)
         };
-        Ok(Body::future(whole).with_source(source))
+        Ok(Body::future(run_once).with_source(source))
     }
 }
 
 impl GraphQl {
-    /// Whether all operations of the config's query only read.
+    /// Validates the configured query. Returns whether all its operations are read-only.
     fn check_query(&self, query: &str) -> Result<bool> {
-        let operations = operations(query)?;
-        if let Some(pages) = &self.pagination {
-            pages.check(query)?;
+        let operations = parse_operations(query)?;
+        if let Some(pagination) = &self.pagination {
+            pagination.check_query(query)?;
         }
-        Ok(operations.iter().all(|operation| operation.does == Does::Query))
+        Ok(operations.iter().all(|operation| operation.kind == OperationType::Query))
     }
 }
 
-async fn whole(
-    service: Arc<Service>,
-    pages: Option<ConnectionPages>,
+async fn fetch_all(
+    service: Arc<GraphQlService>,
+    pagination: Option<ConnectionPages>,
     inputs: Inputs,
     cx: &Context,
 ) -> Result<Outputs> {
-    let request = service.request(inputs)?;
-    let Some(how) = pages else { return service.answer(&request, service.raise, cx).await };
-    how.check(&request.query)?;
-    let most = how.max_total_bytes;
-    collect(Connection::new(service, how, request, Some(most)), cx).await
+    let request = service.build_request(inputs)?;
+    let Some(config) = pagination else {
+        return service.fetch_outputs(&request, service.raise_for_errors, cx).await;
+    };
+    config.check_query(&request.query)?;
+    let max_bytes = config.max_total_bytes;
+    collect(ConnectionReader::new(service, config, request, Some(max_bytes)), cx).await
 }
 
-/// What a run asks for.
-pub(super) struct Request {
+/// The request that the inputs of a run describe.
+pub(super) struct GraphQlRequest {
     pub(super) query: Text,
     pub(super) variables: Map,
     operation_name: Option<Text>,
     headers: HeaderMap,
-    secret: Option<Secret>,
-    reads: bool,
+    secret: Option<AuthHeader>,
+    is_query: bool,
 }
 
-/// The service that a node asks.
-pub(super) struct Service {
-    exchange: Exchange,
+/// The endpoint and request settings of a `GraphQL` node.
+pub(super) struct GraphQlService {
+    executor: RequestExecutor,
     endpoint: Url,
-    raise: bool,
+    raise_for_errors: bool,
     idempotent: bool,
-    only_reads: bool,
+    read_only: bool,
     flatten: bool,
-    /// Who sends requests, if inputs say it.
+    /// The authentication that reads its secrets from inputs, if any.
     auth: Option<InputAuth>,
 }
 
-impl Service {
-    fn request(&self, mut inputs: Inputs) -> Result<Request> {
-        let secret = self.auth.as_ref().map(|auth| auth.secret(&mut inputs)).transpose()?;
+impl GraphQlService {
+    fn build_request(&self, mut inputs: Inputs) -> Result<GraphQlRequest> {
+        let secret = self.auth.as_ref().map(|auth| auth.auth_header(&mut inputs)).transpose()?;
         let query = inputs.text(QUERY)?;
         let operation_name = match inputs.take(OPERATION_NAME) {
             Some(Value::Str(name)) if !name.is_empty() => Some(name),
             _ => None,
         };
-        let does = chosen(&operations(&query)?, operation_name.as_deref())?.does;
-        match does {
-            Does::Subscription => {
-                let message = "a subscription has more than one answer, which HTTP does not give";
+        let kind = select_operation(&parse_operations(&query)?, operation_name.as_deref())?.kind;
+        match kind {
+            OperationType::Subscription => {
+                let message =
+                    "subscriptions are not supported, because an HTTP request has only one response";
                 return Err(Error::invalid("graphql.subscription", message).at("query"));
             }
-            Does::Mutation if self.only_reads => {
-                let message = "a mutation in place of a query that only reads";
+            OperationType::Mutation if self.read_only => {
+                let message = "the node is configured as read-only and cannot execute a mutation";
                 return Err(Error::invalid("graphql.mutation", message)
-                    .with_hint("leave `query` and `pagination` out of the config where a run gives mutations")
+                    .with_hint("remove `query` and `pagination` from the config if runs supply mutations")
                     .at("query"));
             }
-            Does::Mutation | Does::Query => {}
+            OperationType::Mutation | OperationType::Query => {}
         }
-        let map = |inputs: &Inputs, at| inputs.get(at).and_then(Value::as_map).cloned().unwrap_or_default();
+        let map =
+            |inputs: &Inputs, index| inputs.get(index).and_then(Value::as_map).cloned().unwrap_or_default();
         let mut headers = header_map(&map(&inputs, HEADERS))?;
         let accept = HeaderValue::from_static("application/graphql-response+json, application/json;q=0.9");
         headers.entry(ACCEPT).or_insert(accept);
-        Ok(Request {
+        Ok(GraphQlRequest {
             query,
             variables: map(&inputs, VARIABLES),
             operation_name,
             headers,
             secret,
-            reads: does == Does::Query,
+            is_query: kind == OperationType::Query,
         })
     }
 
-    /// Asks with these variables; gives the reply and how many bytes it has.
-    pub(super) async fn ask(
+    /// Sends `request` with `variables`. Returns the reply and its size in bytes.
+    pub(super) async fn send(
         &self,
-        request: &Request,
+        request: &GraphQlRequest,
         variables: Map,
         cx: &Context,
-    ) -> Result<(Reply, usize)> {
+    ) -> Result<(GraphQlReply, usize)> {
         let mut body = Map::with_capacity(3);
         body.insert("query", request.query.clone());
         body.insert("variables", variables);
         if let Some(name) = &request.operation_name {
             body.insert("operationName", name.clone());
         }
-        let content = json(&body.into())?;
-        let mut message =
-            Message::new(Method::POST, self.endpoint.clone(), request.headers.clone(), Some(content));
-        message.harmless = request.reads;
-        message.secret = request.secret.clone();
-        let message = message.keyed(self.idempotent, cx);
-        let harmless = message.harmless;
-        let answer = self.exchange.send(message, cx).await?;
-        Ok((Reply::read(&answer, harmless, cx)?, answer.body.len()))
+        let content = encode_json(&body.into())?;
+        let mut prepared =
+            PreparedRequest::new(Method::POST, self.endpoint.clone(), request.headers.clone(), Some(content));
+        prepared.idempotent = request.is_query;
+        prepared.secret = request.secret.clone();
+        let prepared = prepared.with_idempotency_key(self.idempotent, cx);
+        let idempotent = prepared.idempotent;
+        let response = self.executor.send(prepared, cx).await?;
+        Ok((GraphQlReply::parse(&response, idempotent, cx)?, response.body.len()))
     }
 
-    /// The outputs of one answer.
-    async fn answer(&self, request: &Request, raise: bool, cx: &Context) -> Result<Outputs> {
-        let (mut reply, _) = self.ask(request, request.variables.clone(), cx).await?;
-        if let Some(error) = reply.failure(request.reads || self.idempotent).filter(|_| raise) {
+    /// Sends `request` once and returns the outputs.
+    async fn fetch_outputs(
+        &self,
+        request: &GraphQlRequest,
+        raise_for_errors: bool,
+        cx: &Context,
+    ) -> Result<Outputs> {
+        let (mut reply, _) = self.send(request, request.variables.clone(), cx).await?;
+        if let Some(error) = reply.to_error(request.is_query || self.idempotent).filter(|_| raise_for_errors)
+        {
             return Err(error);
         }
         if self.flatten
@@ -282,8 +293,8 @@ impl Service {
         metadata.insert("endpoint", kailash_core::secrets::mask_urls(self.endpoint.to_string()));
         metadata.insert("operation_name", request.operation_name.clone());
         metadata.insert("status_code", reply.status);
-        metadata.insert("response_time_ms", reply.took.as_secs_f64() * 1e3);
-        let mut outputs = reply.outputs();
+        metadata.insert("response_time_ms", reply.elapsed.as_secs_f64() * 1e3);
+        let mut outputs = reply.into_outputs();
         outputs.set(METADATA, metadata);
         Ok(outputs)
     }

@@ -1,4 +1,4 @@
-//! Sends HTTP requests under a rate limit that all runs of a host share.
+//! `RateLimitedAPI`: sends HTTP requests under a rate limit that all runs of a host share.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,47 +10,47 @@ use kailash_core::{
 
 use super::{
     limiter::{RateLimit, Strategy},
-    limits::{Gate, RateLimits},
+    limits::{RateLimitGate, RateLimits},
 };
 use crate::http::{
     ResponseFormat,
-    config::{bind, check_seconds, check_url, duration, request_config},
-    parts::method,
-    request::{Requester, inputs, outputs},
+    config::{bind_auth, check_seconds, check_url, duration, request_config},
+    parts::parse_method,
+    request::{RequestRunner, inputs, outputs},
     status_check::StatusCheck,
 };
 use crate::sdk::OutputForm;
 
-/// The most requests that a window may be given.
-const MOST: u32 = 100_000;
+/// The upper bound of `max_requests` and `burst_limit`.
+const MAX_REQUEST_LIMIT: u32 = 100_000;
 
 request_config! {
     /// Sends an HTTP request under a rate limit.
     ///
-    /// Requests with the same `limit_key` and the same limit are counted together, whatever run or workflow of the host
-    /// they are part of; each attempt and each redirect counts. When a server answers 429, or 403 for a rate
-    /// limit, all requests with the key wait.
+    /// Requests with the same `limit_key` and the same limit are counted together, across all runs and workflows of the
+    /// host. Each attempt and each redirect counts. When a server returns 429, or 403 for a rate limit, all requests
+    /// with that key wait.
     pub struct RateLimitedApi {
-        /// The most requests in a window; for `token_bucket` on average.
+        /// The maximum number of requests per window; an average for `token_bucket`.
         #[serde(default = "max_requests")]
         max_requests: u32,
         /// The length of a window in seconds.
         #[serde(default = "time_window_s", alias = "time_window")]
         time_window_s: f64,
-        /// How requests are counted.
+        /// The rate limiting algorithm.
         #[serde(default)]
         strategy: Strategy,
-        /// The most requests at once, of a `token_bucket`; `max_requests` if not given.
+        /// The maximum burst of a `token_bucket`, in requests. Defaults to `max_requests`.
         #[serde(default)]
         burst_limit: Option<u32>,
-        /// Seconds that a request may wait for its turn. If it is known to take longer, the node fails at once with the
-        /// advice to try again later.
+        /// The maximum time in seconds that a request waits for the rate limit. If the expected wait is longer, the
+        /// node fails immediately with a retryable error.
         #[serde(default = "max_wait_s")]
         max_wait_s: f64,
-        /// Whose requests are counted together; those to one origin if not given.
+        /// The key under which requests are counted together. Defaults to the origin of the URL.
         #[serde(default)]
         limit_key: Option<String>,
-        /// What the content of the answer becomes.
+        /// The format in which the response body is decoded.
         #[serde(default)]
         response_format: ResponseFormat,
         /// Whether a status other than 2xx fails the node.
@@ -78,7 +78,7 @@ impl NodeType for RateLimitedApi {
         let waited = Output::new(
             "waited_ms",
             Kind::Number,
-            "How long the requests waited for their turn, in milliseconds.",
+            "The time that the requests waited for the rate limit, in milliseconds.",
         );
         Spec::new(
             "RateLimitedAPI",
@@ -92,36 +92,39 @@ impl NodeType for RateLimitedApi {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         setup.honours_key = self.idempotent;
-        self.status_check = StatusCheck::of(self.raise_for_status, setup);
-        self.how().check(setup);
+        self.status_check = StatusCheck::from_config(self.raise_for_status, setup);
+        self.send_options().validate(setup);
         check_url(setup);
-        self.home = bind(setup, self.auth.as_ref(), "url", crate::http::parts::url);
+        self.bound_url = bind_auth(setup, self.auth.as_ref(), "url", crate::http::parts::parse_url);
         check_seconds(setup, "time_window_s", self.time_window_s, 0.001);
         check_seconds(setup, "max_wait_s", self.max_wait_s, 0.0);
-        let mut wrong = |name: &str, message: String| {
+        let mut report = |name: &str, message: String| {
             setup.issues.push(Issue::error("config.limit", message).at(format!("config.{name}")));
         };
-        if !(1..=MOST).contains(&self.max_requests) {
-            wrong("max_requests", format!("max_requests is {}, must be 1 to {MOST}", self.max_requests));
+        if !(1..=MAX_REQUEST_LIMIT).contains(&self.max_requests) {
+            report(
+                "max_requests",
+                format!("max_requests is {}, must be 1 to {MAX_REQUEST_LIMIT}", self.max_requests),
+            );
         }
         match (self.strategy, self.burst_limit) {
             (Strategy::SlidingWindow, Some(_)) => {
-                wrong("burst_limit", "a sliding window has no burst_limit".to_owned());
+                report("burst_limit", "burst_limit does not apply to a sliding window".to_owned());
             }
-            (_, Some(burst)) if !(1..=MOST).contains(&burst) => {
-                wrong("burst_limit", format!("burst_limit is {burst}, must be 1 to {MOST}"));
+            (_, Some(burst)) if !(1..=MAX_REQUEST_LIMIT).contains(&burst) => {
+                report("burst_limit", format!("burst_limit is {burst}, must be 1 to {MAX_REQUEST_LIMIT}"));
             }
             _ => {}
         }
         match setup.config.get("method").and_then(Value::as_str) {
-            Some(name) => method(name).map(drop).map_err(|error| error.at("method")),
+            Some(name) => parse_method(name).map(drop).map_err(|error| error.at("method")),
             None => Ok(()),
         }
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let mut exchange = self.how().exchange(cx.services)?;
-        exchange.sending.gate = Some(Gate {
+        let mut executor = self.send_options().executor(cx.services)?;
+        executor.sender.gate = Some(RateLimitGate {
             limits: cx.services.require::<RateLimits>("RateLimits")?.clone(),
             limit: RateLimit {
                 strategy: self.strategy,
@@ -132,14 +135,14 @@ impl NodeType for RateLimitedApi {
             key: self.limit_key.as_deref().map(Text::from),
             max_wait: duration(self.max_wait_s)?,
         });
-        let (format, raise, idempotent) = (self.response_format, self.status_check, self.idempotent);
-        let auth = self.how().input_auth(inputs().len())?;
+        let (format, status_check, idempotent) = (self.response_format, self.status_check, self.idempotent);
+        let auth = self.send_options().input_auth(inputs().len())?;
         let form = OutputForm::Own;
-        let requester = Arc::new(Requester { exchange, format, raise, idempotent, auth, form });
+        let runner = Arc::new(RequestRunner { executor, format, status_check, idempotent, auth, form });
         Ok(Body::future(move |inputs, cx| {
-            let requester = Arc::clone(&requester);
+            let runner = Arc::clone(&runner);
             async move {
-                let (mut outputs, waited) = requester.run(inputs, &cx).await?;
+                let (mut outputs, waited) = runner.run(inputs, &cx).await?;
                 outputs.set(3, millis(waited));
                 Ok(outputs.into())
             }

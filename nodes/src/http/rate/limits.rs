@@ -1,11 +1,11 @@
-//! The rate limits of a host: requests with the same key wait in one line, first come, first served.
+//! The rate limits of a host. Requests with the same key wait in one FIFO queue.
 //!
 //! ```text
-//! pass ── too long a line? ──> Limit, after how long
+//! acquire ── queue too long? ──> Limit error, with the expected wait
 //!   │
-//!   └─ line ─> first: paused? ─> limiter ─> go        429: pause, for everybody with the key
+//!   └─ queue ─> head: paused? ─> limiter ─> send      429: pauses all requests with the key
 //! ```
-//! Who waits has taken nothing yet, so that a cancelled run costs the others nothing.
+//! A waiting request has not consumed any capacity, so a cancelled run does not delay the others.
 
 use std::{
     collections::HashMap,
@@ -24,13 +24,13 @@ use kailash_core::{
 use reqwest::{StatusCode, Url};
 use tokio::time::Instant;
 
-use super::limiter::{Limiter, RateLimit};
+use super::limiter::{RateLimit, RateLimiter};
 
-/// The code of a request that would have waited too long.
+/// The error code of a request that would have to wait too long.
 pub(in crate::http) const RATE_LIMITED: &str = "http.rate_limited";
-/// How many keys are kept before those that are at rest are forgotten.
+/// The number of keys at which idle keys are evicted.
 const MAX_KEYS: usize = 4096;
-/// The longest pause that a server is granted.
+/// The longest pause that a server can request.
 const MAX_PAUSE: Duration = Duration::from_secs(3600);
 
 /// A handle to the rate limits of a host.
@@ -38,29 +38,29 @@ const MAX_PAUSE: Duration = Duration::from_secs(3600);
 pub struct RateLimits(Arc<Inner>);
 
 struct Inner {
-    began: Instant,
-    keys: Mutex<HashMap<Text, Arc<Key>>>,
+    started: Instant,
+    keys: Mutex<HashMap<Text, Arc<KeyEntry>>>,
 }
 
-/// What requests with one key have in common.
+/// The state that all requests with one key share.
 #[derive(Default)]
-struct Key(Mutex<Shared>);
+struct KeyEntry(Mutex<KeyState>);
 
 #[derive(Default)]
-struct Shared {
+struct KeyState {
     paused_until: Monotonic,
-    /// How often in a row the server said that there were too many.
-    refusals: u32,
-    /// Nodes that agree on the limit share it.
-    lines: HashMap<RateLimit, Arc<Line>>,
+    /// The number of consecutive throttling responses from the server.
+    rejections: u32,
+    /// Nodes with the same limit share a queue.
+    queues: HashMap<RateLimit, Arc<LimiterQueue>>,
 }
 
-/// A limiter and those who wait for it.
-struct Line {
-    limiter: Mutex<Limiter>,
+/// A limiter and the requests that wait for it.
+struct LimiterQueue {
+    limiter: Mutex<RateLimiter>,
     waiting: AtomicUsize,
-    /// Held by the first in the line; fair.
-    turn: tokio::sync::Mutex<()>,
+    /// A fair lock, held by the request at the head of the queue.
+    head_lock: tokio::sync::Mutex<()>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -69,7 +69,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Default for RateLimits {
     fn default() -> Self {
-        Self(Arc::new(Inner { began: Instant::now(), keys: Mutex::default() }))
+        Self(Arc::new(Inner { started: Instant::now(), keys: Mutex::default() }))
     }
 }
 
@@ -80,12 +80,12 @@ impl fmt::Debug for RateLimits {
 }
 
 impl RateLimits {
-    /// The time of this host's limits. Runtimes have clocks of their own, which cannot be compared.
+    /// Returns the time on the clock of these limits. Each runtime has its own clock, and those cannot be compared.
     fn now(&self) -> Monotonic {
-        Monotonic::default().after(self.0.began.elapsed())
+        Monotonic::default().after(self.0.started.elapsed())
     }
 
-    fn key(&self, name: &str) -> Arc<Key> {
+    fn key(&self, name: &str) -> Arc<KeyEntry> {
         let mut keys = lock(&self.0.keys);
         if let Some(key) = keys.get(name) {
             return Arc::clone(key);
@@ -98,67 +98,68 @@ impl RateLimits {
     }
 
     #[cfg(test)]
-    pub(super) fn keys(&self) -> usize {
+    pub(super) fn key_count(&self) -> usize {
         lock(&self.0.keys).len()
     }
 
-    /// Waits until a request under `limit` may go, and says how long that took.
+    /// Waits until `limit` admits a request. Returns the time waited.
     ///
     /// # Errors
-    /// Kind `Limit`, code `http.rate_limited`, as soon as it is known that `max_wait` is not enough.
-    pub(super) async fn pass(&self, name: &str, limit: RateLimit, max_wait: Duration) -> Result<Duration> {
+    /// Kind `Limit`, code `http.rate_limited`, as soon as the expected wait exceeds `max_wait`.
+    pub(super) async fn acquire(&self, name: &str, limit: RateLimit, max_wait: Duration) -> Result<Duration> {
         let key = self.key(name);
-        let line = key.line(limit);
-        let began = self.now();
-        let ahead = line.waiting.fetch_add(1, Ordering::Relaxed);
-        let _place = Place(&line.waiting);
-        let pause = key.pause(began);
-        let expected = pause.saturating_add(lock(&line.limiter).wait(began.after(pause), ahead));
+        let queue = key.queue(limit);
+        let started = self.now();
+        let ahead = queue.waiting.fetch_add(1, Ordering::Relaxed);
+        let _queue_guard = QueueGuard(&queue.waiting);
+        let pause = key.remaining_pause(started);
+        let expected = pause.saturating_add(lock(&queue.limiter).wait_time(started.after(pause), ahead));
         if expected > max_wait {
-            return Err(limited(name, expected, max_wait));
+            return Err(rate_limited_error(name, expected, max_wait));
         }
-        let turn = async {
-            let _turn = line.turn.lock().await;
+        let admission = async {
+            let _head_guard = queue.head_lock.lock().await;
             loop {
                 let now = self.now();
-                let pause = key.pause(now);
-                let wait = if pause.is_zero() { lock(&line.limiter).admit(now).err() } else { Some(pause) };
-                let waited = now.saturating_since(began);
+                let pause = key.remaining_pause(now);
+                let wait =
+                    if pause.is_zero() { lock(&queue.limiter).try_acquire(now).err() } else { Some(pause) };
+                let waited = now.saturating_since(started);
                 match wait {
                     None => return Ok(waited),
                     Some(wait) if waited.saturating_add(wait) > max_wait => {
-                        return Err(limited(name, wait, max_wait));
+                        return Err(rate_limited_error(name, wait, max_wait));
                     }
                     Some(wait) => tokio::time::sleep(wait).await,
                 }
             }
         };
-        // Who stands behind somebody that a pause holds up waits no longer than he wanted to.
-        let late = |_| Err(limited(name, key.pause(self.now()), max_wait));
-        tokio::time::timeout(max_wait.saturating_add(Duration::from_millis(1)), turn)
+        // A pause can block the head of the queue, so the wait for the lock needs a timeout too.
+        let timed_out = |_| Err(rate_limited_error(name, key.remaining_pause(self.now()), max_wait));
+        tokio::time::timeout(max_wait.saturating_add(Duration::from_millis(1)), admission)
             .await
-            .unwrap_or_else(late)
+            .unwrap_or_else(timed_out)
     }
 
-    /// Takes note of how the server answered a request with the key `name`.
-    pub(super) fn heard(&self, name: &str, status: StatusCode, after: Option<Duration>) {
-        let refused = status == StatusCode::TOO_MANY_REQUESTS
-            || status == StatusCode::SERVICE_UNAVAILABLE && after.is_some();
+    /// Records the status that the server returned for a request with the key `name`.
+    pub(super) fn record_response(&self, name: &str, status: StatusCode, retry_after: Option<Duration>) {
+        let is_throttled = status == StatusCode::TOO_MANY_REQUESTS
+            || status == StatusCode::SERVICE_UNAVAILABLE && retry_after.is_some();
         let key = self.key(name);
-        let mut shared = lock(&key.0);
-        if !refused {
-            shared.refusals = 0;
+        let mut state = lock(&key.0);
+        if !is_throttled {
+            state.rejections = 0;
             return;
         }
-        shared.refusals = shared.refusals.saturating_add(1);
-        let pause = after.unwrap_or_else(|| unasked(shared.refusals)).min(MAX_PAUSE);
-        shared.paused_until = shared.paused_until.max(self.now().after(pause));
-        tracing::debug!(key = name, ?pause, "a server asks for fewer requests");
+        state.rejections = state.rejections.saturating_add(1);
+        let pause = retry_after.unwrap_or_else(|| default_pause(state.rejections)).min(MAX_PAUSE);
+        state.paused_until = state.paused_until.max(self.now().after(pause));
+        tracing::debug!(key = name, ?pause, "server is throttling requests");
     }
 }
 
-/// The pause after `refusals` refusals in a row by a server that does not say how long to wait.
-fn unasked(refusals: u32) -> Duration {
+/// Returns the pause after `rejections` consecutive throttling responses without a retry time.
+fn default_pause(rejections: u32) -> Duration {
     let policy = RetryPolicy {
         max_attempts: u32::MAX,
         delay_ms: 1000,
@@ -166,70 +167,75 @@ fn unasked(refusals: u32) -> Duration {
         jitter: Jitter::None,
         ..RetryPolicy::default()
     };
-    let refused = Error::new(ErrorKind::Limit, RATE_LIMITED, "too many requests");
-    policy.next_delay(refusals.max(1), &refused, 0.0).unwrap_or_default()
+    let error = Error::new(ErrorKind::Limit, RATE_LIMITED, "too many requests");
+    policy.next_delay(rejections.max(1), &error, 0.0).unwrap_or_default()
 }
 
-impl Key {
-    fn line(&self, limit: RateLimit) -> Arc<Line> {
-        let new = || Line {
-            limiter: Mutex::new(Limiter::new(limit)),
+impl KeyEntry {
+    fn queue(&self, limit: RateLimit) -> Arc<LimiterQueue> {
+        let new = || LimiterQueue {
+            limiter: Mutex::new(RateLimiter::new(limit)),
             waiting: AtomicUsize::new(0),
-            turn: tokio::sync::Mutex::default(),
+            head_lock: tokio::sync::Mutex::default(),
         };
-        Arc::clone(lock(&self.0).lines.entry(limit).or_insert_with(|| Arc::new(new())))
+        Arc::clone(lock(&self.0).queues.entry(limit).or_insert_with(|| Arc::new(new())))
     }
 
-    /// How long nobody may go yet.
-    fn pause(&self, now: Monotonic) -> Duration {
+    /// Returns the remaining time for which all requests are paused.
+    fn remaining_pause(&self, now: Monotonic) -> Duration {
         lock(&self.0).paused_until.saturating_since(now)
     }
 
     fn is_idle(&self, now: Monotonic) -> bool {
-        let shared = lock(&self.0);
-        shared.paused_until <= now && shared.lines.values().all(|line| lock(&line.limiter).is_idle(now))
+        let state = lock(&self.0);
+        state.paused_until <= now && state.queues.values().all(|queue| lock(&queue.limiter).is_idle(now))
     }
 }
 
-/// A place in a line, given up when it is dropped.
-struct Place<'l>(&'l AtomicUsize);
+/// Counts a request as queued until it is dropped.
+struct QueueGuard<'l>(&'l AtomicUsize);
 
-impl Drop for Place<'_> {
+impl Drop for QueueGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-fn limited(name: &str, wait: Duration, max_wait: Duration) -> Error {
-    let message = format!("the rate limit asks to wait {wait:.1?}, longer than {max_wait:.1?}");
+fn rate_limited_error(name: &str, wait: Duration, max_wait: Duration) -> Error {
+    let message = format!("the rate limit requires a wait of {wait:.1?}, longer than {max_wait:.1?}");
     Error::new(ErrorKind::Limit, RATE_LIMITED, message)
         .with_retry(Retry::After(wait))
         .with_hint("raise `max_wait_s`, or `max_requests` if the server allows it")
         .at(name)
 }
 
-/// What the requests of a node wait at.
+/// The rate limit that the requests of one node must pass.
 #[derive(Clone, Debug)]
-pub(in crate::http) struct Gate {
+pub(in crate::http) struct RateLimitGate {
     pub(super) limits: RateLimits,
     pub(super) limit: RateLimit,
-    /// Whose requests are counted together; those to one origin without it.
+    /// The key under which requests are counted. Defaults to the origin of the URL.
     pub(super) key: Option<Text>,
     pub(super) max_wait: Duration,
 }
 
-impl Gate {
+impl RateLimitGate {
     fn key(&self, url: &Url) -> Text {
         self.key.clone().unwrap_or_else(|| url.origin().ascii_serialization().as_str().into())
     }
 
-    /// Waits until a request to `url` may go, and says how long that took.
-    pub(in crate::http) async fn pass(&self, url: &Url) -> Result<Duration> {
-        self.limits.pass(&self.key(url), self.limit, self.max_wait).await
+    /// Waits until a request to `url` is admitted. Returns the time waited.
+    pub(in crate::http) async fn acquire(&self, url: &Url) -> Result<Duration> {
+        self.limits.acquire(&self.key(url), self.limit, self.max_wait).await
     }
 
-    /// Takes note of how the server at `url` answered, and after how long it wants to be asked again.
-    pub(in crate::http) fn heard(&self, url: &Url, status: StatusCode, after: Option<Duration>) {
-        self.limits.heard(&self.key(url), status, after);
+    /// Records the status and the retry delay that the server at `url` returned.
+    pub(in crate::http) fn record_response(
+        &self,
+        url: &Url,
+        status: StatusCode,
+        retry_after: Option<Duration>,
+    ) {
+        self.limits.record_response(&self.key(url), status, retry_after);
     }
 }

@@ -1,4 +1,4 @@
-//! Requests under a rate limit that all runs of a host share.
+//! The `RateLimitedAPI` node and the rate limits that all runs of a host share.
 
 mod api;
 mod limiter;
@@ -9,4 +9,4 @@ mod tests;
 pub use api::RateLimitedApi;
 pub use limiter::Strategy;
 pub use limits::RateLimits;
-pub(super) use limits::{Gate, RATE_LIMITED};
+pub(super) use limits::{RATE_LIMITED, RateLimitGate};

@@ -1,4 +1,4 @@
-//! Speaks to a REST service: resources below a base address, answers page by page.
+//! `RESTClient`: requests resources below a base URL, with optional pagination.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -18,21 +18,21 @@ use reqwest::{
 use super::{
     pages::{RestPages, metadata},
     pagination::Pagination,
+    paginator::Paginator,
     path,
     sdk_metadata::sdk_metadata,
-    turn::Turner,
 };
 use crate::{
     http::{
         ResponseFormat,
         config::request_config,
-        exchange::Exchange,
+        executor::RequestExecutor,
         input_auth::InputAuth,
-        message::Message,
-        origin::Origins,
-        pages::{Measure, PageSource, collect},
-        parts::{add_params, encode, header_map, method},
-        sdk_config::{as_python, pages, sdk_request},
+        origin::AllowedOrigins,
+        pages::{PageBudget, PageSource, collect},
+        parts::{add_params, encode_body, header_map, parse_method},
+        prepared_request::PreparedRequest,
+        sdk_config::{format_bools_as_python, rewrite_pagination, sdk_request},
         status_check::StatusCheck,
     },
     sdk::OutputForm,
@@ -44,41 +44,40 @@ const PATH_PARAMS: usize = 2;
 const QUERY_PARAMS: usize = 3;
 const HEADERS: usize = 4;
 const DATA: usize = 5;
-/// The input that says the base address where the config does not.
+/// The input that supplies the base URL if the config has none.
 const BASE_URL: &str = "base_url";
 
 request_config! {
-    /// Speaks to a REST service.
+    /// Sends requests to a REST service.
     ///
-    /// No value that comes with a run leads out of the base address, and no redirect and no link out of its origin,
-    /// unless `pagination.allowed_origins` names it. As its method may come with a run, the node counts as effectful;
-    /// with `pagination` it only reads, by GET.
+    /// No value from a run can lead outside the base URL. Redirects and links cannot leave its origin, unless
+    /// `pagination.allowed_origins` lists the target. A run can supply the method, so the node counts as having side
+    /// effects. With `pagination` it only reads, using GET.
     pub struct RestClient {
-        /// The address that all resources are below, http or https. With `outputs` sdk it may be left out: then it is an
-        /// input, and what proves who sends a request goes wherever a run says.
+        /// The base URL of all resources, http or https. It is optional if `outputs` is `sdk`. It then becomes an
+        /// input, and credentials are sent to any URL that a run supplies.
         #[serde(default)]
         #[schemars(required)]
         base_url: Option<String>,
-        /// Headers of every request, by name; those that come as input replace them. Not for secrets, which `auth` is
-        /// for.
+        /// Headers for every request, by name. The `headers` input overrides them. Use `auth` for secrets.
         #[serde(default)]
         default_headers: BTreeMap<String, String>,
-        /// What the content of an answer becomes.
+        /// The format in which a response body is decoded.
         #[serde(default)]
         response_format: ResponseFormat,
-        /// Whether a status other than 2xx fails the node. Of several pages, and of a stream, it always does.
+        /// Whether a status other than 2xx fails the node. With pagination or over a stream, it always does.
         #[serde(default)]
         raise_for_status: bool,
         #[serde(skip)]
         status_check: StatusCheck,
-        /// How answers that come page by page are read; without it there is one answer.
+        /// The pagination of the service. Without it, the node sends a single request.
         #[serde(default)]
         pagination: Option<Pagination>,
-        /// The version of the service, such as `v1`: the first part of the path below `base_url`.
+        /// The version of the service, such as `v1`. It becomes the first path segment after `base_url`.
         #[serde(default)]
         version: Option<String>,
-        /// Which form `data` and `metadata` have: `own`, or `sdk` as the Kailash SDK for Python gives them, which also
-        /// asks for JSON and takes text for JSON.
+        /// The form of `data` and `metadata`: `own`, or `sdk` to match the Kailash SDK for Python. With `sdk`, the node
+        /// also requests JSON and labels a text body as JSON.
         #[serde(default)]
         outputs: OutputForm,
     }
@@ -86,13 +85,13 @@ request_config! {
 
 impl NodeType for RestClient {
     fn spec() -> Spec {
-        Spec::new("RESTClient", "http", "Speaks to a REST service, also page by page.")
+        Spec::new("RESTClient", "http", "Sends requests to a REST service, with optional pagination.")
             .inputs([
                 Input::with_default(
                     "resource",
                     Kind::Text,
                     "",
-                    "The path below the base address, with `{name}` for path parameters.",
+                    "The path below the base URL, with `{name}` for path parameters.",
                 ),
                 Input::with_default(
                     "method",
@@ -109,35 +108,35 @@ impl NodeType for RestClient {
                 Input::optional(
                     "headers",
                     Kind::Map,
-                    "Headers by name; not for secrets, which `auth` is for.",
+                    "Headers by name. Use `auth` for secrets.",
                 ),
                 Input::optional(
                     "data",
                     Kind::Any,
-                    "The content: text, bytes, or a map, list or other value sent as JSON.",
+                    "The request body: text, bytes, or a map, list or other value that is sent as JSON.",
                 ),
             ])
             .outputs([
                 Output::new(
                     "data",
                     Kind::Any,
-                    "The content of the answer; with pagination, the items of all pages.",
+                    "The response body; with pagination, the items of all pages.",
                 )
                 .streaming(),
-                Output::new("status_code", Kind::Int, "The status of the last answer."),
-                Output::new("success", Kind::Bool, "Whether that is 2xx."),
+                Output::new("status_code", Kind::Int, "The status of the last response."),
+                Output::new("success", Kind::Bool, "Whether the status is 2xx."),
                 Output::new(
                     "metadata",
                     Kind::Map,
-                    "Of the last answer: url, method, response_time_ms, headers, rate_limit (headers \
-                     about that); with pagination or over a stream also pages, items and truncated.",
+                    "The url, method, response_time_ms, headers and rate_limit (the rate limit headers) of the last \
+                     response; with pagination or over a stream also pages, items and truncated.",
                 ),
             ])
             .effect(Effect::Effectful)
     }
 
     fn sdk(_: &str) -> SdkNode {
-        sdk_request().set("outputs", "sdk").rewrite(pages)
+        sdk_request().set("outputs", "sdk").rewrite(rewrite_pagination)
     }
 
     fn overrides() -> &'static [(&'static str, &'static [&'static str])] {
@@ -146,28 +145,29 @@ impl NodeType for RestClient {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         setup.honours_key = self.idempotent;
-        self.status_check = StatusCheck::of(self.raise_for_status, setup);
-        self.how().check(setup);
+        self.status_check = StatusCheck::from_config(self.raise_for_status, setup);
+        self.send_options().validate(setup);
         if self.base_url.is_none() && self.outputs.is_sdk() {
-            let input = Input::required(BASE_URL, Kind::Text, "The address that all resources are below.");
+            let input = Input::required(BASE_URL, Kind::Text, "The base URL of all resources.");
             setup.ports.inputs = setup.ports.inputs.iter().cloned().chain([input]).collect();
         }
-        self.home = crate::http::config::bind(setup, self.auth.as_ref(), BASE_URL, path::base);
-        let mut wrong = |error: Error, place: &str| {
-            setup.issues.push(Issue::from_error(&error.at(place)).in_config());
+        self.bound_url =
+            crate::http::config::bind_auth(setup, self.auth.as_ref(), BASE_URL, path::parse_base);
+        let mut report = |error: Error, field: &str| {
+            setup.issues.push(Issue::from_error(&error.at(field)).in_config());
         };
         if let Some(Err(error)) = self.origins(self.base_url.as_deref()).transpose() {
-            let place = if error.code() == "http.origin" { "pagination.allowed_origins" } else { "base_url" };
-            wrong(error, place);
+            let field = if error.code() == "http.origin" { "pagination.allowed_origins" } else { "base_url" };
+            report(error, field);
         }
         if let Err(error) = self.headers() {
-            wrong(error, "default_headers");
+            report(error, "default_headers");
         }
-        let given = setup.config.get("method").and_then(Value::as_str).map(method);
-        match given {
-            Some(Err(error)) => wrong(error, "method"),
+        let configured = setup.config.get("method").and_then(Value::as_str).map(parse_method);
+        match configured {
+            Some(Err(error)) => report(error, "method"),
             Some(Ok(method)) if self.pagination.is_some() && method != Method::GET => {
-                wrong(only_get(), "method");
+                report(get_required_error(), "method");
             }
             _ => {}
         }
@@ -179,127 +179,131 @@ impl NodeType for RestClient {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let mut exchange = self.how().exchange(cx.services)?;
-        let known = self.origins(self.base_url.as_deref())?;
-        let base = known.map(|(base, origins)| {
-            exchange.sending.within = Some(origins);
+        let mut executor = self.send_options().executor(cx.services)?;
+        let resolved = self.origins(self.base_url.as_deref())?;
+        let base = resolved.map(|(base, origins)| {
+            executor.sender.allowed_origins = Some(origins);
             base
         });
-        let service = Arc::new(Service {
-            exchange: Arc::new(exchange),
+        let service = Arc::new(RestService {
+            executor: Arc::new(executor),
             base,
-            late: cx.inputs.iter().position(|input| input == BASE_URL).map(|at| (at, self.clone())),
+            base_url_input: cx
+                .inputs
+                .iter()
+                .position(|input| input == BASE_URL)
+                .map(|index| (index, self.clone())),
             headers: self.headers()?,
             format: self.response_format,
-            raise: self.status_check,
+            status_check: self.status_check,
             idempotent: self.idempotent,
             pagination: self.pagination.clone(),
-            auth: self.how().input_auth(Self::spec().ports.inputs.len())?,
+            auth: self.send_options().input_auth(Self::spec().ports.inputs.len())?,
             form: self.outputs,
         });
-        let streamed = Arc::clone(&service);
-        let whole = move |inputs: Inputs, cx: Context| {
+        let source_service = Arc::clone(&service);
+        let run_once = move |inputs: Inputs, cx: Context| {
             let service = Arc::clone(&service);
-            async move { service.at_base(&inputs)?.whole(inputs, &cx).await.map(Into::into) }
+            async move { service.resolve_base(&inputs)?.fetch_all(inputs, &cx).await.map(Into::into) }
         };
         let source = move |inputs: Inputs, cx: &Context| {
-            let streamed = streamed.at_base(&inputs)?;
-            let message = streamed.message(inputs)?.keyed(streamed.idempotent, cx);
-            Ok(Box::new(PageSource(streamed.pages(message, None))) as Box<dyn Source>)
+            let service = source_service.resolve_base(&inputs)?;
+            let request = service.build_request(inputs)?.with_idempotency_key(service.idempotent, cx);
+            Ok(Box::new(PageSource(service.pages(request, None))) as Box<dyn Source>)
         };
-        Ok(Body::future(whole).with_source(source))
+        Ok(Body::future(run_once).with_source(source))
     }
 }
 
 impl RestClient {
-    /// The address that resources are below and where requests may go; none if a run says it.
-    fn origins(&self, base_url: Option<&str>) -> Result<Option<(Url, Origins)>> {
+    /// Returns the base URL and the allowed origins, or `None` if a run must supply the base URL.
+    fn origins(&self, base_url: Option<&str>) -> Result<Option<(Url, AllowedOrigins)>> {
         let Some(base_url) = base_url else {
             return if self.outputs.is_sdk() {
                 Ok(None)
             } else {
                 Err(Error::missing("config.invalid", "missing field `base_url`")
-                    .with_hint("give `base_url` in the node's config"))
+                    .with_hint("set `base_url` in the node's config"))
             };
         };
         let base = match self.version.as_deref().filter(|version| !version.is_empty()) {
-            Some(version) => path::base(&format!("{}/{version}", base_url.trim_end_matches('/')))?,
-            None => path::base(base_url)?,
+            Some(version) => path::parse_base(&format!("{}/{version}", base_url.trim_end_matches('/')))?,
+            None => path::parse_base(base_url)?,
         };
         let allowed = self.pagination.as_ref().map_or(&[][..], |pagination| &pagination.allowed_origins);
-        let origins = Origins::new(&base, allowed)?;
+        let origins = AllowedOrigins::new(&base, allowed)?;
         Ok(Some((base, origins)))
     }
 
     fn headers(&self) -> Result<HeaderMap> {
-        let given: Map = self
+        let defaults: Map = self
             .default_headers
             .iter()
             .map(|(name, value)| (name.as_str().into(), value.as_str().into()))
             .collect();
-        header_map(&given)
+        header_map(&defaults)
     }
 }
 
-fn only_get() -> Error {
-    Error::invalid("http.pagination", "pages are read by GET")
-        .with_hint("leave `pagination` out, or read with a node of its own")
+fn get_required_error() -> Error {
+    Error::invalid("http.pagination", "pagination requires the method GET")
+        .with_hint("remove `pagination`, or read the pages with a separate node")
 }
 
-/// The service that a node speaks to.
+/// The base URL and request settings of a `RESTClient` node.
 #[derive(Clone)]
-struct Service {
-    exchange: Arc<Exchange>,
-    /// The address that resources are below, once it is known.
+struct RestService {
+    executor: Arc<RequestExecutor>,
+    /// The base URL, once it is known.
     base: Option<Url>,
-    /// The input that says it, with the config that it completes.
-    late: Option<(usize, RestClient)>,
+    /// The index of the input that supplies the base URL, and the config that it completes.
+    base_url_input: Option<(usize, RestClient)>,
     headers: HeaderMap,
     format: ResponseFormat,
-    raise: StatusCheck,
+    status_check: StatusCheck,
     idempotent: bool,
     pagination: Option<Pagination>,
-    /// Who sends requests, if inputs say it.
+    /// The authentication that reads its secrets from inputs, if any.
     auth: Option<InputAuth>,
     form: OutputForm,
 }
 
-impl Service {
-    /// The service at the address that a run gives, if the config has none.
-    fn at_base(self: &Arc<Self>, inputs: &Inputs) -> Result<Arc<Self>> {
-        let Some((at, config)) = &self.late else { return Ok(Arc::clone(self)) };
+impl RestService {
+    /// Returns the service with the base URL from `inputs`, if the config has none.
+    fn resolve_base(self: &Arc<Self>, inputs: &Inputs) -> Result<Arc<Self>> {
+        let Some((index, config)) = &self.base_url_input else { return Ok(Arc::clone(self)) };
         let mut service = Self::clone(self);
-        if let Some((base, origins)) = config.origins(inputs.get(*at).and_then(Value::as_str))? {
-            let mut exchange = Exchange::clone(&self.exchange);
-            exchange.sending.within = Some(origins);
-            service.exchange = Arc::new(exchange);
+        if let Some((base, origins)) = config.origins(inputs.get(*index).and_then(Value::as_str))? {
+            let mut executor = RequestExecutor::clone(&self.executor);
+            executor.sender.allowed_origins = Some(origins);
+            service.executor = Arc::new(executor);
             service.base = Some(base);
         }
         Ok(Arc::new(service))
     }
 
-    fn message(&self, mut inputs: Inputs) -> Result<Message> {
+    fn build_request(&self, mut inputs: Inputs) -> Result<PreparedRequest> {
         if self.form.is_sdk() {
-            as_python(&mut inputs, QUERY_PARAMS);
+            format_bools_as_python(&mut inputs, QUERY_PARAMS);
         }
         let resource = inputs.text(RESOURCE)?;
-        let method = method(&inputs.text(METHOD)?)?;
+        let method = parse_method(&inputs.text(METHOD)?)?;
         if self.pagination.is_some() && method != Method::GET {
-            return Err(only_get());
+            return Err(get_required_error());
         }
-        let nothing = Map::new();
-        let map = |at| inputs.get(at).and_then(Value::as_map).unwrap_or(&nothing);
+        let empty = Map::new();
+        let map = |index| inputs.get(index).and_then(Value::as_map).unwrap_or(&empty);
         let base = self.base.as_ref();
-        let base = base.ok_or_else(|| Error::missing("http.url", "there is no base address").at(BASE_URL))?;
+        let base = base.ok_or_else(|| Error::missing("http.url", "no base URL is set").at(BASE_URL))?;
         let mut url = path::join(base, &resource, map(PATH_PARAMS))?;
         add_params(&mut url, map(QUERY_PARAMS))?;
         let mut headers = self.headers.clone();
-        let given = header_map(map(HEADERS))?;
-        for name in given.keys() {
+        let overrides = header_map(map(HEADERS))?;
+        for name in overrides.keys() {
             headers.remove(name);
         }
-        headers.extend(given);
-        let content = inputs.take(DATA).filter(|data| !data.is_null()).map(encode).transpose()?;
+        headers.extend(overrides);
+        let content = inputs.take(DATA).filter(|data| !data.is_null()).map(encode_body).transpose()?;
         if self.form.is_sdk() {
             let json = HeaderValue::from_static("application/json");
             headers.entry(ACCEPT).or_insert(json.clone());
@@ -307,47 +311,48 @@ impl Service {
                 headers.entry(CONTENT_TYPE).or_insert(json);
             }
         }
-        let mut message = Message::new(method, url, headers, content);
-        message.secret = self.auth.as_ref().map(|auth| auth.secret(&mut inputs)).transpose()?;
-        Ok(message)
+        let mut request = PreparedRequest::new(method, url, headers, content);
+        request.secret = self.auth.as_ref().map(|auth| auth.auth_header(&mut inputs)).transpose()?;
+        Ok(request)
     }
 
-    fn pages(&self, message: Message, bytes_left: Option<u64>) -> RestPages {
-        let mut turner = self.pagination.clone().map(|how| Turner::new(how, message.url.clone()));
-        let next = turner.as_mut().map_or_else(|| message.url.clone(), Turner::first);
-        let measure = match &self.pagination {
-            Some(how) => Measure::new(how.max_pages, how.max_items, bytes_left),
-            None => Measure::new(1, u64::MAX, None),
+    fn pages(&self, request: PreparedRequest, bytes_left: Option<u64>) -> RestPages {
+        let mut paginator =
+            self.pagination.clone().map(|pagination| Paginator::new(pagination, request.url.clone()));
+        let next = paginator.as_mut().map_or_else(|| request.url.clone(), Paginator::first_url);
+        let budget = match &self.pagination {
+            Some(pagination) => PageBudget::new(pagination.max_pages, pagination.max_items, bytes_left),
+            None => PageBudget::new(1, u64::MAX, None),
         };
-        let exchange = Arc::clone(&self.exchange);
+        let executor = Arc::clone(&self.executor);
         let (format, form) = (self.format, self.form);
         RestPages {
-            exchange,
+            executor,
             format,
             form,
-            message,
-            turner,
+            request,
+            paginator,
             next: Some(next),
-            measure,
+            budget,
             metadata: None,
-            last: None,
+            last_response: None,
         }
     }
 
-    async fn whole(&self, inputs: Inputs, cx: &Context) -> Result<Outputs> {
-        let message = self.message(inputs)?.keyed(self.idempotent, cx);
-        if let Some(how) = &self.pagination {
-            return collect(self.pages(message, Some(how.max_total_bytes)), cx).await;
+    async fn fetch_all(&self, inputs: Inputs, cx: &Context) -> Result<Outputs> {
+        let request = self.build_request(inputs)?.with_idempotency_key(self.idempotent, cx);
+        if let Some(pagination) = &self.pagination {
+            return collect(self.pages(request, Some(pagination.max_total_bytes)), cx).await;
         }
-        let answer = self.exchange.send(message.clone(), cx).await?;
-        let status = answer.status;
-        if !status.is_success() && self.raise.fails(&["status_code", "success"], cx) {
-            return Err(answer.failure(message.harmless, cx));
+        let response = self.executor.send(request.clone(), cx).await?;
+        let status = response.status;
+        if !status.is_success() && self.status_check.fails(&["status_code", "success"], cx) {
+            return Err(response.status_error(request.idempotent, cx));
         }
-        let data = answer.content_as(self.format, self.form)?;
+        let data = response.content_as(self.format, self.form)?;
         let metadata = match self.form {
-            OutputForm::Own => metadata(&answer, &message),
-            OutputForm::Sdk => sdk_metadata(&answer, &message, &data),
+            OutputForm::Own => metadata(&response, &request),
+            OutputForm::Sdk => sdk_metadata(&response, &request, &data),
         };
         let outputs = [data, status.as_u16().into(), status.is_success().into(), metadata.into()];
         Ok(outputs.into_iter().map(Some).collect())

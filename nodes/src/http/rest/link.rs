@@ -1,19 +1,19 @@
-//! The `Link` header (RFC 8288, 3): where the next page is.
+//! Parses the `Link` header (RFC 8288, 3) to find the next page.
 
 use reqwest::header::{HeaderMap, LINK};
 
-/// The target of the first link with relation `next`, as it is written.
-pub(super) fn next(headers: &HeaderMap) -> Option<String> {
+/// Returns the unresolved target of the first link with the relation `next`.
+pub(super) fn next_target(headers: &HeaderMap) -> Option<String> {
     let texts = headers.get_all(LINK).iter().filter_map(|value| value.to_str().ok());
-    texts.into_iter().find_map(next_in)
+    texts.into_iter().find_map(find_next)
 }
 
-fn next_in(mut text: &str) -> Option<String> {
+fn find_next(mut text: &str) -> Option<String> {
     loop {
-        text = text.trim_start_matches(|sign: char| sign == ',' || sign.is_ascii_whitespace());
+        text = text.trim_start_matches(|c: char| c == ',' || c.is_ascii_whitespace());
         let (target, rest) = text.strip_prefix('<')?.split_once('>')?;
-        let (relation, has_anchor, rest) = parameters(rest);
-        // A link with an anchor is about something else than this answer.
+        let (relation, has_anchor, rest) = parse_parameters(rest);
+        // A link with an anchor refers to a resource other than this response.
         let is_next = relation.is_some_and(|relation| {
             relation.split_ascii_whitespace().any(|name| name.eq_ignore_ascii_case("next"))
         });
@@ -24,19 +24,19 @@ fn next_in(mut text: &str) -> Option<String> {
     }
 }
 
-/// The relation of a link, whether it has an anchor, and what comes behind its parameters.
-fn parameters(mut text: &str) -> (Option<String>, bool, &str) {
+/// Parses the parameters of a link. Returns its relation, whether it has an anchor, and the remaining text.
+fn parse_parameters(mut text: &str) -> (Option<String>, bool, &str) {
     let (mut relation, mut has_anchor) = (None, false);
     while let Some(rest) = text.trim_start().strip_prefix(';') {
         let rest = rest.trim_start();
         let end = rest.find(['=', ';', ',']).unwrap_or(rest.len());
         let (name, rest) = rest.split_at(end);
         let (value, rest) = match rest.strip_prefix('=') {
-            Some(rest) => value(rest.trim_start()),
+            Some(rest) => parse_value(rest.trim_start()),
             None => (String::new(), rest),
         };
         match name.trim().to_ascii_lowercase().as_str() {
-            // The first one counts.
+            // Only the first `rel` applies.
             "rel" => relation = relation.or(Some(value)),
             "anchor" => has_anchor = true,
             _ => {}
@@ -46,20 +46,20 @@ fn parameters(mut text: &str) -> (Option<String>, bool, &str) {
     (relation, has_anchor, text)
 }
 
-/// A token or a quoted text, and what comes behind it.
-fn value(text: &str) -> (String, &str) {
+/// Parses a token or a quoted string. Returns it with the remaining text.
+fn parse_value(text: &str) -> (String, &str) {
     let Some(quoted) = text.strip_prefix('"') else {
         let end = text.find([';', ',']).unwrap_or(text.len());
         let (token, rest) = text.split_at(end);
         return (token.trim().to_owned(), rest);
     };
     let mut value = String::new();
-    let mut signs = quoted.char_indices();
-    while let Some((at, sign)) = signs.next() {
-        match sign {
-            '"' => return (value, &quoted[at + 1..]),
-            '\\' => value.extend(signs.next().map(|(_, sign)| sign)),
-            _ => value.push(sign),
+    let mut chars = quoted.char_indices();
+    while let Some((index, c)) = chars.next() {
+        match c {
+            '"' => return (value, &quoted[index + 1..]),
+            '\\' => value.extend(chars.next().map(|(_, c)| c)),
+            _ => value.push(c),
         }
     }
     (value, "")
@@ -76,11 +76,11 @@ mod tests {
         for text in texts {
             headers.append(LINK, HeaderValue::try_from(*text).unwrap());
         }
-        next(&headers)
+        next_target(&headers)
     }
 
     #[test]
-    fn the_next_page_is_found_among_other_links() {
+    fn next_link_is_found_among_other_links() {
         for text in [
             r#"<https://a.test/?page=2>; rel="next""#,
             r#"<https://a.test/?page=1>; rel="prev", <https://a.test/?page=2>; rel="next", <x>; rel=last"#,
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_next_page_there_is_none() {
+    fn header_without_a_next_link_yields_none() {
         for text in [
             "",
             "x",
@@ -112,8 +112,8 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn nothing_makes_it_hang_or_panic(text in "[<>;,=\" \\\\a-z]{0,40}") {
-            next_in(&text);
+        fn parser_never_hangs_or_panics(text in "[<>;,=\" \\\\a-z]{0,40}") {
+            find_next(&text);
         }
     }
 }

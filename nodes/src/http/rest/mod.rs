@@ -1,12 +1,12 @@
-//! A client of a REST service: paths below a base address, answers page by page.
+//! The `RESTClient` node: resources below a base URL, with pagination.
 
 mod client;
 mod link;
 mod pages;
 mod pagination;
+mod paginator;
 mod path;
 mod sdk_metadata;
-mod turn;
 
 pub use client::RestClient;
 pub use pagination::{PageKind, Pagination};

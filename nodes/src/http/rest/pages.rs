@@ -1,4 +1,4 @@
-//! The answers of a service, page by page.
+//! Fetches the pages of a REST resource and builds the `metadata` output.
 
 use std::sync::Arc;
 
@@ -9,109 +9,109 @@ use kailash_core::{
 };
 use reqwest::{Url, header::HeaderMap};
 
-use super::{sdk_metadata::sdk_metadata, turn::Turner};
+use super::{paginator::Paginator, sdk_metadata::sdk_metadata};
 use crate::{
     http::{
         ResponseFormat,
-        exchange::Exchange,
-        message::Message,
-        pages::{Measure, Pages},
-        response::Answer,
+        executor::RequestExecutor,
+        pages::{PageBudget, PageStream},
+        prepared_request::PreparedRequest,
+        response::BufferedResponse,
     },
     sdk::OutputForm,
 };
 
-/// Pages that are asked for one by one.
+/// Fetches the pages of a resource one by one.
 pub(super) struct RestPages {
-    pub(super) exchange: Arc<Exchange>,
+    pub(super) executor: Arc<RequestExecutor>,
     pub(super) format: ResponseFormat,
-    /// The request, but for its address.
-    pub(super) message: Message,
-    /// Turns the pages; without it there is a single one.
-    pub(super) turner: Option<Turner>,
-    /// The next address; `None` behind the last page.
+    /// The request template. Its URL is replaced for each page.
+    pub(super) request: PreparedRequest,
+    /// Computes the URL of the next page. Without it, there is a single page.
+    pub(super) paginator: Option<Paginator>,
+    /// The URL of the next page; `None` after the last page.
     pub(super) next: Option<Url>,
-    pub(super) measure: Measure,
+    pub(super) budget: PageBudget,
     pub(super) form: OutputForm,
-    /// What the SDK says of the pages, which is what it knows of the first.
+    /// The metadata in SDK form, which describes the first page.
     pub(super) metadata: Option<Map>,
-    /// The last answer.
-    pub(super) last: Option<Answer>,
+    pub(super) last_response: Option<BufferedResponse>,
 }
 
-impl Pages for RestPages {
+impl PageStream for RestPages {
     async fn next(&mut self, cx: &Context) -> Result<Option<Vec<Value>>> {
         let Some(url) = self.next.take() else { return Ok(None) };
-        let answer = self.exchange.send(Message { url, ..self.message.clone() }, cx).await?;
-        if self.turner.as_ref().is_some_and(|turner| turner.is_past_the_end(&answer)) {
+        let response = self.executor.send(PreparedRequest { url, ..self.request.clone() }, cx).await?;
+        if self.paginator.as_ref().is_some_and(|paginator| paginator.is_past_the_end(&response)) {
             return Ok(None);
         }
-        if !answer.status.is_success() {
-            return Err(answer.failure(self.message.harmless, cx));
+        if !response.status.is_success() {
+            return Err(response.status_error(self.request.idempotent, cx));
         }
-        self.measure.weigh(answer.body.len())?;
-        let data = answer.content(self.format)?;
+        self.budget.record_bytes(response.body.len())?;
+        let data = response.content(self.format)?;
         if self.form.is_sdk() && self.metadata.is_none() {
-            self.metadata = Some(sdk_metadata(&answer, &self.message, &data));
+            self.metadata = Some(sdk_metadata(&response, &self.request, &data));
         }
-        let Some(turner) = &mut self.turner else {
+        let Some(paginator) = &mut self.paginator else {
             let mut items = data.into_list().unwrap_or_else(|data| vec![data]);
-            self.measure.take(&mut items, false);
-            self.last = Some(answer);
+            self.budget.record_page(&mut items, false);
+            self.last_response = Some(response);
             return Ok(Some(items));
         };
-        let Some(mut items) = turner.items(&answer, &data)? else { return Ok(None) };
-        let next = turner.next(&answer, &data, &items)?;
-        if self.measure.take(&mut items, next.is_some()) {
+        let Some(mut items) = paginator.items(&response, &data)? else { return Ok(None) };
+        let next = paginator.next_url(&response, &data, &items)?;
+        if self.budget.record_page(&mut items, next.is_some()) {
             self.next = next;
         }
-        self.last = Some(answer);
+        self.last_response = Some(response);
         Ok(Some(items))
     }
 
     fn outputs(&self) -> Outputs {
         let mut outputs = Outputs::none(4);
-        if let Some(answer) = &self.last {
-            outputs.set(1, answer.status.as_u16());
-            outputs.set(2, answer.status.is_success());
+        if let Some(response) = &self.last_response {
+            outputs.set(1, response.status.as_u16());
+            outputs.set(2, response.status.is_success());
             if let Some(metadata) = &self.metadata {
                 outputs.set(3, metadata.clone());
                 return outputs;
             }
-            let mut metadata = metadata(answer, &self.message);
-            metadata.insert("pages", self.measure.pages);
-            metadata.insert("items", self.measure.items);
-            metadata.insert("truncated", self.measure.truncated);
+            let mut metadata = metadata(response, &self.request);
+            metadata.insert("pages", self.budget.pages);
+            metadata.insert("items", self.budget.items);
+            metadata.insert("truncated", self.budget.truncated);
             outputs.set(3, metadata);
         }
         outputs
     }
 }
 
-/// What is known of an answer beside its content.
-pub(super) fn metadata(answer: &Answer, message: &Message) -> Map {
+/// Builds the `metadata` output for a response.
+pub(super) fn metadata(response: &BufferedResponse, request: &PreparedRequest) -> Map {
     let mut map = Map::with_capacity(8);
-    let (asked, url) = (message.url.as_str(), answer.url.to_string());
-    let has_secret = mask_urls(asked.to_owned()) != asked;
+    let (requested, url) = (request.url.as_str(), response.url.to_string());
+    let has_secret = mask_urls(requested.to_owned()) != requested;
     map.insert("url", if has_secret { mask_urls(url) } else { url });
-    map.insert("method", message.method.as_str());
-    map.insert("response_time_ms", answer.took.as_secs_f64() * 1e3);
-    map.insert("headers", answer.headers());
-    map.insert("rate_limit", rate_limit(&answer.headers));
+    map.insert("method", request.method.as_str());
+    map.insert("response_time_ms", response.elapsed.as_secs_f64() * 1e3);
+    map.insert("headers", response.headers());
+    map.insert("rate_limit", rate_limit(&response.headers));
     map
 }
 
-/// The headers in which services tell how many requests are left, by name in lower case.
+/// Returns the rate limit headers, by lower-case name.
 fn rate_limit(headers: &HeaderMap) -> Map {
-    let told = |name: &str| {
+    let is_rate_limit = |name: &str| {
         name == "retry-after"
             || name.starts_with("ratelimit")
             || name.starts_with("x-ratelimit")
             || name.starts_with("x-rate-limit")
     };
-    let told = headers.iter().filter(|(name, _)| told(name.as_str()));
-    told.map(|(name, value)| {
-        (name.as_str().into(), String::from_utf8_lossy(value.as_bytes()).into_owned().into())
-    })
-    .collect()
+    let matching = headers.iter().filter(|(name, _)| is_rate_limit(name.as_str()));
+    matching
+        .map(|(name, value)| {
+            (name.as_str().into(), String::from_utf8_lossy(value.as_bytes()).into_owned().into())
+        })
+        .collect()
 }

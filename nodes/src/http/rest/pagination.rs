@@ -1,80 +1,79 @@
-//! How a service numbers its pages, as a config says it.
+//! The `pagination` config of `RESTClient`.
 
 use kailash_core::validate::Issue;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-/// How a service says which page is asked for and which one is next.
+/// The pagination scheme of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PageKind {
-    /// Pages have numbers.
+    /// Pages are numbered.
     Page,
-    /// A page begins behind a number of items.
+    /// A page starts at an item offset.
     Offset,
-    /// An answer has a mark that the next request gives back.
+    /// Each response contains a cursor for the next request.
     Cursor,
-    /// An answer has the address of the next page: in the header `Link` (RFC 8288), or in its content.
+    /// Each response contains the URL of the next page, in the `Link` header (RFC 8288) or in its body.
     Link,
 }
 
-/// How the answers of a service are read page by page.
+/// The pagination settings for a service.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Pagination {
-    /// How the service says which page is asked for and which one is next.
+    /// The pagination scheme of the service.
     #[serde(rename = "type")]
     pub kind: PageKind,
-    /// Where the items stand in an answer, as a dot path; the answer itself if not given. A name with dots needs no quotes
-    /// where the path is clear; else it stands in brackets: `d['odata.items']`.
+    /// The location of the items in a response, as a dot path. Defaults to the whole response. A name with dots needs
+    /// no quotes if the path is unambiguous; otherwise use brackets: `d['odata.items']`.
     #[serde(default)]
     pub items_path: Option<String>,
-    /// The query parameter for the number of a page; `page` if not given.
+    /// The query parameter for the page number. Defaults to `page`.
     #[serde(default)]
     pub page_param: Option<String>,
-    /// The number of the first page; 1 if not given.
+    /// The number of the first page. Defaults to 1.
     #[serde(default)]
     pub first_page: Option<u64>,
-    /// The query parameter for the items to leave out; `offset` if not given.
+    /// The query parameter for the number of items to skip. Defaults to `offset`.
     #[serde(default)]
     pub offset_param: Option<String>,
-    /// The query parameter for the mark of a page; `cursor` if not given.
+    /// The query parameter for the cursor. Defaults to `cursor`.
     #[serde(default)]
     pub cursor_param: Option<String>,
-    /// Where the mark of the next page stands in an answer, as a dot path. No mark, null or an empty one ends the
-    /// pages.
+    /// The location of the next cursor in a response, as a dot path. A missing, null or empty cursor ends the
+    /// pagination.
     #[serde(default)]
     pub cursor_path: Option<String>,
-    /// Where the address of the next page stands in an answer, as a dot path, in place of the header `Link`.
+    /// The location of the next page's URL in a response, as a dot path. It is used instead of the `Link` header.
     #[serde(default)]
     pub next_path: Option<String>,
-    /// The query parameter for `page_size`; `per_page` for numbered pages and `limit` for all others if not given.
+    /// The query parameter for `page_size`. Defaults to `per_page` for the type `page`, and to `limit` for all others.
     #[serde(default)]
     pub limit_param: Option<String>,
-    /// How many items a page is asked to have; the service decides if not given.
+    /// The number of items to request per page. By default, the service decides.
     #[serde(default)]
     pub page_size: Option<u32>,
-    /// Whether a numbered page with fewer items than `page_size` is the last one, so that none behind it is asked for:
-    /// right for services that give as many as they are asked for. Otherwise the pages end with an empty page or
-    /// a missing one.
+    /// Whether a numbered page with fewer than `page_size` items is the last one, so that no further page is requested.
+    /// Set it for services that always return full pages. Otherwise, an empty or missing page ends the pagination.
     #[serde(default)]
     pub short_page_ends: bool,
-    /// The statuses by which the service says that there is no such page, for services that answer a number behind the last
-    /// page with an error, such as 400. 404 always does, and so does what WordPress answers.
+    /// Statuses that mark the end of the pages, for services that return an error such as 400 after the last page. For
+    /// the type `page`, status 404 and the corresponding WordPress error always do.
     #[serde(default)]
     pub end_statuses: Vec<u16>,
-    /// The most pages that are asked for. More of them is no error, but `metadata.truncated` says so.
+    /// The maximum number of pages to fetch. Further pages are not an error, but set `metadata.truncated`.
     #[serde(default = "max_pages")]
     pub max_pages: u32,
-    /// The most items that are taken. More of them is no error, but `metadata.truncated` says so.
+    /// The maximum number of items to return. Further items are not an error, but set `metadata.truncated`.
     #[serde(default = "max_items")]
     pub max_items: u64,
-    /// The most bytes that all pages may have together, decompressed, if they become one list; a stream has no such
-    /// limit.
+    /// The maximum total size of the pages in bytes, after decompression, when they are collected into a list. It does
+    /// not apply to a stream.
     #[serde(default = "max_total_bytes")]
     pub max_total_bytes: u64,
-    /// Origins beside that of the base address to which links and redirects may lead, as `https://host`. What proves
-    /// who sends a request is not sent there.
+    /// Origins other than that of the base URL to which links and redirects may lead, as `https://host`. Credentials
+    /// are not sent to them.
     #[serde(default)]
     pub allowed_origins: Vec<String>,
 }
@@ -92,14 +91,14 @@ fn max_total_bytes() -> u64 {
 }
 
 impl Pagination {
-    /// What cannot work.
+    /// Returns the issues of this config.
     pub(super) fn issues(&self) -> Vec<Issue> {
         let mut issues = Vec::new();
-        let mut wrong = |name: &str, message: String| {
+        let mut report = |name: &str, message: String| {
             let issue = Issue::error("http.pagination", message);
             issues.push(issue.at(format!("config.pagination.{name}")));
         };
-        let given = [
+        let fields = [
             ("page_param", self.page_param.is_some(), self.kind == PageKind::Page),
             ("first_page", self.first_page.is_some(), self.kind == PageKind::Page),
             ("offset_param", self.offset_param.is_some(), self.kind == PageKind::Offset),
@@ -107,23 +106,23 @@ impl Pagination {
             ("cursor_path", self.cursor_path.is_some(), self.kind == PageKind::Cursor),
             ("next_path", self.next_path.is_some(), self.kind == PageKind::Link),
         ];
-        for (name, is_given, fits) in given {
-            if is_given && !fits {
-                wrong(name, format!("{name} has no meaning for pages of this type"));
+        for (name, is_set, applies) in fields {
+            if is_set && !applies {
+                report(name, format!("{name} does not apply to this pagination type"));
             }
         }
         let is_numbered = matches!(self.kind, PageKind::Page | PageKind::Offset);
         if !self.end_statuses.is_empty() && !is_numbered {
-            wrong("end_statuses", "end_statuses needs numbered pages".to_owned());
+            report("end_statuses", "end_statuses needs numbered pages".to_owned());
         }
         if let Some(status) = self.end_statuses.iter().find(|status| !(400..500).contains(*status)) {
-            wrong("end_statuses", format!("{status} is no status from 400 to 499"));
+            report("end_statuses", format!("{status} is not a status from 400 to 499"));
         }
         if self.kind == PageKind::Cursor && self.cursor_path.is_none() {
-            wrong("cursor_path", "pages by cursor need cursor_path".to_owned());
+            report("cursor_path", "cursor pagination needs cursor_path".to_owned());
         }
         if self.short_page_ends && !(self.page_size.is_some() && is_numbered) {
-            wrong("short_page_ends", "short_page_ends needs numbered pages and page_size".to_owned());
+            report("short_page_ends", "short_page_ends needs numbered pages and page_size".to_owned());
         }
         let counts = [
             ("page_size", self.page_size == Some(0)),
@@ -132,14 +131,14 @@ impl Pagination {
         ];
         for (name, is_zero) in counts {
             if is_zero {
-                wrong(name, format!("{name} must be at least 1"));
+                report(name, format!("{name} must be at least 1"));
             }
         }
         issues
     }
 
-    /// The query parameter for the size of a page, with the size that is asked for.
-    pub(super) fn size(&self) -> Option<(&str, u32)> {
+    /// Returns the query parameter for the page size and its value.
+    pub(super) fn size_param(&self) -> Option<(&str, u32)> {
         let default = if self.kind == PageKind::Page { "per_page" } else { "limit" };
         self.page_size.map(|size| (self.limit_param.as_deref().unwrap_or(default), size))
     }

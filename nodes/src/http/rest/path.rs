@@ -1,56 +1,59 @@
-//! Paths of resources below a base address, which no value can leave.
+//! Builds resource URLs that cannot escape the base URL.
 
 use kailash_core::{Error, Map, Result, Value};
 use reqwest::Url;
 
-use crate::http::parts::{percent_encoded, scalar, url};
+use crate::http::parts::{parse_url, percent_encode, scalar_text};
 
-/// Reads the base address.
+/// Parses the base URL.
 ///
 /// # Errors
 /// Kind `Invalid`, code `http.url`.
-pub(super) fn base(text: &str) -> Result<Url> {
-    let url = url(text)?;
-    let wrong = |what: &str, hint: &str| {
-        Err(Error::invalid("http.url", format!("a base address has no {what}")).with_hint(hint.to_owned()))
+pub(super) fn parse_base(text: &str) -> Result<Url> {
+    let url = parse_url(text)?;
+    let invalid = |part: &str, hint: &str| {
+        Err(Error::invalid("http.url", format!("a base URL must not contain {part}"))
+            .with_hint(hint.to_owned()))
     };
     if url.query().is_some() || url.fragment().is_some() {
-        return wrong("query and no fragment", "give `query_params`");
+        return invalid("a query or a fragment", "use `query_params`");
     }
     if !url.username().is_empty() || url.password().is_some() {
-        return wrong("user", "use `auth`, with secrets as `env:NAME` or `file:PATH`");
+        return invalid("user info", "use `auth`, with secrets as `env:NAME` or `file:PATH`");
     }
     Ok(url)
 }
 
-/// The address of `resource` below `base`, with a value in place of each `{name}`.
+/// Returns the URL of `resource` below `base`, with each `{name}` replaced by its value.
 ///
-/// Values are percent-encoded, so that none of them is more than a part of one segment. Segments that would lead up or
-/// nowhere are refused, also if they come from a value.
+/// Values are percent-encoded, so each stays within one segment. Dot segments and empty segments are rejected, even if
+/// they come from a value.
 ///
 /// # Errors
 /// Kind `Invalid`, code `http.path`; kind `Missing` for a name without a value.
 pub(super) fn join(base: &Url, resource: &str, values: &Map) -> Result<Url> {
-    let wrong = |message: String| Error::invalid("http.path", message).at("resource");
-    if let Some(sign) = resource.chars().find(|sign| matches!(sign, '?' | '#' | '\\') || sign.is_control()) {
-        let error = wrong(format!("a resource is a path and has no {sign:?}"));
-        return Err(error.with_hint("queries are given as `query_params`, other signs as `path_params`"));
+    let invalid = |message: String| Error::invalid("http.path", message).at("resource");
+    if let Some(c) = resource.chars().find(|c| matches!(c, '?' | '#' | '\\') || c.is_control()) {
+        let error = invalid(format!("the resource is a path and must not contain {c:?}"));
+        return Err(
+            error.with_hint("pass a query in `query_params`, and other special characters in `path_params`")
+        );
     }
     let template = resource.strip_prefix('/').unwrap_or(resource);
     let mut path = base.path().trim_end_matches('/').to_owned();
     let mut segments = template.split('/').peekable();
     while let Some(segment) = segments.next() {
-        // An empty segment at the end is a closing slash; an empty resource is the base itself.
+        // An empty last segment is a trailing slash. An empty resource is the base itself.
         let is_last = segments.peek().is_none();
         if segment.is_empty() && is_last && template.is_empty() {
             break;
         }
-        let filled = fill(segment, values)?;
+        let filled = fill_segment(segment, values)?;
         if filled.is_empty() && !is_last {
-            return Err(wrong("a resource has no empty segment".to_owned()));
+            return Err(invalid("the resource must not contain an empty segment".to_owned()));
         }
-        if is_dots(&filled) {
-            return Err(wrong("a resource has no segment `.` or `..`".to_owned()));
+        if is_dot_segment(&filled) {
+            return Err(invalid("the resource must not contain a `.` or `..` segment".to_owned()));
         }
         path.push('/');
         path.push_str(&filled);
@@ -62,43 +65,43 @@ pub(super) fn join(base: &Url, resource: &str, values: &Map) -> Result<Url> {
     let root = base.path().trim_end_matches('/');
     let below = url.path().strip_prefix(root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
     if !below || url.origin() != base.origin() {
-        return Err(wrong("the resource leads out of the base address".to_owned()));
+        return Err(invalid("the resource is outside the base URL".to_owned()));
     }
     Ok(url)
 }
 
-/// `segment` with a value in place of each `{name}`.
-fn fill(segment: &str, values: &Map) -> Result<String> {
+/// Replaces each `{name}` in `segment` with its value.
+fn fill_segment(segment: &str, values: &Map) -> Result<String> {
     let mut filled = String::with_capacity(segment.len());
     let mut rest = segment;
     while let Some((before, after)) = rest.split_once('{') {
         let (name, after) = after.split_once('}').ok_or_else(|| {
-            Error::invalid("http.path", format!("`{{` is never closed in segment `{segment}`")).at("resource")
+            Error::invalid("http.path", format!("unclosed `{{` in segment `{segment}`")).at("resource")
         })?;
         filled.push_str(before);
-        filled.push_str(&value(name, values)?);
+        filled.push_str(&encode_param(name, values)?);
         rest = after;
     }
     filled.push_str(rest);
     Ok(filled)
 }
 
-fn value(name: &str, values: &Map) -> Result<String> {
-    let place = || format!("path_params.{name}");
-    let given = values.get(name).unwrap_or(&Value::Null);
-    let text = scalar(given, || Error::invalid("http.path", format!("path parameter `{name}`")))
-        .map_err(|error| error.at(place()))?;
+fn encode_param(name: &str, values: &Map) -> Result<String> {
+    let location = || format!("path_params.{name}");
+    let value = values.get(name).unwrap_or(&Value::Null);
+    let text = scalar_text(value, || Error::invalid("http.path", format!("path parameter `{name}`")))
+        .map_err(|error| error.at(location()))?;
     match text {
-        None => Err(Error::missing("http.path", format!("no value for `{{{name}}}`")).at(place())),
+        None => Err(Error::missing("http.path", format!("no value for `{{{name}}}`")).at(location())),
         Some(text) if text.is_empty() => {
-            Err(Error::invalid("http.path", format!("the value of `{{{name}}}` is empty")).at(place()))
+            Err(Error::invalid("http.path", format!("the value of `{{{name}}}` is empty")).at(location()))
         }
-        Some(text) => Ok(percent_encoded(&text)),
+        Some(text) => Ok(percent_encode(&text)),
     }
 }
 
-/// Whether a segment is `.` or `..`, also with dots written as `%2e` (WHATWG URL, 4.1).
-fn is_dots(segment: &str) -> bool {
+/// Returns whether a segment is `.` or `..`, including dots encoded as `%2e` (WHATWG URL, 4.1).
+fn is_dot_segment(segment: &str) -> bool {
     matches!(segment.to_ascii_lowercase().replace("%2e", ".").as_str(), "." | "..")
 }
 
@@ -111,11 +114,11 @@ mod tests {
 
     fn joined(base: &str, resource: &str, values: Value) -> Result<String> {
         let values = values.into_map().unwrap();
-        join(&super::base(base)?, resource, &values).map(|url| url.to_string())
+        join(&parse_base(base)?, resource, &values).map(|url| url.to_string())
     }
 
     #[test]
-    fn values_fill_their_places() {
+    fn placeholders_are_replaced_by_values() {
         let join = |resource, values| joined("https://api.test/v1/", resource, values).unwrap();
         assert_eq!(join("users/{id}/posts", value!({"id": 7})), "https://api.test/v1/users/7/posts");
         assert_eq!(
@@ -143,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn resources_that_lead_elsewhere_are_refused() {
+    fn resources_outside_the_base_are_rejected() {
         for resource in [
             "../admin",
             "a/../../b",
@@ -174,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_without_a_value_is_named() {
+    fn missing_or_invalid_path_parameter_is_reported() {
         let error = joined("https://api.test", "u/{id}", value!({})).unwrap_err();
         assert_eq!((error.kind(), error.place()), (kailash_core::ErrorKind::Missing, Some("path_params.id")));
         let error = joined("https://api.test", "u/{id}", value!({"id": [1]})).unwrap_err();
@@ -182,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_base_with_a_user_or_a_query_is_refused_without_showing_it() {
+    fn base_with_user_info_or_query_is_rejected_without_showing_it() {
         for base in
             ["https://me:hunter2@api.test", "https://api.test/?token=hunter2", "https://api.test/#hunter2"]
         {
@@ -194,12 +197,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_resource_and_no_value_leave_the_base(
+        fn joined_url_never_leaves_the_base(
             resource in "[a./?#%2e\\\\:@{}\\PC]{0,12}",
             value in "\\PC{0,8}",
         ) {
             let values = value!({"a": (value.as_str())}).into_map().unwrap();
-            let root = base("https://api.test/v1").unwrap();
+            let root = parse_base("https://api.test/v1").unwrap();
             if let Ok(url) = join(&root, &resource, &values) {
                 prop_assert_eq!(url.origin(), root.origin());
                 prop_assert!(url.path() == "/v1" || url.path().starts_with("/v1/"), "{}", url);

@@ -1,5 +1,4 @@
-//! What the Kailash SDK for Python says of an answer beside its content: how many requests are left, which page it is,
-//! and where its links lead.
+//! Builds the `metadata` output in the form of the Kailash SDK for Python: rate limit, pagination and links.
 
 use kailash_core::{Map, Text, Value};
 use reqwest::{
@@ -8,22 +7,22 @@ use reqwest::{
 };
 
 use crate::{
-    http::{message::Message, response::Answer},
+    http::{prepared_request::PreparedRequest, response::BufferedResponse},
     sdk::OutputForm,
 };
 
-/// The output `metadata`.
-pub(super) fn sdk_metadata(answer: &Answer, message: &Message, content: &Value) -> Map {
-    let mut url: Url = message.url.clone();
+/// Builds the `metadata` output.
+pub(super) fn sdk_metadata(response: &BufferedResponse, request: &PreparedRequest, content: &Value) -> Map {
+    let mut url: Url = request.url.clone();
     url.set_query(None);
     let mut map = Map::with_capacity(7);
     map.insert("url", kailash_core::secrets::mask_urls(url.to_string()));
-    map.insert("method", message.method.as_str());
-    map.insert("response_time_ms", answer.took.as_secs_f64() * 1e3);
-    map.insert("headers", answer.headers_as(OutputForm::Sdk));
+    map.insert("method", request.method.as_str());
+    map.insert("response_time_ms", response.elapsed.as_secs_f64() * 1e3);
+    map.insert("headers", response.headers_as(OutputForm::Sdk));
     let parts = [
-        ("rate_limit", rate_limit(&answer.headers)),
-        ("pagination", pagination(&answer.headers, content)),
+        ("rate_limit", rate_limit(&response.headers)),
+        ("pagination", pagination(&response.headers, content)),
         ("links", links(content)),
     ];
     for (name, part) in parts.into_iter().filter(|(_, part)| !part.is_empty()) {
@@ -32,7 +31,7 @@ pub(super) fn sdk_metadata(answer: &Answer, message: &Message, content: &Value) 
     map
 }
 
-/// How many requests are allowed and left, and when they are counted anew.
+/// Extracts the request limit, the remaining requests and the reset time.
 fn rate_limit(headers: &HeaderMap) -> Map {
     let mut map = Map::new();
     for prefix in ["x-ratelimit-", "x-rate-limit-", "ratelimit-"] {
@@ -47,8 +46,8 @@ fn rate_limit(headers: &HeaderMap) -> Map {
     map
 }
 
-/// What each part of `pagination` may be called in an answer.
-const PAGES: [(&str, [&str; 4]); 6] = [
+/// The names that a response may use for each field of `pagination`.
+const PAGINATION_ALIASES: [(&str, [&str; 4]); 6] = [
     ("page", ["page", "current_page", "pageNumber", ""]),
     ("per_page", ["per_page", "page_size", "pageSize", "limit"]),
     ("total", ["total", "totalCount", "total_count", "totalRecords"]),
@@ -57,7 +56,7 @@ const PAGES: [(&str, [&str; 4]); 6] = [
     ("has_prev", ["has_prev", "hasPrev", "has_previous", "hasPrevious"]),
 ];
 
-/// Which page an answer is: its header `Link`, and the fields of its content, or of `meta` in it, that say so.
+/// Extracts the pagination fields from the `Link` header, the body and the `meta` map of the body.
 fn pagination(headers: &HeaderMap, content: &Value) -> Map {
     let mut map = Map::new();
     let link = headers.get(LINK).and_then(|link| link.to_str().ok()).unwrap_or_default();
@@ -69,40 +68,40 @@ fn pagination(headers: &HeaderMap, content: &Value) -> Map {
         }
     }
     let Some(content) = content.as_map() else { return map };
-    let is_given = |meta: &&Value| !matches!(meta, Value::Null);
-    let meta = ["meta", "metadata"].into_iter().filter_map(|name| content.get(name)).find(is_given);
+    let is_set = |meta: &&Value| !matches!(meta, Value::Null);
+    let meta = ["meta", "metadata"].into_iter().filter_map(|name| content.get(name)).find(is_set);
     let meta = meta.and_then(Value::as_map);
-    for (key, names) in PAGES {
-        let found = names
+    for (key, names) in PAGINATION_ALIASES {
+        let value = names
             .into_iter()
             .filter(|name| !name.is_empty())
             .find_map(|name| content.get(name).or_else(|| meta.and_then(|meta| meta.get(name))));
-        if let Some(found) = found {
-            map.insert(key, found.clone());
+        if let Some(value) = value {
+            map.insert(key, value.clone());
         }
     }
     map
 }
 
-/// The addresses that an answer names under `links`, `_links`, `link` or `href`, by what they are to it.
+/// Extracts the URLs under `links`, `_links`, `link` or `href`, keyed by relation.
 fn links(content: &Value) -> Map {
     let mut map = Map::new();
-    let address = |link: &Value, names: &[&str]| {
-        names.iter().find_map(|name| link.get(name).filter(|address| !address.is_null()).cloned())
+    let first_url = |link: &Value, names: &[&str]| {
+        names.iter().find_map(|name| link.get(name).filter(|url| !url.is_null()).cloned())
     };
     for field in ["links", "_links", "link", "href"] {
         match content.get(field) {
             Some(Value::Map(links)) => {
                 for (rel, link) in links.iter() {
                     let target =
-                        if link.as_str().is_some() { Some(link.clone()) } else { address(link, &["href"]) };
+                        if link.as_str().is_some() { Some(link.clone()) } else { first_url(link, &["href"]) };
                     target.into_iter().for_each(|target| drop(map.insert(rel.clone(), target)));
                 }
             }
             Some(Value::List(links)) => {
                 for link in links.iter() {
                     let rel = link.get("rel").and_then(Value::as_str).unwrap_or("related");
-                    let target = address(link, &["href", "url"]);
+                    let target = first_url(link, &["href", "url"]);
                     target.into_iter().for_each(|target| drop(map.insert(Text::from(rel), target)));
                 }
             }
@@ -120,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_are_found_in_the_header_and_in_the_content() {
+    fn pagination_is_extracted_from_header_and_body() {
         let mut headers = HeaderMap::new();
         headers
             .insert(LINK, HeaderValue::from_static("<http://a/2>; rel=\"next\", <http://a/9>; rel=\"last\""));
@@ -132,14 +131,14 @@ mod tests {
     }
 
     #[test]
-    fn links_are_maps_texts_or_lists() {
+    fn links_are_extracted_from_maps_strings_and_lists() {
         let content = value!({"_links": {"self": {"href": "/1"}, "next": "/2"}, "links": [{"url": "/3"}]});
         let expected = value!({"related": "/3", "self": "/1", "next": "/2"});
         assert_eq!(Value::from(links(&content)), expected);
     }
 
     #[test]
-    fn limits_are_numbers_where_they_can_be() {
+    fn rate_limits_are_parsed_as_numbers_where_possible() {
         let mut headers = HeaderMap::new();
         headers.insert("x-ratelimit-remaining", HeaderValue::from_static("7"));
         headers.insert("x-ratelimit-reset", HeaderValue::from_static("soon"));

@@ -1,4 +1,4 @@
-//! `GraphQL` against servers on this machine.
+//! Tests of `GraphQL` against local servers.
 
 use kailash_core::{
     ErrorKind, Map, Registry, Result, Retry, Services, Value, node::Effect, testing::NodeTest,
@@ -9,15 +9,15 @@ use wiremock::{
     matchers::{any, body_json, header, header_exists, header_regex, method},
 };
 
-use super::served::serving;
+use super::mock_server::start_mock;
 use crate::http::{GraphQl, register};
 
 fn node(config: Value) -> NodeTest {
     NodeTest::new::<GraphQl>(config, &Services::default()).unwrap()
 }
 
-async fn run(config: Value, given: Value) -> Result<Map> {
-    node(config).run(given).await
+async fn run(config: Value, inputs: Value) -> Result<Map> {
+    node(config).run(inputs).await
 }
 
 fn json(body: serde_json::Value) -> ResponseTemplate {
@@ -25,29 +25,29 @@ fn json(body: serde_json::Value) -> ResponseTemplate {
 }
 
 #[tokio::test]
-async fn a_query_is_asked_with_its_variables_and_without_a_key() {
+async fn query_is_sent_with_variables_and_without_idempotency_key() {
     let server = MockServer::start().await;
     let keyed = Mock::given(header_exists("idempotency-key"));
     keyed.respond_with(ResponseTemplate::new(500)).mount(&server).await;
     let query = "query A($id: ID!) { user(id: $id) { name } } query B { x }";
-    let asked = serde_json::json!({"query": query, "variables": {"id": 7}, "operationName": "A"});
-    let mock = Mock::given(method("POST")).and(body_json(asked)).and(header("x-a", "1"));
+    let sent = serde_json::json!({"query": query, "variables": {"id": 7}, "operationName": "A"});
+    let mock = Mock::given(method("POST")).and(body_json(sent)).and(header("x-a", "1"));
     let mock = mock.and(header_regex("accept", "graphql-response"));
     let body = serde_json::json!({"data": {"user": {"name": "Ada"}}, "extensions": {"cost": 1}});
     mock.respond_with(json(body)).mount(&server).await;
     let config = value!({"endpoint": (server.uri()), "query": (query)});
-    let given = value!({"variables": {"id": 7}, "operation_name": "A", "headers": {"X-A": 1}});
-    let outputs = run(config.clone(), given.clone()).await.unwrap();
+    let inputs = value!({"variables": {"id": 7}, "operation_name": "A", "headers": {"X-A": 1}});
+    let outputs = run(config.clone(), inputs.clone()).await.unwrap();
     assert_eq!(outputs.get("data"), Some(&value!({"user": {"name": "Ada"}})));
     assert_eq!(outputs.get("extensions"), Some(&value!({"cost": 1})));
     assert_eq!((outputs.get("errors"), outputs.get("success")), (Some(&value!([])), Some(&value!(true))));
-    let streamed = node(config).stream(given, vec![]).await.unwrap();
+    let streamed = node(config).stream(inputs, vec![]).await.unwrap();
     assert_eq!(streamed.items[0], [value!({"user": {"name": "Ada"}})]);
     assert_eq!(streamed.outputs.get("success"), Some(&value!(true)));
 }
 
 #[tokio::test]
-async fn a_mutation_carries_a_key_and_is_not_repeated_unless_that_is_harmless() {
+async fn mutation_has_an_idempotency_key_and_is_retried_only_if_idempotent() {
     for (idempotent, requests) in [(false, 1), (true, 3)] {
         let server = MockServer::start().await;
         let mock = Mock::given(header_exists("idempotency-key"));
@@ -60,7 +60,7 @@ async fn a_mutation_carries_a_key_and_is_not_repeated_unless_that_is_harmless() 
 }
 
 #[tokio::test]
-async fn a_query_is_repeated_although_it_is_a_post() {
+async fn query_is_retried_although_it_is_a_post() {
     let server = MockServer::start().await;
     Mock::given(any()).respond_with(ResponseTemplate::new(502)).up_to_n_times(1).mount(&server).await;
     Mock::given(any()).respond_with(json(serde_json::json!({"data": {"a": 1}}))).mount(&server).await;
@@ -69,7 +69,7 @@ async fn a_query_is_repeated_although_it_is_a_post() {
 }
 
 #[tokio::test]
-async fn errors_in_an_answer_fail_the_node_with_their_paths() {
+async fn response_errors_fail_the_node_with_their_paths() {
     let body = serde_json::json!({
         "data": {"users": [null]},
         "errors": [
@@ -78,7 +78,7 @@ async fn errors_in_an_answer_fail_the_node_with_their_paths() {
         ],
     });
     for status in [200, 400] {
-        let server = serving(ResponseTemplate::new(status).set_body_json(&body)).await;
+        let server = start_mock(ResponseTemplate::new(status).set_body_json(&body)).await;
         let config = value!({"endpoint": (server.uri())});
         let error = run(config.clone(), value!({"query": "{ a }"})).await.unwrap_err();
         assert_eq!(
@@ -106,30 +106,30 @@ async fn errors_in_an_answer_fail_the_node_with_their_paths() {
 }
 
 #[tokio::test]
-async fn codes_of_errors_say_what_can_be_done() {
-    for (code, query, kind, again) in [
+async fn error_codes_determine_kind_and_retry() {
+    for (code, query, kind, is_retryable) in [
         ("UNAUTHENTICATED", "{ a }", ErrorKind::Denied, false),
         ("GRAPHQL_VALIDATION_FAILED", "{ a }", ErrorKind::Invalid, false),
         ("THROTTLED", "{ a }", ErrorKind::Limit, true),
         ("THROTTLED", "mutation { a }", ErrorKind::Limit, false),
     ] {
         let body = serde_json::json!({"errors": [{"message": "no", "extensions": {"code": code}}]});
-        let server = serving(json(body)).await;
+        let server = start_mock(json(body)).await;
         let error = run(value!({"endpoint": (server.uri())}), value!({"query": (query)})).await.unwrap_err();
-        assert_eq!((error.kind(), error.retry() != Retry::Never), (kind, again), "{code}");
+        assert_eq!((error.kind(), error.retry() != Retry::Never), (kind, is_retryable), "{code}");
     }
 }
 
 #[tokio::test]
-async fn what_is_no_answer_of_graphql_is_said_to_be_so() {
-    for (answer, code) in [
+async fn non_graphql_response_is_an_error() {
+    for (response, code) in [
         (ResponseTemplate::new(200).set_body_string("<html>"), "graphql.answer"),
         (json(serde_json::json!({"result": 1})), "graphql.answer"),
         (json(serde_json::json!([1])), "graphql.answer"),
         (ResponseTemplate::new(404).set_body_string("<html>"), "http.status"),
         (ResponseTemplate::new(500).set_body_json(serde_json::json!({"data": null})), "http.status"),
     ] {
-        let server = serving(answer).await;
+        let server = start_mock(response).await;
         let endpoint = format!("{}/graphql?key=hunter2", server.uri());
         let error = run(value!({"endpoint": (endpoint)}), value!({"query": "{ a }"})).await.unwrap_err();
         assert_eq!(error.code(), code);
@@ -138,15 +138,15 @@ async fn what_is_no_answer_of_graphql_is_said_to_be_so() {
 }
 
 #[tokio::test]
-async fn documents_that_cannot_be_asked_are_never_sent() {
-    let server = serving(ResponseTemplate::new(200)).await;
-    for (given, code) in [
+async fn invalid_documents_are_never_sent() {
+    let server = start_mock(ResponseTemplate::new(200)).await;
+    for (inputs, code) in [
         (value!({"query": "{ a "}), "graphql.query"),
         (value!({"query": "query A { a } query B { b }"}), "graphql.operation"),
         (value!({"query": "query A { a }", "operation_name": "B"}), "graphql.operation"),
         (value!({"query": "subscription { a }"}), "graphql.subscription"),
     ] {
-        assert_eq!(run(value!({"endpoint": (server.uri())}), given).await.unwrap_err().code(), code);
+        assert_eq!(run(value!({"endpoint": (server.uri())}), inputs).await.unwrap_err().code(), code);
     }
     let config = value!({"endpoint": (server.uri()), "query": "{ a }"});
     let error = run(config, value!({"query": "mutation { a }"})).await.unwrap_err();
@@ -155,7 +155,7 @@ async fn documents_that_cannot_be_asked_are_never_sent() {
 }
 
 #[test]
-fn the_query_of_the_config_decides_what_it_does_to_the_world() {
+fn configured_query_determines_the_effect() {
     let mut registry = Registry::new();
     register(&mut registry).unwrap();
     let configure = |config: Value| {
@@ -199,17 +199,18 @@ fn the_query_of_the_config_decides_what_it_does_to_the_world() {
 
 const QUERY: &str = "query($first: Int, $after: String) { shop { orders(first: $first, after: $after) { nodes pageInfo { hasNextPage endCursor } } } }";
 
-/// Orders from 0, page by page.
-struct Orders {
+/// Serves orders numbered from 0, page by page.
+struct OrderPages {
     count: usize,
     edges: bool,
 }
 
-impl Respond for Orders {
+impl Respond for OrderPages {
     fn respond(&self, request: &Request) -> ResponseTemplate {
-        let asked: serde_json::Value = request.body_json().unwrap();
-        let first = asked["variables"]["first"].as_u64().unwrap() as usize;
-        let from = asked["variables"]["after"].as_str().map_or(0, |mark| mark[1..].parse::<usize>().unwrap());
+        let sent: serde_json::Value = request.body_json().unwrap();
+        let first = sent["variables"]["first"].as_u64().unwrap() as usize;
+        let from =
+            sent["variables"]["after"].as_str().map_or(0, |cursor| cursor[1..].parse::<usize>().unwrap());
         let to = self.count.min(from + first);
         let info = serde_json::json!({"hasNextPage": to < self.count, "endCursor": format!("m{to}")});
         let items: Vec<usize> = (from..to).collect();
@@ -223,14 +224,14 @@ impl Respond for Orders {
     }
 }
 
-fn paged(server: &MockServer, how: Value) -> Value {
-    value!({"endpoint": (server.uri()), "query": (QUERY), "pagination": (how)})
+fn paged(server: &MockServer, pagination: Value) -> Value {
+    value!({"endpoint": (server.uri()), "query": (QUERY), "pagination": (pagination)})
 }
 
 #[tokio::test]
-async fn a_connection_is_read_to_its_end_whole_and_as_a_stream() {
+async fn connection_is_read_completely_as_list_and_as_stream() {
     for edges in [false, true] {
-        let server = serving(Orders { count: 7, edges }).await;
+        let server = start_mock(OrderPages { count: 7, edges }).await;
         let node = node(paged(&server, value!({"connection_path": "shop.orders", "page_size": 3})));
         let outputs = node.run(value!({"variables": {"x": 1}})).await.unwrap();
         assert_eq!(outputs.get("data"), Some(&value!([0, 1, 2, 3, 4, 5, 6])));
@@ -239,32 +240,32 @@ async fn a_connection_is_read_to_its_end_whole_and_as_a_stream() {
         let streamed = node.stream(value!({}), vec![]).await.unwrap();
         assert_eq!(Value::list(streamed.items[0].clone()), value!([0, 1, 2, 3, 4, 5, 6]));
         assert_eq!(streamed.outputs.get("page_info"), Some(&info));
-        let asked: serde_json::Value = server.received_requests().await.unwrap()[0].body_json().unwrap();
-        assert_eq!(asked["variables"], serde_json::json!({"x": 1, "first": 3, "after": null}));
+        let sent: serde_json::Value = server.received_requests().await.unwrap()[0].body_json().unwrap();
+        assert_eq!(sent["variables"], serde_json::json!({"x": 1, "first": 3, "after": null}));
     }
 }
 
 #[tokio::test]
-async fn a_connection_without_end_ends_at_its_limits() {
-    let server = serving(Orders { count: usize::MAX / 2, edges: false }).await;
+async fn endless_connection_stops_at_the_limits() {
+    let server = start_mock(OrderPages { count: usize::MAX / 2, edges: false }).await;
     for (limit, items) in [("max_pages", 20), ("max_items", 2)] {
-        let how = Map::from_iter([
+        let pagination = Map::from_iter([
             ("connection_path".into(), value!("shop.orders")),
             ("page_size".into(), value!(10)),
             (limit.into(), value!(2)),
         ]);
-        let outputs = run(paged(&server, how.into()), value!({})).await.unwrap();
+        let outputs = run(paged(&server, pagination.into()), value!({})).await.unwrap();
         assert_eq!(outputs.get("data").and_then(Value::as_list).unwrap().len(), items);
         assert_eq!(outputs.get("page_info").unwrap().get("truncated"), Some(&value!(true)));
     }
-    let how = value!({"connection_path": "shop.orders", "max_total_bytes": 5000});
-    assert_eq!(run(paged(&server, how), value!({})).await.unwrap_err().code(), "http.too_large");
+    let pagination = value!({"connection_path": "shop.orders", "max_total_bytes": 5000});
+    assert_eq!(run(paged(&server, pagination), value!({})).await.unwrap_err().code(), "http.too_large");
 }
 
 #[tokio::test]
-async fn connections_that_make_no_sense_are_named() {
+async fn malformed_connections_are_reported() {
     let connection = |connection: serde_json::Value| serde_json::json!({"data": {"c": connection}});
-    let again = serde_json::json!({"nodes": [1], "pageInfo": {"hasNextPage": true, "endCursor": "same"}});
+    let repeated = serde_json::json!({"nodes": [1], "pageInfo": {"hasNextPage": true, "endCursor": "same"}});
     for (body, code) in [
         (serde_json::json!({"data": {"d": 1}}), "graphql.connection"),
         (connection(serde_json::json!(null)), "graphql.connection"),
@@ -276,10 +277,10 @@ async fn connections_that_make_no_sense_are_named() {
             ),
             "graphql.connection",
         ),
-        (connection(again), "http.pages_repeat"),
+        (connection(repeated), "http.pages_repeat"),
         (serde_json::json!({"data": {"c": null}, "errors": [{"message": "no"}]}), "graphql.errors"),
     ] {
-        let server = serving(json(body)).await;
+        let server = start_mock(json(body)).await;
         let node = node(paged(&server, value!({"connection_path": "c"})));
         assert_eq!(node.run(value!({})).await.unwrap_err().code(), code);
         assert_eq!(node.stream(value!({}), vec![]).await.unwrap_err().code(), code);

@@ -1,19 +1,19 @@
-//! Nodes against servers on this machine.
+//! Tests of the HTTP client nodes against local servers.
 
-mod alone;
-mod answers;
 mod faults;
 mod graphql;
+pub(in crate::http) mod mock_server;
 mod oauth;
-mod raw;
+mod raw_server;
 mod request;
+mod responses;
 mod rest;
 mod rest_pages;
 mod rest_short_pages;
 mod sdk;
-pub(in crate::http) mod served;
-mod talking;
+mod source_helpers;
 mod throttling;
 mod tls;
 mod websocket;
+mod websocket_server;
 mod websocket_stream;

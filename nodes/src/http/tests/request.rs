@@ -1,4 +1,4 @@
-//! `HTTPRequest` against a server on this machine.
+//! Tests of `HTTPRequest` against local servers.
 
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ use wiremock::{
 
 use crate::http::{HttpRequest, register};
 
-async fn run(config: Value, given: Value) -> Result<Map> {
-    NodeTest::new::<HttpRequest>(config, &Services::default())?.run(given).await
+async fn run(config: Value, inputs: Value) -> Result<Map> {
+    NodeTest::new::<HttpRequest>(config, &Services::default())?.run(inputs).await
 }
 
-async fn content(config: Value, given: Value) -> Value {
-    let outputs = run(config, given).await.unwrap();
+async fn content(config: Value, inputs: Value) -> Value {
+    let outputs = run(config, inputs).await.unwrap();
     outputs.get("response").and_then(|response| response.get("content")).cloned().unwrap()
 }
 
@@ -28,13 +28,13 @@ async fn server(mock: Mock) -> MockServer {
 }
 
 #[tokio::test]
-async fn a_get_gives_the_answer_with_its_json_read() {
+async fn get_returns_the_response_with_parsed_json() {
     let mock =
         Mock::given(method("GET")).and(path("/v1")).and(query_param("q", "a b")).and(query_param("n", "1"));
     let server = server(mock.respond_with(ResponseTemplate::new(200).set_body_json([1, 2]))).await;
-    let given =
+    let inputs =
         value!({"url": (format!("{}/v1", server.uri())), "params": {"q": "a b", "n": 1, "none": null}});
-    let outputs = run(value!({}), given).await.unwrap();
+    let outputs = run(value!({}), inputs).await.unwrap();
     let response = outputs.get("response").unwrap();
     assert_eq!(response.get("content"), Some(&value!([1, 2])));
     assert_eq!(response.get("content_type"), Some(&value!("application/json")));
@@ -53,61 +53,63 @@ async fn maps_are_sent_as_json_with_an_idempotency_key() {
         .and(header_exists("idempotency-key"));
     let server = server(mock.respond_with(ResponseTemplate::new(201))).await;
     for input in ["body", "json_data"] {
-        let given = value!({"url": (server.uri()), "method": "post", input: {"a": 1}});
-        assert_eq!(run(value!({}), given).await.unwrap().get("status_code"), Some(&value!(201)), "{input}");
+        let inputs = value!({"url": (server.uri()), "method": "post", input: {"a": 1}});
+        assert_eq!(run(value!({}), inputs).await.unwrap().get("status_code"), Some(&value!(201)), "{input}");
     }
 }
 
 #[tokio::test]
-async fn text_is_sent_as_it_is_and_headers_win() {
+async fn text_is_sent_unchanged_and_explicit_headers_take_precedence() {
     let mock =
         Mock::given(body_string("a,b")).and(header("content-type", "text/csv")).and(header("x-n", "3"));
     let server = server(mock.respond_with(ResponseTemplate::new(200).set_body_string("ok"))).await;
-    let given = value!({
+    let inputs = value!({
         "url": (server.uri()), "method": "PUT", "body": "a,b", "headers": {"Content-Type": "text/csv", "X-N": 3},
     });
-    assert_eq!(content(value!({}), given).await, value!("ok"));
+    assert_eq!(content(value!({}), inputs).await, value!("ok"));
 }
 
 #[tokio::test]
-async fn another_status_is_no_error_unless_asked_for() {
+async fn error_status_fails_only_with_raise_for_status() {
     let server = server(Mock::given(any()).respond_with(ResponseTemplate::new(404))).await;
-    let given = value!({"url": (format!("{}/x?token=hunter2", server.uri()))});
-    let outputs = run(value!({}), given.clone()).await.unwrap();
+    let inputs = value!({"url": (format!("{}/x?token=hunter2", server.uri()))});
+    let outputs = run(value!({}), inputs.clone()).await.unwrap();
     assert_eq!(outputs.get("success"), Some(&value!(false)));
-    let error = run(value!({"raise_for_status": true}), given).await.unwrap_err();
+    let error = run(value!({"raise_for_status": true}), inputs).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Missing, "http.status"));
     assert!(!format!("{error} {error:?}").contains("hunter2"));
 }
 
 #[tokio::test]
-async fn a_status_that_passes_is_tried_again_only_where_that_is_harmless() {
-    for (verb, idempotent, expected) in [("GET", false, 200), ("POST", false, 503), ("POST", true, 200)] {
+async fn transient_status_is_retried_only_for_idempotent_requests() {
+    for (method_name, idempotent, expected) in
+        [("GET", false, 200), ("POST", false, 503), ("POST", true, 200)]
+    {
         let server = MockServer::start().await;
         let busy = ResponseTemplate::new(503).insert_header("retry-after", "0");
         Mock::given(any()).respond_with(busy).up_to_n_times(2).mount(&server).await;
         Mock::given(any()).respond_with(ResponseTemplate::new(200)).mount(&server).await;
         let config = value!({"retry_count": 2, "idempotent": idempotent});
-        let outputs = run(config, value!({"url": (server.uri()), "method": verb})).await.unwrap();
-        assert_eq!(outputs.get("status_code"), Some(&value!(expected)), "{verb} {idempotent}");
+        let outputs = run(config, value!({"url": (server.uri()), "method": method_name})).await.unwrap();
+        assert_eq!(outputs.get("status_code"), Some(&value!(expected)), "{method_name} {idempotent}");
     }
 }
 
 #[tokio::test]
-async fn a_server_that_asks_for_an_hour_is_not_waited_for() {
+async fn long_retry_after_is_not_awaited() {
     let busy = ResponseTemplate::new(429).insert_header("retry-after", "3600");
     let server = server(Mock::given(any()).respond_with(busy)).await;
-    let given = value!({"url": (server.uri())});
+    let inputs = value!({"url": (server.uri())});
     assert_eq!(
-        run(value!({"retry_count": 3}), given.clone()).await.unwrap().get("status_code"),
+        run(value!({"retry_count": 3}), inputs.clone()).await.unwrap().get("status_code"),
         Some(&value!(429))
     );
-    let error = run(value!({"raise_for_status": true}), given).await.unwrap_err();
+    let error = run(value!({"raise_for_status": true}), inputs).await.unwrap_err();
     assert_eq!((error.kind(), error.retry()), (ErrorKind::Limit, Retry::After(Duration::from_secs(3600))));
 }
 
 #[tokio::test]
-async fn too_long_an_answer_is_cut_off() {
+async fn oversized_response_is_rejected() {
     let server =
         server(Mock::given(any()).respond_with(ResponseTemplate::new(200).set_body_string("x".repeat(1000))))
             .await;
@@ -117,48 +119,58 @@ async fn too_long_an_answer_is_cut_off() {
 }
 
 #[tokio::test]
-async fn a_slow_server_times_out() {
+async fn slow_server_times_out() {
     let slow = ResponseTemplate::new(200).set_delay(Duration::from_secs(20));
     let server = server(Mock::given(any()).respond_with(slow)).await;
     let error = run(value!({"timeout_s": 0.1}), value!({"url": (server.uri())})).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Timeout, "http.timeout"));
-    let given = value!({"url": (server.uri()), "method": "POST"});
-    let error = run(value!({"timeout_s": 0.1}), given).await.unwrap_err();
+    let inputs = value!({"url": (server.uri()), "method": "POST"});
+    let error = run(value!({"timeout_s": 0.1}), inputs).await.unwrap_err();
     assert_eq!(error.retry(), Retry::Never, "a POST in doubt is not repeated");
 }
 
 #[tokio::test]
 async fn secrets_stay_within_one_origin() {
-    let elsewhere = MockServer::start().await;
-    Mock::given(header_exists("x-api-key")).respond_with(ResponseTemplate::new(500)).mount(&elsewhere).await;
-    Mock::given(header_exists("cookie")).respond_with(ResponseTemplate::new(500)).mount(&elsewhere).await;
+    let other_origin = MockServer::start().await;
+    Mock::given(header_exists("x-api-key"))
+        .respond_with(ResponseTemplate::new(500))
+        .mount(&other_origin)
+        .await;
+    Mock::given(header_exists("cookie")).respond_with(ResponseTemplate::new(500)).mount(&other_origin).await;
     Mock::given(any())
         .respond_with(ResponseTemplate::new(200).set_body_string("far"))
-        .mount(&elsewhere)
+        .mount(&other_origin)
         .await;
-    let home = MockServer::start().await;
-    let away = ResponseTemplate::new(302).insert_header("location", elsewhere.uri());
-    Mock::given(path("/away")).and(header("x-api-key", "s3cret")).respond_with(away).mount(&home).await;
-    let near = ResponseTemplate::new(307).insert_header("location", "/here");
-    Mock::given(path("/near")).respond_with(near).mount(&home).await;
-    let here = Mock::given(path("/here"))
+    let base_origin = MockServer::start().await;
+    let redirect = ResponseTemplate::new(302).insert_header("location", other_origin.uri());
+    Mock::given(path("/away"))
+        .and(header("x-api-key", "s3cret"))
+        .respond_with(redirect)
+        .mount(&base_origin)
+        .await;
+    let local_redirect = ResponseTemplate::new(307).insert_header("location", "/here");
+    Mock::given(path("/near")).respond_with(local_redirect).mount(&base_origin).await;
+    let target = Mock::given(path("/here"))
         .and(header("x-api-key", "s3cret"))
         .and(method("POST"))
         .and(body_string("b"));
-    here.respond_with(ResponseTemplate::new(200).set_body_string("near")).mount(&home).await;
+    target.respond_with(ResponseTemplate::new(200).set_body_string("near")).mount(&base_origin).await;
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "s3cret\n").unwrap();
     let auth = value!({"api_key": {"value": (format!("file:{}", file.path().display()))}});
-    let given = value!({"url": (format!("{}/away", home.uri())), "headers": {"Cookie": "a=b"}});
-    assert_eq!(content(value!({"auth": (auth.clone()), "url": (home.uri())}), given).await, value!("far"));
-    let given = value!({"url": (format!("{}/near", home.uri())), "method": "POST", "body": "b"});
-    assert_eq!(content(value!({"auth": auth, "url": (home.uri())}), given).await, value!("near"));
+    let inputs = value!({"url": (format!("{}/away", base_origin.uri())), "headers": {"Cookie": "a=b"}});
+    assert_eq!(
+        content(value!({"auth": (auth.clone()), "url": (base_origin.uri())}), inputs).await,
+        value!("far")
+    );
+    let inputs = value!({"url": (format!("{}/near", base_origin.uri())), "method": "POST", "body": "b"});
+    assert_eq!(content(value!({"auth": auth, "url": (base_origin.uri())}), inputs).await, value!("near"));
 }
 
 #[tokio::test]
-async fn a_circle_of_redirects_ends() {
-    let circle = ResponseTemplate::new(302).insert_header("location", "/again");
-    let server = server(Mock::given(any()).respond_with(circle)).await;
+async fn redirect_loop_fails() {
+    let redirect_loop = ResponseTemplate::new(302).insert_header("location", "/again");
+    let server = server(Mock::given(any()).respond_with(redirect_loop)).await;
     let error = run(value!({}), value!({"url": (server.uri())})).await.unwrap_err();
     assert_eq!(error.code(), "http.redirects");
     let outputs = run(value!({"follow_redirects": false}), value!({"url": (server.uri())})).await.unwrap();
@@ -166,55 +178,61 @@ async fn a_circle_of_redirects_ends() {
 }
 
 #[tokio::test]
-async fn a_redirect_to_another_scheme_is_refused() {
-    let away = ResponseTemplate::new(302).insert_header("location", "file:///etc/passwd");
-    let server = server(Mock::given(any()).respond_with(away)).await;
+async fn redirect_to_another_scheme_is_rejected() {
+    let redirect = ResponseTemplate::new(302).insert_header("location", "file:///etc/passwd");
+    let server = server(Mock::given(any()).respond_with(redirect)).await;
     assert_eq!(run(value!({}), value!({"url": (server.uri())})).await.unwrap_err().code(), "http.redirect");
 }
 
 #[tokio::test]
-async fn a_post_that_was_answered_with_a_redirect_is_not_sent_again_when_its_target_fails() {
+async fn redirected_post_is_not_resent_when_the_target_fails() {
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    for (verb, idempotent, code, sent) in [
+    for (method_name, idempotent, code, sent) in [
         ("POST", false, "http.in_doubt", 1),
         ("POST", true, "http.connect", 3),
         ("PUT", false, "http.connect", 3),
     ] {
-        let away = ResponseTemplate::new(303).insert_header("location", format!("http://{free}/done"));
-        let server = server(Mock::given(any()).respond_with(away)).await;
+        let redirect = ResponseTemplate::new(303).insert_header("location", format!("http://{free}/done"));
+        let server = server(Mock::given(any()).respond_with(redirect)).await;
         let config = value!({"retry_count": 2, "retry_backoff_s": 0, "idempotent": idempotent});
-        let error = run(config, value!({"url": (server.uri()), "method": verb})).await.unwrap_err();
-        assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, code), "{verb} {idempotent}");
+        let error = run(config, value!({"url": (server.uri()), "method": method_name})).await.unwrap_err();
+        assert_eq!(
+            (error.kind(), error.code()),
+            (ErrorKind::Unavailable, code),
+            "{method_name} {idempotent}"
+        );
         assert_eq!(error.retry() == Retry::Never, sent == 1, "{error:?}");
         assert_eq!(error.place(), Some(format!("http://{free}/done").as_str()));
-        assert_eq!(server.received_requests().await.unwrap().len(), sent, "{verb} {idempotent}");
+        assert_eq!(server.received_requests().await.unwrap().len(), sent, "{method_name} {idempotent}");
     }
 }
 
 #[tokio::test]
-async fn a_status_says_that_a_post_may_be_repeated_only_where_it_was_not_carried_out() {
-    let again = |seconds| Retry::After(Duration::from_secs(seconds));
-    for (status, after, post) in [
+async fn post_is_retryable_only_if_the_status_shows_it_was_not_executed() {
+    let retry_after = |seconds| Retry::After(Duration::from_secs(seconds));
+    for (status, has_retry_after, post) in [
         (500_u16, false, Retry::Never),
         (502, true, Retry::Never),
         (504, false, Retry::Never),
         (408, true, Retry::Never),
         (503, false, Retry::Never),
-        (503, true, again(7)),
-        (429, false, again(0)),
+        (503, true, retry_after(7)),
+        (429, false, retry_after(0)),
     ] {
-        let answer = ResponseTemplate::new(status);
-        let answer = if after { answer.insert_header("retry-after", "7") } else { answer };
-        let server = server(Mock::given(any()).respond_with(answer)).await;
-        let get = again(if after { 7 } else { 0 });
-        for (verb, idempotent, expected) in [("GET", false, get), ("POST", true, get), ("POST", false, post)]
+        let response = ResponseTemplate::new(status);
+        let response = if has_retry_after { response.insert_header("retry-after", "7") } else { response };
+        let server = server(Mock::given(any()).respond_with(response)).await;
+        let get = retry_after(if has_retry_after { 7 } else { 0 });
+        for (method_name, idempotent, expected) in
+            [("GET", false, get), ("POST", true, get), ("POST", false, post)]
         {
             let config = value!({"raise_for_status": true, "idempotent": idempotent});
-            let error = run(config, value!({"url": (server.uri()), "method": verb})).await.unwrap_err();
+            let error =
+                run(config, value!({"url": (server.uri()), "method": method_name})).await.unwrap_err();
             assert_eq!(
                 (error.code(), error.retry()),
                 ("http.status", expected),
-                "{status} {verb} {idempotent}"
+                "{status} {method_name} {idempotent}"
             );
             assert_eq!(error.hint().is_some(), expected == Retry::Never, "{error:?}");
         }
@@ -222,18 +240,18 @@ async fn a_status_says_that_a_post_may_be_repeated_only_where_it_was_not_carried
 }
 
 #[tokio::test]
-async fn a_status_behind_a_redirect_does_not_say_that_a_post_was_not_carried_out() {
+async fn post_is_not_retryable_after_a_429_from_a_redirect_target() {
     let server = MockServer::start().await;
     let moved = ResponseTemplate::new(303).insert_header("location", "/result");
     Mock::given(method("POST")).respond_with(moved).mount(&server).await;
     Mock::given(path("/result")).respond_with(ResponseTemplate::new(429)).mount(&server).await;
-    let given = value!({"url": (server.uri()), "method": "POST"});
-    let error = run(value!({"raise_for_status": true}), given).await.unwrap_err();
+    let inputs = value!({"url": (server.uri()), "method": "POST"});
+    let error = run(value!({"raise_for_status": true}), inputs).await.unwrap_err();
     assert_eq!((error.kind(), error.retry()), (ErrorKind::Limit, Retry::Never));
 }
 
 #[tokio::test]
-async fn nobody_at_home_is_unavailable() {
+async fn unreachable_server_is_unavailable() {
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let error = run(value!({}), value!({"url": (format!("http://{free}/a?k=hunter2"))})).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "http.connect"));
@@ -244,7 +262,7 @@ async fn nobody_at_home_is_unavailable() {
 }
 
 #[tokio::test]
-async fn a_server_without_tls_is_said_to_be_so() {
+async fn server_without_tls_yields_a_tls_error() {
     let server = server(Mock::given(any()).respond_with(ResponseTemplate::new(200))).await;
     let error =
         run(value!({}), value!({"url": (server.uri().replace("http:", "https:"))})).await.unwrap_err();
@@ -252,8 +270,8 @@ async fn a_server_without_tls_is_said_to_be_so() {
 }
 
 #[tokio::test]
-async fn requests_that_cannot_be_sent_are_invalid() {
-    for (given, code) in [
+async fn malformed_requests_are_invalid() {
+    for (inputs, code) in [
         (value!({"url": "nowhere"}), "http.url"),
         (value!({"url": "ftp://host/"}), "http.url"),
         (value!({"url": "http://127.0.0.1:9/", "method": "BREW"}), "http.method"),
@@ -262,13 +280,13 @@ async fn requests_that_cannot_be_sent_are_invalid() {
         (value!({"url": "http://127.0.0.1:9/", "params": {"a": {}}}), "http.params"),
         (value!({"url": "http://127.0.0.1:9/", "body": 1, "json_data": 2}), "http.body"),
     ] {
-        let error = run(value!({}), given).await.unwrap_err();
+        let error = run(value!({}), inputs).await.unwrap_err();
         assert_eq!((error.kind(), error.code()), (ErrorKind::Invalid, code));
     }
 }
 
 #[tokio::test]
-async fn a_missing_secret_is_named() {
+async fn missing_secret_is_reported() {
     let server = MockServer::start().await;
     let config = value!({"auth": {"bearer": "env:KAILASH_TEST_NO_SUCH_VARIABLE"}, "url": (server.uri())});
     let error = run(config, value!({})).await.unwrap_err();
@@ -276,7 +294,7 @@ async fn a_missing_secret_is_named() {
 }
 
 #[test]
-fn a_request_is_effectful_and_may_be_repeated_only_if_that_is_said() {
+fn request_is_effectful_and_repeatable_only_if_idempotent() {
     let mut registry = Registry::new();
     register(&mut registry).unwrap();
     let configure = |config: Value| {
@@ -301,7 +319,7 @@ fn a_request_is_effectful_and_may_be_repeated_only_if_that_is_said() {
 }
 
 #[test]
-fn a_secret_that_may_go_to_any_address_is_warned_of() {
+fn unbound_or_cleartext_secret_causes_a_warning() {
     let mut registry = Registry::new();
     register(&mut registry).unwrap();
     let auth = value!({"bearer": "env:TOKEN"});
@@ -322,7 +340,7 @@ fn a_secret_that_may_go_to_any_address_is_warned_of() {
 }
 
 #[tokio::test]
-async fn times_beyond_what_a_clock_can_add_are_cut_to_a_year() {
+async fn huge_durations_are_capped_at_one_year() {
     let server = server(Mock::given(any()).respond_with(ResponseTemplate::new(200))).await;
     let config = value!({"timeout_s": 1e19, "retry_backoff_s": 1e19});
     let outputs = run(config, value!({"url": (server.uri())})).await.unwrap();
@@ -330,12 +348,12 @@ async fn times_beyond_what_a_clock_can_add_are_cut_to_a_year() {
 }
 
 #[tokio::test]
-async fn headers_that_follow_from_the_request_are_refused() {
+async fn automatic_headers_cannot_be_overridden() {
     for name in ["Content-Length", "transfer-encoding", "HOST"] {
-        let given = Value::from(Map::from_iter([
+        let inputs = Value::from(Map::from_iter([
             ("url".into(), value!("http://127.0.0.1:9")),
             ("headers".into(), Map::from_iter([(name.into(), value!("5"))]).into()),
         ]));
-        assert_eq!(run(value!({}), given).await.unwrap_err().code(), "http.header", "{name}");
+        assert_eq!(run(value!({}), inputs).await.unwrap_err().code(), "http.header", "{name}");
     }
 }

@@ -1,4 +1,4 @@
-//! `RESTClient` against servers on this machine: single answers.
+//! Tests of `RESTClient` without pagination, against local servers.
 
 use kailash_core::{
     ErrorKind, Map, Registry, Result, Services, Value, node::Effect, testing::NodeTest, validate::Nesting,
@@ -9,34 +9,34 @@ use wiremock::{
     matchers::{body_json, header, header_exists, method, path, query_param},
 };
 
-use super::served::serving;
+use super::mock_server::start_mock;
 use crate::http::{RestClient, register};
 
 fn node(config: Value) -> NodeTest {
     NodeTest::new::<RestClient>(config, &Services::default()).unwrap()
 }
 
-async fn run(config: Value, given: Value) -> Result<Map> {
-    node(config).run(given).await
+async fn run(config: Value, inputs: Value) -> Result<Map> {
+    node(config).run(inputs).await
 }
 
 #[tokio::test]
-async fn a_resource_is_read_below_the_base() {
+async fn resource_is_fetched_below_the_base_url() {
     let server = MockServer::start().await;
     let mock = Mock::given(method("GET")).and(path("/v1/users/a%2Fb/posts")).and(query_param("n", "2"));
-    let answer = ResponseTemplate::new(200)
+    let response = ResponseTemplate::new(200)
         .set_body_json([1, 2])
         .insert_header("x-ratelimit-remaining", "7")
         .insert_header("retry-after", "1");
     let mock = mock.and(header("x-a", "given")).and(header("x-b", "default"));
-    mock.respond_with(answer).mount(&server).await;
+    mock.respond_with(response).mount(&server).await;
     let config = value!({
         "base_url": (format!("{}/v1/", server.uri())), "default_headers": {"X-A": "default", "X-B": "default"},
     });
-    let given = value!({
+    let inputs = value!({
         "resource": "users/{id}/posts", "path_params": {"id": "a/b"}, "query_params": {"n": 2}, "headers": {"x-a": "given"},
     });
-    let outputs = run(config, given).await.unwrap();
+    let outputs = run(config, inputs).await.unwrap();
     assert_eq!(outputs.get("data"), Some(&value!([1, 2])));
     assert_eq!(
         (outputs.get("status_code"), outputs.get("success")),
@@ -54,14 +54,14 @@ async fn data_is_sent_with_an_idempotency_key() {
         .and(header_exists("idempotency-key"));
     let server = MockServer::start().await;
     mock.respond_with(ResponseTemplate::new(204)).mount(&server).await;
-    let given = value!({"resource": "x", "method": "patch", "data": {"a": 1}});
-    let outputs = run(value!({"base_url": (server.uri())}), given).await.unwrap();
+    let inputs = value!({"resource": "x", "method": "patch", "data": {"a": 1}});
+    let outputs = run(value!({"base_url": (server.uri())}), inputs).await.unwrap();
     assert_eq!(outputs.get("status_code"), Some(&value!(204)));
 }
 
 #[tokio::test]
-async fn another_status_fails_a_stream_and_otherwise_only_if_asked_for() {
-    let server = serving(ResponseTemplate::new(404)).await;
+async fn error_status_fails_streams_pagination_and_raise_for_status() {
+    let server = start_mock(ResponseTemplate::new(404)).await;
     let config = value!({"base_url": (server.uri())});
     assert_eq!(run(config.clone(), value!({})).await.unwrap().get("success"), Some(&value!(false)));
     let error = node(config).stream(value!({}), vec![]).await.unwrap_err();
@@ -75,39 +75,39 @@ async fn another_status_fails_a_stream_and_otherwise_only_if_asked_for() {
 }
 
 #[tokio::test]
-async fn without_pages_a_stream_has_the_items_of_the_one_answer() {
+async fn stream_without_pagination_emits_the_items_of_one_response() {
     for (body, items) in [
         (serde_json::json!([1, 2]), vec![value!(1), value!(2)]),
         (serde_json::json!({"a": 1}), vec![value!({"a": 1})]),
     ] {
-        let server = serving(ResponseTemplate::new(200).set_body_json(body)).await;
+        let server = start_mock(ResponseTemplate::new(200).set_body_json(body)).await;
         let streamed = node(value!({"base_url": (server.uri())})).stream(value!({}), vec![]).await.unwrap();
         assert_eq!(streamed.items[0], items);
     }
 }
 
 #[tokio::test]
-async fn paths_that_lead_elsewhere_are_never_sent() {
-    let server = serving(ResponseTemplate::new(200)).await;
+async fn paths_outside_the_base_are_never_sent() {
+    let server = start_mock(ResponseTemplate::new(200)).await;
     let config = value!({"base_url": (format!("{}/v1", server.uri()))});
-    for given in [
+    for inputs in [
         value!({"resource": "../admin"}),
         value!({"resource": "//evil.test/x"}),
         value!({"resource": "x?admin=1"}),
         value!({"resource": "u/{id}", "path_params": {"id": ".."}}),
         value!({"resource": "u/{id}"}),
     ] {
-        assert_eq!(run(config.clone(), given).await.unwrap_err().code(), "http.path");
+        assert_eq!(run(config.clone(), inputs).await.unwrap_err().code(), "http.path");
     }
     assert!(server.received_requests().await.unwrap().is_empty());
-    let given = value!({"resource": "u/{id}", "path_params": {"id": "../../x?y#z"}});
-    run(config, given).await.unwrap();
+    let inputs = value!({"resource": "u/{id}", "path_params": {"id": "../../x?y#z"}});
+    run(config, inputs).await.unwrap();
     let sent = &server.received_requests().await.unwrap()[0];
     assert_eq!(sent.url.path(), "/v1/u/..%2F..%2Fx%3Fy%23z");
 }
 
 #[test]
-fn with_pages_it_only_reads_and_otherwise_may_do_anything() {
+fn node_is_idempotent_with_pagination_and_effectful_without() {
     let mut registry = Registry::new();
     register(&mut registry).unwrap();
     let configure = |config: Value| {
@@ -148,7 +148,7 @@ fn with_pages_it_only_reads_and_otherwise_may_do_anything() {
 }
 
 #[tokio::test]
-async fn a_post_is_refused_where_pages_are_read() {
+async fn post_is_rejected_with_pagination() {
     let config = value!({"base_url": "http://127.0.0.1:9", "pagination": {"type": "page"}});
     let error = run(config, value!({"method": "POST"})).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Invalid, "http.pagination"));

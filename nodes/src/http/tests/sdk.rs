@@ -1,4 +1,4 @@
-//! Requests with what documents of the Kailash SDK for Python say of them.
+//! Tests of requests configured as in documents of the Kailash SDK for Python.
 
 use kailash_core::{Map, Registry, Result, Services, Value, testing::NodeTest, validate::Nesting, value};
 use wiremock::{
@@ -8,19 +8,19 @@ use wiremock::{
 
 use crate::http::{GraphQl, HttpRequest, RestClient, register};
 
-async fn server(mock: wiremock::MockBuilder, answer: ResponseTemplate) -> MockServer {
+async fn server(mock: wiremock::MockBuilder, template: ResponseTemplate) -> MockServer {
     let server = MockServer::start().await;
-    mock.respond_with(answer).mount(&server).await;
+    mock.respond_with(template).mount(&server).await;
     server
 }
 
-async fn request(config: Value, given: Value) -> Result<Map> {
-    NodeTest::new::<HttpRequest>(config, &Services::default())?.run(given).await
+async fn request(config: Value, inputs: Value) -> Result<Map> {
+    NodeTest::new::<HttpRequest>(config, &Services::default())?.run(inputs).await
 }
 
 #[tokio::test]
-async fn a_token_that_arrives_as_an_input_proves_who_sends_a_request() {
-    for (config, given, name, sent) in [
+async fn secret_from_an_input_authenticates_the_request() {
+    for (config, inputs, name, sent) in [
         (value!({"auth_type": "bearer"}), value!({"auth_token": "t"}), "authorization", "Bearer t"),
         (
             value!({"auth_type": "basic"}),
@@ -31,15 +31,15 @@ async fn a_token_that_arrives_as_an_input_proves_who_sends_a_request() {
         (value!({"auth_type": "api_key", "api_key_header": "x-k"}), value!({"auth_token": "t"}), "x-k", "t"),
     ] {
         let server = server(Mock::given(header(name, sent)), ResponseTemplate::new(200)).await;
-        let mut given = given.into_map().unwrap();
-        given.insert("url", server.uri());
-        let outputs = request(config, given.into()).await.unwrap();
+        let mut inputs = inputs.into_map().unwrap();
+        inputs.insert("url", server.uri());
+        let outputs = request(config, inputs.into()).await.unwrap();
         assert_eq!(outputs.get("status_code"), Some(&value!(200)), "{name}: {sent}");
     }
 }
 
 #[test]
-fn a_secret_in_a_document_is_accepted_with_a_warning_that_does_not_show_it() {
+fn literal_secret_causes_a_warning_that_does_not_show_it() {
     let mut registry = Registry::new();
     register(&mut registry).unwrap();
     let config = value!({"url": "http://a", "auth_type": "bearer", "auth_token": "hunter2"});
@@ -56,19 +56,19 @@ async fn data_is_sent_as_a_form() {
         .and(header("content-type", "application/x-www-form-urlencoded"))
         .and(body_string("a=1&b=True"));
     let server = server(mock, ResponseTemplate::new(200)).await;
-    let given = value!({"url": (server.uri()), "method": "POST", "data": {"a": 1, "b": true}});
-    let outputs = request(value!({"outputs": "sdk"}), given).await.unwrap();
+    let inputs = value!({"url": (server.uri()), "method": "POST", "data": {"a": 1, "b": true}});
+    let outputs = request(value!({"outputs": "sdk"}), inputs).await.unwrap();
     assert_eq!(outputs.get("status_code"), Some(&value!(200)));
 }
 
 #[tokio::test]
-async fn answers_have_the_names_and_the_text_that_the_sdk_gives() {
-    let answer = ResponseTemplate::new(200)
+async fn sdk_outputs_have_capitalized_headers_and_text_for_invalid_json() {
+    let template = ResponseTemplate::new(200)
         .insert_header("ETag", "\"1\"")
         .append_header("Set-Cookie", "a=1")
         .append_header("Set-Cookie", "b=2")
         .set_body_raw("not json", "application/json");
-    let server = server(Mock::given(method("GET")), answer).await;
+    let server = server(Mock::given(method("GET")), template).await;
     let config = value!({"outputs": "sdk", "response_format": "json"});
     let outputs = request(config, value!({"url": (server.uri())})).await.unwrap();
     let response = outputs.get("response").unwrap();
@@ -80,16 +80,16 @@ async fn answers_have_the_names_and_the_text_that_the_sdk_gives() {
 }
 
 #[tokio::test]
-async fn the_address_of_a_service_can_come_with_a_run() {
+async fn base_url_can_be_supplied_by_a_run() {
     let mock = Mock::given(path("/v2/users"))
         .and(query_param("all", "True"))
         .and(header("accept", "application/json"));
-    let answer = ResponseTemplate::new(200).set_body_json(serde_json::json!({"total": 3}));
-    let server = server(mock, answer).await;
+    let template = ResponseTemplate::new(200).set_body_json(serde_json::json!({"total": 3}));
+    let server = server(mock, template).await;
     let config = value!({"outputs": "sdk", "version": "v2"});
     let node = NodeTest::new::<RestClient>(config, &Services::default()).unwrap();
-    let given = value!({"base_url": (server.uri()), "resource": "users", "query_params": {"all": true}});
-    let outputs = node.run(given).await.unwrap();
+    let inputs = value!({"base_url": (server.uri()), "resource": "users", "query_params": {"all": true}});
+    let outputs = node.run(inputs).await.unwrap();
     let metadata = outputs.get("metadata").unwrap();
     assert_eq!(metadata.get("url"), Some(&Value::from(format!("{}/v2/users", server.uri()))));
     assert_eq!(metadata.get("pagination"), Some(&value!({"total": 3})));
@@ -98,9 +98,9 @@ async fn the_address_of_a_service_can_come_with_a_run() {
 }
 
 #[tokio::test]
-async fn graphql_says_where_it_asked_and_can_leave_a_level_out() {
-    let answer = ResponseTemplate::new(200).set_body_json(serde_json::json!({"data": {"user": {"id": 1}}}));
-    let server = server(Mock::given(method("POST")), answer).await;
+async fn graphql_returns_metadata_and_flattens_the_response() {
+    let template = ResponseTemplate::new(200).set_body_json(serde_json::json!({"data": {"user": {"id": 1}}}));
+    let server = server(Mock::given(method("POST")), template).await;
     let config = value!({"endpoint": (server.uri()), "flatten_response": true, "query": "{ user { id } }"});
     let outputs =
         NodeTest::new::<GraphQl>(config, &Services::default()).unwrap().run(value!({})).await.unwrap();

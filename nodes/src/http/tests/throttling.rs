@@ -1,21 +1,21 @@
-//! Services that report a rate limit with 403, as GitHub does.
+//! Tests against services that report a rate limit with status 403, as GitHub does.
 
 use std::time::Duration;
 
 use kailash_core::{ErrorKind, Retry, Services, testing::NodeTest, value};
 use wiremock::{Mock, MockServer, ResponseTemplate, matchers::any};
 
-use super::served::serving;
+use super::mock_server::start_mock;
 use crate::http::{HttpRequest, RateLimitedApi, RateLimits};
 
-/// A 403 of a server whose clock shows the Unix time 1,445,412,480.
+/// Builds a 403 response whose `Date` is the Unix time 1,445,412,480.
 fn forbidden(headers: &[(&str, &str)]) -> ResponseTemplate {
-    let answer = ResponseTemplate::new(403).insert_header("date", "Wed, 21 Oct 2015 07:28:00 GMT");
-    headers.iter().fold(answer, |answer, (name, value)| answer.insert_header(*name, *value))
+    let response = ResponseTemplate::new(403).insert_header("date", "Wed, 21 Oct 2015 07:28:00 GMT");
+    headers.iter().fold(response, |response, (name, value)| response.insert_header(*name, *value))
 }
 
 #[tokio::test]
-async fn a_403_with_rate_limit_headers_is_a_limit_and_any_other_a_denial() {
+async fn status_403_is_a_limit_with_rate_limit_headers_and_a_denial_without() {
     let limit = |seconds| (ErrorKind::Limit, Retry::After(Duration::from_secs(seconds)));
     let exhausted = ("x-ratelimit-remaining", "0");
     for (headers, expected) in [
@@ -32,7 +32,7 @@ async fn a_403_with_rate_limit_headers_is_a_limit_and_any_other_a_denial() {
         ),
         (vec![], (ErrorKind::Denied, Retry::Never)),
     ] {
-        let server = serving(forbidden(&headers)).await;
+        let server = start_mock(forbidden(&headers)).await;
         let node =
             NodeTest::new::<HttpRequest>(value!({"raise_for_status": true}), &Services::default()).unwrap();
         let error = node.run(value!({"url": (server.uri()), "method": "POST"})).await.unwrap_err();
@@ -42,7 +42,7 @@ async fn a_403_with_rate_limit_headers_is_a_limit_and_any_other_a_denial() {
 }
 
 #[tokio::test]
-async fn a_403_for_a_rate_limit_is_retried() {
+async fn rate_limit_403_is_retried() {
     let server = MockServer::start().await;
     Mock::given(any()).respond_with(forbidden(&[("retry-after", "0")])).up_to_n_times(1).mount(&server).await;
     Mock::given(any()).respond_with(ResponseTemplate::new(200)).mount(&server).await;
@@ -52,9 +52,9 @@ async fn a_403_for_a_rate_limit_is_retried() {
 }
 
 #[tokio::test]
-async fn a_403_for_a_rate_limit_pauses_requests_until_the_reset() {
+async fn rate_limit_403_pauses_requests_until_the_reset() {
     let server =
-        serving(forbidden(&[("x-ratelimit-remaining", "0"), ("x-ratelimit-reset", "1445414280")])).await;
+        start_mock(forbidden(&[("x-ratelimit-remaining", "0"), ("x-ratelimit-reset", "1445414280")])).await;
     let services = Services::builder().with(RateLimits::default()).unwrap().build();
     let node = NodeTest::new::<RateLimitedApi>(value!({"url": (server.uri())}), &services).unwrap();
     assert_eq!(node.run(value!({})).await.unwrap().get("status_code"), Some(&value!(403)));

@@ -1,4 +1,4 @@
-//! Servers with certificates that they made themselves.
+//! Tests against servers with self-signed certificates.
 
 use std::{path::Path, sync::Arc};
 
@@ -16,12 +16,12 @@ use tokio_rustls::{
     },
 };
 
-use super::raw::serve;
+use super::raw_server::serve;
 use crate::{http::HttpRequest, testing::certificate};
 
-/// A device that answers every request with `answer` and closes the connection; gives its port.
-async fn device(folder: &Path, name: &str, answer: &'static str) -> u16 {
-    let file = |ending| folder.join(format!("{name}.{ending}"));
+/// Starts a TLS server that returns `response` for every request and closes the connection. Returns its port.
+async fn start_device(folder: &Path, name: &str, response: &'static str) -> u16 {
+    let file = |extension| folder.join(format!("{name}.{extension}"));
     let chain =
         CertificateDer::pem_file_iter(file("pem")).unwrap().map(std::result::Result::unwrap).collect();
     let key = PrivateKeyDer::from_pem_file(file("key")).unwrap();
@@ -34,7 +34,7 @@ async fn device(folder: &Path, name: &str, answer: &'static str) -> u16 {
             let Ok(mut stream) = acceptor.accept(stream).await else { return };
             let mut request = [0; 4096];
             if stream.read(&mut request).await.is_ok_and(|count| count > 0) {
-                stream.write_all(answer.as_bytes()).await.unwrap();
+                stream.write_all(response.as_bytes()).await.unwrap();
                 stream.flush().await.unwrap();
             }
         }
@@ -42,7 +42,7 @@ async fn device(folder: &Path, name: &str, answer: &'static str) -> u16 {
     address.await.rsplit(':').next().unwrap().parse().unwrap()
 }
 
-const ANSWER: &str =
+const JSON_RESPONSE: &str =
     "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 8\r\n\r\n{\"a\": 1}";
 
 async fn get(url: String, ca_file: Option<&Path>) -> Result<Map> {
@@ -51,20 +51,20 @@ async fn get(url: String, ca_file: Option<&Path>) -> Result<Map> {
     node.run(value!({"url": url})).await
 }
 
-async fn refusal(url: String, ca_file: Option<&Path>) -> Error {
+async fn get_error(url: String, ca_file: Option<&Path>) -> Error {
     get(url, ca_file).await.unwrap_err()
 }
 
 #[tokio::test]
-async fn a_certificate_that_a_device_made_is_trusted_if_it_is_named() {
+async fn self_signed_certificate_is_trusted_only_with_ca_file() {
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str| folder.path().join(name);
     certificate(folder.path(), "device");
     certificate(folder.path(), "other");
-    let port = device(folder.path(), "device", ANSWER).await;
+    let port = start_device(folder.path(), "device", JSON_RESPONSE).await;
     let url = |host: &str| format!("https://{host}:{port}/");
-    let got = get(url("127.0.0.1"), Some(&file("device.pem"))).await.unwrap();
-    assert_eq!(got.get("response").and_then(|response| response.get("content")), Some(&value!({"a": 1})));
+    let outputs = get(url("127.0.0.1"), Some(&file("device.pem"))).await.unwrap();
+    assert_eq!(outputs.get("response").and_then(|response| response.get("content")), Some(&value!({"a": 1})));
 
     for (host, ca_file) in [
         ("127.0.0.1", None),
@@ -73,14 +73,14 @@ async fn a_certificate_that_a_device_made_is_trusted_if_it_is_named() {
         // Another name.
         ("localhost", Some(file("device.pem"))),
     ] {
-        let error = refusal(url(host), ca_file.as_deref()).await;
+        let error = get_error(url(host), ca_file.as_deref()).await;
         assert_eq!(error.code(), "http.tls", "{host} {ca_file:?}: {error}");
         assert!(error.hint().unwrap().contains("ca_file"));
     }
 }
 
 #[tokio::test]
-async fn a_certificate_that_ssl_cert_file_names_is_trusted() {
+async fn certificate_in_ssl_cert_file_is_trusted() {
     const URL: &str = "KAILASH_TEST_URL_OF_A_DEVICE";
     if let Ok(url) = std::env::var(URL) {
         get(url, None).await.unwrap();
@@ -88,35 +88,35 @@ async fn a_certificate_that_ssl_cert_file_names_is_trusted() {
     }
     let folder = tempfile::tempdir().unwrap();
     certificate(folder.path(), "device");
-    let port = device(folder.path(), "device", ANSWER).await;
-    // The variable counts for a whole process, so that this test runs again in one of its own.
-    let mut again = tokio::process::Command::new(std::env::current_exe().unwrap());
-    again.args(["--exact", "http::tests::tls::a_certificate_that_ssl_cert_file_names_is_trusted"]);
-    again.env(URL, format!("https://127.0.0.1:{port}/"));
+    let port = start_device(folder.path(), "device", JSON_RESPONSE).await;
+    // The variable affects the whole process, so this test runs itself in a child process.
+    let mut child = tokio::process::Command::new(std::env::current_exe().unwrap());
+    child.args(["--exact", "http::tests::tls::certificate_in_ssl_cert_file_is_trusted"]);
+    child.env(URL, format!("https://127.0.0.1:{port}/"));
     for (variable, is_trusted) in [("SSL_CERT_FILE", true), ("ANOTHER_FILE", false)] {
-        let run = again.env(variable, folder.path().join("device.pem")).output().await.unwrap();
+        let run = child.env(variable, folder.path().join("device.pem")).output().await.unwrap();
         assert!(String::from_utf8_lossy(&run.stdout).contains("running 1 test"));
         assert_eq!(run.status.success(), is_trusted, "{variable}");
-        again.env_remove("SSL_CERT_FILE");
+        child.env_remove("SSL_CERT_FILE");
     }
 }
 
 #[tokio::test]
-async fn a_file_without_certificates_is_named() {
+async fn ca_file_without_certificates_is_reported() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "nothing").unwrap();
-    let error = refusal("https://127.0.0.1:1/".to_owned(), Some(file.path())).await;
+    let error = get_error("https://127.0.0.1:1/".to_owned(), Some(file.path())).await;
     assert_eq!((error.code(), error.place()), ("http.ca_file", file.path().to_str()));
-    let error = refusal("https://127.0.0.1:1/".to_owned(), Some("/no/such/file".as_ref())).await;
+    let error = get_error("https://127.0.0.1:1/".to_owned(), Some("/no/such/file".as_ref())).await;
     assert_eq!(error.code(), "io.not_found");
 }
 
 #[tokio::test]
-async fn an_answer_that_ends_without_a_farewell_of_tls_is_cut_off() {
+async fn response_without_close_notify_is_truncated() {
     let folder = tempfile::tempdir().unwrap();
     certificate(folder.path(), "device");
-    let answer = "HTTP/1.1 200 OK\r\ncontent-type: text/plain\r\ncontent-length: 100\r\n\r\nhalf";
-    let port = device(folder.path(), "device", answer).await;
+    let response = "HTTP/1.1 200 OK\r\ncontent-type: text/plain\r\ncontent-length: 100\r\n\r\nhalf";
+    let port = start_device(folder.path(), "device", response).await;
     let url = format!("https://127.0.0.1:{port}/");
-    assert_eq!(refusal(url, Some(&folder.path().join("device.pem"))).await.code(), "http.io");
+    assert_eq!(get_error(url, Some(&folder.path().join("device.pem"))).await.code(), "http.io");
 }

@@ -1,4 +1,4 @@
-//! `WebSocket` against servers on this machine: messages as they arrive.
+//! Tests of `WebSocket` as a stream source against local servers.
 
 use std::sync::{
     Arc,
@@ -24,9 +24,9 @@ use tokio_tungstenite::tungstenite::{
 };
 
 use super::{
-    alone::{context, source},
-    raw::{closed, serve},
-    talking::{Served, talking},
+    raw_server::{serve, wait_for_close},
+    source_helpers::{context, source},
+    websocket_server::{ServerSocket, start_ws_server},
 };
 use crate::http::WebSocket;
 
@@ -39,14 +39,14 @@ fn output(collected: &StreamOutput, name: &str) -> i64 {
 }
 
 /// Sends `count` numbers.
-async fn count_up(socket: &mut Served, count: usize) {
+async fn send_numbers(socket: &mut ServerSocket, count: usize) {
     for n in 0..count {
         socket.feed(Message::text(n.to_string())).await.unwrap();
     }
     socket.flush().await.unwrap();
 }
 
-async fn close(mut socket: Served, code: u16) {
+async fn close(mut socket: ServerSocket, code: u16) {
     let frame = CloseFrame { code: CloseCode::from(code), reason: "".into() };
     socket.close(Some(frame)).await.ok();
     while let Some(Ok(_)) = socket.next().await {}
@@ -54,10 +54,10 @@ async fn close(mut socket: Served, code: u16) {
 
 #[tokio::test]
 async fn messages_flow_until_the_server_closes() {
-    let (url, _) = talking(|mut socket: Served| async move {
-        let begin = socket.next().await.unwrap().unwrap();
-        assert_eq!(begin, Message::text("begin"));
-        count_up(&mut socket, 5000).await;
+    let (url, _) = start_ws_server(|mut socket: ServerSocket| async move {
+        let first = socket.next().await.unwrap().unwrap();
+        assert_eq!(first, Message::text("begin"));
+        send_numbers(&mut socket, 5000).await;
         close(socket, 1000).await;
     })
     .await;
@@ -71,9 +71,9 @@ async fn messages_flow_until_the_server_closes() {
 }
 
 #[tokio::test]
-async fn a_stream_ends_at_its_count_or_its_time() {
-    let (url, _) = talking(|mut socket: Served| async move {
-        count_up(&mut socket, 10).await;
+async fn stream_ends_at_max_messages_or_duration() {
+    let (url, _) = start_ws_server(|mut socket: ServerSocket| async move {
+        send_numbers(&mut socket, 10).await;
         while let Some(Ok(_)) = socket.next().await {}
     })
     .await;
@@ -82,23 +82,23 @@ async fn a_stream_ends_at_its_count_or_its_time() {
         (collected.items[0].len(), output(&collected, "count"), output(&collected, "close_code")),
         (7, 7, 1000)
     );
-    let began = Instant::now();
+    let started = Instant::now();
     let collected = stream(value!({"url": (url), "duration_s": 0.3})).await.unwrap();
     assert_eq!((collected.items[0].len(), output(&collected, "close_code")), (10, 1000));
-    assert!(began.elapsed().as_secs_f64() >= 0.3 && began.elapsed().as_secs() < 10);
+    assert!(started.elapsed().as_secs_f64() >= 0.3 && started.elapsed().as_secs() < 10);
 }
 
 #[tokio::test]
-async fn a_connection_that_is_lost_is_made_again_and_told_the_same() {
+async fn stream_reconnects_and_resends_its_messages() {
     let connections = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&connections);
-    let (url, _) = talking(move |mut socket: Served| {
+    let (url, _) = start_ws_server(move |mut socket: ServerSocket| {
         let connection = counted.fetch_add(1, Ordering::SeqCst);
         async move {
             assert_eq!(socket.next().await.unwrap().unwrap(), Message::text("subscribe"));
             socket.send(Message::text(connection.to_string())).await.unwrap();
             match connection {
-                // Gone without a word, then a restart, then the end.
+                // First a connection reset, then a restart, then a normal close.
                 0 => socket.get_ref().set_zero_linger().unwrap(),
                 1 => close(socket, 1012).await,
                 _ => close(socket, 1000).await,
@@ -114,10 +114,10 @@ async fn a_connection_that_is_lost_is_made_again_and_told_the_same() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_never_there_for_long_is_given_up() {
+async fn reconnect_stops_after_max_attempts() {
     let connections = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&connections);
-    let (url, _) = talking(move |socket: Served| {
+    let (url, _) = start_ws_server(move |socket: ServerSocket| {
         counted.fetch_add(1, Ordering::SeqCst);
         close(socket, 1013)
     })
@@ -129,10 +129,10 @@ async fn a_server_that_is_never_there_for_long_is_given_up() {
 }
 
 #[tokio::test]
-async fn what_another_connection_cannot_mend_is_not_tried_again() {
+async fn permanent_failure_causes_no_reconnect() {
     let connections = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&connections);
-    let (url, _) = talking(move |socket: Served| {
+    let (url, _) = start_ws_server(move |socket: ServerSocket| {
         counted.fetch_add(1, Ordering::SeqCst);
         close(socket, 1008)
     })
@@ -140,23 +140,23 @@ async fn what_another_connection_cannot_mend_is_not_tried_again() {
     let reconnect = value!({"delay_ms": 1});
     let collected = stream(value!({"url": (url), "reconnect": (reconnect.clone())})).await.unwrap();
     assert_eq!((output(&collected, "close_code"), connections.load(Ordering::SeqCst)), (1008, 1));
-    let server = super::served::serving(wiremock::ResponseTemplate::new(403)).await;
+    let server = super::mock_server::start_mock(wiremock::ResponseTemplate::new(403)).await;
     let url = server.uri().replacen("http", "ws", 1);
     let error = stream(value!({"url": (url), "reconnect": (reconnect)})).await.unwrap_err();
     assert_eq!((error.code(), server.received_requests().await.unwrap().len()), ("http.status", 1));
 }
 
 #[tokio::test]
-async fn messages_before_a_failure_go_out_before_it() {
-    let (url, _) = talking(|mut socket: Served| async move {
-        count_up(&mut socket, 3).await;
+async fn buffered_messages_are_emitted_before_an_error() {
+    let (url, _) = start_ws_server(|mut socket: ServerSocket| async move {
+        send_numbers(&mut socket, 3).await;
         socket.send(Message::text("{")).await.unwrap();
         while let Some(Ok(_)) = socket.next().await {}
     })
     .await;
     let cx = context();
     let mut source = source::<WebSocket>(&value!({"url": (url), "message_format": "json"}), &cx).unwrap();
-    let mut items = Kept(Vec::new());
+    let mut items = CollectingOutput(Vec::new());
     let error = loop {
         match source.pull(&cx, &mut items).await {
             Ok(progress) => assert_eq!(progress, Progress::More),
@@ -167,8 +167,8 @@ async fn messages_before_a_failure_go_out_before_it() {
 }
 
 #[tokio::test]
-async fn a_flow_reports_an_unreadable_message_and_keeps_the_connection() {
-    let (url, _) = talking(|mut socket: Served| async move {
+async fn flow_reports_an_invalid_message_and_keeps_the_connection() {
+    let (url, _) = start_ws_server(|mut socket: ServerSocket| async move {
         for message in
             [Message::text("1"), Message::text("{"), Message::binary(vec![0xff]), Message::text("2")]
         {
@@ -187,26 +187,26 @@ async fn a_flow_reports_an_unreadable_message_and_keeps_the_connection() {
     );
 }
 
-/// Keeps everything.
-struct Kept(Vec<Value>);
+/// Collects all emitted items.
+struct CollectingOutput(Vec<Value>);
 
 #[async_trait]
-impl Emit for Kept {
+impl Emit for CollectingOutput {
     async fn emit(&mut self, _: usize, items: Vec<Item>) -> Result<()> {
         self.0.extend(Item::values(items));
         Ok(())
     }
 }
 
-/// Takes nothing until it is told so.
-struct Slow {
+/// Blocks until it is notified.
+struct BlockingOutput {
     ready: Arc<Notify>,
     is_ready: bool,
     items: Vec<Value>,
 }
 
 #[async_trait]
-impl Emit for Slow {
+impl Emit for BlockingOutput {
     async fn emit(&mut self, _: usize, items: Vec<Item>) -> Result<()> {
         if !self.is_ready {
             self.ready.notified().await;
@@ -217,16 +217,16 @@ impl Emit for Slow {
     }
 }
 
-async fn to_the_end(source: &mut dyn Source, out: &mut dyn Emit) -> Result<i64> {
+async fn drain(source: &mut dyn Source, out: &mut dyn Emit) -> Result<i64> {
     let cx = context();
     while source.pull(&cx, out).await? == Progress::More {}
     let lost = source.finish(&cx).await?.get(3).and_then(Value::as_i64);
     Ok(lost.unwrap())
 }
 
-/// Sends `messages`, then a ping; lets the consumer go on once that has its answer.
-async fn flooding(messages: Vec<String>, ready: Arc<Notify>) -> String {
-    let (url, _) = talking(move |mut socket: Served| {
+/// Starts a server that sends `messages` and a ping, and releases the consumer when the pong arrives.
+async fn start_flooding_server(messages: Vec<String>, ready: Arc<Notify>) -> String {
+    let (url, _) = start_ws_server(move |mut socket: ServerSocket| {
         let (ready, messages) = (Arc::clone(&ready), messages.clone());
         async move {
             for message in messages {
@@ -247,39 +247,39 @@ async fn flooding(messages: Vec<String>, ready: Arc<Notify>) -> String {
 }
 
 #[tokio::test]
-async fn pings_are_answered_and_the_oldest_messages_lost_while_nobody_takes_any() {
+async fn blocked_stream_replies_to_pings_and_drops_the_oldest_messages() {
     let ready = Arc::new(Notify::new());
     let numbers = (0..20_000).map(|n| n.to_string()).collect();
-    let url = flooding(numbers, Arc::clone(&ready)).await;
+    let url = start_flooding_server(numbers, Arc::clone(&ready)).await;
     let config = value!({"url": (url), "on_full": "drop_oldest", "buffer_messages": 100});
     let mut source = source::<WebSocket>(&config, &context()).unwrap();
     assert_eq!(source.pressure(), Backpressure::Lossy);
-    let mut out = Slow { ready, is_ready: false, items: Vec::new() };
-    let lost = to_the_end(&mut *source, &mut out).await.unwrap();
+    let mut out = BlockingOutput { ready, is_ready: false, items: Vec::new() };
+    let lost = drain(&mut *source, &mut out).await.unwrap();
     assert_eq!(out.items.len() as i64 + lost, 20_000);
     assert!(lost > 19_000, "{lost}");
     assert_eq!(out.items.last().and_then(Value::as_str), Some("19999"));
 }
 
 #[tokio::test]
-async fn a_long_message_makes_as_many_short_ones_lost_as_it_needs_room() {
+async fn large_message_evicts_enough_small_ones_to_fit() {
     let ready = Arc::new(Notify::new());
     let sizes = std::iter::repeat_n(1, 200).chain(std::iter::repeat_n(900, 5));
-    let url = flooding(sizes.map(|size| "x".repeat(size)).collect(), Arc::clone(&ready)).await;
+    let url = start_flooding_server(sizes.map(|size| "x".repeat(size)).collect(), Arc::clone(&ready)).await;
     let config = value!({"url": (url), "on_full": "drop_oldest", "max_total_bytes": 1000});
     let mut source = source::<WebSocket>(&config, &context()).unwrap();
-    let mut out = Slow { ready, is_ready: false, items: Vec::new() };
-    let lost = to_the_end(&mut *source, &mut out).await.unwrap();
+    let mut out = BlockingOutput { ready, is_ready: false, items: Vec::new() };
+    let lost = drain(&mut *source, &mut out).await.unwrap();
     assert_eq!(out.items.len() as i64 + lost, 205);
     let sizes: Vec<usize> = out.items.iter().map(|item| item.as_str().unwrap().len()).collect();
     assert_eq!(sizes.last(), Some(&900));
     let total: usize = sizes.iter().sum();
-    assert!(total <= 2000, "{total} bytes: more than a batch on its way and a full buffer");
+    assert!(total <= 2000, "{total} bytes: more than one batch in flight and a full buffer");
 }
 
 #[tokio::test]
-async fn a_stream_whose_time_is_over_before_all_is_sent_fails() {
-    let (url, _) = talking(|socket: Served| async move {
+async fn stream_fails_if_the_duration_elapses_while_sending() {
+    let (url, _) = start_ws_server(|socket: ServerSocket| async move {
         std::future::pending::<()>().await;
         drop(socket);
     })
@@ -290,12 +290,12 @@ async fn a_stream_whose_time_is_over_before_all_is_sent_fails() {
 }
 
 #[tokio::test]
-async fn nothing_is_lost_where_a_full_buffer_waits() {
+async fn wait_policy_loses_no_messages() {
     let (sender, mut sent) = mpsc::unbounded_channel();
-    let (url, _) = talking(move |mut socket: Served| {
+    let (url, _) = start_ws_server(move |mut socket: ServerSocket| {
         let sender = sender.clone();
         async move {
-            count_up(&mut socket, 20_000).await;
+            send_numbers(&mut socket, 20_000).await;
             sender.send(()).unwrap();
             close(socket, 1000).await;
         }
@@ -305,36 +305,39 @@ async fn nothing_is_lost_where_a_full_buffer_waits() {
     let mut source = source::<WebSocket>(&config, &context()).unwrap();
     assert_eq!(source.pressure(), Backpressure::Pausable);
     let ready = Arc::new(Notify::new());
-    let mut out = Slow { ready: Arc::clone(&ready), is_ready: false, items: Vec::new() };
+    let mut out = BlockingOutput { ready: Arc::clone(&ready), is_ready: false, items: Vec::new() };
     let release = async {
-        // Small messages fit into the buffers of the machine, so that the server gets rid of them.
+        // Small messages fit into the socket buffers, so the server can finish sending.
         sent.recv().await;
         ready.notify_one();
     };
-    let (lost, ()) = tokio::join!(to_the_end(&mut *source, &mut out), release);
+    let (lost, ()) = tokio::join!(drain(&mut *source, &mut out), release);
     assert_eq!((lost.unwrap(), out.items.len()), (0, 20_000));
     assert!(out.items.iter().enumerate().all(|(n, item)| item.as_str() == Some(&n.to_string())));
 }
 
 #[tokio::test]
-async fn a_server_that_answers_no_ping_is_lost() {
-    let (url, _) = talking(|socket: Served| async move {
+async fn missing_pong_fails_the_connection() {
+    let (url, _) = start_ws_server(|socket: ServerSocket| async move {
         let mut stream: TcpStream = socket.into_inner();
-        closed(&mut stream).await;
+        wait_for_close(&mut stream).await;
     })
     .await;
     let error = stream(value!({"url": (url), "heartbeat_s": 0.1})).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "websocket.silent"));
     let (url, _) =
-        talking(|mut socket: Served| async move { while let Some(Ok(_)) = socket.next().await {} }).await;
+        start_ws_server(
+            |mut socket: ServerSocket| async move { while let Some(Ok(_)) = socket.next().await {} },
+        )
+        .await;
     let collected = stream(value!({"url": (url), "heartbeat_s": 0.05, "duration_s": 0.5})).await.unwrap();
     assert_eq!(output(&collected, "close_code"), 1000);
 }
 
 #[tokio::test]
-async fn a_stream_that_is_given_up_closes_its_connection() {
+async fn cancelled_stream_closes_its_connection() {
     let (sender, mut events) = mpsc::unbounded_channel();
-    let (url, _) = talking(move |mut socket: Served| {
+    let (url, _) = start_ws_server(move |mut socket: ServerSocket| {
         let sender = sender.clone();
         async move {
             sender.send("open").unwrap();
@@ -350,9 +353,9 @@ async fn a_stream_that_is_given_up_closes_its_connection() {
 }
 
 #[tokio::test]
-async fn nobody_at_home_is_tried_as_often_as_the_policy_says() {
-    let tries = Arc::new(AtomicUsize::new(0));
-    let counted = Arc::clone(&tries);
+async fn failed_connection_is_retried_according_to_the_policy() {
+    let attempts = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&attempts);
     let address = serve(move |stream: TcpStream| {
         counted.fetch_add(1, Ordering::SeqCst);
         async move { drop(stream) }
@@ -362,5 +365,5 @@ async fn nobody_at_home_is_tried_as_often_as_the_policy_says() {
     let error =
         stream(value!({"url": (format!("ws://{address}/")), "reconnect": (reconnect)})).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "http.io"));
-    assert!(tries.load(Ordering::SeqCst) >= 3);
+    assert!(attempts.load(Ordering::SeqCst) >= 3);
 }

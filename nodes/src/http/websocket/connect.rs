@@ -1,4 +1,4 @@
-//! The opening handshake (RFC 6455, 4), by the host's HTTP client, so that trust, proxies and secrets are those of
+//! The opening handshake (RFC 6455, 4). It uses the host's HTTP client, so trust, proxies and secrets work as for
 //! requests.
 
 use std::time::Duration;
@@ -28,93 +28,93 @@ use super::{
     node::{HEADERS, MESSAGE, MESSAGES, URL},
 };
 use crate::http::{
-    error::{self, shown},
-    exchange::Exchange,
-    message::Message,
+    error::{self, redacted_url},
+    executor::RequestExecutor,
     parts::header_map,
+    prepared_request::PreparedRequest,
     send, throttling,
 };
 
-/// A connection.
-pub(super) type Socket = WebSocketStream<Upgraded>;
+/// An open WebSocket connection.
+pub(super) type UpgradedSocket = WebSocketStream<Upgraded>;
 
-/// What a run asks for.
+/// The parsed inputs of a run.
 #[derive(Clone)]
-pub(super) struct Given {
+pub(super) struct WebSocketInputs {
     url: Url,
     headers: HeaderMap,
-    /// What is sent after connecting, in order.
+    /// The messages to send after connecting, in order.
     pub(super) messages: Vec<Frame>,
 }
 
-impl Given {
-    /// Reads the inputs.
+impl WebSocketInputs {
+    /// Parses the inputs.
     ///
     /// # Errors
     /// Kind `Invalid`: codes `http.url`, `http.header`, `websocket.message`.
-    pub(super) fn read(mut inputs: Inputs) -> Result<Self> {
-        let url = address(&inputs.text(URL)?)?;
-        let nothing = Map::new();
-        let headers = header_map(inputs.get(HEADERS).and_then(Value::as_map).unwrap_or(&nothing))?;
+    pub(super) fn parse(mut inputs: Inputs) -> Result<Self> {
+        let url = parse_ws_url(&inputs.text(URL)?)?;
+        let empty = Map::new();
+        let headers = header_map(inputs.get(HEADERS).and_then(Value::as_map).unwrap_or(&empty))?;
         if let Some(name) = headers.keys().find(|name| name.as_str().starts_with("sec-websocket-")) {
-            let message = format!("header `{name}` follows from the request and cannot be given");
+            let message = format!("header `{name}` is set automatically and cannot be overridden");
             return Err(Error::invalid("http.header", message));
         }
-        let given = |value: &Value| !value.is_null();
-        let messages = match (inputs.take(MESSAGE).filter(given), inputs.get(MESSAGES).is_some_and(given)) {
+        let is_set = |value: &Value| !value.is_null();
+        let messages = match (inputs.take(MESSAGE).filter(is_set), inputs.get(MESSAGES).is_some_and(is_set)) {
             (Some(_), true) => {
-                let message = "`message` and `messages` exclude each other";
+                let message = "`message` and `messages` are mutually exclusive";
                 return Err(Error::invalid("websocket.message", message));
             }
             (Some(message), false) => vec![message],
             (None, true) => inputs.list(MESSAGES)?,
             (None, false) => Vec::new(),
         };
-        let messages = messages.into_iter().map(frame::message).collect::<Result<_>>()?;
+        let messages = messages.into_iter().map(frame::encode).collect::<Result<_>>()?;
         Ok(Self { url, headers, messages })
     }
 
-    /// The address without what may be secret in it.
-    pub(super) fn place(&self) -> String {
-        shown(&self.url).replacen("http", "ws", 1)
+    /// Formats the URL without the parts that may contain secrets.
+    pub(super) fn display_url(&self) -> String {
+        redacted_url(&self.url).replacen("http", "ws", 1)
     }
 }
 
-/// Reads an address of a WebSocket server, as the address of its handshake.
+/// Parses a ws or wss URL and returns the http or https URL for its handshake.
 ///
 /// # Errors
 /// Kind `Invalid`, code `http.url`.
-pub(super) fn address(text: &str) -> Result<Url> {
-    let wrong =
+pub(super) fn parse_ws_url(text: &str) -> Result<Url> {
+    let invalid =
         |message: String| Error::invalid("http.url", message).with_hint("write it as wss://host/path");
-    let mut url = Url::parse(text.trim()).map_err(|error| wrong(format!("not an address: {error}")))?;
+    let mut url = Url::parse(text.trim()).map_err(|error| invalid(format!("invalid URL: {error}")))?;
     let scheme = match url.scheme() {
         "ws" => "http",
         "wss" => "https",
-        other => return Err(wrong(format!("`{other}` is not ws or wss"))),
+        other => return Err(invalid(format!("`{other}` is not ws or wss"))),
     };
-    url.set_scheme(scheme).map_err(|()| wrong("not an address".to_owned()))?;
+    url.set_scheme(scheme).map_err(|()| invalid("invalid URL".to_owned()))?;
     url.set_fragment(None);
     Ok(url)
 }
 
-/// How a node connects.
-pub(super) struct Connecting {
-    pub(super) exchange: Exchange,
+/// Opens connections with the settings of a node.
+pub(super) struct WebSocketConnector {
+    pub(super) executor: RequestExecutor,
     pub(super) subprotocols: Vec<String>,
     pub(super) timeout: Duration,
     pub(super) max_message_bytes: usize,
 }
 
-impl Connecting {
-    /// Connects, within the time limit.
+impl WebSocketConnector {
+    /// Connects within the timeout.
     ///
     /// # Errors
-    /// Those of requests; kind `Invalid`, code `websocket.handshake`, if the server speaks no WebSocket.
-    pub(super) async fn connect(&self, given: &Given, cx: &Context) -> Result<Socket> {
-        let shaken = tokio::time::timeout(self.timeout, self.handshake(given, cx)).await;
-        let socket = shaken.unwrap_or_else(|_| Err(error::timeout(&given.url, Some(self.timeout), true)));
-        let socket = socket.map_err(|error| error.at(given.place()))?;
+    /// The errors of requests; kind `Invalid`, code `websocket.handshake`, if the server does not support WebSocket.
+    pub(super) async fn connect(&self, inputs: &WebSocketInputs, cx: &Context) -> Result<UpgradedSocket> {
+        let result = tokio::time::timeout(self.timeout, self.handshake(inputs, cx)).await;
+        let socket = result.unwrap_or_else(|_| Err(error::timeout(&inputs.url, Some(self.timeout), true)));
+        let socket = socket.map_err(|error| error.at(inputs.display_url()))?;
         let config = WebSocketConfig::default()
             .read_buffer_size(16 << 10)
             .max_message_size(Some(self.max_message_bytes))
@@ -122,33 +122,38 @@ impl Connecting {
         Ok(WebSocketStream::from_raw_socket(socket, Role::Client, Some(config)).await)
     }
 
-    async fn handshake(&self, given: &Given, cx: &Context) -> Result<Upgraded> {
-        let client = self.exchange.client.upgrading(cx).await?;
+    async fn handshake(&self, inputs: &WebSocketInputs, cx: &Context) -> Result<Upgraded> {
+        let client = self.executor.client.upgrading(cx).await?;
         let mut renewed = false;
         loop {
             let key = generate_key();
-            let message = self.request(given, &key)?;
-            let secret = self.exchange.secret(&client, &given.url, cx).await?;
-            let response = send::exchange(&client, &message, secret.as_ref()).await?;
+            let request = self.handshake_request(inputs, &key)?;
+            let secret = self.executor.auth_header(&client, &inputs.url, cx).await?;
+            let response = send::send_once(&client, &request, secret.as_ref()).await?;
             let status = response.status();
-            if status == StatusCode::UNAUTHORIZED && !renewed && self.exchange.renew(secret.as_ref()).await {
+            if status == StatusCode::UNAUTHORIZED
+                && !renewed
+                && self.executor.invalidate_token(secret.as_ref()).await
+            {
                 renewed = true;
                 continue;
             }
             if status != StatusCode::SWITCHING_PROTOCOLS {
-                let after = throttling::wait(status, response.headers(), cx);
+                let retry_after = throttling::requested_delay(status, response.headers(), cx);
                 return Err(match status.is_success() {
-                    true => refused("the server answers as a web server"),
-                    false => error::status(status, response.headers(), &given.url, after, true, false),
+                    true => handshake_error(
+                        "the server responded as a web server and did not upgrade the connection",
+                    ),
+                    false => error::status(status, response.headers(), &inputs.url, retry_after, true, false),
                 });
             }
-            self.check(&response, &key)?;
-            return response.upgrade().await.map_err(|error| error::sending(error, &given.url, true));
+            self.validate_handshake(&response, &key)?;
+            return response.upgrade().await.map_err(|error| error::from_reqwest(error, &inputs.url, true));
         }
     }
 
-    fn request(&self, given: &Given, key: &str) -> Result<Message> {
-        let mut headers = given.headers.clone();
+    fn handshake_request(&self, inputs: &WebSocketInputs, key: &str) -> Result<PreparedRequest> {
+        let mut headers = inputs.headers.clone();
         let mut add = |name: HeaderName, value: &str| {
             let value = HeaderValue::try_from(value)
                 .map_err(|_| Error::invalid("http.header", format!("header `{name}` cannot be sent")))?;
@@ -162,31 +167,31 @@ impl Connecting {
         if !self.subprotocols.is_empty() {
             add(SEC_WEBSOCKET_PROTOCOL, &self.subprotocols.join(", "))?;
         }
-        Ok(Message::new(Method::GET, given.url.clone(), headers, None))
+        Ok(PreparedRequest::new(Method::GET, inputs.url.clone(), headers, None))
     }
 
-    /// Whether the answer is that of a WebSocket server to this very request.
-    fn check(&self, response: &Response, key: &str) -> Result<()> {
+    /// Checks that `response` is a valid WebSocket handshake for this request.
+    fn validate_handshake(&self, response: &Response, key: &str) -> Result<()> {
         let text = |name| response.headers().get(name).and_then(|value: &HeaderValue| value.to_str().ok());
         if !text(UPGRADE).is_some_and(|upgrade| upgrade.eq_ignore_ascii_case("websocket")) {
-            return Err(refused("the server changes to another protocol"));
+            return Err(handshake_error("the server switched to another protocol"));
         }
         if text(SEC_WEBSOCKET_ACCEPT) != Some(derive_accept_key(key.as_bytes()).as_str()) {
-            return Err(refused("the server's answer belongs to another request"));
+            return Err(handshake_error("the server's `Sec-WebSocket-Accept` belongs to another request"));
         }
         if response.headers().contains_key(SEC_WEBSOCKET_EXTENSIONS) {
-            return Err(refused("the server wants an extension that was not offered"));
+            return Err(handshake_error("the server selected an extension that was not offered"));
         }
-        let chosen = text(SEC_WEBSOCKET_PROTOCOL);
-        if chosen.is_some_and(|chosen| !self.subprotocols.iter().any(|offered| offered == chosen)) {
-            return Err(refused("the server wants a subprotocol that was not offered"));
+        let selected = text(SEC_WEBSOCKET_PROTOCOL);
+        if selected.is_some_and(|selected| !self.subprotocols.iter().any(|offered| offered == selected)) {
+            return Err(handshake_error("the server selected a subprotocol that was not offered"));
         }
         Ok(())
     }
 }
 
-fn refused(message: &str) -> Error {
+fn handshake_error(message: &str) -> Error {
     Error::new(ErrorKind::Invalid, "websocket.handshake", message)
         .with_retry(Retry::Never)
-        .with_hint("is that the address of a WebSocket server?")
+        .with_hint("check that `url` is the URL of a WebSocket server")
 }

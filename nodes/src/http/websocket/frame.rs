@@ -1,4 +1,4 @@
-//! Values as messages, messages as values, and what a connection can fail with.
+//! Converts between values and WebSocket messages, and maps connection errors.
 
 use std::time::Duration;
 
@@ -7,25 +7,25 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio_tungstenite::tungstenite::{self, Message, error::ProtocolError};
 
-/// The code of a connection that the server closed.
-pub(super) const CLOSED: &str = "websocket.closed";
+/// The error code for a connection that the server closed.
+pub(super) const CLOSED_CODE: &str = "websocket.closed";
 
-/// What a message that arrives becomes.
+/// The format in which a received message is decoded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MessageFormat {
-    /// Text, or bytes if it is binary.
+    /// Text for a text message, bytes for a binary message.
     #[default]
     Auto,
-    /// A value read from JSON.
+    /// A value parsed from JSON.
     Json,
 }
 
-/// The message that `value` makes: text and bytes as they are, all else as JSON.
+/// Encodes `value` as a message. Text and bytes are unchanged; all other values become JSON.
 ///
 /// # Errors
 /// Kind `Invalid`, code `websocket.message`.
-pub(super) fn message(value: Value) -> Result<Message> {
+pub(super) fn encode(value: Value) -> Result<Message> {
     match value {
         Value::Str(text) => Ok(Message::text(text.as_str())),
         Value::Bytes(bytes) => Ok(Message::Binary((*bytes).clone())),
@@ -36,11 +36,11 @@ pub(super) fn message(value: Value) -> Result<Message> {
     }
 }
 
-/// The value of a message with its size in bytes; none for what only keeps the connection.
+/// Decodes a message and returns it with its size in bytes. Returns `None` for a control frame.
 ///
 /// # Errors
-/// Kind `Invalid`, code `websocket.json`, for content that is not what `format` asks for.
-pub(super) fn value(message: Message, format: MessageFormat) -> Result<Option<(Value, usize)>> {
+/// Kind `Invalid`, code `websocket.json`, if the payload does not match `format`.
+pub(super) fn decode(message: Message, format: MessageFormat) -> Result<Option<(Value, usize)>> {
     let size = message.len();
     let value = match (message, format) {
         (Message::Text(text), MessageFormat::Auto) => text.as_str().into(),
@@ -52,8 +52,8 @@ pub(super) fn value(message: Message, format: MessageFormat) -> Result<Option<(V
     Ok(Some((value, size)))
 }
 
-/// The content of a message as it arrived.
-pub(super) fn raw(message: Message) -> Value {
+/// Returns the undecoded payload of a message.
+pub(super) fn raw_value(message: Message) -> Value {
     match message {
         Message::Text(text) => text.as_str().into(),
         other => Value::bytes(other.into_data()),
@@ -66,8 +66,8 @@ fn from_json(bytes: &[u8]) -> Result<Value> {
     })
 }
 
-/// What a failure of a connection means. Who has sent nothing can connect again.
-pub(super) fn failure(error: tungstenite::Error, has_sent: bool) -> Error {
+/// Converts a connection error. A lost connection is retryable only if no message was sent.
+pub(super) fn map_error(error: tungstenite::Error, has_sent: bool) -> Error {
     use tungstenite::Error as Failure;
     match error {
         Failure::Capacity(limit) => {
@@ -75,33 +75,39 @@ pub(super) fn failure(error: tungstenite::Error, has_sent: bool) -> Error {
                 .with_retry(Retry::Never)
                 .with_hint("raise `max_message_bytes`")
         }
-        Failure::Io(_) | Failure::ConnectionClosed | Failure::AlreadyClosed => broken(&error, has_sent),
-        Failure::Protocol(ProtocolError::ResetWithoutClosingHandshake) => broken(&error, has_sent),
-        other => Error::invalid("websocket.protocol", format!("the server breaks the protocol: {other}")),
+        Failure::Io(_) | Failure::ConnectionClosed | Failure::AlreadyClosed => {
+            connection_lost(&error, has_sent)
+        }
+        Failure::Protocol(ProtocolError::ResetWithoutClosingHandshake) => connection_lost(&error, has_sent),
+        other => Error::invalid("websocket.protocol", format!("the server violated the protocol: {other}")),
     }
 }
 
-fn broken(error: &tungstenite::Error, has_sent: bool) -> Error {
+fn connection_lost(error: &tungstenite::Error, has_sent: bool) -> Error {
     let retry = if has_sent { Retry::Never } else { Retry::After(Duration::ZERO) };
-    let message = format!("the connection broke off: {error}");
+    let message = format!("the connection was lost: {error}");
     Error::new(ErrorKind::Unavailable, "websocket.io", message).with_retry(retry)
 }
 
-/// The server closed the connection before it had all messages.
+/// Creates the error for a server that closed the connection before all messages were sent.
 pub(super) fn closed_early(code: u16) -> Error {
-    let message = format!("the server closed the connection with code {code} before everything was sent");
-    Error::new(ErrorKind::Unavailable, CLOSED, message).with_retry(Retry::Never)
+    let message = format!("the server closed the connection with code {code} before all messages were sent");
+    Error::new(ErrorKind::Unavailable, CLOSED_CODE, message).with_retry(Retry::Never)
 }
 
-/// The time of an exchange passed before the server had all messages.
-pub(super) fn unsent(limit: Duration) -> Error {
-    Error::new(ErrorKind::Timeout, "websocket.timeout", format!("not everything was sent within {limit:?}"))
-        .with_retry(Retry::Never)
-        .with_hint("raise `duration_s`; the server may have taken a part")
+/// Creates the error for a duration that elapsed before all messages were sent.
+pub(super) fn send_timeout(limit: Duration) -> Error {
+    Error::new(
+        ErrorKind::Timeout,
+        "websocket.timeout",
+        format!("not all messages were sent within {limit:?}"),
+    )
+    .with_retry(Retry::Never)
+    .with_hint("raise `duration_s`; the server may have received some of the messages")
 }
 
-/// The server closed the connection in a way that another one may mend.
+/// Creates the error for a close code after which a reconnect may succeed.
 pub(super) fn closed(code: u16) -> Error {
     let message = format!("the server closed the connection with code {code}");
-    Error::new(ErrorKind::Unavailable, CLOSED, message)
+    Error::new(ErrorKind::Unavailable, CLOSED_CODE, message)
 }

@@ -1,11 +1,11 @@
-//! A client of WebSocket servers (RFC 6455).
+//! The `WebSocket` node: a WebSocket client (RFC 6455).
 
 mod connect;
 mod frame;
 mod node;
+mod one_shot;
 mod session;
 mod source;
-mod whole;
 
 pub use frame::MessageFormat;
 pub use node::WebSocket;

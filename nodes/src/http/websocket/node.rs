@@ -1,4 +1,4 @@
-//! Exchanges messages with a WebSocket server.
+//! `WebSocket`: exchanges messages with a WebSocket server.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,14 +12,14 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{
-    connect::{Connecting, Given, address},
+    connect::{WebSocketConnector, WebSocketInputs, parse_ws_url},
     frame::MessageFormat,
-    source::{Listening, OnFull},
-    whole,
+    one_shot,
+    source::{OnFull, WebSocketSource},
 };
 use crate::http::{
     Auth,
-    config::{How, bind, check_auth, check_seconds, duration},
+    config::{SendOptions, bind_auth, check_auth, check_seconds, duration},
 };
 
 pub(super) const URL: usize = 0;
@@ -27,58 +27,61 @@ pub(super) const HEADERS: usize = 1;
 pub(super) const MESSAGE: usize = 2;
 pub(super) const MESSAGES: usize = 3;
 
-/// Exchanges messages with a WebSocket server: once, or as a stream of what arrives.
+/// Exchanges messages with a WebSocket server, either once or as a stream of received messages.
 ///
-/// Sending makes it effectful; with `listen_only` it takes no messages to send and is idempotent.
+/// Sending is a side effect. With `listen_only`, the node accepts no messages to send and is idempotent.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct WebSocket {
-    /// Seconds in which a connection must be made; without `duration_s` and a stream also for the whole exchange.
+    /// The timeout for connecting, in seconds. Without `duration_s` and without a stream, it limits the whole exchange.
     #[serde(default = "crate::http::config::timeout_s", alias = "timeout")]
     timeout_s: f64,
-    /// How the handshake proves who connects: `{"bearer": SECRET}`, `{"basic": {"username": NAME, "password":
-    /// SECRET}}`, `{"api_key": {"header": NAME, "value": SECRET}}` or `{"oauth2": {"token_url": URL, "client_id": ID,
-    /// "client_secret": SECRET}}`, where a secret is `env:NAME` or `file:PATH`. The secret goes only to the origin
-    /// of the `url` in the config; a connection to another one fails.
+    /// The authentication of the handshake: `{"bearer": SECRET}`, `{"basic": {"username": NAME, "password": SECRET}}`,
+    /// `{"api_key": {"header": NAME, "value": SECRET}}` or `{"oauth2": {"token_url": URL, "client_id": ID,
+    /// "client_secret": SECRET}}`. A secret is `env:NAME` or `file:PATH`. It is sent only to the origin of the `url` in
+    /// the config; a connection to another origin fails.
     #[serde(default)]
     auth: Option<Auth>,
-    /// The address in the config, which the secret of `auth` is bound to.
+    /// The URL in the config, to which the secret of `auth` is bound.
     #[serde(skip)]
-    home: Option<reqwest::Url>,
-    /// A PEM file with the certificate of the server, or of the authority that has signed it. No other server is trusted then.
+    bound_url: Option<reqwest::Url>,
+    /// A PEM file with the certificate of the server or of its CA. No other server is then trusted.
     #[serde(default)]
     ca_file: Option<std::path::PathBuf>,
-    /// The subprotocols to offer, the best first.
+    /// The subprotocols to offer, in order of preference.
     #[serde(default)]
     subprotocols: Vec<String>,
-    /// What a message that arrives becomes.
+    /// The format in which a received message is decoded.
     #[serde(default)]
     message_format: MessageFormat,
-    /// The most messages to receive, 0 to send only; 1 if not given, and any number over a stream connection.
+    /// The maximum number of messages to receive; 0 to send only. Defaults to 1, or to unlimited over a stream
+    /// connection.
     #[serde(default)]
     max_messages: Option<u64>,
-    /// Seconds after connecting until the node takes what it has and closes; without it, fewer messages than
-    /// `max_messages` within `timeout_s` are an error, and a stream goes on until the server or `max_messages` ends it.
+    /// The time in seconds after connecting at which the node closes and returns the messages received so far. Without
+    /// it, receiving fewer than `max_messages` within `timeout_s` is an error, and a stream runs until the server or
+    /// `max_messages` ends it.
     #[serde(default)]
     duration_s: Option<f64>,
-    /// The most bytes a message may have.
+    /// The maximum size of a message in bytes.
     #[serde(default = "max_message_bytes")]
     max_message_bytes: usize,
-    /// The most bytes that all messages of an exchange may have together, and those that wait in a stream.
+    /// The maximum total size in bytes of the messages of an exchange, or of the buffered messages of a stream.
     #[serde(default = "max_total_bytes")]
     max_total_bytes: usize,
-    /// Seconds without a sign of the server until it is asked for one by a ping; without an answer for as long again
-    /// the connection counts as lost. 0 for never.
+    /// The idle time in seconds after which the node pings the server. If no reply arrives within the same time, the
+    /// connection counts as lost. 0 disables pings.
     #[serde(default = "heartbeat_s")]
     heartbeat_s: f64,
-    /// When a stream connects again after a connection that could not be made, was lost, or was closed because the
-    /// server goes away, fails or restarts. It sends its messages again then. Without it such an end is the stream's.
+    /// The reconnect policy of a stream. It applies if a connection fails, is lost, or is closed because the server
+    /// shuts down, fails or restarts. The node sends its messages again on each connection. Without a policy, any of
+    /// these ends the stream.
     #[serde(default)]
     reconnect: Option<RetryPolicy>,
-    /// The most messages that wait in a stream.
+    /// The maximum number of buffered messages of a stream.
     #[serde(default = "buffer_messages")]
     buffer_messages: usize,
-    /// What happens to a stream's message when so many wait already.
+    /// The policy for a message that arrives when the buffer of a stream is full.
     #[serde(default)]
     on_full: OnFull,
     /// Whether the node only receives.
@@ -104,40 +107,40 @@ fn buffer_messages() -> usize {
 
 impl NodeType for WebSocket {
     fn spec() -> Spec {
-        Spec::new("WebSocket", "http", "Exchanges messages with a WebSocket server, also as a stream.")
+        Spec::new("WebSocket", "http", "Exchanges messages with a WebSocket server, once or as a stream.")
             .inputs([
-                Input::required("url", Kind::Text, "The address, ws or wss."),
+                Input::required("url", Kind::Text, "The URL, ws or wss."),
                 Input::optional(
                     "headers",
                     Kind::Map,
-                    "Headers of the handshake by name; not for secrets, which `auth` is for.",
+                    "Headers of the handshake by name. Use `auth` for secrets.",
                 ),
                 Input::optional(
                     "message",
                     Kind::Any,
-                    "What is sent after connecting: text, bytes, or another value as JSON.",
+                    "The message to send after connecting: text, bytes, or another value that is sent as JSON.",
                 ),
                 Input::optional(
                     "messages",
                     Kind::List,
-                    "Several messages that are sent after connecting, in place of message.",
+                    "Several messages to send after connecting; an alternative to `message`.",
                 ),
             ])
             .outputs([
                 Output::new(
                     "messages",
                     Kind::List,
-                    "What arrived: texts and bytes, or with `json` the values in them.",
+                    "The received messages: text and bytes, or parsed values with the format `json`.",
                 )
                 .streaming(),
-                Output::new("count", Kind::Int, "How many messages these are."),
+                Output::new("count", Kind::Int, "The number of messages in `messages`."),
                 Output::new(
                     "close_code",
                     Kind::Any,
-                    "The code with which the server closed or agreed to close; null if it did not.",
+                    "The close code that the server sent or confirmed; null if it sent none.",
                 ),
-                Output::new("lost", Kind::Int, "How many messages found no room in a stream."),
-                Output::new("reconnects", Kind::Int, "How often a stream connected again."),
+                Output::new("lost", Kind::Int, "The number of messages that a stream dropped because its buffer was full."),
+                Output::new("reconnects", Kind::Int, "The number of times that a stream reconnected."),
             ])
             .effect(Effect::Effectful)
     }
@@ -149,35 +152,35 @@ impl NodeType for WebSocket {
             check_seconds(setup, "duration_s", seconds, f64::MIN_POSITIVE);
         }
         check_auth(setup, self.auth.as_ref());
-        self.home = bind(setup, self.auth.as_ref(), "url", address);
-        let mut wrong = |error: Error, place: &str| {
-            setup.issues.push(Issue::from_error(&error.at(place)).in_config());
+        self.bound_url = bind_auth(setup, self.auth.as_ref(), "url", parse_ws_url);
+        let mut report = |error: Error, field: &str| {
+            setup.issues.push(Issue::from_error(&error.at(field)).in_config());
         };
         for protocol in self.subprotocols.iter().filter(|protocol| !is_token(protocol)) {
-            let message = format!("`{protocol}` is not the name of a subprotocol");
-            wrong(Error::invalid("websocket.subprotocol", message), "subprotocols");
+            let message = format!("`{protocol}` is not a valid subprotocol name");
+            report(Error::invalid("websocket.subprotocol", message), "subprotocols");
         }
-        let least = [
+        let limits = [
             ("max_message_bytes", self.max_message_bytes),
             ("max_total_bytes", self.max_total_bytes),
             ("buffer_messages", self.buffer_messages),
         ];
-        for (name, value) in least {
+        for (name, value) in limits {
             if value == 0 {
-                wrong(Error::invalid("config.limit", format!("{name} must be at least 1")), name);
+                report(Error::invalid("config.limit", format!("{name} must be at least 1")), name);
             }
         }
         if let Some(Err(error)) = self.reconnect.as_ref().map(RetryPolicy::validate) {
-            wrong(error, "reconnect");
+            report(error, "reconnect");
         }
-        if let Some(Err(error)) = setup.config.get("url").and_then(Value::as_str).map(address) {
-            wrong(error, "url");
+        if let Some(Err(error)) = setup.config.get("url").and_then(Value::as_str).map(parse_ws_url) {
+            report(error, "url");
         }
         if self.listen_only {
             for name in ["message", "messages"] {
                 if setup.config.get(name).is_some_and(|value| !value.is_null()) {
-                    wrong(
-                        Error::invalid("websocket.message", "a node that only listens sends nothing"),
+                    report(
+                        Error::invalid("websocket.message", "a node with `listen_only` cannot send messages"),
                         name,
                     );
                 }
@@ -189,17 +192,17 @@ impl NodeType for WebSocket {
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let peer = Arc::new(self.peer(cx)?);
-        let streamed = Arc::clone(&peer);
-        let whole = move |inputs: Inputs, cx: Context| {
-            let peer = Arc::clone(&peer);
-            async move { whole::run(&peer, Given::read(inputs)?, &cx).await.map(Into::into) }
+        let settings = Arc::new(self.client_settings(cx)?);
+        let source_settings = Arc::clone(&settings);
+        let run_once = move |inputs: Inputs, cx: Context| {
+            let settings = Arc::clone(&settings);
+            async move { one_shot::run(&settings, WebSocketInputs::parse(inputs)?, &cx).await.map(Into::into) }
         };
         let source = move |inputs: Inputs, _: &Context| {
-            let listening = Listening::new(Arc::clone(&streamed), Given::read(inputs)?);
-            Ok(Box::new(listening) as Box<dyn Source>)
+            let source = WebSocketSource::new(Arc::clone(&source_settings), WebSocketInputs::parse(inputs)?);
+            Ok(Box::new(source) as Box<dyn Source>)
         };
-        Ok(Body::future(whole).with_source(source))
+        Ok(Body::future(run_once).with_source(source))
     }
 
     fn overrides() -> &'static [(&'static str, &'static [&'static str])] {
@@ -208,15 +211,15 @@ impl NodeType for WebSocket {
 }
 
 impl WebSocket {
-    fn peer(&self, cx: &BuildContext<'_>) -> Result<Peer> {
-        let how = How {
+    fn client_settings(&self, cx: &BuildContext<'_>) -> Result<WebSocketSettings> {
+        let options = SendOptions {
             timeout_s: self.timeout_s,
             max_response_bytes: crate::http::config::max_response_bytes(),
             follow_redirects: false,
             response_encoding: None,
             ca_file: self.ca_file.as_deref(),
             auth: self.auth.as_ref(),
-            home: self.home.as_ref(),
+            bound_url: self.bound_url.as_ref(),
             retry_count: 0,
             retry_backoff_s: 0.0,
             verify_ssl: true,
@@ -226,9 +229,9 @@ impl WebSocket {
             log_requests: false,
         };
         let heartbeat = duration(self.heartbeat_s)?;
-        Ok(Peer {
-            connecting: Connecting {
-                exchange: how.exchange(cx.services)?,
+        Ok(WebSocketSettings {
+            connector: WebSocketConnector {
+                executor: options.executor(cx.services)?,
                 subprotocols: self.subprotocols.clone(),
                 timeout: duration(self.timeout_s)?,
                 max_message_bytes: self.max_message_bytes,
@@ -245,15 +248,15 @@ impl WebSocket {
     }
 }
 
-/// Whether `text` may stand in a header as one word (RFC 9110, 5.6.2).
+/// Returns whether `text` is a valid HTTP token (RFC 9110, 5.6.2).
 fn is_token(text: &str) -> bool {
     !text.is_empty()
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte))
 }
 
-/// The server that a node speaks to, and how.
-pub(super) struct Peer {
-    pub(super) connecting: Connecting,
+/// The validated settings of a `WebSocket` node.
+pub(super) struct WebSocketSettings {
+    pub(super) connector: WebSocketConnector,
     pub(super) format: MessageFormat,
     pub(super) max_messages: Option<u64>,
     pub(super) duration: Option<Duration>,

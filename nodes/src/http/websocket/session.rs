@@ -1,6 +1,6 @@
-//! One connection at work: sends what is waiting, receives what comes, and notices when nobody is there any more.
+//! One open connection: sends queued messages, receives messages, and detects a dead server with pings.
 //!
-//! Every method may be dropped half-way: what is under way stands here, not in the future.
+//! All methods are cancel-safe, because the state is in the session and not in their futures.
 
 use std::{
     collections::VecDeque,
@@ -20,47 +20,47 @@ use tokio_tungstenite::tungstenite::{
 };
 
 use super::{
-    connect::Socket,
+    connect::UpgradedSocket,
     frame::{self, MessageFormat},
 };
 
-/// How long a closing handshake may take.
-const CLOSING: Duration = Duration::from_secs(1);
-/// The code of a closing without a code (RFC 6455, 7.4.1).
-pub(super) const NO_CODE: u16 = 1005;
+/// The timeout for the closing handshake.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The close code for a close frame without a code (RFC 6455, 7.4.1).
+pub(super) const NO_STATUS_CODE: u16 = 1005;
 
-/// What happened.
+/// An event on a connection.
 #[derive(Debug)]
-pub(super) enum Event {
-    /// A message came, of so many bytes.
+pub(super) enum SessionEvent {
+    /// A message arrived, with its size in bytes.
     Message(Value, usize),
-    /// A message came, of so many bytes, that is not of the format. The connection is still good.
+    /// A message arrived that does not match the format, with its size in bytes. The connection is still usable.
     Invalid(Value, usize, Error),
-    /// Everything that was waiting is sent.
+    /// All queued messages have been sent.
     Sent,
     /// The server closed the connection with this code.
     Closed(u16),
 }
 
-/// One connection at work.
-pub(super) struct Session {
-    socket: Socket,
+/// The state of one open connection.
+pub(super) struct WebSocketSession {
+    socket: UpgradedSocket,
     format: MessageFormat,
     outgoing: VecDeque<Message>,
     unflushed: bool,
-    /// Whether anything was waiting whose sending is not told yet.
-    telling: bool,
+    /// Whether the `Sent` event has yet to be returned.
+    sent_event_pending: bool,
     has_sent: bool,
     heartbeat: Option<Duration>,
-    next_beat: Instant,
-    /// Whether a ping has no answer yet.
-    asked: bool,
+    next_heartbeat: Instant,
+    /// Whether a ping is outstanding.
+    awaiting_pong: bool,
 }
 
-impl Session {
-    /// Begins to send `messages`.
+impl WebSocketSession {
+    /// Creates a session with `messages` queued for sending.
     pub(super) fn new(
-        socket: Socket,
+        socket: UpgradedSocket,
         messages: Vec<Message>,
         format: MessageFormat,
         heartbeat: Option<Duration>,
@@ -70,23 +70,23 @@ impl Session {
             format,
             outgoing: messages.into(),
             unflushed: false,
-            telling: true,
+            sent_event_pending: true,
             has_sent: false,
             heartbeat,
-            next_beat: Instant::now() + heartbeat.unwrap_or_default(),
-            asked: false,
+            next_heartbeat: Instant::now() + heartbeat.unwrap_or_default(),
+            awaiting_pong: false,
         }
     }
 
-    /// The next event.
+    /// Waits for the next event.
     ///
     /// # Errors
     /// Kind `Unavailable`, codes `websocket.io` and `websocket.silent`; kind `Limit`, code `websocket.too_large`; kind
     /// `Invalid`, code `websocket.protocol`.
-    pub(super) async fn next(&mut self) -> Result<Event> {
+    pub(super) async fn next(&mut self) -> Result<SessionEvent> {
         loop {
-            let beat = self.next_beat;
-            let beating = self.heartbeat;
+            let deadline = self.next_heartbeat;
+            let heartbeat = self.heartbeat;
             tokio::select! {
                 biased;
                 step = poll_fn(|cx| self.poll_step(cx)) => {
@@ -94,41 +94,44 @@ impl Session {
                         return Ok(event);
                     }
                 }
-                () = sleep_until(beat), if beating.is_some() => self.beat()?,
+                () = sleep_until(deadline), if heartbeat.is_some() => self.on_heartbeat()?,
             }
         }
     }
 
-    /// One frame in, or everything out; `None` for a frame that only keeps the connection.
-    fn poll_step(&mut self, cx: &mut Waker<'_>) -> Poll<Result<Option<Event>>> {
+    /// Receives one frame or completes the sending. Returns `None` for a ping or pong.
+    fn poll_step(&mut self, cx: &mut Waker<'_>) -> Poll<Result<Option<SessionEvent>>> {
         if let Err(error) = self.poll_send(cx) {
-            return Poll::Ready(Err(frame::failure(error, self.has_sent)));
+            return Poll::Ready(Err(frame::map_error(error, self.has_sent)));
         }
-        if self.telling && self.outgoing.is_empty() && !self.unflushed {
-            self.telling = false;
-            return Poll::Ready(Ok(Some(Event::Sent)));
+        if self.sent_event_pending && self.outgoing.is_empty() && !self.unflushed {
+            self.sent_event_pending = false;
+            return Poll::Ready(Ok(Some(SessionEvent::Sent)));
         }
         let received = match ready!(Pin::new(&mut self.socket).poll_next(cx)) {
             Some(Ok(message)) => message,
-            Some(Err(error)) => return Poll::Ready(Err(frame::failure(error, self.has_sent))),
+            Some(Err(error)) => return Poll::Ready(Err(frame::map_error(error, self.has_sent))),
             None => {
-                return Poll::Ready(Err(frame::failure(tungstenite::Error::ConnectionClosed, self.has_sent)));
+                return Poll::Ready(Err(frame::map_error(
+                    tungstenite::Error::ConnectionClosed,
+                    self.has_sent,
+                )));
             }
         };
-        self.asked = false;
-        self.next_beat = Instant::now() + self.heartbeat.unwrap_or_default();
+        self.awaiting_pong = false;
+        self.next_heartbeat = Instant::now() + self.heartbeat.unwrap_or_default();
         if let Message::Close(frame) = &received {
-            let code = frame.as_ref().map_or(NO_CODE, |frame| u16::from(frame.code));
-            return Poll::Ready(Ok(Some(Event::Closed(code))));
+            let code = frame.as_ref().map_or(NO_STATUS_CODE, |frame| u16::from(frame.code));
+            return Poll::Ready(Ok(Some(SessionEvent::Closed(code))));
         }
         let size = received.len();
-        Poll::Ready(Ok(match frame::value(received.clone(), self.format) {
-            Ok(value) => value.map(|(value, size)| Event::Message(value, size)),
-            Err(error) => Some(Event::Invalid(frame::raw(received), size, error)),
+        Poll::Ready(Ok(match frame::decode(received.clone(), self.format) {
+            Ok(value) => value.map(|(value, size)| SessionEvent::Message(value, size)),
+            Err(error) => Some(SessionEvent::Invalid(frame::raw_value(received), size, error)),
         }))
     }
 
-    /// Sends as much as goes out without waiting.
+    /// Sends as much as possible without waiting.
     fn poll_send(&mut self, cx: &mut Waker<'_>) -> Result<(), tungstenite::Error> {
         while !self.outgoing.is_empty() {
             match Pin::new(&mut self.socket).poll_ready(cx) {
@@ -150,44 +153,46 @@ impl Session {
         Ok(())
     }
 
-    /// Asks whether somebody is there, or notices that nobody answered.
-    fn beat(&mut self) -> Result<()> {
+    /// Sends a ping, or fails if the previous ping is still outstanding.
+    fn on_heartbeat(&mut self) -> Result<()> {
         let interval = self.heartbeat.unwrap_or_default();
-        if self.asked {
-            let message = format!("the server did not answer a ping within {interval:?}");
+        if self.awaiting_pong {
+            let message = format!("the server did not reply to a ping within {interval:?}");
             let retry = if self.has_sent { Retry::Never } else { Retry::After(Duration::ZERO) };
             return Err(Error::new(ErrorKind::Unavailable, "websocket.silent", message).with_retry(retry));
         }
-        self.asked = true;
-        self.next_beat = Instant::now() + interval;
+        self.awaiting_pong = true;
+        self.next_heartbeat = Instant::now() + interval;
         self.outgoing.push_back(Message::Ping(Bytes::new()));
         Ok(())
     }
 
-    /// Ends the connection; gives the code with which the server agreed, if it did in time.
+    /// Closes the connection. Returns the server's close code if it arrives in time.
     pub(super) async fn close(mut self) -> Option<u16> {
         self.heartbeat = None;
         let frame = CloseFrame { code: CloseCode::Normal, reason: tungstenite::Utf8Bytes::default() };
         self.outgoing.push_back(Message::Close(Some(frame)));
-        let agreed = async {
+        let acknowledged = async {
             loop {
                 match self.next().await {
-                    Ok(Event::Closed(code)) => return Some(code),
-                    Ok(Event::Message(..) | Event::Invalid(..) | Event::Sent) => {}
+                    Ok(SessionEvent::Closed(code)) => return Some(code),
+                    Ok(SessionEvent::Message(..) | SessionEvent::Invalid(..) | SessionEvent::Sent) => {}
                     Err(_) => return None,
                 }
             }
         };
-        timeout(CLOSING, agreed).await.unwrap_or(None)
+        timeout(CLOSE_TIMEOUT, acknowledged).await.unwrap_or(None)
     }
 
-    /// Lets the answer to the server's closing go out.
-    pub(super) async fn closed(mut self) {
+    /// Flushes the reply to the server's close frame.
+    pub(super) async fn acknowledge_close(mut self) {
         let flushed = poll_fn(|cx| Pin::new(&mut self.socket).poll_flush(cx));
-        match timeout(CLOSING, flushed).await {
+        match timeout(CLOSE_TIMEOUT, flushed).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::debug!(%error, "a WebSocket was gone before its closing was answered"),
-            Err(_) => tracing::debug!("a WebSocket's closing could not be answered in time"),
+            Ok(Err(error)) => {
+                tracing::debug!(%error, "WebSocket connection lost before the close reply was sent")
+            }
+            Err(_) => tracing::debug!("timed out sending the WebSocket close reply"),
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Messages as they arrive, until the server, the count or the time ends them; a connection that is lost is made anew.
+//! The `WebSocket` source: emits messages until the server, the count or the duration ends the stream, and reconnects.
 //!
 //! ```text
 //! socket ──> buffer (bounded) ──batch──> emit
-//!    ^ served also while emit waits: pings are answered, and a full buffer waits or loses its oldest message
+//!    ^ also read while emit blocks: pings get replies, and a full buffer blocks or drops its oldest message
 //! ```
 
 use std::{
@@ -24,220 +24,226 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    connect::Given,
+    connect::WebSocketInputs,
     frame,
-    node::Peer,
-    session::{Event, Session},
+    node::WebSocketSettings,
+    session::{SessionEvent, WebSocketSession},
 };
 
-/// Messages of one batch at most.
-const BATCH: usize = 256;
+/// The maximum number of messages in a batch.
+const MAX_BATCH_SIZE: usize = 256;
 /// How long a pull waits for a message.
-const PULL: Duration = Duration::from_secs(1);
+const PULL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What happens to a message that finds the buffer full, because its consumers are slower than the server.
+/// The policy for a message that arrives when the buffer is full, because the consumers are slower than the server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OnFull {
-    /// It is not read yet: the server has to wait, or hangs up.
+    /// Stops reading, so the server must wait or disconnect.
     #[default]
     Wait,
-    /// The oldest message makes room and is counted as lost.
+    /// Drops the oldest message and counts it as lost.
     DropOldest,
 }
 
 /// A message that waits to be emitted.
-struct Buffered {
+struct BufferedMessage {
     value: Value,
     size: usize,
-    /// Why it is not of the format; `value` is its raw content then.
+    /// The decoding error, if any. `value` is then the raw payload.
     error: Option<Error>,
 }
 
-/// Messages as they arrive.
-pub(super) struct Listening {
-    peer: Arc<Peer>,
-    given: Given,
-    session: Option<Session>,
-    /// Whether everything is sent that this connection began with.
+/// A source that emits messages as they arrive.
+pub(super) struct WebSocketSource {
+    settings: Arc<WebSocketSettings>,
+    inputs: WebSocketInputs,
+    session: Option<WebSocketSession>,
+    /// Whether the current connection has sent all its initial messages.
     all_sent: bool,
-    /// Whether there is nothing that no connection has sent.
-    nothing_unsent: bool,
-    /// How the connection ended, until what came before has gone out.
+    /// Whether any connection has sent all initial messages, or there are none.
+    sent_once: bool,
+    /// The result with which the connection ended. It is held until the buffered messages have been emitted.
     end: Option<Result<u16>>,
-    buffer: VecDeque<Buffered>,
+    buffer: VecDeque<BufferedMessage>,
     buffered_bytes: usize,
-    /// Messages that arrived on all connections.
-    arrived: u64,
+    /// The number of messages received over all connections.
+    received: u64,
     emitted: u64,
     lost: u64,
     reconnects: u32,
-    /// Connections in a row that brought nothing.
+    /// The number of consecutive connections that delivered no message.
     failures: u32,
     close_code: Option<u16>,
-    until: Option<Instant>,
-    is_over: bool,
+    deadline: Option<Instant>,
+    finished: bool,
 }
 
-impl Listening {
-    /// Listens as soon as it is pulled.
-    pub(super) fn new(peer: Arc<Peer>, given: Given) -> Self {
-        let nothing_unsent = given.messages.is_empty();
+impl WebSocketSource {
+    /// Creates a source that connects on its first pull.
+    pub(super) fn new(settings: Arc<WebSocketSettings>, inputs: WebSocketInputs) -> Self {
+        let sent_once = inputs.messages.is_empty();
         Self {
-            peer,
-            given,
+            settings,
+            inputs,
             session: None,
             all_sent: false,
-            nothing_unsent,
+            sent_once,
             end: None,
             buffer: VecDeque::new(),
             buffered_bytes: 0,
-            arrived: 0,
+            received: 0,
             emitted: 0,
             lost: 0,
             reconnects: 0,
             failures: 0,
             close_code: None,
-            until: None,
-            is_over: false,
+            deadline: None,
+            finished: false,
         }
     }
 
-    fn has_enough(&self) -> bool {
-        self.peer.max_messages.is_some_and(|most| self.arrived >= most)
+    fn reached_max_messages(&self) -> bool {
+        self.settings.max_messages.is_some_and(|max| self.received >= max)
     }
 
-    /// Whether nothing more is wanted.
+    /// Returns whether the source needs no further messages.
     fn is_done(&self) -> bool {
-        let is_late = self.until.is_some_and(|until| until <= Instant::now());
-        self.is_over || is_late || self.has_enough() && self.all_sent
+        let is_expired = self.deadline.is_some_and(|deadline| deadline <= Instant::now());
+        self.finished || is_expired || self.reached_max_messages() && self.all_sent
     }
 
     fn is_full(&self) -> bool {
-        self.buffer.len() >= self.peer.buffer_messages || self.buffered_bytes >= self.peer.max_total_bytes
+        self.buffer.len() >= self.settings.buffer_messages
+            || self.buffered_bytes >= self.settings.max_total_bytes
     }
 
-    /// Whether the socket is to be read now.
+    /// Returns whether the socket should be read now.
     fn is_reading(&self) -> bool {
-        let has_room = self.peer.on_full == OnFull::DropOldest || !self.is_full();
-        self.session.is_some() && self.end.is_none() && has_room && !self.is_done()
+        let has_capacity = self.settings.on_full == OnFull::DropOldest || !self.is_full();
+        self.session.is_some() && self.end.is_none() && has_capacity && !self.is_done()
     }
 
     async fn connect(&mut self, cx: &Context) -> Result<()> {
-        let socket = match self.peer.connecting.connect(&self.given, cx).await {
+        let socket = match self.settings.connector.connect(&self.inputs, cx).await {
             Ok(socket) => socket,
-            Err(error) => return self.again(error, cx).await,
+            Err(error) => return self.wait_to_reconnect(error, cx).await,
         };
-        let messages = self.given.messages.clone();
-        self.session = Some(Session::new(socket, messages, self.peer.format, self.peer.heartbeat));
+        let messages = self.inputs.messages.clone();
+        self.session =
+            Some(WebSocketSession::new(socket, messages, self.settings.format, self.settings.heartbeat));
         self.all_sent = false;
-        if self.until.is_none() {
-            self.until = self.peer.duration.map(|duration| Instant::now() + duration);
+        if self.deadline.is_none() {
+            self.deadline = self.settings.duration.map(|duration| Instant::now() + duration);
         }
         Ok(())
     }
 
-    /// Waits before another connection, or gives up with `error`.
-    async fn again(&mut self, error: Error, cx: &Context) -> Result<()> {
+    /// Waits for the reconnect delay, or fails with `error` if the policy allows no further attempt.
+    async fn wait_to_reconnect(&mut self, error: Error, cx: &Context) -> Result<()> {
         self.failures = self.failures.saturating_add(1);
-        // That messages were sent does not matter here: they are what every connection begins with.
-        let passes = matches!(error.code(), "websocket.io" | "websocket.silent" | frame::CLOSED);
-        let error = if passes { error.with_retry(Retry::After(Duration::ZERO)) } else { error };
-        let policy = self.peer.reconnect.as_ref();
+        // Messages that were already sent do not prevent a retry here, because every connection starts by sending them.
+        let is_transient = matches!(error.code(), "websocket.io" | "websocket.silent" | frame::CLOSED_CODE);
+        let error = if is_transient { error.with_retry(Retry::After(Duration::ZERO)) } else { error };
+        let policy = self.settings.reconnect.as_ref();
         let delay =
-            policy.and_then(|policy| policy.next_delay(self.failures, &error, chance(cx, self.reconnects)));
-        let Some(delay) = delay else { return Err(error.at(self.given.place())) };
-        if self.until.is_some_and(|until| until <= Instant::now() + delay) {
-            self.is_over = true;
+            policy.and_then(|policy| policy.next_delay(self.failures, &error, jitter(cx, self.reconnects)));
+        let Some(delay) = delay else { return Err(error.at(self.inputs.display_url())) };
+        if self.deadline.is_some_and(|deadline| deadline <= Instant::now() + delay) {
+            self.finished = true;
             return Ok(());
         }
         self.reconnects = self.reconnects.saturating_add(1);
-        tracing::debug!(url = self.given.place(), ?delay, %error, "a WebSocket is connected again");
+        tracing::debug!(url = self.inputs.display_url(), ?delay, %error, "reconnecting WebSocket");
         sleep(delay).await;
         Ok(())
     }
 
-    /// Loses the oldest messages until another one of `size` bytes fits, or no message is left.
-    fn make_room(&mut self, size: usize) {
-        let most = self.peer.max_total_bytes;
-        while self.is_full() || self.buffered_bytes.saturating_add(size) > most {
-            let Some(Buffered { size, .. }) = self.buffer.pop_front() else { return };
+    /// Drops the oldest messages until one of `size` bytes fits or the buffer is empty.
+    fn evict_oldest(&mut self, size: usize) {
+        let max = self.settings.max_total_bytes;
+        while self.is_full() || self.buffered_bytes.saturating_add(size) > max {
+            let Some(BufferedMessage { size, .. }) = self.buffer.pop_front() else { return };
             self.buffered_bytes -= size;
             self.lost += 1;
         }
     }
 
-    fn push(&mut self, message: Buffered) {
+    fn push(&mut self, message: BufferedMessage) {
         self.failures = 0;
-        if self.peer.on_full == OnFull::DropOldest {
-            self.make_room(message.size);
+        if self.settings.on_full == OnFull::DropOldest {
+            self.evict_oldest(message.size);
         }
         self.buffered_bytes += message.size;
         self.buffer.push_back(message);
     }
 
-    /// Takes what happened on the socket.
-    fn take(&mut self, event: Result<Event>) {
+    /// Handles an event of the session.
+    fn handle_event(&mut self, event: Result<SessionEvent>) {
         match event {
-            Ok(Event::Sent) => {
+            Ok(SessionEvent::Sent) => {
                 self.all_sent = true;
-                self.nothing_unsent = true;
+                self.sent_once = true;
             }
-            Ok(Event::Message(..) | Event::Invalid(..)) if self.has_enough() => {}
-            Ok(Event::Message(value, size)) => {
-                self.arrived += 1;
-                self.push(Buffered { value, size, error: None });
+            Ok(SessionEvent::Message(..) | SessionEvent::Invalid(..)) if self.reached_max_messages() => {}
+            Ok(SessionEvent::Message(value, size)) => {
+                self.received += 1;
+                self.push(BufferedMessage { value, size, error: None });
             }
-            Ok(Event::Invalid(value, size, error)) => self.push(Buffered { value, size, error: Some(error) }),
-            Ok(Event::Closed(code)) => self.end = Some(Ok(code)),
+            Ok(SessionEvent::Invalid(value, size, error)) => {
+                self.push(BufferedMessage { value, size, error: Some(error) })
+            }
+            Ok(SessionEvent::Closed(code)) => self.end = Some(Ok(code)),
             Err(error) => self.end = Some(Err(error)),
         }
     }
 
-    /// Decides what follows from the end of a connection.
-    async fn settle(&mut self, end: Result<u16>, cx: &Context) -> Result<()> {
+    /// Reconnects, finishes or fails after a connection has ended.
+    async fn handle_disconnect(&mut self, end: Result<u16>, cx: &Context) -> Result<()> {
         let session = self.session.take();
         let code = match end {
-            Err(error) => return self.again(error, cx).await,
+            Err(error) => return self.wait_to_reconnect(error, cx).await,
             Ok(code) => code,
         };
         self.close_code = Some(code);
         if let Some(session) = session {
-            session.closed().await;
+            session.acknowledge_close().await;
         }
-        match (&self.peer.reconnect, self.all_sent) {
-            (Some(_), _) if is_passing(code) => self.again(frame::closed(code), cx).await,
+        match (&self.settings.reconnect, self.all_sent) {
+            (Some(_), _) if is_transient_close(code) => self.wait_to_reconnect(frame::closed(code), cx).await,
             (_, true) => {
-                self.is_over = true;
+                self.finished = true;
                 Ok(())
             }
-            (_, false) => Err(frame::closed_early(code).at(self.given.place())),
+            (_, false) => Err(frame::closed_early(code).at(self.inputs.display_url())),
         }
     }
 
-    /// Waits for messages, and takes those that are there already.
-    async fn fill(&mut self) {
-        let left = self.until.map_or(PULL, |until| until.saturating_duration_since(Instant::now()).min(PULL));
+    /// Waits for a message, then buffers all that are immediately available.
+    async fn fill_buffer(&mut self) {
+        let remaining = self.deadline.map_or(PULL_TIMEOUT, |deadline| {
+            deadline.saturating_duration_since(Instant::now()).min(PULL_TIMEOUT)
+        });
         let Some(session) = &mut self.session else { return };
-        let Ok(event) = timeout(left, session.next()).await else { return };
-        self.take(event);
-        while self.buffer.len() < BATCH && self.is_reading() {
+        let Ok(event) = timeout(remaining, session.next()).await else { return };
+        self.handle_event(event);
+        while self.buffer.len() < MAX_BATCH_SIZE && self.is_reading() {
             let Some(event) = self.session.as_mut().and_then(|session| session.next().now_or_never()) else {
                 return;
             };
-            self.take(event);
+            self.handle_event(event);
         }
     }
 
-    /// Emits what is buffered up to an invalid message, and serves the socket meanwhile.
+    /// Emits the buffered messages up to the next invalid one, and continues to read the socket meanwhile.
     async fn emit(&mut self, out: &mut dyn Emit) -> Result<()> {
-        while let Some(Buffered { value, size, error: Some(error) }) =
+        while let Some(BufferedMessage { value, size, error: Some(error) }) =
             self.buffer.pop_front_if(|message| message.error.is_some())
         {
             self.buffered_bytes -= size;
-            out.leave_out(value.into(), error.at(self.given.place())).await?;
+            out.leave_out(value.into(), error.at(self.inputs.display_url())).await?;
         }
-        let limit = BATCH.min(out.room());
+        let limit = MAX_BATCH_SIZE.min(out.room());
         let count = self.buffer.iter().take(limit).take_while(|message| message.error.is_none()).count();
         if count == 0 {
             return Ok(());
@@ -256,7 +262,7 @@ impl Listening {
                 },
                 _ => break emitting.await?,
             };
-            self.take(event);
+            self.handle_event(event);
         }
         self.emitted += count as u64;
         Ok(())
@@ -264,31 +270,31 @@ impl Listening {
 }
 
 #[async_trait]
-impl Source for Listening {
+impl Source for WebSocketSource {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
         if self.buffer.is_empty()
             && let Some(end) = self.end.take()
         {
-            self.settle(end, cx).await?;
+            self.handle_disconnect(end, cx).await?;
         }
-        if self.session.is_none() && !self.is_over {
+        if self.session.is_none() && !self.finished {
             self.connect(cx).await?;
         }
         if self.buffer.is_empty() && self.is_reading() {
-            self.fill().await;
+            self.fill_buffer().await;
         }
         self.emit(out).await?;
         if !self.is_done() || !self.buffer.is_empty() {
             return Ok(Progress::More);
         }
-        if !self.nothing_unsent {
-            let limit = self.peer.duration.unwrap_or_default();
-            return Err(frame::unsent(limit).at(self.given.place()));
+        if !self.sent_once {
+            let limit = self.settings.duration.unwrap_or_default();
+            return Err(frame::send_timeout(limit).at(self.inputs.display_url()));
         }
         if let Some(session) = self.session.take() {
             self.close_code = match self.end.take() {
                 Some(Ok(code)) => {
-                    session.closed().await;
+                    session.acknowledge_close().await;
                     Some(code)
                 }
                 _ => session.close().await,
@@ -307,22 +313,22 @@ impl Source for Listening {
     }
 
     fn pressure(&self) -> Backpressure {
-        // Between two connections nobody counts what is lost.
-        match (self.peer.on_full, &self.peer.reconnect) {
+        // Messages lost between two connections cannot be counted.
+        match (self.settings.on_full, &self.settings.reconnect) {
             (OnFull::Wait, None) => Backpressure::Pausable,
             _ => Backpressure::Lossy,
         }
     }
 }
 
-/// Whether a connection that is closed with `code` is worth another one (RFC 6455, 7.4.1, and its registry): the server
-/// goes away, fails, restarts, or asks to come again.
-fn is_passing(code: u16) -> bool {
+/// Returns whether the close `code` justifies a reconnect (RFC 6455, 7.4.1, and its registry): the server is going
+/// away, failed, restarts or requests a retry.
+fn is_transient_close(code: u16) -> bool {
     matches!(code, 1001 | 1006 | 1011 | 1012 | 1013)
 }
 
-/// A number in [0, 1) that is the same whenever the same wait of the same run is decided again.
-fn chance(cx: &Context, attempt: u32) -> f64 {
+/// Returns a number in [0, 1) that is deterministic for a given run and attempt.
+fn jitter(cx: &Context, attempt: u32) -> f64 {
     let mut hasher = DefaultHasher::new();
     (cx.idempotency_key(), attempt).hash(&mut hasher);
     f64::from((hasher.finish() >> 32) as u32) / f64::from(u32::MAX) * 0.999_999

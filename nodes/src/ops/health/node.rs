@@ -91,7 +91,7 @@ impl NodeType for HealthCheck {
         let prober = Prober {
             policy: NodePolicy::of(cx.services),
             #[cfg(feature = "http")]
-            http: crate::http::HttpClient::of(cx.services),
+            http: crate::http::HttpClient::from_services(cx.services),
         };
         let work = Arc::new(Work {
             prober,

@@ -1,4 +1,4 @@
-//! `HTTPRequests`: the requests of callers, who wait for what the flow makes of them.
+//! `HTTPRequests`: a source that emits incoming HTTP requests while their callers wait.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -14,32 +14,34 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::listener::Listener;
+use super::listener::RequestListener;
 use crate::{
     gateway::web::guard::{check_address, check_policy},
     seconds::check_seconds,
     secret::SecretRef,
 };
 
-/// Takes requests over HTTP. `HTTPReply`, further on in the flow, answers them.
+/// Receives HTTP requests. An `HTTPReply` node downstream responds to them.
 ///
-/// A request of which nothing comes, because a node leaves it out or fails with it, is answered with 504 once its time is over.
-/// When the flow stops, whoever comes is refused, and whoever waits may still be answered.
+/// A request that yields no item, because a node drops it or fails on it, gets status 504 after the timeout. When the
+/// flow stops, new requests are rejected, and pending requests can still get their responses.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct HttpRequests {
-    /// The address to listen at. Port 0 takes any that is free; the log says which.
+    /// The address to listen on. Port 0 selects a free port, which is logged.
     pub(super) listen: SocketAddr,
-    /// Where the token is found that every request then needs: `env:NAME` or `file:PATH`. Only an address of this machine alone
-    /// (127.0.0.1) does without.
+    /// The token that every request must present, as `env:NAME` or `file:PATH`. Required unless `listen` is a loopback
+    /// address (127.0.0.1).
     pub(super) token: Option<SecretRef>,
-    /// Where requests are taken: at this path and all below it. Others are answered with 404.
+    /// The path to serve, including all paths below it. Other paths get status 404.
     pub(super) path: String,
-    /// The seconds within which a caller has its answer, or else 504; sending the body of the request counts.
+    /// The timeout for a response in seconds, including the upload of the request body. After it, the caller gets
+    /// status 504.
     pub(super) timeout_s: f64,
-    /// How many callers wait at a time; others get 503. Each keeps a connection open, which counts as an open file.
+    /// The maximum number of pending requests. Further requests get status 503. Each holds a connection, which counts
+    /// as an open file.
     pub(super) max_waiting: u16,
-    /// The most bytes that the body of a request may have; longer ones get 413.
+    /// The maximum size of a request body in bytes. Larger bodies get status 413.
     pub(super) max_bytes: usize,
 }
 
@@ -58,12 +60,12 @@ impl Default for HttpRequests {
 
 impl NodeType for HttpRequests {
     fn spec() -> Spec {
-        let about = "Takes requests over HTTP, whose callers wait until `HTTPReply` answers.";
-        Spec::new("HTTPRequests", "http", about)
+        let description = "Receives HTTP requests, whose callers wait until `HTTPReply` responds.";
+        Spec::new("HTTPRequests", "http", description)
             .outputs([Output::new(
                 "requests",
                 Kind::List,
-                "Maps of method, path, query (a map) and body: read as JSON if its type says so, else text, else \
+                "Maps of method, path, query (a map) and body: parsed JSON for a JSON media type, else text, else \
                  bytes; null if it is empty.",
             )
             .streaming()])
@@ -75,7 +77,7 @@ impl NodeType for HttpRequests {
         check_address(setup, self.listen, self.token.as_ref());
         check_seconds(setup, "timeout_s", self.timeout_s);
         if !self.path.starts_with('/') {
-            let issue = Issue::error("requests.path", format!("`{}` does not begin with `/`", self.path));
+            let issue = Issue::error("requests.path", format!("`{}` does not start with `/`", self.path));
             setup.issues.push(issue.at("config.path"));
         }
         Ok(())
@@ -85,22 +87,22 @@ impl NodeType for HttpRequests {
         check_policy(cx, self.listen, self.token.as_ref())?;
         let config = Arc::new(self.clone());
         Ok(Body::source(move |_: Inputs, _: &Context| {
-            Ok(Box::new(Answering { config: Arc::clone(&config), listener: None }) as Box<dyn Source>)
+            Ok(Box::new(RequestSource { config: Arc::clone(&config), listener: None }) as Box<dyn Source>)
         }))
     }
 }
 
-/// The source, which listens from its first pull on.
-struct Answering {
+/// The source of `HTTPRequests`. It starts to listen on its first pull.
+struct RequestSource {
     config: Arc<HttpRequests>,
-    listener: Option<Listener>,
+    listener: Option<RequestListener>,
 }
 
 #[async_trait]
-impl Source for Answering {
+impl Source for RequestSource {
     async fn pull(&mut self, _: &Context, out: &mut dyn Emit) -> Result<Progress> {
         let Some(listener) = &mut self.listener else {
-            self.listener = Some(Listener::open(&self.config).await?);
+            self.listener = Some(RequestListener::open(&self.config).await?);
             return Ok(Progress::More);
         };
         let requests = listener.next().await?;
@@ -129,14 +131,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_that_others_can_reach_needs_a_token_and_a_path_begins_with_a_slash() {
-        for (config, wrong) in [
-            (value!({"listen": "0.0.0.0:0"}), "there is no token"),
-            (value!({"path": "orders"}), "does not begin with `/`"),
+    fn config_rejects_public_address_without_token_relative_path_and_zero_timeout() {
+        for (config, expected) in [
+            (value!({"listen": "0.0.0.0:0"}), "no token is set"),
+            (value!({"path": "orders"}), "does not start with `/`"),
             (value!({"timeout_s": 0}), "timeout_s"),
         ] {
             let error = NodeTest::new::<HttpRequests>(config, &Services::default()).err().unwrap();
-            assert!(error.message().contains(wrong), "{error}");
+            assert!(error.message().contains(expected), "{error}");
         }
         let config = value!({"listen": "0.0.0.0:0", "token": "env:TOKEN", "path": "/orders"});
         assert!(NodeTest::new::<HttpRequests>(config, &Services::default()).is_ok());

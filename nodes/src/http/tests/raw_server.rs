@@ -1,4 +1,4 @@
-//! Servers written by hand, for what no library's server does.
+//! Raw TCP servers, for behaviour that no mock library supports.
 
 use std::future::Future;
 
@@ -7,7 +7,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-/// A server that treats each connection with `serve`; gives its `host:port`.
+/// Starts a server that handles each connection with `serve`. Returns its `host:port`.
 pub(in crate::http) async fn serve<F, Fut>(serve: F) -> String
 where
     F: Fn(TcpStream) -> Fut + Send + 'static,
@@ -25,7 +25,7 @@ where
 }
 
 /// Reads a request up to the end of its head.
-pub(in crate::http) async fn head(stream: &mut TcpStream) -> String {
+pub(in crate::http) async fn read_head(stream: &mut TcpStream) -> String {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         match stream.read_u8().await {
@@ -36,13 +36,13 @@ pub(in crate::http) async fn head(stream: &mut TcpStream) -> String {
     String::from_utf8(head).unwrap()
 }
 
-/// Writes as long as somebody listens.
-pub(in crate::http) async fn write_without_end(stream: &mut TcpStream, piece: &[u8]) {
-    while stream.write_all(piece).await.is_ok() {}
+/// Writes `chunk` repeatedly until the client disconnects.
+pub(in crate::http) async fn write_forever(stream: &mut TcpStream, chunk: &[u8]) {
+    while stream.write_all(chunk).await.is_ok() {}
 }
 
 /// Waits until the other side has closed the connection.
-pub(in crate::http) async fn closed(stream: &mut TcpStream) {
+pub(in crate::http) async fn wait_for_close(stream: &mut TcpStream) {
     let mut rest = [0; 1024];
     while stream.read(&mut rest).await.is_ok_and(|count| count > 0) {}
 }

@@ -1,4 +1,4 @@
-//! An HTTP client that keeps the node policy: it checks the host of each request and the addresses that it connects to.
+//! An HTTP client that enforces the node policy on the host of each request and on the addresses that it connects to.
 
 use std::error::Error as StdError;
 
@@ -10,21 +10,21 @@ use reqwest::{
 
 use crate::policy::NodePolicy;
 
-/// The only way for nodes to send a request.
+/// The client through which nodes must send all requests.
 #[derive(Clone, Debug)]
-pub(crate) struct Client {
+pub(crate) struct PolicyClient {
     pub(super) inner: reqwest::Client,
     pub(super) policy: NodePolicy,
 }
 
-impl Client {
-    /// Begins a request to a host that the policy allows.
+impl PolicyClient {
+    /// Starts a request, if the policy allows its host.
     pub(crate) fn request(&self, method: Method, url: &Url) -> Result<RequestBuilder> {
         self.policy.check_url(url)?;
         Ok(self.inner.request(method, url.clone()))
     }
 
-    /// Begins a POST to a node that listens on this machine, or else as [`Client::request`].
+    /// Starts a POST to a node that listens on this machine. Other URLs are checked as in [`PolicyClient::request`].
     #[cfg(feature = "gateway")]
     pub(crate) fn post_to_listener(&self, url: &Url) -> Result<RequestBuilder> {
         if self.policy.is_listener(url) {
@@ -35,18 +35,18 @@ impl Client {
     }
 }
 
-/// Makes a client connect through the proxy of `policy`, or else only to addresses that it allows.
-pub(super) fn confine(builder: ClientBuilder, policy: &NodePolicy) -> Result<ClientBuilder> {
+/// Configures a client to use the proxy of `policy`, or else to connect only to allowed addresses.
+pub(super) fn apply_policy(builder: ClientBuilder, policy: &NodePolicy) -> Result<ClientBuilder> {
     let Some(proxy) = policy.settings().and_then(|settings| settings.proxy.as_deref()) else {
-        return Ok(if policy.settings().is_some() { direct(builder, policy) } else { builder });
+        return Ok(if policy.settings().is_some() { without_proxy(builder, policy) } else { builder });
     };
     let proxy = Proxy::all(proxy)
         .map_err(|error| Error::invalid("config.invalid", error.to_string()).at("nodes.proxy"))?;
     Ok(builder.no_proxy().proxy(proxy))
 }
 
-/// Makes a client connect without a proxy, and only to addresses that `policy` allows.
-pub(super) fn direct(builder: ClientBuilder, policy: &NodePolicy) -> ClientBuilder {
+/// Configures a client to connect without a proxy, and only to addresses that `policy` allows.
+pub(super) fn without_proxy(builder: ClientBuilder, policy: &NodePolicy) -> ClientBuilder {
     builder.no_proxy().dns_resolver(PolicyResolver(policy.clone()))
 }
 
@@ -56,14 +56,14 @@ impl Resolve for PolicyResolver {
     fn resolve(&self, name: Name) -> Resolving {
         let policy = self.0.clone();
         Box::pin(async move {
-            let found = tokio::net::lookup_host((name.as_str(), 0)).await?;
-            Ok(Box::new(policy.allowed(name.as_str(), found)?.into_iter()) as Addrs)
+            let addresses = tokio::net::lookup_host((name.as_str(), 0)).await?;
+            Ok(Box::new(policy.allowed(name.as_str(), addresses)?.into_iter()) as Addrs)
         })
     }
 }
 
-/// The refusal of the policy that made a request fail, if one did.
-pub(super) fn refusal(error: &reqwest::Error) -> Option<Error> {
+/// Returns the policy violation that caused `error`, if any.
+pub(super) fn policy_error(error: &reqwest::Error) -> Option<Error> {
     std::iter::successors(error.source(), |&error| error.source())
         .find_map(|error| error.downcast_ref().cloned())
 }

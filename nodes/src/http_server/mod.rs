@@ -1,15 +1,15 @@
-//! Flows that answer callers over HTTP.
+//! The nodes `HTTPRequests` and `HTTPReply`, with which a flow serves HTTP requests.
 //!
 //! ```text
 //! caller ──GET, POST ..──> HTTPRequests ──item──> the nodes between ──item──> HTTPReply
 //!    ^                          ^                                                 │
-//!    └───────────answer─────────┴──────POST to the item's `reply_to`──────────────┘
+//!    └──────────response────────┴──────POST to the item's `reply_to`──────────────┘
 //! ```
-//! An item knows by its metadata where its answer goes, so that each node may have a process of its own.
+//! The metadata of an item holds its reply URL, so each node can run in a separate process.
 
-mod callers;
 mod content;
 mod listener;
+mod pending;
 mod reply;
 mod requests;
 mod routes;
@@ -20,13 +20,13 @@ use kailash_core::{Registry, Result};
 pub use reply::HttpReply;
 pub use requests::HttpRequests;
 
-/// What of an item says where its answer goes.
+/// The metadata key that holds the reply URL of an item.
 const REPLY_TO: &str = "reply_to";
 
-/// Adds the types of this family.
+/// Registers the node types of this module.
 ///
 /// # Errors
-/// A name that is taken.
+/// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<HttpRequests>()?;
     registry.register::<HttpReply>()

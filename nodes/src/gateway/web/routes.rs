@@ -1,0 +1,106 @@
+//! The routes of the `web` interface and their shared state.
+
+use std::sync::Arc;
+
+use axum::{
+    Json, Router,
+    extract::{Path, State},
+    http::header::CONTENT_TYPE,
+    middleware::from_fn_with_state,
+    response::{IntoResponse, Response},
+    routing::get,
+};
+use kailash_core::{Error, ErrorKind, Result, nearest};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    channel::StreamChannel,
+    events,
+    guard::{self, RequestGuard},
+    json::JsonView,
+    page,
+    problem::HttpProblem,
+    video,
+};
+
+/// The maximum number of concurrent viewers of event and video streams.
+const MAX_VIEWERS: usize = 64;
+
+/// The state that all handlers share.
+#[derive(Clone)]
+pub(super) struct WebState {
+    pub(super) channels: Arc<[StreamChannel]>,
+    viewers: Arc<Semaphore>,
+    shutdown: CancellationToken,
+}
+
+/// One of the viewer slots, held for as long as a client follows a stream.
+#[derive(Clone)]
+pub(super) struct ViewerPermit {
+    #[expect(dead_code, reason = "held for its `Drop`")]
+    permit: Arc<OwnedSemaphorePermit>,
+    /// Cancelled when the gateway ends.
+    pub(super) shutdown: CancellationToken,
+}
+
+impl WebState {
+    /// Creates the state for serving `channels` until `shutdown` is cancelled.
+    pub(super) fn new(channels: Arc<[StreamChannel]>, shutdown: CancellationToken) -> Self {
+        Self { channels, viewers: Arc::new(Semaphore::new(MAX_VIEWERS)), shutdown }
+    }
+
+    /// Returns the stream called `name`.
+    pub(super) fn channel(&self, name: &str) -> Result<&StreamChannel> {
+        self.channels.iter().find(|channel| channel.name == name).ok_or_else(|| {
+            let error = Error::missing("gateway.stream", format!("unknown stream `{name}`"));
+            match nearest(name, self.channels.iter().map(|channel| channel.name.as_str())) {
+                Some(suggestion) => error.with_hint(format!("did you mean `{suggestion}`?")),
+                None => error.with_hint("`GET /streams` lists the streams"),
+            }
+        })
+    }
+
+    /// Acquires a viewer slot, or fails if none is free.
+    pub(super) fn acquire_viewer(&self) -> Result<ViewerPermit> {
+        let permit = Arc::clone(&self.viewers).try_acquire_owned().map_err(|_| {
+            let message = format!("the limit of {MAX_VIEWERS} viewers is reached");
+            Error::new(ErrorKind::Unavailable, "gateway.viewers", message)
+        })?;
+        Ok(ViewerPermit { permit: Arc::new(permit), shutdown: self.shutdown.clone() })
+    }
+}
+
+/// Builds the router. Every request must pass `request_guard`.
+pub(super) fn routes(state: WebState, request_guard: RequestGuard) -> Router {
+    Router::new()
+        .route("/", get(page::page))
+        .route("/events", get(events::all_events))
+        .route("/streams", get(list_streams))
+        .route("/streams/{name}", get(newest_item))
+        .route("/streams/{name}/events", get(events::stream_events))
+        .route("/streams/{name}/video", get(video::video))
+        .layer(from_fn_with_state(request_guard, guard::check))
+        .with_state(state)
+}
+
+/// `GET /streams`: the status of each stream.
+async fn list_streams(State(state): State<WebState>) -> Response {
+    let statuses: Vec<_> = state.channels.iter().map(StreamChannel::status).collect();
+    Json(statuses).into_response()
+}
+
+/// `GET /streams/{name}`: the newest item, as an image if it is one, otherwise as JSON.
+async fn newest_item(
+    State(state): State<WebState>,
+    Path(name): Path<String>,
+) -> Result<Response, HttpProblem> {
+    let latest = state.channel(&name)?.latest();
+    match (&latest.newest, &latest.image) {
+        (None, _) => Err(Error::missing("gateway.empty", "the stream has no item yet").into()),
+        (Some(newest), Some(image)) if newest.is_image => {
+            Ok(([(CONTENT_TYPE, image.media_type)], image.bytes.clone()).into_response())
+        }
+        (Some(newest), _) => Ok(Json(JsonView(&newest.value)).into_response()),
+    }
+}

@@ -1,0 +1,98 @@
+//! A validated request, built from the inputs of a node.
+
+use bytes::Bytes;
+use kailash_core::{
+    Error, Result, Value,
+    node::{Context, Inputs},
+};
+use reqwest::{
+    Method, Url,
+    header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue},
+};
+
+use super::{
+    executor::AuthHeader,
+    form::encode_form,
+    parts::{add_params, encode_body, encode_json, header_map, parse_method, parse_url},
+    request::{BODY, DATA, HEADERS, JSON_DATA, METHOD, PARAMS, URL},
+};
+
+const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+
+/// A request that can be sent any number of times.
+#[derive(Clone, Debug)]
+pub(super) struct PreparedRequest {
+    pub(super) method: Method,
+    pub(super) url: Url,
+    pub(super) headers: HeaderMap,
+    pub(super) body: Option<Bytes>,
+    /// Whether the request is safe to repeat.
+    pub(super) idempotent: bool,
+    /// An authentication header that overrides the one from the config.
+    pub(super) secret: Option<AuthHeader>,
+}
+
+impl PreparedRequest {
+    /// Builds the request from `inputs`.
+    ///
+    /// # Errors
+    /// Kind `Invalid`: codes `http.url`, `http.method`, `http.header`, `http.params`, `http.body`.
+    pub(super) fn from_inputs(mut inputs: Inputs) -> Result<Self> {
+        let method = match inputs.get(METHOD).and_then(Value::as_str) {
+            Some(name) => parse_method(name)?,
+            None => Method::GET,
+        };
+        let mut url = parse_url(&inputs.text(URL)?)?;
+        if let Some(params) = inputs.get(PARAMS).and_then(Value::as_map) {
+            add_params(&mut url, params)?;
+        }
+        let headers = match inputs.get(HEADERS).and_then(Value::as_map) {
+            Some(map) => header_map(map)?,
+            None => HeaderMap::new(),
+        };
+        let is_set = |value: &Value| !value.is_null();
+        let [body, json_data, data] = [BODY, JSON_DATA, DATA].map(|index| inputs.take(index).filter(is_set));
+        let content = match (body, json_data, data) {
+            (Some(body), None, None) => Some(encode_body(body)?),
+            (None, Some(data), None) => Some(encode_json(&data)?),
+            (None, None, Some(data)) => Some(encode_form(data)?),
+            (None, None, None) => None,
+            _ => {
+                let message = "`body`, `json_data` and `data` are mutually exclusive";
+                return Err(Error::invalid("http.body", message));
+            }
+        };
+        Ok(Self::new(method, url, headers, content))
+    }
+
+    /// Creates a request. The media type of `content` becomes the `Content-Type`, unless it is empty or `headers`
+    /// already has one.
+    pub(super) fn new(
+        method: Method,
+        url: Url,
+        mut headers: HeaderMap,
+        content: Option<(&'static str, Bytes)>,
+    ) -> Self {
+        let body = content.map(|(media_type, body)| {
+            if !media_type.is_empty() {
+                headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static(media_type));
+            }
+            body
+        });
+        // HTTP defines which methods may be repeated (RFC 9110, 9.2.2).
+        let idempotent = method.is_idempotent();
+        Self { method, url, headers, body, idempotent, secret: None }
+    }
+
+    /// Adds the idempotency key of the unit if the request is not safe to repeat. `idempotent` declares that the server
+    /// deduplicates by that key, or that the request changes nothing.
+    pub(super) fn with_idempotency_key(mut self, idempotent: bool, cx: &Context) -> Self {
+        if !self.idempotent
+            && let Ok(key) = HeaderValue::try_from(cx.idempotency_key())
+        {
+            self.headers.entry(IDEMPOTENCY_KEY).or_insert(key);
+        }
+        self.idempotent |= idempotent;
+        self
+    }
+}
