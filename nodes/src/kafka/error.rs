@@ -1,29 +1,31 @@
-//! What librdkafka fails with, as errors.
+//! Converts librdkafka errors to Kailash errors.
 
 use kailash_core::{Error, ErrorKind, Retry};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 
-/// The error that `error` is. What a config was set to is left out: it may be a secret.
-pub(super) fn of(error: &KafkaError) -> Error {
+/// Converts `error`. The value of a rejected setting is omitted, because it may be a secret.
+pub(super) fn from_kafka(error: &KafkaError) -> Error {
     match error {
         KafkaError::ClientConfig(_, reason, key, _) => {
-            let message = format!("the client does not take `{key}`: {reason}");
+            let message = format!("the Kafka client rejects `{key}`: {reason}");
             return Error::invalid("kafka.config", message);
         }
         KafkaError::ClientCreation(reason) => {
-            return Error::invalid("kafka.config", format!("the client cannot be made: {reason}"));
+            return Error::invalid("kafka.config", format!("cannot create the Kafka client: {reason}"));
         }
-        KafkaError::Nul(_) => return Error::invalid("kafka.config", "a text has a NUL character"),
+        KafkaError::Nul(_) => {
+            return Error::invalid("kafka.config", "a setting or name contains a NUL character");
+        }
         _ => {}
     }
     match error.rdkafka_error_code() {
-        Some(code) => coded(code),
+        Some(code) => from_code(code),
         None => Error::node("kafka.failed", error.to_string()),
     }
 }
 
-/// The error that `code` stands for.
-pub(super) fn coded(code: Code) -> Error {
+/// Converts a librdkafka error code.
+pub(super) fn from_code(code: Code) -> Error {
     let (kind, name) = match code {
         Code::Authentication
         | Code::SaslAuthenticationFailed
@@ -49,20 +51,20 @@ pub(super) fn coded(code: Code) -> Error {
         Code::PurgeQueue | Code::PurgeInflight => (ErrorKind::Cancelled, "kafka.given_up"),
         _ => (ErrorKind::Unavailable, "kafka.unreachable"),
     };
-    let error = Error::new(kind, name, lower(&code.to_string()));
+    let error = Error::new(kind, name, lowercase_first(&code.to_string()));
     match kind {
         ErrorKind::Limit | ErrorKind::Node => error.with_retry(Retry::Never),
         _ => error,
     }
 }
 
-/// Whether a consumer goes on by itself after `error`.
-pub(super) fn passes(error: &Error) -> bool {
+/// Returns whether a consumer recovers from `error` by itself.
+pub(super) fn is_transient(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Timeout)
 }
 
-/// Whether an offset could not be committed because the partition went to somebody else.
-pub(super) fn moved(error: &KafkaError) -> bool {
+/// Returns whether a commit failed because the partition was reassigned to another member.
+pub(super) fn is_reassigned(error: &KafkaError) -> bool {
     matches!(
         error.rdkafka_error_code(),
         Some(
@@ -75,8 +77,7 @@ pub(super) fn moved(error: &KafkaError) -> bool {
     )
 }
 
-/// The text with a small first letter.
-fn lower(text: &str) -> String {
+fn lowercase_first(text: &str) -> String {
     let mut letters = text.chars();
     let first = letters.next().map(|first| first.to_lowercase().to_string()).unwrap_or_default();
     first + letters.as_str()
@@ -87,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_says_whether_trying_again_can_help() {
+    fn error_codes_map_to_kind_and_retry_advice() {
         for (code, kind, retry) in [
             (Code::Authentication, ErrorKind::Denied, "never"),
             (Code::UnknownTopicOrPartition, ErrorKind::Missing, "never"),
@@ -95,17 +96,17 @@ mod tests {
             (Code::MessageTimedOut, ErrorKind::Timeout, "after"),
             (Code::AllBrokersDown, ErrorKind::Unavailable, "after"),
         ] {
-            let error = coded(code);
+            let error = from_code(code);
             assert_eq!((error.kind(), error.retry().as_str()), (kind, retry), "{code}");
         }
     }
 
     #[test]
-    fn what_a_config_was_set_to_is_not_told() {
+    fn config_errors_omit_the_value() {
         let mut config = rdkafka::ClientConfig::new();
         config.set("no.such.setting", "hush");
-        let refused = config.create_native_config().err().unwrap();
-        let told = format!("{:?}", of(&refused));
-        assert!(told.contains("kafka.config") && !told.contains("hush"), "{told}");
+        let rejected = config.create_native_config().err().unwrap();
+        let debug_output = format!("{:?}", from_kafka(&rejected));
+        assert!(debug_output.contains("kafka.config") && !debug_output.contains("hush"), "{debug_output}");
     }
 }

@@ -1,4 +1,4 @@
-//! What the values, keys and headers of records become, and back.
+//! Encodes and decodes the values, keys and headers of Kafka records.
 
 use bytes::Bytes;
 use kailash_core::{Result, Value};
@@ -6,13 +6,13 @@ use kailash_core::{Result, Value};
 use crate::messaging;
 pub(super) use crate::messaging::text_or_bytes;
 
-/// The code of errors of contents.
-pub(super) const CODE: &str = "kafka.value";
+/// The error code for content that cannot be encoded or decoded.
+pub(super) const ERROR_CODE: &str = "kafka.value";
 
-/// The bytes of `value`: text and bytes as they are, everything else as JSON.
+/// Encodes `value`: text and bytes unchanged, everything else as JSON.
 ///
 /// # Errors
-/// Kind `Invalid`, code `kafka.value`, for what JSON has no form for.
-pub(super) fn write(value: &Value) -> Result<Bytes> {
-    messaging::write(value, CODE)
+/// Kind `Invalid`, code `kafka.value`, for a value that JSON cannot represent.
+pub(super) fn encode(value: &Value) -> Result<Bytes> {
+    messaging::encode(value, ERROR_CODE)
 }

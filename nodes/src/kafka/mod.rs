@@ -1,18 +1,18 @@
-//! Nodes that speak Kafka.
+//! Kafka nodes: `KafkaConsumer` and `StreamPublisher`.
 
+mod callbacks;
 mod config;
 mod consume;
-mod consuming;
-mod ear;
+mod consumer_settings;
+mod delivery;
 mod error;
 mod format;
 mod member;
 mod producers;
 mod publish;
-mod publishing;
 mod record;
-mod request;
 mod settings;
+mod source;
 #[cfg(test)]
 mod tests;
 mod topic;
@@ -24,10 +24,10 @@ pub use producers::KafkaProducers;
 pub use publish::{Compression, StreamPublisher};
 pub use settings::Brokers;
 
-/// Adds the types of this family.
+/// Registers the Kafka node types.
 ///
 /// # Errors
-/// A name that is taken.
+/// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<KafkaConsumer>()?;
     registry.register::<StreamPublisher>()

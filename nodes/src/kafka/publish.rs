@@ -1,4 +1,4 @@
-//! `StreamPublisher`: messages to Kafka, as a whole or as they flow by.
+//! `StreamPublisher`: publishes a message, a list or a stream of messages to Kafka.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,33 +16,33 @@ use tokio::time::Instant;
 
 use super::{
     Brokers, KafkaProducers,
-    config::{Common, seconds},
-    consume::{mebibyte, thirty},
+    config::{KafkaCommonConfig, seconds},
+    consume::{default_max_message_bytes, default_timeout_s},
+    delivery::publish,
     format,
-    producers::Wanted,
-    publishing::publish,
-    record::{Defaults, Record, headers},
+    producers::ProducerConfig,
+    record::{KafkaRecord, RecordDefaults, parse_headers},
     topic,
 };
 use crate::{
-    messaging::{Publisher, Publishing, Refusal, given},
+    messaging::{MessagePublisher, PublishStage, RejectedMessage, messages_from_inputs},
     secret::SecretRef,
 };
 
-/// How messages are compressed on their way and where they are kept.
+/// The compression of messages in transit and on the brokers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Compression {
-    /// Not at all.
+    /// No compression.
     #[default]
     None,
-    /// With gzip.
+    /// The gzip codec.
     Gzip,
-    /// With Snappy.
+    /// The Snappy codec.
     Snappy,
-    /// With LZ4.
+    /// The LZ4 codec.
     Lz4,
-    /// With Zstandard.
+    /// The Zstandard codec.
     Zstd,
 }
 
@@ -58,40 +58,41 @@ impl Compression {
     }
 }
 
-/// Publishes messages to Kafka, and answers when every replica that counts has them.
+/// Publishes messages to Kafka, and returns when all in-sync replicas have them.
 ///
-/// By default the producer is idempotent: what it sends again after a broken connection counts once. The messages of a partition
-/// keep their order. The producer is kept for 10 seconds after its last use and shared by nodes with equal settings. A node that is
-/// tried again sends its messages again.
+/// By default the producer is idempotent: a message that it resends after a lost connection is stored once. The
+/// messages of a partition keep their order. Nodes with equal settings share a producer, which closes 10 seconds after
+/// its last use. A retry of the node sends its messages again.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StreamPublisher {
-    /// The brokers to begin with: `host:port`, several with commas between them or as a list.
+    /// The bootstrap brokers as `host:port`, in a list or separated by commas.
     #[serde(alias = "bootstrap_servers")]
     brokers: Brokers,
-    /// Seconds until the brokers must have confirmed the messages; connecting is part of it. In a stream it is for each
+    /// Seconds allowed for connecting and for the brokers to confirm the messages. In a stream it applies to each
     /// batch.
-    #[serde(default = "thirty", alias = "timeout")]
+    #[serde(default = "default_timeout_s", alias = "timeout")]
     timeout_s: f64,
-    /// The most bytes that key and value of a message may have together.
-    #[serde(default = "mebibyte")]
+    /// The maximum combined size of the key and value of a message, in bytes.
+    #[serde(default = "default_max_message_bytes")]
     max_message_bytes: u32,
-    /// How messages are compressed.
+    /// The compression codec for messages.
     #[serde(default)]
     compression: Compression,
-    /// Whether the producer is idempotent. Brokers before Kafka 2.8 allow that only with the cluster permission
-    /// IdempotentWrite. Without it messages keep their order, but one that is sent again may arrive twice.
-    #[serde(default = "enabled")]
+    /// Whether the producer is idempotent. Brokers before Kafka 2.8 require the cluster permission IdempotentWrite for
+    /// that. Without idempotence, messages keep their order, but a resent message may arrive twice.
+    #[serde(default = "default_enable_idempotence")]
     enable_idempotence: bool,
-    /// The name to log in with, by SASL PLAIN.
+    /// The user name for SASL PLAIN.
     #[serde(default)]
     username: Option<String>,
-    /// Where the password is found: `env:NAME` or `file:PATH`. It goes over the wire as it is: this build has no TLS.
+    /// A reference to the password: `env:NAME` or `file:PATH`. The password is sent unencrypted because this build has
+    /// no TLS for Kafka.
     #[serde(default)]
     password: Option<SecretRef>,
 }
 
-fn enabled() -> bool {
+fn default_enable_idempotence() -> bool {
     true
 }
 
@@ -102,8 +103,8 @@ const HEADERS: usize = 3;
 const MESSAGES: usize = 4;
 
 impl StreamPublisher {
-    fn common(&self) -> Common<'_> {
-        Common {
+    fn common(&self) -> KafkaCommonConfig<'_> {
+        KafkaCommonConfig {
             brokers: &self.brokers,
             username: &self.username,
             password: &self.password,
@@ -117,43 +118,43 @@ impl NodeType for StreamPublisher {
     fn spec() -> Spec {
         Spec::new("StreamPublisher", "messaging", "Publishes messages to Kafka.")
             .inputs([
-                Input::optional("topic", Kind::Text, "The topic of messages that name none themselves."),
+                Input::optional("topic", Kind::Text, "The default topic of the messages."),
                 Input::optional(
                     "value",
                     Kind::Any,
-                    "The value of one message: text or bytes as they are, anything else as JSON.",
+                    "The value of a single message. Text and bytes are sent unchanged, anything else as JSON.",
                 ),
                 Input::optional(
                     "key",
                     Kind::Any,
-                    "The key of messages that have none themselves: messages of one key go to one partition, in order.",
+                    "The default key of the messages. Messages with the same key go to the same partition, in order.",
                 ),
-                Input::optional("headers", Kind::Map, "The headers of messages that have none themselves, by name."),
+                Input::optional("headers", Kind::Map, "The default headers of the messages, by name."),
                 Input::optional(
                     "messages",
                     Kind::List,
-                    "Several messages, in place of `value`: maps of value (null deletes a key where the topic is compacted) \
-                     and, where they differ, topic, key and headers. Any other item is a value itself.",
+                    "Several messages, instead of `value`: maps of value (null deletes a key in a compacted topic) \
+                     and optionally topic, key and headers. Any other item is sent as a value.",
                 )
                 .streaming(),
             ])
-            .outputs([Output::new("published", Kind::Int, "How many messages were published.")])
+            .outputs([Output::new("published", Kind::Int, "The number of messages published.")])
             .effect(Effect::Effectful)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        self.common().check(setup);
+        self.common().validate(setup);
         match setup.config.get("topic").and_then(Value::as_str) {
-            Some(topic) => topic::check(topic).map_err(|error| error.at("topic")),
+            Some(topic) => topic::validate(topic).map_err(|error| error.at("topic")),
             None => Ok(()),
         }
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let timeout = seconds(self.timeout_s)?;
-        let work = Arc::new(Work {
+        let publisher = Arc::new(KafkaPublisher {
             producers: cx.services.get::<KafkaProducers>().cloned().unwrap_or_default(),
-            wanted: Wanted {
+            config: ProducerConfig {
                 settings: self.common().settings(cx.services),
                 timeout,
                 max_message_bytes: self.max_message_bytes,
@@ -162,14 +163,14 @@ impl NodeType for StreamPublisher {
             },
             timeout,
         });
-        let stage = Arc::clone(&work);
+        let stage = Arc::clone(&publisher);
         let body = Body::future(move |inputs, cx| {
-            let work = Arc::clone(&work);
-            async move { work.run(inputs, cx).await }
+            let publisher = Arc::clone(&publisher);
+            async move { publisher.run(inputs, cx).await }
         });
         Ok(body.with_stage(move |inputs: Inputs, _: &Context| {
             let defaults = stage.defaults(&inputs)?;
-            Ok(Box::new(Publishing::new(Arc::clone(&stage), defaults)) as Box<dyn Stage>)
+            Ok(Box::new(PublishStage::new(Arc::clone(&stage), defaults)) as Box<dyn Stage>)
         }))
     }
 
@@ -178,59 +179,59 @@ impl NodeType for StreamPublisher {
     }
 }
 
-/// What a body needs to publish.
-struct Work {
+/// The state that all executions of a `StreamPublisher` node share.
+struct KafkaPublisher {
     producers: KafkaProducers,
-    wanted: Wanted,
+    config: ProducerConfig,
     timeout: Duration,
 }
 
-impl Work {
-    fn defaults(&self, inputs: &Inputs) -> Result<Defaults> {
-        let given = |index| inputs.get(index).filter(|value| !value.is_null());
-        let topic = match given(TOPIC) {
+impl KafkaPublisher {
+    fn defaults(&self, inputs: &Inputs) -> Result<RecordDefaults> {
+        let input = |index| inputs.get(index).filter(|value| !value.is_null());
+        let topic = match input(TOPIC) {
             Some(Value::Str(topic)) => Some(topic.clone()),
             _ => None,
         };
-        topic.as_deref().map_or(Ok(()), topic::check)?;
-        Ok(Defaults {
+        topic.as_deref().map_or(Ok(()), topic::validate)?;
+        Ok(RecordDefaults {
             topic,
-            key: given(KEY).map(format::write).transpose()?,
-            headers: given(HEADERS).map(headers).transpose()?.unwrap_or_default(),
-            max_message_bytes: self.wanted.max_message_bytes as usize,
+            key: input(KEY).map(format::encode).transpose()?,
+            headers: input(HEADERS).map(parse_headers).transpose()?.unwrap_or_default(),
+            max_message_bytes: self.config.max_message_bytes as usize,
         })
     }
 
     async fn run(&self, mut inputs: Inputs, cx: Context) -> Result<Outcome> {
         let defaults = self.defaults(&inputs)?;
-        let records = given::<Self>(&defaults, &mut inputs, (VALUE, "value"), MESSAGES)?;
+        let records = messages_from_inputs::<Self>(&defaults, &mut inputs, (VALUE, "value"), MESSAGES)?;
         self.publish(&records, &cx).await?;
         Ok(Outputs::one(records.len()).into())
     }
 }
 
 #[async_trait]
-impl Publisher for Work {
-    type Defaults = Defaults;
-    type Message = Record;
-    const CODE: &str = format::CODE;
+impl MessagePublisher for KafkaPublisher {
+    type Defaults = RecordDefaults;
+    type Message = KafkaRecord;
+    const ERROR_CODE: &str = format::ERROR_CODE;
 
-    fn plain(defaults: &Defaults, content: Value) -> Result<Record> {
+    fn from_content(defaults: &RecordDefaults, content: Value) -> Result<KafkaRecord> {
         let mut message = Map::new();
         message.insert("value", content);
         defaults.record(&message.into())
     }
 
-    fn message(defaults: &Defaults, item: &Value) -> Result<Record> {
+    fn from_value(defaults: &RecordDefaults, item: &Value) -> Result<KafkaRecord> {
         defaults.record(item)
     }
 
-    async fn publish(&self, records: &[Record], cx: &Context) -> Result<Vec<Refusal>> {
+    async fn publish(&self, records: &[KafkaRecord], cx: &Context) -> Result<Vec<RejectedMessage>> {
         if records.is_empty() {
             return Ok(Vec::new());
         }
         let deadline = Instant::now() + self.timeout;
-        let producer = self.producers.borrow(&self.wanted, cx).await?;
+        let producer = self.producers.acquire(&self.config, cx).await?;
         publish(&producer, records, deadline).await?;
         Ok(Vec::new())
     }

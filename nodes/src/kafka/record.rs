@@ -1,4 +1,4 @@
-//! Messages to be published, as inputs of a node or items of a stream give them.
+//! Builds Kafka records from node inputs and stream items.
 
 use bytes::Bytes;
 use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value};
@@ -6,87 +6,89 @@ use rdkafka::message::{Header, OwnedHeaders};
 
 use super::{format, topic};
 
-/// The keys of a map that is a message, as `KafkaConsumer` gives them and `StreamPublisher` takes them.
-const KEYS: [&str; 7] = ["topic", "key", "value", "headers", "partition", "offset", "timestamp"];
+/// The keys of a message map, as `KafkaConsumer` emits it and `StreamPublisher` accepts it.
+const MESSAGE_KEYS: [&str; 7] = ["topic", "key", "value", "headers", "partition", "offset", "timestamp"];
 
-/// A message to be published.
+/// A message to publish.
 #[derive(Clone, Debug)]
-pub(super) struct Record {
+pub(super) struct KafkaRecord {
     pub(super) topic: Text,
     pub(super) key: Option<Bytes>,
-    /// None for a message without a value, which is how a key is deleted from a compacted topic.
+    /// `None` for a tombstone, which deletes a key from a compacted topic.
     pub(super) value: Option<Bytes>,
     pub(super) headers: Vec<(Text, Option<Bytes>)>,
 }
 
-/// What messages have that don't say otherwise.
+/// Defaults for the fields that a message does not set.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Defaults {
+pub(super) struct RecordDefaults {
     pub(super) topic: Option<Text>,
     pub(super) key: Option<Bytes>,
     pub(super) headers: Vec<(Text, Option<Bytes>)>,
     pub(super) max_message_bytes: usize,
 }
 
-impl Defaults {
-    /// The message that `item` is: a map with nothing but `topic`, `key`, `value` and `headers` (and `partition`, `offset`
-    /// and `timestamp`, which are left out), of which `value` must be there; anything else is a value itself.
+impl RecordDefaults {
+    /// Converts `item` to a record. A map is a message if it has `value` and no keys other than [`MESSAGE_KEYS`]; its
+    /// `partition`, `offset` and `timestamp` are ignored. Any other item becomes the value of the record.
     ///
     /// # Errors
     /// Kind `Invalid`: codes `kafka.topic`, `kafka.value`, `kafka.headers`; kind `Limit`, code `kafka.too_large`.
-    pub(super) fn record(&self, item: &Value) -> Result<Record> {
-        let is_message =
-            |map: &&Map| map.contains_key("value") && map.keys().all(|key| KEYS.contains(&key.as_str()));
-        let Some(map) = item.as_map().filter(is_message) else {
-            return self.clone().with_value(Some(format::write(item)?));
+    pub(super) fn record(&self, item: &Value) -> Result<KafkaRecord> {
+        let is_message = |map: &&Map| {
+            map.contains_key("value") && map.keys().all(|key| MESSAGE_KEYS.contains(&key.as_str()))
         };
-        let given = |name: &str| map.get(name).filter(|value| !value.is_null());
-        let mut own = self.clone();
-        match given("topic") {
-            Some(Value::Str(topic)) => own.topic = Some(topic.clone()),
-            Some(_) => return Err(Error::invalid("kafka.topic", "the topic of a message is text")),
+        let Some(map) = item.as_map().filter(is_message) else {
+            return self.clone().with_value(Some(format::encode(item)?));
+        };
+        let field = |name: &str| map.get(name).filter(|value| !value.is_null());
+        let mut merged = self.clone();
+        match field("topic") {
+            Some(Value::Str(topic)) => merged.topic = Some(topic.clone()),
+            Some(_) => return Err(Error::invalid("kafka.topic", "the topic of a message must be text")),
             None => {}
         }
-        own.key = given("key").map(format::write).transpose()?.or(own.key);
-        if let Some(headers) = given("headers") {
-            own.headers = self::headers(headers)?;
+        merged.key = field("key").map(format::encode).transpose()?.or(merged.key);
+        if let Some(headers) = field("headers") {
+            merged.headers = parse_headers(headers)?;
         }
-        own.with_value(given("value").map(format::write).transpose()?)
+        merged.with_value(field("value").map(format::encode).transpose()?)
     }
 
-    fn with_value(self, value: Option<Bytes>) -> Result<Record> {
+    fn with_value(self, value: Option<Bytes>) -> Result<KafkaRecord> {
         let topic = self.topic.ok_or_else(|| {
             Error::invalid("kafka.topic", "a message has no topic")
-                .with_hint("give `topic`, or one to each message")
+                .with_hint("set `topic` on the node or on each message")
         })?;
-        topic::check(&topic)?;
+        topic::validate(&topic)?;
         let bytes = value.as_ref().map_or(0, Bytes::len) + self.key.as_ref().map_or(0, Bytes::len);
         if bytes > self.max_message_bytes {
-            let message = format!("a message takes {bytes} bytes, more than {}", self.max_message_bytes);
+            let message =
+                format!("a message has {bytes} bytes, more than the limit of {}", self.max_message_bytes);
             let error = Error::new(ErrorKind::Limit, "kafka.too_large", message).with_retry(Retry::Never);
             return Err(error.at(topic.as_str()).with_hint("raise `max_message_bytes`"));
         }
-        Ok(Record { topic, key: self.key, value, headers: self.headers })
+        Ok(KafkaRecord { topic, key: self.key, value, headers: self.headers })
     }
 }
 
-/// The headers that `value` is: a map of their values by name.
+/// Parses a map of header values by name.
 ///
 /// # Errors
 /// Kind `Invalid`, code `kafka.headers`.
-pub(super) fn headers(value: &Value) -> Result<Vec<(Text, Option<Bytes>)>> {
+pub(super) fn parse_headers(value: &Value) -> Result<Vec<(Text, Option<Bytes>)>> {
     let Some(map) = value.as_map() else {
-        return Err(Error::invalid("kafka.headers", "headers are a map of values by name"));
+        return Err(Error::invalid("kafka.headers", "headers must be a map of values by name"));
     };
     let header = |(name, value): (&Text, &Value)| {
-        let value = if value.is_null() { None } else { Some(format::write(value)?) };
+        let value = if value.is_null() { None } else { Some(format::encode(value)?) };
         Ok((name.clone(), value))
     };
     map.iter().map(header).collect()
 }
 
-impl Record {
-    /// Its headers for librdkafka.
+impl KafkaRecord {
+    /// Returns the headers in the form of librdkafka.
     pub(super) fn owned_headers(&self) -> Option<OwnedHeaders> {
         let mut headers = OwnedHeaders::new_with_capacity(self.headers.len());
         for (key, value) in &self.headers {
@@ -102,12 +104,12 @@ mod tests {
 
     use super::*;
 
-    fn defaults() -> Defaults {
-        Defaults { topic: Some("d".into()), max_message_bytes: 100, ..Defaults::default() }
+    fn defaults() -> RecordDefaults {
+        RecordDefaults { topic: Some("d".into()), max_message_bytes: 100, ..RecordDefaults::default() }
     }
 
     #[test]
-    fn a_map_that_is_a_message_has_its_own_parts_and_another_is_a_value() {
+    fn message_maps_override_defaults_and_other_items_become_values() {
         let item = value!({"topic": "t", "key": "k", "value": {"a": 1}, "headers": {"h": "x", "n": null}, "offset": 3});
         let record = defaults().record(&item).unwrap();
         assert_eq!((record.topic.as_str(), record.key.as_deref()), ("t", Some(b"k".as_slice())));
@@ -116,13 +118,13 @@ mod tests {
         for item in [value!({"value": 1, "unit": "C"}), value!({"temp": 20}), value!("on"), value!(null)] {
             let record = defaults().record(&item).unwrap();
             assert_eq!(record.topic, "d");
-            assert_eq!(record.value, Some(format::write(&item).unwrap()));
+            assert_eq!(record.value, Some(format::encode(&item).unwrap()));
         }
         assert_eq!(defaults().record(&value!({"key": "k", "value": null})).unwrap().value, None);
     }
 
     #[test]
-    fn what_cannot_be_published_is_refused() {
+    fn invalid_messages_are_rejected() {
         for (item, code) in [
             (value!({"topic": "a b", "value": 1}), "kafka.topic"),
             (value!({"topic": 7, "value": 1}), "kafka.topic"),
@@ -133,7 +135,7 @@ mod tests {
         ] {
             assert_eq!(defaults().record(&item).unwrap_err().code(), code, "{item:?}");
         }
-        let nowhere = Defaults { topic: None, ..defaults() };
-        assert_eq!(nowhere.record(&value!(1)).unwrap_err().code(), "kafka.topic");
+        let no_topic = RecordDefaults { topic: None, ..defaults() };
+        assert_eq!(no_topic.record(&value!(1)).unwrap_err().code(), "kafka.topic");
     }
 }

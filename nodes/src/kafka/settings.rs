@@ -1,4 +1,4 @@
-//! How a client reaches its brokers.
+//! Broker addresses and credentials of a Kafka client.
 
 use kailash_core::{Error, ErrorKind, Result, node::Context};
 use rdkafka::ClientConfig;
@@ -7,18 +7,18 @@ use serde::Deserialize;
 
 use crate::{policy::NodePolicy, secret::SecretRef};
 
-/// The brokers to begin with: `host:port`, several with commas between them or as a list.
+/// The bootstrap brokers as `host:port`, in a list or separated by commas.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize, JsonSchema)]
 #[serde(untagged, expecting = "expected `host:port`, or a list of them")]
 pub enum Brokers {
-    /// One text.
+    /// One or more brokers, separated by commas.
     One(String),
-    /// A list.
+    /// A list of brokers.
     Several(Vec<String>),
 }
 
 impl Brokers {
-    /// The brokers one by one.
+    /// Returns the individual broker addresses.
     ///
     /// # Errors
     /// Kind `Invalid`, code `kafka.brokers`.
@@ -28,41 +28,42 @@ impl Brokers {
             Self::Several(brokers) => brokers.iter().map(|broker| broker.trim()).collect(),
         };
         let is_port = |port: &str| port.parse::<u16>().is_ok_and(|port| port > 0);
-        let is_sound = |broker: &&str| {
+        let is_valid = |broker: &&str| {
             let (host, port) = broker.rsplit_once(':').unwrap_or((broker, "9092"));
             !host.is_empty()
                 && !host.contains(['/', ',', '@'])
                 && !host.contains(char::is_whitespace)
                 && is_port(port)
         };
-        if brokers.is_empty() || !brokers.iter().all(is_sound) {
-            return Err(Error::invalid("kafka.brokers", "a broker is `host:port`"));
+        if brokers.is_empty() || !brokers.iter().all(is_valid) {
+            return Err(Error::invalid("kafka.brokers", "each broker must be written as `host:port`"));
         }
         Ok(brokers)
     }
 
-    /// Whether all of them are on this machine.
-    pub(super) fn are_here(&self) -> bool {
-        let here = |broker: &str| ["localhost", "127.", "[::1]"].iter().any(|own| broker.starts_with(own));
-        self.list().is_ok_and(|brokers| brokers.into_iter().all(here))
+    /// Returns whether all brokers are on this machine.
+    pub(super) fn are_local(&self) -> bool {
+        let is_local =
+            |broker: &str| ["localhost", "127.", "[::1]"].iter().any(|prefix| broker.starts_with(prefix));
+        self.list().is_ok_and(|brokers| brokers.into_iter().all(is_local))
     }
 }
 
-/// How a client reaches its brokers. Clients with equal settings can be one.
+/// The connection settings of a Kafka client. Nodes with equal settings can share a client.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Settings {
+pub(super) struct KafkaSettings {
     pub(super) brokers: Brokers,
     pub(super) username: Option<String>,
     pub(super) password: Option<SecretRef>,
     pub(super) policy: NodePolicy,
 }
 
-impl Settings {
-    /// The settings for a client of librdkafka.
+impl KafkaSettings {
+    /// Returns the librdkafka config for these settings.
     ///
     /// # Errors
-    /// What reading the secret can fail with.
-    pub(super) async fn open(&self, cx: &Context) -> Result<ClientConfig> {
+    /// Fails if the secret cannot be read.
+    pub(super) async fn client_config(&self, cx: &Context) -> Result<ClientConfig> {
         let mut config = ClientConfig::new();
         config.set("client.id", "kailash").set("bootstrap.servers", self.bootstrap().await?.join(","));
         if let (Some(username), Some(password)) = (&self.username, &self.password) {
@@ -74,7 +75,7 @@ impl Settings {
         Ok(config)
     }
 
-    /// The brokers to begin with; under a policy, those of their addresses that it allows.
+    /// Returns the bootstrap brokers. Under a node policy, returns the resolved addresses that the policy allows.
     async fn bootstrap(&self) -> Result<Vec<String>> {
         let brokers = self.brokers.list()?;
         if self.policy.settings().is_none() {
@@ -83,7 +84,7 @@ impl Settings {
         let (mut addresses, mut unresolved) = (Vec::new(), None);
         for broker in brokers {
             match self.policy.resolve_endpoint(broker, 9092).await {
-                Ok(found) => addresses.extend(found.iter().map(ToString::to_string)),
+                Ok(resolved) => addresses.extend(resolved.iter().map(ToString::to_string)),
                 Err(error) if error.kind() == ErrorKind::Denied => return Err(error),
                 Err(error) => unresolved = Some(error),
             }
@@ -100,10 +101,10 @@ mod tests {
     fn brokers_are_hosts_with_ports() {
         let list = |text: &str| Brokers::One(text.into()).list().map(|brokers| brokers.join("|"));
         assert_eq!(list("a:9092, b").unwrap(), "a:9092|b");
-        for wrong in ["", "a:", "a:0", "PLAINTEXT://a:1", "a b:1", ":9092", "a,,b"] {
-            assert_eq!(list(wrong).unwrap_err().code(), "kafka.brokers", "{wrong}");
+        for invalid in ["", "a:", "a:0", "PLAINTEXT://a:1", "a b:1", ":9092", "a,,b"] {
+            assert_eq!(list(invalid).unwrap_err().code(), "kafka.brokers", "{invalid}");
         }
-        assert!(Brokers::Several(vec!["localhost:1".into(), "127.0.0.1:2".into()]).are_here());
-        assert!(!Brokers::Several(vec!["localhost:1".into(), "b:2".into()]).are_here());
+        assert!(Brokers::Several(vec!["localhost:1".into(), "127.0.0.1:2".into()]).are_local());
+        assert!(!Brokers::Several(vec!["localhost:1".into(), "b:2".into()]).are_local());
     }
 }

@@ -1,38 +1,41 @@
-//! Names of topics.
+//! Validates Kafka topic names.
 
 use kailash_core::{Error, Result, Value};
 
-/// The longest name of a topic, in bytes.
-const MAX: usize = 249;
+const MAX_TOPIC_BYTES: usize = 249;
 
-/// Checks the name of a topic as a broker does.
+/// Validates a topic name by the rules of the broker.
 ///
 /// # Errors
 /// Kind `Invalid`, code `kafka.topic`.
-pub(super) fn check(topic: &str) -> Result<()> {
-    let is_sound = |c: char| c.is_ascii_alphanumeric() || ['.', '_', '-'].contains(&c);
-    if topic.is_empty() || topic.len() > MAX || !topic.chars().all(is_sound) || [".", ".."].contains(&topic) {
-        let message = format!("`{topic}` cannot be the name of a topic");
-        let hint = "a topic has 1 to 249 letters, digits, `.`, `_` and `-`";
+pub(super) fn validate(topic: &str) -> Result<()> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || ['.', '_', '-'].contains(&c);
+    if topic.is_empty()
+        || topic.len() > MAX_TOPIC_BYTES
+        || !topic.chars().all(is_allowed)
+        || [".", ".."].contains(&topic)
+    {
+        let message = format!("`{topic}` is not a valid topic name");
+        let hint = "use 1 to 249 letters, digits, `.`, `_` and `-`";
         return Err(Error::invalid("kafka.topic", message).with_hint(hint));
     }
     Ok(())
 }
 
-/// The topics that `topics` is: a list of texts, or one text.
+/// Parses `topics`: a list of names, or a single name.
 ///
 /// # Errors
 /// Kind `Invalid`, code `kafka.topic`.
-pub(super) fn several(topics: &Value) -> Result<Vec<String>> {
-    let several = topics.as_list().unwrap_or(std::slice::from_ref(topics));
-    if several.is_empty() {
+pub(super) fn parse_list(topics: &Value) -> Result<Vec<String>> {
+    let items = topics.as_list().unwrap_or(std::slice::from_ref(topics));
+    if items.is_empty() {
         return Err(Error::invalid("kafka.topic", "there is no topic to subscribe to"));
     }
-    let one = |topic: &Value| match topic {
-        Value::Str(topic) => check(topic).map(|()| topic.as_str().to_owned()),
-        other => Err(Error::invalid("kafka.topic", format!("a topic is text, not {}", other.kind()))),
+    let parse = |topic: &Value| match topic {
+        Value::Str(topic) => validate(topic).map(|()| topic.as_str().to_owned()),
+        other => Err(Error::invalid("kafka.topic", format!("a topic must be text, not {}", other.kind()))),
     };
-    several.iter().map(one).collect()
+    items.iter().map(parse).collect()
 }
 
 #[cfg(test)]
@@ -42,10 +45,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topic_has_a_name_that_a_broker_takes() {
-        assert_eq!(several(&value!(["a", "b.c_d-e"])).unwrap(), ["a", "b.c_d-e"]);
-        assert_eq!(several(&value!("one")).unwrap(), ["one"]);
-        for wrong in [
+    fn topic_names_follow_the_broker_rules() {
+        assert_eq!(parse_list(&value!(["a", "b.c_d-e"])).unwrap(), ["a", "b.c_d-e"]);
+        assert_eq!(parse_list(&value!("one")).unwrap(), ["one"]);
+        for invalid in [
             value!(""),
             value!("a b"),
             value!("^a.*"),
@@ -54,7 +57,7 @@ mod tests {
             value!(".."),
             value!("x".repeat(250)),
         ] {
-            assert_eq!(several(&wrong).unwrap_err().code(), "kafka.topic", "{wrong:?}");
+            assert_eq!(parse_list(&invalid).unwrap_err().code(), "kafka.topic", "{invalid:?}");
         }
     }
 }

@@ -1,47 +1,47 @@
-//! What the contents of messages become, and back.
+//! Encodes and decodes message content.
 
 use bytes::Bytes;
 use kailash_core::{Error, Result, Value};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What the content of a message becomes.
+/// How the content of a message is decoded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MessageFormat {
-    /// A value read from JSON.
+    /// A value parsed from JSON.
     Json,
-    /// Text in UTF-8.
+    /// UTF-8 text.
     #[default]
     Text,
-    /// Bytes.
+    /// Raw bytes.
     Bytes,
 }
 
 impl MessageFormat {
-    /// The value of `content`.
+    /// Decodes `content`.
     ///
     /// # Errors
     /// Kind `Invalid`, with the code `code`.
-    pub(crate) fn read(self, content: Bytes, code: &'static str) -> Result<Value> {
-        let wrong = |message: &str| Error::invalid(code, format!("the content is not {message}"));
+    pub(crate) fn decode(self, content: Bytes, code: &'static str) -> Result<Value> {
+        let invalid = |message: &str| Error::invalid(code, format!("the content is not {message}"));
         match self {
             Self::Bytes => Ok(Value::bytes(content)),
             Self::Text => match std::str::from_utf8(&content) {
                 Ok(text) => Ok(Value::from(text)),
-                Err(_) => Err(wrong("text in UTF-8").with_hint("set `format` to bytes")),
+                Err(_) => Err(invalid("UTF-8 text").with_hint("set `format` to bytes")),
             },
             Self::Json => Value::from_external_json(&content)
-                .map_err(|error| wrong(&format!("JSON: {}", error.message()))),
+                .map_err(|error| invalid(&format!("JSON: {}", error.message()))),
         }
     }
 }
 
-/// The bytes of `value`: text and bytes as they are, everything else as JSON.
+/// Encodes `value`: text and bytes unchanged, everything else as JSON.
 ///
 /// # Errors
-/// Kind `Invalid`, with the code `code`, for what JSON has no form for.
-pub(crate) fn write(value: &Value, code: &'static str) -> Result<Bytes> {
+/// Kind `Invalid`, with the code `code`, for a value that JSON cannot represent.
+pub(crate) fn encode(value: &Value, code: &'static str) -> Result<Bytes> {
     match value {
         Value::Str(text) => Ok(Bytes::copy_from_slice(text.as_bytes())),
         Value::Bytes(bytes) => Ok((**bytes).clone()),
@@ -60,7 +60,7 @@ mod tests {
     const CODE: &str = "test.content";
 
     #[test]
-    fn a_content_comes_back_as_what_it_was_sent() {
+    fn content_round_trips_in_every_format() {
         for (value, format) in [
             (value!("23.5 °C"), MessageFormat::Text),
             (Value::bytes(vec![0_u8, 255]), MessageFormat::Bytes),
@@ -69,22 +69,22 @@ mod tests {
             (value!(7), MessageFormat::Json),
             (value!(null), MessageFormat::Json),
         ] {
-            assert_eq!(format.read(write(&value, CODE).unwrap(), CODE).unwrap(), value);
+            assert_eq!(format.decode(encode(&value, CODE).unwrap(), CODE).unwrap(), value);
         }
     }
 
     #[test]
-    fn json_of_others_may_have_a_mark_and_a_name_twice() {
+    fn external_json_may_have_a_bom_and_duplicate_keys() {
         let content = Bytes::from_static(b"\xef\xbb\xbf{\"t\": 1, \"t\": 2}");
-        assert_eq!(MessageFormat::Json.read(content, CODE).unwrap(), value!({"t": 2}));
+        assert_eq!(MessageFormat::Json.decode(content, CODE).unwrap(), value!({"t": 2}));
     }
 
     #[test]
-    fn what_has_another_form_is_refused() {
+    fn malformed_content_is_rejected() {
         let binary = Bytes::from_static(b"\xff\xfe");
         for format in [MessageFormat::Text, MessageFormat::Json] {
-            assert_eq!(format.read(binary.clone(), CODE).unwrap_err().code(), CODE);
+            assert_eq!(format.decode(binary.clone(), CODE).unwrap_err().code(), CODE);
         }
-        assert_eq!(write(&value!(f64::NAN), CODE).unwrap_err().code(), CODE);
+        assert_eq!(encode(&value!(f64::NAN), CODE).unwrap_err().code(), CODE);
     }
 }

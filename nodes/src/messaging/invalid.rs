@@ -1,8 +1,8 @@
-//! Messages whose content cannot be read.
+//! Helpers for messages whose content cannot be decoded.
 
 use kailash_core::{Error, Value};
 
-/// The text that `bytes` are, or else the bytes.
+/// Returns `bytes` as text if they are valid UTF-8, otherwise as bytes.
 pub(crate) fn text_or_bytes(bytes: &[u8]) -> Value {
     match std::str::from_utf8(bytes) {
         Ok(text) => Value::from(text),
@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_no_text_stays_bytes() {
+    fn invalid_utf8_stays_bytes() {
         assert_eq!(text_or_bytes(b"key"), value!("key"));
         assert_eq!(text_or_bytes(b"\xff"), Value::bytes(vec![255_u8]));
     }

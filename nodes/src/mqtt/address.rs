@@ -1,58 +1,58 @@
-//! The address of a broker: `mqtt://host:port`, or `mqtts://` with TLS.
+//! Parses the address of an MQTT broker: `mqtt://host:port`, or `mqtts://` for TLS.
 
 use std::fmt;
 
 use kailash_core::{Error, Result};
 
-/// Where a broker listens.
+/// The host and port of a broker, and whether it uses TLS.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Address {
+pub(super) struct BrokerAddress {
     pub(super) tls: bool,
     pub(super) host: String,
     pub(super) port: u16,
 }
 
-impl Address {
-    /// Reads `text`. Without a port it is 1883, with TLS 8883.
+impl BrokerAddress {
+    /// Parses `text`. The default port is 1883, or 8883 with TLS.
     ///
     /// # Errors
-    /// Kind `Invalid`, code `mqtt.broker`; what stood in `text` is not shown, it may hold a password.
+    /// Kind `Invalid`, code `mqtt.broker`. The error omits `text`, which may contain a password.
     pub(super) fn parse(text: &str) -> Result<Self> {
-        let wrong = |message: &str| {
+        let invalid = |message: &str| {
             Error::invalid("mqtt.broker", message)
-                .with_hint("write it as mqtt://host:port, or mqtts:// with TLS")
+                .with_hint("use mqtt://host:port, or mqtts://host:port for TLS")
         };
         let (tls, rest) = match text.trim().split_once("://") {
             Some(("mqtt", rest)) => (false, rest),
             Some(("mqtts", rest)) => (true, rest),
-            Some(_) => return Err(wrong("the address of the broker is neither mqtt:// nor mqtts://")),
-            None => return Err(wrong("the address of the broker has no mqtt:// or mqtts://")),
+            Some(_) => return Err(invalid("the scheme of the broker address must be mqtt:// or mqtts://")),
+            None => return Err(invalid("the broker address must start with mqtt:// or mqtts://")),
         };
         if rest.contains('@') {
-            return Err(wrong("the address of the broker has a name or password in it")
+            return Err(invalid("the broker address contains a user name or password")
                 .with_hint("use `username` and `password`"));
         }
         let rest = rest.strip_suffix('/').unwrap_or(rest);
-        // The port follows the last colon, unless that is one within the brackets of an IPv6 address.
+        // The port follows the last colon, unless that colon is inside the brackets of an IPv6 address.
         let (host, port) = match rest.rsplit_once(':') {
             Some((host, port)) if !port.contains(']') => {
                 let port = port.parse::<u16>().ok().filter(|port| *port > 0);
-                (host, port.ok_or_else(|| wrong("the port of the broker is no number from 1 to 65535"))?)
+                (host, port.ok_or_else(|| invalid("the broker port must be a number from 1 to 65535"))?)
             }
             _ => (rest, if tls { 8883 } else { 1883 }),
         };
         let is_v6 = host.starts_with('[') && host.ends_with(']');
         if host.is_empty() || host.contains(['/', '?', '#', ' ']) || (!is_v6 && host.contains(':')) {
-            return Err(wrong("the address of the broker has no host"));
+            return Err(invalid("the broker address has no valid host"));
         }
         if is_v6 && tls {
-            return Err(wrong("with mqtts:// the broker is named, not given by an IPv6 address"));
+            return Err(invalid("mqtts:// does not support IPv6 addresses; use a host name"));
         }
         Ok(Self { tls, host: host.to_owned(), port })
     }
 }
 
-impl fmt::Display for Address {
+impl fmt::Display for BrokerAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = if self.tls { "mqtts" } else { "mqtt" };
         write!(f, "{scheme}://{}:{}", self.host, self.port)
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_read_and_printed() {
+    fn addresses_are_parsed_and_displayed() {
         for (text, printed) in [
             ("mqtt://broker.local", "mqtt://broker.local:1883"),
             ("mqtts://broker.local/", "mqtts://broker.local:8883"),
@@ -72,12 +72,12 @@ mod tests {
             ("mqtt://[::1]:1884", "mqtt://[::1]:1884"),
             ("mqtt://[::1]", "mqtt://[::1]:1883"),
         ] {
-            assert_eq!(Address::parse(text).unwrap().to_string(), printed);
+            assert_eq!(BrokerAddress::parse(text).unwrap().to_string(), printed);
         }
     }
 
     #[test]
-    fn what_is_no_address_is_refused_without_being_shown() {
+    fn invalid_addresses_are_rejected_without_being_shown() {
         for text in [
             "",
             "broker:1883",
@@ -90,7 +90,7 @@ mod tests {
             "mqtt://me:hunter2@broker:1883",
             "mqtts://[::1]:8883",
         ] {
-            let error = Address::parse(text).unwrap_err();
+            let error = BrokerAddress::parse(text).unwrap_err();
             assert_eq!(error.code(), "mqtt.broker", "{text}");
             assert!(!format!("{error:?}").contains("hunter2"));
         }

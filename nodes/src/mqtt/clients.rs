@@ -1,39 +1,42 @@
-//! The connections that a host's nodes publish over: shared by nodes with equal settings.
+//! MQTT publishing connections of a host, shared by nodes with equal settings.
 
 use kailash_core::{Error, Result, node::Context};
 use tokio::runtime::Handle;
 
 use super::{
-    link::{Link, Session},
-    settings::{SESSION_EXPIRY, Settings},
+    connection::{MqttConnection, SessionOptions},
+    settings::{MqttSettings, SESSION_EXPIRY},
 };
-use crate::messaging::{Borrowed, Share, Shared};
+use crate::messaging::{CachedClient, ClientCache, ClientGuard};
 
-/// A handle to the connections that a host's nodes publish over. Making it opens none.
+/// A handle to the MQTT connections that the nodes of a host publish over. Connections open on first use.
 #[derive(Clone, Default)]
-pub struct MqttClients(Shared<Settings, Link>);
+pub struct MqttClients(ClientCache<MqttSettings, MqttConnection>);
 
-impl Share for Link {
+impl CachedClient for MqttConnection {
     fn is_usable(&self) -> bool {
         self.is_alive()
     }
 }
 
 impl MqttClients {
-    /// A link with `settings`: one that is open, or a new one.
+    /// Returns the connection for `settings`, and opens it if necessary.
     ///
     /// # Errors
-    /// What reading the settings' secrets and certificates can fail with. Whether there is a connection is for
-    /// [`Link::ready`].
-    pub(super) async fn borrow(&self, settings: &Settings, cx: &Context) -> Result<Borrowed<Settings, Link>> {
-        if let Some(link) = self.0.known(settings) {
-            return Ok(link);
+    /// Fails if a secret or certificate cannot be read. [`MqttConnection::ready`] reports connection errors.
+    pub(super) async fn acquire(
+        &self,
+        settings: &MqttSettings,
+        cx: &Context,
+    ) -> Result<ClientGuard<MqttSettings, MqttConnection>> {
+        if let Some(connection) = self.0.get(settings) {
+            return Ok(connection);
         }
-        let opening = settings.open(cx).await?;
+        let options = settings.connect_options(cx).await?;
         if Handle::try_current().is_err() {
-            return Err(Error::internal("MQTT needs an executor of tokio"));
+            return Err(Error::internal("MQTT needs a tokio runtime"));
         }
-        let session = Session { expiry: SESSION_EXPIRY, persistent: false };
-        Ok(self.0.known_or(settings, || Link::open(opening, session, None)))
+        let session = SessionOptions { expiry: SESSION_EXPIRY, persistent: false };
+        Ok(self.0.get_or_insert_with(settings, || MqttConnection::open(options, session, None)))
     }
 }

@@ -1,4 +1,4 @@
-//! Failures of MQTT in Kailash's terms, and whether trying the connection again can help.
+//! Converts MQTT failures and reason codes to Kailash errors with retry advice.
 
 use std::error::Error as StdError;
 
@@ -8,28 +8,32 @@ use rumqttc::{
     PubCompReason, PubRecReason, PublishNoticeError, StateError, SubscribeReasonCode,
 };
 
-/// What ended a connection to the broker at `place`. Its retry advice says whether connecting again can help.
-pub(super) fn connection(error: &ConnectionError, place: &str) -> Error {
-    let described = match error {
+/// Converts the error that ended a connection to `broker`. The retry advice shows whether reconnecting can help.
+pub(super) fn from_connection(error: &ConnectionError, broker: &str) -> Error {
+    let translated = match error {
         ConnectionError::ConnectionRefused(code)
-        | ConnectionError::MqttState(StateError::ConnFail { reason: code }) => refused(*code),
-        ConnectionError::MqttState(StateError::ServerDisconnect { reason_code, .. }) => ended(*reason_code),
+        | ConnectionError::MqttState(StateError::ConnFail { reason: code }) => from_connack(*code),
+        ConnectionError::MqttState(StateError::ServerDisconnect { reason_code, .. }) => {
+            from_disconnect(*reason_code)
+        }
         ConnectionError::MqttState(StateError::Io(error)) | ConnectionError::Io(error) => {
-            unavailable("mqtt.connect", format!("no connection: {error}"))
+            unavailable("mqtt.connect", format!("connection failed: {error}"))
         }
         ConnectionError::MqttState(
             StateError::ConnectionAborted | StateError::AwaitPingResp | StateError::CollisionTimeout,
         )
-        | ConnectionError::Timeout(_) => unavailable("mqtt.connect", format!("no connection: {error}")),
+        | ConnectionError::Timeout(_) => unavailable("mqtt.connect", format!("connection failed: {error}")),
         ConnectionError::Tls(error) => {
-            unavailable("mqtt.tls", format!("no secure connection: {}", innermost(error)))
+            unavailable("mqtt.tls", format!("TLS connection failed: {}", innermost(error)))
                 .with_retry(Retry::Never)
-                .with_hint("is the broker's certificate valid, and its authority known? see `ca_file`")
+                .with_hint(
+                    "check that the broker's certificate is valid and its CA is trusted; see `ca_file`",
+                )
         }
-        other => unavailable("mqtt.protocol", format!("the broker is not understood: {other}"))
-            .with_hint("does it speak MQTT 5?"),
+        other => unavailable("mqtt.protocol", format!("protocol error from the broker: {other}"))
+            .with_hint("check that the broker supports MQTT 5"),
     };
-    described.at(place)
+    translated.at(broker)
 }
 
 fn innermost(error: &(dyn StdError + 'static)) -> String {
@@ -49,47 +53,47 @@ fn denied(message: impl Into<String>) -> Error {
 }
 
 /// "Server moved" is permanent. "Use another server" is temporary, and is retried like any lost connection (MQTT 5.0, 4.11).
-fn moved(message: String) -> Error {
+fn server_moved(message: String) -> Error {
     unavailable("mqtt.connect", message).with_retry(Retry::Never).with_hint("set `broker` to its new address")
 }
 
-fn refused(code: Refused) -> Error {
+fn from_connack(code: Refused) -> Error {
     let message = format!("the broker refused the connection: {code:?}");
     match code {
         Refused::BadUserNamePassword
         | Refused::NotAuthorized
         | Refused::Banned
-        | Refused::BadAuthenticationMethod => denied(message).with_hint("see `username` and `password`"),
+        | Refused::BadAuthenticationMethod => denied(message).with_hint("check `username` and `password`"),
         Refused::BadClientId | Refused::ClientIdentifierNotValid => {
-            Error::invalid("mqtt.client_id", message).with_hint("see `client_id`")
+            Error::invalid("mqtt.client_id", message).with_hint("check `client_id`")
         }
         Refused::RefusedProtocolVersion | Refused::UnsupportedProtocolVersion => {
             unavailable("mqtt.protocol", message)
                 .with_retry(Retry::Never)
-                .with_hint("the broker must speak MQTT 5")
+                .with_hint("the broker must support MQTT 5")
         }
-        Refused::ServerMoved => moved(message),
+        Refused::ServerMoved => server_moved(message),
         _ => unavailable("mqtt.connect", message),
     }
 }
 
-fn ended(code: Ended) -> Error {
-    let message = format!("the broker ended the connection: {code:?}");
+fn from_disconnect(code: Ended) -> Error {
+    let message = format!("the broker closed the connection: {code:?}");
     match code {
         Ended::NotAuthorized => denied(message),
         Ended::SessionTakenOver => Error::new(ErrorKind::Conflict, "mqtt.client_id", message)
-            .with_hint("somebody else connected with the same `client_id`"),
+            .with_hint("another client connected with the same `client_id`"),
         Ended::PacketTooLarge => {
             Error::new(ErrorKind::Limit, "mqtt.too_large", message).with_retry(Retry::Never)
         }
-        Ended::ServerMoved => moved(message),
+        Ended::ServerMoved => server_moved(message),
         _ => unavailable("mqtt.connect", message),
     }
 }
 
-/// What the broker said to a message that it did not take; `None` if it took it.
-pub(super) fn puback(reason: PubAckReason) -> Option<Error> {
-    let message = format!("the broker did not take a message: {reason:?}");
+/// Returns the error for a PUBACK reason code, or `None` if the broker accepted the message.
+pub(super) fn from_puback(reason: PubAckReason) -> Option<Error> {
+    let message = format!("the broker rejected a message: {reason:?}");
     Some(match reason {
         PubAckReason::Success | PubAckReason::NoMatchingSubscribers => return None,
         PubAckReason::NotAuthorized => denied(message),
@@ -101,9 +105,9 @@ pub(super) fn puback(reason: PubAckReason) -> Option<Error> {
     })
 }
 
-/// As [`puback`], for the first answer to a message of QoS 2.
-pub(super) fn pubrec(reason: PubRecReason) -> Option<Error> {
-    let message = format!("the broker did not take a message: {reason:?}");
+/// Like [`from_puback`], for the first acknowledgement of a QoS 2 message.
+pub(super) fn from_pubrec(reason: PubRecReason) -> Option<Error> {
+    let message = format!("the broker rejected a message: {reason:?}");
     Some(match reason {
         PubRecReason::Success | PubRecReason::NoMatchingSubscribers => return None,
         PubRecReason::NotAuthorized => denied(message),
@@ -115,34 +119,34 @@ pub(super) fn pubrec(reason: PubRecReason) -> Option<Error> {
     })
 }
 
-/// As [`puback`], for the last answer to a message of QoS 2.
-pub(super) fn pubcomp(reason: PubCompReason) -> Option<Error> {
+/// Like [`from_puback`], for the final acknowledgement of a QoS 2 message.
+pub(super) fn from_pubcomp(reason: PubCompReason) -> Option<Error> {
     (reason != PubCompReason::Success).then(|| in_doubt(format!("the broker lost a message: {reason:?}")))
 }
 
-/// What became of a message that got no answer, other than that its session was lost.
-pub(super) fn notice(error: &PublishNoticeError) -> Error {
+/// Returns the error for a message that was not acknowledged successfully.
+pub(super) fn from_notice(error: &PublishNoticeError) -> Error {
     match error {
-        PublishNoticeError::V5PubAck(reason) => puback(*reason),
-        PublishNoticeError::V5PubRec(reason) => pubrec(*reason),
-        PublishNoticeError::V5PubComp(reason) => pubcomp(*reason),
+        PublishNoticeError::V5PubAck(reason) => from_puback(*reason),
+        PublishNoticeError::V5PubRec(reason) => from_pubrec(*reason),
+        PublishNoticeError::V5PubComp(reason) => from_pubcomp(*reason),
         PublishNoticeError::RetainNotSupported => {
-            Some(Error::invalid("mqtt.retain", "the broker does not keep retained messages"))
+            Some(Error::invalid("mqtt.retain", "the broker does not support retained messages"))
         }
         _ => None,
     }
-    .unwrap_or_else(|| in_doubt(format!("a message got no answer: {error}")))
+    .unwrap_or_else(|| in_doubt(format!("a message was not acknowledged: {error}")))
 }
 
-/// It is not known whether the broker has a message, and sending it again could deliver it twice.
+/// Returns the error for a message that the broker may or may not have. Resending could deliver it twice.
 pub(super) fn in_doubt(message: impl Into<String>) -> Error {
     unavailable("mqtt.in_doubt", message)
         .with_retry(Retry::Never)
-        .with_hint("it may have been delivered; with `qos` 1 it is sent again")
+        .with_hint("the message may have been delivered; with `qos` 1 it would be resent")
 }
 
-/// What the broker said to a subscription that it did not grant; `None` if it granted it.
-pub(super) fn suback(reason: SubscribeReasonCode, filter: &str) -> Option<Error> {
+/// Returns the error for a SUBACK reason code, or `None` if the broker granted the subscription.
+pub(super) fn from_suback(reason: SubscribeReasonCode, filter: &str) -> Option<Error> {
     let message = format!("the broker did not grant the subscription `{filter}`: {reason:?}");
     Some(match reason {
         SubscribeReasonCode::Success(_) => return None,

@@ -1,22 +1,22 @@
 //! Decides when a subscriber waits before it reads again, so that messages arrive in batches.
 //!
-//! Waking up and passing a batch on costs several times as much as a message in it. Messages that arrive one by one at a high
-//! rate would each pay that.
+//! A wakeup and a batch handoff cost several times as much as one message. Messages that arrive one by one at a high
+//! rate would each pay that cost.
 
 use std::time::{Duration, Instant};
 
-/// Messages that follow each other within this time on average are worth batching: 2,000 a second.
+/// The largest average gap between messages at which batching pays off: 2,000 messages a second.
 const MAX_GAP: Duration = Duration::from_micros(500);
-/// How many messages the rate is estimated from, at least.
+/// The minimum number of messages from which the rate is estimated.
 const MIN_SAMPLE: u32 = 4;
 
-/// The rate at which messages arrive.
-pub(super) struct Linger {
+/// Estimates the message rate to decide whether reads should wait.
+pub(super) struct LingerPolicy {
     since: Instant,
     messages: u32,
 }
 
-impl Linger {
+impl LingerPolicy {
     pub(super) fn new(now: Instant) -> Self {
         Self { since: now, messages: 0 }
     }
@@ -40,7 +40,7 @@ mod tests {
     #[test]
     fn only_a_high_rate_is_batched() {
         let mut now = Instant::now();
-        let mut linger = Linger::new(now);
+        let mut linger = LingerPolicy::new(now);
         let mut read = |messages, after_us| {
             now += Duration::from_micros(after_us);
             linger.after_read(messages, now)

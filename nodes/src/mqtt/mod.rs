@@ -1,22 +1,22 @@
-//! Nodes that speak MQTT.
+//! MQTT 5 nodes: `MQTTPublish` and `MQTTSubscribe`.
 
 mod address;
 mod clients;
 mod config;
-mod driver;
+mod connection;
+mod connection_task;
+mod delivery;
 mod error;
 mod inbox;
 mod linger;
-mod link;
 mod message;
 mod payload;
 mod publish;
-mod publishing;
-mod receiving;
 mod reply;
-mod sessions;
+mod session_store;
 mod settings;
 mod socket;
+mod source;
 mod subscribe;
 #[cfg(test)]
 mod tests;
@@ -28,10 +28,10 @@ use kailash_core::{Registry, Result};
 pub use publish::MqttPublish;
 pub use subscribe::MqttSubscribe;
 
-/// Adds the types of this family.
+/// Registers the MQTT node types.
 ///
 /// # Errors
-/// A name that is taken.
+/// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<MqttPublish>()?;
     registry.register::<MqttSubscribe>()

@@ -1,17 +1,17 @@
-//! Payloads: values into bytes and back.
+//! Encodes values as MQTT payloads.
 
 use bytes::Bytes;
 use kailash_core::{Result, Value};
 
 use crate::messaging;
 
-/// The code of errors of payloads.
-pub(super) const CODE: &str = "mqtt.payload";
+/// The error code for a payload that cannot be encoded or decoded.
+pub(super) const ERROR_CODE: &str = "mqtt.payload";
 
-/// The bytes of `value`: text and bytes as they are, everything else as JSON.
+/// Encodes `value`: text and bytes unchanged, everything else as JSON.
 ///
 /// # Errors
-/// Kind `Invalid`, code `mqtt.payload`, for what JSON has no form for.
-pub(super) fn write(value: &Value) -> Result<Bytes> {
-    messaging::write(value, CODE)
+/// Kind `Invalid`, code `mqtt.payload`, for a value that JSON cannot represent.
+pub(super) fn encode(value: &Value) -> Result<Bytes> {
+    messaging::encode(value, ERROR_CODE)
 }

@@ -1,4 +1,4 @@
-//! `MQTTPublish`: messages to a broker, as a whole or as they flow by.
+//! `MQTTPublish`: publishes a message, a list or a stream of messages to an MQTT broker.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -17,81 +17,79 @@ use tokio::time::Instant;
 
 use super::{
     MqttClients,
-    config::Common,
-    message::{Defaults, Message, qos},
-    payload,
-    publishing::publish,
-    reply,
-    settings::Settings,
+    config::MqttCommonConfig,
+    delivery::publish,
+    message::{MqttMessage, MqttMessageDefaults, parse_qos},
+    payload, reply,
+    settings::MqttSettings,
     topic,
 };
 use crate::{
-    messaging::{Publisher, Publishing, Refusal, given},
+    messaging::{MessagePublisher, PublishStage, RejectedMessage, messages_from_inputs},
     seconds::{check_seconds, seconds},
     secret::SecretRef,
 };
 
 /// Publishes messages to an MQTT broker (MQTT 5).
 ///
-/// A connection is kept for 10 seconds after its last use and shared by nodes with equal settings. One that is lost is made
-/// again. A message of QoS 1 is sent again then, so that it may arrive twice; one of QoS 2 arrives once, or the node fails
-/// with `mqtt.in_doubt` if the broker lost its memory. Once it has sent a message of QoS 2 the node is not tried again.
+/// Nodes with equal settings share a connection, which closes 10 seconds after its last use. After a lost connection
+/// the node reconnects and resends QoS 1 messages, so they may arrive twice. A QoS 2 message arrives once, or the node
+/// fails with `mqtt.in_doubt` if the broker lost the session. The node is not retried once it has sent a QoS 2 message.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MqttPublish {
-    /// The broker: `mqtt://host:port`, or `mqtts://host:port` with TLS. The port is 1883, with TLS 8883, if it is left out.
+    /// The broker: `mqtt://host:port`, or `mqtts://host:port` for TLS. The default port is 1883, or 8883 with TLS.
     broker: String,
-    /// The name by which the broker knows the client; one that nobody else has, if it is left out. A broker ends the
-    /// connection of a client when another comes with the same name.
+    /// The client id. Default: a unique id. A broker disconnects a client when another one connects with the same id.
     #[serde(default)]
     client_id: Option<String>,
-    /// The name to log in with.
+    /// The user name for the broker.
     #[serde(default)]
     username: Option<String>,
-    /// Where the password is found: `env:NAME` or `file:PATH`.
+    /// A reference to the password: `env:NAME` or `file:PATH`.
     #[serde(default)]
     password: Option<SecretRef>,
-    /// How sure delivery is: 0 at most once, 1 at least once, 2 exactly once. The node answers when the broker has
-    /// confirmed messages of QoS 1 and 2; those of QoS 0 are only sent, and nobody says whether they were refused.
-    #[serde(default = "one")]
+    /// The quality of service: 0 at most once, 1 at least once, 2 exactly once. For QoS 1 and 2 the node returns when
+    /// the broker has acknowledged the messages. QoS 0 messages are only sent, and a rejection is not reported.
+    #[serde(default = "default_qos")]
     qos: u8,
-    /// Whether the broker keeps the last message of the topic for those who subscribe later.
+    /// Whether the broker retains the last message of the topic for later subscribers.
     #[serde(default)]
     retain: bool,
-    /// Whether what comes are answers: each goes to the topic that its request named (MQTT 5.0, section 4.10), with the
-    /// correlation data of that. They are items that a stream makes of the messages of `MQTTSubscribe`; one that came of no
-    /// request is left out. Who may ask decides where answers go: the broker's access rules say where this node may publish.
+    /// Whether the items are responses. Each goes to the response topic of its request, with the request's correlation
+    /// data (MQTT 5.0, section 4.10). The items must derive from streamed messages of `MQTTSubscribe`; an item without
+    /// a request is reported as failed. Requesters choose the response topic, so use the broker's access rules to limit
+    /// where this node may publish.
     #[serde(default)]
     reply: bool,
-    /// Seconds until the broker must have the messages; connecting, again if need be, is part of it. In a stream it is for
-    /// each batch.
-    #[serde(default = "ten")]
+    /// Seconds allowed for connecting, reconnecting and delivering the messages to the broker. In a stream it applies
+    /// to each batch.
+    #[serde(default = "default_timeout_s")]
     timeout_s: f64,
-    /// Seconds without traffic after which the connection is probed; 0 never does.
-    #[serde(default = "keep_alive")]
+    /// Seconds without traffic after which the client pings the broker. 0 disables pings.
+    #[serde(default = "default_keep_alive_s")]
     keep_alive_s: u16,
-    /// The most bytes a payload may have.
-    #[serde(default = "mebibyte")]
+    /// The maximum size of a payload, in bytes.
+    #[serde(default = "default_max_payload_bytes")]
     max_payload_bytes: usize,
-    /// A file in PEM with the certificates of the authority that vouches for the broker. Without it those count that this
-    /// machine trusts.
+    /// A PEM file with the CA certificates that verify the broker. Default: the certificates that this machine trusts.
     #[serde(default)]
     ca_file: Option<PathBuf>,
 }
 
-fn one() -> u8 {
+fn default_qos() -> u8 {
     1
 }
 
-fn ten() -> f64 {
+fn default_timeout_s() -> f64 {
     10.0
 }
 
-fn keep_alive() -> u16 {
+fn default_keep_alive_s() -> u16 {
     30
 }
 
-fn mebibyte() -> usize {
+fn default_max_payload_bytes() -> usize {
     1 << 20
 }
 
@@ -100,8 +98,8 @@ const PAYLOAD: usize = 1;
 const MESSAGES: usize = 2;
 
 impl MqttPublish {
-    fn common(&self) -> Common<'_> {
-        Common {
+    fn common(&self) -> MqttCommonConfig<'_> {
+        MqttCommonConfig {
             broker: &self.broker,
             client_id: &self.client_id,
             username: &self.username,
@@ -117,50 +115,53 @@ impl NodeType for MqttPublish {
     fn spec() -> Spec {
         Spec::new("MQTTPublish", "messaging", "Publishes messages to an MQTT broker.")
             .inputs([
-                Input::optional("topic", Kind::Text, "The topic of messages that name none themselves; no wildcards."),
+                Input::optional("topic", Kind::Text, "The default topic of the messages, without wildcards."),
                 Input::optional(
                     "payload",
                     Kind::Any,
-                    "The payload of one message: text or bytes as they are, anything else as JSON.",
+                    "The payload of a single message. Text and bytes are sent unchanged, anything else as JSON.",
                 ),
                 Input::optional(
                     "messages",
                     Kind::List,
-                    "Several messages, in place of `payload`: maps of payload and, where they differ, topic, qos and retain. \
-                     Any other item is a payload itself.",
+                    "Several messages, instead of `payload`: maps of payload and optionally topic, qos and retain. \
+                     Any other item is sent as a payload.",
                 )
                 .streaming(),
             ])
-            .outputs([Output::new("published", Kind::Int, "How many messages were published.")])
+            .outputs([Output::new("published", Kind::Int, "The number of messages published.")])
             .effect(Effect::Effectful)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        self.common().check(setup);
+        self.common().validate(setup);
         check_seconds(setup, "timeout_s", self.timeout_s);
         if self.reply {
             for name in ["topic", "payload"] {
                 if setup.config.get(name).is_some_and(|value| !value.is_null()) {
-                    let issue = Issue::error("mqtt.reply", format!("answers are items and take no `{name}`"));
-                    let issue = issue.hint("each goes to the topic that its request named");
+                    let issue =
+                        Issue::error("mqtt.reply", format!("`{name}` cannot be combined with `reply`"));
+                    let issue = issue.hint(
+                        "responses are stream items, and each goes to the response topic of its request",
+                    );
                     setup.issues.push(issue.at(format!("config.{name}")));
                 }
             }
             setup.ports.inputs = setup.ports.inputs.iter().filter(|input| input.streams).cloned().collect();
         }
         match setup.config.get("topic").and_then(Value::as_str) {
-            Some(topic) => topic::check_name(topic).map_err(|error| error.at("topic")),
+            Some(topic) => topic::validate_name(topic).map_err(|error| error.at("topic")),
             None => Ok(()),
         }
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let work = Arc::new(Work {
+        let publisher = Arc::new(MqttPublisher {
             clients: cx.services.get::<MqttClients>().cloned().unwrap_or_default(),
             settings: self.common().settings(cx.services)?,
-            defaults: Defaults {
+            defaults: MqttMessageDefaults {
                 topic: None,
-                qos: qos(Some(self.qos.into()))?,
+                qos: parse_qos(Some(self.qos.into()))?,
                 retain: self.retain,
                 reply: self.reply,
                 max_payload_bytes: self.max_payload_bytes,
@@ -168,19 +169,20 @@ impl NodeType for MqttPublish {
             timeout: seconds(self.timeout_s)?,
         });
         if self.reply {
-            // What is given at once came of no request.
+            // Only stream items carry a request, so there is no non-streaming body.
             return Ok(Body::stage(move |_: Inputs, _: &Context| {
-                Ok(Box::new(Publishing::new(Arc::clone(&work), work.defaults.clone())) as Box<dyn Stage>)
+                Ok(Box::new(PublishStage::new(Arc::clone(&publisher), publisher.defaults.clone()))
+                    as Box<dyn Stage>)
             }));
         }
-        let stage = Arc::clone(&work);
+        let stage = Arc::clone(&publisher);
         let body = Body::future(move |inputs, cx| {
-            let work = Arc::clone(&work);
-            async move { work.run(inputs, cx).await }
+            let publisher = Arc::clone(&publisher);
+            async move { publisher.run(inputs, cx).await }
         });
         Ok(body.with_stage(move |inputs: Inputs, _: &Context| {
             let defaults = stage.defaults(&inputs)?;
-            Ok(Box::new(Publishing::new(Arc::clone(&stage), defaults)) as Box<dyn Stage>)
+            Ok(Box::new(PublishStage::new(Arc::clone(&stage), defaults)) as Box<dyn Stage>)
         }))
     }
 
@@ -189,27 +191,27 @@ impl NodeType for MqttPublish {
     }
 }
 
-/// What a body needs to publish.
-struct Work {
+/// The state that all executions of an `MQTTPublish` node share.
+struct MqttPublisher {
     clients: MqttClients,
-    settings: Settings,
-    defaults: Defaults,
+    settings: MqttSettings,
+    defaults: MqttMessageDefaults,
     timeout: Duration,
 }
 
-impl Work {
-    fn defaults(&self, inputs: &Inputs) -> Result<Defaults> {
+impl MqttPublisher {
+    fn defaults(&self, inputs: &Inputs) -> Result<MqttMessageDefaults> {
         let topic = match inputs.get(TOPIC) {
             Some(Value::Str(topic)) => Some(topic.clone()),
             _ => None,
         };
-        topic.as_deref().map_or(Ok(()), topic::check_name)?;
-        Ok(Defaults { topic, ..self.defaults.clone() })
+        topic.as_deref().map_or(Ok(()), topic::validate_name)?;
+        Ok(MqttMessageDefaults { topic, ..self.defaults.clone() })
     }
 
     async fn run(&self, mut inputs: Inputs, cx: Context) -> Result<Outcome> {
         let defaults = self.defaults(&inputs)?;
-        let messages = given::<Self>(&defaults, &mut inputs, (PAYLOAD, "payload"), MESSAGES)?;
+        let messages = messages_from_inputs::<Self>(&defaults, &mut inputs, (PAYLOAD, "payload"), MESSAGES)?;
         if let Some((_, error)) = self.publish(&messages, &cx).await?.into_iter().next() {
             return Err(error);
         }
@@ -218,29 +220,29 @@ impl Work {
 }
 
 #[async_trait]
-impl Publisher for Work {
-    type Defaults = Defaults;
-    type Message = Message;
-    const CODE: &str = payload::CODE;
+impl MessagePublisher for MqttPublisher {
+    type Defaults = MqttMessageDefaults;
+    type Message = MqttMessage;
+    const ERROR_CODE: &str = payload::ERROR_CODE;
 
-    fn plain(defaults: &Defaults, content: Value) -> Result<Message> {
-        defaults.plain(&content)
+    fn from_content(defaults: &MqttMessageDefaults, content: Value) -> Result<MqttMessage> {
+        defaults.with_payload(&content)
     }
 
-    fn message(defaults: &Defaults, item: &Value) -> Result<Message> {
+    fn from_value(defaults: &MqttMessageDefaults, item: &Value) -> Result<MqttMessage> {
         defaults.message(item)
     }
 
-    fn of_item(defaults: &Defaults, item: &Item) -> Result<Message> {
-        if defaults.reply { reply::answer(defaults, item) } else { defaults.message(&item.value) }
+    fn from_item(defaults: &MqttMessageDefaults, item: &Item) -> Result<MqttMessage> {
+        if defaults.reply { reply::response(defaults, item) } else { defaults.message(&item.value) }
     }
 
-    async fn publish(&self, messages: &[Message], cx: &Context) -> Result<Vec<Refusal>> {
+    async fn publish(&self, messages: &[MqttMessage], cx: &Context) -> Result<Vec<RejectedMessage>> {
         if messages.is_empty() {
             return Ok(Vec::new());
         }
         let deadline = Instant::now() + self.timeout;
-        let link = self.clients.borrow(&self.settings, cx).await?;
-        publish(&link, messages, deadline).await
+        let connection = self.clients.acquire(&self.settings, cx).await?;
+        publish(&connection, messages, deadline).await
     }
 }

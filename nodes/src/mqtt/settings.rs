@@ -1,4 +1,4 @@
-//! How a broker is reached: the config that both types share, checked and made ready for the client.
+//! MQTT connection settings, and their conversion to rumqttc options.
 
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
@@ -6,8 +6,8 @@ use kailash_core::{Error, ErrorKind, Result, RunId, node::Context};
 use rumqttc::{AckMode, Broker, MqttOptions, TlsConfiguration, Transport, default_socket_connect};
 
 use super::{
-    address::Address,
-    socket::{Socket, SocketControl},
+    address::BrokerAddress,
+    socket::{CoalescingSocket, SocketControl},
 };
 use crate::{
     policy::NodePolicy,
@@ -15,38 +15,38 @@ use crate::{
     tls::{Trust, client_config},
 };
 
-/// How long a broker keeps the session of a client that lost its connection, unless the config says otherwise.
+/// How long a broker stores the session of a disconnected client by default.
 pub(super) const SESSION_EXPIRY: Duration = Duration::from_secs(60);
 
-/// How a broker is reached. Nodes with equal settings may share a connection.
+/// The connection settings of an MQTT client. Nodes with equal settings can share a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Settings {
-    pub(super) address: Address,
-    /// None for one that nobody else has.
+pub(super) struct MqttSettings {
+    pub(super) address: BrokerAddress,
+    /// `None` generates a unique id.
     pub(super) client_id: Option<String>,
     pub(super) username: Option<String>,
     pub(super) password: Option<SecretRef>,
-    /// Seconds; 0 for none.
+    /// The keep-alive interval in seconds; 0 disables it.
     pub(super) keep_alive: u16,
-    /// The certificates of the authority that vouches for the broker; None for those that the machine trusts.
+    /// The CA certificates that verify the broker; `None` uses those that the machine trusts.
     pub(super) ca_file: Option<PathBuf>,
     pub(super) policy: NodePolicy,
 }
 
-/// What a connection is opened with: `Settings` with their secrets read.
-pub(super) struct Opening {
+/// The options of a new connection: [`MqttSettings`] with the secrets resolved.
+pub(super) struct ConnectOptions {
     pub(super) options: MqttOptions,
-    pub(super) place: String,
+    pub(super) broker: String,
     pub(super) socket: Arc<SocketControl>,
 }
 
-impl Settings {
-    /// Reads what the settings refer to: the password, certificates.
+impl MqttSettings {
+    /// Builds the connection options, and reads the password and certificates.
     ///
     /// # Errors
     /// Kind `Missing`, code `mqtt.secret`; a file that cannot be read; kind `Invalid`, code `mqtt.tls`.
-    pub(super) async fn open(&self, cx: &Context) -> Result<Opening> {
-        let place = self.address.to_string();
+    pub(super) async fn connect_options(&self, cx: &Context) -> Result<ConnectOptions> {
+        let broker = self.address.to_string();
         let id = self.client_id.clone().unwrap_or_else(unique_id);
         let mut options = MqttOptions::new(id, Broker::tcp(self.address.host.clone(), self.address.port));
         options.set_keep_alive(self.keep_alive);
@@ -65,19 +65,19 @@ impl Settings {
             (None, None) => {}
         }
         if self.address.tls {
-            let (ca_file, at) = (self.ca_file.clone(), place.clone());
-            let tls = cx.blocking(move || tls(ca_file, &at)).await?;
+            let (ca_file, location) = (self.ca_file.clone(), broker.clone());
+            let tls = cx.blocking(move || tls_config(ca_file, &location)).await?;
             options.set_transport(Transport::tls_with_config(tls));
         }
-        Ok(Opening { options, place, socket })
+        Ok(ConnectOptions { options, broker, socket })
     }
 
-    /// Refuses what the policy forbids.
+    /// Checks the secret, the CA file and the broker address against the node policy.
     async fn check_policy(&self) -> Result<()> {
-        let (policy, Address { host, port, .. }) = (&self.policy, &self.address);
+        let (policy, BrokerAddress { host, port, .. }) = (&self.policy, &self.address);
         self.password.iter().try_for_each(|password| policy.check_secret(password))?;
         self.ca_file.iter().try_for_each(|file| policy.check_read(file))?;
-        // A name that cannot be resolved now is tried again by the connection.
+        // The connection retries a name that does not resolve now.
         if let Err(error) = policy.resolve(host, *port).await
             && error.kind() == ErrorKind::Denied
         {
@@ -86,7 +86,7 @@ impl Settings {
         Ok(())
     }
 
-    /// Has every attempt use a [`Socket`], and connect only to addresses that the policy allows.
+    /// Makes every connection attempt use a [`CoalescingSocket`] and an address that the policy allows.
     fn set_connector(&self, options: &mut MqttOptions) -> Arc<SocketControl> {
         let control = Arc::<SocketControl>::default();
         let (policy, shared) = (self.policy.clone(), Arc::clone(&control));
@@ -98,25 +98,25 @@ impl Settings {
                 } else {
                     default_socket_connect(endpoint, network).await?
                 };
-                Socket::new(stream, control)
+                CoalescingSocket::new(stream, control)
             }
         });
         control
     }
 }
 
-/// A client id that nobody else has, as short as every broker takes.
+/// Generates a unique client id that is short enough for every broker.
 fn unique_id() -> String {
     let id = RunId::generate().to_string().replace('-', "");
     format!("kailash-{}", &id[id.len() - 15..])
 }
 
-/// Blocks.
-fn tls(ca_file: Option<PathBuf>, place: &str) -> Result<TlsConfiguration> {
+/// Builds the TLS configuration. Blocks.
+fn tls_config(ca_file: Option<PathBuf>, broker: &str) -> Result<TlsConfiguration> {
     let pem =
         ca_file.map(|file| std::fs::read(&file).map_err(|error| Error::io(&file, error))).transpose()?;
     let trust = pem.as_deref().map_or(Trust::Platform, Trust::Only);
-    client_config(&trust, &[], "mqtt.tls").map(Into::into).map_err(|error| error.at(place))
+    client_config(&trust, &[], "mqtt.tls").map(Into::into).map_err(|error| error.at(broker))
 }
 
 #[cfg(test)]
@@ -124,9 +124,9 @@ mod tests {
     use super::unique_id;
 
     #[test]
-    fn a_derived_client_id_is_unique_and_short_enough_for_every_broker() {
-        let (one, other) = (unique_id(), unique_id());
-        assert_ne!(one, other);
-        assert!(one.len() <= 23 && one.chars().all(|c| c.is_ascii_alphanumeric() || c == '-'), "{one}");
+    fn generated_client_id_is_unique_and_short_enough_for_every_broker() {
+        let (first, second) = (unique_id(), unique_id());
+        assert_ne!(first, second);
+        assert!(first.len() <= 23 && first.chars().all(|c| c.is_ascii_alphanumeric() || c == '-'), "{first}");
     }
 }

@@ -1,4 +1,4 @@
-//! The TCP connection to a broker, which sends many packets with one system call.
+//! A TCP socket that coalesces many MQTT packets into one system call.
 //!
 //! rumqttc flushes after each acknowledgement, and after each message that had to wait for the broker's Receive Maximum. It
 //! reads only when it has nothing left to send. So this socket holds packets back until the next read, which delays none.
@@ -26,7 +26,7 @@ use tokio::{
 /// The most bytes that are held back.
 const MAX_HELD_BYTES: usize = 16 << 10;
 
-/// Settings for the sockets of a link, which rumqttc owns.
+/// Controls the sockets of a connection, which rumqttc owns.
 #[derive(Default)]
 pub(super) struct SocketControl {
     /// How many [`WriteThrough`] guards exist.
@@ -46,7 +46,7 @@ pub(super) struct SocketControl {
 pub(super) struct WriteThrough(Arc<SocketControl>);
 
 impl SocketControl {
-    /// For packets that get no reply, of which a flush is the only confirmation.
+    /// Returns a guard for packets that get no reply, so that a flush is their only confirmation.
     pub(super) fn write_through(self: &Arc<Self>) -> WriteThrough {
         self.write_through.fetch_add(1, Relaxed);
         WriteThrough(Arc::clone(self))
@@ -82,8 +82,8 @@ impl SocketControl {
         self.is_closing.store(true, Relaxed);
     }
 
-    /// Waits until the broker has read everything and closes its side. Closing first resets the connection as soon as the broker
-    /// sends anything more, and it then discards the acknowledgements that it has not read.
+    /// Waits until the broker has read everything and closes its side. Closing first would reset the connection as soon
+    /// as the broker sends more data. The broker then discards the acknowledgements that it has not read.
     pub(super) async fn closed_by_broker(&self) -> io::Result<()> {
         let closing = self.closing.lock().unwrap_or_else(PoisonError::into_inner).take();
         let Some(mut stream) = closing.map(TcpStream::from_std).transpose()? else { return Ok(()) };
@@ -115,8 +115,8 @@ enum TcpAck {
     Delayed,
 }
 
-/// A connection to a broker.
-pub(super) struct Socket {
+/// A TCP connection to a broker that buffers writes until the next read.
+pub(super) struct CoalescingSocket {
     stream: TcpStream,
     control: Arc<SocketControl>,
     held: BytesMut,
@@ -124,9 +124,9 @@ pub(super) struct Socket {
     linger: Option<Pin<Box<Sleep>>>,
 }
 
-impl Socket {
+impl CoalescingSocket {
     /// # Errors
-    /// The socket does not accept its options.
+    /// Fails if a socket option cannot be set.
     pub(super) fn new(stream: TcpStream, control: Arc<SocketControl>) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         Ok(Self { stream, control, held: BytesMut::new(), ack: TcpAck::Immediate, linger: None })
@@ -154,8 +154,8 @@ impl Socket {
         Poll::Ready(())
     }
 
-    /// A broker with Nagle's algorithm, which is Mosquitto's default, sends its first reply and keeps the others until TCP
-    /// acknowledges that one. With nothing more to send, that would take 40 ms for each batch.
+    /// Sends the delayed TCP acknowledgement now. A broker with Nagle's algorithm, Mosquitto's default, holds further
+    /// replies until TCP acknowledges the first. With nothing more to send, that would take 40 ms for each batch.
     fn acknowledge_now(&mut self) {
         self.ack = TcpAck::Immediate;
         #[cfg(any(target_os = "linux", target_os = "android"))]
@@ -165,7 +165,7 @@ impl Socket {
     }
 }
 
-impl AsyncRead for Socket {
+impl AsyncRead for CoalescingSocket {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -189,7 +189,7 @@ impl AsyncRead for Socket {
     }
 }
 
-impl AsyncWrite for Socket {
+impl AsyncWrite for CoalescingSocket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         if self.held.len() + bytes.len() > MAX_HELD_BYTES {
             ready!(self.poll_send_held(cx))?;
@@ -215,8 +215,8 @@ impl AsyncWrite for Socket {
     }
 }
 
-impl Drop for Socket {
-    /// Sends the DISCONNECT with which rumqttc answers a protocol error; no read follows that.
+impl Drop for CoalescingSocket {
+    /// Sends the DISCONNECT that rumqttc writes after a protocol error; no read follows it.
     fn drop(&mut self) {
         if !self.held.is_empty() {
             drop(self.stream.try_write(&self.held));
@@ -235,13 +235,13 @@ mod tests {
 
     use super::*;
 
-    async fn connected() -> (Socket, TcpStream) {
+    async fn connected() -> (CoalescingSocket, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        (Socket::new(stream, Arc::default()).unwrap(), listener.accept().await.unwrap().0)
+        (CoalescingSocket::new(stream, Arc::default()).unwrap(), listener.accept().await.unwrap().0)
     }
 
-    async fn send(socket: &mut Socket, packet: &[u8]) {
+    async fn send(socket: &mut CoalescingSocket, packet: &[u8]) {
         socket.write_all(packet).await.unwrap();
         socket.flush().await.unwrap();
     }

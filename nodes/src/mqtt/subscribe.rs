@@ -1,4 +1,4 @@
-//! `MQTTSubscribe`: messages from a broker, as a stream or collected.
+//! `MQTTSubscribe`: receives messages from an MQTT broker, as a stream or as a list.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -14,11 +14,11 @@ use serde::Deserialize;
 
 use super::{
     MessageFormat,
-    config::Common,
-    link::Session,
-    message::qos,
-    receiving::{Receiving, Request},
+    config::MqttCommonConfig,
+    connection::SessionOptions,
+    message::parse_qos,
     settings::SESSION_EXPIRY,
+    source::{MqttSource, SubscriberSettings},
     topic,
 };
 use crate::{
@@ -26,75 +26,76 @@ use crate::{
     secret::SecretRef,
 };
 
-/// How many messages the whole form collects unless the config says otherwise.
-const COLLECTED: u64 = 1000;
+/// The default of `max_messages` when the node collects a list.
+const DEFAULT_MAX_MESSAGES: u64 = 1000;
 
 /// Receives messages from an MQTT broker (MQTT 5).
 ///
-/// Messages of QoS 1 and 2 are acknowledged once they have left the node, so that what is lost in a crash comes again where
-/// the session is persistent; after a broken connection some may come twice. Over stream connections that is after each
-/// batch. The whole form acknowledges right before it answers; one that takes more messages than a broker may leave
-/// unacknowledged (`max_messages`, from 256 to 65535, with those left out) acknowledges the earlier ones before. A broker
-/// with a lower limit of its own sends the whole form no more than that. Messages of QoS 0 that find no room because what
-/// follows is slower than they arrive are dropped and counted.
+/// The node acknowledges QoS 1 and 2 messages only after it has emitted them. With a persistent session, messages lost
+/// in a crash are therefore redelivered. After a lost connection some may arrive twice.
 ///
-/// Over stream connections a message that names a topic for its answer is a request, which `MQTTPublish` with `reply`
-/// answers further on.
+/// A stream acknowledges after each batch. Without a stream connection, the node acknowledges just before it returns.
+/// It acknowledges earlier if it receives more messages, including skipped ones, than the broker may leave
+/// unacknowledged (`max_messages`, clamped to 256 to 65535). A broker with a lower limit delivers no more than that
+/// limit to such a node.
+///
+/// If downstream nodes are too slow, QoS 0 messages that do not fit in the buffer are dropped and counted.
+///
+/// In a stream, a message with a response topic is a request. A downstream `MQTTPublish` with `reply` sends the
+/// response.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MqttSubscribe {
-    /// The broker: `mqtt://host:port`, or `mqtts://host:port` with TLS. The port is 1883, with TLS 8883, if it is left out.
+    /// The broker: `mqtt://host:port`, or `mqtts://host:port` for TLS. The default port is 1883, or 8883 with TLS.
     broker: String,
-    /// The name by which the broker knows the client; one that nobody else has, if it is left out. A broker ends the
-    /// connection of a client when another comes with the same name.
+    /// The client id. Default: a unique id. A broker disconnects a client when another one connects with the same id.
     #[serde(default)]
     client_id: Option<String>,
-    /// The name to log in with.
+    /// The user name for the broker.
     #[serde(default)]
     username: Option<String>,
-    /// Where the password is found: `env:NAME` or `file:PATH`.
+    /// A reference to the password: `env:NAME` or `file:PATH`.
     #[serde(default)]
     password: Option<SecretRef>,
-    /// How sure delivery is at most: 0 at most once, 1 at least once, 2 exactly once over a connection that holds.
+    /// The maximum quality of service: 0 at most once, 1 at least once, 2 exactly once unless the connection is lost.
     #[serde(default = "one")]
     qos: u8,
-    /// What payloads become.
+    /// How payloads are decoded.
     #[serde(default)]
     format: MessageFormat,
-    /// Whether a message whose payload is not of `format` is only logged and counted in `skipped`. Otherwise it fails a run;
-    /// a flow handles it as `flow.on_error` says, and by default counts it as failed and continues.
+    /// Whether a message that does not match `format` is only logged and counted in `skipped`. Otherwise it fails a
+    /// run. A flow applies `flow.on_error`, which by default counts the message as failed and continues.
     #[serde(default)]
     skip_invalid: bool,
-    /// The number of messages after which it ends. A stream without it goes on; the whole form takes 1000.
+    /// The number of messages after which the node ends. Default: unlimited for a stream, otherwise 1000.
     #[serde(default)]
     max_messages: Option<u64>,
-    /// Seconds after which it ends, from when the broker granted the subscription. A stream without it goes on.
+    /// Seconds after the subscription is granted until the node ends. Default: unlimited for a stream.
     #[serde(default)]
     duration_s: Option<f64>,
-    /// Seconds until the broker must have granted the subscription. The whole form ends `timeout_s` after it began, with
-    /// what it has.
-    #[serde(default = "thirty", alias = "timeout")]
+    /// Seconds allowed for the broker to grant the subscription. Without a stream connection, the node returns the
+    /// messages received so far `timeout_s` after it starts.
+    #[serde(default = "default_timeout_s", alias = "timeout")]
     timeout_s: f64,
-    /// Whether the broker keeps the subscription, and messages of QoS 1 and 2 for it, while nobody is connected; needs
-    /// `client_id`.
+    /// Whether the broker stores the subscription and its QoS 1 and 2 messages while the client is disconnected.
+    /// Requires `client_id`.
     #[serde(default)]
     persistent: bool,
-    /// Seconds for which it does.
-    #[serde(default = "hour")]
+    /// Seconds for which the broker stores a persistent session.
+    #[serde(default = "default_session_expiry_s")]
     session_expiry_s: u32,
-    /// Seconds without traffic after which the connection is probed; 0 never does.
-    #[serde(default = "keep_alive")]
+    /// Seconds without traffic after which the client pings the broker. 0 disables pings.
+    #[serde(default = "default_keep_alive_s")]
     keep_alive_s: u16,
-    /// The most bytes a message may have, with its topic and what else goes over the wire. The broker does not deliver
-    /// longer ones.
-    #[serde(default = "mebibyte")]
+    /// The maximum size of a message in bytes, including its topic and protocol overhead. The broker does not deliver
+    /// larger ones.
+    #[serde(default = "default_max_message_bytes")]
     max_message_bytes: u32,
     /// Milliseconds to wait between reads while more than 2,000 messages a second arrive, so that they are processed in
-    /// batches. That saves CPU time, and delays a message by up to a millisecond more than this. 0 never waits.
+    /// batches. This saves CPU time, and delays a message by up to this time plus one millisecond. 0 disables the wait.
     #[serde(default = "one")]
     linger_ms: u8,
-    /// A file in PEM with the certificates of the authority that vouches for the broker. Without it those count that this
-    /// machine trusts.
+    /// A PEM file with the CA certificates that verify the broker. Default: the certificates that this machine trusts.
     #[serde(default)]
     ca_file: Option<PathBuf>,
 }
@@ -103,27 +104,27 @@ fn one() -> u8 {
     1
 }
 
-fn thirty() -> f64 {
+fn default_timeout_s() -> f64 {
     30.0
 }
 
-fn hour() -> u32 {
+fn default_session_expiry_s() -> u32 {
     3600
 }
 
-fn keep_alive() -> u16 {
+fn default_keep_alive_s() -> u16 {
     30
 }
 
-fn mebibyte() -> u32 {
+fn default_max_message_bytes() -> u32 {
     1 << 20
 }
 
 const TOPICS: usize = 0;
 
 impl MqttSubscribe {
-    fn common(&self) -> Common<'_> {
-        Common {
+    fn common(&self) -> MqttCommonConfig<'_> {
+        MqttCommonConfig {
             broker: &self.broker,
             client_id: &self.client_id,
             username: &self.username,
@@ -141,63 +142,69 @@ impl NodeType for MqttSubscribe {
             .inputs([Input::required(
                 "topics",
                 Kind::Any,
-                "Filters of topics, a list or one text: `+` stands for one level, `#` at the end for all below.",
+                "The topic filters: a list, or a single filter. `+` matches one level, and a final `#` all remaining levels.",
             )])
             .outputs([
                 Output::new(
                     "messages",
                     Kind::List,
-                    "Maps of topic, payload, qos, retain (whether the broker had kept it) and received_at (RFC 3339).",
+                    "Maps of topic, payload, qos, retain (whether it is a retained message) and received_at (RFC 3339).",
                 )
                 .streaming(),
-                Output::new("count", Kind::Int, "How many messages there were."),
-                Output::new("dropped", Kind::Int, "How many messages of QoS 0 found no room."),
-                Output::new("skipped", Kind::Int, "How many messages were left out because of their payload."),
+                Output::new("count", Kind::Int, "The number of messages received."),
+                Output::new("dropped", Kind::Int, "The number of QoS 0 messages dropped because the buffer was full."),
+                Output::new("skipped", Kind::Int, "The number of messages skipped because of an invalid payload."),
             ])
             .effect(Effect::Idempotent)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        self.common().check(setup);
+        self.common().validate(setup);
         check_seconds(setup, "timeout_s", self.timeout_s);
         if let Some(seconds) = self.duration_s {
             check_seconds(setup, "duration_s", seconds);
         }
         if self.max_messages == Some(0) {
-            setup
-                .issues
-                .push(Issue::error("mqtt.max_messages", "max_messages is 0").at("config.max_messages"));
+            setup.issues.push(
+                Issue::error("mqtt.max_messages", "`max_messages` must be greater than 0")
+                    .at("config.max_messages"),
+            );
         }
         if self.max_message_bytes < 128 {
-            let issue = Issue::error("mqtt.max_message_bytes", "max_message_bytes is less than 128");
+            let issue = Issue::error("mqtt.max_message_bytes", "`max_message_bytes` must be at least 128");
             setup.issues.push(issue.at("config.max_message_bytes"));
         }
         if self.persistent {
-            // What is acknowledged does not come again.
+            // Acknowledged messages are not redelivered.
             setup.effect = Effect::Effectful;
             if self.client_id.is_none() {
                 let issue = Issue::error("mqtt.client_id", "a persistent session needs a `client_id`");
-                setup.issues.push(issue.at("config.persistent").hint("the broker finds the session by it"));
+                setup.issues.push(
+                    issue.at("config.persistent").hint("the broker identifies the session by its client id"),
+                );
             }
         }
         let Some(topics) = setup.config.get("topics") else {
-            // They may be shared.
+            // Topics from an input may include a shared subscription.
             setup.effect = Effect::Effectful;
             return Ok(());
         };
-        if filters(topics).map_err(|error| error.at("topics"))?.iter().any(|filter| topic::is_shared(filter))
+        if parse_filters(topics)
+            .map_err(|error| error.at("topics"))?
+            .iter()
+            .any(|filter| topic::is_shared(filter))
         {
-            // What one member of the group acknowledged does not come again to any.
+            // A message that one member of the group acknowledges is not redelivered to any member.
             setup.effect = Effect::Effectful;
         }
         Ok(())
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let request = Request {
+        let request = SubscriberSettings {
             settings: self.common().settings(cx.services)?,
-            qos: qos(Some(self.qos.into()))?,
-            session: Session {
+            qos: parse_qos(Some(self.qos.into()))?,
+            session: SessionOptions {
                 expiry: if self.persistent {
                     Duration::from_secs(self.session_expiry_s.into())
                 } else {
@@ -215,33 +222,36 @@ impl NodeType for MqttSubscribe {
         };
         let request = Arc::new(request);
         let streamed = Arc::clone(&request);
-        let whole =
-            Request { max_messages: Some(self.max_messages.unwrap_or(COLLECTED)), ..(*request).clone() };
-        let whole = Arc::new(whole);
+        let collecting = SubscriberSettings {
+            max_messages: Some(self.max_messages.unwrap_or(DEFAULT_MAX_MESSAGES)),
+            ..(*request).clone()
+        };
+        let collecting = Arc::new(collecting);
         let body = Body::future(move |inputs: Inputs, cx: Context| {
-            let receiving = of(&inputs).map(|filters| Receiving::new(Arc::clone(&whole), filters));
-            async move { receiving?.collect(&cx).await.map(Outcome::Done) }
+            let source =
+                input_filters(&inputs).map(|filters| MqttSource::new(Arc::clone(&collecting), filters));
+            async move { source?.collect(&cx).await.map(Outcome::Done) }
         });
         Ok(body.with_source(move |inputs: Inputs, _: &Context| {
-            Ok(Box::new(Receiving::new(Arc::clone(&streamed), of(&inputs)?)) as Box<dyn Source>)
+            Ok(Box::new(MqttSource::new(Arc::clone(&streamed), input_filters(&inputs)?)) as Box<dyn Source>)
         }))
     }
 }
 
-fn of(inputs: &Inputs) -> Result<Vec<String>> {
-    filters(inputs.get(TOPICS).unwrap_or(&Value::Null))
+fn input_filters(inputs: &Inputs) -> Result<Vec<String>> {
+    parse_filters(inputs.get(TOPICS).unwrap_or(&Value::Null))
 }
 
-/// The filters that `topics` is: a list of texts, or one text.
-fn filters(topics: &Value) -> Result<Vec<String>> {
-    let several = topics.as_list().unwrap_or(std::slice::from_ref(topics));
-    if several.is_empty() {
+/// Parses `topics`: a list of filters, or a single filter.
+fn parse_filters(topics: &Value) -> Result<Vec<String>> {
+    let items = topics.as_list().unwrap_or(std::slice::from_ref(topics));
+    if items.is_empty() {
         return Err(Error::invalid("mqtt.topic", "there is no topic to subscribe to"));
     }
-    let filters = several.iter().map(|filter| match filter {
-        Value::Str(filter) => topic::check_filter(filter).map(|()| filter.as_str().to_owned()),
+    let filters = items.iter().map(|filter| match filter {
+        Value::Str(filter) => topic::validate_filter(filter).map(|()| filter.as_str().to_owned()),
         other => {
-            Err(Error::invalid("mqtt.topic", format!("a filter of topics is text, not {}", other.kind())))
+            Err(Error::invalid("mqtt.topic", format!("a topic filter must be text, not {}", other.kind())))
         }
     });
     filters.collect()

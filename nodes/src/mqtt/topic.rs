@@ -1,44 +1,45 @@
-//! Names of topics and filters over them (MQTT 5.0, section 4.7).
+//! Validates MQTT topic names and topic filters (MQTT 5.0, section 4.7).
 
 use kailash_core::{Error, Result};
 
-/// What MQTT's length field of two bytes can say.
-const MAX_BYTES: usize = 65_535;
-/// What a filter begins with whose messages are shared (MQTT 5.0, section 4.8.2).
-const SHARED: &str = "$share/";
+/// The limit of MQTT's two-byte length field.
+const MAX_TOPIC_BYTES: usize = 65_535;
+/// The prefix of a shared subscription (MQTT 5.0, section 4.8.2).
+const SHARED_PREFIX: &str = "$share/";
 
-/// Whether messages can be published under `topic`.
+/// Validates a topic name for publishing.
 ///
 /// # Errors
 /// Kind `Invalid`, code `mqtt.topic`.
-pub(super) fn check_name(topic: &str) -> Result<()> {
-    check_text(topic)?;
+pub(super) fn validate_name(topic: &str) -> Result<()> {
+    validate_text(topic)?;
     if topic.contains(['+', '#']) {
         let message = format!("the topic `{topic}` has a wildcard");
-        return Err(wrong(message).with_hint("`+` and `#` are for subscriptions; name one topic"));
+        return Err(invalid_topic(message)
+            .with_hint("`+` and `#` are only for subscriptions; publish to a single topic"));
     }
     Ok(())
 }
 
-/// Whether the subscribers to `filter` share its messages.
+/// Returns whether `filter` is a shared subscription.
 pub(super) fn is_shared(filter: &str) -> bool {
-    filter.starts_with(SHARED)
+    filter.starts_with(SHARED_PREFIX)
 }
 
-/// Whether `filter` can be subscribed to.
+/// Validates a topic filter for subscribing.
 ///
 /// # Errors
 /// Kind `Invalid`, code `mqtt.topic`.
-pub(super) fn check_filter(filter: &str) -> Result<()> {
-    check_text(filter)?;
-    let levels = match filter.strip_prefix(SHARED) {
+pub(super) fn validate_filter(filter: &str) -> Result<()> {
+    validate_text(filter)?;
+    let levels = match filter.strip_prefix(SHARED_PREFIX) {
         Some(shared) => match shared.split_once('/') {
             Some((group, rest)) if !group.is_empty() && !group.contains(['+', '#']) && !rest.is_empty() => {
                 rest
             }
             _ => {
-                let message = format!("`{filter}` is no shared subscription");
-                return Err(wrong(message).with_hint("write it as $share/GROUP/FILTER"));
+                let message = format!("`{filter}` is not a valid shared subscription");
+                return Err(invalid_topic(message).with_hint("use $share/GROUP/FILTER"));
             }
         },
         None => filter,
@@ -48,27 +49,29 @@ pub(super) fn check_filter(filter: &str) -> Result<()> {
         let hint = match level {
             "+" => continue,
             "#" if index == last => continue,
-            "#" => "`#` stands at the end, as in `plant/#`",
+            "#" => "`#` must be the last level, as in `plant/#`",
             level if level.contains(['+', '#']) => {
-                "`+` and `#` stand alone between slashes, as in `plant/+/temp`"
+                "`+` and `#` must fill a whole level, as in `plant/+/temp`"
             }
             _ => continue,
         };
-        return Err(wrong(format!("`{filter}` is no filter of topics")).with_hint(hint));
+        return Err(invalid_topic(format!("`{filter}` is not a valid topic filter")).with_hint(hint));
     }
     Ok(())
 }
 
-fn check_text(text: &str) -> Result<()> {
+fn validate_text(text: &str) -> Result<()> {
     match text {
-        "" => Err(wrong("the topic is empty")),
-        text if text.contains('\0') => Err(wrong("the topic has a NUL character in it")),
-        text if text.len() > MAX_BYTES => Err(wrong(format!("the topic takes more than {MAX_BYTES} bytes"))),
+        "" => Err(invalid_topic("the topic is empty")),
+        text if text.contains('\0') => Err(invalid_topic("the topic contains a NUL character")),
+        text if text.len() > MAX_TOPIC_BYTES => {
+            Err(invalid_topic(format!("the topic is longer than {MAX_TOPIC_BYTES} bytes")))
+        }
         _ => Ok(()),
     }
 }
 
-fn wrong(message: impl Into<String>) -> Error {
+fn invalid_topic(message: impl Into<String>) -> Error {
     Error::invalid("mqtt.topic", message)
 }
 
@@ -77,22 +80,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_has_no_wildcards() {
+    fn topic_names_have_no_wildcards() {
         for good in ["a", "/", "plant/1/temp", "$SYS/x", "tür/ä b"] {
-            assert!(check_name(good).is_ok(), "{good}");
+            assert!(validate_name(good).is_ok(), "{good}");
         }
         for bad in ["", "a/#", "+", "a+b", "a\0b", &"x".repeat(65_536)] {
-            assert_eq!(check_name(bad).unwrap_err().code(), "mqtt.topic", "{bad}");
+            assert_eq!(validate_name(bad).unwrap_err().code(), "mqtt.topic", "{bad}");
         }
     }
 
     #[test]
-    fn wildcards_of_a_filter_stand_alone_and_the_many_levelled_one_at_the_end() {
+    fn filter_wildcards_fill_a_level_and_the_multi_level_one_is_last() {
         for good in ["#", "+", "a/#", "+/b/+", "/", "$share/g/a/#", "plant/+/temp"] {
-            assert!(check_filter(good).is_ok(), "{good}");
+            assert!(validate_filter(good).is_ok(), "{good}");
         }
         for bad in ["", "a#", "#/a", "a/b+", "$share/g", "$share//a", "$share/+/a", "$share/g/", "a\0"] {
-            assert_eq!(check_filter(bad).unwrap_err().code(), "mqtt.topic", "{bad}");
+            assert_eq!(validate_filter(bad).unwrap_err().code(), "mqtt.topic", "{bad}");
         }
     }
 }

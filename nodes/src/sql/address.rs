@@ -1,4 +1,4 @@
-//! Where a database is: the text of a document, or a reference to it, without a password in either.
+//! Database connection strings and secret references to them. A document must not contain a password.
 //!
 //! ```text
 //! sqlite:shop.db   sqlite:///shop.db    relative to the working directory
@@ -16,15 +16,15 @@ use serde::{Deserialize, Deserializer};
 
 use crate::secret::SecretRef;
 
-const FORMS: &str = "write sqlite:PATH, sqlite::memory: or postgres://USER@HOST:PORT/DATABASE, or a reference env:NAME or file:PATH";
+const FORMAT_HINT: &str = "use sqlite:PATH, sqlite::memory: or postgres://USER@HOST:PORT/DATABASE, or a reference env:NAME or file:PATH";
 
-/// Where a database is, as a config says it.
+/// The address of a database in a config.
 #[derive(Clone, JsonSchema)]
 #[schemars(with = "String")]
 pub enum Address {
     /// The connection string itself, without a password.
     Plain(String),
-    /// Where the connection string is found at each run.
+    /// A reference to the connection string, read at each run.
     Secret(SecretRef),
 }
 
@@ -38,7 +38,7 @@ impl<'de> Deserialize<'de> for Address {
 impl fmt::Debug for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            // It is printed before anything has looked whether a password stands in it.
+            // It may be printed before validation has checked it for a password.
             Self::Plain(_) => f.write_str("Address(..)"),
             Self::Secret(secret) => secret.fmt(f),
         }
@@ -46,24 +46,28 @@ impl fmt::Debug for Address {
 }
 
 impl Address {
-    /// Whether the document's part of it can work.
+    /// Validates a literal connection string.
     ///
     /// # Errors
-    /// Kind `Invalid`: code `sql.password` for a password, `sql.address` for no address.
-    pub(super) fn check(&self) -> Result<()> {
+    /// Kind `Invalid`: code `sql.password` if it contains a password, `sql.address` if it is malformed.
+    pub(super) fn validate(&self) -> Result<()> {
         let Self::Plain(text) = self else { return Ok(()) };
         if has_password(text) {
-            return Err(Error::invalid("sql.password", "a password stands in the document").with_hint(
-                "put the whole connection string elsewhere and refer to it with env:NAME or file:PATH",
+            return Err(Error::invalid(
+                "sql.password",
+                "the connection string in the document contains a password",
+            )
+            .with_hint(
+                "store the connection string outside the document and refer to it with env:NAME or file:PATH",
             ));
         }
-        Place::parse(text).map(drop)
+        DatabaseLocation::parse(text).map(drop)
     }
 
-    /// The connection string itself.
+    /// Returns the connection string.
     ///
     /// # Errors
-    /// Kind `Missing`, code `sql.secret`, if a reference leads to nothing.
+    /// Kind `Missing`, code `sql.secret`, if the referenced secret is not set.
     pub(super) async fn resolve(&self, cx: &Context) -> Result<String> {
         match self {
             Self::Plain(text) => Ok(text.trim().to_owned()),
@@ -71,21 +75,21 @@ impl Address {
         }
     }
 
-    /// Its name for people. [Checked](Self::check), it has no password.
-    pub(super) fn shown(&self) -> String {
+    /// Returns the address for display. After [validation](Self::validate) it contains no password.
+    pub(super) fn display_name(&self) -> String {
         match self {
             Self::Plain(text) => text.trim().to_owned(),
             Self::Secret(secret) => secret.to_string(),
         }
     }
 
-    /// The database that it is known to lead to before a run.
+    /// Returns whether this is a literal address of an in-memory database.
     pub(super) fn is_memory(&self) -> bool {
-        matches!(self, Self::Plain(text) if matches!(Place::parse(text), Ok(Place::Memory)))
+        matches!(self, Self::Plain(text) if matches!(DatabaseLocation::parse(text), Ok(DatabaseLocation::Memory)))
     }
 }
 
-/// Whether a password seems to stand in `text`. A sign too many is refused rather than a password kept.
+/// Returns whether `text` appears to contain a password. It prefers a false positive to a stored password.
 pub(super) fn has_password(text: &str) -> bool {
     let Some((_, rest)) = text.split_once("://") else { return false };
     let user = rest.rsplit_once('@').map_or("", |(user, _)| user);
@@ -94,36 +98,38 @@ pub(super) fn has_password(text: &str) -> bool {
         || query.split('&').any(|pair| pair.split('=').next().is_some_and(|name| name.contains("pass")))
 }
 
-/// A connection string taken apart.
+/// A parsed connection string.
 #[derive(PartialEq, Eq)]
-pub(super) enum Place {
-    /// A file of SQLite.
+pub(super) enum DatabaseLocation {
+    /// A SQLite file.
     File(String),
-    /// SQLite in memory.
+    /// An in-memory SQLite database.
     Memory,
-    /// A server of PostgreSQL, by its address in the form that the driver reads.
+    /// A PostgreSQL server, with its URL in the form that the driver parses.
     Server(String),
 }
 
-impl Place {
-    /// Takes `text` apart; no message shows it.
+impl DatabaseLocation {
+    /// Parses `text`. Errors never contain it.
     ///
     /// # Errors
     /// Kind `Invalid`, code `sql.address`.
     pub(super) fn parse(text: &str) -> Result<Self> {
-        let wrong = |message: &str| Error::invalid("sql.address", message).with_hint(FORMS);
-        let (scheme, rest) =
-            text.trim().split_once(':').ok_or_else(|| wrong("this is not the address of a database"))?;
-        // As in SQLAlchemy a driver may be named: `postgresql+psycopg`.
+        let invalid = |message: &str| Error::invalid("sql.address", message).with_hint(FORMAT_HINT);
+        let (scheme, rest) = text
+            .trim()
+            .split_once(':')
+            .ok_or_else(|| invalid("the connection string is not a database address"))?;
+        // As in SQLAlchemy, the scheme may name a driver: `postgresql+psycopg`.
         match scheme.split('+').next().unwrap_or_default() {
             "sqlite" => {
                 let path = rest.strip_prefix("///").or_else(|| rest.strip_prefix("//")).unwrap_or(rest);
                 match path {
                     ":memory:" => Ok(Self::Memory),
                     "" if rest == "//" => Ok(Self::Memory),
-                    "" => Err(wrong("the address names no file")),
+                    "" => Err(invalid("the address names no file")),
                     path if path.contains('?') => {
-                        Err(wrong("options of SQLite cannot stand in the address; see `read_only`"))
+                        Err(invalid("SQLite options are not supported in the address; see `read_only`"))
                     }
                     path => Ok(Self::File(path.to_owned())),
                 }
@@ -131,8 +137,8 @@ impl Place {
             "postgres" | "postgresql" if rest.starts_with("//") => {
                 Ok(Self::Server(format!("postgres:{rest}")))
             }
-            "postgres" | "postgresql" => Err(wrong("the address of a server begins with postgres://")),
-            _ => Err(wrong("only SQLite and PostgreSQL are spoken here")),
+            "postgres" | "postgresql" => Err(invalid("the address of a server must start with postgres://")),
+            _ => Err(invalid("only SQLite and PostgreSQL are supported")),
         }
     }
 }
@@ -144,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_password_in_a_document_is_refused_and_not_shown() {
+    fn password_in_a_document_is_rejected_and_not_shown() {
         for text in [
             "postgres://app:hunter2@db/shop",
             "postgresql+psycopg://app:hunter2@db/shop",
@@ -152,30 +158,30 @@ mod tests {
             "postgres://db/shop?user=app&password=hunter2",
         ] {
             let address: Address = from_value(&value!(text)).unwrap();
-            let error = address.check().unwrap_err();
+            let error = address.validate().unwrap_err();
             assert_eq!(error.code(), "sql.password", "{text}");
             assert!(!format!("{error} {error:?} {address:?}").contains("hunt"));
         }
     }
 
     #[test]
-    fn addresses_are_read_as_users_of_python_write_them() {
-        let parse = |text| Place::parse(text).ok();
-        let file = |path: &str| Some(Place::File(path.into()));
+    fn sqlalchemy_addresses_are_parsed() {
+        let parse = |text| DatabaseLocation::parse(text).ok();
+        let file = |path: &str| Some(DatabaseLocation::File(path.into()));
         assert!(parse("sqlite:a.db") == file("a.db") && parse("sqlite:/a.db") == file("/a.db"));
         assert!(parse("sqlite:///a.db") == file("a.db") && parse("sqlite:////a.db") == file("/a.db"));
         assert!(parse("sqlite://a.db") == file("a.db") && parse("sqlite+aiosqlite:///a.db") == file("a.db"));
         for text in ["sqlite::memory:", "sqlite://", "sqlite:///:memory:"] {
-            assert!(parse(text) == Some(Place::Memory), "{text}");
+            assert!(parse(text) == Some(DatabaseLocation::Memory), "{text}");
         }
-        let server = Place::Server("postgres://app@db/shop".into());
+        let server = DatabaseLocation::Server("postgres://app@db/shop".into());
         assert!(parse("postgresql+asyncpg://app@db/shop") == Some(server));
     }
 
     #[test]
-    fn other_databases_and_half_addresses_are_refused() {
+    fn unsupported_and_incomplete_addresses_are_rejected() {
         for text in ["mysql://db/shop", "shop.db", "sqlite:", "sqlite:a.db?mode=ro", "postgres:shop", ""] {
-            let error = Place::parse(text).err().unwrap();
+            let error = DatabaseLocation::parse(text).err().unwrap();
             assert_eq!(error.code(), "sql.address", "{text}");
         }
     }

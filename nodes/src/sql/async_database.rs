@@ -1,5 +1,4 @@
-//! `AsyncSQLDatabase`: a statement of SQL with everything about its result in one output, as the Kailash SDK for Python
-//! has it.
+//! `AsyncSQLDatabase`: runs one SQL statement and returns a single result map, like the Kailash SDK for Python.
 
 use std::sync::Arc;
 
@@ -14,27 +13,27 @@ use serde::{Deserialize, Serialize};
 use super::{
     SqlPools,
     address::Address,
-    database::{ResultFormat, Work, check_limits},
-    pools::Wanted,
+    database::{QueryExecutor, ResultFormat, check_limits},
+    pool_registry::PoolConfig,
     sdk_config,
-    sdk_rows::{self, plain},
-    tokens::{Dialect, scan},
+    sdk_rows::{self, encode_bytes},
+    tokens::{SqlDialect, scan},
     verbs::words,
 };
 use crate::policy::FileAccess;
 use crate::{sdk::OutputForm, seconds::seconds};
 
-/// Runs one statement of SQL at SQLite or PostgreSQL and gives its rows and what is known of them as one map.
+/// Runs one SQL statement on SQLite or PostgreSQL and returns its rows and metadata as one map.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AsyncSqlDatabase {
-    /// Which database it is, if `connection_string` does not say it.
+    /// The kind of database, if `connection_string` does not determine it.
     #[serde(default)]
     database_type: DatabaseType,
-    /// The database, as SQLDatabase has it. Without it `database` and the fields of a server say it.
+    /// The database, as for SQLDatabase. If omitted, `database`, `host`, `port` and `user` specify it.
     #[serde(default)]
     connection_string: Option<Address>,
-    /// The file of SQLite, or the name of the database of a server.
+    /// The SQLite file, or the name of the database on the server.
     #[serde(default)]
     database: Option<String>,
     /// The host of the server.
@@ -43,55 +42,55 @@ pub struct AsyncSqlDatabase {
     /// The port of the server.
     #[serde(default)]
     port: Option<u16>,
-    /// The user of the server. A password stands in a `connection_string` that is given as `env:NAME` or `file:PATH`.
+    /// The user on the server. To use a password, set `connection_string` to `env:NAME` or `file:PATH`.
     #[serde(default)]
     user: Option<String>,
-    /// How many rows become the data: all, many (`fetch_size` at most), or one, which is a map and not a list.
+    /// How many rows to return: `all`, `many` (up to `fetch_size`), or `one`, which returns a row instead of a list.
     #[serde(default)]
     fetch_mode: FetchMode,
-    /// The most rows of `fetch_mode` many.
+    /// The maximum number of rows for `fetch_mode` many.
     #[serde(default)]
     fetch_size: Option<usize>,
-    /// What a row becomes; for `dataframe` the same as for `dict`.
+    /// The format of each row. `dataframe` is the same as `dict`.
     #[serde(default)]
-    result_format: Format,
-    /// Whether statements are refused that create, alter or drop something, or grant rights.
-    #[serde(default = "yes")]
+    result_format: SdkResultFormat,
+    /// Whether to reject statements that create, alter or drop objects, or grant privileges.
+    #[serde(default = "default_validate_queries")]
     validate_queries: bool,
-    /// Whether such statements are let through all the same.
+    /// Whether to allow administrative statements despite `validate_queries`.
     #[serde(default)]
     allow_admin: bool,
-    /// The most connections to this database, shared by all nodes with the same address and number.
-    #[serde(default = "max_pool_size")]
+    /// The maximum number of connections to this database. Nodes with the same address and size share a pool.
+    #[serde(default = "default_max_pool_size")]
     max_pool_size: usize,
-    /// Seconds that a connection may take, and then seconds that the statement may take.
-    #[serde(default = "timeout", alias = "timeout_s")]
+    /// Seconds allowed for getting a connection, and again for running the statement.
+    #[serde(default = "default_timeout", alias = "timeout_s")]
     timeout: f64,
-    /// The most rows of a result.
-    #[serde(default = "max_rows")]
+    /// The maximum number of rows in a result.
+    #[serde(default = "default_max_rows")]
     max_rows: usize,
-    /// The most bytes of a result.
-    #[serde(default = "max_bytes")]
+    /// The maximum size of a result, in bytes.
+    #[serde(default = "default_max_bytes")]
     max_bytes: usize,
 }
 
-fn yes() -> bool {
+fn default_validate_queries() -> bool {
     true
 }
 
-fn max_pool_size() -> usize {
+fn default_max_pool_size() -> usize {
     20
 }
 
-fn timeout() -> f64 {
+fn default_timeout() -> f64 {
     60.0
 }
 
-fn max_rows() -> usize {
+fn default_max_rows() -> usize {
     100_000
 }
 
-fn max_bytes() -> usize {
+fn default_max_bytes() -> usize {
     256 << 20
 }
 
@@ -116,33 +115,33 @@ impl DatabaseType {
     }
 }
 
-/// How many rows become the data.
+/// How many rows to return.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 enum FetchMode {
     /// Every row.
     #[default]
     All,
-    /// `fetch_size` rows at most.
+    /// Up to `fetch_size` rows.
     Many,
     /// The first row.
     One,
 }
 
-/// What a row becomes.
+/// The format of each row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-enum Format {
+enum SdkResultFormat {
     /// A map of column to value.
     #[default]
     Dict,
-    /// A list of values; `columns` of the result says their names.
+    /// A list of values. `columns` in the result holds their names.
     List,
-    /// As `dict`.
+    /// The same as `dict`.
     DataFrame,
 }
 
-impl Format {
+impl SdkResultFormat {
     fn name(self) -> &'static str {
         match self {
             Self::Dict => "dict",
@@ -157,9 +156,9 @@ const PARAMS: usize = 1;
 
 impl NodeType for AsyncSqlDatabase {
     fn spec() -> Spec {
-        let result = "Data (the rows, or `rows_affected` of a statement that gives none), row_count, query, \
-                      database_type, format, and columns for the format list.";
-        Spec::new("AsyncSQLDatabase", "data", "Runs a statement of SQL and gives all of its result as a map.")
+        let result = "A map of data (the rows, or `rows_affected` if the statement returns none), row_count, query, \
+                      database_type, format, and, for the format list, columns.";
+        Spec::new("AsyncSQLDatabase", "data", "Runs a SQL statement and returns its whole result as a map.")
             .inputs([
                 Input::required(
                     "query",
@@ -169,7 +168,7 @@ impl NodeType for AsyncSqlDatabase {
                 Input::optional(
                     "params",
                     Kind::Any,
-                    "The parameters: a list, a map for `:name`, or a single one.",
+                    "The parameters: a list, a map for `:name`, or a single value.",
                 ),
             ])
             .outputs([Output::new("result", Kind::Map, result)])
@@ -186,35 +185,41 @@ impl NodeType for AsyncSqlDatabase {
             let message = "`fetch_mode` many needs `fetch_size` above 0";
             return Err(Error::invalid("sql.fetch_size", message).at("fetch_size"));
         }
-        self.address()?.check().map_err(|error| error.at("connection_string"))?;
+        self.address()?.validate().map_err(|error| error.at("connection_string"))?;
         match setup.config.get("query").and_then(Value::as_str) {
-            Some(query) => self.check(query),
+            Some(query) => self.check_admin(query),
             None => Ok(()),
         }
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let address = self.address()?;
-        let format = if self.result_format == Format::List { ResultFormat::List } else { ResultFormat::Dict };
-        let work = Work {
+        let format =
+            if self.result_format == SdkResultFormat::List { ResultFormat::List } else { ResultFormat::Dict };
+        let executor = QueryExecutor {
             pools: cx.services.get::<SqlPools>().cloned().unwrap_or_default(),
-            wanted: Wanted { address, dir: FileAccess::of(cx), size: self.max_pool_size, read_only: false },
-            limit: seconds(self.timeout)?,
+            pool_config: PoolConfig {
+                address,
+                files: FileAccess::of(cx),
+                size: self.max_pool_size,
+                read_only: false,
+            },
+            timeout: seconds(self.timeout)?,
             max_rows: self.max_rows,
             max_bytes: self.max_bytes,
             format,
             form: OutputForm::Sdk,
         };
-        let (this, work) = (Arc::new(self.clone()), Arc::new(work));
+        let (this, executor) = (Arc::new(self.clone()), Arc::new(executor));
         Ok(Body::future(move |inputs, cx| {
-            let (this, work) = (Arc::clone(&this), Arc::clone(&work));
-            async move { this.run(&work, inputs, &cx).await.map(|result| Outputs::one(result).into()) }
+            let (this, executor) = (Arc::clone(&this), Arc::clone(&executor));
+            async move { this.run(&executor, inputs, &cx).await.map(|result| Outputs::one(result).into()) }
         }))
     }
 }
 
 impl AsyncSqlDatabase {
-    /// Where the database is.
+    /// Returns `connection_string`, or builds an address from the other fields.
     fn address(&self) -> Result<Address> {
         if let Some(address) = &self.connection_string {
             return Ok(address.clone());
@@ -243,37 +248,37 @@ impl AsyncSqlDatabase {
         }
     }
 
-    /// Refuses what only administrators should do.
-    fn check(&self, query: &str) -> Result<()> {
+    /// Rejects administrative statements unless the config allows them.
+    fn check_admin(&self, query: &str) -> Result<()> {
         if !self.validate_queries || self.allow_admin {
             return Ok(());
         }
         let dialect = match self.kind() {
-            DatabaseType::Sqlite => Dialect::Sqlite,
-            DatabaseType::PostgreSql => Dialect::Postgres,
+            DatabaseType::Sqlite => SqlDialect::Sqlite,
+            DatabaseType::PostgreSql => SqlDialect::Postgres,
         };
         let tokens = scan(query, dialect);
         let first = words(query, &tokens).next().unwrap_or_default().to_ascii_lowercase();
         if ["create", "alter", "drop", "truncate", "grant", "revoke"].contains(&first.as_str()) {
-            let message = format!("`{first}` is a statement for administrators");
+            let message = format!("`{first}` is an administrative statement");
             return Err(Error::invalid("sql.admin", message).with_hint("set `allow_admin`").at("query"));
         }
         Ok(())
     }
 
-    async fn run(&self, work: &Work, mut inputs: Inputs, cx: &Context) -> Result<Map> {
+    async fn run(&self, executor: &QueryExecutor, mut inputs: Inputs, cx: &Context) -> Result<Map> {
         let query = inputs.text(QUERY)?;
-        self.check(&query)?;
-        let (query, params) = sdk_rows::statement(query, inputs.take(PARAMS).unwrap_or_default());
+        self.check_admin(&query)?;
+        let (query, params) = sdk_rows::normalize_query(query, inputs.take(PARAMS).unwrap_or_default());
         let is_numbered = params.as_list().is_some();
-        let (pool, statement) = work.statement(query.clone(), params, cx).await?;
-        let (mut rows, summary, _) = work.execute(&pool, &statement, cx).await?;
+        let (pool, statement) = executor.statement(query.clone(), params, cx).await?;
+        let (mut rows, summary, _) = executor.execute(&pool, &statement, cx).await?;
         let mut columns = summary.columns;
         if statement.changes_rows && columns.is_empty() {
             columns = vec!["rows_affected".into()];
             rows = match self.result_format {
-                Format::List => vec![Value::list(vec![summary.changed.into()])],
-                Format::Dict | Format::DataFrame => {
+                SdkResultFormat::List => vec![Value::list(vec![summary.changed.into()])],
+                SdkResultFormat::Dict | SdkResultFormat::DataFrame => {
                     vec![Map::from_iter([("rows_affected".into(), summary.changed.into())]).into()]
                 }
             };
@@ -283,7 +288,7 @@ impl AsyncSqlDatabase {
             FetchMode::Many => rows.truncate(self.fetch_size.unwrap_or(usize::MAX)),
             FetchMode::One => rows.truncate(1),
         }
-        let (count, mut rows) = (rows.len(), rows.into_iter().map(plain));
+        let (count, mut rows) = (rows.len(), rows.into_iter().map(encode_bytes));
         let data = match self.fetch_mode {
             FetchMode::One if count == 1 => rows.next().unwrap_or_default(),
             _ => rows.collect(),
@@ -303,7 +308,7 @@ impl AsyncSqlDatabase {
         result.insert("query", query);
         result.insert("database_type", self.kind().name());
         result.insert("format", self.result_format.name());
-        if self.result_format == Format::List && count > 0 {
+        if self.result_format == SdkResultFormat::List && count > 0 {
             result.insert("columns", columns.into_iter().map(Value::from).collect::<Vec<_>>());
         }
         Ok(result)
@@ -323,7 +328,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn rows_come_with_what_is_known_of_them() {
+    async fn result_contains_rows_and_metadata() {
         let config = value!({
             "database_type": "sqlite", "database": ":memory:", "query": "SELECT ? AS a", "params": [7]
         });
@@ -351,7 +356,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn statements_for_administrators_need_leave() {
+    async fn admin_statements_require_allow_admin() {
         let config = |allow: bool| {
             value!({
                 "database_type": "sqlite", "database": ":memory:", "query": "CREATE TABLE admin_test (id INT)",

@@ -1,4 +1,4 @@
-//! A database to connect to, and one connection to it.
+//! Database targets and connections, with dispatch to SQLite or PostgreSQL.
 
 use std::{
     net::IpAddr,
@@ -14,78 +14,88 @@ use sqlx::{
 };
 
 use super::{
-    address::{Place, has_password},
+    address::{DatabaseLocation, has_password},
     confinement,
-    error::{self, Attempt},
-    flow::Flow,
-    postgres, sqlite,
-    statement::Statement,
-    tokens::Dialect,
-    upsert::{Group, Table},
+    error::{self, SqlResult},
+    postgres,
+    row_batcher::RowBatcher,
+    sqlite,
+    statement::SqlStatement,
+    tokens::SqlDialect,
+    upsert::{RowGroup, UpsertTable},
 };
 use crate::policy::NodePolicy;
 
-/// How long SQLite waits for a lock that somebody else holds.
-const BUSY: Duration = Duration::from_secs(5);
+/// How long SQLite waits for a lock that another connection holds.
+const SQLITE_BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A database to connect to.
-pub(super) enum Target {
-    /// A file of SQLite, or a database in memory.
+pub(super) enum DatabaseTarget {
+    /// A SQLite file or in-memory database.
     Sqlite { options: SqliteConnectOptions, memory: bool, confined: bool },
-    /// A server of PostgreSQL. Unless its address says otherwise (`sslmode`) TLS is used where the server offers it, and no
-    /// certificate is checked.
+    /// A PostgreSQL server. Unless the address sets `sslmode`, TLS is used if the server offers it, and the certificate
+    /// is not verified.
     Postgres(PgConnectOptions, NodePolicy),
 }
 
-impl Target {
-    /// The database at `place`; `path` is that of a file. May read files of the driver, so it blocks.
-    pub(super) fn new(place: &Place, path: PathBuf, read_only: bool, policy: NodePolicy) -> Result<Self> {
+impl DatabaseTarget {
+    /// Creates the target for `location`; `path` is the file of a SQLite database. Blocks, because the driver may read
+    /// its config files.
+    pub(super) fn new(
+        location: &DatabaseLocation,
+        path: PathBuf,
+        read_only: bool,
+        policy: NodePolicy,
+    ) -> Result<Self> {
         let confined = policy.settings().is_some();
-        Ok(match place {
-            Place::Memory => {
+        Ok(match location {
+            DatabaseLocation::Memory => {
                 let options: SqliteConnectOptions =
-                    "sqlite::memory:".parse().map_err(|_| error::address())?;
+                    "sqlite::memory:".parse().map_err(|_| error::invalid_address())?;
                 Self::Sqlite {
-                    options: options.busy_timeout(BUSY).disable_statement_logging(),
+                    options: options.busy_timeout(SQLITE_BUSY_TIMEOUT).disable_statement_logging(),
                     memory: true,
                     confined,
                 }
             }
-            Place::File(_) => {
+            DatabaseLocation::File(_) => {
                 let options = SqliteConnectOptions::new()
                     .filename(path)
                     .create_if_missing(!read_only)
                     .read_only(read_only)
-                    .busy_timeout(BUSY);
+                    .busy_timeout(SQLITE_BUSY_TIMEOUT);
                 Self::Sqlite { options: options.disable_statement_logging(), memory: false, confined }
             }
-            Place::Server(text) => {
+            DatabaseLocation::Server(text) => {
                 let options = confinement::server_options(text, &policy)?;
-                if has_password(text) && may_be_overheard(&options) {
+                if has_password(text) && may_be_unencrypted(&options) {
                     let host = options.get_host();
-                    tracing::warn!(host, "a password may travel without TLS: set sslmode=verify-full");
+                    tracing::warn!(
+                        host,
+                        "a database password may be sent without TLS; set sslmode=verify-full"
+                    );
                 }
                 Self::Postgres(postgres::configure(options), policy)
             }
         })
     }
 
-    /// How statements are written for it.
-    pub(super) fn dialect(&self) -> Dialect {
+    /// Returns the SQL dialect of the database.
+    pub(super) fn dialect(&self) -> SqlDialect {
         match self {
-            Self::Sqlite { .. } => Dialect::Sqlite,
-            Self::Postgres(..) => Dialect::Postgres,
+            Self::Sqlite { .. } => SqlDialect::Sqlite,
+            Self::Postgres(..) => SqlDialect::Postgres,
         }
     }
 
-    /// The file that it is, if it is one.
+    /// Returns the path, if the database is a file.
     pub(super) fn file(&self) -> Option<&Path> {
         let Self::Sqlite { options, memory: false, .. } = self else { return None };
         Some(options.get_filename())
     }
 
-    /// Its name for people, without what may be secret in it.
-    pub(super) fn shown(&self) -> String {
+    /// Returns the address for display, without credentials.
+    pub(super) fn display_name(&self) -> String {
         match self {
             Self::Sqlite { memory: true, .. } => "sqlite::memory:".into(),
             Self::Sqlite { options, .. } => format!("sqlite:{}", options.get_filename().display()),
@@ -100,102 +110,105 @@ impl Target {
         }
     }
 
-    /// Makes a connection.
+    /// Opens a connection.
     ///
     /// # Errors
-    /// Code `sql.connect` and others, at the name of the database.
-    pub(super) async fn connect(&self) -> Result<Connection> {
-        let made = match self {
+    /// Code `sql.connect` and others, with the database as their location.
+    pub(super) async fn connect(&self) -> Result<SqlConnection> {
+        let result = match self {
             Self::Sqlite { options, confined, .. } => {
-                sqlite::Link::open(options, *confined).await.map(Connection::Sqlite)
+                sqlite::InterruptibleSqlite::open(options, *confined).await.map(SqlConnection::Sqlite)
             }
             Self::Postgres(options, policy) => {
-                connect_server(options, policy).await.map(Connection::Postgres)
+                connect_server(options, policy).await.map(SqlConnection::Postgres)
             }
         };
-        made.map_err(|error| self.at(error))
+        result.map_err(|error| self.locate(error))
     }
 
-    /// `error` with this database as its place, unless it has a better one.
-    pub(super) fn at(&self, error: Error) -> Error {
-        if error.place().is_some() { error } else { error.at(self.shown()) }
+    /// Sets the location of `error` to this database, unless it has one.
+    pub(super) fn locate(&self, error: Error) -> Error {
+        if error.place().is_some() { error } else { error.at(self.display_name()) }
     }
 }
 
-/// Connects to the first address of a server that the policy allows and that answers.
-async fn connect_server(options: &PgConnectOptions, policy: &NodePolicy) -> Result<postgres::Link> {
-    let mut made = Err(error::address());
-    for options in confinement::pinned(options, policy).await? {
-        made = postgres::Link::open(&options).await;
-        if !made.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unavailable) {
+/// Connects to the first reachable server address that the policy allows.
+async fn connect_server(
+    options: &PgConnectOptions,
+    policy: &NodePolicy,
+) -> Result<postgres::PostgresConnection> {
+    let mut result = Err(error::invalid_address());
+    for options in confinement::pin_addresses(options, policy).await? {
+        result = postgres::PostgresConnection::open(&options).await;
+        if !result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unavailable) {
             break;
         }
     }
-    made
+    result
 }
 
-/// Whether what is said to a server may go to another machine without TLS.
-fn may_be_overheard(options: &PgConnectOptions) -> bool {
+/// Returns whether traffic may go to another machine without TLS.
+fn may_be_unencrypted(options: &PgConnectOptions) -> bool {
     let host = options.get_host();
-    let is_here = options.get_socket().is_some()
+    let is_local = options.get_socket().is_some()
         || host.starts_with('/')
         || host == "localhost"
         || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
-    !is_here && matches!(options.get_ssl_mode(), PgSslMode::Disable | PgSslMode::Allow | PgSslMode::Prefer)
+    !is_local && matches!(options.get_ssl_mode(), PgSslMode::Disable | PgSslMode::Allow | PgSslMode::Prefer)
 }
 
-/// One connection. Dropped in the middle of a statement it ends the statement too.
-pub(super) enum Connection {
-    /// To SQLite, on a thread of its own.
-    Sqlite(sqlite::Link),
-    /// To a server.
-    Postgres(postgres::Link),
+/// A database connection. Dropping it cancels the running statement.
+pub(super) enum SqlConnection {
+    /// A SQLite connection, which has a dedicated thread.
+    Sqlite(sqlite::InterruptibleSqlite),
+    /// A PostgreSQL connection.
+    Postgres(postgres::PostgresConnection),
 }
 
-impl Connection {
-    /// Whether it can still be used.
+impl SqlConnection {
+    /// Returns whether the connection is still usable.
     pub(super) async fn is_alive(&mut self) -> bool {
         match self {
             Self::Sqlite(_) => true,
-            Self::Postgres(link) => link.is_alive().await,
+            Self::Postgres(connection) => connection.is_alive().await,
         }
     }
 
-    /// Runs `statement`, gives its rows to `flow`, and says how many rows it changed.
+    /// Runs `statement`, passes its rows to `batcher`, and returns the number of changed rows.
     pub(super) async fn run(
         &mut self,
-        statement: &Statement,
+        statement: &SqlStatement,
         read_only: bool,
-        flow: &mut Flow<'_>,
-    ) -> Attempt<u64> {
+        batcher: &mut RowBatcher<'_>,
+    ) -> SqlResult<u64> {
         match self {
-            Self::Sqlite(link) => link.run(statement, flow).await,
-            Self::Postgres(link) => link.run(statement, read_only, flow).await,
+            Self::Sqlite(connection) => connection.run(statement, batcher).await,
+            Self::Postgres(connection) => connection.run(statement, read_only, batcher).await,
         }
     }
 
-    /// Writes the rows of `group` into `table` and says how many of them changed something.
-    pub(super) async fn insert(&mut self, table: &Table, group: Group) -> Attempt<u64> {
+    /// Writes the rows of `group` to `table`, and returns the number of changed rows.
+    pub(super) async fn insert(&mut self, table: &UpsertTable, group: RowGroup) -> SqlResult<u64> {
         match self {
-            Self::Sqlite(link) => link.insert(table, group).await,
-            Self::Postgres(link) => link.insert(table, group).await,
+            Self::Sqlite(connection) => connection.insert(table, group).await,
+            Self::Postgres(connection) => connection.insert(table, group).await,
         }
     }
 
-    /// Begins a transaction that writes.
-    pub(super) async fn begin(&mut self) -> Attempt<()> {
+    /// Begins a write transaction.
+    pub(super) async fn begin(&mut self) -> SqlResult<()> {
         match self {
             // Waits for other writers now instead of failing at its first change.
-            Self::Sqlite(link) => link.control("BEGIN IMMEDIATE").await,
-            Self::Postgres(link) => link.begin(false).await,
+            Self::Sqlite(connection) => connection.control("BEGIN IMMEDIATE").await,
+            Self::Postgres(connection) => connection.begin(false).await,
         }
     }
 
     /// Ends a transaction.
-    pub(super) async fn end(&mut self, sql: &'static str) -> Attempt<()> {
+    pub(super) async fn end(&mut self, sql: &'static str) -> SqlResult<()> {
         match self {
-            Self::Sqlite(link) => link.control(sql).await,
-            Self::Postgres(link) => link.end(sql).await,
+            Self::Sqlite(connection) => connection.control(sql).await,
+            Self::Postgres(connection) => connection.end(sql).await,
         }
     }
 }
@@ -205,17 +218,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_distant_server_without_tls_may_be_overheard() {
-        let heard = |text: &str| may_be_overheard(&text.parse().unwrap());
-        assert!(heard("postgres://app@db.example:5432/shop"));
-        assert!(heard("postgres://app@10.0.0.7/shop?sslmode=allow"));
+    fn remote_server_without_required_tls_may_be_unencrypted() {
+        let unencrypted = |text: &str| may_be_unencrypted(&text.parse().unwrap());
+        assert!(unencrypted("postgres://app@db.example:5432/shop"));
+        assert!(unencrypted("postgres://app@10.0.0.7/shop?sslmode=allow"));
         for text in [
             "postgres://app@localhost/shop",
             "postgres://app@127.0.0.1/shop",
             "postgres://app@db.example/shop?sslmode=require",
             "postgres://app@db.example/shop?sslmode=verify-full",
         ] {
-            assert!(!heard(text), "{text}");
+            assert!(!unencrypted(text), "{text}");
         }
     }
 }

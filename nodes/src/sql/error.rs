@@ -1,65 +1,70 @@
-//! Failures of databases in Kailash's terms. No message shows a connection string or a parameter that is not part of the
-//! database's own message.
+//! Converts database failures to Kailash errors.
+//!
+//! No message contains a connection string. A parameter appears only if the database's own message quotes it.
 
 use std::time::Duration;
 
 use kailash_core::{Error, ErrorKind, Result, Retry, Text};
 
-/// A failure at a connection.
-pub(super) struct Failure {
-    /// What went wrong.
+/// A failed operation on a connection.
+pub(super) struct SqlFailure {
+    /// The error to report.
     pub(super) error: Error,
-    /// Whether the connection is still good.
+    /// Whether the connection is still usable.
     pub(super) usable: bool,
-    /// Whether what is remembered of a statement may be out of date. Then nothing was done.
+    /// Whether a cached prepared statement may be out of date. In that case the statement had no effect.
     pub(super) stale: bool,
-    /// The SQLSTATE, if a server of PostgreSQL reported it.
-    pub(super) state: Option<Text>,
+    /// The SQLSTATE, if a PostgreSQL server reported one.
+    pub(super) sqlstate: Option<Text>,
 }
 
-impl Failure {
+impl SqlFailure {
     /// Whether the server temporarily rejects writes, as a former primary does after a failover.
-    pub(super) fn is_of_read_only_server(&self) -> bool {
+    pub(super) fn is_from_read_only_server(&self) -> bool {
         (self.error.kind(), self.error.code()) == (ErrorKind::Unavailable, "sql.read_only")
     }
 }
 
-/// What work at a connection comes to.
-pub(super) type Attempt<T> = Result<T, Failure>;
+/// The result of an operation on a connection.
+pub(super) type SqlResult<T> = Result<T, SqlFailure>;
 
-impl From<Error> for Failure {
+impl From<Error> for SqlFailure {
     fn from(error: Error) -> Self {
-        Self { error, usable: false, stale: false, state: None }
+        Self { error, usable: false, stale: false, sqlstate: None }
     }
 }
 
-/// A connection that could not be made.
-pub(super) fn connecting(error: sqlx::Error, database: impl FnOnce(&sqlx::Error) -> Option<Error>) -> Error {
-    if let Some(known) = database(&error) {
-        return known;
+/// Converts an error from opening a connection. `database` translates the errors that the database reports.
+pub(super) fn from_connect(
+    error: sqlx::Error,
+    database: impl FnOnce(&sqlx::Error) -> Option<Error>,
+) -> Error {
+    if let Some(translated) = database(&error) {
+        return translated;
     }
     match error {
         sqlx::Error::Tls(cause) => {
-            Error::new(ErrorKind::Unavailable, "sql.tls", format!("no secure connection: {cause}"))
+            Error::new(ErrorKind::Unavailable, "sql.tls", format!("TLS connection failed: {cause}"))
                 .with_retry(Retry::Never)
-                .with_hint("is the server's certificate valid, and its authority known?")
+                .with_hint("check that the server's certificate is valid and its CA is trusted")
         }
-        sqlx::Error::Configuration(_) => address(),
+        sqlx::Error::Configuration(_) => invalid_address(),
         other => {
             Error::new(ErrorKind::Unavailable, "sql.connect", format!("cannot connect: {}", cause(&other)))
         }
     }
 }
 
-/// An address that the driver does not take; it may hold a password, so neither it nor the driver's message is shown.
-pub(super) fn address() -> Error {
-    Error::invalid("sql.address", "the address of the database cannot be read").with_hint(
-        "write postgres://USER:PASSWORD@HOST:PORT/DATABASE, with %XX for signs like @ and / in a part",
+/// Returns the error for an address that the driver rejects. It omits the address and the driver's message, which may
+/// contain a password.
+pub(super) fn invalid_address() -> Error {
+    Error::invalid("sql.address", "cannot parse the database address").with_hint(
+        "use postgres://USER:PASSWORD@HOST:PORT/DATABASE, and percent-encode characters such as @ and / within a part",
     )
 }
 
-/// An exchange that broke off, or one that the driver cannot carry on.
-pub(super) fn broken(error: &sqlx::Error) -> Error {
+/// Converts an I/O error or an error of the driver itself.
+pub(super) fn from_driver(error: &sqlx::Error) -> Error {
     match error {
         sqlx::Error::Protocol(_)
         | sqlx::Error::Encode(_)
@@ -67,10 +72,10 @@ pub(super) fn broken(error: &sqlx::Error) -> Error {
         | sqlx::Error::ColumnDecode { .. }
         | sqlx::Error::TypeNotFound { .. }
         | sqlx::Error::InvalidArgument(_) => {
-            Error::invalid("sql.driver", format!("the driver of the database refused: {error}"))
+            Error::invalid("sql.driver", format!("the database driver failed: {error}"))
         }
         _ => {
-            Error::new(ErrorKind::Unavailable, "sql.io", format!("the exchange broke off: {}", cause(error)))
+            Error::new(ErrorKind::Unavailable, "sql.io", format!("the connection was lost: {}", cause(error)))
         }
     }
 }
@@ -82,10 +87,10 @@ fn cause(error: &sqlx::Error) -> String {
     }
 }
 
-/// No connection in time: the server does not answer, or all connections are in use.
-pub(super) fn no_connection(limit: Duration, busy: bool) -> Error {
+/// Returns the error for a connection timeout: the server does not respond, or all connections are in use.
+pub(super) fn connect_timeout(limit: Duration, busy: bool) -> Error {
     let message = if busy {
-        format!("no connection of the pool came free within {limit:?}")
+        format!("no connection of the pool became free within {limit:?}")
     } else {
         format!("no connection within {limit:?}")
     };
@@ -93,49 +98,49 @@ pub(super) fn no_connection(limit: Duration, busy: bool) -> Error {
     if busy { error.with_hint("raise `pool_size` or `timeout_s`") } else { error }
 }
 
-/// The time limit of a statement passed.
+/// Returns the error for a statement timeout.
 pub(super) fn timeout(limit: Duration) -> Error {
-    Error::new(ErrorKind::Timeout, "sql.timeout", format!("the database did not answer within {limit:?}"))
+    Error::new(ErrorKind::Timeout, "sql.timeout", format!("the database did not respond within {limit:?}"))
         .with_hint("raise `timeout_s`, or make the query faster")
 }
 
-/// `error` of work that may not be repeated blindly: it may have been carried out.
+/// Disables the retry of an I/O error or timeout, because the write may have been applied.
 pub(super) fn in_doubt(error: Error) -> Error {
     match error.code() {
         "sql.io" | "sql.timeout" => error.with_retry(Retry::Never).with_hint(
-            "it may have been carried out; a node with `read_only` or `on_conflict: update` may be repeated",
+            "the write may have been applied; a node with `read_only` or `on_conflict: update` is safe to retry",
         ),
         _ => error,
     }
 }
 
-/// `error` of a result that could not be taken. If the statement also changes rows, it was carried out all the same.
-pub(super) fn unread(error: Error, may_change: bool) -> Error {
+/// Annotates an error from reading a result. If the statement also changes rows, those changes may have been applied.
+pub(super) fn result_error(error: Error, may_change: bool) -> Error {
     if !may_change {
         return error;
     }
-    let message = format!("{}; what the statement changes may have been carried out", error.message());
-    let mut told = Error::new(error.kind(), error.code().to_owned(), message).with_retry(Retry::Never);
-    if let Some(place) = error.place() {
-        told = told.at(place);
+    let message = format!("{}; the changes of the statement may have been applied", error.message());
+    let mut annotated = Error::new(error.kind(), error.code().to_owned(), message).with_retry(Retry::Never);
+    if let Some(location) = error.place() {
+        annotated = annotated.at(location);
     }
     match error.hint() {
-        Some(hint) => told.with_hint(hint),
-        None => told,
+        Some(hint) => annotated.with_hint(hint),
+        None => annotated,
     }
 }
 
-/// A database that is busy with somebody else: nothing was changed.
+/// Returns the error for a conflict with another transaction. Nothing was changed.
 pub(super) fn busy(message: String) -> Error {
     Error::new(ErrorKind::Unavailable, "sql.busy", message)
 }
 
-/// A constraint that the data would break.
+/// Returns the error for a constraint violation.
 pub(super) fn constraint(message: String) -> Error {
     Error::new(ErrorKind::Conflict, "sql.constraint", message)
 }
 
-/// Something that the database's user, or a node that only reads, may not do.
+/// Returns the error for an operation that the database user or a read-only node may not perform.
 pub(super) fn denied(code: &'static str, message: String) -> Error {
     Error::new(ErrorKind::Denied, code, message)
 }

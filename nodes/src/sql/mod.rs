@@ -1,4 +1,4 @@
-//! Nodes that speak SQL, with SQLite and PostgreSQL.
+//! SQL nodes for SQLite and PostgreSQL: `SQLDatabase`, `AsyncSQLDatabase` and `SQLBulkUpsert`.
 
 mod address;
 mod async_database;
@@ -7,10 +7,10 @@ mod confinement;
 mod connection;
 mod database;
 mod error;
-mod flow;
 mod pool;
-mod pools;
+mod pool_registry;
 mod postgres;
+mod row_batcher;
 mod sdk_config;
 mod sdk_rows;
 mod session;
@@ -28,12 +28,12 @@ pub use bulk_upsert::{OnConflict, SqlBulkUpsert, TransactionScope};
 pub(crate) use confinement::check_configured;
 pub use database::{ResultFormat, SqlDatabase};
 use kailash_core::{Registry, Result};
-pub use pools::SqlPools;
+pub use pool_registry::SqlPools;
 
-/// Adds the types of this family.
+/// Registers the SQL node types.
 ///
 /// # Errors
-/// A name that is taken.
+/// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<SqlDatabase>()?;
     registry.register::<AsyncSqlDatabase>()?;

@@ -1,7 +1,9 @@
-//! The connections to one database: bounded in number, kept for a minute, closed when work at one of them is given up.
+//! A bounded connection pool for one database.
 //!
-//! The pool of the driver would not do: it tries a refused connection until its time limit and then hides the cause, gives
-//! a connection back whose statement still runs, and lives and dies with one executor, while a host may use several.
+//! Idle connections close after a minute, and a connection closes when its operation is cancelled.
+//!
+//! The driver's pool is not suitable. It retries a refused connection until its timeout and then hides the cause. It
+//! reuses a connection whose statement still runs. It is also bound to one executor, while a host may use several.
 
 use std::{
     sync::{
@@ -19,40 +21,40 @@ use tokio::{
 };
 
 use super::{
-    connection::{Connection, Target},
-    error::{Failure, no_connection},
+    connection::{DatabaseTarget, SqlConnection},
+    error::{SqlFailure, connect_timeout},
 };
 
-/// How long a connection that nobody uses is kept.
-const IDLE: Duration = Duration::from_secs(60);
-/// How long the server may take to answer over a connection that was idle, at most.
-const PING: Duration = Duration::from_secs(2);
-/// How long a connection may take that is made before anybody needs it.
-const AHEAD: Duration = Duration::from_secs(5);
+/// How long an unused connection stays open.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The maximum time for a ping over an idle connection.
+const PING_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout for opening a connection during warm-up.
+const WARMUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The connections to one database.
-pub(super) struct Pool {
+pub(super) struct ConnectionPool {
     /// The database.
-    pub(super) target: Target,
+    pub(super) target: DatabaseTarget,
     permits: Arc<Semaphore>,
-    idle: Mutex<Vec<Idle>>,
-    /// What keeps a database in memory alive.
-    anchor: OnceCell<Connection>,
+    idle: Mutex<Vec<IdleConnection>>,
+    /// An extra connection that keeps an in-memory database alive.
+    anchor: OnceCell<SqlConnection>,
     sweeping: AtomicBool,
 }
 
-struct Idle {
-    connection: Connection,
+struct IdleConnection {
+    connection: SqlConnection,
     since: Instant,
-    /// The executor that watches over its socket.
+    /// The executor that polls its socket.
     executor: Id,
 }
 
-impl Pool {
-    /// A pool of `size` connections at most, none of them made yet.
-    pub(super) fn new(target: Target, size: usize) -> Self {
-        // A database in memory has one connection, and so no locks between its tables to trip over.
-        let size = if matches!(target, Target::Sqlite { memory: true, .. }) { 1 } else { size };
+impl ConnectionPool {
+    /// Creates an empty pool of at most `size` connections.
+    pub(super) fn new(target: DatabaseTarget, size: usize) -> Self {
+        // An in-memory database uses one connection, which avoids table lock conflicts.
+        let size = if matches!(target, DatabaseTarget::Sqlite { memory: true, .. }) { 1 } else { size };
         Self {
             target,
             permits: Arc::new(Semaphore::new(size)),
@@ -62,45 +64,45 @@ impl Pool {
         }
     }
 
-    /// A connection for one piece of work, within `limit`.
+    /// Returns a connection for one operation, waiting at most `limit`.
     ///
     /// # Errors
     /// Kind `Unavailable`, code `sql.connect`, among others.
-    pub(super) async fn lease(self: &Arc<Self>, limit: Duration) -> Result<Lease> {
-        let until = Instant::now() + limit;
-        let at = |error: Error| self.target.at(error);
-        let permit = timeout_at(until, Arc::clone(&self.permits).acquire_owned()).await;
-        let permit = permit.map_err(|_| at(no_connection(limit, true)))?;
-        let permit = permit.map_err(|_| Error::internal("a pool of connections was closed"))?;
-        let connection = timeout_at(until, self.connection(PING.min(limit / 4))).await;
-        let connection = connection.map_err(|_| at(no_connection(limit, false)))??;
-        Ok(Lease { connection, pool: Arc::clone(self), _permit: permit })
+    pub(super) async fn acquire(self: &Arc<Self>, limit: Duration) -> Result<PooledConnection> {
+        let deadline = Instant::now() + limit;
+        let locate = |error: Error| self.target.locate(error);
+        let permit = timeout_at(deadline, Arc::clone(&self.permits).acquire_owned()).await;
+        let permit = permit.map_err(|_| locate(connect_timeout(limit, true)))?;
+        let permit = permit.map_err(|_| Error::internal("a connection pool was closed"))?;
+        let connection = timeout_at(deadline, self.connection(PING_TIMEOUT.min(limit / 4))).await;
+        let connection = connection.map_err(|_| locate(connect_timeout(limit, false)))??;
+        Ok(PooledConnection { connection, pool: Arc::clone(self), _permit: permit })
     }
 
-    /// Has a connection open for the next piece of work. A new file is left to the first statement.
+    /// Opens a connection ahead of the next operation. It does not create a missing file; the first statement does.
     ///
     /// # Errors
-    /// As [`Pool::lease`]; a file that is not there.
+    /// The same as [`ConnectionPool::acquire`]; also fails for a missing file.
     pub(super) async fn warm(self: &Arc<Self>, cx: &Context) -> Result<()> {
         if let Some(file) = self.target.file() {
             let file = file.to_owned();
-            let found = move || file.metadata().map(drop).map_err(|error| Error::io(&file, error));
-            cx.blocking(found).await?;
+            let check_exists = move || file.metadata().map(drop).map_err(|error| Error::io(&file, error));
+            cx.blocking(check_exists).await?;
         }
-        // Where all are in use, they are open.
+        // If all connections are in use, they are already open.
         if self.permits.available_permits() > 0 {
-            self.lease(AHEAD).await?.release();
+            self.acquire(WARMUP_TIMEOUT).await?.release();
         }
         Ok(())
     }
 
-    /// Whether its data is gone when it is dropped.
-    pub(super) fn is_kept(&self) -> bool {
+    /// Returns whether dropping the pool would lose an in-memory database.
+    pub(super) fn holds_memory_database(&self) -> bool {
         self.anchor.initialized()
     }
 
-    async fn connection(&self, ping: Duration) -> Result<Connection> {
-        if matches!(self.target, Target::Sqlite { memory: true, .. }) {
+    async fn connection(&self, ping: Duration) -> Result<SqlConnection> {
+        if matches!(self.target, DatabaseTarget::Sqlite { memory: true, .. }) {
             self.anchor.get_or_try_init(|| self.target.connect()).await?;
         }
         while let Some(mut connection) = self.pop() {
@@ -108,53 +110,53 @@ impl Pool {
             match alive {
                 Ok(true) => return Ok(connection),
                 Ok(false) => {}
-                // Whatever is in the way of this one is in the way of the others.
+                // Whatever blocks this connection blocks the other idle ones too.
                 Err(_) => self.idle().clear(),
             }
         }
         self.target.connect().await
     }
 
-    /// The connection that was used last.
-    fn pop(&self) -> Option<Connection> {
-        let here = Handle::current().id();
+    /// Removes and returns the most recently used connection that this executor can use.
+    fn pop(&self) -> Option<SqlConnection> {
+        let current = Handle::current().id();
         let mut idle = self.idle();
-        idle.retain(|idle| idle.since.elapsed() < IDLE);
-        let at = idle
-            .iter()
-            .rposition(|idle| idle.executor == here || matches!(idle.connection, Connection::Sqlite(_)))?;
-        Some(idle.remove(at).connection)
+        idle.retain(|idle| idle.since.elapsed() < IDLE_TIMEOUT);
+        let index = idle.iter().rposition(|idle| {
+            idle.executor == current || matches!(idle.connection, SqlConnection::Sqlite(_))
+        })?;
+        Some(idle.remove(index).connection)
     }
 
-    fn put(self: &Arc<Self>, connection: Connection) {
+    fn put(self: &Arc<Self>, connection: SqlConnection) {
         let executor = Handle::current().id();
-        self.idle().push(Idle { connection, since: Instant::now(), executor });
+        self.idle().push(IdleConnection { connection, since: Instant::now(), executor });
         if !self.sweeping.swap(true, Ordering::AcqRel) {
-            tokio::spawn(Sweep(Arc::downgrade(self)).run());
+            tokio::spawn(IdleSweeper(Arc::downgrade(self)).run());
         }
     }
 
-    fn idle(&self) -> MutexGuard<'_, Vec<Idle>> {
+    fn idle(&self) -> MutexGuard<'_, Vec<IdleConnection>> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Closes connections that nobody used for a while, as long as there are any.
-struct Sweep(Weak<Pool>);
+/// A task that closes expired idle connections, and ends when no idle connection remains.
+struct IdleSweeper(Weak<ConnectionPool>);
 
-impl Sweep {
+impl IdleSweeper {
     async fn run(self) {
-        while let Some(next) = self.next() {
+        while let Some(next) = self.sweep() {
             sleep_until(next).await;
         }
     }
 
-    /// Closes what is old enough; when the next one will be.
-    fn next(&self) -> Option<Instant> {
+    /// Closes the expired connections, and returns when the next one expires.
+    fn sweep(&self) -> Option<Instant> {
         let pool = self.0.upgrade()?;
         let mut idle = pool.idle();
-        idle.retain(|idle| idle.since.elapsed() < IDLE);
-        let next = idle.iter().map(|idle| idle.since + IDLE).min();
+        idle.retain(|idle| idle.since.elapsed() < IDLE_TIMEOUT);
+        let next = idle.iter().map(|idle| idle.since + IDLE_TIMEOUT).min();
         if next.is_none() {
             pool.sweeping.store(false, Ordering::Release);
         }
@@ -162,8 +164,8 @@ impl Sweep {
     }
 }
 
-impl Drop for Sweep {
-    /// The executor may end before its work does.
+impl Drop for IdleSweeper {
+    /// The executor may shut down before the task finishes.
     fn drop(&mut self) {
         if let Some(pool) = self.0.upgrade() {
             pool.sweeping.store(false, Ordering::Release);
@@ -171,23 +173,23 @@ impl Drop for Sweep {
     }
 }
 
-/// A connection for one piece of work. Unless it is released it is closed, and with it whatever still runs there.
-pub(super) struct Lease {
+/// A connection for one operation. Dropping it without `release` closes it and cancels its running statement.
+pub(super) struct PooledConnection {
     /// The connection.
-    pub(super) connection: Connection,
-    pool: Arc<Pool>,
+    pub(super) connection: SqlConnection,
+    pool: Arc<ConnectionPool>,
     _permit: OwnedSemaphorePermit,
 }
 
-impl Lease {
-    /// Gives the connection back for others.
+impl PooledConnection {
+    /// Returns the connection to the pool.
     pub(super) fn release(self) {
         self.pool.put(self.connection);
     }
 
     /// Closes the idle connections of the pool if `failure` shows that they lead to a read-only server.
-    pub(super) fn note(&self, failure: &Failure) {
-        if failure.is_of_read_only_server() {
+    pub(super) fn report_failure(&self, failure: &SqlFailure) {
+        if failure.is_from_read_only_server() {
             self.pool.idle().clear();
         }
     }

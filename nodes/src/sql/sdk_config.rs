@@ -1,10 +1,10 @@
-//! What the Kailash SDK for Python calls the parameters of databases.
+//! Maps the database node parameters of the Kailash SDK for Python to this crate's configs.
 
 use kailash_core::{Map, Value, import::SdkNode};
 
-/// `SQLDatabaseNode`.
+/// Returns the mapping for `SQLDatabaseNode`.
 pub(super) fn database() -> SdkNode {
-    let locking = "a statement can compare the version itself, and `row_count` says whether it changed a row";
+    let locking = "compare the version in the statement; `row_count` shows whether it changed a row";
     SdkNode::new()
         .without_effect(&[
             "max_overflow",
@@ -20,27 +20,29 @@ pub(super) fn database() -> SdkNode {
         ])
         .only("optimistic_locking", false, locking)
         .only("user_context", Value::Null, "the host decides who may run a workflow")
-        .only("connect_args", Map::new(), "options of a server stand in the connection string")
+        .only("connect_args", Map::new(), "put server options in the connection string")
         .set("outputs", "sdk")
         .rewrite(|config| {
             let format = config.get("result_format").and_then(Value::as_str).map(str::to_owned);
             match format.as_deref() {
                 None | Some("dict" | "list") => {}
-                // Rows as the SDK's driver has them are lists, too.
+                // The raw rows of the SDK's driver are lists too.
                 Some("raw") => config.set("result_format", "list"),
                 Some(other) => {
-                    config.warn("result_format", format!("`{other}` is not known: rows become maps"));
+                    config.warn(
+                        "result_format",
+                        format!("unknown format `{other}`: rows are returned as maps"),
+                    );
                     config.take("result_format");
                 }
             }
         })
 }
 
-/// `AsyncSQLDatabaseNode`.
+/// Returns the mapping for `AsyncSQLDatabaseNode`.
 pub(super) fn async_database() -> SdkNode {
-    let locking =
-        "a statement can compare the version itself, and `rows_affected` says whether it changed a row";
-    let password = "give `connection_string` as `env:NAME` or `file:PATH`";
+    let locking = "compare the version in the statement; `rows_affected` shows whether it changed a row";
+    let password = "set `connection_string` to `env:NAME` or `file:PATH`";
     SdkNode::new()
         .without_effect(&[
             "pool_size",
@@ -64,10 +66,10 @@ pub(super) fn async_database() -> SdkNode {
         .only_of(
             "transaction_mode",
             ["auto".into(), "none".into()],
-            "each statement is a transaction by itself",
+            "each statement runs in its own transaction",
         )
         .only("user_context", Value::Null, "the host decides who may run a workflow")
-        .only("connection_name", Value::Null, "give `connection_string`")
-        .only("config_file", Value::Null, "give `connection_string`")
+        .only("connection_name", Value::Null, "set `connection_string`")
+        .only("config_file", Value::Null, "set `connection_string`")
         .only("password", Value::Null, password)
 }

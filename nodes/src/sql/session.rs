@@ -1,14 +1,13 @@
-//! Which statements leave something behind in their session: settings, locks, temporary tables, attached files.
+//! Detects statements that change their session: settings, locks, temporary tables, attached files.
 //!
-//! A connection that ran one of them is closed instead of being kept for others. What is taken for one by mistake costs a new
-//! connection and nothing else.
+//! A connection that ran such a statement is closed instead of reused. A false positive costs only a new connection.
 
 use std::ops::Range;
 
-use super::tokens::{Dialect, Token};
+use super::tokens::{SqlDialect, SqlToken};
 
-/// What statements begin with that change the session of PostgreSQL.
-const POSTGRES: [&str; 12] = [
+/// The first keywords of statements that change a PostgreSQL session.
+const POSTGRES_KEYWORDS: [&str; 12] = [
     "set",
     "reset",
     "listen",
@@ -22,45 +21,48 @@ const POSTGRES: [&str; 12] = [
     "do",
     "call",
 ];
-/// What names of functions of PostgreSQL have in them that change the session.
-const FUNCTIONS: [&str; 5] = ["set_config", "pg_advisory", "pg_try_advisory", "setseed", "dblink"];
-/// What statements begin with that change the session of SQLite.
-const SQLITE: [&str; 3] = ["attach", "detach", "pragma"];
+/// Parts of the names of functions that change a PostgreSQL session.
+const POSTGRES_FUNCTIONS: [&str; 5] = ["set_config", "pg_advisory", "pg_try_advisory", "setseed", "dblink"];
+/// The first keywords of statements that change a SQLite session.
+const SQLITE_KEYWORDS: [&str; 3] = ["attach", "detach", "pragma"];
 
-/// Whether `text`, one statement, may leave something behind in its session.
-pub(super) fn changes(text: &str, tokens: &[(Token, Range<usize>)], dialect: Dialect) -> bool {
-    let mut words = tokens.iter().filter(|(token, _)| *token == Token::Word).map(|(_, at)| &text[at.clone()]);
+/// Returns whether the statement `text` may change its session.
+pub(super) fn may_change(text: &str, tokens: &[(SqlToken, Range<usize>)], dialect: SqlDialect) -> bool {
+    let mut words =
+        tokens.iter().filter(|(token, _)| *token == SqlToken::Word).map(|(_, span)| &text[span.clone()]);
     let Some(first) = words.next().map(str::to_ascii_lowercase) else { return false };
     match dialect {
-        Dialect::Sqlite => SQLITE.contains(&first.as_str()) || makes_temporary(&first, text, tokens),
-        Dialect::Postgres => {
-            // Quoted names are looked at too.
+        SqlDialect::Sqlite => {
+            SQLITE_KEYWORDS.contains(&first.as_str()) || creates_temporary(&first, text, tokens)
+        }
+        SqlDialect::Postgres => {
+            // Searching the whole text also covers quoted names.
             let lower = text.to_ascii_lowercase();
-            POSTGRES.contains(&first.as_str())
-                || FUNCTIONS.iter().any(|name| lower.contains(name))
+            POSTGRES_KEYWORDS.contains(&first.as_str())
+                || POSTGRES_FUNCTIONS.iter().any(|name| lower.contains(name))
                 || lower.contains("pg_temp")
-                || makes_temporary(&first, text, tokens)
+                || creates_temporary(&first, text, tokens)
         }
     }
 }
 
-/// Whether it is `CREATE TEMP ..`, or `SELECT .. INTO TEMP ..`.
-fn makes_temporary(first: &str, text: &str, tokens: &[(Token, Range<usize>)]) -> bool {
-    let mut behind_into = false;
-    for (token, at) in tokens {
-        // Behind it are columns.
-        if *token == Token::Open && first == "create" {
+/// Returns whether the statement is `CREATE TEMP ..` or `SELECT .. INTO TEMP ..`.
+fn creates_temporary(first: &str, text: &str, tokens: &[(SqlToken, Range<usize>)]) -> bool {
+    let mut after_into = false;
+    for (token, span) in tokens {
+        // Column definitions follow the parenthesis.
+        if *token == SqlToken::Open && first == "create" {
             return false;
         }
-        if *token != Token::Word {
-            behind_into = false;
+        if *token != SqlToken::Word {
+            after_into = false;
             continue;
         }
-        let word = text[at.clone()].to_ascii_lowercase();
+        let word = text[span.clone()].to_ascii_lowercase();
         match word.as_str() {
-            "temp" | "temporary" if first == "create" || behind_into => return true,
+            "temp" | "temporary" if first == "create" || after_into => return true,
             "local" | "global" => {}
-            word => behind_into = word == "into" && first != "insert",
+            word => after_into = word == "into" && first != "insert",
         }
     }
     false
@@ -71,12 +73,12 @@ mod tests {
     use super::*;
     use crate::sql::tokens::scan;
 
-    fn changed(sql: &str, dialect: Dialect) -> bool {
-        changes(sql, &scan(sql, dialect), dialect)
+    fn changes_session(sql: &str, dialect: SqlDialect) -> bool {
+        may_change(sql, &scan(sql, dialect), dialect)
     }
 
     #[test]
-    fn what_outlives_a_statement_is_found() {
+    fn session_changes_are_detected() {
         for sql in [
             "SET search_path = other",
             "/* first */ listen orders",
@@ -87,22 +89,25 @@ mod tests {
             "SELECT 1 AS a INTO LOCAL TEMP t",
             "DO $$ BEGIN SET search_path = other; END $$",
         ] {
-            assert!(changed(sql, Dialect::Postgres), "{sql}");
+            assert!(changes_session(sql, SqlDialect::Postgres), "{sql}");
         }
         for sql in ["pragma foreign_keys = on", "ATTACH 'a.db' AS a", "CREATE TABLE temp.t (id)"] {
-            assert!(changed(sql, Dialect::Sqlite), "{sql}");
+            assert!(changes_session(sql, SqlDialect::Sqlite), "{sql}");
         }
     }
 
     #[test]
-    fn what_ends_with_its_statement_is_not() {
+    fn ordinary_statements_do_not_change_the_session() {
         for sql in [
             "UPDATE t SET temp = 1",
             "SELECT temp FROM sensors",
             "INSERT INTO temp VALUES (1)",
             "CREATE TABLE sensors (temp REAL)",
         ] {
-            assert!(!changed(sql, Dialect::Postgres) && !changed(sql, Dialect::Sqlite), "{sql}");
+            assert!(
+                !changes_session(sql, SqlDialect::Postgres) && !changes_session(sql, SqlDialect::Sqlite),
+                "{sql}"
+            );
         }
     }
 }

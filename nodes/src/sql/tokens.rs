@@ -1,17 +1,17 @@
-//! Finds what may stand for a parameter in a text of SQL, and nothing inside of strings, comments and quoted names.
+//! A SQL scanner that finds placeholders and keywords outside strings, comments and quoted names.
 
 use std::ops::Range;
 
-/// A database's way of writing SQL.
+/// The SQL dialect of a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Dialect {
+pub(super) enum SqlDialect {
     Sqlite,
     Postgres,
 }
 
-impl Dialect {
-    /// How many parameters one statement may have.
-    pub(super) fn most_parameters(self) -> usize {
+impl SqlDialect {
+    /// Returns the maximum number of parameters in one statement.
+    pub(super) fn max_parameters(self) -> usize {
         match self {
             Self::Sqlite => 32_766,
             Self::Postgres => 65_535,
@@ -19,9 +19,9 @@ impl Dialect {
     }
 }
 
-/// A part of a statement that somebody may have to look at.
+/// A token of a SQL statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Token {
+pub(super) enum SqlToken {
     /// A bare word: a keyword or a name.
     Word,
     /// `?`
@@ -36,101 +36,101 @@ pub(super) enum Token {
     Open,
     /// `)`
     Close,
-    /// Anything else that is no white space and no comment.
+    /// Anything else except white space and comments.
     Other,
 }
 
-/// The tokens of `sql` with their places in bytes.
-pub(super) fn scan(sql: &str, dialect: Dialect) -> Vec<(Token, Range<usize>)> {
-    let mut scanner = Scanner { sql: sql.as_bytes(), at: 0, dialect, glued: false };
+/// Returns the tokens of `sql` with their byte ranges.
+pub(super) fn scan(sql: &str, dialect: SqlDialect) -> Vec<(SqlToken, Range<usize>)> {
+    let mut scanner = SqlScanner { sql: sql.as_bytes(), position: 0, dialect, after_operand: false };
     let mut tokens = Vec::new();
-    while scanner.at < sql.len() {
-        let start = scanner.at;
+    while scanner.position < sql.len() {
+        let start = scanner.position;
         if let Some(token) = scanner.token() {
-            tokens.push((token, start..scanner.at));
+            tokens.push((token, start..scanner.position));
         }
     }
     tokens
 }
 
-struct Scanner<'a> {
+struct SqlScanner<'a> {
     sql: &'a [u8],
-    at: usize,
-    dialect: Dialect,
-    /// Whether a value or a name ends right here, so that a colon is that of a slice: `a[1:n]`.
-    glued: bool,
+    position: usize,
+    dialect: SqlDialect,
+    /// Whether a value or a name ends directly before this position, so that a colon belongs to a slice: `a[1:n]`.
+    after_operand: bool,
 }
 
-impl Scanner<'_> {
+impl SqlScanner<'_> {
     fn peek(&self, ahead: usize) -> u8 {
-        self.sql.get(self.at + ahead).copied().unwrap_or(0)
+        self.sql.get(self.position + ahead).copied().unwrap_or(0)
     }
 
-    fn token(&mut self) -> Option<Token> {
-        let glued = std::mem::replace(&mut self.glued, false);
+    fn token(&mut self) -> Option<SqlToken> {
+        let after_operand = std::mem::replace(&mut self.after_operand, false);
         let first = self.peek(0);
         match (first, self.peek(1)) {
             (b'-', b'-') => self.skip_line(),
             (b'/', b'*') => self.skip_comment(),
-            _ if first.is_ascii_whitespace() => self.at += 1,
-            _ => return Some(self.visible(first, glued)),
+            _ if first.is_ascii_whitespace() => self.position += 1,
+            _ => return Some(self.significant_token(first, after_operand)),
         }
         None
     }
 
-    fn visible(&mut self, first: u8, glued: bool) -> Token {
-        let postgres = self.dialect == Dialect::Postgres;
-        self.glued = true;
+    fn significant_token(&mut self, first: u8, after_operand: bool) -> SqlToken {
+        let postgres = self.dialect == SqlDialect::Postgres;
+        self.after_operand = true;
         match first {
             b'\'' => self.quoted(b'\'', false),
             b'"' => self.quoted(b'"', false),
             b'`' if !postgres => self.quoted(b'`', false),
             b'[' if !postgres => self.quoted(b']', false),
             b'e' | b'E' if postgres && self.peek(1) == b'\'' => {
-                self.at += 1;
+                self.position += 1;
                 self.quoted(b'\'', true)
             }
-            b'$' if postgres && !glued && self.dollar_quoted() => Token::Other,
+            b'$' if postgres && !after_operand && self.dollar_quoted() => SqlToken::Other,
             b'$' | b'?' if self.peek(1).is_ascii_digit() => {
-                self.at += 1;
-                Token::Numbered(self.number())
+                self.position += 1;
+                SqlToken::Numbered(self.number())
             }
-            b'?' => self.single(Token::Question),
+            b'?' => self.single(SqlToken::Question),
             b':' if self.peek(1) == b':' => {
-                self.at += 2;
-                self.glued = false;
-                Token::Other
+                self.position += 2;
+                self.after_operand = false;
+                SqlToken::Other
             }
-            b':' if !glued && begins_word(self.peek(1)) => {
-                self.at += 1;
+            b':' if !after_operand && starts_word(self.peek(1)) => {
+                self.position += 1;
                 self.word();
-                Token::Named
+                SqlToken::Named
             }
-            b';' => self.loose(Token::Semicolon),
-            b'(' => self.loose(Token::Open),
-            b')' => self.single(Token::Close),
-            b']' => self.single(Token::Other),
-            _ if begins_word(first) || first.is_ascii_digit() => {
+            b';' => self.separator(SqlToken::Semicolon),
+            b'(' => self.separator(SqlToken::Open),
+            b')' => self.single(SqlToken::Close),
+            b']' => self.single(SqlToken::Other),
+            _ if starts_word(first) || first.is_ascii_digit() => {
                 self.word();
-                Token::Word
+                SqlToken::Word
             }
-            _ => self.loose(Token::Other),
+            _ => self.separator(SqlToken::Other),
         }
     }
 
-    fn single(&mut self, token: Token) -> Token {
-        self.at += 1;
+    fn single(&mut self, token: SqlToken) -> SqlToken {
+        self.position += 1;
         token
     }
 
-    fn loose(&mut self, token: Token) -> Token {
-        self.glued = false;
+    fn separator(&mut self, token: SqlToken) -> SqlToken {
+        self.after_operand = false;
         self.single(token)
     }
 
     fn word(&mut self) {
         while continues_word(self.peek(0)) {
-            self.at += 1;
+            self.position += 1;
         }
     }
 
@@ -138,76 +138,76 @@ impl Scanner<'_> {
         let mut number = 0_usize;
         while self.peek(0).is_ascii_digit() {
             number = number.saturating_mul(10).saturating_add(usize::from(self.peek(0) - b'0'));
-            self.at += 1;
+            self.position += 1;
         }
         number
     }
 
-    /// Something between quotes; a doubled quote is part of it.
-    fn quoted(&mut self, end: u8, backslashes: bool) -> Token {
-        self.at += 1;
-        while self.at < self.sql.len() {
+    /// Skips a quoted string or name. A doubled quote does not end it.
+    fn quoted(&mut self, end: u8, backslashes: bool) -> SqlToken {
+        self.position += 1;
+        while self.position < self.sql.len() {
             let byte = self.peek(0);
-            self.at += 1;
+            self.position += 1;
             if backslashes && byte == b'\\' {
-                self.at += 1;
+                self.position += 1;
             } else if byte == end {
                 if self.peek(0) != end {
                     break;
                 }
-                self.at += 1;
+                self.position += 1;
             }
         }
-        self.at = self.at.min(self.sql.len());
-        Token::Other
+        self.position = self.position.min(self.sql.len());
+        SqlToken::Other
     }
 
-    /// A string between `$tag$` and `$tag$`, if one begins here.
+    /// Skips a string between `$tag$` and `$tag$`, and returns whether one starts here.
     fn dollar_quoted(&mut self) -> bool {
-        let rest = &self.sql[self.at..];
+        let rest = &self.sql[self.position..];
         let tag = 1 + rest[1..].iter().take_while(|byte| continues_word(**byte) && **byte != b'$').count();
         if rest.get(tag) != Some(&b'$') || rest[1].is_ascii_digit() {
             return false;
         }
         let (mark, body) = rest.split_at(tag + 1);
         let length = body.windows(mark.len()).position(|window| window == mark);
-        self.at += mark.len() + length.map_or(body.len(), |length| length + mark.len());
+        self.position += mark.len() + length.map_or(body.len(), |length| length + mark.len());
         true
     }
 
     fn skip_line(&mut self) {
-        while self.at < self.sql.len() && self.peek(0) != b'\n' {
-            self.at += 1;
+        while self.position < self.sql.len() && self.peek(0) != b'\n' {
+            self.position += 1;
         }
     }
 
-    /// A comment; those of PostgreSQL stand in each other.
+    /// Skips a block comment. PostgreSQL comments nest.
     fn skip_comment(&mut self) {
         let mut depth = 0_usize;
-        while self.at < self.sql.len() {
+        while self.position < self.sql.len() {
             match (self.peek(0), self.peek(1)) {
-                (b'/', b'*') if depth == 0 || self.dialect == Dialect::Postgres => depth += 1,
+                (b'/', b'*') if depth == 0 || self.dialect == SqlDialect::Postgres => depth += 1,
                 (b'*', b'/') => depth -= 1,
                 _ => {
-                    self.at += 1;
+                    self.position += 1;
                     continue;
                 }
             }
-            self.at += 2;
+            self.position += 2;
             if depth == 0 {
                 break;
             }
         }
-        self.at = self.at.min(self.sql.len());
+        self.position = self.position.min(self.sql.len());
     }
 }
 
-fn begins_word(byte: u8) -> bool {
+fn starts_word(byte: u8) -> bool {
     byte.is_ascii_alphabetic() || byte == b'_' || byte >= 0x80
 }
 
 fn continues_word(byte: u8) -> bool {
-    begins_word(byte) || byte.is_ascii_digit() || byte == b'$'
+    starts_word(byte) || byte.is_ascii_digit() || byte == b'$'
 }
 
 #[cfg(test)]
@@ -216,22 +216,22 @@ mod tests {
 
     use super::*;
 
-    /// The placeholders of `sql` as they stand there.
-    fn found(sql: &str, dialect: Dialect) -> Vec<&str> {
+    /// Returns the text of each placeholder in `sql`.
+    fn placeholders(sql: &str, dialect: SqlDialect) -> Vec<&str> {
         let is_placeholder =
-            |token: &Token| matches!(token, Token::Question | Token::Numbered(_) | Token::Named);
+            |token: &SqlToken| matches!(token, SqlToken::Question | SqlToken::Numbered(_) | SqlToken::Named);
         scan(sql, dialect)
             .into_iter()
             .filter(|(token, _)| is_placeholder(token))
-            .map(|(_, at)| &sql[at])
+            .map(|(_, span)| &sql[span])
             .collect()
     }
 
     #[test]
     fn placeholders_are_found_in_every_style() {
-        for dialect in [Dialect::Sqlite, Dialect::Postgres] {
+        for dialect in [SqlDialect::Sqlite, SqlDialect::Postgres] {
             let sql = "select ?, $2, ?3, :name, (:a_1),:b from t where x=:c";
-            assert_eq!(found(sql, dialect), ["?", "$2", "?3", ":name", ":a_1", ":b", ":c"]);
+            assert_eq!(placeholders(sql, dialect), ["?", "$2", "?3", ":name", ":a_1", ":b", ":c"]);
         }
     }
 
@@ -245,8 +245,8 @@ mod tests {
             "select /* open ? :a",
         ];
         for sql in both {
-            assert!(found(sql, Dialect::Sqlite).is_empty(), "{sql}");
-            assert!(found(sql, Dialect::Postgres).is_empty(), "{sql}");
+            assert!(placeholders(sql, SqlDialect::Sqlite).is_empty(), "{sql}");
+            assert!(placeholders(sql, SqlDialect::Postgres).is_empty(), "{sql}");
         }
         for sql in [
             "select $$ ? :a $1 $$, $f$ ? $$ :b $f$",
@@ -254,26 +254,26 @@ mod tests {
             "select /* /* ? */ :a */ 1",
             "select a::int, b[1:n], c[2:3], foo$1",
         ] {
-            assert!(found(sql, Dialect::Postgres).is_empty(), "{sql}");
+            assert!(placeholders(sql, SqlDialect::Postgres).is_empty(), "{sql}");
         }
         for sql in ["select `? :a`", "select [? :a]"] {
-            assert!(found(sql, Dialect::Sqlite).is_empty(), "{sql}");
+            assert!(placeholders(sql, SqlDialect::Sqlite).is_empty(), "{sql}");
         }
     }
 
     #[test]
-    fn what_follows_a_string_is_found() {
-        assert_eq!(found("select '\\', ?", Dialect::Postgres), ["?"]);
-        assert_eq!(found("select e'\\'', ?", Dialect::Postgres), ["?"]);
-        assert_eq!(found("select /* /* */ ? */ 1", Dialect::Sqlite), ["?"]);
-        assert_eq!(found("select a[:n], x::int, $1::date", Dialect::Postgres), [":n", "$1"]);
-        assert_eq!(found("select $a, $1", Dialect::Postgres), ["$1"]);
+    fn placeholders_after_strings_and_comments_are_found() {
+        assert_eq!(placeholders("select '\\', ?", SqlDialect::Postgres), ["?"]);
+        assert_eq!(placeholders("select e'\\'', ?", SqlDialect::Postgres), ["?"]);
+        assert_eq!(placeholders("select /* /* */ ? */ 1", SqlDialect::Sqlite), ["?"]);
+        assert_eq!(placeholders("select a[:n], x::int, $1::date", SqlDialect::Postgres), [":n", "$1"]);
+        assert_eq!(placeholders("select $a, $1", SqlDialect::Postgres), ["$1"]);
     }
 
     proptest! {
         #[test]
         fn any_text_is_scanned_to_its_end(sql in "[ -~\n'\"$?:/*é]{0,60}") {
-            for dialect in [Dialect::Sqlite, Dialect::Postgres] {
+            for dialect in [SqlDialect::Sqlite, SqlDialect::Postgres] {
                 let mut end = 0;
                 for (_, at) in scan(&sql, dialect) {
                     prop_assert!(at.start >= end && at.end > at.start && at.end <= sql.len());

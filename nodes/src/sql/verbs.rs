@@ -1,37 +1,39 @@
-//! What a statement does, by its words.
+//! Classifies a SQL statement by its keywords.
 
 use std::ops::Range;
 
 use kailash_core::{Error, Result};
 
-use super::tokens::Token;
+use super::tokens::SqlToken;
 
-/// Refuses what one node cannot carry out as one thing.
-pub(super) fn check_single(text: &str, tokens: &[(Token, Range<usize>)]) -> Result<()> {
+/// Rejects an empty query, transaction control, and more than one statement.
+pub(super) fn check_single(text: &str, tokens: &[(SqlToken, Range<usize>)]) -> Result<()> {
     let words = || words(text, tokens);
-    let Some((first, _)) = tokens.iter().find(|(token, _)| *token != Token::Semicolon) else {
+    let Some((first, _)) = tokens.iter().find(|(token, _)| *token != SqlToken::Semicolon) else {
         return Err(Error::invalid("sql.empty", "the query is empty").at("query"));
     };
-    let begins =
-        |word: &str| *first == Token::Word && words().next().is_some_and(|w| w.eq_ignore_ascii_case(word));
+    let starts_with =
+        |word: &str| *first == SqlToken::Word && words().next().is_some_and(|w| w.eq_ignore_ascii_case(word));
     let control = ["begin", "start", "commit", "end", "rollback", "abort", "savepoint", "release"];
-    if control.into_iter().any(begins) {
+    if control.into_iter().any(starts_with) {
         return Err(Error::invalid("sql.transaction", "a query cannot begin or end a transaction")
             .at("query")
-            .with_hint("each query is a transaction by itself; SQLBulkUpsert writes many rows in one"));
+            .with_hint(
+                "each query runs in its own transaction; use SQLBulkUpsert to write many rows in one",
+            ));
     }
-    // The body of a trigger or function has statements of its own, between BEGIN and END.
-    let creates = begins("create");
+    // The body of a trigger or function contains statements between BEGIN and END.
+    let creates = starts_with("create");
     let (mut depth, mut ended) = (0_usize, false);
-    for (token, at) in tokens {
+    for (token, span) in tokens {
         match token {
-            Token::Semicolon => ended |= depth == 0 && at.start > 0,
+            SqlToken::Semicolon => ended |= depth == 0 && span.start > 0,
             _ if ended => {
                 return Err(Error::invalid("sql.statements", "the query has more than one statement")
                     .at("query")
-                    .with_hint("give each statement a node of its own"));
+                    .with_hint("use a separate node for each statement"));
             }
-            Token::Word if creates => match text[at.clone()].to_ascii_lowercase().as_str() {
+            SqlToken::Word if creates => match text[span.clone()].to_ascii_lowercase().as_str() {
                 "begin" | "case" => depth += 1,
                 "end" => depth = depth.saturating_sub(1),
                 _ => {}
@@ -42,24 +44,27 @@ pub(super) fn check_single(text: &str, tokens: &[(Token, Range<usize>)]) -> Resu
     Ok(())
 }
 
-/// The bare words of `text`.
-pub(super) fn words<'a>(text: &'a str, tokens: &'a [(Token, Range<usize>)]) -> impl Iterator<Item = &'a str> {
-    tokens.iter().filter(|(token, _)| *token == Token::Word).map(move |(_, at)| &text[at.clone()])
+/// Returns the bare words of `text`.
+pub(super) fn words<'a>(
+    text: &'a str,
+    tokens: &'a [(SqlToken, Range<usize>)],
+) -> impl Iterator<Item = &'a str> {
+    tokens.iter().filter(|(token, _)| *token == SqlToken::Word).map(move |(_, span)| &text[span.clone()])
 }
 
-/// Whether `word` begins what inserts, changes or deletes rows wherever it stands.
-pub(super) fn is_verb(word: &str) -> bool {
+/// Returns whether `word` starts an insert, update or delete wherever it occurs.
+pub(super) fn is_write_verb(word: &str) -> bool {
     ["insert", "update", "delete", "merge"].iter().any(|verb| word.eq_ignore_ascii_case(verb))
 }
 
-/// Whether the main verb is one that inserts, changes or deletes rows.
-pub(super) fn changes_rows(text: &str, tokens: &[(Token, Range<usize>)]) -> bool {
+/// Returns whether the main verb inserts, updates or deletes rows.
+pub(super) fn changes_rows(text: &str, tokens: &[(SqlToken, Range<usize>)]) -> bool {
     let mut depth = 0_usize;
-    for (token, at) in tokens {
+    for (token, span) in tokens {
         match token {
-            Token::Open => depth += 1,
-            Token::Close => depth = depth.saturating_sub(1),
-            Token::Word if depth == 0 => match text[at.clone()].to_ascii_lowercase().as_str() {
+            SqlToken::Open => depth += 1,
+            SqlToken::Close => depth = depth.saturating_sub(1),
+            SqlToken::Word if depth == 0 => match text[span.clone()].to_ascii_lowercase().as_str() {
                 "insert" | "update" | "delete" | "replace" | "merge" => return true,
                 "with" | "recursive" => {}
                 "select" | "values" | "create" | "drop" | "alter" | "explain" | "pragma" | "show"

@@ -1,4 +1,4 @@
-//! Configs that cannot work, and what the types say of their effect.
+//! Tests of config validation and of the effects that the Kafka nodes declare.
 
 use kailash_core::{Registry, node::Effect, validate::Nesting};
 
@@ -7,20 +7,20 @@ use super::*;
 fn configure(name: &str, config: &Value) -> std::result::Result<(Effect, Vec<String>), Vec<String>> {
     let mut registry = Registry::new();
     crate::kafka::register(&mut registry).unwrap();
-    let told = |issues: &[kailash_core::validate::Issue]| {
-        let told = issues.iter();
-        told.map(|issue| format!("{} {}", issue.code, issue.place.as_deref().unwrap_or_default())).collect()
+    let describe = |issues: &[kailash_core::validate::Issue]| {
+        let issues = issues.iter();
+        issues.map(|issue| format!("{} {}", issue.code, issue.place.as_deref().unwrap_or_default())).collect()
     };
     let node =
         registry.get(name).unwrap().configure(config.as_map().unwrap(), &registry, &Nesting::default());
     match node {
-        Ok(node) => Ok((node.effect, told(&node.warnings))),
-        Err(issues) => Err(told(&issues)),
+        Ok(node) => Ok((node.effect, describe(&node.warnings))),
+        Err(issues) => Err(describe(&issues)),
     }
 }
 
 #[test]
-fn every_problem_of_a_config_is_told_with_its_place() {
+fn config_issues_are_all_reported_with_their_location() {
     let issues = configure(
         "StreamPublisherNode",
         &value!({"brokers": "http://b", "username": "a", "timeout_s": 0, "max_message_bytes": 1, "topic": "a b"}),
@@ -48,7 +48,7 @@ fn every_problem_of_a_config_is_told_with_its_place() {
 }
 
 #[test]
-fn both_types_act_on_the_world() {
+fn both_node_types_are_effectful() {
     let publisher = value!({"bootstrap_servers": ["a:9092", "b:9092"]});
     assert_eq!(configure("StreamPublisher", &publisher), Ok((Effect::Effectful, vec![])));
     let consumer = value!({"brokers": "a", "group_id": "g", "auto_offset_reset": "earliest"});
@@ -56,9 +56,9 @@ fn both_types_act_on_the_world() {
 }
 
 #[test]
-fn a_password_that_others_on_the_way_could_read_is_warned_of() {
+fn cleartext_password_to_a_remote_broker_causes_a_warning() {
     let login = |brokers: &str| value!({"brokers": brokers, "username": "a", "password": "env:P"});
-    let warned = vec!["kafka.cleartext config.password".to_owned()];
-    assert_eq!(configure("StreamPublisher", &login("far:9092")), Ok((Effect::Effectful, warned)));
+    let warnings = vec!["kafka.cleartext config.password".to_owned()];
+    assert_eq!(configure("StreamPublisher", &login("far:9092")), Ok((Effect::Effectful, warnings)));
     assert_eq!(configure("StreamPublisher", &login("localhost:9092")), Ok((Effect::Effectful, vec![])));
 }

@@ -1,4 +1,4 @@
-//! Clusters that refuse, that are not there, and that recover.
+//! Tests with Kafka clusters that reject requests, are unreachable, or recover.
 
 use std::time::{Duration, Instant};
 
@@ -11,33 +11,33 @@ use rdkafka::{
 
 use super::*;
 use crate::kafka::{
-    producers::Wanted,
+    producers::ProducerConfig,
     publish::Compression,
-    settings::{Brokers, Settings},
+    settings::{Brokers, KafkaSettings},
 };
 
 #[tokio::test]
-async fn what_fails_for_a_while_is_sent_again_and_counts_once() {
-    let mock = Mock::new(1);
-    let passing = [
+async fn transient_errors_are_retried_without_duplicates() {
+    let mock = MockKafka::new(1);
+    let transient = [
         RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION,
         RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS,
         RDKafkaRespErr::RD_KAFKA_RESP_ERR__TRANSPORT,
     ];
-    mock.cluster.request_errors(RDKafkaApiKey::Produce, &passing);
+    mock.cluster.request_errors(RDKafkaApiKey::Produce, &transient);
     mock.fill(numbers(0..50)).await;
     let outputs = mock.collect("g", value!({"max_messages": 50})).await.unwrap();
     assert_eq!((collected(&outputs), mock.watermarks(0)), (numbers(0..50), (0, 50)));
 }
 
 #[tokio::test]
-async fn what_a_broker_refuses_is_told() {
-    for (refusal, kind, code) in [
+async fn broker_rejections_are_reported() {
+    for (rejection, kind, code) in [
         (RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED, ErrorKind::Denied, "kafka.denied"),
         (RDKafkaRespErr::RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE, ErrorKind::Limit, "kafka.too_large"),
     ] {
-        let mock = Mock::new(1);
-        mock.cluster.request_errors(RDKafkaApiKey::Produce, &[refusal; 20]);
+        let mock = MockKafka::new(1);
+        mock.cluster.request_errors(RDKafkaApiKey::Produce, &[rejection; 20]);
         let error = mock.publish(value!({}), value!({"topic": "t", "value": 1})).await.unwrap_err();
         assert_eq!((error.kind(), error.code(), error.place()), (kind, code, Some("t")), "{error}");
         assert_eq!(error.retry(), kailash_core::Retry::Never);
@@ -46,20 +46,20 @@ async fn what_a_broker_refuses_is_told() {
 
 #[tokio::test]
 async fn a_broker_that_denies_idempotence_is_usable_without_it() {
-    let mock = Mock::new(1);
+    let mock = MockKafka::new(1);
     let denied = [RDKafkaRespErr::RD_KAFKA_RESP_ERR_CLUSTER_AUTHORIZATION_FAILED; 20];
     mock.cluster.request_errors(RDKafkaApiKey::InitProducerId, &denied);
-    let given = value!({"topic": "t", "value": 1});
-    let error = mock.publish(value!({}), given.clone()).await.unwrap_err();
+    let inputs = value!({"topic": "t", "value": 1});
+    let error = mock.publish(value!({}), inputs.clone()).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Denied, "kafka.denied"), "{error:?}");
     assert!(error.hint().is_some_and(|hint| hint.contains("enable_idempotence")), "{error:?}");
-    mock.publish(value!({"enable_idempotence": false}), given).await.unwrap();
+    mock.publish(value!({"enable_idempotence": false}), inputs).await.unwrap();
     assert_eq!(mock.watermarks(0), (0, 1));
 }
 
 #[tokio::test]
-async fn a_topic_that_is_not_there_is_told() {
-    let mock = Mock::new(1);
+async fn unknown_topic_is_reported() {
+    let mock = MockKafka::new(1);
     mock.cluster.topic_error("t", RDKafkaRespErr::RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART).unwrap();
     let error = mock.collect("g", value!({})).await.unwrap_err();
     assert_eq!(
@@ -69,21 +69,22 @@ async fn a_topic_that_is_not_there_is_told() {
 }
 
 #[tokio::test]
-async fn brokers_that_are_not_there_fail_the_node_in_time() {
-    let mock = Mock::new(1);
-    let nobody = value!({"brokers": "127.0.0.1:1", "timeout_s": 1});
-    let began = Instant::now();
-    let error = mock.publish(nobody.clone(), value!({"topic": "t", "messages": [1, 2]})).await.unwrap_err();
+async fn unreachable_brokers_fail_the_node_within_the_timeout() {
+    let mock = MockKafka::new(1);
+    let unreachable = value!({"brokers": "127.0.0.1:1", "timeout_s": 1});
+    let started = Instant::now();
+    let error =
+        mock.publish(unreachable.clone(), value!({"topic": "t", "messages": [1, 2]})).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Timeout, "kafka.timeout"));
-    assert!(error.message().contains("of 2 messages 0 were delivered before"), "{error}");
-    let error = mock.collect("g", nobody).await.unwrap_err();
+    assert!(error.message().contains("0 of 2 messages were delivered"), "{error}");
+    let error = mock.collect("g", unreachable).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "kafka.unreachable"), "{error}");
-    assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
+    assert!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
 }
 
 #[tokio::test]
-async fn a_cluster_that_comes_back_is_used_again() {
-    let mock = Mock::new(1);
+async fn publishing_resumes_after_the_cluster_recovers() {
+    let mock = MockKafka::new(1);
     mock.fill(numbers(0..1)).await;
     mock.cluster.broker_down(1).unwrap();
     let error = mock.publish(value!({"timeout_s": 1}), value!({"topic": "t", "value": 9})).await.unwrap_err();
@@ -94,17 +95,17 @@ async fn a_cluster_that_comes_back_is_used_again() {
     assert_eq!(
         (collected(&outputs), mock.watermarks(0)),
         (numbers(0..2), (0, 2)),
-        "what was given up is not sent later"
+        "a message that timed out is not sent later"
     );
 }
 
 #[tokio::test]
-async fn a_producer_that_was_refused_is_not_used_again() {
-    let mock = Mock::new(1);
+async fn denied_producer_is_not_reused() {
+    let mock = MockKafka::new(1);
     mock.fill(numbers(0..1)).await;
     let brokers = Brokers::One(mock.cluster.bootstrap_servers());
-    let wanted = Wanted {
-        settings: Settings {
+    let config = ProducerConfig {
+        settings: KafkaSettings {
             brokers,
             username: None,
             password: None,
@@ -115,22 +116,22 @@ async fn a_producer_that_was_refused_is_not_used_again() {
         compression: Compression::None,
         idempotence: true,
     };
-    let shared = mock.producers.borrow(&wanted, &crate::testing::context(1)).await.unwrap();
-    assert_eq!(mock.producers.count(), 1, "it is that of the node");
-    shared.ear.error(KafkaError::Global(RDKafkaErrorCode::Authentication), "wrong password");
-    let given = value!({"topic": "t", "value": 1});
-    let error = mock.publish(value!({}), given.clone()).await.unwrap_err();
+    let shared = mock.producers.acquire(&config, &crate::testing::context(1)).await.unwrap();
+    assert_eq!(mock.producers.count(), 1, "the producer is shared with the node");
+    shared.callbacks.error(KafkaError::Global(RDKafkaErrorCode::Authentication), "wrong password");
+    let inputs = value!({"topic": "t", "value": 1});
+    let error = mock.publish(value!({}), inputs.clone()).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Denied, "kafka.denied"), "{error}");
-    mock.publish(value!({}), given).await.unwrap();
+    mock.publish(value!({}), inputs).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_password_is_read_where_it_is_said_to_be_and_never_told() {
-    let mock = Mock::new(1);
+async fn password_is_read_from_its_reference_and_never_shown() {
+    let mock = MockKafka::new(1);
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "hush-hush").unwrap();
     let login = |password: &str| value!({"username": "ada", "password": password, "timeout_s": 2});
-    // The mock knows no SASL and ends the connection.
+    // The mock does not support SASL and closes the connection.
     let path = format!("file:{}", file.path().display());
     let error = mock.publish(login(&path), value!({"topic": "t", "value": 1})).await.unwrap_err();
     assert!(matches!(error.kind(), ErrorKind::Timeout | ErrorKind::Denied), "{error:?}");
@@ -140,8 +141,11 @@ async fn a_password_is_read_where_it_is_said_to_be_and_never_told() {
     let error =
         mock.publish(login("file:/no/such/file"), value!({"topic": "t", "value": 1})).await.unwrap_err();
     assert_eq!(error.code(), "io.not_found");
-    let given =
+    let built =
         mock.node::<KafkaConsumer>(value!({"group_id": "g", "username": "ada", "password": "hush-hush"}));
-    let told = format!("{:?}", given.err().unwrap());
-    assert!(told.contains("never by itself") && !told.contains("hush"), "{told}");
+    let debug_output = format!("{:?}", built.err().unwrap());
+    assert!(
+        debug_output.contains("`env:NAME` or `file:PATH`") && !debug_output.contains("hush"),
+        "{debug_output}"
+    );
 }

@@ -1,4 +1,4 @@
-//! Offsets and membership of a consumer group: no message is skipped, and a slow flow makes progress.
+//! Tests of consumer group offsets and membership: no message is skipped, and a slow flow makes progress.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -13,9 +13,9 @@ use tokio::sync::watch;
 use super::*;
 use crate::{
     kafka::{
-        consuming::Consuming,
-        ear::Ear,
-        member::{Member, Polled},
+        callbacks::ClientCallbacks,
+        member::{GroupMember, PollEvent},
+        source::KafkaSource,
     },
     testing::context,
 };
@@ -32,7 +32,7 @@ fn sorted(mut values: Vec<Value>) -> Vec<Value> {
 
 #[tokio::test]
 async fn latest_receives_what_arrives_between_two_runs() {
-    let mock = Mock::new(3);
+    let mock = MockKafka::new(3);
     mock.fill(keyed(0..30)).await;
     let first = mock.collect("g", value!({"start_from": "latest", "duration_s": 0.1})).await.unwrap();
     assert_eq!(collected(&first), []);
@@ -43,7 +43,7 @@ async fn latest_receives_what_arrives_between_two_runs() {
 
 #[tokio::test]
 async fn latest_commits_the_start_of_quiet_partitions_despite_temporary_errors() {
-    let mock = Mock::new(2);
+    let mock = MockKafka::new(2);
     mock.fill(keyed(0..30)).await;
     let ends = [0, 1].map(|partition| Offset::Offset(mock.watermarks(partition).1));
     let errors = [RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION; 4];
@@ -56,7 +56,7 @@ async fn latest_commits_the_start_of_quiet_partitions_despite_temporary_errors()
 
 #[tokio::test]
 async fn latest_continues_with_the_oldest_message_after_retention_has_overtaken_the_group() {
-    let mock = Mock::new(1);
+    let mock = MockKafka::new(1);
     let mut start = TopicPartitionList::new();
     start.add_partition_offset("t", 0, Offset::Offset(0)).unwrap();
     mock.observer("g").commit(&start, CommitMode::Sync).unwrap();
@@ -71,11 +71,13 @@ async fn latest_continues_with_the_oldest_message_after_retention_has_overtaken_
 }
 
 #[tokio::test]
-async fn a_member_closes_while_an_assignment_is_unanswered() {
-    let mock = Mock::new(1);
-    let request = Arc::new(request(mock.cluster.bootstrap_servers()));
-    let member = Member::subscribe(request, &["t".into()], Ear::default(), &context(1)).await.unwrap();
-    while !matches!(member.poll().await.unwrap(), Polled::Assignment) {}
+async fn member_closes_while_an_assignment_is_pending() {
+    let mock = MockKafka::new(1);
+    let request = Arc::new(consumer_settings(mock.cluster.bootstrap_servers()));
+    let member = GroupMember::subscribe(request, &["t".into()], ClientCallbacks::default(), &context(1))
+        .await
+        .unwrap();
+    while !matches!(member.poll().await.unwrap(), PollEvent::Assignment) {}
     let (sender, closed) = tokio::sync::oneshot::channel();
     std::thread::spawn(move || {
         drop(member);
@@ -92,7 +94,7 @@ struct SlowSink(Vec<Value>);
 impl Emit for SlowSink {
     async fn emit(&mut self, _: usize, items: Vec<Item>) -> Result<()> {
         if self.0.is_empty() {
-            tokio::time::sleep(SESSION + Duration::from_secs(1)).await;
+            tokio::time::sleep(SESSION_TIMEOUT + Duration::from_secs(1)).await;
         }
         self.0.extend(Item::values(items));
         Ok(())
@@ -101,10 +103,11 @@ impl Emit for SlowSink {
 
 #[tokio::test]
 async fn a_member_that_waits_longer_than_the_poll_interval_gets_each_message_once() {
-    let mock = Mock::new(3);
+    let mock = MockKafka::new(3);
     mock.fill(keyed(0..900)).await;
-    let request = Request { max_messages: Some(900), ..request(mock.cluster.bootstrap_servers()) };
-    let mut source = Consuming::new(Arc::new(request), vec!["t".into()]);
+    let request =
+        ConsumerSettings { max_messages: Some(900), ..consumer_settings(mock.cluster.bootstrap_servers()) };
+    let mut source = KafkaSource::new(Arc::new(request), vec!["t".into()]);
     let (cx, mut sink) = (context(1), SlowSink::default());
     let pulling = async { while source.pull(&cx, &mut sink).await.unwrap() == Progress::More {} };
     tokio::time::timeout(2 * TIMEOUT, pulling).await.unwrap();
@@ -112,7 +115,8 @@ async fn a_member_that_waits_longer_than_the_poll_interval_gets_each_message_onc
     assert!(sorted(values(&sink.0)) == numbers(0..900), "messages were repeated or skipped");
 }
 
-/// Notes the numbers that any member receives. With `blocks`, holds its first batch until another member has received one.
+/// Records the numbers that any member receives. With `blocks`, holds its first batch until another member has received
+/// one.
 struct SharedSink {
     received: watch::Sender<BTreeSet<i64>>,
     blocks: bool,
@@ -133,12 +137,12 @@ impl Emit for SharedSink {
 
 #[tokio::test]
 async fn a_member_that_waits_takes_part_in_a_rebalance_and_resumes_its_partitions() {
-    let mock = Mock::new(2);
+    let mock = MockKafka::new(2);
     mock.fill(keyed(0..900)).await;
     let (received, mut progress) = watch::channel(BTreeSet::new());
     let member = async |blocks: bool| {
-        let request = Arc::new(request(mock.cluster.bootstrap_servers()));
-        let mut source = Consuming::new(request, vec!["t".into()]);
+        let request = Arc::new(consumer_settings(mock.cluster.bootstrap_servers()));
+        let mut source = KafkaSource::new(request, vec!["t".into()]);
         let (cx, mut sink) = (context(1), SharedSink { received: received.clone(), blocks });
         while source.pull(&cx, &mut sink).await.unwrap() == Progress::More {}
     };

@@ -1,5 +1,6 @@
-//! Both types against the mock cluster that librdkafka has built in: its brokers speak the protocol over TCP, but are no
-//! brokers of Apache Kafka.
+//! Tests of the Kafka nodes against librdkafka's mock cluster.
+//!
+//! The mock brokers implement the protocol over TCP, but are not Apache Kafka.
 
 mod configs;
 mod consume;
@@ -18,41 +19,41 @@ use rdkafka::{
 };
 
 use super::{
-    Brokers, KafkaConsumer, KafkaProducers, MessageFormat, StreamPublisher, request::Request,
-    settings::Settings,
+    Brokers, KafkaConsumer, KafkaProducers, MessageFormat, StreamPublisher,
+    consumer_settings::ConsumerSettings, settings::KafkaSettings,
 };
 
-/// How long the mock may take to answer.
+/// How long the mock may take to respond.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The session timeout of consumers. It must outlast the 3 s that the mock waits before it forms a new group.
-const SESSION: Duration = Duration::from_secs(5);
+const SESSION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The settings of a member of group `g` that reads JSON from the first message on.
-pub(super) fn request(brokers: String) -> Request {
+/// Returns the settings of a member of group `g` that reads JSON from the earliest offset.
+pub(super) fn consumer_settings(brokers: String) -> ConsumerSettings {
     let (brokers, policy) = (Brokers::One(brokers), crate::policy::NodePolicy::default());
-    Request {
-        settings: Settings { brokers, username: None, password: None, policy },
+    ConsumerSettings {
+        settings: KafkaSettings { brokers, username: None, password: None, policy },
         group_id: "g".into(),
-        from_the_first: true,
+        from_earliest: true,
         format: MessageFormat::Json,
         skip_invalid: false,
         max_messages: None,
         duration: None,
         timeout: TIMEOUT,
-        session: SESSION,
-        max_poll_interval: SESSION,
+        session_timeout: SESSION_TIMEOUT,
+        max_poll_interval: SESSION_TIMEOUT,
         max_message_bytes: 1 << 20,
     }
 }
 
 /// A mock cluster, and the producers of a host that publishes there.
-struct Mock {
+struct MockKafka {
     cluster: MockCluster<'static, DefaultProducerContext>,
     producers: KafkaProducers,
 }
 
-impl Mock {
-    /// A cluster of one broker, with a topic `t` of `partitions` partitions.
+impl MockKafka {
+    /// Starts a cluster of one broker, with a topic `t` of `partitions` partitions.
     fn new(partitions: i32) -> Self {
         let cluster = MockCluster::new(1).unwrap();
         cluster.create_topic("t", partitions, 1).unwrap();
@@ -60,16 +61,16 @@ impl Mock {
     }
 
     fn node<T: NodeType>(&self, config: Value) -> Result<NodeTest> {
-        let mut given = config.into_map().unwrap();
-        if !given.contains_key("brokers") {
-            given.insert("brokers", self.cluster.bootstrap_servers());
+        let mut config = config.into_map().unwrap();
+        if !config.contains_key("brokers") {
+            config.insert("brokers", self.cluster.bootstrap_servers());
         }
         let services = Services::builder().with(self.producers.clone()).unwrap().build();
-        NodeTest::new::<T>(given.into(), &services)
+        NodeTest::new::<T>(config.into(), &services)
     }
 
-    async fn publish(&self, config: Value, given: Value) -> Result<Map> {
-        self.node::<StreamPublisher>(config)?.run(given).await
+    async fn publish(&self, config: Value, inputs: Value) -> Result<Map> {
+        self.node::<StreamPublisher>(config)?.run(inputs).await
     }
 
     /// Publishes `values` to topic `t`.
@@ -78,22 +79,22 @@ impl Mock {
         self.publish(value!({}), value!({"topic": "t", "messages": values})).await.unwrap();
     }
 
-    /// A consumer of group `group`, from the first message on. The mock lets the next member of a group wait for nearly as
-    /// long as the session of the last one, though that one has left.
-    fn consumer(&self, group: &str, more: Value) -> Result<NodeTest> {
+    /// Builds a consumer of `group` that reads from the earliest offset. The mock delays the next member of a group for
+    /// nearly the session timeout of the previous one, even if that has left.
+    fn consumer(&self, group: &str, overrides: Value) -> Result<NodeTest> {
         let mut config =
-            value!({"group_id": group, "start_from": "earliest", "format": "json", "session_timeout_s": (SESSION.as_secs())})
+            value!({"group_id": group, "start_from": "earliest", "format": "json", "session_timeout_s": (SESSION_TIMEOUT.as_secs())})
                 .into_map()
                 .unwrap();
-        config.extend(more.into_map().unwrap());
+        config.extend(overrides.into_map().unwrap());
         self.node::<KafkaConsumer>(config.into())
     }
 
-    async fn collect(&self, group: &str, more: Value) -> Result<Map> {
-        self.consumer(group, more)?.run(value!({"topics": "t"})).await
+    async fn collect(&self, group: &str, overrides: Value) -> Result<Map> {
+        self.consumer(group, overrides)?.run(value!({"topics": "t"})).await
     }
 
-    /// A client that looks at `group` without joining it, which would take seconds.
+    /// Returns a client that inspects `group` without joining it, which would take seconds.
     fn observer(&self, group: &str) -> BaseConsumer {
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", self.cluster.bootstrap_servers()).set("group.id", group);
@@ -114,12 +115,12 @@ impl Mock {
     }
 }
 
-/// The values of messages.
+/// Returns the value of each message.
 fn values(messages: &[Value]) -> Vec<Value> {
     messages.iter().map(|message| message.get("value").cloned().unwrap()).collect()
 }
 
-/// The values of the messages that came out.
+/// Returns the values of the messages in `outputs`.
 fn collected(outputs: &Map) -> Vec<Value> {
     values(outputs.get("messages").and_then(Value::as_list).unwrap())
 }

@@ -1,4 +1,4 @@
-//! A Mosquitto on a free port of this machine, with a folder of its own.
+//! A Mosquitto test broker on a free local port, with a temporary folder.
 
 use std::{
     fmt::Write as _,
@@ -15,44 +15,44 @@ use tokio::{
 
 use super::MqttClients;
 
-/// A broker that runs as long as this is held.
-pub(super) struct Broker {
+/// A broker that runs until it is dropped.
+pub(super) struct TestBroker {
     pub(super) port: u16,
     pub(super) folder: tempfile::TempDir,
     pub(super) clients: MqttClients,
     settings: String,
     process: Child,
-    log: Log,
+    log: BrokerLog,
 }
 
-/// What a broker wrote so far.
+/// The log output of a broker.
 #[derive(Clone)]
-struct Log {
+struct BrokerLog {
     lines: Arc<Mutex<Vec<String>>>,
     count: watch::Receiver<usize>,
 }
 
-/// A program of the package `mosquitto`, which `tests/run tools` installs.
-fn program(name: &str) -> PathBuf {
+/// Finds a program of the package `mosquitto`, which `tests/run tools` installs.
+fn find_program(name: &str) -> PathBuf {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let folders = std::env::split_paths(&path).chain(["/usr/sbin".into(), "/usr/local/sbin".into()]);
     let found = folders.map(|folder| folder.join(name)).find(|path| path.is_file());
     found.unwrap_or_else(|| panic!("`{name}` is needed: install the package mosquitto (tests/run tools)"))
 }
 
-impl Broker {
-    /// One that lets everybody in.
+impl TestBroker {
+    /// Starts a broker that allows anonymous clients.
     pub(super) async fn start() -> Self {
-        Self::with(|_| "allow_anonymous true\n".into()).await
+        Self::start_with(|_| "allow_anonymous true\n".into()).await
     }
 
-    /// One with the settings that `settings` makes, which may put files into the folder it is given.
-    pub(super) async fn with(settings: impl FnOnce(&Path) -> String) -> Self {
+    /// Starts a broker with the config that `settings` returns. `settings` may create files in the broker's folder.
+    pub(super) async fn start_with(settings: impl FnOnce(&Path) -> String) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let settings = settings(folder.path());
         for _ in 0..10 {
             let port = free_port();
-            if let Some((process, log)) = run(folder.path(), &settings, port).await {
+            if let Some((process, log)) = spawn_broker(folder.path(), &settings, port).await {
                 return Self { port, folder, clients: MqttClients::default(), settings, process, log };
             }
         }
@@ -63,36 +63,36 @@ impl Broker {
         format!("mqtt://127.0.0.1:{}", self.port)
     }
 
-    /// Waits until the broker has written a line with `words`.
-    pub(super) async fn wrote(&self, words: &str) {
-        self.wrote_again(words, 0).await;
+    /// Waits until the broker has logged a line that contains `pattern`.
+    pub(super) async fn wait_for_log(&self, pattern: &str) {
+        self.wait_for_new_log(pattern, 0).await;
     }
 
-    /// Waits until the broker has written more than `before` lines with `words`.
-    pub(super) async fn wrote_again(&self, words: &str, before: usize) {
+    /// Waits until the broker has logged more than `before` lines that contain `pattern`.
+    pub(super) async fn wait_for_new_log(&self, pattern: &str, before: usize) {
         let mut count = self.log.count.clone();
         loop {
             count.borrow_and_update();
-            if self.lines(words) > before {
+            if self.count_log_lines(pattern) > before {
                 return;
             }
-            count.changed().await.unwrap_or_else(|_| panic!("the broker ended without writing `{words}`"));
+            count.changed().await.unwrap_or_else(|_| panic!("the broker exited without logging `{pattern}`"));
         }
     }
 
-    /// How many lines with `words` there are.
-    pub(super) fn lines(&self, words: &str) -> usize {
-        self.log.lines.lock().unwrap().iter().filter(|line| line.contains(words)).count()
+    /// Counts the log lines that contain `pattern`.
+    pub(super) fn count_log_lines(&self, pattern: &str) -> usize {
+        self.log.lines.lock().unwrap().iter().filter(|line| line.contains(pattern)).count()
     }
 
-    /// Ends the broker as a failure of power would.
+    /// Kills the broker, as a power loss would.
     pub(super) async fn kill(&mut self) {
         self.process.kill().await.unwrap();
     }
 
-    /// Starts the broker again, with what it kept on disk.
+    /// Restarts the broker with its persisted state.
     pub(super) async fn restart(&mut self) {
-        let started = run(self.folder.path(), &self.settings, self.port).await;
+        let started = spawn_broker(self.folder.path(), &self.settings, self.port).await;
         (self.process, self.log) = started.expect("the port is free again");
     }
 }
@@ -101,35 +101,35 @@ fn free_port() -> u16 {
     std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
-/// Starts a broker and waits until it listens; None if somebody else has the port.
-async fn run(folder: &Path, settings: &str, port: u16) -> Option<(Child, Log)> {
+/// Starts a broker and waits until it listens. Returns `None` if the port is in use.
+async fn spawn_broker(folder: &Path, settings: &str, port: u16) -> Option<(Child, BrokerLog)> {
     let mut config = format!("listener {port} 127.0.0.1\nuser root\nlog_type all\nlog_dest stderr\n");
     writeln!(config, "persistence_location {}/", folder.display()).unwrap();
     config.push_str(settings);
     let file = folder.join("mosquitto.conf");
     std::fs::write(&file, config).unwrap();
-    let mut command = Command::new(program("mosquitto"));
+    let mut command = Command::new(find_program("mosquitto"));
     command.arg("-c").arg(&file).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut process = command.kill_on_drop(true).spawn().unwrap();
-    let mut written = BufReader::new(process.stderr.take().unwrap()).lines();
+    let mut stderr = BufReader::new(process.stderr.take().unwrap()).lines();
     let lines = Arc::new(Mutex::new(Vec::new()));
     let (sender, count) = watch::channel(0);
     loop {
-        let line = written.next_line().await.unwrap();
+        let line = stderr.next_line().await.unwrap();
         let Some(line) = line else {
-            let said = lines.lock().unwrap().join("\n");
-            assert!(said.contains("Address already in use"), "mosquitto did not start:\n{said}");
+            let output = lines.lock().unwrap().join("\n");
+            assert!(output.contains("Address already in use"), "mosquitto did not start:\n{output}");
             return None;
         };
-        let runs = line.contains("running");
+        let is_running = line.contains("running");
         lines.lock().unwrap().push(line);
-        if runs {
+        if is_running {
             break;
         }
     }
-    let log = Log { lines: Arc::clone(&lines), count };
+    let log = BrokerLog { lines: Arc::clone(&lines), count };
     tokio::spawn(async move {
-        while let Ok(Some(line)) = written.next_line().await {
+        while let Ok(Some(line)) = stderr.next_line().await {
             lines.lock().unwrap().push(line);
             sender.send_modify(|count| *count += 1);
         }
@@ -137,15 +137,15 @@ async fn run(folder: &Path, settings: &str, port: u16) -> Option<(Child, Log)> {
     Some((process, log))
 }
 
-/// Settings of a broker that only `name` with `password` may use.
-pub(super) fn guarded(folder: &Path, name: &str, password: &str) -> String {
+/// Returns the settings of a broker that accepts only `name` with `password`.
+pub(super) fn password_settings(folder: &Path, name: &str, password: &str) -> String {
     let file = folder.join("passwords");
-    let made = std::process::Command::new(program("mosquitto_passwd"))
+    let status = std::process::Command::new(find_program("mosquitto_passwd"))
         .args(["-b", "-c"])
         .arg(&file)
         .args([name, password])
         .status()
         .unwrap();
-    assert!(made.success());
+    assert!(status.success());
     format!("allow_anonymous false\npassword_file {}\n", file.display())
 }

@@ -1,4 +1,4 @@
-//! Configs and inputs that cannot work, and what the types say of their effect.
+//! Tests of config and input validation, and of the effects that the MQTT nodes declare.
 
 use kailash_core::{ErrorKind, Registry, node::Effect, validate::Nesting};
 
@@ -19,7 +19,7 @@ fn configure(name: &str, config: &Value) -> std::result::Result<(Effect, bool), 
 }
 
 #[test]
-fn every_problem_of_a_config_is_told_with_its_place() {
+fn config_issues_are_all_reported_with_their_location() {
     let issues = configure(
         "MQTTPublish",
         &value!({"broker": "http://b", "qos": 3, "client_id": "", "timeout_s": 0, "ca_file": "x", "topic": "a/#"}),
@@ -48,7 +48,7 @@ fn every_problem_of_a_config_is_told_with_its_place() {
 }
 
 #[tokio::test]
-async fn answers_are_items_that_know_where_they_go() {
+async fn reply_accepts_only_stream_items() {
     let config = value!({"broker": "mqtt://b", "reply": true, "topic": "t", "payload": 1});
     let issues = configure("MQTTPublish", &config);
     assert_eq!(issues.unwrap_err(), ["mqtt.reply config.topic", "mqtt.reply config.payload"]);
@@ -59,29 +59,29 @@ async fn answers_are_items_that_know_where_they_go() {
 }
 
 #[test]
-fn publishing_is_effectful_and_so_is_taking_from_a_session_that_is_kept_or_may_be_shared() {
+fn publishing_and_persistent_or_shared_subscriptions_are_effectful() {
     let broker = value!({"broker": "mqtt://b"});
     assert_eq!(configure("MQTTPublishNode", &broker), Ok((Effect::Effectful, false)));
-    let effect = |more: Value| {
+    let effect = |overrides: Value| {
         let mut config = broker.clone().into_map().unwrap();
-        config.extend(more.into_map().unwrap());
+        config.extend(overrides.into_map().unwrap());
         configure("MQTTSubscribeNode", &config.into())
     };
     assert_eq!(effect(value!({"topics": ["a", "b/#"]})), Ok((Effect::Idempotent, false)));
-    for taking in [
+    for config in [
         value!({"topics": "a", "persistent": true, "client_id": "c"}),
         value!({"topics": ["a", "$share/group/b"]}),
         value!({}),
     ] {
-        assert_eq!(effect(taking.clone()), Ok((Effect::Effectful, false)), "{taking:?}");
+        assert_eq!(effect(config.clone()), Ok((Effect::Effectful, false)), "{config:?}");
     }
 }
 
 #[tokio::test]
-async fn inputs_that_cannot_be_published_are_refused_without_a_connection() {
+async fn invalid_inputs_are_rejected_without_connecting() {
     let node =
         NodeTest::new::<MqttPublish>(value!({"broker": "mqtt://127.0.0.1:9"}), &Services::default()).unwrap();
-    for (given, code) in [
+    for (inputs, code) in [
         (value!({"topic": "t"}), "mqtt.payload"),
         (value!({"topic": "t", "payload": 1, "messages": [1]}), "mqtt.payload"),
         (value!({"payload": 1}), "mqtt.topic"),
@@ -89,11 +89,11 @@ async fn inputs_that_cannot_be_published_are_refused_without_a_connection() {
         (value!({"messages": [{"payload": 1}]}), "mqtt.topic"),
         (value!({"topic": "t", "messages": [{"payload": 1, "qos": 7}]}), "mqtt.qos"),
     ] {
-        let error = node.run(given).await.unwrap_err();
+        let error = node.run(inputs).await.unwrap_err();
         assert_eq!((error.kind(), error.code()), (ErrorKind::Invalid, code));
     }
-    let none = node.run(value!({"topic": "t", "messages": []})).await.unwrap();
-    assert_eq!(none.get("published"), Some(&value!(0)), "nothing to publish needs no broker");
+    let empty = node.run(value!({"topic": "t", "messages": []})).await.unwrap();
+    assert_eq!(empty.get("published"), Some(&value!(0)), "an empty list needs no broker");
     let node = NodeTest::new::<MqttSubscribe>(value!({"broker": "mqtt://127.0.0.1:9"}), &Services::default())
         .unwrap();
     for topics in [value!([]), value!(7), value!(["a", 1]), value!("a#")] {
@@ -102,6 +102,6 @@ async fn inputs_that_cannot_be_published_are_refused_without_a_connection() {
 }
 
 #[test]
-fn the_default_services_have_the_clients() {
+fn default_services_include_the_mqtt_clients() {
     assert!(crate::default_services().unwrap().get::<MqttClients>().is_some());
 }

@@ -1,4 +1,4 @@
-//! Both types against a Mosquitto of their own, from the system's packages.
+//! Tests of the MQTT nodes against a private Mosquitto from the system's packages.
 
 mod broker;
 mod configs;
@@ -6,10 +6,10 @@ mod connection;
 mod peer;
 mod publish;
 mod reply;
-mod secure;
+mod security;
 mod subscribe;
 
-use broker::Broker;
+use broker::TestBroker;
 use kailash_core::{
     Map, Result, Services, Value, from_value,
     node::{BuildContext, NodeType, Streaming},
@@ -19,39 +19,39 @@ use kailash_core::{
 
 use super::{MqttClients, MqttPublish, MqttSubscribe};
 
-/// `config` with the address of `broker`, unless it has one.
-fn at(broker: &Broker, config: Value) -> Value {
-    let mut given = config.into_map().unwrap();
-    if !given.contains_key("broker") {
-        given.insert("broker", broker.url());
+/// Adds the address of `broker` to `config`, unless it has one.
+fn with_broker(broker: &TestBroker, config: Value) -> Value {
+    let mut config = config.into_map().unwrap();
+    if !config.contains_key("broker") {
+        config.insert("broker", broker.url());
     }
-    given.into()
+    config.into()
 }
 
-fn services(broker: &Broker) -> Services {
+fn services(broker: &TestBroker) -> Services {
     Services::builder().with(broker.clients.clone()).unwrap().build()
 }
 
-fn node<T: NodeType>(broker: &Broker, config: Value) -> Result<NodeTest> {
-    NodeTest::new::<T>(at(broker, config), &services(broker))
+fn node<T: NodeType>(broker: &TestBroker, config: Value) -> Result<NodeTest> {
+    NodeTest::new::<T>(with_broker(broker, config), &services(broker))
 }
 
-/// The streaming form of a node, to be moved on by hand.
-fn streaming<T: NodeType>(broker: &Broker, config: Value) -> Streaming {
-    let node: T = from_value(&at(broker, config)).unwrap();
+/// Returns the streaming body of a node, for the test to drive.
+fn streaming<T: NodeType>(broker: &TestBroker, config: Value) -> Streaming {
+    let node: T = from_value(&with_broker(broker, config)).unwrap();
     let cx = BuildContext { services: &services(broker), node: &"node".into(), inputs: &[] };
     node.build(&cx).unwrap().streaming.unwrap()
 }
 
-async fn publish(broker: &Broker, config: Value, given: Value) -> Result<Map> {
-    node::<MqttPublish>(broker, config)?.run(given).await
+async fn publish(broker: &TestBroker, config: Value, inputs: Value) -> Result<Map> {
+    node::<MqttPublish>(broker, config)?.run(inputs).await
 }
 
-async fn collect(broker: &Broker, config: Value, topics: &str) -> Result<Map> {
+async fn collect(broker: &TestBroker, config: Value, topics: &str) -> Result<Map> {
     node::<MqttSubscribe>(broker, config)?.run(value!({"topics": topics})).await
 }
 
-/// The payloads of the messages that came out.
+/// Returns the payloads of the messages in `outputs`.
 fn payloads(outputs: &Map) -> Vec<Value> {
     let messages = outputs.get("messages").and_then(Value::as_list).unwrap().iter();
     messages.map(|message| message.get("payload").cloned().unwrap()).collect()

@@ -1,4 +1,4 @@
-//! Parameters of PostgreSQL: the common types in binary, everything else as text that the server itself reads.
+//! Encodes PostgreSQL parameters: common types in binary, everything else as text that the server parses.
 
 use kailash_core::{Error, Result, Value};
 use serde::de::IgnoredAny;
@@ -12,34 +12,34 @@ use sqlx::{
 use crate::sql::statement::write;
 
 /// How one parameter is sent.
-pub(super) enum Form {
-    /// As a value of the type that the server wants.
-    Native(Raw),
-    /// As text, to be read as the type of this name.
-    Text(String, Raw),
+pub(super) enum BoundParameter {
+    /// In the binary form of the type that the server expects.
+    Native(RawValue),
+    /// As text, cast to the named type.
+    Text(String, RawValue),
 }
 
-impl Form {
+impl BoundParameter {
     /// Whether the placeholder needs a cast.
     pub(super) fn is_text(&self) -> bool {
         matches!(self, Self::Text(..))
     }
 }
 
-/// A value in the form of the protocol.
+/// A value in wire format.
 #[derive(Clone)]
-pub(super) struct Raw {
+pub(super) struct RawValue {
     pub(super) type_info: PgTypeInfo,
     pub(super) bytes: Option<Vec<u8>>,
 }
 
-impl Type<Postgres> for Raw {
+impl Type<Postgres> for RawValue {
     fn type_info() -> PgTypeInfo {
         <str as Type<Postgres>>::type_info()
     }
 }
 
-impl Encode<'_, Postgres> for Raw {
+impl Encode<'_, Postgres> for RawValue {
     fn encode_by_ref(&self, buffer: &mut PgArgumentBuffer) -> Result<IsNull, BoxDynError> {
         match &self.bytes {
             Some(bytes) => {
@@ -55,41 +55,41 @@ impl Encode<'_, Postgres> for Raw {
     }
 }
 
-/// The forms of `values` for parameters of `types`.
+/// Encodes `values` for parameters of `types`.
 ///
 /// # Errors
-/// Kind `Invalid`, code `sql.parameters`, for a value that has no text.
-pub(super) fn forms(types: &[PgTypeInfo], values: &[Value]) -> Result<Vec<Form>> {
+/// Kind `Invalid`, code `sql.parameters`, for a value that has no text representation.
+pub(super) fn encode_parameters(types: &[PgTypeInfo], values: &[Value]) -> Result<Vec<BoundParameter>> {
     if types.len() != values.len() {
-        let message =
-            format!("the query has places for {} parameters, given are {}", types.len(), values.len());
+        let message = format!("the query expects {} parameters, but received {}", types.len(), values.len());
         return Err(Error::invalid("sql.parameters", message).at("parameters"));
     }
-    let forms = types.iter().zip(values).enumerate().map(|(index, (type_info, value))| {
-        if let Some(bytes) = native(type_info.name(), value) {
-            return Ok(Form::Native(Raw { type_info: type_info.clone(), bytes }));
+    let parameters = types.iter().zip(values).enumerate().map(|(index, (type_info, value))| {
+        if let Some(bytes) = encode_binary(type_info.name(), value) {
+            return Ok(BoundParameter::Native(RawValue { type_info: type_info.clone(), bytes }));
         }
-        let text = text(type_info, value).map_err(|error| error.at(format!("parameter {}", index + 1)))?;
-        let raw = Raw { type_info: Raw::type_info(), bytes: Some(text.into_bytes()) };
-        Ok(Form::Text(type_name(type_info), raw))
+        let text =
+            encode_text(type_info, value).map_err(|error| error.at(format!("parameter {}", index + 1)))?;
+        let raw = RawValue { type_info: RawValue::type_info(), bytes: Some(text.into_bytes()) };
+        Ok(BoundParameter::Text(type_name(type_info), raw))
     });
-    forms.collect()
+    parameters.collect()
 }
 
 /// Writes the placeholder of parameter `index`.
-pub(super) fn placeholder(index: usize, form: Option<&Form>, sql: &mut String) {
+pub(super) fn write_placeholder(index: usize, parameter: Option<&BoundParameter>, sql: &mut String) {
     let number = index + 1;
-    match form {
-        Some(Form::Text(name, _)) => write(sql, format_args!("CAST(${number}::text AS {name})")),
+    match parameter {
+        Some(BoundParameter::Text(name, _)) => write(sql, format_args!("CAST(${number}::text AS {name})")),
         _ => write(sql, format_args!("${number}")),
     }
 }
 
-/// The arguments for the driver.
-pub(super) fn arguments(forms: Vec<Form>) -> Result<PgArguments> {
+/// Converts the parameters to arguments for the driver.
+pub(super) fn arguments(parameters: Vec<BoundParameter>) -> Result<PgArguments> {
     let mut arguments = PgArguments::default();
-    for form in forms {
-        let (Form::Native(raw) | Form::Text(_, raw)) = form;
+    for parameter in parameters {
+        let (BoundParameter::Native(raw) | BoundParameter::Text(_, raw)) = parameter;
         arguments
             .add(raw)
             .map_err(|error| Error::invalid("sql.parameters", error.to_string()).at("parameters"))?;
@@ -97,7 +97,8 @@ pub(super) fn arguments(forms: Vec<Form>) -> Result<PgArguments> {
     Ok(arguments)
 }
 
-/// The name of the type to which text is cast. It has no length: an explicit cast would cut longer values silently.
+/// Returns the type name for a cast from text. It has no length, because an explicit cast would silently truncate
+/// longer values.
 pub(super) fn type_name(type_info: &PgTypeInfo) -> String {
     match base_type(type_info).name() {
         "\"CHAR\"" => "\"char\"".into(),
@@ -111,7 +112,7 @@ pub(super) fn type_name(type_info: &PgTypeInfo) -> String {
     }
 }
 
-/// The type on which a domain is based; any other type itself.
+/// Returns the base type of a domain, or any other type unchanged.
 fn base_type(type_info: &PgTypeInfo) -> &PgTypeInfo {
     match type_info.kind() {
         PgTypeKind::Domain(inner) => base_type(inner),
@@ -123,12 +124,12 @@ fn is_json(type_info: &PgTypeInfo) -> bool {
     matches!(base_type(type_info).name(), "JSON" | "JSONB")
 }
 
-/// The bytes of `value` as a value of the type `name`, if they are that simple; the inner `None` is null.
-fn native(name: &str, value: &Value) -> Option<Option<Vec<u8>>> {
+/// Encodes `value` in the binary form of the type `name`, if that is supported. The inner `None` is null.
+fn encode_binary(name: &str, value: &Value) -> Option<Option<Vec<u8>>> {
     let int = || value.as_i64();
     let bytes = match (name, value) {
         (_, Value::Null) => return Some(None),
-        ("BOOL", Value::Bool(truth)) => vec![u8::from(*truth)],
+        ("BOOL", Value::Bool(flag)) => vec![u8::from(*flag)],
         ("INT2", _) => i16::try_from(int()?).ok()?.to_be_bytes().into(),
         ("INT4", _) => i32::try_from(int()?).ok()?.to_be_bytes().into(),
         ("INT8", _) => int()?.to_be_bytes().into(),
@@ -142,19 +143,19 @@ fn native(name: &str, value: &Value) -> Option<Option<Vec<u8>>> {
     Some(Some(bytes))
 }
 
-/// The text that the server reads as a value of a type.
+/// Encodes `value` as text that the server parses as the given type.
 ///
 /// # Errors
-/// As [`plain`].
-pub(super) fn text(type_info: &PgTypeInfo, value: &Value) -> Result<String> {
+/// The same as [`to_text`].
+pub(super) fn encode_text(type_info: &PgTypeInfo, value: &Value) -> Result<String> {
     match (value, base_type(type_info).kind()) {
-        (Value::List(items), PgTypeKind::Array(item)) => list(item, items),
+        (Value::List(items), PgTypeKind::Array(item)) => array_literal(item, items),
         (Value::Array(array), PgTypeKind::Array(item)) => {
             let items: Vec<Value> = (0..array.len()).filter_map(|i| array.numbers().get(i)).collect();
-            list(item, &items)
+            array_literal(item, &items)
         }
         (Value::Str(text), _) if is_json(type_info) && !is_json_document(text) => json(value),
-        _ => plain(value),
+        _ => to_text(value),
     }
 }
 
@@ -167,14 +168,14 @@ fn json(value: &Value) -> Result<String> {
     value.to_json().map_err(|error| Error::invalid("sql.parameters", error.message().to_owned()))
 }
 
-/// The text of a value by itself; lists and maps are JSON.
+/// Converts a value to text regardless of the target type. Lists and maps become JSON.
 ///
 /// # Errors
-/// Kind `Invalid`, code `sql.parameters`, for what JSON cannot hold.
-pub(in crate::sql) fn plain(value: &Value) -> Result<String> {
+/// Kind `Invalid`, code `sql.parameters`, for a value that JSON cannot represent.
+pub(in crate::sql) fn to_text(value: &Value) -> Result<String> {
     Ok(match value {
         Value::Null => String::new(),
-        Value::Bool(truth) => truth.to_string(),
+        Value::Bool(flag) => flag.to_string(),
         Value::Int(number) => number.to_string(),
         Value::UInt(number) => number.to_string(),
         Value::Float(number) if number.is_infinite() => {
@@ -193,8 +194,8 @@ pub(in crate::sql) fn plain(value: &Value) -> Result<String> {
     })
 }
 
-/// An array in the text form of PostgreSQL.
-fn list(item: &PgTypeInfo, items: &[Value]) -> Result<String> {
+/// Encodes `items` as a PostgreSQL array literal.
+fn array_literal(item: &PgTypeInfo, items: &[Value]) -> Result<String> {
     let mut text = String::from("{");
     for (index, value) in items.iter().enumerate() {
         if index > 0 {
@@ -203,15 +204,15 @@ fn list(item: &PgTypeInfo, items: &[Value]) -> Result<String> {
         match value {
             Value::Null => text.push_str("NULL"),
             Value::List(inner) if !is_json(item) => {
-                text.push_str(&list(item, inner)?);
+                text.push_str(&array_literal(item, inner)?);
             }
             value => {
                 text.push('"');
-                for sign in self::text(item, value)?.chars() {
-                    if matches!(sign, '"' | '\\') {
+                for character in encode_text(item, value)?.chars() {
+                    if matches!(character, '"' | '\\') {
                         text.push('\\');
                     }
-                    text.push(sign);
+                    text.push(character);
                 }
                 text.push('"');
             }
@@ -229,18 +230,18 @@ mod tests {
 
     #[test]
     fn arrays_are_quoted_so_that_no_item_ends_early() {
-        let item = Raw::type_info();
+        let item = RawValue::type_info();
         let items = value!(["a,b", "\"}{\\", null, "", ["x", 1]]);
-        let text = list(&item, items.as_list().unwrap()).unwrap();
+        let text = array_literal(&item, items.as_list().unwrap()).unwrap();
         assert_eq!(text, r#"{"a,b","\"}{\\",NULL,"",{"x","1"}}"#);
     }
 
     #[test]
     fn numbers_that_do_not_fit_are_left_to_the_server() {
-        assert_eq!(native("INT2", &value!(40_000)), None);
-        assert_eq!(native("INT4", &value!(7.0)), Some(Some(vec![0, 0, 0, 7])));
-        assert_eq!(native("INT4", &value!(7.5)), None);
-        assert_eq!(plain(&value!(f64::INFINITY)).unwrap(), "Infinity");
-        assert_eq!(plain(&Value::bytes(vec![0_u8, 255])).unwrap(), "\\x00ff");
+        assert_eq!(encode_binary("INT2", &value!(40_000)), None);
+        assert_eq!(encode_binary("INT4", &value!(7.0)), Some(Some(vec![0, 0, 0, 7])));
+        assert_eq!(encode_binary("INT4", &value!(7.5)), None);
+        assert_eq!(to_text(&value!(f64::INFINITY)).unwrap(), "Infinity");
+        assert_eq!(to_text(&Value::bytes(vec![0_u8, 255])).unwrap(), "\\x00ff");
     }
 }

@@ -1,11 +1,11 @@
-//! Spans of time as ISO 8601 writes them: `P1Y2M3DT4H5M6.7S`.
+//! Decodes PostgreSQL intervals to ISO 8601 durations: `P1Y2M3DT4H5M6.7S`.
 
 use crate::sql::statement::write;
 
-const MICROS: i64 = 1_000_000;
+const MICROS_PER_SECOND: i64 = 1_000_000;
 
-/// Reads an INTERVAL: microseconds, days, months.
-pub(super) fn read(bytes: &[u8]) -> Option<String> {
+/// Decodes an INTERVAL: microseconds, days, months.
+pub(super) fn decode(bytes: &[u8]) -> Option<String> {
     let (micros, rest) = bytes.split_first_chunk()?;
     let (days, months) = rest.split_first_chunk()?;
     let micros = i64::from_be_bytes(*micros);
@@ -26,12 +26,12 @@ pub(super) fn read(bytes: &[u8]) -> Option<String> {
                 write(&mut text, format_args!("{number}{unit}"));
             }
         };
-        part(micros / (3600 * MICROS), 'H');
-        part(micros / (60 * MICROS) % 60, 'M');
-        let rest = micros % (60 * MICROS);
+        part(micros / (3600 * MICROS_PER_SECOND), 'H');
+        part(micros / (60 * MICROS_PER_SECOND) % 60, 'M');
+        let rest = micros % (60 * MICROS_PER_SECOND);
         if rest != 0 {
             let sign = if rest < 0 { "-" } else { "" };
-            let (seconds, fraction) = ((rest / MICROS).abs(), (rest % MICROS).abs());
+            let (seconds, fraction) = ((rest / MICROS_PER_SECOND).abs(), (rest % MICROS_PER_SECOND).abs());
             let fraction = format!(".{fraction:06}");
             write(
                 &mut text,
@@ -50,15 +50,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_have_the_form_of_iso_8601() {
-        let span = |micros: i64, days: i32, months: i32| {
+    fn intervals_are_formatted_as_iso_8601() {
+        let interval = |micros: i64, days: i32, months: i32| {
             let bytes: Vec<u8> =
                 [&micros.to_be_bytes()[..], &days.to_be_bytes(), &months.to_be_bytes()].concat();
-            read(&bytes).unwrap()
+            decode(&bytes).unwrap()
         };
-        assert_eq!(span(0, 0, 0), "PT0S");
-        assert_eq!(span((4 * 3600 + 5 * 60 + 6) * MICROS + 700_000, 3, 14), "P1Y2M3DT4H5M6.7S");
-        assert_eq!(span(-1_500_000, -1, 0), "P-1DT-1.5S");
-        assert_eq!(span(60 * MICROS, 0, 0), "PT1M");
+        assert_eq!(interval(0, 0, 0), "PT0S");
+        assert_eq!(
+            interval((4 * 3600 + 5 * 60 + 6) * MICROS_PER_SECOND + 700_000, 3, 14),
+            "P1Y2M3DT4H5M6.7S"
+        );
+        assert_eq!(interval(-1_500_000, -1, 0), "P-1DT-1.5S");
+        assert_eq!(interval(60 * MICROS_PER_SECOND, 0, 0), "PT1M");
     }
 }

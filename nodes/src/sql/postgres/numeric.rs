@@ -1,7 +1,8 @@
-//! Numbers of arbitrary precision, from groups of four decimal digits to text.
+//! Decodes PostgreSQL NUMERIC values from groups of four decimal digits to text.
 
-/// Reads a NUMERIC: always text, with every digit, as `psql` shows it. So a column has one type, whatever its rows hold.
-pub(super) fn read(bytes: &[u8]) -> Option<String> {
+/// Decodes a NUMERIC to text with every digit, as `psql` shows it. A column therefore has one type, whatever its rows
+/// hold.
+pub(super) fn decode(bytes: &[u8]) -> Option<String> {
     let mut words = bytes.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
     let (count, weight, sign, scale) = (words.next()?, words.next()?, words.next()?, words.next()?);
     match sign {
@@ -15,18 +16,20 @@ pub(super) fn read(bytes: &[u8]) -> Option<String> {
         return None;
     }
     let weight = i32::from(weight.cast_signed());
-    let group =
-        |at: i32| usize::try_from(weight - at).ok().and_then(|index| groups.get(index)).copied().unwrap_or(0);
+    let group = |exponent: i32| {
+        usize::try_from(weight - exponent).ok().and_then(|index| groups.get(index)).copied().unwrap_or(0)
+    };
     let mut text = String::from(if sign == 0x4000 { "-" } else { "" });
-    let mut whole: String = (0..=weight.max(0)).rev().map(|at| format!("{:04}", group(at))).collect();
-    let zeros = whole.len() - whole.trim_start_matches('0').len();
-    whole.drain(..zeros.min(whole.len() - 1));
-    text.push_str(&whole);
+    let mut integer: String =
+        (0..=weight.max(0)).rev().map(|exponent| format!("{:04}", group(exponent))).collect();
+    let zeros = integer.len() - integer.trim_start_matches('0').len();
+    integer.drain(..zeros.min(integer.len() - 1));
+    text.push_str(&integer);
     if scale == 0 {
         return Some(text);
     }
     let groups = (i32::from(scale) + 3) / 4;
-    let mut fraction: String = (1..=groups).map(|at| format!("{:04}", group(-at))).collect();
+    let mut fraction: String = (1..=groups).map(|exponent| format!("{:04}", group(-exponent))).collect();
     fraction.truncate(usize::from(scale));
     text.push('.');
     text.push_str(&fraction);
@@ -40,11 +43,11 @@ mod tests {
     fn number(weight: i16, sign: u16, scale: u16, groups: &[u16]) -> String {
         let head = [u16::try_from(groups.len()).unwrap(), weight.cast_unsigned(), sign, scale];
         let bytes: Vec<u8> = head.iter().chain(groups).flat_map(|word| word.to_be_bytes()).collect();
-        read(&bytes).unwrap()
+        decode(&bytes).unwrap()
     }
 
     #[test]
-    fn every_digit_is_kept() {
+    fn all_digits_are_preserved() {
         assert_eq!(number(0, 0, 0, &[]), "0");
         assert_eq!(number(1, 0, 0, &[12, 3456]), "123456");
         assert_eq!(number(1, 0, 0, &[12]), "120000");

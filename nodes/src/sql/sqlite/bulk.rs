@@ -1,20 +1,20 @@
-//! Many rows into a table of SQLite: one statement with a parameter for every value.
+//! Bulk inserts into SQLite: one statement with a parameter for every value.
 
 use async_trait::async_trait;
 use kailash_core::{Result, Value};
 
-use super::Link;
+use super::InterruptibleSqlite;
 use crate::sql::{
     ResultFormat,
-    error::Attempt,
-    flow::{Flow, Sink},
-    statement::Statement,
-    upsert::{Group, Table},
+    error::SqlResult,
+    row_batcher::{RowBatcher, RowSink},
+    statement::SqlStatement,
+    upsert::{RowGroup, UpsertTable},
 };
 
-impl Link {
-    /// Writes the rows of `group` and says how many of them changed something.
-    pub(in crate::sql) async fn insert(&mut self, table: &Table, group: Group) -> Attempt<u64> {
+impl InterruptibleSqlite {
+    /// Writes the rows of `group`, and returns the number of changed rows.
+    pub(in crate::sql) async fn insert(&mut self, table: &UpsertTable, group: RowGroup) -> SqlResult<u64> {
         let width = group.columns.len();
         let mut source = String::from("VALUES ");
         for row in 0..group.rows.len() {
@@ -25,18 +25,18 @@ impl Link {
             }
             source.push(')');
         }
-        let sql = table.insert(&group.columns, &source)?;
-        let statement = Statement::bulk(sql.into(), group.rows.into_iter().flatten().collect());
-        self.run(&statement, &mut Flow::new(ResultFormat::List, usize::MAX, &mut Nobody)).await
+        let sql = table.insert_sql(&group.columns, &source)?;
+        let statement = SqlStatement::bulk(sql.into(), group.rows.into_iter().flatten().collect());
+        self.run(&statement, &mut RowBatcher::new(ResultFormat::List, usize::MAX, &mut DiscardSink)).await
     }
 }
 
-/// Takes the rows of statements that give none.
-struct Nobody;
+/// A sink for statements that return no rows.
+struct DiscardSink;
 
 #[async_trait]
-impl Sink for Nobody {
-    async fn take(&mut self, _: Vec<Value>, _: usize) -> Result<()> {
+impl RowSink for DiscardSink {
+    async fn accept(&mut self, _: Vec<Value>, _: usize) -> Result<()> {
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! Connections to SQLite: each on a thread of its own, and stopped when nobody waits for it any more.
+//! SQLite connections. Each runs on a dedicated thread and interrupts its statement when dropped.
 
 mod bulk;
 mod value;
@@ -16,114 +16,121 @@ use sqlx::{
 };
 
 use super::{
-    error::{self, Attempt, Failure},
-    flow::Flow,
-    statement::{Statement, question},
+    error::{self, SqlFailure, SqlResult},
+    row_batcher::RowBatcher,
+    statement::{SqlStatement, write_question},
 };
 
-/// Steps of SQLite's machine between two looks whether to go on: some tens of microseconds.
-const STEPS: i32 = 1000;
+/// SQLite VM instructions between two checks for an interrupt: some tens of microseconds.
+const INTERRUPT_CHECK_STEPS: i32 = 1000;
 
-/// A connection to SQLite.
-pub(super) struct Link {
+/// A SQLite connection that interrupts its running statement when dropped.
+pub(super) struct InterruptibleSqlite {
     connection: SqliteConnection,
-    /// Whether a node policy keeps statements from opening other files.
+    /// Whether a node policy forbids statements that open other files.
     confined: bool,
-    _stop: Stop,
+    _interrupt: InterruptOnDrop,
 }
 
-/// Interrupts the statement that is running when it is dropped.
-struct Stop(Arc<AtomicBool>);
+/// Interrupts the running statement when dropped.
+struct InterruptOnDrop(Arc<AtomicBool>);
 
-impl Drop for Stop {
+impl Drop for InterruptOnDrop {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
 }
 
-impl Link {
+impl InterruptibleSqlite {
     /// Opens a database.
     pub(super) async fn open(options: &SqliteConnectOptions, confined: bool) -> kailash_core::Result<Self> {
-        let failed = |error| error::connecting(error, |error| opening(error.as_database_error()?));
+        let failed =
+            |error| error::from_connect(error, |error| translate_connect(error.as_database_error()?));
         let mut connection = SqliteConnection::connect_with(options).await.map_err(failed)?;
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         let mut handle = connection.lock_handle().await.map_err(failed)?;
-        handle.set_progress_handler(STEPS, move || !stopped.load(Ordering::Relaxed));
+        handle.set_progress_handler(INTERRUPT_CHECK_STEPS, move || !stopped.load(Ordering::Relaxed));
         drop(handle);
-        Ok(Self { connection, confined, _stop: Stop(stop) })
+        Ok(Self { connection, confined, _interrupt: InterruptOnDrop(stop) })
     }
 
-    /// Runs `statement`, gives its rows to `flow`, and says how many rows it changed.
-    pub(super) async fn run(&mut self, statement: &Statement, flow: &mut Flow<'_>) -> Attempt<u64> {
-        let sql = statement.render(question).sql;
+    /// Runs `statement`, passes its rows to `batcher`, and returns the number of changed rows.
+    pub(super) async fn run(
+        &mut self,
+        statement: &SqlStatement,
+        batcher: &mut RowBatcher<'_>,
+    ) -> SqlResult<u64> {
+        let sql = statement.render(write_question).sql;
         if self.confined {
-            super::confinement::check_statement(&sql).map_err(|error| Failure {
+            super::confinement::check_statement(&sql).map_err(|error| SqlFailure {
                 error,
                 usable: true,
                 stale: false,
-                state: None,
+                sqlstate: None,
             })?;
         }
         let arguments = value::arguments(&statement.values)?;
         let query = sqlx::query_with(AssertSqlSafe(sql.clone()), arguments).persistent(!statement.is_bulk);
         let mut changed = 0;
         let mut events = self.connection.fetch_many(query);
-        while let Some(event) = events.try_next().await.map_err(|error| failure(&error, Some(statement)))? {
+        while let Some(event) =
+            events.try_next().await.map_err(|error| to_failure(&error, Some(statement)))?
+        {
             match event {
-                Either::Left(done) if statement.changes_rows => changed += done.rows_affected(),
+                Either::Left(result) if statement.changes_rows => changed += result.rows_affected(),
                 Either::Left(_) => {}
                 Either::Right(row) => {
-                    if flow.wants_columns() {
-                        flow.set_columns(row.columns().iter().map(|column| Text::from(column.name())));
+                    if batcher.needs_columns() {
+                        batcher.set_columns(row.columns().iter().map(|column| Text::from(column.name())));
                     }
-                    let unread = |error| error::unread(error, statement.may_change);
-                    flow.row(value::cells(&row).map_err(unread)?).await.map_err(unread)?;
+                    let annotate = |error| error::result_error(error, statement.may_change);
+                    batcher.push_row(value::decode_row(&row).map_err(annotate)?).await.map_err(annotate)?;
                 }
             }
         }
         drop(events);
-        if flow.wants_columns()
+        if batcher.needs_columns()
             && !statement.is_bulk
             && let Ok(prepared) = self.connection.prepare(AssertSqlSafe(sql).into_sql_str()).await
         {
-            flow.set_columns(prepared.columns().iter().map(|column| Text::from(column.name())));
+            batcher.set_columns(prepared.columns().iter().map(|column| Text::from(column.name())));
         }
         Ok(changed)
     }
 
     /// Begins or ends a transaction.
-    pub(super) async fn control(&mut self, sql: &'static str) -> Attempt<()> {
-        self.connection.execute(sql).await.map(drop).map_err(|error| failure(&error, None))
+    pub(super) async fn control(&mut self, sql: &'static str) -> SqlResult<()> {
+        self.connection.execute(sql).await.map(drop).map_err(|error| to_failure(&error, None))
     }
 }
 
-fn failure(error: &sqlx::Error, statement: Option<&Statement>) -> Failure {
+fn to_failure(error: &sqlx::Error, statement: Option<&SqlStatement>) -> SqlFailure {
     match error.as_database_error() {
         Some(database) => {
-            Failure { error: translate(database, statement), usable: true, stale: false, state: None }
+            SqlFailure { error: translate(database, statement), usable: true, stale: false, sqlstate: None }
         }
-        None => error::broken(error).into(),
+        None => error::from_driver(error).into(),
     }
 }
 
-/// What a file that cannot be opened means.
-fn opening(error: &dyn DatabaseError) -> Option<Error> {
+/// Converts an error from opening a database.
+fn translate_connect(error: &dyn DatabaseError) -> Option<Error> {
     let message = error.message();
-    Some(match primary(error) {
-        14 => Error::new(ErrorKind::Unavailable, "sql.connect", message)
-            .with_retry(Retry::Never)
-            .with_hint("does the folder exist? three slashes begin a relative path, four an absolute one"),
+    Some(match primary_code(error) {
+        14 => Error::new(ErrorKind::Unavailable, "sql.connect", message).with_retry(Retry::Never).with_hint(
+            "check that the folder exists; three slashes start a relative path, four an absolute one",
+        ),
         _ => translate(error, None),
     })
 }
 
-/// What an error of SQLite means, by its primary result code.
-fn translate(error: &dyn DatabaseError, statement: Option<&Statement>) -> Error {
+/// Converts a SQLite error by its primary result code.
+fn translate(error: &dyn DatabaseError, statement: Option<&SqlStatement>) -> Error {
     let message = error.message().to_owned();
     let starts = |part| message.starts_with(part);
-    let translated = match primary(error) {
-        5 | 6 => return error::busy(message).with_hint("somebody else is writing to the database"),
+    let translated = match primary_code(error) {
+        5 | 6 => return error::busy(message).with_hint("another connection is writing to the database"),
         19 => return error::constraint(message),
         8 => error::denied("sql.read_only", message),
         3 | 23 => error::denied("sql.denied", message),
@@ -141,19 +148,20 @@ fn translate(error: &dyn DatabaseError, statement: Option<&Statement>) -> Error 
         }
         _ => Error::invalid("sql.statement", message),
     };
-    match statement.and_then(|statement| culprit(translated.message()).and_then(|part| statement.find(part)))
+    match statement
+        .and_then(|statement| offending_text(translated.message()).and_then(|part| statement.locate(part)))
     {
-        Some(place) => translated.at(place),
+        Some(location) => translated.at(location),
         None => translated,
     }
 }
 
-fn primary(error: &dyn DatabaseError) -> u32 {
+fn primary_code(error: &dyn DatabaseError) -> u32 {
     error.code().and_then(|code| code.parse::<u32>().ok()).unwrap_or(1) & 0xff
 }
 
-/// What a message of SQLite blames: `near "frm": ...`, `no such table: t`.
-fn culprit(message: &str) -> Option<&str> {
+/// Extracts the text that a SQLite message refers to: `near "frm": ...`, `no such table: t`.
+fn offending_text(message: &str) -> Option<&str> {
     match message.strip_prefix("near \"") {
         Some(rest) => rest.split('"').next(),
         None => message.split(": ").nth(1),

@@ -1,4 +1,4 @@
-//! Values to and from SQLite: integers, floats, text and blobs; lists and maps are written as JSON.
+//! Converts values to and from SQLite integers, floats, text and blobs. Lists and maps are written as JSON.
 
 use std::borrow::Cow;
 
@@ -8,35 +8,35 @@ use sqlx::{
     sqlite::{SqliteArguments, SqliteRow, SqliteValueRef},
 };
 
-/// The parameters of a statement.
+/// Encodes the parameters of a statement.
 ///
 /// # Errors
-/// Kind `Invalid`, code `sql.parameters`, for a value that SQLite has no form for.
+/// Kind `Invalid`, code `sql.parameters`, for a value that SQLite cannot represent.
 pub(super) fn arguments(values: &[Value]) -> Result<SqliteArguments> {
     let mut arguments = SqliteArguments::default();
     for (index, value) in values.iter().enumerate() {
-        let wrong = |message: String| {
+        let invalid = |message: String| {
             Error::invalid("sql.parameters", message).at(format!("parameter {}", index + 1))
         };
         match value {
             Value::Null => add(&mut arguments, None::<i64>),
-            Value::Bool(truth) => add(&mut arguments, *truth),
+            Value::Bool(flag) => add(&mut arguments, *flag),
             Value::Int(number) => add(&mut arguments, *number),
             Value::UInt(number) => {
-                return Err(wrong(format!("{number} is more than an integer of SQLite holds")));
+                return Err(invalid(format!("{number} exceeds the range of a SQLite integer")));
             }
             Value::Float(number) if number.is_nan() => {
-                return Err(wrong("NaN has no form in SQLite".into()));
+                return Err(invalid("SQLite cannot represent NaN".into()));
             }
             Value::Float(number) => add(&mut arguments, *number),
             Value::Str(text) => add(&mut arguments, text.as_str().to_owned()),
             Value::Bytes(bytes) => add(&mut arguments, bytes.to_vec()),
             Value::Array(_) | Value::List(_) | Value::Map(_) => {
-                let json = value.to_json().map_err(|error| wrong(error.message().to_owned()))?;
+                let json = value.to_json().map_err(|error| invalid(error.message().to_owned()))?;
                 add(&mut arguments, json)
             }
         }
-        .map_err(|error| wrong(error.to_string()))?;
+        .map_err(|error| invalid(error.to_string()))?;
     }
     Ok(arguments)
 }
@@ -48,31 +48,31 @@ fn add<'q, T: Encode<'q, Sqlite> + Type<Sqlite>>(
     Arguments::add(arguments, value)
 }
 
-/// The values of a row. A column declared as BOOLEAN gives truth values; text that is not UTF-8 stays bytes.
+/// Decodes the values of a row. A column declared as BOOLEAN yields booleans; text that is not UTF-8 stays bytes.
 ///
 /// # Errors
-/// Kind `Internal` where the driver fails.
-pub(super) fn cells(row: &SqliteRow) -> Result<Vec<Value>> {
-    let failed = |error: String| Error::internal(format!("a value of SQLite cannot be read: {error}"));
+/// Kind `Internal` if the driver fails.
+pub(super) fn decode_row(row: &SqliteRow) -> Result<Vec<Value>> {
+    let failed = |error: String| Error::internal(format!("cannot decode a SQLite value: {error}"));
     row.columns()
         .iter()
         .enumerate()
         .map(|(index, column)| {
             let raw = row.try_get_raw(index).map_err(|error| failed(error.to_string()))?;
-            let is_truth = column.type_info().name() == "BOOLEAN";
-            cell(raw, is_truth).map_err(|error| failed(error.to_string()))
+            let is_boolean = column.type_info().name() == "BOOLEAN";
+            decode_value(raw, is_boolean).map_err(|error| failed(error.to_string()))
         })
         .collect()
 }
 
-fn cell(raw: SqliteValueRef<'_>, is_truth: bool) -> Result<Value, sqlx::error::BoxDynError> {
+fn decode_value(raw: SqliteValueRef<'_>, is_boolean: bool) -> Result<Value, sqlx::error::BoxDynError> {
     if raw.is_null() {
         return Ok(Value::Null);
     }
     let kind: Cow<'_, _> = raw.type_info();
     Ok(match kind.name() {
         "INTEGER" => match <i64 as Decode<Sqlite>>::decode(raw)? {
-            number @ (0 | 1) if is_truth => Value::Bool(number == 1),
+            number @ (0 | 1) if is_boolean => Value::Bool(number == 1),
             number => Value::Int(number),
         },
         "REAL" => Value::Float(<f64 as Decode<Sqlite>>::decode(raw)?),

@@ -1,10 +1,10 @@
-//! Statements at SQLite and at a server of PostgreSQL that the tests start.
+//! Tests of the SQL nodes against SQLite and a private PostgreSQL server.
 
-mod bench;
 mod bulk;
 mod cancel;
 mod failover;
 mod failures;
+mod fixture;
 mod limits;
 mod pgbouncer;
 mod pooler;
@@ -14,4 +14,4 @@ mod server;
 mod spec;
 mod types;
 
-use bench::{Bench, both};
+use fixture::{TestDatabase, both_databases};

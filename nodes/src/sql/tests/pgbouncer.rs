@@ -1,11 +1,11 @@
-//! A private PgBouncer in front of a server, with default settings but for its pool.
+//! A private PgBouncer in front of a test server, with default settings except for its pool.
 
 use std::{
     io::{BufRead, BufReader},
     process::Child,
 };
 
-use super::server::{PASSWORD, Server, free_port, shell};
+use super::server::{PASSWORD, TestServer, free_port, shell};
 
 const SCRIPT: &str = r#"
 trap '' INT
@@ -29,7 +29,7 @@ pub(super) struct PgBouncer {
 
 impl PgBouncer {
     /// Pools at most `size` sessions of the database `postgres` in `mode`. Consecutive transactions get different sessions.
-    pub(super) fn start(server: &Server, mode: &str, size: usize) -> Self {
+    pub(super) fn start(server: &TestServer, mode: &str, size: usize) -> Self {
         let port = free_port();
         let mut command = shell(SCRIPT);
         command.env("PORT", port.to_string()).env("SERVER_PORT", server.port.to_string());
@@ -38,7 +38,7 @@ impl PgBouncer {
         let mut shell = command.env("PASSWORD", PASSWORD).spawn().unwrap();
         let mut line = String::new();
         BufReader::new(shell.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        assert_eq!(line.trim(), "done", "no PgBouncer: is the package pgbouncer installed?");
+        assert_eq!(line.trim(), "done", "cannot start PgBouncer: install the package pgbouncer");
         Self { port, shell }
     }
 

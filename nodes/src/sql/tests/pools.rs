@@ -1,47 +1,47 @@
-//! Connections shared by nodes.
+//! Tests of connection pools that nodes share.
 
 use futures_util::future::join_all;
 use kailash_core::{Services, Value, testing::NodeTest, value};
 
 use super::{
-    Bench, both,
-    server::{PASSWORD, Server},
+    TestDatabase, both_databases,
+    server::{PASSWORD, TestServer},
 };
 use crate::sql::{SqlDatabase, SqlPools};
 
 #[tokio::test]
 async fn many_nodes_share_few_connections() {
-    for bench in both().await {
-        bench.all(["CREATE TABLE t (id INTEGER)"]).await;
-        let node = bench.node(value!({"pool_size": 3, "query": "INSERT INTO t VALUES (?)"}));
+    for db in both_databases().await {
+        db.execute_all(["CREATE TABLE t (id INTEGER)"]).await;
+        let node = db.node(value!({"pool_size": 3, "query": "INSERT INTO t VALUES (?)"}));
         let runs = (0..60).map(|id| node.run(value!({"parameters": [id]})));
         for outcome in join_all(runs).await {
             outcome.unwrap();
         }
-        assert_eq!(bench.rows("SELECT count(*) FROM t", Value::Null).await, value!([[60]]));
-        if bench.is_server {
+        assert_eq!(db.rows("SELECT count(*) FROM t", Value::Null).await, value!([[60]]));
+        if db.is_server {
             let query = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'kailash' \
                          AND datname = current_database()";
-            let rows = bench.rows(query, Value::Null).await;
-            // Three of this node's, one of those with the default number.
+            let rows = db.rows(query, Value::Null).await;
+            // Three from this node's pool, and one from the pool of the default size.
             assert_eq!(rows, value!([[4]]));
         }
     }
 }
 
 #[tokio::test]
-async fn a_pool_without_a_free_connection_says_so() {
-    let bench = Bench::postgres().await;
+async fn exhausted_pool_is_reported() {
+    let db = TestDatabase::postgres().await;
     let config = value!({"pool_size": 1, "timeout_s": 0.3});
-    let (slow, next) = (bench.node(value!({"pool_size": 1, "timeout_s": 20})), bench.node(config));
+    let (slow, next) = (db.node(value!({"pool_size": 1, "timeout_s": 20})), db.node(config));
     let blocked = async {
         let query =
             "SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query LIKE '%sleep(_00)%'";
-        while bench.rows(query, Value::Null).await == value!([[0]]) {}
+        while db.rows(query, Value::Null).await == value!([[0]]) {}
         next.run(value!({"query": "SELECT 1"})).await.unwrap_err()
     };
     let error = tokio::select! {
-        ended = slow.run(value!({"query": "SELECT pg_sleep(600)"})) => panic!("it ended: {ended:?}"),
+        ended = slow.run(value!({"query": "SELECT pg_sleep(600)"})) => panic!("the slow statement ended: {ended:?}"),
         error = blocked => error,
     };
     assert_eq!(error.code(), "sql.connect");
@@ -49,10 +49,10 @@ async fn a_pool_without_a_free_connection_says_so() {
 }
 
 #[tokio::test]
-async fn what_a_statement_changed_of_its_session_is_not_left_to_the_next() {
-    let bench = Bench::postgres().await;
+async fn session_changes_do_not_leak_to_the_next_statement() {
+    let db = TestDatabase::postgres().await;
     let run = async |query: &str| {
-        let node = bench.node(value!({"pool_size": 1, "result_format": "list"}));
+        let node = db.node(value!({"pool_size": 1, "result_format": "list"}));
         let outputs = node.run(value!({"query": query})).await?;
         Ok::<_, kailash_core::Error>(outputs.get("data").cloned().unwrap())
     };
@@ -63,17 +63,17 @@ async fn what_a_statement_changed_of_its_session_is_not_left_to_the_next() {
     }
     run("CREATE TEMP TABLE mine (id INT)").await.unwrap();
     assert_eq!(run("SELECT * FROM mine").await.unwrap_err().code(), "sql.missing");
-    let bench = Bench::sqlite();
-    bench.all(["PRAGMA foreign_keys = OFF", "CREATE TEMP TABLE mine (id INT)"]).await;
-    assert_eq!(bench.rows("SELECT * FROM pragma_foreign_keys", Value::Null).await, value!([[1]]));
-    assert_eq!(bench.sql("SELECT * FROM mine", Value::Null).await.unwrap_err().code(), "sql.missing");
+    let db = TestDatabase::sqlite();
+    db.execute_all(["PRAGMA foreign_keys = OFF", "CREATE TEMP TABLE mine (id INT)"]).await;
+    assert_eq!(db.rows("SELECT * FROM pragma_foreign_keys", Value::Null).await, value!([[1]]));
+    assert_eq!(db.sql("SELECT * FROM mine", Value::Null).await.unwrap_err().code(), "sql.missing");
 }
 
 #[tokio::test]
-async fn an_idle_connection_that_is_dead_does_not_cost_the_time_limit() {
-    let bench = Bench::postgres().await;
+async fn dead_idle_connection_does_not_use_up_the_timeout() {
+    let db = TestDatabase::postgres().await;
     let config = value!({"timeout_s": 8, "result_format": "list", "query": "SELECT pg_backend_pid()"});
-    let node = bench.node(config);
+    let node = db.node(config);
     let pid = async || node.run(value!({})).await.unwrap().get("data").cloned().unwrap();
     let first = pid().await;
     let process = first.as_list().unwrap()[0].as_list().unwrap()[0].as_i64().unwrap().to_string();
@@ -89,41 +89,41 @@ async fn an_idle_connection_that_is_dead_does_not_cost_the_time_limit() {
 
 #[tokio::test]
 async fn a_pool_shows_neither_address_nor_password() {
-    let server = Server::shared();
-    let bench = Bench::with_secret(&server.address("postgres"));
-    bench.sql("SELECT 1", Value::Null).await.unwrap();
-    let shown = format!("{:?}", bench.services.get::<SqlPools>().unwrap());
-    assert!(!shown.contains(PASSWORD) && shown.contains("databases: 1"), "{shown}");
+    let server = TestServer::shared();
+    let db = TestDatabase::with_secret(&server.address("postgres"));
+    db.sql("SELECT 1", Value::Null).await.unwrap();
+    let debug_output = format!("{:?}", db.services.get::<SqlPools>().unwrap());
+    assert!(!debug_output.contains(PASSWORD) && debug_output.contains("databases: 1"), "{debug_output}");
 }
 
 #[test]
 fn a_pool_outlives_the_executor_that_filled_it() {
     let executor = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let bench = executor().block_on(Bench::postgres());
+    let db = executor().block_on(TestDatabase::postgres());
     for _ in 0..3 {
-        let rows = executor().block_on(bench.rows("SELECT 1", Value::Null));
+        let rows = executor().block_on(db.rows("SELECT 1", Value::Null));
         assert_eq!(rows, value!([[1]]));
     }
 }
 
 #[tokio::test]
-async fn idle_pools_make_room_for_new_ones() {
-    let bench = Bench::sqlite();
+async fn idle_pools_are_evicted_for_new_ones() {
+    let db = TestDatabase::sqlite();
     for number in 0..70 {
         let config = value!({"connection_string": (format!("sqlite:{number}.db")), "query": "SELECT 1"});
-        let node = NodeTest::new::<SqlDatabase>(config, &bench.services).unwrap();
+        let node = NodeTest::new::<SqlDatabase>(config, &db.services).unwrap();
         node.run(value!({})).await.unwrap();
     }
-    let shown = format!("{:?}", bench.services.get::<SqlPools>().unwrap());
-    assert!(shown.contains("databases: 64"), "{shown}");
+    let debug_output = format!("{:?}", db.services.get::<SqlPools>().unwrap());
+    assert!(debug_output.contains("databases: 64"), "{debug_output}");
 }
 
 #[tokio::test]
-async fn a_connection_is_open_before_the_first_statement_where_it_was_made_ready() {
+async fn warmup_opens_a_connection_before_the_first_statement() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("shop.db");
     let address = format!("sqlite:{}", file.display());
-    // Each has pools of its own.
+    // Each node has its own pools.
     let node = |query: &str| {
         let config =
             value!({"connection_string": (address.as_str()), "query": query, "result_format": "list"});
@@ -131,11 +131,11 @@ async fn a_connection_is_open_before_the_first_statement_where_it_was_made_ready
     };
     let reader = node("SELECT id FROM items");
     assert_eq!(reader.warm_up().await.unwrap_err().code(), "io.not_found");
-    assert!(!file.exists(), "only statements make files");
+    assert!(!file.exists(), "only statements create files");
     node("CREATE TABLE items AS SELECT 7 AS id").run(value!({})).await.unwrap();
     reader.warm_up().await.unwrap();
-    // What is open stays open without its name; a new connection would find nothing there.
+    // An open file stays readable after it is unlinked; a new connection would not find it.
     std::fs::remove_file(&file).unwrap();
-    let found = reader.run(value!({})).await.unwrap();
-    assert_eq!(found.get("data"), Some(&value!([[7]])));
+    let outputs = reader.run(value!({})).await.unwrap();
+    assert_eq!(outputs.get("data"), Some(&value!([[7]])));
 }

@@ -1,7 +1,7 @@
-//! A private server of PostgreSQL, gone when the process that started it is.
+//! A private PostgreSQL server that stops when the test process exits.
 //!
 //! ```text
-//! test process ──stdin──> sh (as a user who may run a server) ──pg_ctl──> postgres
+//! test process ──stdin──> sh (as a user that may run a server) ──pg_ctl──> postgres
 //!              <─stdout── "done" for each command
 //! ```
 //! However the process ends, the shell then reads the end of its input, stops the server and removes its files.
@@ -38,37 +38,37 @@ pg_ctl -D "$DIR/data" -m immediate stop
 rm -rf "$DIR"
 "#;
 
-/// A server that is running, unless it was told to stop.
-pub(super) struct Server {
+/// A PostgreSQL server that the test controls.
+pub(super) struct TestServer {
     pub(super) port: u16,
-    talk: Mutex<(ChildStdin, BufReader<ChildStdout>)>,
+    pipes: Mutex<(ChildStdin, BufReader<ChildStdout>)>,
     _shell: Child,
 }
 
-impl Server {
-    /// The server that the tests of this process share.
+impl TestServer {
+    /// Returns the server that the tests of this process share.
     pub(super) fn shared() -> &'static Self {
-        static SHARED: OnceLock<Server> = OnceLock::new();
+        static SHARED: OnceLock<TestServer> = OnceLock::new();
         SHARED.get_or_init(Self::start)
     }
 
-    /// A server of one's own.
+    /// Starts a server for one test.
     pub(super) fn start() -> Self {
         let port = free_port();
         let mut command = shell(SCRIPT);
         command.env("PORT", port.to_string()).env("PASSWORD", PASSWORD);
         let mut shell = command.spawn().unwrap();
-        let talk = (shell.stdin.take().unwrap(), BufReader::new(shell.stdout.take().unwrap()));
-        let server = Self { port, talk: Mutex::new(talk), _shell: shell };
-        let said = server.hear();
-        assert_eq!(said.trim(), "done", "no server of PostgreSQL: is the package postgresql installed?");
+        let pipes = (shell.stdin.take().unwrap(), BufReader::new(shell.stdout.take().unwrap()));
+        let server = Self { port, pipes: Mutex::new(pipes), _shell: shell };
+        let response = server.read_line();
+        assert_eq!(response.trim(), "done", "cannot start PostgreSQL: install the package postgresql");
         server
     }
 
-    /// Carries out `start`, `stop`, `standby` (from the next start on) or `promote`, and waits until that is done.
-    pub(super) fn tell(&self, command: &str) {
-        writeln!(self.talk.lock().unwrap().0, "{command}").unwrap();
-        assert_eq!(self.hear().trim(), "done");
+    /// Runs `start`, `stop`, `standby` (effective at the next start) or `promote`, and waits for it to finish.
+    pub(super) fn control(&self, command: &str) {
+        writeln!(self.pipes.lock().unwrap().0, "{command}").unwrap();
+        assert_eq!(self.read_line().trim(), "done");
     }
 
     /// The address of `database`, password included.
@@ -76,9 +76,9 @@ impl Server {
         format!("postgres://kailash:{PASSWORD}@127.0.0.1:{}/{database}", self.port)
     }
 
-    fn hear(&self) -> String {
+    fn read_line(&self) -> String {
         let mut line = String::new();
-        self.talk.lock().unwrap().1.read_line(&mut line).unwrap();
+        self.pipes.lock().unwrap().1.read_line(&mut line).unwrap();
         line
     }
 }
@@ -87,10 +87,10 @@ pub(super) fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
-/// A shell for `script` in a new folder `$DIR`, with pipes for its input and output.
+/// Returns a command that runs `script` in a new folder `$DIR`, with pipes for its input and output.
 pub(super) fn shell(script: &str) -> Command {
     let dir = tempfile::Builder::new().prefix("kailash-pg-").tempdir().unwrap().keep();
-    // A server refuses to run for root.
+    // PostgreSQL does not run as root.
     let root = rustix::process::geteuid().is_root();
     if root {
         let changed = Command::new("chown").arg("postgres").arg(&dir).status().unwrap();
@@ -100,13 +100,13 @@ pub(super) fn shell(script: &str) -> Command {
     if root {
         command.args(["--reuid=postgres", "--regid=postgres", "--init-groups", "sh"]);
     }
-    command.args(["-c", script]).current_dir(&dir).env("PATH", path()).env("DIR", &dir);
+    command.args(["-c", script]).current_dir(&dir).env("PATH", search_path()).env("DIR", &dir);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
     command
 }
 
-/// The search path with the places where packages keep the server.
-fn path() -> std::ffi::OsString {
+/// Returns `PATH` plus the folders where packages install the server.
+fn search_path() -> std::ffi::OsString {
     let mut folders: Vec<PathBuf> =
         std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).collect();
     let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();

@@ -1,4 +1,4 @@
-//! What the types declare, and configs that cannot work.
+//! Tests of config validation and of the effects that the SQL nodes declare.
 
 use kailash_core::{Registry, Value, node::Effect, value};
 
@@ -14,24 +14,24 @@ fn configure(name: &str, config: &Value) -> Result<(Effect, bool), Vec<String>> 
 }
 
 #[test]
-fn a_node_is_repeatable_where_the_database_sees_to_it() {
-    let at = "sqlite:a.db";
-    let config = value!({"connection_string": at});
+fn nodes_are_idempotent_where_the_database_guarantees_it() {
+    let address = "sqlite:a.db";
+    let config = value!({"connection_string": address});
     assert_eq!(configure("SQLDatabaseNode", &config), Ok((Effect::Effectful, false)));
-    let config = value!({"connection_string": at, "read_only": true});
+    let config = value!({"connection_string": address, "read_only": true});
     assert_eq!(configure("SQLDatabase", &config), Ok((Effect::Idempotent, false)));
     for (on_conflict, effect) in
         [("update", Effect::Idempotent), ("ignore", Effect::Idempotent), ("error", Effect::Effectful)]
     {
-        let config = value!({"connection_string": at, "table": "t", "key_columns": ["id"], "on_conflict": on_conflict});
+        let config = value!({"connection_string": address, "table": "t", "key_columns": ["id"], "on_conflict": on_conflict});
         assert_eq!(configure("SQLBulkUpsertNode", &config), Ok((effect, false)), "{on_conflict}");
     }
-    let config = value!({"connection_string": at, "table": "t", "on_conflict": "ignore"});
+    let config = value!({"connection_string": address, "table": "t", "on_conflict": "ignore"});
     assert_eq!(configure("SQLBulkUpsert", &config), Ok((Effect::Effectful, false)), "rows without keys");
 }
 
 #[test]
-fn a_time_limit_without_end_is_one_of_a_year() {
+fn huge_timeout_is_capped_at_one_year() {
     let config = value!({"connection_string": "sqlite:a.db", "timeout_s": 1e19});
     assert!(configure("SQLDatabase", &config).is_ok());
     assert_eq!(crate::seconds::seconds(1e19).unwrap(), std::time::Duration::from_secs(365 * 86_400));

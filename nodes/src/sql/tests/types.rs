@@ -1,53 +1,52 @@
-//! Values on their way into a database and back.
+//! Tests that values round-trip through the databases.
 
 use kailash_core::{Value, value};
 
-use super::{Bench, both};
+use super::{TestDatabase, both_databases};
 
 #[tokio::test]
-async fn common_values_come_back_as_they_went() {
-    for bench in both().await {
-        let bytes = if bench.is_server { "BYTEA" } else { "BLOB" };
+async fn common_values_round_trip() {
+    for db in both_databases().await {
+        let bytes = if db.is_server { "BYTEA" } else { "BLOB" };
         let create =
             format!("CREATE TABLE t (i BIGINT, f DOUBLE PRECISION, s TEXT, b BOOLEAN, x {bytes}, n INTEGER)");
-        bench.all([create.as_str()]).await;
+        db.execute_all([create.as_str()]).await;
         let blob = Value::bytes(vec![0_u8, 1, 255]);
         for row in [
             value!([(i64::MAX), 0.1, "käse\n'\"", true, (blob.clone()), null]),
             value!([(i64::MIN), (-1.5e300), "", false, (Value::bytes(Vec::new())), 7]),
         ] {
-            bench.sql("DELETE FROM t", Value::Null).await.unwrap();
-            bench.sql("INSERT INTO t VALUES (?, ?, ?, ?, ?, ?)", row.clone()).await.unwrap();
-            assert_eq!(bench.rows("SELECT * FROM t", Value::Null).await, Value::list(vec![row]));
+            db.sql("DELETE FROM t", Value::Null).await.unwrap();
+            db.sql("INSERT INTO t VALUES (?, ?, ?, ?, ?, ?)", row.clone()).await.unwrap();
+            assert_eq!(db.rows("SELECT * FROM t", Value::Null).await, Value::list(vec![row]));
         }
     }
 }
 
 #[tokio::test]
-async fn a_large_blob_comes_back_whole() {
-    for bench in both().await {
-        let bytes = if bench.is_server { "BYTEA" } else { "BLOB" };
-        bench.all([format!("CREATE TABLE t (x {bytes})").as_str()]).await;
+async fn large_blob_round_trips() {
+    for db in both_databases().await {
+        let bytes = if db.is_server { "BYTEA" } else { "BLOB" };
+        db.execute_all([format!("CREATE TABLE t (x {bytes})").as_str()]).await;
         let blob: Vec<u8> = (0..3_000_000_u32).map(|n| (n % 251) as u8).collect();
         let blob = Value::bytes(blob);
-        bench.sql("INSERT INTO t VALUES (?)", value!([(blob.clone())])).await.unwrap();
-        assert_eq!(bench.rows("SELECT x FROM t", Value::Null).await, value!([[blob]]));
+        db.sql("INSERT INTO t VALUES (?)", value!([(blob.clone())])).await.unwrap();
+        assert_eq!(db.rows("SELECT x FROM t", Value::Null).await, value!([[blob]]));
     }
 }
 
-/// What goes in, the type it goes through, what comes out.
+/// Each case lists the column type, the input and the expected output.
 #[tokio::test]
-async fn every_type_of_postgres_has_a_form() {
-    let bench = Bench::postgres().await;
-    bench
-        .all([
-            "CREATE TYPE mood AS ENUM ('sad', 'so \"so\"')",
-            "CREATE DOMAIN document AS jsonb",
-            "CREATE DOMAIN small AS int CHECK (VALUE < 9)",
-        ])
-        .await;
+async fn postgres_types_round_trip() {
+    let db = TestDatabase::postgres().await;
+    db.execute_all([
+        "CREATE TYPE mood AS ENUM ('sad', 'so \"so\"')",
+        "CREATE DOMAIN document AS jsonb",
+        "CREATE DOMAIN small AS int CHECK (VALUE < 9)",
+    ])
+    .await;
     let id = "f81d4fae-7dec-11d0-a765-00a0c91e6bf6";
-    for (type_name, given, expected) in [
+    for (type_name, input, expected) in [
         ("int2", value!(-3), value!(-3)),
         ("int4", value!("42"), value!(42)),
         ("int8", value!(7.0), value!(7)),
@@ -102,78 +101,76 @@ async fn every_type_of_postgres_has_a_form() {
         ("small", value!(8), value!(8)),
         ("xml", value!("<a/>"), value!("<a/>")),
     ] {
-        bench.all(["DROP TABLE IF EXISTS t", format!("CREATE TABLE t (x {type_name})").as_str()]).await;
-        bench.sql("INSERT INTO t VALUES (?)", value!([(given.clone())])).await.unwrap();
+        db.execute_all(["DROP TABLE IF EXISTS t", format!("CREATE TABLE t (x {type_name})").as_str()]).await;
+        db.sql("INSERT INTO t VALUES (?)", value!([(input.clone())])).await.unwrap();
         assert_eq!(
-            bench.rows("SELECT x FROM t", Value::Null).await,
+            db.rows("SELECT x FROM t", Value::Null).await,
             value!([[(expected.clone())]]),
             "{type_name}"
         );
-        let bulk = bench.bulk(value!({"table": "t", "on_conflict": "error"}));
-        bulk.run(value!({"rows": [{"x": (given.clone())}, {"x": null}]})).await.unwrap();
-        let rows = bench.rows("SELECT x FROM t", Value::Null).await;
+        let bulk = db.bulk(value!({"table": "t", "on_conflict": "error"}));
+        bulk.run(value!({"rows": [{"x": (input.clone())}, {"x": null}]})).await.unwrap();
+        let rows = db.rows("SELECT x FROM t", Value::Null).await;
         assert_eq!(rows, value!([[(expected.clone())], [expected], [null]]), "{type_name}");
     }
 }
 
 #[tokio::test]
-async fn a_parameter_is_never_cut_to_the_length_of_its_type() {
-    let bench = Bench::postgres().await;
-    bench
-        .all([
-            "CREATE DOMAIN code AS varchar(3)",
-            "CREATE TABLE t (flags bit(4), code code)",
-            "INSERT INTO t VALUES (B'1010', 'a'), (B'1000', 'b')",
-        ])
-        .await;
-    assert_eq!(bench.rows("SELECT code FROM t WHERE flags = ?", value!(["1010"])).await, value!([["a"]]));
+async fn parameters_are_never_truncated_to_their_type() {
+    let db = TestDatabase::postgres().await;
+    db.execute_all([
+        "CREATE DOMAIN code AS varchar(3)",
+        "CREATE TABLE t (flags bit(4), code code)",
+        "INSERT INTO t VALUES (B'1010', 'a'), (B'1000', 'b')",
+    ])
+    .await;
+    assert_eq!(db.rows("SELECT code FROM t WHERE flags = ?", value!(["1010"])).await, value!([["a"]]));
     for row in [value!(["10101", "c"]), value!(["1010", "too long"])] {
-        let error = bench.sql("INSERT INTO t VALUES (?, ?)", row).await.unwrap_err();
+        let error = db.sql("INSERT INTO t VALUES (?, ?)", row).await.unwrap_err();
         assert_eq!(error.code(), "sql.value", "{error:?}");
     }
 }
 
 #[tokio::test]
 async fn a_cast_decides_whether_text_is_parsed_as_json() {
-    let bench = Bench::postgres().await;
-    let rows = bench.rows("SELECT ?::text::jsonb, to_jsonb(?::text)", value!(["123", "[1]"])).await;
+    let db = TestDatabase::postgres().await;
+    let rows = db.rows("SELECT ?::text::jsonb, to_jsonb(?::text)", value!(["123", "[1]"])).await;
     assert_eq!(rows, value!([[123, "[1]"]]));
 }
 
 #[tokio::test]
 async fn json_keeps_the_last_value_of_a_key_and_all_digits_of_an_id() {
-    let bench = Bench::postgres().await;
+    let db = TestDatabase::postgres().await;
     let query = r#"SELECT '{"a": 1, "a": 2}'::json, '[123456789012345678901234]'::jsonb"#;
-    assert_eq!(bench.rows(query, Value::Null).await, value!([[{"a": 2}, ["123456789012345678901234"]]]));
+    assert_eq!(db.rows(query, Value::Null).await, value!([[{"a": 2}, ["123456789012345678901234"]]]));
 }
 
 #[tokio::test]
-async fn numbers_without_a_form_in_json_come_through_postgres() {
-    let bench = Bench::postgres().await;
-    let rows =
-        bench.rows("SELECT ?::float8, ?::numeric", value!([(f64::INFINITY), (f64::NEG_INFINITY)])).await;
+async fn infinities_round_trip_through_postgres() {
+    let db = TestDatabase::postgres().await;
+    let rows = db.rows("SELECT ?::float8, ?::numeric", value!([(f64::INFINITY), (f64::NEG_INFINITY)])).await;
     assert_eq!(rows, value!([[(f64::INFINITY), "-Infinity"]]));
 }
 
 #[tokio::test]
-async fn a_type_without_a_form_is_named_with_the_way_around() {
-    let bench = Bench::postgres().await;
-    let error = bench.sql("SELECT point(1, 2) AS here", Value::Null).await.unwrap_err();
+async fn unsupported_type_is_reported_and_readable_as_text() {
+    let db = TestDatabase::postgres().await;
+    let error = db.sql("SELECT point(1, 2) AS here", Value::Null).await.unwrap_err();
     assert_eq!((error.code(), error.place()), ("sql.type", Some("column here")));
-    assert_eq!(bench.rows("SELECT point(1, 2)::text", Value::Null).await, value!([["(1,2)"]]));
+    assert_eq!(db.rows("SELECT point(1, 2)::text", Value::Null).await, value!([["(1,2)"]]));
 }
 
 #[tokio::test]
-async fn sqlite_keeps_lists_as_json_and_refuses_what_it_has_no_form_for() {
-    let bench = Bench::sqlite();
-    bench.all(["CREATE TABLE t (x)"]).await;
-    bench.sql("INSERT INTO t VALUES (?)", value!([{"a": [1]}])).await.unwrap();
-    assert_eq!(bench.rows("SELECT x FROM t", Value::Null).await, value!([["{\"a\":[1]}"]]));
-    assert_eq!(bench.rows("SELECT json_extract(x, '$.a[0]') FROM t", Value::Null).await, value!([[1]]));
+async fn sqlite_stores_lists_as_json_and_rejects_unrepresentable_numbers() {
+    let db = TestDatabase::sqlite();
+    db.execute_all(["CREATE TABLE t (x)"]).await;
+    db.sql("INSERT INTO t VALUES (?)", value!([{"a": [1]}])).await.unwrap();
+    assert_eq!(db.rows("SELECT x FROM t", Value::Null).await, value!([["{\"a\":[1]}"]]));
+    assert_eq!(db.rows("SELECT json_extract(x, '$.a[0]') FROM t", Value::Null).await, value!([[1]]));
     for value in [value!(f64::NAN), value!(u64::MAX)] {
-        let error = bench.sql("INSERT INTO t VALUES (?)", value!([value])).await.unwrap_err();
+        let error = db.sql("INSERT INTO t VALUES (?)", value!([value])).await.unwrap_err();
         assert_eq!((error.code(), error.place()), ("sql.parameters", Some("parameter 1")));
     }
-    let rows = bench.rows("SELECT CAST(x'ff41' AS TEXT), typeof(1.0), 1.0", Value::Null).await;
+    let rows = db.rows("SELECT CAST(x'ff41' AS TEXT), typeof(1.0), 1.0", Value::Null).await;
     assert_eq!(rows, value!([[(Value::bytes(vec![0xff_u8, 0x41])), "real", 1.0]]));
 }

@@ -1,4 +1,4 @@
-//! What a member of a consumer group was asked for.
+//! The settings of a Kafka consumer, and the decoding of its messages.
 
 use std::time::Duration;
 
@@ -11,63 +11,70 @@ use rdkafka::{
 
 use super::{
     MessageFormat,
-    format::{CODE, text_or_bytes},
-    settings::Settings,
+    format::{ERROR_CODE, text_or_bytes},
+    settings::KafkaSettings,
 };
 
-/// How often the brokers hear that a member is there, at least.
-const HEARTBEAT: Duration = Duration::from_secs(3);
+/// The maximum interval between heartbeats.
+const MAX_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 /// How long a member may go without polling before it leaves its group.
 pub(super) const MAX_POLL_INTERVAL: Duration = Duration::from_secs(300);
 /// Kilobytes that the client fetches ahead.
-const AHEAD_KB: u32 = 4096;
-/// The least that librdkafka takes for the bytes of one answer beyond those of its messages.
-const ANSWER_BYTES: u32 = 1 << 20;
+const PREFETCH_KB: u32 = 4096;
+/// The minimum that librdkafka accepts for the size of a response beyond its messages.
+const RESPONSE_OVERHEAD_BYTES: u32 = 1 << 20;
 
-/// What is received.
+/// The validated settings of a `KafkaConsumer` node.
 #[derive(Clone)]
-pub(super) struct Request {
-    pub(super) settings: Settings,
+pub(super) struct ConsumerSettings {
+    pub(super) settings: KafkaSettings,
     pub(super) group_id: String,
-    pub(super) from_the_first: bool,
+    pub(super) from_earliest: bool,
     pub(super) format: MessageFormat,
     pub(super) skip_invalid: bool,
     pub(super) max_messages: Option<u64>,
     pub(super) duration: Option<Duration>,
     pub(super) timeout: Duration,
-    pub(super) session: Duration,
-    /// At least `session`.
+    pub(super) session_timeout: Duration,
+    /// At least `session_timeout`.
     pub(super) max_poll_interval: Duration,
     pub(super) max_message_bytes: u32,
 }
 
-impl Request {
-    /// The settings for the consumer of librdkafka.
+impl ConsumerSettings {
+    /// Returns the librdkafka config of the consumer.
     ///
     /// # Errors
-    /// What reading the secret can fail with.
+    /// Fails if the secret cannot be read.
     pub(super) async fn client_config(&self, cx: &Context) -> Result<ClientConfig> {
-        let mut config = self.settings.open(cx).await?;
-        let most = self.max_message_bytes;
+        let mut config = self.settings.client_config(cx).await?;
+        let max_bytes = self.max_message_bytes;
         config
             .set("group.id", &self.group_id)
             // Also for `latest`, whose start offsets the member sets. The reset then applies only to a committed offset
             // that retention has overtaken, and skips none of the remaining messages.
             .set("auto.offset.reset", "earliest")
-            .set("session.timeout.ms", self.session.as_millis().to_string())
-            .set("heartbeat.interval.ms", (self.session / 3).min(HEARTBEAT).as_millis().max(1).to_string())
+            .set("session.timeout.ms", self.session_timeout.as_millis().to_string())
+            .set(
+                "heartbeat.interval.ms",
+                (self.session_timeout / 3).min(MAX_HEARTBEAT_INTERVAL).as_millis().max(1).to_string(),
+            )
             .set("max.poll.interval.ms", self.max_poll_interval.as_millis().to_string())
             .set("enable.auto.commit", "false")
             .set("enable.auto.offset.store", "false")
             .set("allow.auto.create.topics", "false")
-            .set("queued.max.messages.kbytes", AHEAD_KB.to_string())
-            .set("fetch.message.max.bytes", most.to_string())
-            .set("fetch.max.bytes", most.max(ANSWER_BYTES).to_string())
-            .set("receive.message.max.bytes", (most.max(ANSWER_BYTES) + ANSWER_BYTES).to_string());
+            .set("queued.max.messages.kbytes", PREFETCH_KB.to_string())
+            .set("fetch.message.max.bytes", max_bytes.to_string())
+            .set("fetch.max.bytes", max_bytes.max(RESPONSE_OVERHEAD_BYTES).to_string())
+            .set(
+                "receive.message.max.bytes",
+                (max_bytes.max(RESPONSE_OVERHEAD_BYTES) + RESPONSE_OVERHEAD_BYTES).to_string(),
+            );
         Ok(config)
     }
 
-    /// Where a message is that [`Request::describe`] refuses, and its raw value unless that is too long.
+    /// Describes a message that [`ConsumerSettings::decode`] rejects: its position, and its raw value unless that is
+    /// too large.
     pub(super) fn describe_invalid(&self, message: &BorrowedMessage<'_>) -> Value {
         let value = message.payload().filter(|payload| payload.len() <= self.max_message_bytes as usize);
         let mut map = Map::with_capacity(4);
@@ -78,23 +85,28 @@ impl Request {
         map.into()
     }
 
-    /// A message as those who follow see it.
+    /// Converts a message to the map that the node emits.
     ///
     /// # Errors
     /// Kind `Limit`, code `kafka.too_large`; kind `Invalid`, code `kafka.value`.
-    pub(super) fn describe(&self, message: &BorrowedMessage<'_>) -> Result<Value> {
-        let place = || format!("{}[{}] at {}", message.topic(), message.partition(), message.offset());
+    pub(super) fn decode(&self, message: &BorrowedMessage<'_>) -> Result<Value> {
+        let location = || format!("{}[{}] at {}", message.topic(), message.partition(), message.offset());
         let value = match message.payload() {
             None => Value::Null,
             Some(payload) if payload.len() > self.max_message_bytes as usize => {
-                let text =
-                    format!("a message takes {} bytes, more than {}", payload.len(), self.max_message_bytes);
+                let text = format!(
+                    "a message has {} bytes, more than the limit of {}",
+                    payload.len(),
+                    self.max_message_bytes
+                );
                 let error = Error::new(ErrorKind::Limit, "kafka.too_large", text).with_retry(Retry::Never);
-                return Err(error.at(place()).with_hint("raise `max_message_bytes`, or set `skip_invalid`"));
+                return Err(error
+                    .at(location())
+                    .with_hint("raise `max_message_bytes`, or set `skip_invalid`"));
             }
             Some(payload) => {
                 let content = Bytes::copy_from_slice(payload);
-                self.format.read(content, CODE).map_err(|error| error.at(place()))?
+                self.format.decode(content, ERROR_CODE).map_err(|error| error.at(location()))?
             }
         };
         let headers: Map = message
@@ -110,9 +122,9 @@ impl Request {
         map.insert("key", message.key().map_or(Value::Null, text_or_bytes));
         map.insert("value", value);
         map.insert("headers", headers);
-        let at =
+        let timestamp =
             message.timestamp().to_millis().map(|millis| Timestamp::from_unix_millis(millis).to_string());
-        map.insert("timestamp", at.map_or(Value::Null, Value::from));
+        map.insert("timestamp", timestamp.map_or(Value::Null, Value::from));
         Ok(map.into())
     }
 }

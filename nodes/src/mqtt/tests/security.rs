@@ -1,26 +1,26 @@
-//! Brokers that want to know who comes, and such with TLS.
+//! Tests of MQTT authentication, authorization and TLS.
 
 use std::path::Path;
 
 use kailash_core::{ErrorKind, Retry};
 
 use super::{
-    broker::guarded,
-    peer::{CONNACK, peer},
+    broker::password_settings,
+    peer::{CONNACK, scripted_peer},
     *,
 };
 use crate::testing::certificate;
 
-fn secret(broker: &Broker, text: &str) -> String {
+fn write_secret(broker: &TestBroker, text: &str) -> String {
     let file = broker.folder.path().join("secret");
     std::fs::write(&file, format!("{text}\n")).unwrap();
     format!("file:{}", file.display())
 }
 
 #[tokio::test]
-async fn who_knows_the_password_gets_in() {
-    let broker = Broker::with(|folder| guarded(folder, "me", "hunter2")).await;
-    let config = value!({"username": "me", "password": (secret(&broker, "hunter2"))});
+async fn correct_password_is_accepted() {
+    let broker = TestBroker::start_with(|folder| password_settings(folder, "me", "hunter2")).await;
+    let config = value!({"username": "me", "password": (write_secret(&broker, "hunter2"))});
     publish(&broker, config.clone(), value!({"topic": "t", "payload": 1})).await.unwrap();
     let mut subscriber = config.into_map().unwrap();
     subscriber.insert("duration_s", 0.1);
@@ -28,9 +28,9 @@ async fn who_knows_the_password_gets_in() {
 }
 
 #[tokio::test]
-async fn a_wrong_password_is_denied_at_once_and_never_shown() {
-    let broker = Broker::with(|folder| guarded(folder, "me", "right")).await;
-    let config = value!({"username": "me", "password": (secret(&broker, "hunter2")), "timeout_s": 60});
+async fn wrong_password_is_denied_immediately_and_never_shown() {
+    let broker = TestBroker::start_with(|folder| password_settings(folder, "me", "right")).await;
+    let config = value!({"username": "me", "password": (write_secret(&broker, "hunter2")), "timeout_s": 60});
     let errors = [
         publish(&broker, config.clone(), value!({"topic": "t", "payload": 1})).await.unwrap_err(),
         collect(&broker, config, "t").await.unwrap_err(),
@@ -44,18 +44,18 @@ async fn a_wrong_password_is_denied_at_once_and_never_shown() {
 }
 
 #[tokio::test]
-async fn a_password_that_is_corrected_is_used_by_the_next_run() {
-    let broker = Broker::with(|folder| guarded(folder, "me", "right")).await;
-    let config = value!({"username": "me", "password": (secret(&broker, "wrong"))});
-    let given = value!({"topic": "t", "payload": 1});
-    assert_eq!(publish(&broker, config.clone(), given.clone()).await.unwrap_err().code(), "mqtt.denied");
-    secret(&broker, "right");
-    publish(&broker, config, given).await.unwrap();
+async fn corrected_password_is_used_by_the_next_run() {
+    let broker = TestBroker::start_with(|folder| password_settings(folder, "me", "right")).await;
+    let config = value!({"username": "me", "password": (write_secret(&broker, "wrong"))});
+    let inputs = value!({"topic": "t", "payload": 1});
+    assert_eq!(publish(&broker, config.clone(), inputs.clone()).await.unwrap_err().code(), "mqtt.denied");
+    write_secret(&broker, "right");
+    publish(&broker, config, inputs).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_missing_secret_is_named() {
-    let broker = Broker::start().await;
+async fn missing_secret_is_reported() {
+    let broker = TestBroker::start().await;
     let config = value!({"username": "me", "password": "env:KAILASH_TEST_NO_SUCH_VARIABLE"});
     let error = publish(&broker, config, value!({"topic": "t", "payload": 1})).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Missing, "mqtt.secret"));
@@ -64,7 +64,7 @@ async fn a_missing_secret_is_named() {
 #[tokio::test]
 async fn a_subscription_that_is_not_granted_is_denied() {
     // SUBACK: granted, not authorized (3.9.3).
-    let broker = peer(vec![vec![CONNACK, &[0x90, 5, 0, 1, 0, 1, 0x87]]]).await;
+    let broker = scripted_peer(vec![vec![CONNACK, &[0x90, 5, 0, 1, 0, 1, 0x87]]]).await;
     let node = NodeTest::new::<MqttSubscribe>(value!({"broker": broker}), &Services::default()).unwrap();
     let error = node.run(value!({"topics": ["a", "secret/#"]})).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Denied, "mqtt.denied"), "{error}");
@@ -72,25 +72,25 @@ async fn a_subscription_that_is_not_granted_is_denied() {
 }
 
 #[tokio::test]
-async fn who_is_pushed_out_by_another_client_of_the_same_name_is_told() {
+async fn session_takeover_is_reported_as_a_conflict() {
     // SUBACK, and then DISCONNECT: session taken over (3.14.2).
-    let broker = peer(vec![vec![CONNACK, &[0x90, 4, 0, 1, 0, 1, 0xe0, 2, 0x8e, 0]]]).await;
+    let broker = scripted_peer(vec![vec![CONNACK, &[0x90, 4, 0, 1, 0, 1, 0xe0, 2, 0x8e, 0]]]).await;
     let node = NodeTest::new::<MqttSubscribe>(value!({"broker": broker}), &Services::default()).unwrap();
     let error = node.run(value!({"topics": "a"})).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Conflict, "mqtt.client_id"), "{error}");
 }
 
 #[tokio::test]
-async fn a_peer_that_does_not_speak_mqtt_is_said_to_be_so() {
-    let broker = peer(vec![vec![b"HTTP/1.1 400 Bad Request\r\n\r\n"]; 20]).await;
+async fn non_mqtt_peer_causes_a_protocol_error() {
+    let broker = scripted_peer(vec![vec![b"HTTP/1.1 400 Bad Request\r\n\r\n"]; 20]).await;
     let config = value!({"broker": broker, "timeout_s": 0.3});
     let node = NodeTest::new::<MqttSubscribe>(config, &Services::default()).unwrap();
     let error = node.run(value!({"topics": "a"})).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "mqtt.protocol"), "{error}");
 }
 
-/// Makes an authority of its own and a certificate for `localhost` with it.
-fn certificates(folder: &Path) {
+/// Creates a private CA and a certificate for `localhost` that it signs.
+fn create_certificates(folder: &Path) {
     let openssl = |arguments: &str| {
         let run =
             std::process::Command::new("openssl").args(arguments.split(' ')).current_dir(folder).output();
@@ -107,14 +107,14 @@ fn certificates(folder: &Path) {
 }
 
 fn with_tls(folder: &Path) -> String {
-    certificates(folder);
-    let at = folder.display();
-    format!("allow_anonymous true\ncertfile {at}/server.pem\nkeyfile {at}/server.key\n")
+    create_certificates(folder);
+    let dir = folder.display();
+    format!("allow_anonymous true\ncertfile {dir}/server.pem\nkeyfile {dir}/server.key\n")
 }
 
 #[tokio::test]
-async fn with_tls_a_broker_is_trusted_only_if_its_authority_is() {
-    let broker = Broker::with(with_tls).await;
+async fn tls_broker_is_trusted_only_if_its_ca_is() {
+    let broker = TestBroker::start_with(with_tls).await;
     let url = format!("mqtts://localhost:{}", broker.port);
     let ca = broker.folder.path().join("ca.pem").display().to_string();
     let config = value!({"broker": (url.clone()), "ca_file": ca, "retain": true});
@@ -125,11 +125,11 @@ async fn with_tls_a_broker_is_trusted_only_if_its_authority_is() {
 }
 
 #[tokio::test]
-async fn a_broker_with_a_certificate_that_it_made_itself_is_trusted_if_that_is_named() {
-    let broker = Broker::with(|folder| {
+async fn self_signed_certificate_is_trusted_as_ca_file() {
+    let broker = TestBroker::start_with(|folder| {
         certificate(folder, "server");
-        let at = folder.display();
-        format!("allow_anonymous true\ncertfile {at}/server.pem\nkeyfile {at}/server.key\n")
+        let dir = folder.display();
+        format!("allow_anonymous true\ncertfile {dir}/server.pem\nkeyfile {dir}/server.key\n")
     });
     let broker = broker.await;
     let url = format!("mqtts://127.0.0.1:{}", broker.port);
@@ -139,21 +139,21 @@ async fn a_broker_with_a_certificate_that_it_made_itself_is_trusted_if_that_is_n
 }
 
 #[tokio::test]
-async fn a_file_that_holds_no_certificate_is_refused() {
-    let broker = Broker::start().await;
+async fn ca_file_without_a_certificate_is_rejected() {
+    let broker = TestBroker::start().await;
     let file = broker.folder.path().join("empty.pem");
     let config =
         |path: &Path| value!({"broker": "mqtts://localhost:1", "ca_file": (path.display().to_string())});
-    let given = value!({"topic": "t", "payload": 1});
-    let error = publish(&broker, config(&file), given.clone()).await.unwrap_err();
+    let inputs = value!({"topic": "t", "payload": 1});
+    let error = publish(&broker, config(&file), inputs.clone()).await.unwrap_err();
     assert_eq!(error.code(), "io.not_found");
     std::fs::write(&file, "nothing").unwrap();
-    let error = publish(&broker, config(&file), given).await.unwrap_err();
+    let error = publish(&broker, config(&file), inputs).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Invalid, "mqtt.tls"));
 }
 
 #[test]
-fn settings_show_where_a_secret_is_and_not_what() {
+fn debug_output_shows_the_secret_reference_only() {
     let config = value!({"broker": "mqtt://b", "password": "hunter2"});
     let error = NodeTest::new::<MqttPublish>(config, &Services::default()).err().unwrap();
     assert!(!format!("{error} {error:?}").contains("hunter2"), "{error:?}");

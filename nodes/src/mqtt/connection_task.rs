@@ -1,4 +1,5 @@
-//! The task of a [`Link`](super::link::Link): polls rumqttc's event loop, subscribes, and reconnects.
+//! The task behind an [`MqttConnection`](super::connection::MqttConnection): polls rumqttc's event loop, subscribes,
+//! and reconnects.
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -17,46 +18,46 @@ use tokio::{
 };
 
 use super::{
+    connection::{BrokerCapabilities, ConnectionStatus, SessionOptions},
     error,
-    inbox::Subscription,
-    linger::Linger,
-    link::{Granted, Session, Status},
+    inbox::SubscriptionInbox,
+    linger::LingerPolicy,
     socket::SocketControl,
 };
 
-/// How many packets rumqttc reads or writes at a time. It scans those that wait for the broker's Receive Maximum at every
-/// acknowledgement, so more would cost time.
+/// How many packets rumqttc reads or writes at a time. At every acknowledgement it scans the packets that wait for the
+/// broker's Receive Maximum, so a larger batch would be slower.
 pub(super) const PACKET_BATCH: usize = 64;
 /// How long a DISCONNECT may take.
 pub(super) const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A connection that is lost sooner than this counts as a failed attempt: the backoff keeps growing.
-const STABLE: Duration = Duration::from_secs(5);
+const MIN_STABLE_UPTIME: Duration = Duration::from_secs(5);
 
-/// What keeps a link up.
-pub(super) struct Driver {
+/// The task that maintains a connection to a broker.
+pub(super) struct ConnectionTask {
     events: EventLoop,
     client: AsyncClient,
-    status: watch::Sender<Status>,
-    subscription: Option<Arc<Subscription>>,
+    status: watch::Sender<ConnectionStatus>,
+    subscription: Option<Arc<SubscriptionInbox>>,
     persistent: bool,
-    place: String,
+    broker: String,
     socket: Arc<SocketControl>,
-    /// Connections tried in a row without lasting success.
+    /// Consecutive connection attempts without a stable connection.
     attempts: u32,
-    /// Since when there is a connection.
-    since: Option<Instant>,
-    /// What the broker granted with this connection, while it isn't ready for use.
-    granted: Option<Granted>,
-    linger: Linger,
+    /// When the current connection was established.
+    connected_at: Option<Instant>,
+    /// The capabilities of the broker, held here until the connection is ready.
+    pending_capabilities: Option<BrokerCapabilities>,
+    linger: LingerPolicy,
 }
 
-impl Driver {
+impl ConnectionTask {
     pub(super) fn new(
         (client, events): (AsyncClient, EventLoop),
-        status: watch::Sender<Status>,
-        subscription: Option<Arc<Subscription>>,
-        session: Session,
-        place: &str,
+        status: watch::Sender<ConnectionStatus>,
+        subscription: Option<Arc<SubscriptionInbox>>,
+        session: SessionOptions,
+        broker: &str,
         socket: &Arc<SocketControl>,
     ) -> Self {
         Self {
@@ -65,21 +66,21 @@ impl Driver {
             status,
             subscription,
             persistent: session.persistent,
-            place: place.to_owned(),
+            broker: broker.to_owned(),
             socket: Arc::clone(socket),
             attempts: 0,
-            since: None,
-            granted: None,
-            linger: Linger::new(Instant::now().into_std()),
+            connected_at: None,
+            pending_capabilities: None,
+            linger: LingerPolicy::new(Instant::now().into_std()),
         }
     }
 
-    /// Keeps the link connected until it fails permanently or is `stopped`.
+    /// Maintains the connection until it fails permanently or is `stopped`.
     pub(super) async fn run(mut self, mut stopped: oneshot::Receiver<()>) {
         loop {
             self.socket.set_awaits_replies(self.events.state.inflight() > 0);
             if self.subscription.as_ref().is_some_and(|subscription| subscription.is_backlogged()) {
-                // Otherwise a flood of QoS 0 keeps this thread from the node that empties the queue.
+                // Otherwise a flood of QoS 0 messages starves the node that drains the queue on this thread.
                 tokio::task::yield_now().await;
             }
             let event = tokio::select! {
@@ -87,8 +88,8 @@ impl Driver {
                 _ = &mut stopped => return self.disconnect().await,
             };
             let outcome = match event {
-                Ok(event) => self.take_all(event).map(|()| None),
-                Err(error) => self.lost(&error).map(Some),
+                Ok(event) => self.handle_batch(event).map(|()| None),
+                Err(error) => self.handle_disconnect(&error).map(Some),
             };
             match outcome {
                 Ok(None) => {}
@@ -97,14 +98,14 @@ impl Driver {
                     _ = &mut stopped => return self.disconnect().await,
                 },
                 Err(failure) => {
-                    self.set(Status::Failed(failure));
+                    self.set_status(ConnectionStatus::Failed(failure));
                     return self.disconnect().await;
                 }
             }
         }
     }
 
-    fn set(&self, status: Status) {
+    fn set_status(&self, status: ConnectionStatus) {
         self.status.send_replace(status);
         if let Some(subscription) = &self.subscription {
             subscription.wake();
@@ -112,17 +113,18 @@ impl Driver {
     }
 
     /// Handles `first`, and the other events of its batch.
-    fn take_all(&mut self, first: Event) -> Result<()> {
+    fn handle_batch(&mut self, first: Event) -> Result<()> {
         let (mut next, mut messages, mut has_request) = (Some(first), 0_u32, false);
         while let Some(event) = next {
             if let Event::Incoming(Packet::Publish(message)) = &event {
                 messages += 1;
-                has_request |= message.properties.as_ref().is_some_and(|all| all.response_topic.is_some());
+                has_request |=
+                    message.properties.as_ref().is_some_and(|properties| properties.response_topic.is_some());
             }
-            self.take(event)?;
+            self.handle_event(event)?;
             next = self.events.state.events.pop_front();
         }
-        // After a full batch more is there already. A caller sends nothing more until it has its answer.
+        // After a full batch, more data is already waiting. A requester sends nothing more until it has its response.
         if let Some(subscription) = self.subscription.as_ref().filter(|_| messages > 0 && !has_request)
             && self.linger.after_read(messages, Instant::now().into_std())
             && (messages as usize) < PACKET_BATCH
@@ -132,43 +134,45 @@ impl Driver {
         Ok(())
     }
 
-    fn take(&mut self, event: Event) -> Result<()> {
+    fn handle_event(&mut self, event: Event) -> Result<()> {
         match (event, &self.subscription) {
             (Event::Incoming(Packet::ConnAck(ack)), subscription) => {
-                self.since = Some(Instant::now());
+                self.connected_at = Some(Instant::now());
                 // From now on the broker resumes the session after a connection is lost.
                 self.events.options.set_clean_start(false);
                 self.events.options.clear_session_store();
-                let granted = granted(&ack);
-                let (place, session_present) = (&self.place, ack.session_present);
+                let capabilities = broker_capabilities(&ack);
+                let (broker, session_present) = (&self.broker, ack.session_present);
                 if self.attempts > 0 {
-                    tracing::info!(place, session_present, "connected to an MQTT broker again");
+                    tracing::info!(broker, session_present, "reconnected to an MQTT broker");
                 } else {
-                    tracing::debug!(place, session_present, "connected to an MQTT broker");
+                    tracing::debug!(broker, session_present, "connected to an MQTT broker");
                 }
                 match subscription {
                     Some(subscription) => {
-                        subscription.connected(ack.session_present);
+                        subscription.on_connected(ack.session_present);
                         let request = self.client.try_subscribe_many(subscription.filters());
                         request.map_err(|error| Error::internal(format!("cannot subscribe: {error}")))?;
-                        self.granted = Some(granted);
+                        self.pending_capabilities = Some(capabilities);
                     }
-                    None => self.set(Status::Ready(granted)),
+                    None => self.set_status(ConnectionStatus::Ready(capabilities)),
                 }
                 Ok(())
             }
             (Event::Incoming(Packet::SubAck(ack)), Some(subscription)) => {
-                subscription.granted(&ack.return_codes).map_err(|error| error.at(self.place.clone()))?;
-                if let Some(granted) = self.granted.take() {
-                    self.set(Status::Ready(granted));
+                subscription
+                    .check_suback(&ack.return_codes)
+                    .map_err(|error| error.at(self.broker.clone()))?;
+                if let Some(capabilities) = self.pending_capabilities.take() {
+                    self.set_status(ConnectionStatus::Ready(capabilities));
                 }
                 Ok(())
             }
             (Event::Incoming(Packet::Publish(message)), Some(subscription)) => {
-                subscription.offer(message);
-                // The backlog of a session may precede the SUBACK, which is not read until messages are taken.
-                if let Some(granted) = self.granted.take_if(|_| self.socket.is_paused()) {
-                    self.set(Status::Ready(granted));
+                subscription.push(message);
+                // The backlog of a session may precede the SUBACK, which is not read until the queue drains.
+                if let Some(capabilities) = self.pending_capabilities.take_if(|_| self.socket.is_paused()) {
+                    self.set_status(ConnectionStatus::Ready(capabilities));
                 }
                 Ok(())
             }
@@ -176,15 +180,15 @@ impl Driver {
         }
     }
 
-    /// The delay before reconnecting, or the error if it is permanent.
-    fn lost(&mut self, error: &ConnectionError) -> Result<Duration> {
-        let mut error = error::connection(error, &self.place);
-        let lasted = self.since.take().map(|since| since.elapsed());
-        if lasted.is_some() && error.hint().is_none() {
+    /// Returns the delay before reconnecting, or the error if it is permanent.
+    fn handle_disconnect(&mut self, error: &ConnectionError) -> Result<Duration> {
+        let mut error = error::from_connection(error, &self.broker);
+        let uptime = self.connected_at.take().map(|connected_at| connected_at.elapsed());
+        if uptime.is_some() && error.hint().is_none() {
             // Some brokers give no reason for a takeover.
             error = error.with_hint("if this repeats, check whether another client has the same `client_id`");
         }
-        if lasted.is_some_and(|lasted| lasted >= STABLE) {
+        if uptime.is_some_and(|uptime| uptime >= MIN_STABLE_UPTIME) {
             self.attempts = 0;
         }
         self.attempts = (self.attempts + 1).min(999);
@@ -193,17 +197,17 @@ impl Driver {
         let Some(wait) = policy.next_delay(self.attempts, &error, self.jitter()) else {
             return Err(error.with_retry(Retry::Never));
         };
-        if lasted.is_some() || self.attempts.is_power_of_two() {
+        if uptime.is_some() || self.attempts.is_power_of_two() {
             let (client_id, hint) = (self.events.options.client_id(), error.hint());
-            tracing::warn!(client_id, %error, hint, ?wait, "not connected to an MQTT broker; trying again");
+            tracing::warn!(client_id, %error, hint, ?wait, "not connected to an MQTT broker; retrying");
         }
-        self.granted = None;
+        self.pending_capabilities = None;
         self.socket.resume();
-        self.set(Status::Connecting(Some(error)));
+        self.set_status(ConnectionStatus::Connecting(Some(error)));
         Ok(wait)
     }
 
-    /// A number from 0 to 1 that differs from client to client and from attempt to attempt.
+    /// Returns a number from 0 to 1 that differs for each client and attempt.
     fn jitter(&self) -> f64 {
         let mut hasher = DefaultHasher::new();
         (self.events.options.client_id(), self.attempts).hash(&mut hasher);
@@ -212,7 +216,7 @@ impl Driver {
 
     async fn disconnect(self) {
         let _write_through = self.socket.write_through();
-        // A session that is not persistent expires at once.
+        // A session that is not persistent expires immediately.
         let session_expiry_interval = (!self.persistent).then_some(0);
         let properties = DisconnectProperties {
             session_expiry_interval,
@@ -221,20 +225,20 @@ impl Driver {
             server_reference: None,
         };
         let normal = DisconnectReasonCode::NormalDisconnection;
-        let asked = if self.since.is_some() {
-            // Acknowledgements on their way go first.
+        let requested = if self.connected_at.is_some() {
+            // Pending acknowledgements are sent first.
             self.client.try_disconnect_with_properties_timeout(normal, properties, DISCONNECT_TIMEOUT)
         } else {
             self.client.try_disconnect_now_with_properties(normal, properties)
         };
-        if asked.is_err() {
+        if requested.is_err() {
             return;
         }
-        if self.since.is_some() {
+        if self.connected_at.is_some() {
             self.socket.begin_closing();
         }
         let (mut events, socket) = (self.events, self.socket);
-        let gone = async move {
+        let closed = async move {
             while let Ok(event) = events.poll().await {
                 if event == Event::Outgoing(Outgoing::Disconnect) {
                     break;
@@ -243,18 +247,18 @@ impl Driver {
             drop(events);
             socket.closed_by_broker().await
         };
-        if !matches!(timeout(DISCONNECT_TIMEOUT, gone).await, Ok(Ok(()))) {
+        if !matches!(timeout(DISCONNECT_TIMEOUT, closed).await, Ok(Ok(()))) {
             tracing::debug!(
-                place = self.place,
+                broker = self.broker,
                 "an MQTT broker did not close the connection in time after a DISCONNECT"
             );
         }
     }
 }
 
-fn granted(ack: &ConnAck) -> Granted {
+fn broker_capabilities(ack: &ConnAck) -> BrokerCapabilities {
     let properties = ack.properties.as_ref();
-    Granted {
+    BrokerCapabilities {
         max_packet_bytes: properties.and_then(|p| p.max_packet_size),
         max_qos: properties.and_then(|p| p.max_qos).unwrap_or(2),
         retain: properties.and_then(|p| p.retain_available) != Some(0),

@@ -1,4 +1,4 @@
-//! A database for one test, and nodes at it.
+//! A private database for one test, and helpers that build nodes for it.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -10,33 +10,33 @@ use kailash_core::{
     value,
 };
 
-use super::server::Server;
+use super::server::TestServer;
 use crate::{
     data::WorkDir,
     sql::{SqlBulkUpsert, SqlDatabase, SqlPools},
 };
 
-/// A database that nobody else uses.
-pub(super) struct Bench {
+/// A database that only one test uses.
+pub(super) struct TestDatabase {
     dir: tempfile::TempDir,
     pub(super) services: Services,
     address: String,
     pub(super) is_server: bool,
 }
 
-impl Bench {
-    /// A file of SQLite.
+impl TestDatabase {
+    /// Creates a SQLite file database.
     pub(super) fn sqlite() -> Self {
-        Self::at("sqlite:test.db".into(), false)
+        Self::new("sqlite:test.db".into(), false)
     }
 
-    /// A database of the shared server.
+    /// Creates a database on the shared server.
     pub(super) async fn postgres() -> Self {
-        Self::at_server(Server::shared()).await
+        Self::on_server(TestServer::shared()).await
     }
 
-    /// A new database of `server`. Its address holds a password, so it is referred to.
-    pub(super) async fn at_server(server: &Server) -> Self {
+    /// Creates a database on `server`. Its address contains a password, so it is passed as a secret reference.
+    pub(super) async fn on_server(server: &TestServer) -> Self {
         static COUNT: AtomicUsize = AtomicUsize::new(0);
         let name = format!("test_{}", COUNT.fetch_add(1, Ordering::Relaxed));
         let root = Self::with_secret(&server.address("postgres"));
@@ -44,52 +44,52 @@ impl Bench {
         Self::with_secret(&server.address(&name))
     }
 
-    /// The database at `address`, which stands in a file.
+    /// Uses the database at `address`, which it stores in a secret file.
     pub(super) fn with_secret(address: &str) -> Self {
-        let mut bench = Self::at(String::new(), true);
-        let file = bench.dir.path().join("secret");
+        let mut db = Self::new(String::new(), true);
+        let file = db.dir.path().join("secret");
         std::fs::write(&file, address).unwrap();
-        bench.address = format!("file:{}", file.display());
-        bench
+        db.address = format!("file:{}", file.display());
+        db
     }
 
-    fn at(address: String, is_server: bool) -> Self {
+    fn new(address: String, is_server: bool) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let services = Services::builder().with(WorkDir(dir.path().into())).unwrap();
         let services = services.with(SqlPools::default()).unwrap().build();
         Self { dir, services, address, is_server }
     }
 
-    /// A node SQLDatabase with more config.
+    /// Builds a `SQLDatabase` node with additional config.
     pub(super) fn node(&self, config: Value) -> NodeTest {
         NodeTest::new::<SqlDatabase>(self.config(config), &self.services).unwrap()
     }
 
-    /// A node SQLBulkUpsert with more config.
+    /// Builds a `SQLBulkUpsert` node with additional config.
     pub(super) fn bulk(&self, config: Value) -> NodeTest {
         NodeTest::new::<SqlBulkUpsert>(self.config(config), &self.services).unwrap()
     }
 
-    /// The config of a node at this database.
-    pub(super) fn config(&self, more: Value) -> Value {
-        let mut config = more.into_map().unwrap();
+    /// Adds the connection string of this database to a config.
+    pub(super) fn config(&self, overrides: Value) -> Value {
+        let mut config = overrides.into_map().unwrap();
         config.insert("connection_string", self.address.as_str());
         config.into()
     }
 
-    /// The rows of SQLDatabase as a source that has not begun.
+    /// Opens `SQLDatabase` as a source that has not been pulled yet.
     pub(super) fn source(&self, config: Value, inputs: Inputs) -> Box<dyn Source> {
         match self.streaming::<SqlDatabase>(config, &["query", "parameters"]) {
             Streaming::Source(factory) => factory.open(inputs, &context()).unwrap(),
-            Streaming::Stage(_) => panic!("this is no source"),
+            Streaming::Stage(_) => panic!("expected a source"),
         }
     }
 
-    /// SQLBulkUpsert as a stage that has no rows yet.
+    /// Opens `SQLBulkUpsert` as a stage that has no rows yet.
     pub(super) fn stage(&self, config: Value) -> Box<dyn Stage> {
         match self.streaming::<SqlBulkUpsert>(config, &["rows"]) {
             Streaming::Stage(factory) => factory.open(Inputs::new(), &context()).unwrap(),
-            Streaming::Source(_) => panic!("this is no stage"),
+            Streaming::Source(_) => panic!("expected a stage"),
         }
     }
 
@@ -100,48 +100,48 @@ impl Bench {
         node.build(&cx).unwrap().streaming.unwrap()
     }
 
-    /// The outputs of a statement.
+    /// Runs a statement and returns its outputs.
     pub(super) async fn sql(&self, query: &str, parameters: Value) -> Result<Map> {
         self.node(value!({})).run(value!({"query": query, "parameters": parameters})).await
     }
 
-    /// The rows of a statement as lists.
+    /// Runs a statement and returns its rows as lists.
     pub(super) async fn rows(&self, query: &str, parameters: Value) -> Value {
         let node = self.node(value!({"result_format": "list"}));
         let outputs = node.run(value!({"query": query, "parameters": parameters})).await.unwrap();
         outputs.get("data").cloned().unwrap()
     }
 
-    /// Statements without parameters, one after the other.
-    pub(super) async fn all<const N: usize>(&self, queries: [&str; N]) {
+    /// Runs statements without parameters in order.
+    pub(super) async fn execute_all<const N: usize>(&self, queries: [&str; N]) {
         for query in queries {
             self.sql(query, Value::Null).await.unwrap();
         }
     }
 }
 
-/// A database of each kind.
-pub(super) async fn both() -> [Bench; 2] {
-    [Bench::sqlite(), Bench::postgres().await]
+/// Returns a SQLite and a PostgreSQL database.
+pub(super) async fn both_databases() -> [TestDatabase; 2] {
+    [TestDatabase::sqlite(), TestDatabase::postgres().await]
 }
 
-/// Counts rows that a source emits, and how many there were at once.
+/// Counts the rows that a source emits, and records the largest batch.
 #[derive(Default)]
-pub(super) struct Count {
+pub(super) struct RowCounter {
     pub(super) rows: usize,
-    pub(super) most: usize,
+    pub(super) largest_batch: usize,
 }
 
 #[async_trait]
-impl Emit for Count {
+impl Emit for RowCounter {
     async fn emit(&mut self, _: usize, items: Vec<Item>) -> Result<()> {
         self.rows += items.len();
-        self.most = self.most.max(items.len());
+        self.largest_batch = self.largest_batch.max(items.len());
         Ok(())
     }
 }
 
-/// The context of a run that goes on for ever.
+/// Returns the context of a run that never ends.
 pub(super) fn context() -> Context {
     crate::testing::context(0)
 }

@@ -1,7 +1,7 @@
-//! The session that a subscriber goes on with: the broker's part is kept there, its own part is always empty.
+//! An always-empty session store that lets a subscriber resume its session on the broker.
 //!
-//! The client refuses to go on with a session whose local part it does not have. A subscriber has nothing to keep: it
-//! sends no messages, and what it got without acknowledging it comes again.
+//! rumqttc does not resume a session without its local state. A subscriber has no such state: it publishes nothing, and
+//! the broker redelivers unacknowledged messages.
 
 use rumqttc::{
     MqttOptions, PersistedAckMode, PersistedSession, SessionStore, SessionStoreError, SessionStoreKey,
@@ -9,13 +9,13 @@ use rumqttc::{
 
 use kailash_core::node::BoxFuture;
 
-/// A store that always has an empty session and keeps none.
+/// A store that always loads an empty session and saves nothing.
 #[derive(Debug)]
-pub(super) struct EmptySession(PersistedSession);
+pub(super) struct EmptySessionStore(PersistedSession);
 
-impl EmptySession {
-    /// The empty session of a client with `options`.
-    pub(super) fn of(options: &MqttOptions) -> Self {
+impl EmptySessionStore {
+    /// Creates the store for a client with `options`.
+    pub(super) fn new(options: &MqttOptions) -> Self {
         Self(PersistedSession {
             format_version: 1,
             client_id: options.client_id(),
@@ -31,7 +31,7 @@ impl EmptySession {
     }
 }
 
-impl SessionStore for EmptySession {
+impl SessionStore for EmptySessionStore {
     fn load<'a>(
         &'a self,
         _: &'a SessionStoreKey,

@@ -1,0 +1,141 @@
+//! The connection pools of a host, shared by all nodes that use the same database.
+
+use std::{
+    collections::HashMap,
+    fmt,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use kailash_core::{
+    Error, ErrorKind, Result,
+    node::{Body, Context},
+};
+use tokio::time::Instant;
+
+use super::{
+    address::{Address, DatabaseLocation},
+    confinement::database_file,
+    connection::DatabaseTarget,
+    pool::ConnectionPool,
+};
+use crate::policy::FileAccess;
+
+/// The maximum number of pools of a host.
+const MAX_POOLS: usize = 64;
+
+/// A handle to the connection pools of a host. A pool is created for the first statement on its database, or during
+/// warm-up.
+#[derive(Clone, Default)]
+pub struct SqlPools(Arc<Mutex<HashMap<blake3::Hash, PoolEntry>>>);
+
+struct PoolEntry {
+    pool: Arc<ConnectionPool>,
+    last_used: Instant,
+}
+
+impl fmt::Debug for SqlPools {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SqlPools").field("databases", &self.entries().len()).finish()
+    }
+}
+
+impl SqlPools {
+    /// Returns the pool for `config`, and creates it if necessary.
+    ///
+    /// # Errors
+    /// An invalid or unresolvable address; kind `Limit`, code `sql.pools`.
+    pub(super) async fn get(&self, config: &PoolConfig, cx: &Context) -> Result<Arc<ConnectionPool>> {
+        let policy = config.files.policy.clone();
+        if let Address::Secret(secret) = &config.address {
+            policy.check_secret(secret)?;
+        }
+        let location = DatabaseLocation::parse(&config.address.resolve(cx).await?)?;
+        let (key, path) = config.key(&location)?;
+        if let Some(entry) = self.entries().get_mut(&key) {
+            entry.last_used = Instant::now();
+            return Ok(Arc::clone(&entry.pool));
+        }
+        let read_only = config.read_only;
+        let target = cx.blocking(move || DatabaseTarget::new(&location, path, read_only, policy)).await?;
+        let mut entries = self.entries();
+        if !entries.contains_key(&key) && entries.len() >= MAX_POOLS {
+            evict_idle_pool(&mut entries)?;
+        }
+        let entry = entries.entry(key).or_insert_with(|| PoolEntry {
+            pool: Arc::new(ConnectionPool::new(target, config.size)),
+            last_used: Instant::now(),
+        });
+        Ok(Arc::clone(&entry.pool))
+    }
+
+    /// Adds a warm-up to `body` that opens a connection before the first statement.
+    pub(super) fn with_warmup(&self, config: &PoolConfig, body: Body) -> Body {
+        let (pools, config) = (self.clone(), config.clone());
+        body.with_warmup(config.warmup_label(), move |cx| {
+            let (pools, config) = (pools.clone(), config.clone());
+            async move { pools.get(&config, &cx).await?.warm(&cx).await }
+        })
+    }
+
+    fn entries(&self) -> MutexGuard<'_, HashMap<blake3::Hash, PoolEntry>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Evicts the pool that has been idle longest.
+fn evict_idle_pool(entries: &mut HashMap<blake3::Hash, PoolEntry>) -> Result<()> {
+    let idle = entries
+        .iter()
+        .filter(|(_, entry)| Arc::strong_count(&entry.pool) == 1 && !entry.pool.holds_memory_database());
+    let oldest = idle.min_by_key(|(_, entry)| entry.last_used).map(|(key, _)| *key);
+    let oldest = oldest.ok_or_else(|| {
+        Error::new(ErrorKind::Limit, "sql.pools", format!("{MAX_POOLS} databases are already in use"))
+    })?;
+    entries.remove(&oldest);
+    Ok(())
+}
+
+/// The settings that identify a pool.
+#[derive(Clone, Debug)]
+pub(super) struct PoolConfig {
+    /// The database.
+    pub(super) address: Address,
+    /// The base of relative paths, and the node policy.
+    pub(super) files: FileAccess,
+    /// The maximum number of connections.
+    pub(super) size: usize,
+    /// Whether a file is opened read-only.
+    pub(super) read_only: bool,
+}
+
+impl PoolConfig {
+    /// Returns the name of one connection for warm-up. The name differs between pools.
+    fn warmup_label(&self) -> String {
+        let read_only = if self.read_only { "read-only " } else { "" };
+        format!("1 of at most {} {read_only}connections to {}", self.size, self.address.display_name())
+    }
+
+    /// Returns the key of the pool and the path of its file. The key is a hash, so that the map holds no password.
+    fn key(&self, location: &DatabaseLocation) -> Result<(blake3::Hash, std::path::PathBuf)> {
+        let mut hasher = blake3::Hasher::new();
+        hasher.update(&self.size.to_le_bytes());
+        let path = match location {
+            DatabaseLocation::Memory => {
+                hasher.update(b"memory");
+                std::path::PathBuf::new()
+            }
+            DatabaseLocation::File(path) => {
+                let path = database_file(path, self.read_only, &self.files)?;
+                hasher.update(if self.read_only { b"read" } else { b"file" });
+                hasher.update(path.as_os_str().as_encoded_bytes());
+                path
+            }
+            DatabaseLocation::Server(text) => {
+                hasher.update(b"server");
+                hasher.update(text.as_bytes());
+                std::path::PathBuf::new()
+            }
+        };
+        Ok((hasher.finalize(), path))
+    }
+}
