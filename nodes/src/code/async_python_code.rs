@@ -1,4 +1,4 @@
-//! Runs Python source that may await.
+//! The `AsyncPythonCode` node: runs Python source that may use `await`.
 
 use kailash_core::{
     Map, Result,
@@ -12,55 +12,55 @@ use serde_json::Value as Json;
 
 use super::{
     SandboxMode,
-    environment::Environment,
+    environment::ScriptEnvironment,
     python::Mode,
     script::{self, Script, check_source, time_limit},
     sdk,
 };
 
-/// Runs Python statements in an event loop; what they assign to `result` is the output.
+/// Runs Python statements in an event loop and outputs the value of `result`.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AsyncPythonCode {
-    /// The Python statements, which may use `await`. Every input is a variable of its name; an input that is absent is
-    /// not defined.
+    /// The Python statements, which may use `await`. Each input is a variable of the same name; an absent input is
+    /// undefined.
     code: String,
-    /// What the code is for, for people.
+    /// A human-readable description of the code.
     #[serde(default)]
-    #[expect(dead_code, reason = "for people: it stands in the document")]
+    #[expect(dead_code, reason = "documentation only")]
     description: Option<String>,
-    /// How far the code is trusted. Restricted code has no files, sockets or processes.
+    /// The trust level of the code. Restricted code cannot use files, sockets or processes.
     #[serde(default)]
     sandbox_mode: SandboxMode,
-    /// Seconds one run may take.
+    /// The timeout of one execution, in seconds.
     #[serde(default = "default_timeout")]
     timeout: f64,
-    /// Has no effect: the code starts its own tasks. Another value than the default 10 is reported with a warning.
+    /// Has no effect: the code starts its own tasks. A value other than the default 10 causes a warning.
     #[serde(default = "default_tasks")]
     max_concurrent_tasks: u32,
-    /// Longer code is reported with a warning.
+    /// The number of code lines above which validation reports a warning.
     #[serde(default)]
     max_code_lines: Option<usize>,
-    /// Has no effect: the sandbox that `sandbox_mode` names is always on, whatever the code says.
+    /// Has no effect: the sandbox selected by `sandbox_mode` always applies, regardless of the code.
     #[serde(default)]
     #[expect(dead_code, reason = "accepted so that exports can be read; the sandbox is always on")]
     validate_security: bool,
-    /// Values of variables that no input gives.
+    /// Default values for variables that no input provides.
     #[serde(default)]
     #[schemars(with = "serde_json::Map<String, Json>")]
     variables: Map,
-    /// The names of variables that are outputs, in place of `result`. One that the code does not set gives no value.
+    /// The variables to output instead of `result`. A variable that the code does not set produces no value.
     #[serde(default)]
     outputs: Option<Vec<String>>,
     /// Whether modules such as `math`, `re` and `json` can be used without importing them.
     #[serde(default)]
     ready_modules: bool,
-    /// Whether a data frame reaches other Python code as one, and a map whose keys were numbers can be read by them.
-    /// Other nodes see such a frame as a map of `$frame`. NaN and infinities pass, too.
+    /// Whether data frames, NaN and infinities reach other Python nodes unchanged, and maps with numeric keys can still
+    /// be indexed by number. Other nodes see such a data frame as a map with the key `$frame`.
     #[serde(default)]
     pass_objects: bool,
-    /// Whether the code has `get_workflow_context(key)` and `set_workflow_context(key, value)`. They read and change the
-    /// variable `_context`, a map that begins with the inputs whose names begin with `_context_`.
+    /// Whether the code can call `get_workflow_context(key)` and `set_workflow_context(key, value)`. They read and
+    /// write the map `_context`, which is initialized from the inputs with the prefix `_context_`.
     #[serde(default)]
     shared_context: bool,
 }
@@ -75,7 +75,7 @@ fn default_tasks() -> u32 {
 
 impl NodeType for AsyncPythonCode {
     fn spec() -> Spec {
-        let summary = "runs Python statements that may await, and gives what they assign to `result`";
+        let summary = "Runs Python statements that may use `await` and outputs the value of `result`.";
         script::spec("AsyncPythonCode", summary)
     }
 
@@ -102,7 +102,7 @@ impl NodeType for AsyncPythonCode {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let timeout = std::time::Duration::try_from_secs_f64(self.timeout).ok();
         let code = self.code.as_str().into();
-        let environment = Environment {
+        let environment = ScriptEnvironment {
             variables: self.variables.clone(),
             outputs: self.outputs.clone(),
             modules: self.ready_modules,

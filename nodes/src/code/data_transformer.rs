@@ -1,4 +1,4 @@
-//! Applies a list of Python transformations to a value, one after another.
+//! The `DataTransformer` node: applies a sequence of Python transformations to a value.
 
 use kailash_core::{
     Error, Kind, Map, Result,
@@ -10,47 +10,44 @@ use serde::Deserialize;
 
 use super::{
     SandboxMode,
-    environment::Environment,
+    environment::ScriptEnvironment,
     python::{Mode, PythonPool},
-    script::{SERVICE, Script, time_limit},
+    script::{POOL_SERVICE, Script, time_limit},
     sdk,
 };
 
-/// Applies Python lambdas, expressions or statements to `data`, each to what the one before it gave.
+/// Applies Python lambdas, expressions or statements to `data`, each to the result of the previous one.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DataTransformer {
-    /// The sources, in order. A lambda of one parameter is applied to each item of a list; another expression sees the
-    /// value so far as `data` and `x`; statements set `result`.
+    /// The transformations, in order. A lambda with one parameter is applied to each item of a list. Any other
+    /// expression sees the current value as `data` and `x`. Statements set `result`.
     #[serde(default)]
     transformations: Vec<String>,
-    /// Whether `data` stays the input for every source, and `result` is the value so far. A lambda then gets its further
-    /// parameters from inputs of their names, and statements need not set `result`.
+    /// Whether `data` remains the original input in every transformation, with the current value in `result`.
+    /// Additional lambda parameters are then bound to the inputs of the same name, and statements need not set
+    /// `result`.
     #[serde(default)]
     fixed_data: bool,
-    /// Values of variables that no input gives.
+    /// Default values for variables that no input provides.
     #[serde(default)]
     #[schemars(with = "serde_json::Map<String, serde_json::Value>")]
     variables: Map,
-    /// How far the code is trusted. Restricted code has no files, sockets or processes.
+    /// The trust level of the code. Restricted code cannot use files, sockets or processes.
     #[serde(default)]
     sandbox_mode: SandboxMode,
-    /// Seconds one run may take; the default is that of the host's Python pool, 30.
+    /// The timeout of one execution, in seconds. Defaults to the timeout of the host's Python pool, 30.
     #[serde(default)]
     timeout: Option<f64>,
 }
 
 impl NodeType for DataTransformer {
     fn spec() -> Spec {
-        Spec::new(
-            "DataTransformer",
-            "code",
-            "Applies Python lambdas or statements to a value, one after another.",
-        )
-        .inputs([Input::optional("data", Kind::Any, "The value that the first transformation gets.")])
-        .open_inputs()
-        .outputs([Output::new("result", Kind::Any, "What the last transformation gave.")])
-        .requires::<PythonPool>(SERVICE)
+        Spec::new("DataTransformer", "code", "Applies a sequence of Python lambdas or statements to a value.")
+            .inputs([Input::optional("data", Kind::Any, "The input of the first transformation.")])
+            .open_inputs()
+            .outputs([Output::new("result", Kind::Any, "The result of the last transformation.")])
+            .requires::<PythonPool>(POOL_SERVICE)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -58,7 +55,7 @@ impl NodeType for DataTransformer {
         time_limit(self.timeout, setup);
         match self.transformations.iter().position(|source| source.trim().is_empty()) {
             Some(index) => {
-                Err(Error::invalid("python.empty", "there is no code")
+                Err(Error::invalid("python.empty", "the code is empty")
                     .at(format!("transformations[{index}]")))
             }
             None => Ok(()),
@@ -74,7 +71,7 @@ impl NodeType for DataTransformer {
             .map_err(|error| Error::internal(format!("transformations as JSON: {error}")))?;
         let timeout = self.timeout.and_then(|seconds| std::time::Duration::try_from_secs_f64(seconds).ok());
         let (variables, fixed_data) = (self.variables.clone(), self.fixed_data);
-        let environment = Environment { variables, fixed_data, ..Environment::default() };
+        let environment = ScriptEnvironment { variables, fixed_data, ..ScriptEnvironment::default() };
         Script { code: code.into(), mode: Mode::Transform, sandbox: self.sandbox_mode, timeout, environment }
             .body(cx)
     }
@@ -100,7 +97,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn transformations_follow_each_other() {
+    async fn transformations_are_chained() {
         assert_eq!(
             run(value!(["lambda x: x*2", "sum(data)", "result = {'sum': data}"])).await.unwrap(),
             value!({"sum": 12})
@@ -108,13 +105,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn none_gives_the_data_as_it_was() {
+    async fn no_transformations_return_the_data_unchanged() {
         assert_eq!(run(value!([])).await.unwrap(), value!([1, 2, 3]));
     }
 
     #[tokio::test]
-    async fn an_empty_source_is_refused_with_its_position() {
+    async fn empty_transformation_is_rejected() {
         let error = run(value!(["x", " "])).await.unwrap_err();
-        assert!(error.message().contains("there is no code"), "{error}");
+        assert!(error.message().contains("the code is empty"), "{error}");
     }
 }

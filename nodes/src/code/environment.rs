@@ -1,55 +1,55 @@
-//! What user code finds beside its inputs, and which of its variables leave the node.
+//! The environment of a script: extra variables, feature flags and output variables.
 
 use kailash_core::{Map, Value, node::Outputs, value};
 
-/// The input under which the environment reaches the worker; no variable can have this name.
-const ENVIRONMENT: &str = "=environment";
+/// The input name that carries the environment to the worker. It is not a valid variable name.
+const ENVIRONMENT_KEY: &str = "=environment";
 
-/// The surroundings of a script.
+/// The variables and options that a script runs with.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Environment {
-    /// Values of variables that no input gives.
+pub(crate) struct ScriptEnvironment {
+    /// Default values for variables that no input provides.
     pub(crate) variables: Map,
-    /// The variables that are outputs, in place of `result`.
+    /// The variables to output instead of `result`.
     pub(crate) outputs: Option<Vec<String>>,
     /// Whether common modules need no import.
     pub(crate) modules: bool,
     /// Whether the code can read and change the context that nodes share.
     pub(crate) context: bool,
-    /// Whether `data` stays the input for every transformation.
+    /// Whether `data` remains the original input in every transformation.
     pub(crate) fixed_data: bool,
-    /// Whether data frames, NaN, infinities and maps whose keys are numbers reach other Python code as such.
+    /// Whether data frames, NaN, infinities and maps with numeric keys reach other Python code unchanged.
     pub(crate) objects: bool,
 }
 
-impl Environment {
-    /// All that a worker needs to know beside the code: `inputs`, the variables and the settings.
-    pub(super) fn around(&self, inputs: Map) -> Map {
-        let mut around = self.variables.clone();
-        around.extend(inputs);
-        around.remove(ENVIRONMENT);
+impl ScriptEnvironment {
+    /// Merges `inputs`, the variables and the settings into the map that is sent to the worker.
+    pub(super) fn worker_inputs(&self, inputs: Map) -> Map {
+        let mut merged = self.variables.clone();
+        merged.extend(inputs);
+        merged.remove(ENVIRONMENT_KEY);
         let mut settings = Map::new();
-        for (name, on) in
+        for (name, enabled) in
             [("modules", self.modules), ("context", self.context), ("fixed_data", self.fixed_data)]
         {
-            if on {
+            if enabled {
                 settings.insert(name, true);
             }
         }
         if let Some(outputs) = &self.outputs {
             settings.insert("outputs", outputs.iter().map(|name| value!(name.as_str())).collect::<Value>());
         }
-        // The worker looks for it at the end.
+        // The worker expects this setting to come last.
         if self.objects {
             settings.insert("objects", true);
         }
         if !settings.is_empty() {
-            around.insert(ENVIRONMENT, settings);
+            merged.insert(ENVIRONMENT_KEY, settings);
         }
-        around
+        merged
     }
 
-    /// The outputs of a node whose script gave `value`.
+    /// Converts the `value` that a script returned into node outputs.
     pub(super) fn outputs_of(&self, value: Value) -> Outputs {
         let Some(names) = &self.outputs else { return Outputs::one(value) };
         let mut values = value.into_map().unwrap_or_default();

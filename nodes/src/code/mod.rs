@@ -1,6 +1,6 @@
 //! Nodes that run user code.
 
-mod assigned;
+mod assignments;
 mod async_python_code;
 mod data_transformer;
 pub(crate) mod environment;
@@ -16,10 +16,10 @@ use kailash_core::{Registry, Result};
 pub use python_code::PythonCode;
 pub use script::SandboxMode;
 
-/// Adds the types of this family.
+/// Registers the code node types.
 ///
 /// # Errors
-/// A name that is taken.
+/// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<PythonCode>()?;
     registry.register::<AsyncPythonCode>()?;

@@ -1,11 +1,11 @@
-//! NaN and infinities on their way to and from a Python worker: JSON has no form for them, so they are `{"$float": "nan"}`.
+//! Encodes NaN and infinities, which JSON lacks, as `{"$float": "nan"}` for Python workers.
 
 use kailash_core::{Map, Value};
 
 const TAG: &str = "$float";
 const NAMES: [(&str, f64); 3] = [("nan", f64::NAN), ("inf", f64::INFINITY), ("-inf", f64::NEG_INFINITY)];
 
-/// `fields` with a tag in place of each number that is not finite.
+/// Returns `fields` with each non-finite number replaced by a tag.
 pub(super) fn tag_fields(fields: &Map) -> Map {
     fields.iter().map(|(name, value)| (name.clone(), tag(value))).collect()
 }
@@ -28,18 +28,18 @@ fn tag(value: &Value) -> Value {
     }
 }
 
-/// Whether the text `json` may hold a tag.
+/// Returns whether `json` may contain a tag.
 pub(super) fn has_tag(json: &[u8]) -> bool {
     std::str::from_utf8(json).is_ok_and(|json| json.contains(TAG))
 }
 
-/// `value` with the numbers that its tags stand for.
+/// Returns `value` with each tag replaced by its number.
 pub(super) fn untag(value: &Value) -> Value {
     match value {
         Value::List(items) => items.iter().map(untag).collect(),
         Value::Map(fields) => {
             let name = fields.get(TAG).and_then(Value::as_str).filter(|_| fields.len() == 1);
-            match NAMES.iter().find(|(known, _)| Some(*known) == name) {
+            match NAMES.iter().find(|(tag_name, _)| Some(*tag_name) == name) {
                 Some((_, number)) => Value::Float(*number),
                 None => fields.iter().map(|(key, value)| (key.clone(), untag(value))).collect::<Map>().into(),
             }

@@ -1,4 +1,4 @@
-//! Runs Python source with the node's inputs as its variables.
+//! The `PythonCode` node: runs Python source with the inputs as variables.
 
 use kailash_core::{
     Map, Result,
@@ -12,55 +12,55 @@ use serde_json::Value as Json;
 
 use super::{
     SandboxMode,
-    environment::Environment,
+    environment::ScriptEnvironment,
     python::Mode,
     script::{self, Script, check_source, time_limit},
     sdk,
 };
 
-/// Runs Python statements; what they assign to `result` is the output.
+/// Runs Python statements and outputs the value of `result`.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PythonCode {
-    /// The Python statements. Every input is a variable of its name; an input that is absent is not defined.
+    /// The Python statements. Each input is a variable of the same name; an absent input is undefined.
     code: String,
-    /// A label for people.
+    /// A human-readable label.
     #[serde(default)]
-    #[expect(dead_code, reason = "for people: it stands in the document")]
+    #[expect(dead_code, reason = "documentation only")]
     name: Option<String>,
-    /// What the code is for, for people.
+    /// A human-readable description of the code.
     #[serde(default)]
-    #[expect(dead_code, reason = "for people: it stands in the document")]
+    #[expect(dead_code, reason = "documentation only")]
     description: Option<String>,
-    /// How far the code is trusted. Restricted code has no files, sockets or processes.
+    /// The trust level of the code. Restricted code cannot use files, sockets or processes.
     #[serde(default)]
     sandbox_mode: SandboxMode,
-    /// Seconds one run may take; the default is that of the host's Python pool, 30.
+    /// The timeout of one execution, in seconds. Defaults to the timeout of the host's Python pool, 30.
     #[serde(default)]
     timeout: Option<f64>,
-    /// Longer code is reported with a warning.
+    /// The number of code lines above which validation reports a warning.
     #[serde(default)]
     max_code_lines: Option<usize>,
-    /// Has no effect: the sandbox that `sandbox_mode` names is always on, whatever the code says.
+    /// Has no effect: the sandbox selected by `sandbox_mode` always applies, regardless of the code.
     #[serde(default)]
     #[expect(dead_code, reason = "accepted so that exports can be read; the sandbox is always on")]
     validate_security: bool,
-    /// Values of variables that no input gives.
+    /// Default values for variables that no input provides.
     #[serde(default)]
     #[schemars(with = "serde_json::Map<String, Json>")]
     variables: Map,
-    /// The names of variables that are outputs, in place of `result`. One that the code does not set gives no value.
+    /// The variables to output instead of `result`. A variable that the code does not set produces no value.
     #[serde(default)]
     outputs: Option<Vec<String>>,
     /// Whether modules such as `math`, `re` and `json` can be used without importing them.
     #[serde(default)]
     ready_modules: bool,
-    /// Whether a data frame reaches other Python code as one, and a map whose keys were numbers can be read by them.
-    /// Other nodes see such a frame as a map of `$frame`. NaN and infinities pass, too.
+    /// Whether data frames, NaN and infinities reach other Python nodes unchanged, and maps with numeric keys can still
+    /// be indexed by number. Other nodes see such a data frame as a map with the key `$frame`.
     #[serde(default)]
     pass_objects: bool,
-    /// Whether the code has `get_workflow_context(key)` and `set_workflow_context(key, value)`. They read and change the
-    /// variable `_context`, a map that begins with the inputs whose names begin with `_context_`.
+    /// Whether the code can call `get_workflow_context(key)` and `set_workflow_context(key, value)`. They read and
+    /// write the map `_context`, which is initialized from the inputs with the prefix `_context_`.
     #[serde(default)]
     shared_context: bool,
     #[serde(default)]
@@ -87,9 +87,9 @@ pub struct PythonCode {
 }
 
 impl PythonCode {
-    /// Parameters that name Python objects, which no document can carry.
+    /// Returns the configured parameters that refer to Python objects, which a document cannot contain.
     fn unsupported(&self) -> impl Iterator<Item = &'static str> {
-        let given = [
+        let parameters = [
             ("function", &self.function),
             ("class_type", &self.class_type),
             ("process_method", &self.process_method),
@@ -98,13 +98,13 @@ impl PythonCode {
             ("input_schema", &self.input_schema),
             ("output_schema", &self.output_schema),
         ];
-        given.into_iter().filter(|(_, value)| value.is_some()).map(|(name, _)| name)
+        parameters.into_iter().filter(|(_, value)| value.is_some()).map(|(name, _)| name)
     }
 }
 
 impl NodeType for PythonCode {
     fn spec() -> Spec {
-        let summary = "runs Python statements and gives what they assign to `result`";
+        let summary = "Runs Python statements and outputs the value of `result`.";
         script::spec("PythonCode", summary)
     }
 
@@ -114,7 +114,7 @@ impl NodeType for PythonCode {
         time_limit(self.timeout, setup);
         check_source(&self.code, self.max_code_lines, setup);
         for name in self.unsupported() {
-            let issue = Issue::error("python.unsupported", format!("PythonCode has no `{name}`"));
+            let issue = Issue::error("python.unsupported", format!("PythonCode does not support `{name}`"));
             setup.issues.push(issue.at(format!("config.{name}")).hint("put the source into `code`"));
         }
         Ok(())
@@ -127,7 +127,7 @@ impl NodeType for PythonCode {
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let timeout = self.timeout.and_then(|seconds| std::time::Duration::try_from_secs_f64(seconds).ok());
         let code = self.code.as_str().into();
-        let environment = Environment {
+        let environment = ScriptEnvironment {
             variables: self.variables.clone(),
             outputs: self.outputs.clone(),
             modules: self.ready_modules,
@@ -156,13 +156,13 @@ mod tests {
         Services::builder().with(PythonPool::new(PythonSettings::default())).unwrap().build()
     }
 
-    async fn run(config: Value, given: Value) -> Result<Value> {
+    async fn run(config: Value, inputs: Value) -> Result<Value> {
         let mut registry = Registry::new();
         registry.register::<PythonCode>()?;
-        let names: Vec<String> = given.as_map().unwrap().keys().map(ToString::to_string).collect();
+        let names: Vec<String> = inputs.as_map().unwrap().keys().map(ToString::to_string).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let node = NodeTest::from_registry(&registry, "PythonCodeNode", config, &services(), &names)?;
-        Ok(node.run(given).await?.get("result").cloned().unwrap())
+        Ok(node.run(inputs).await?.get("result").cloned().unwrap())
     }
 
     #[tokio::test]
@@ -173,10 +173,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn bytes_go_to_python_and_back() {
-        let given = value!({"data": (Value::bytes(vec![1_u8, 2, 255]))});
+    async fn bytes_round_trip() {
+        let inputs = value!({"data": (Value::bytes(vec![1_u8, 2, 255]))});
         assert_eq!(
-            run(value!({"code": "result = data[::-1]"}), given).await.unwrap(),
+            run(value!({"code": "result = data[::-1]"}), inputs).await.unwrap(),
             Value::bytes(vec![255_u8, 2, 1])
         );
     }
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_absent_input_is_undefined_and_the_hint_says_how_to_give_it() {
+    async fn absent_input_is_undefined_and_the_hint_names_it() {
         let error = run(value!({"code": "result = nothing"}), value!({})).await.unwrap_err();
         assert_eq!(error.code(), "python.raised");
         assert!(error.hint().unwrap().contains("`nothing`"), "{error:?}");
@@ -232,13 +232,13 @@ mod tests {
     }
 
     #[test]
-    fn a_host_without_a_pool_is_told_so() {
+    fn missing_pool_is_reported() {
         let error = NodeTest::new::<PythonCode>(value!({"code": "result = 1"}), &Services::default()).err();
         assert_eq!(error.as_ref().map(Error::code), Some("service.missing"));
     }
 
     #[test]
-    fn trusted_code_is_effectful_and_long_code_is_warned_of() {
+    fn trusted_code_is_effectful_and_long_code_causes_a_warning() {
         let mut registry = Registry::new();
         registry.register::<PythonCode>().unwrap();
         let configure = |config: Value| {
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn parameters_that_name_python_objects_are_refused_all_at_once() {
+    fn python_object_parameters_are_all_rejected() {
         let mut registry = Registry::new();
         registry.register::<PythonCode>().unwrap();
         let config =

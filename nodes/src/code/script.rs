@@ -1,4 +1,4 @@
-//! What the nodes that run Python share: from inputs to a call, from a reply or a failure to Kailash's terms.
+//! Shared code of the Python nodes: builds pool calls and converts their replies and errors.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,37 +11,37 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    environment::Environment,
+    environment::ScriptEnvironment,
     non_finite,
     python::{Call, Mode, PythonError, PythonPool, Sandbox},
 };
 use crate::{logic::variables, policy::NodePolicy};
 
-/// The name of the pool's service in messages.
-pub(super) const SERVICE: &str = "python";
+/// The name of the pool service in error messages.
+pub(super) const POOL_SERVICE: &str = "python";
 
-/// What every type that runs Python statements declares.
+/// Returns the spec shared by all node types that run Python statements.
 pub(super) fn spec(name: &'static str, summary: &'static str) -> Spec {
     let result = "The value of the variable `result` after the last statement.";
     Spec::new(name, "code", summary)
         .open_inputs()
         .outputs([Output::new("result", Kind::Any, result)])
-        .requires::<PythonPool>(SERVICE)
+        .requires::<PythonPool>(POOL_SERVICE)
 }
 
-/// How far user code is trusted.
+/// The trust level of user code.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SandboxMode {
-    /// The kernel keeps the code from files, sockets and processes.
+    /// The kernel denies the code access to files, sockets and processes.
     #[default]
     Restricted,
-    /// The code may do what this process may do.
+    /// The code has the same permissions as this process.
     Trusted,
 }
 
 impl SandboxMode {
-    /// What running code in this mode does to the world: confined code can change nothing.
+    /// Returns the effect of code in this mode: restricted code has no side effects.
     pub(super) fn effect(self) -> Effect {
         match self {
             Self::Restricted => Effect::Pure,
@@ -56,35 +56,35 @@ impl SandboxMode {
         }
     }
 
-    /// What a process for such code is called.
-    fn process(self) -> &'static str {
+    /// Returns the label of the worker process in the warmup report.
+    fn process_label(self) -> &'static str {
         match self {
             Self::Restricted => "1 Python process (restricted)",
             Self::Trusted => "1 Python process (trusted)",
         }
     }
 
-    /// Has a free process in `pool` for such code.
-    async fn start(self, pool: PythonPool, cx: Context) -> Result<()> {
-        let environment = Environment::default();
-        let nothing =
+    /// Ensures that `pool` has an idle worker for this mode.
+    async fn warm_up(self, pool: PythonPool, cx: Context) -> Result<()> {
+        let environment = ScriptEnvironment::default();
+        let noop =
             Script { code: "result = 0".into(), mode: Mode::Exec, sandbox: self, timeout: None, environment };
-        nothing.run(&pool, &Map::new(), &cx).await.map(drop)
+        noop.run(&pool, &Map::new(), &cx).await.map(drop)
     }
 }
 
-/// Python source with what it takes to run it.
+/// Python source and its execution settings.
 #[derive(Clone)]
 pub(crate) struct Script {
     pub(crate) code: Arc<str>,
     pub(crate) mode: Mode,
     pub(crate) sandbox: SandboxMode,
     pub(crate) timeout: Option<Duration>,
-    pub(crate) environment: Environment,
+    pub(crate) environment: ScriptEnvironment,
 }
 
 impl Script {
-    /// The body that runs the script with all inputs that are present.
+    /// Builds a node body that runs the script with all inputs that are present.
     pub(super) fn body(mut self, cx: &BuildContext<'_>) -> Result<Body> {
         let policy = NodePolicy::of(cx.services);
         if self.sandbox == SandboxMode::Trusted {
@@ -101,9 +101,9 @@ impl Script {
         let body = Body::future(move |inputs: Inputs, cx| {
             let (pool, names, script) = (pool.clone(), Arc::clone(&names), Arc::clone(&script));
             async move {
-                let given = script.environment.around(variables::of(&names, &inputs));
+                let globals = script.environment.worker_inputs(variables::from_inputs(&names, &inputs));
                 drop(inputs);
-                let value = script.run(&pool, &given, &cx).await.map_err(|error| match error.code() {
+                let value = script.run(&pool, &globals, &cx).await.map_err(|error| match error.code() {
                     "python.timeout" if limit.is_some() => error.with_hint(
                         "the node's `timeout` applies, up to `nodes.python.timeout_s` of the host",
                     ),
@@ -112,36 +112,36 @@ impl Script {
                 Ok(script.environment.outputs_of(value).into())
             }
         });
-        Ok(body.with_warmup(sandbox.process(), move |cx| sandbox.start(idle.clone(), cx)))
+        Ok(body.with_warmup(sandbox.process_label(), move |cx| sandbox.warm_up(idle.clone(), cx)))
     }
 
-    /// Runs the script with the variables of `given`.
+    /// Runs the script with `variables`.
     ///
     /// # Errors
-    /// What the script or its worker fails with.
-    pub(crate) async fn run(&self, pool: &PythonPool, given: &Map, cx: &Context) -> Result<Value> {
+    /// Fails if the script or its worker fails.
+    pub(crate) async fn run(&self, pool: &PythonPool, variables: &Map, cx: &Context) -> Result<Value> {
         cx.check()?;
-        let reply = pool.call(self.call(given)?).await.map_err(|error| self.error(error))?;
+        let reply = pool.call(self.to_call(variables)?).await.map_err(|error| self.error(error))?;
         if !reply.printed.is_empty() {
             tracing::info!(target: "kailash::python", unit = %cx.unit(), "{}", reply.printed.trim_end());
         }
         let value = Value::from_json_slice(&reply.value).map_err(|error| {
-            let message = format!("the result is no value: {}", error.message());
+            let message = format!("cannot convert the result to a value: {}", error.message());
             Error::invalid("python.value", message).at("result")
         })?;
         let tagged = self.environment.objects && non_finite::has_tag(&reply.value);
         Ok(if tagged { non_finite::untag(&value) } else { value })
     }
 
-    fn call(&self, given: &Map) -> Result<Call> {
-        let inputs = match serde_json::to_vec(given) {
-            Err(_) if self.environment.objects => serde_json::to_vec(&non_finite::tag_fields(given)),
+    fn to_call(&self, variables: &Map) -> Result<Call> {
+        let inputs = match serde_json::to_vec(variables) {
+            Err(_) if self.environment.objects => serde_json::to_vec(&non_finite::tag_fields(variables)),
             encoded => encoded,
         };
         let inputs = inputs.map_err(|error| {
-            let wrong = given.iter().find(|(_, value)| value.to_json().is_err());
-            let error = Error::invalid("python.value", format!("an input cannot go to python: {error}"));
-            match wrong {
+            let unencodable = variables.iter().find(|(_, value)| value.to_json().is_err());
+            let error = Error::invalid("python.value", format!("cannot pass an input to python: {error}"));
+            match unencodable {
                 Some((name, _)) => error.at(format!("input {name}")),
                 None => error,
             }
@@ -150,35 +150,37 @@ impl Script {
         Ok(Call { code, mode: self.mode, inputs, sandbox: self.sandbox.sandbox(), timeout: self.timeout })
     }
 
-    /// What `error` means for the node.
+    /// Converts a pool error into a node error.
     fn error(&self, error: PythonError) -> Error {
         let message = error.to_string();
         let new = |kind, code| Error::new(kind, code, message.clone());
-        let fixed = |kind, code| new(kind, code).with_retry(Retry::Never);
-        let described = match &error {
+        let permanent = |kind, code| new(kind, code).with_retry(Retry::Never);
+        let mapped = match &error {
             PythonError::NoInterpreter { hint } => {
-                fixed(ErrorKind::Unavailable, "python.missing").with_hint(hint.clone())
+                permanent(ErrorKind::Unavailable, "python.missing").with_hint(hint.clone())
             }
-            PythonError::SandboxUnavailable { .. } => fixed(ErrorKind::Unavailable, "python.sandbox")
+            PythonError::SandboxUnavailable { .. } => permanent(ErrorKind::Unavailable, "python.sandbox")
                 .with_hint(
                     "set `sandbox_mode` to trusted if you trust the code, or run it on a newer Linux kernel",
                 ),
-            PythonError::Syntax { line, .. } => at_line(fixed(ErrorKind::Invalid, "python.syntax"), *line),
+            PythonError::Syntax { line, .. } => {
+                at_line(permanent(ErrorKind::Invalid, "python.syntax"), *line)
+            }
             PythonError::Raised { exception, message, line, .. } => {
                 at_line(self.raised(exception, message, &new), *line)
             }
             PythonError::Timeout { .. } => new(ErrorKind::Timeout, "python.timeout")
-                .with_hint("give the node a larger `timeout`, in seconds"),
-            PythonError::MemoryLimit => fixed(ErrorKind::Limit, "python.memory"),
-            PythonError::OutputLimit { .. } => fixed(ErrorKind::Limit, "python.output"),
-            PythonError::NoResult => fixed(ErrorKind::Invalid, "python.no_result")
+                .with_hint("increase the node's `timeout` (in seconds)"),
+            PythonError::MemoryLimit => permanent(ErrorKind::Limit, "python.memory"),
+            PythonError::OutputLimit { .. } => permanent(ErrorKind::Limit, "python.output"),
+            PythonError::NoResult => permanent(ErrorKind::Invalid, "python.no_result")
                 .with_hint("assign the node's output to the variable `result`"),
-            PythonError::NotJson { .. } => fixed(ErrorKind::Invalid, "python.value"),
+            PythonError::NotJson { .. } => permanent(ErrorKind::Invalid, "python.value"),
             PythonError::WorkerDied { .. } => new(ErrorKind::Node, "python.died"),
-            PythonError::Closed => fixed(ErrorKind::Unavailable, "python.closed"),
+            PythonError::Closed => permanent(ErrorKind::Unavailable, "python.closed"),
             PythonError::Io(_) => new(ErrorKind::Unavailable, "python.io"),
         };
-        described.with_source(error)
+        mapped.with_source(error)
     }
 
     fn raised(
@@ -197,7 +199,7 @@ impl Script {
                 let name = message.split('\'').nth(1).unwrap_or("it");
                 new(ErrorKind::Node, "python.raised")
                     .with_retry(Retry::Never)
-                    .with_hint(format!("connect an input called `{name}`, or give it as a run parameter"))
+                    .with_hint(format!("connect an input named `{name}`, or pass it as a run parameter"))
             }
             _ => new(ErrorKind::Node, "python.raised"),
         }
@@ -212,10 +214,10 @@ fn at_line(error: Error, line: Option<u32>) -> Error {
 }
 
 fn pool(services: &Services) -> Result<&PythonPool> {
-    services.require::<PythonPool>(SERVICE)
+    services.require::<PythonPool>(POOL_SERVICE)
 }
 
-/// The time limit of `seconds`; a limit that is none is reported as one of the parameter `timeout`.
+/// Converts `seconds` to a timeout. Reports an invalid value as an issue of the parameter `timeout`.
 pub(super) fn time_limit(seconds: Option<f64>, setup: &mut Setup<'_>) -> Option<Duration> {
     let seconds = seconds?;
     let limit = Duration::try_from_secs_f64(seconds).ok().filter(|limit| !limit.is_zero());
@@ -226,21 +228,21 @@ pub(super) fn time_limit(seconds: Option<f64>, setup: &mut Setup<'_>) -> Option<
     limit
 }
 
-/// Gives a node the outputs `names` in place of `result`.
+/// Replaces the output `result` with the outputs `names`.
 pub(super) fn set_outputs(names: Option<&[String]>, setup: &mut Setup<'_>) {
     let Some(names) = names else { return };
     let output = |name: &String| Output::new(name, Kind::Any, "The value of the variable of this name.");
     setup.ports.outputs = names.iter().map(output).collect();
-    if let Some(twice) = names.iter().enumerate().find(|(at, name)| names[..*at].contains(name)) {
-        let message = format!("`{}` is named twice", twice.1);
+    if let Some(duplicate) = names.iter().enumerate().find(|(index, name)| names[..*index].contains(name)) {
+        let message = format!("output `{}` is listed twice", duplicate.1);
         setup.issues.push(Issue::error("python.outputs", message).at("config.outputs"));
     }
 }
 
-/// Reports source that is empty, or longer than its author allows.
+/// Reports source that is empty or longer than `max_lines`.
 pub(super) fn check_source(code: &str, max_lines: Option<usize>, setup: &mut Setup<'_>) {
     if code.trim().is_empty() {
-        setup.issues.push(Issue::error("python.empty", "there is no code").at("config.code"));
+        setup.issues.push(Issue::error("python.empty", "the code is empty").at("config.code"));
     }
     let lines = code.lines().count();
     if let Some(max_lines) = max_lines.filter(|max_lines| lines > *max_lines) {

@@ -1,14 +1,14 @@
-//! How the Kailash SDK for Python configures the nodes that run Python.
+//! Translates Python node configs from the Kailash SDK for Python.
 //!
-//! There every key of a config that the type does not know is a variable of the code, common modules need no import,
-//! and code that sets no `result` gives all its variables.
+//! In that SDK, every unknown config key is a variable of the code and common modules need no import. Code that sets no
+//! `result` outputs all its variables.
 
 use kailash_core::{
     Map, Value,
     import::{SdkConfig, SdkNode},
 };
 
-use super::assigned;
+use super::assignments;
 
 /// Parameters of PythonCode in both systems.
 const PYTHON_CODE: &[&str] = &[
@@ -54,8 +54,8 @@ const ASYNC_PYTHON_CODE: &[&str] = &[
 /// PythonCodeNode.
 pub(super) fn python_code() -> SdkNode {
     SdkNode::new().set("ready_modules", true).set("pass_objects", true).rewrite(|config| {
-        variables(config, PYTHON_CODE);
-        code(config);
+        collect_variables(config, PYTHON_CODE);
+        infer_outputs(config);
     })
 }
 
@@ -66,21 +66,24 @@ pub(super) fn async_python_code() -> SdkNode {
         .only("max_memory_mb", 512, "the host limits the memory of Python code")
         .without_effect(&["imports"])
         .rewrite(|config| {
-            variables(config, ASYNC_PYTHON_CODE);
-            code(config);
+            collect_variables(config, ASYNC_PYTHON_CODE);
+            infer_outputs(config);
         })
 }
 
 /// DataTransformer.
 pub(super) fn data_transformer() -> SdkNode {
     SdkNode::new().set("fixed_data", true).rewrite(|config| {
-        variables(config, &["data", "transformations", "sandbox_mode", "timeout", "fixed_data", "variables"]);
+        collect_variables(
+            config,
+            &["data", "transformations", "sandbox_mode", "timeout", "fixed_data", "variables"],
+        );
     })
 }
 
-/// Makes a variable of each key that is none of `parameters`.
-fn variables(config: &mut SdkConfig<'_>, parameters: &[&str]) {
-    let mut variables = config.take("variables").and_then(|given| given.into_map().ok()).unwrap_or_default();
+/// Moves each key that is not in `parameters` into `variables`.
+fn collect_variables(config: &mut SdkConfig<'_>, parameters: &[&str]) {
+    let mut variables = config.take("variables").and_then(|value| value.into_map().ok()).unwrap_or_default();
     for key in config.keys() {
         if !parameters.contains(&key.as_str())
             && let Some(value) = config.take(&key)
@@ -90,29 +93,31 @@ fn variables(config: &mut SdkConfig<'_>, parameters: &[&str]) {
     }
     let source = config.get("code").and_then(Value::as_str).unwrap_or_default();
     for key in ["name", "description"] {
-        if let Some(value) = config.get(key).filter(|_| assigned::mentions(source, key)) {
+        if let Some(value) = config.get(key).filter(|_| assignments::mentions(source, key)) {
             variables.insert(key, value.clone());
         }
     }
-    set_map(config, variables);
+    set_variables(config, variables);
 }
 
-fn set_map(config: &mut SdkConfig<'_>, variables: Map) {
+fn set_variables(config: &mut SdkConfig<'_>, variables: Map) {
     if !variables.is_empty() {
         config.set("variables", variables);
     }
 }
 
-/// Sets the outputs of code that gives other variables than `result`, and the shared context where it is used.
-fn code(config: &mut SdkConfig<'_>) {
+/// Sets `outputs` for code that outputs variables other than `result`, and enables the shared context if the code uses
+/// it.
+fn infer_outputs(config: &mut SdkConfig<'_>) {
     let Some(source) = config.get("code").and_then(Value::as_str) else { return };
-    let shares =
-        ["get_workflow_context", "set_workflow_context"].iter().any(|name| assigned::mentions(source, name));
-    let mut outputs = match assigned::mentions(source, "result") {
+    let uses_context = ["get_workflow_context", "set_workflow_context"]
+        .iter()
+        .any(|name| assignments::mentions(source, name));
+    let mut outputs = match assignments::mentions(source, "result") {
         true => vec!["result".to_owned()],
-        false => assigned::names(source),
+        false => assignments::names(source),
     };
-    if shares {
+    if uses_context {
         outputs.push("_context".to_owned());
         config.set("shared_context", true);
         config.share_context();

@@ -6,7 +6,7 @@ use kailash_core::{Error, Map, Result, Value, expr::Expr, node::Context};
 
 use crate::code::{
     SandboxMode,
-    environment::Environment,
+    environment::ScriptEnvironment,
     python::{Mode, PythonPool},
     script::Script,
 };
@@ -37,7 +37,7 @@ impl Update {
             mode,
             sandbox,
             timeout: None,
-            environment: Environment::default(),
+            environment: ScriptEnvironment::default(),
         }))
     }
 

@@ -57,7 +57,7 @@ impl Resolve for PolicyResolver {
         let policy = self.0.clone();
         Box::pin(async move {
             let addresses = tokio::net::lookup_host((name.as_str(), 0)).await?;
-            Ok(Box::new(policy.allowed(name.as_str(), addresses)?.into_iter()) as Addrs)
+            Ok(Box::new(policy.filter_allowed(name.as_str(), addresses)?.into_iter()) as Addrs)
         })
     }
 }

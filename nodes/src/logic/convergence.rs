@@ -1,7 +1,7 @@
-//! Says whether a value that is computed over and over has converged.
+//! The `ConvergenceChecker` node: checks whether an iteratively computed value has converged.
 //!
-//! Nodes keep nothing between the turns of a cycle: what a mode needs of earlier turns is the input `history`, which a
-//! cycle feeds from the output `history`.
+//! Nodes hold no state between the iterations of a cycle. Earlier values arrive in the input `history`, which the cycle
+//! feeds from the output `history`.
 
 use std::sync::Arc;
 
@@ -25,11 +25,11 @@ const IMPROVEMENT_WINDOW: usize = 6;
 const MIN_IMPROVEMENT: usize = 7;
 const DATA: usize = 8;
 
-/// Says whether a value has converged: reached a threshold, become stable, ceased to improve, or met a condition.
+/// Checks whether a value has converged: it reached a threshold, is stable, stopped improving, or meets a condition.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ConvergenceChecker {
-    /// The condition of mode expression; it sees `value`, `threshold`, `history` (this value last) and `data`.
+    /// The condition for mode `expression`. It can use `value`, `threshold`, `history` (current value last) and `data`.
     #[serde(default)]
     expression: Option<String>,
     #[serde(skip)]
@@ -37,7 +37,7 @@ pub struct ConvergenceChecker {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mode {
+enum ConvergenceMode {
     Threshold,
     Stability,
     Improvement,
@@ -45,7 +45,7 @@ enum Mode {
     Expression,
 }
 
-impl std::str::FromStr for Mode {
+impl std::str::FromStr for ConvergenceMode {
     type Err = Error;
 
     fn from_str(name: &str) -> Result<Self> {
@@ -65,34 +65,34 @@ impl std::str::FromStr for Mode {
 
 impl NodeType for ConvergenceChecker {
     fn spec() -> Spec {
-        Spec::new("ConvergenceChecker", "logic", "Says whether a value that a cycle computes has converged.")
+        Spec::new("ConvergenceChecker", "logic", "Checks whether a value computed in a cycle has converged.")
             .inputs([
-                Input::required("value", Kind::Number, "The value of this turn."),
-                Input::with_default("threshold", Kind::Number, 0.8, "mode threshold: converged when the value is at least this"),
+                Input::required("value", Kind::Number, "The value of the current iteration."),
+                Input::with_default("threshold", Kind::Number, 0.8, "For mode `threshold`: the minimum value that counts as converged."),
                 Input::with_default(
                     "mode",
                     Kind::Text,
                     "threshold",
-                    "threshold, stability, improvement, combined (threshold and stability) or expression (also: custom)",
+                    "The criterion: threshold, stability, improvement, combined (threshold and stability) or expression (alias: custom).",
                 ),
-                Input::optional("history", Kind::List, "The values of earlier turns: feed it from the output `history`."),
-                Input::with_default("stability_window", Kind::Int, 3_i64, "how many of the last values must be stable, from 2"),
-                Input::with_default("min_variance", Kind::Number, 0.001, "mode stability: the largest variance that is stable"),
-                Input::with_default("improvement_window", Kind::Int, 5_i64, "over how many of the last values change is measured, from 2"),
+                Input::optional("history", Kind::List, "The values of earlier iterations. Connect it to the output `history`."),
+                Input::with_default("stability_window", Kind::Int, 3_i64, "The number of recent values that must be stable, at least 2."),
+                Input::with_default("min_variance", Kind::Number, 0.001, "For mode `stability`: the maximum variance that counts as stable."),
+                Input::with_default("improvement_window", Kind::Int, 5_i64, "The number of recent values over which change is measured, at least 2."),
                 Input::with_default(
                     "min_improvement",
                     Kind::Number,
                     0.01,
-                    "mode improvement: converged when first and last value of the window differ by less",
+                    "For mode `improvement`: the value has converged if the first and last values of the window differ by less than this.",
                 ),
-                Input::optional("data", Kind::Any, "Anything to pass on."),
+                Input::optional("data", Kind::Any, "Any value to pass through."),
             ])
             .outputs([
                 Output::new("converged", Kind::Bool, "Whether the value has converged."),
-                Output::new("reason", Kind::Text, "Why, for people."),
-                Output::new("value", Kind::Number, "The value of this turn."),
-                Output::new("history", Kind::List, "The last values, this one last; as many as the larger window."),
-                Output::new("data", Kind::Any, "What came in as `data`, or null."),
+                Output::new("reason", Kind::Text, "A human-readable explanation."),
+                Output::new("value", Kind::Number, "The value of the current iteration."),
+                Output::new("history", Kind::List, "The most recent values, current value last, up to the size of the larger window."),
+                Output::new("data", Kind::Any, "The input `data`, or null."),
             ])
     }
 
@@ -105,9 +105,9 @@ impl NodeType for ConvergenceChecker {
             self.compiled = Some(Arc::new(Expr::compile(source).map_err(|error| error.at("expression"))?));
         }
         if let Some(mode) = setup.config.get("mode").and_then(Value::as_str) {
-            let mode = mode.parse::<Mode>().map_err(|error| error.at("mode"))?;
-            if mode == Mode::Expression && self.compiled.is_none() {
-                return Err(without_expression());
+            let mode = mode.parse::<ConvergenceMode>().map_err(|error| error.at("mode"))?;
+            if mode == ConvergenceMode::Expression && self.compiled.is_none() {
+                return Err(missing_expression_error());
             }
         }
         Ok(())
@@ -116,28 +116,28 @@ impl NodeType for ConvergenceChecker {
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let expression = self.compiled.clone();
         Ok(Body::compute(move |inputs: Inputs, _| {
-            let mut turn = Turn::read(&inputs)?;
-            let (converged, reason) = turn.check(expression.as_deref())?;
-            let keep = turn.stability_window.max(turn.improvement_window);
-            let history = turn.history.split_off(turn.history.len().saturating_sub(keep));
+            let mut iteration = Iteration::from_inputs(&inputs)?;
+            let (converged, reason) = iteration.check(expression.as_deref())?;
+            let history_len = iteration.stability_window.max(iteration.improvement_window);
+            let history = iteration.history.split_off(iteration.history.len().saturating_sub(history_len));
             let outputs = [
                 Value::Bool(converged),
                 reason.into(),
                 inputs.get(VALUE).and_then(as_number).into(),
                 history.into_iter().map(Value::from).collect(),
-                turn.data,
+                iteration.data,
             ];
             Ok(outputs.into_iter().map(Some).collect::<Outputs>().into())
         }))
     }
 }
 
-/// What one turn knows.
-struct Turn {
+/// The inputs of one iteration.
+struct Iteration {
     value: f64,
     threshold: f64,
-    mode: Mode,
-    /// The values so far, this one last.
+    mode: ConvergenceMode,
+    /// The values so far, current value last.
     history: Vec<f64>,
     stability_window: usize,
     min_variance: f64,
@@ -146,13 +146,13 @@ struct Turn {
     data: Value,
 }
 
-impl Turn {
-    fn read(inputs: &Inputs) -> Result<Self> {
+impl Iteration {
+    fn from_inputs(inputs: &Inputs) -> Result<Self> {
         let number = |index, default| Ok::<_, Error>(inputs.number(index)?.unwrap_or(default));
         let window = |index, name: &str, default| {
-            let given = inputs.int(index)?.unwrap_or(default);
-            usize::try_from(given).ok().filter(|window| (2..=10_000).contains(window)).ok_or_else(|| {
-                Error::invalid("convergence.window", format!("{name} is {given}, but must be 2 to 10000"))
+            let size = inputs.int(index)?.unwrap_or(default);
+            usize::try_from(size).ok().filter(|window| (2..=10_000).contains(window)).ok_or_else(|| {
+                Error::invalid("convergence.window", format!("{name} is {size}, but must be 2 to 10000"))
             })
         };
         let value = number_of(inputs.get(VALUE).unwrap_or(&Value::Null))?;
@@ -167,7 +167,10 @@ impl Turn {
         Ok(Self {
             value,
             threshold: number(THRESHOLD, 0.8)?,
-            mode: inputs.get(MODE).and_then(Value::as_str).map_or(Ok(Mode::Threshold), str::parse)?,
+            mode: inputs
+                .get(MODE)
+                .and_then(Value::as_str)
+                .map_or(Ok(ConvergenceMode::Threshold), str::parse)?,
             history,
             stability_window: window(STABILITY_WINDOW, "stability_window", 3)?,
             min_variance: number(MIN_VARIANCE, 0.001)?,
@@ -179,15 +182,15 @@ impl Turn {
 
     fn check(&self, expression: Option<&Expr>) -> Result<(bool, String)> {
         Ok(match self.mode {
-            Mode::Threshold => self.threshold(),
-            Mode::Stability => self.stability(),
-            Mode::Improvement => self.improvement(),
-            Mode::Combined => {
+            ConvergenceMode::Threshold => self.threshold(),
+            ConvergenceMode::Stability => self.stability(),
+            ConvergenceMode::Improvement => self.improvement(),
+            ConvergenceMode::Combined => {
                 let ((reached, first), (stable, second)) = (self.threshold(), self.stability());
                 (reached && stable, format!("{first}; {second}"))
             }
-            Mode::Expression => {
-                let expression = expression.ok_or_else(without_expression)?;
+            ConvergenceMode::Expression => {
+                let expression = expression.ok_or_else(missing_expression_error)?;
                 let mut variables = Map::new();
                 variables.insert("value", self.value);
                 variables.insert("threshold", self.threshold);
@@ -226,10 +229,10 @@ impl Turn {
             return (false, self.too_few(self.improvement_window));
         };
         let change = (last - first).abs();
-        let ceased = change < self.min_improvement;
-        let sign = if ceased { "<" } else { ">=" };
+        let stalled = change < self.min_improvement;
+        let sign = if stalled { "<" } else { ">=" };
         (
-            ceased,
+            stalled,
             format!(
                 "change {change} {sign} {} over {} values",
                 self.min_improvement, self.improvement_window
@@ -241,8 +244,8 @@ impl Turn {
         self.history.len().checked_sub(length).map(|start| &self.history[start..])
     }
 
-    fn too_few(&self, wanted: usize) -> String {
-        format!("{} of {wanted} values so far", self.history.len())
+    fn too_few(&self, required: usize) -> String {
+        format!("{} of {required} values so far", self.history.len())
     }
 }
 
@@ -250,7 +253,7 @@ fn number_of(value: &Value) -> Result<f64> {
     as_number(value).and_then(|number| number.as_f64()).ok_or_else(|| not_a_number("input.kind", value))
 }
 
-fn without_expression() -> Error {
+fn missing_expression_error() -> Error {
     Error::invalid("convergence.expression", "mode expression needs `expression`")
 }
 
@@ -260,19 +263,19 @@ mod tests {
 
     use super::*;
 
-    async fn run(config: Value, given: Value) -> Result<Map> {
-        NodeTest::new::<ConvergenceChecker>(config, &Services::default())?.run(given).await
+    async fn run(config: Value, inputs: Value) -> Result<Map> {
+        NodeTest::new::<ConvergenceChecker>(config, &Services::default())?.run(inputs).await
     }
 
-    /// Feeds `values` one by one as a cycle would, and says at which the node converged.
+    /// Feeds `values` one by one as a cycle would, and returns the index at which the node converged.
     async fn cycle(config: Value, values: &[f64]) -> Option<usize> {
         let node = NodeTest::new::<ConvergenceChecker>(config, &Services::default()).unwrap();
         let mut history = value!([]);
-        for (turn, value) in values.iter().enumerate() {
+        for (index, value) in values.iter().enumerate() {
             let outputs = node.run(value!({"value": (*value), "history": history})).await.unwrap();
             history = outputs.get("history").cloned().unwrap();
             if outputs.get("converged") == Some(&value!(true)) {
-                return Some(turn);
+                return Some(index);
             }
         }
         None
@@ -296,27 +299,27 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_value_that_stands_still_becomes_stable_over_a_cycle() {
+    async fn constant_value_becomes_stable() {
         let config = value!({"mode": "stability"});
         assert_eq!(cycle(config.clone(), &[1.0, 0.5, 0.25, 0.25, 0.25]).await, Some(4));
         assert_eq!(cycle(config, &[1.0, 1.0]).await, None, "two values are too few");
     }
 
     #[tokio::test]
-    async fn a_value_that_ceases_to_improve_has_converged() {
+    async fn value_that_stops_improving_has_converged() {
         let config = value!({"mode": "improvement", "improvement_window": 2});
         assert_eq!(cycle(config, &[1.0, 0.5, 0.3, 0.299]).await, Some(3));
     }
 
     #[tokio::test]
     async fn history_is_no_longer_than_the_larger_window() {
-        let given = value!({"value": 9, "history": [1, 2, 3, 4, 5, 6, 7, 8]});
-        let outputs = run(value!({}), given).await.unwrap();
+        let inputs = value!({"value": 9, "history": [1, 2, 3, 4, 5, 6, 7, 8]});
+        let outputs = run(value!({}), inputs).await.unwrap();
         assert_eq!(outputs.get("history"), Some(&value!([5.0, 6.0, 7.0, 8.0, 9.0])));
     }
 
     #[tokio::test]
-    async fn an_expression_decides() {
+    async fn expression_mode_evaluates_the_condition() {
         let config = value!({"mode": "expression", "expression": "value < 0.1 and history|length > 1"});
         assert_eq!(cycle(config, &[0.05, 0.05]).await, Some(1));
         let error = run(value!({"mode": "custom"}), value!({"value": 1})).await.unwrap_err();
@@ -324,7 +327,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_unknown_mode_or_a_window_of_one_is_refused() {
+    async fn unknown_mode_and_window_of_one_are_rejected() {
         let error = run(value!({"mode": "magic"}), value!({"value": 1})).await.unwrap_err();
         assert!(error.message().contains("convergence.mode"), "{error}");
         let error = run(value!({"stability_window": 1}), value!({"value": 1})).await.unwrap_err();

@@ -1,4 +1,4 @@
-//! Computes a value from the node's inputs by an expression.
+//! The `Expression` node: evaluates an expression over its inputs.
 
 use std::sync::Arc;
 
@@ -12,12 +12,12 @@ use serde::Deserialize;
 
 use super::variables;
 
-/// Computes a value from the node's inputs by a Python-like expression.
+/// Evaluates a Python-like expression over the node's inputs.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Expression {
-    /// The expression, in Jinja2 syntax: `price * count + 1`, `rows|length > 3 and ok`. Every input is a variable of its
-    /// name; one that is absent is an error.
+    /// The expression, in Jinja2 syntax: `price * count + 1`, `rows|length > 3 and ok`. Each input is a variable of the
+    /// same name; using an absent one is an error.
     expression: String,
     #[serde(skip)]
     compiled: Option<Arc<Expr>>,
@@ -25,7 +25,7 @@ pub struct Expression {
 
 impl NodeType for Expression {
     fn spec() -> Spec {
-        Spec::new("Expression", "logic", "Computes a value from its inputs by a Python-like expression.")
+        Spec::new("Expression", "logic", "Evaluates a Python-like expression over its inputs.")
             .inputs([Input::optional("item", Kind::Any, "The value that the expression sees as `item`.")
                 .streaming()])
             .open_inputs()
@@ -45,7 +45,7 @@ impl NodeType for Expression {
         };
         let names: Arc<[Text]> = cx.inputs.into();
         let body = Body::compute(move |inputs: Inputs, _| {
-            Ok(Outputs::one(expression.eval(variables::of(&names, &inputs))?).into())
+            Ok(Outputs::one(expression.eval(variables::from_inputs(&names, &inputs))?).into())
         });
         Ok(body.bounded().with_stream_adapter(StreamAdapter::PerItem))
     }
@@ -57,24 +57,24 @@ mod tests {
 
     use super::*;
 
-    async fn eval(expression: &str, given: Value) -> Result<Value> {
+    async fn eval(expression: &str, inputs: Value) -> Result<Value> {
         let mut registry = Registry::new();
         registry.register::<Expression>()?;
-        let names: Vec<String> = given.as_map().unwrap().keys().map(ToString::to_string).collect();
+        let names: Vec<String> = inputs.as_map().unwrap().keys().map(ToString::to_string).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).filter(|name| *name != "item").collect();
         let config = value!({"expression": expression});
         let node = NodeTest::from_registry(&registry, "Expression", config, &Services::default(), &names)?;
-        Ok(node.run(given).await?.remove("result").unwrap())
+        Ok(node.run(inputs).await?.remove("result").unwrap())
     }
 
     #[tokio::test]
     async fn inputs_are_variables() {
-        let given = value!({"item": {"price": 2.5}, "count": 4});
-        assert_eq!(eval("item.price * count", given).await.unwrap(), value!(10.0));
+        let inputs = value!({"item": {"price": 2.5}, "count": 4});
+        assert_eq!(eval("item.price * count", inputs).await.unwrap(), value!(10.0));
     }
 
     #[tokio::test]
-    async fn a_syntax_error_is_found_before_any_run() {
+    async fn syntax_error_is_reported_at_validation() {
         let error = eval("a <", value!({})).await.unwrap_err();
         assert!(error.message().contains("expression.syntax"), "{error}");
     }

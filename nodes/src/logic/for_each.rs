@@ -1,4 +1,4 @@
-//! A workflow that runs once for each item of a list.
+//! The `ForEach` node: runs a nested workflow for each item of a list.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +11,11 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{
-    inner::{self, Inside, Mapped, Rest},
     mapping::{InputEnds, OutputEnd},
+    nested::{self, ExtraKeys, MappedInput, NestedWorkflowIndex},
 };
 
-const STATICS: [&str; 7] =
+const STATIC_PARAMS: [&str; 7] =
     ["workflow", "workflow_file", "item", "output", "input_mapping", "max_concurrency", "on_error"];
 
 /// Runs a workflow once for each item of a list.
@@ -25,27 +25,29 @@ pub struct ForEach {
     #[serde(default, alias = "workflow_dict")]
     #[schemars(with = "Option<serde_json::Map<String, serde_json::Value>>")]
     workflow: Option<Value>,
-    /// The path of a file with that workflow, in JSON or YAML, in place of `workflow`.
+    /// The path of a JSON or YAML file with the workflow. An alternative to `workflow`.
     #[serde(default, alias = "workflow_path")]
     workflow_file: Option<String>,
-    /// The inner input that gets the item, or a list of them: `node.parameter`, or a map of `node` and `parameter`.
+    /// The inner input that receives the item, or a list of such inputs: `node.parameter`, or a map of `node` and
+    /// `parameter`.
     item: InputEnds,
-    /// The inner output that is collected: `node.output`, with a dot path if need be, or a map of `node` and `output`. It
-    /// can be left out where the inner workflow ends in a single output.
+    /// The inner output to collect: `node.output` with an optional dot path, or a map of `node` and `output`. Optional
+    /// if the inner workflow ends in a single output.
     #[serde(default)]
     output: Option<OutputEnd>,
-    /// Further inputs of this node that have the same value for every item, each with the inner input that gets it.
+    /// Additional inputs of this node that are the same for every item, each mapped to the inner input that receives
+    /// it.
     #[serde(default)]
     input_mapping: BTreeMap<String, InputEnds>,
-    /// How many items may be under way at a time, at least 1.
+    /// The maximum number of items processed concurrently, at least 1.
     #[serde(default = "default_concurrency")]
     max_concurrency: usize,
-    /// What an item that fails does: fail fails the node, null makes its result null.
+    /// How to handle a failed item: `fail` fails the node, `null` uses null as its result.
     #[serde(default)]
     on_error: OnItemError,
     #[serde(flatten)]
     #[schemars(skip)]
-    rest: Rest,
+    rest: ExtraKeys,
     #[serde(skip)]
     scope: Option<Scope>,
 }
@@ -59,54 +61,60 @@ impl NodeType for ForEach {
         Spec::new(
             "ForEach",
             "logic",
-            "Runs a workflow once for each item of a list and collects what it gives.",
+            "Runs a workflow once for each item of a list and collects the results.",
         )
         .inputs([Input::required("items", Kind::List, "The items.")])
         .config_ports()
         .outputs([Output::new(
             "results",
             Kind::List,
-            "What the workflow gave for each item, in the order of the items.",
+            "The result of the workflow for each item, in item order.",
         )])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         if self.max_concurrency == 0 {
-            let issue = Issue::error("config.max_concurrency", "max_concurrency is 0: no item could be run");
+            let issue = Issue::error("config.max_concurrency", "max_concurrency must be at least 1");
             setup.issues.push(issue.at("config.max_concurrency"));
         }
         let file = self.workflow_file.as_deref();
-        let Some(document) = inner::document(self.workflow.as_ref(), file, setup) else { return Ok(()) };
-        let item = Mapped { name: "items".into(), ends: self.item.ends(&document) };
+        let Some(document) = nested::load_document(self.workflow.as_ref(), file, setup) else {
+            return Ok(());
+        };
+        let item = MappedInput { name: "items".into(), ends: self.item.ends(&document) };
         let shared = self.input_mapping.iter();
-        let shared: Vec<Mapped> =
-            shared.map(|(name, ends)| Mapped { name: name.into(), ends: ends.ends(&document) }).collect();
+        let shared: Vec<MappedInput> = shared
+            .map(|(name, ends)| MappedInput { name: name.into(), ends: ends.ends(&document) })
+            .collect();
         let output = self.output.as_ref().map(|output| output.end(&document));
         let fed: Vec<_> = [&item].into_iter().chain(&shared).flat_map(|mapped| mapped.ends.clone()).collect();
-        let Some(workflow) = inner::workflow(document, &fed, file, setup) else { return Ok(()) };
-        let inside = Inside::new(&workflow);
-        let (_, mut feeds) = inner::input(&inside, &item, 0, "config.item", setup);
+        let Some(workflow) = nested::build_workflow(document, &fed, file, setup) else { return Ok(()) };
+        let index = NestedWorkflowIndex::new(&workflow);
+        let (_, mut feeds) = nested::map_input(&index, &item, 0, "config.item", setup);
         let mut inputs = setup.ports.inputs.to_vec();
         for (outer, mapped) in (1..).zip(&shared) {
-            let place = format!("config.input_mapping.{}", mapped.name);
-            let (input, fed) = inner::input(&inside, mapped, outer, &place, setup);
+            let location = format!("config.input_mapping.{}", mapped.name);
+            let (input, fed) = nested::map_input(&index, mapped, outer, &location, setup);
             inputs.push(input);
             feeds.extend(fed);
         }
-        let exits = inner::exit_outputs(&inside);
+        let exits = nested::exit_outputs(&index);
         let output = output.or_else(|| (exits.len() == 1).then(|| exits[0].1.clone()));
         let tap = match output {
-            Some(end) => inner::tap(&inside, &end, "config.output", setup),
+            Some(end) => nested::map_output(&index, &end, "config.output", setup),
             None => {
-                let known: Vec<String> =
+                let candidates: Vec<String> =
                     exits.iter().map(|(_, (node, name))| format!("{node}.{name}")).collect();
-                let issue = Issue::error("workflow.output.unclear", "`output` must say what to collect");
-                setup.issues.push(issue.at("config.output").hint(format!("one of: {}", known.join(", "))));
+                let issue =
+                    Issue::error("workflow.output.unclear", "`output` must name the inner output to collect");
+                setup
+                    .issues
+                    .push(issue.at("config.output").hint(format!("one of: {}", candidates.join(", "))));
                 None
             }
         };
-        inner::check_fed(&inside, &feeds, setup);
-        inner::check_names(self.rest.keys(), &inputs, &STATICS, setup);
+        nested::check_fed(&index, &feeds, setup);
+        nested::check_names(self.rest.keys(), &inputs, &STATIC_PARAMS, setup);
         let outputs = setup.ports.outputs.clone();
         setup.ports = Ports { inputs: inputs.into(), outputs, open_inputs: false };
         let repeat =
@@ -137,7 +145,7 @@ mod tests {
         registry.get("ForEach").unwrap().configure(config.as_map().unwrap(), &registry, &Nesting::default())
     }
 
-    fn twice() -> Value {
+    fn multiply_workflow() -> Value {
         value!({
             "nodes": [{"id": "calc", "type": "Expression", "config": {"expression": "x * factor"}}],
             "connections": [],
@@ -147,7 +155,7 @@ mod tests {
     #[test]
     fn the_item_and_shared_inputs_are_fed() {
         let config = value!({
-            "workflow": (twice()), "item": "calc.x", "output": "calc.result", "max_concurrency": 3, "on_error": "null",
+            "workflow": (multiply_workflow()), "item": "calc.x", "output": "calc.result", "max_concurrency": 3, "on_error": "null",
             "input_mapping": {"factor": "calc.factor"}, "factor": 2,
         });
         let node = configure(&config).unwrap();
@@ -167,8 +175,8 @@ mod tests {
     }
 
     #[test]
-    fn a_single_output_needs_no_name_and_several_do() {
-        assert!(configure(&value!({"workflow": (twice()), "item": "calc.x"})).is_ok());
+    fn output_is_optional_only_with_a_single_candidate() {
+        assert!(configure(&value!({"workflow": (multiply_workflow()), "item": "calc.x"})).is_ok());
         let switch =
             value!({"nodes": [{"id": "s", "type": "Switch", "config": {"value": 1}}], "connections": []});
         let issues = configure(&value!({"workflow": switch, "item": "s.input_data"})).unwrap_err();
@@ -177,9 +185,8 @@ mod tests {
     }
 
     #[test]
-    fn slips_are_reported() {
-        let config =
-            value!({"workflow": (twice()), "item": "clac.x", "max_concurrency": 0, "max_concurency": 2});
+    fn config_mistakes_are_reported() {
+        let config = value!({"workflow": (multiply_workflow()), "item": "clac.x", "max_concurrency": 0, "max_concurency": 2});
         let issues = configure(&config).unwrap_err();
         let codes: Vec<&str> = issues.iter().map(|issue| issue.code.as_str()).collect();
         assert_eq!(codes, ["config.max_concurrency", "workflow.node.unknown", "config.unknown"]);

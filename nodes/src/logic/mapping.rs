@@ -1,4 +1,4 @@
-//! How a document says which input or output of an inner node is meant: `node.port`, or a map with both.
+//! References to the ports of inner nodes: `node.port`, or a map of both names.
 
 use kailash_core::{Text, workflow::Document};
 use schemars::JsonSchema;
@@ -10,11 +10,11 @@ use serde::Deserialize;
 pub(super) enum InputEnd {
     /// `node.parameter`.
     Short(String),
-    /// Both names by themselves.
+    /// A map of the node id and the input name.
     Long(LongInput),
 }
 
-/// An input of an inner node, its names apart.
+/// An input of an inner node, with the node id and input name as separate fields.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct LongInput {
@@ -25,60 +25,60 @@ pub(super) struct LongInput {
     parameter: String,
 }
 
-/// One input of an inner node, or several that get the same value.
+/// One input of an inner node, or several that receive the same value.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(
     untagged,
     expecting = "expected `node.parameter`, a map of `node` and `parameter`, or a list of them"
 )]
 pub(super) enum InputEnds {
-    // It stands first, since a list of two could be read as the two fields of a map.
-    /// Several.
+    // This variant is first because a two-element list could also deserialize as the two fields of a map.
+    /// A list of inputs.
     Several(Vec<InputEnd>),
-    /// One.
+    /// A single input.
     One(InputEnd),
 }
 
-/// An output of an inner node, perhaps with a dot path into it.
+/// An output of an inner node, with an optional dot path.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(untagged, expecting = "expected `node.output` or a map of `node` and `output`")]
 pub(super) enum OutputEnd {
     /// `node.output` or `node.output.path`.
     Short(String),
-    /// Both names by themselves.
+    /// A map of the node id and the output name.
     Long(LongOutput),
 }
 
-/// An output of an inner node, its names apart.
+/// An output of an inner node, with the node id and output name as separate fields.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct LongOutput {
     /// The id of the inner node.
     node: String,
-    /// The name of its output, perhaps with a dot path into it.
+    /// The name of its output, with an optional dot path.
     output: String,
 }
 
 /// A node and the name of one of its ports.
-pub(super) type End = (Text, Text);
+pub(super) type PortRef = (Text, Text);
 
 impl InputEnds {
-    /// The inputs meant among the nodes of `document`.
-    pub(super) fn ends(&self, document: &Document) -> Vec<End> {
+    /// Resolves the inputs against the nodes of `document`.
+    pub(super) fn ends(&self, document: &Document) -> Vec<PortRef> {
         let end = |end: &InputEnd| match end {
             InputEnd::Short(text) => split(text, document),
             InputEnd::Long(long) => (Text::from(&long.node), Text::from(&long.parameter)),
         };
         match self {
-            Self::One(one) => vec![end(one)],
+            Self::One(single) => vec![end(single)],
             Self::Several(several) => several.iter().map(end).collect(),
         }
     }
 }
 
 impl OutputEnd {
-    /// The output meant among the nodes of `document`.
-    pub(super) fn end(&self, document: &Document) -> End {
+    /// Resolves the output against the nodes of `document`.
+    pub(super) fn end(&self, document: &Document) -> PortRef {
         match self {
             Self::Short(text) => split(text, document),
             Self::Long(long) => (Text::from(&long.node), Text::from(&long.output)),
@@ -86,12 +86,12 @@ impl OutputEnd {
     }
 }
 
-/// The node and port of `node.port`. An id may have dots: the first cut that leaves the id of a node is meant.
-fn split(text: &str, document: &Document) -> End {
+/// Splits `node.port`. An id may contain dots, so the first split that yields an existing node id wins.
+fn split(text: &str, document: &Document) -> PortRef {
     let is_node = |id: &str| document.nodes.iter().any(|node| node.id == id);
-    let cuts = text.match_indices('.').map(|(at, _)| (&text[..at], &text[at + 1..]));
-    let meant = cuts.clone().find(|(id, _)| is_node(id)).or_else(|| cuts.clone().next());
-    let (node, port) = meant.unwrap_or((text, ""));
+    let splits = text.match_indices('.').map(|(index, _)| (&text[..index], &text[index + 1..]));
+    let best = splits.clone().find(|(id, _)| is_node(id)).or_else(|| splits.clone().next());
+    let (node, port) = best.unwrap_or((text, ""));
     (node.into(), port.into())
 }
 
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_is_text_or_a_map() {
+    fn port_reference_is_a_string_or_a_map() {
         let ends =
             [value!("a.x"), value!({"node": "a", "parameter": "x"}), value!({"node": "a", "input": "x"})];
         for end in ends {
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn another_form_is_refused_with_the_right_one() {
+    fn invalid_form_is_rejected_with_the_expected_form() {
         let error = from_value::<OutputEnd>(&value!(3)).unwrap_err();
         assert!(error.message().contains("node.output"), "{error}");
     }

@@ -1,4 +1,4 @@
-//! Brings up to five values together into one.
+//! The `Merge` node: combines up to five values into one.
 
 use std::collections::HashMap;
 
@@ -13,22 +13,22 @@ use serde::Deserialize;
 
 use crate::data::field::Field;
 
-/// How many values can be merged.
-const MOST: usize = 5;
+/// The number of data inputs.
+const MAX_VALUES: usize = 5;
 
-/// Brings up to five values together: as one list, item by item, or as one map.
+/// Combines up to five values by concatenating them, zipping them or merging them into one map.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Merge {}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum How {
+enum MergeType {
     Concat,
     Zip,
     MergeDict,
 }
 
-impl std::str::FromStr for How {
+impl std::str::FromStr for MergeType {
     type Err = Error;
 
     fn from_str(name: &str) -> Result<Self> {
@@ -45,31 +45,30 @@ impl std::str::FromStr for How {
 impl NodeType for Merge {
     fn spec() -> Spec {
         let names = ["data1", "data2", "data3", "data4", "data5"];
-        let data = names.map(|name| {
-            Input::optional(name, Kind::Any, "one of the values to merge; at least one is given")
-        });
-        let how = [
+        let data =
+            names.map(|name| Input::optional(name, Kind::Any, "A value to merge. At least one is required."));
+        let options = [
             Input::with_default(
                 "merge_type",
                 Kind::Text,
                 "concat",
-                "concat: one list, where a value that is no list is an item; zip: a list of lists of the first items, the \
+                "concat: one list, in which a non-list value is one item; zip: a list of lists of the first items, the \
                  second items and so on, as long as the shortest; merge_dict: one map, where the later value of a key wins",
             ),
             Input::optional(
                 "key",
                 Kind::Text,
-                "For merge_dict of lists of maps: maps with the same value here become one; `7` and the text `\"7\"` are the same. Where it stands several times in one list, use Join.",
+                "For merge_dict on lists of maps: the field by which maps are merged; `7` equals the string `\"7\"`. If a value occurs several times in one list, use Join.",
             ),
-            Input::with_default("skip_none", Kind::Bool, true, "whether values that are null are left out"),
+            Input::with_default("skip_none", Kind::Bool, true, "Whether null values are omitted."),
         ];
-        Spec::new("Merge", "logic", "Brings up to five values together as one list or map.")
+        Spec::new("Merge", "logic", "Combines up to five values into one list or map.")
             .aliases(&["AsyncMerge"])
-            .inputs(data.into_iter().chain(how))
+            .inputs(data.into_iter().chain(options))
             .outputs([Output::new(
                 "merged_data",
                 Kind::Any,
-                "The merged values; a value that came alone is given as it is.",
+                "The merged values. A single value is passed through unchanged.",
             )])
     }
 
@@ -79,7 +78,7 @@ impl NodeType for Merge {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         match setup.config.get("merge_type").and_then(Value::as_str) {
-            Some(name) => name.parse::<How>().map(drop).map_err(|error| error.at("merge_type")),
+            Some(name) => name.parse::<MergeType>().map(drop).map_err(|error| error.at("merge_type")),
             None => Ok(()),
         }
     }
@@ -90,41 +89,41 @@ impl NodeType for Merge {
 }
 
 fn merge(mut inputs: Inputs, cx: &Context) -> Result<Outcome> {
-    let how = match inputs.get(MOST).and_then(Value::as_str) {
+    let merge_type = match inputs.get(MAX_VALUES).and_then(Value::as_str) {
         Some(name) => name.parse()?,
-        None => How::Concat,
+        None => MergeType::Concat,
     };
-    let key = inputs.get(MOST + 1).and_then(Value::as_str).map(str::to_owned);
-    let skip_none = inputs.bool(MOST + 2)?.unwrap_or(true);
-    let mut given: Vec<Value> = (0..MOST).filter_map(|index| inputs.take(index)).collect();
-    if given.is_empty() {
+    let key = inputs.get(MAX_VALUES + 1).and_then(Value::as_str).map(str::to_owned);
+    let skip_none = inputs.bool(MAX_VALUES + 2)?.unwrap_or(true);
+    let mut values: Vec<Value> = (0..MAX_VALUES).filter_map(|index| inputs.take(index)).collect();
+    if values.is_empty() {
         return Err(Error::missing("merge.empty", "nothing to merge")
-            .with_hint("connect or give at least one of data1 to data5"));
+            .with_hint("connect or set at least one of data1 to data5"));
     }
     if skip_none {
-        given.retain(|value| !value.is_null());
+        values.retain(|value| !value.is_null());
     }
-    if given.len() > 1 {
-        // One list may be given five times, and each number of an array becomes a value.
+    if values.len() > 1 {
+        // The same list may be passed five times, and each number of an array expands to a value.
         let length = |value: &Value| {
             value.as_array().map_or_else(|| value.as_list().map_or(0, <[_]>::len), |array| array.len())
         };
-        let count: usize = given.iter().map(length).sum();
+        let count: usize = values.iter().map(length).sum();
         cx.check_value_bytes("the merged items", (count as u64).saturating_mul(size_of::<Value>() as u64))?;
     }
-    let merged = match given.len() {
+    let merged = match values.len() {
         0 => Value::Null,
-        1 => given.swap_remove(0),
-        _ => match how {
-            How::Concat => given.into_iter().flat_map(items).collect(),
-            How::Zip => zip(given.into_iter().map(items).collect()),
-            How::MergeDict => merge_maps(given, key.as_deref(), cx)?,
+        1 => values.swap_remove(0),
+        _ => match merge_type {
+            MergeType::Concat => values.into_iter().flat_map(items).collect(),
+            MergeType::Zip => zip(values.into_iter().map(items).collect()),
+            MergeType::MergeDict => merge_maps(values, key.as_deref(), cx)?,
         },
     };
     Ok(Outputs::one(merged).into())
 }
 
-/// The items of a list or array; another value is the only item.
+/// Returns the items of a list or array. Any other value is a single item.
 fn items(value: Value) -> Vec<Value> {
     match value {
         Value::Array(array) => (0..array.len()).filter_map(|index| array.numbers().get(index)).collect(),
@@ -148,26 +147,26 @@ fn merge_maps(values: Vec<Value>, key: Option<&str>, cx: &Context) -> Result<Val
         return Ok(merged.into());
     }
     let Some(key) = key else {
-        return Err(Error::invalid("merge.kind", "merge_dict wants maps")
-            .with_hint("give `key` to merge lists of maps, or use merge_type concat"));
+        return Err(Error::invalid("merge.kind", "merge_dict requires maps")
+            .with_hint("set `key` to merge lists of maps, or use merge_type concat"));
     };
-    values.iter().try_for_each(|list| refuse_loss(list, key))?;
+    values.iter().try_for_each(|list| reject_conflicting_rows(list, key))?;
     let mut rows: Vec<Map> = Vec::new();
-    let mut places: HashMap<String, usize> = HashMap::new();
+    let mut positions: HashMap<String, usize> = HashMap::new();
     let values: Vec<Value> = values.into_iter().flat_map(items).collect();
     Field::new(key).check_present(&values, cx)?;
     for value in values {
         let row = value.into_map().map_err(|other| {
             Error::invalid(
                 "merge.kind",
-                format!("merge_dict by `{key}` wants lists of maps, not of {}", other.kind()),
+                format!("merge_dict by `{key}` requires lists of maps, not of {}", other.kind()),
             )
         })?;
         match row.get(key).map(key_text).transpose()? {
-            Some(id) => match places.get(&id) {
-                Some(at) => rows[*at].extend(row),
+            Some(id) => match positions.get(&id) {
+                Some(index) => rows[*index].extend(row),
                 None => {
-                    places.insert(id, rows.len());
+                    positions.insert(id, rows.len());
                     rows.push(row);
                 }
             },
@@ -177,23 +176,23 @@ fn merge_maps(values: Vec<Value>, key: Option<&str>, cx: &Context) -> Result<Val
     Ok(rows.into_iter().map(Value::from).collect())
 }
 
-/// Refuses a list in which maps with the same key differ: as one map, only the last of them would be left.
+/// Rejects a list in which maps with the same key conflict, because merging would keep only the last value.
 ///
 /// # Errors
 /// Kind `Conflict`, code `merge.duplicate`.
-fn refuse_loss(list: &Value, key: &str) -> Result<()> {
+fn reject_conflicting_rows(list: &Value, key: &str) -> Result<()> {
     let mut merged: HashMap<String, Map> = HashMap::new();
     for row in list.as_list().unwrap_or_default().iter().filter_map(Value::as_map) {
         let Some(id) = row.get(key).map(key_text).transpose()? else { continue };
-        let same = merged.entry(id).or_default();
+        let merged_row = merged.entry(id).or_default();
         for (name, value) in row.iter().filter(|(name, _)| name.as_str() != key) {
-            if same.insert(name.clone(), value.clone()).is_some_and(|other| other != *value) {
+            if merged_row.insert(name.clone(), value.clone()).is_some_and(|other| other != *value) {
                 let id = row.get(key).map(Value::to_json).transpose()?.unwrap_or_default();
                 let message =
                     format!("two maps of one list have {id} as `{key}`, and different values of `{name}`");
                 return Err(Error::new(ErrorKind::Conflict, "merge.duplicate", message)
                     .with_retry(Retry::Never)
-                    .with_hint("use Join to give each of them the values of the other list"));
+                    .with_hint("use Join to combine each of them with the other list"));
             }
         }
     }
@@ -244,7 +243,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn merge_dict_refuses_to_lose_rows_with_the_same_key() {
+    async fn merge_dict_rejects_conflicting_rows_with_the_same_key() {
         let config = value!({
             "data1": [{"cust": 1, "order": "A"}, {"cust": 1, "order": "B"}],
             "data2": [{"cust": 1, "name": "Ann"}],
@@ -261,7 +260,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_value_that_came_alone_is_given_as_it_is() {
+    async fn single_value_is_passed_through() {
         let node = NodeTest::new::<Merge>(value!({}), &Services::default()).unwrap();
         let outputs = node.run(value!({"data1": null, "data2": {"a": 1}})).await.unwrap();
         assert_eq!(outputs.get("merged_data"), Some(&value!({"a": 1})));
@@ -275,7 +274,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_unknown_merge_type_is_found_before_any_run() {
+    async fn unknown_merge_type_is_reported_at_validation() {
         assert!(
             run(value!({"data1": 1, "merge_type": "join"}))
                 .await

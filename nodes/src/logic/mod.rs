@@ -1,11 +1,11 @@
-//! Nodes that decide, join, compute and nest.
+//! Nodes for branching, merging, expressions and nested workflows.
 
 mod convergence;
 mod expression;
 mod for_each;
-mod inner;
 mod mapping;
 mod merge;
+mod nested;
 mod saga;
 mod switch;
 pub(crate) mod variables;
@@ -20,10 +20,10 @@ pub use saga::SagaCoordinator;
 pub use switch::Switch;
 pub use workflow::Workflow;
 
-/// Adds the types of this family.
+/// Registers the logic node types.
 ///
 /// # Errors
-/// A name that is taken.
+/// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<ConvergenceChecker>()?;
     registry.register::<Expression>()?;

@@ -1,9 +1,9 @@
-//! The inputs of a node with open inputs, as names and values.
+//! Converts the inputs of a node with open inputs into named variables.
 
 use kailash_core::{Map, Text, node::Inputs};
 
-/// The inputs that are present, by name; run parameters beyond the connected names come last and replace nothing.
-pub(crate) fn of(names: &[Text], inputs: &Inputs) -> Map {
+/// Returns the inputs that are present, by name. Extra run parameters come last and do not override them.
+pub(crate) fn from_inputs(names: &[Text], inputs: &Inputs) -> Map {
     let mut variables = Map::with_capacity(names.len());
     for (index, name) in names.iter().enumerate() {
         if let Some(value) = inputs.get(index) {

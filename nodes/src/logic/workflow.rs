@@ -1,4 +1,4 @@
-//! A workflow as a node of another one.
+//! The `Workflow` node: runs a nested workflow as a single node.
 
 use std::collections::BTreeMap;
 
@@ -10,37 +10,37 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{
-    inner::{self, Inside, Mapped, Rest},
     mapping::{InputEnds, OutputEnd},
+    nested::{self, ExtraKeys, MappedInput, NestedWorkflowIndex},
 };
 
-const STATICS: [&str; 4] = ["workflow", "workflow_file", "input_mapping", "output_mapping"];
+const STATIC_PARAMS: [&str; 4] = ["workflow", "workflow_file", "input_mapping", "output_mapping"];
 const RESULTS: &str = "results";
 
 /// Runs a workflow as one node.
 ///
-/// Without `input_mapping` every inner input that has no connection is an input called `{node}_{input}`; without
-/// `output_mapping` every output of a node that nothing follows is an output called `{node}_{output}`.
+/// Without `input_mapping`, every unconnected inner input is an input named `{node}_{input}`. Without `output_mapping`,
+/// every output of a node without successors is an output named `{node}_{output}`.
 #[derive(Deserialize, JsonSchema)]
 pub struct Workflow {
     /// The inner workflow, as a document in any form.
     #[serde(default, alias = "workflow_dict")]
     #[schemars(with = "Option<serde_json::Map<String, serde_json::Value>>")]
     workflow: Option<Value>,
-    /// The path of a file with the inner workflow, in JSON or YAML, in place of `workflow`.
+    /// The path of a JSON or YAML file with the inner workflow. An alternative to `workflow`.
     #[serde(default, alias = "workflow_path")]
     workflow_file: Option<String>,
-    /// The inputs of this node, each with the inner input that gets its value, or a list of them: `node.parameter`, or a
-    /// map of `node` and `parameter`.
+    /// The inputs of this node, each mapped to one inner input or a list of them: `node.parameter`, or a map of `node`
+    /// and `parameter`.
     #[serde(default)]
     input_mapping: Option<BTreeMap<String, InputEnds>>,
-    /// The outputs of this node, each with the inner output it is taken from: `node.output`, with a dot path if need be,
-    /// or a map of `node` and `output`.
+    /// The outputs of this node, each mapped to an inner output: `node.output` with an optional dot path, or a map of
+    /// `node` and `output`.
     #[serde(default)]
     output_mapping: Option<BTreeMap<String, OutputEnd>>,
     #[serde(flatten)]
     #[schemars(skip)]
-    rest: Rest,
+    rest: ExtraKeys,
     #[serde(skip)]
     scope: Option<Scope>,
 }
@@ -54,30 +54,33 @@ impl NodeType for Workflow {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         let file = self.workflow_file.as_deref();
-        let Some(document) = inner::document(self.workflow.as_ref(), file, setup) else { return Ok(()) };
-        let given = self.input_mapping.iter().flatten();
-        let mut mapped: Vec<Mapped> =
-            given.map(|(name, ends)| Mapped { name: name.into(), ends: ends.ends(&document) }).collect();
-        let taken = self.output_mapping.as_ref().map(|mapping| {
+        let Some(document) = nested::load_document(self.workflow.as_ref(), file, setup) else {
+            return Ok(());
+        };
+        let entries = self.input_mapping.iter().flatten();
+        let mut mapped: Vec<MappedInput> = entries
+            .map(|(name, ends)| MappedInput { name: name.into(), ends: ends.ends(&document) })
+            .collect();
+        let mapped_outputs = self.output_mapping.as_ref().map(|mapping| {
             mapping.iter().map(|(name, end)| (name.into(), end.end(&document))).collect::<Vec<_>>()
         });
         let fed: Vec<_> = mapped.iter().flat_map(|mapped| mapped.ends.clone()).collect();
-        let Some(workflow) = inner::workflow(document, &fed, file, setup) else { return Ok(()) };
-        let inside = Inside::new(&workflow);
+        let Some(workflow) = nested::build_workflow(document, &fed, file, setup) else { return Ok(()) };
+        let index = NestedWorkflowIndex::new(&workflow);
         if self.input_mapping.is_none() {
-            mapped = inner::all_inputs(&inside);
+            mapped = nested::all_inputs(&index);
         }
         let (mut inputs, mut feeds) = (Vec::with_capacity(mapped.len()), Vec::with_capacity(mapped.len()));
         for (outer, mapped) in mapped.iter().enumerate() {
-            let place = format!("config.input_mapping.{}", mapped.name);
-            let (input, fed) = inner::input(&inside, mapped, outer, &place, setup);
+            let location = format!("config.input_mapping.{}", mapped.name);
+            let (input, fed) = nested::map_input(&index, mapped, outer, &location, setup);
             inputs.push(input);
             feeds.extend(fed);
         }
         let (mut outputs, mut taps) = (Vec::new(), Vec::new());
-        for (name, end) in taken.unwrap_or_else(|| inner::exit_outputs(&inside)) {
-            let place = format!("config.output_mapping.{name}");
-            if let Some(tap) = inner::tap(&inside, &end, &place, setup) {
+        for (name, end) in mapped_outputs.unwrap_or_else(|| nested::exit_outputs(&index)) {
+            let location = format!("config.output_mapping.{name}");
+            if let Some(tap) = nested::map_output(&index, &end, &location, setup) {
                 outputs.push(Output::new(
                     &name,
                     Kind::Any,
@@ -90,8 +93,8 @@ impl NodeType for Workflow {
         if results_at.is_some() {
             outputs.push(results_output());
         }
-        inner::check_fed(&inside, &feeds, setup);
-        inner::check_names(self.rest.keys(), &inputs, &STATICS, setup);
+        nested::check_fed(&index, &feeds, setup);
+        nested::check_names(self.rest.keys(), &inputs, &STATIC_PARAMS, setup);
         setup.ports = Ports { inputs: inputs.into(), outputs: outputs.into(), open_inputs: false };
         self.scope =
             Some(Scope { workflow, feeds, taps, repeat: Repeat::Once { results_at, error_at: None } });
@@ -112,7 +115,7 @@ fn results_output() -> Output {
     Output::new(
         RESULTS,
         Kind::Map,
-        "the outputs of every inner node, by id; null for a node that was not run",
+        "The outputs of every inner node, by id; null for a node that did not run.",
     )
 }
 
@@ -163,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn without_mappings_every_open_end_is_a_port() {
+    fn unconnected_ports_are_exposed_without_mappings() {
         let node = configure(&value!({"workflow": (two_merges())})).unwrap();
         let inputs = names(node.ports.inputs.iter().map(|input| &input.name));
         assert_eq!(
@@ -211,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn problems_inside_are_all_reported_with_their_place() {
+    fn inner_issues_are_all_reported_with_their_location() {
         let config = value!({"workflow": {
             "nodes": [{"id": "a", "type": "Swich"}, {"id": "b", "type": "Merge", "config": {"merge_typ": "zip"}}],
             "connections": [],
@@ -223,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn mappings_that_lead_nowhere_are_all_reported() {
+    fn invalid_mappings_are_all_reported() {
         let config = value!({
             "workflow": (two_merges()),
             "input_mapping": {"a": "frist.input_data", "b": "last.data9", "c": "last.data1"},
@@ -245,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_workflow_comes_from_one_place() {
+    fn workflow_needs_exactly_one_source() {
         assert_eq!(configure(&value!({})).unwrap_err()[0].code, "workflow.source");
         let issues = configure(&value!({"workflow_file": "/no/such/file.json"})).unwrap_err();
         assert_eq!(
@@ -255,11 +258,11 @@ mod tests {
     }
 
     #[test]
-    fn a_file_holds_a_workflow_and_nesting_has_an_end() {
+    fn workflow_file_is_loaded_and_nesting_is_bounded() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("self.json");
-        let own = value!({"nodes": [{"id": "again", "type": "Workflow", "config": {"workflow_file": (file.to_str().unwrap())}}], "connections": []});
-        std::fs::write(&file, own.to_json().unwrap()).unwrap();
+        let recursive = value!({"nodes": [{"id": "again", "type": "Workflow", "config": {"workflow_file": (file.to_str().unwrap())}}], "connections": []});
+        std::fs::write(&file, recursive.to_json().unwrap()).unwrap();
         let issues = configure(&value!({"workflow_file": (file.to_str().unwrap())})).unwrap_err();
         assert_eq!(issues[0].code, "workflow.depth");
         std::fs::write(&file, two_merges().to_json().unwrap()).unwrap();

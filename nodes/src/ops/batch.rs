@@ -1,4 +1,4 @@
-//! `BatchProcessor`: a list in batches, for a foreach to work on.
+//! The `BatchProcessor` node: splits a list into batches, for example for a `ForEach`.
 
 use kailash_core::{
     Error, ErrorKind, Kind, Path, Result, Retry, Text, Value,
@@ -13,26 +13,26 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BatchProcessor {
-    /// The most items of a batch.
+    /// The maximum number of items per batch.
     batch_size: usize,
-    /// How items are put together.
+    /// The batching strategy.
     strategy: Strategy,
-    /// The field of the items, or dot path into them, that the items of a batch have in common; for strategy `by_key`.
+    /// For strategy `by_key`: the field or dot path that items are grouped by.
     key_field: Option<String>,
-    /// The most bytes that the items of a batch take as JSON; for strategy `by_bytes`.
+    /// For strategy `by_bytes`: the maximum JSON size of the items of a batch, in bytes.
     max_bytes: Option<usize>,
 }
 
-/// How items are put together.
+/// The batching strategy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 enum Strategy {
-    /// One after the other, `batch_size` at a time.
+    /// Consecutive items, `batch_size` per batch.
     #[default]
     Sequential,
-    /// Those with the same `key_field` together, keys in the order in which they come first; up to `batch_size` at a time.
+    /// Items with the same `key_field`, up to `batch_size` per batch. Keys are ordered by first occurrence.
     ByKey,
-    /// One after the other, up to `max_bytes` and `batch_size` at a time.
+    /// Consecutive items, up to `max_bytes` and `batch_size` per batch.
     ByBytes,
 }
 
@@ -48,8 +48,8 @@ impl NodeType for BatchProcessor {
             .inputs([Input::required("items", Kind::List, "The items.")])
             .outputs([
                 Output::new("batches", Kind::List, "The batches: lists of items."),
-                Output::new("batch_count", Kind::Int, "How many batches there are."),
-                Output::new("item_count", Kind::Int, "How many items there are."),
+                Output::new("batch_count", Kind::Int, "The number of batches."),
+                Output::new("item_count", Kind::Int, "The number of items."),
             ])
     }
 
@@ -58,25 +58,25 @@ impl NodeType for BatchProcessor {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        let mut wrong = |field: &str, message: &str| {
+        let mut report = |field: &str, message: &str| {
             setup.issues.push(Issue::error("batch.config", message).at(format!("config.{field}")));
         };
         if self.batch_size == 0 {
-            wrong("batch_size", "batch_size is 0");
+            report("batch_size", "batch_size must be at least 1");
         }
         match (self.strategy, &self.key_field) {
-            (Strategy::ByKey, None) => wrong("key_field", "strategy `by_key` needs `key_field`"),
+            (Strategy::ByKey, None) => report("key_field", "strategy `by_key` needs `key_field`"),
             (Strategy::Sequential | Strategy::ByBytes, Some(_)) => {
-                wrong("key_field", "`key_field` is for strategy `by_key` only");
+                report("key_field", "`key_field` is for strategy `by_key` only");
             }
             _ => {}
         }
         match (self.strategy, self.max_bytes) {
             (Strategy::ByBytes, None | Some(0)) => {
-                wrong("max_bytes", "strategy `by_bytes` needs `max_bytes` above 0");
+                report("max_bytes", "strategy `by_bytes` needs `max_bytes` above 0");
             }
             (Strategy::Sequential | Strategy::ByKey, Some(_)) => {
-                wrong("max_bytes", "`max_bytes` is for strategy `by_bytes` only");
+                report("max_bytes", "`max_bytes` is for strategy `by_bytes` only");
             }
             _ => {}
         }
@@ -89,7 +89,7 @@ impl NodeType for BatchProcessor {
             let items = inputs.list(0)?;
             let count = items.len();
             let batches = match this.strategy {
-                Strategy::Sequential => in_order(items, this.batch_size, |_, _| Ok(false), cx)?,
+                Strategy::Sequential => split_in_order(items, this.batch_size, |_, _| Ok(false), cx)?,
                 Strategy::ByKey => this.by_key(items, cx)?,
                 Strategy::ByBytes => this.by_bytes(items, cx)?,
             };
@@ -100,11 +100,11 @@ impl NodeType for BatchProcessor {
     }
 }
 
-/// Batches of up to `most` items one after the other; `is_full` may end one earlier, it sees the place of an item and the
-/// item.
-fn in_order(
+/// Splits `items` into consecutive batches of up to `max_items`. `is_full` receives each item and its index, and can
+/// end a batch early.
+fn split_in_order(
     items: Vec<Value>,
-    most: usize,
+    max_items: usize,
     mut is_full: impl FnMut(usize, &Value) -> Result<bool>,
     cx: &Context,
 ) -> Result<Vec<Vec<Value>>> {
@@ -115,7 +115,7 @@ fn in_order(
         }
         let full = is_full(index, &item)?;
         match batches.last_mut() {
-            Some(batch) if batch.len() < most && !full => batch.push(item),
+            Some(batch) if batch.len() < max_items && !full => batch.push(item),
             _ => batches.push(vec![item]),
         }
     }
@@ -124,22 +124,22 @@ fn in_order(
 
 impl BatchProcessor {
     fn by_bytes(&self, items: Vec<Value>, cx: &Context) -> Result<Vec<Vec<Value>>> {
-        let most = self.max_bytes.unwrap_or(usize::MAX);
+        let max_bytes = self.max_bytes.unwrap_or(usize::MAX);
         let (mut bytes, mut count) = (0_usize, 0_usize);
         let is_full = |index: usize, item: &Value| {
-            let own = item.to_json().map_err(|error| error.at(format!("items[{index}]")))?.len();
-            if own > most {
-                let message = format!("an item takes {own} bytes, more than {most}");
+            let item_bytes = item.to_json().map_err(|error| error.at(format!("items[{index}]")))?.len();
+            if item_bytes > max_bytes {
+                let message = format!("an item has {item_bytes} bytes, more than the limit of {max_bytes}");
                 return Err(Error::new(ErrorKind::Limit, "batch.too_large", message)
                     .with_retry(Retry::Never)
                     .at(format!("items[{index}]"))
                     .with_hint("raise `max_bytes`"));
             }
-            let full = bytes + own > most || count == self.batch_size;
-            (bytes, count) = if full { (own, 1) } else { (bytes + own, count + 1) };
+            let full = bytes + item_bytes > max_bytes || count == self.batch_size;
+            (bytes, count) = if full { (item_bytes, 1) } else { (bytes + item_bytes, count + 1) };
             Ok(full)
         };
-        in_order(items, self.batch_size, is_full, cx)
+        split_in_order(items, self.batch_size, is_full, cx)
     }
 
     fn by_key(&self, items: Vec<Value>, cx: &Context) -> Result<Vec<Vec<Value>>> {
@@ -167,7 +167,7 @@ impl BatchProcessor {
         }
         let mut batches = Vec::with_capacity(grouped.len());
         for group in grouped {
-            batches.extend(in_order(group, self.batch_size, |_, _| Ok(false), cx)?);
+            batches.extend(split_in_order(group, self.batch_size, |_, _| Ok(false), cx)?);
         }
         Ok(batches)
     }
@@ -188,10 +188,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn items_are_taken_one_after_the_other() {
-        let got = run(value!({"batch_size": 2}), value!([1, 2, 3, 4, 5])).await.unwrap();
+    async fn sequential_strategy_keeps_item_order() {
+        let outputs = run(value!({"batch_size": 2}), value!([1, 2, 3, 4, 5])).await.unwrap();
         let expected = value!({"batches": [[1, 2], [3, 4], [5]], "batch_count": 3, "item_count": 5});
-        assert_eq!(Value::from(got), expected);
+        assert_eq!(Value::from(outputs), expected);
         let none = value!({"batches": [], "batch_count": 0, "item_count": 0});
         assert_eq!(Value::from(run(value!({}), value!([])).await.unwrap()), none);
         let array = Value::from(kailash_core::Array::from(vec![1.0_f64, 2.0, 3.0]));
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn items_with_one_key_come_together_up_to_the_size() {
+    async fn by_key_groups_items_up_to_the_batch_size() {
         let config = value!({"strategy": "by_key", "key_field": "at.site", "batch_size": 2});
         let item = |site: Value, n: i64| value!({"at": {"site": site}, "n": n});
         let (a, b) = (|n| item(value!("a"), n), |n| item(value!(1), n));
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_batch_stays_within_its_bytes_and_its_size() {
+    async fn by_bytes_respects_both_limits() {
         let config = value!({"strategy": "by_bytes", "max_bytes": 10, "batch_size": 3});
         let items = value!(["aaaa", "bb", "c", 1, 2, 3, 4]);
         let expected = value!([["aaaa", "bb"], ["c", 1, 2], [3, 4]]);
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_config_that_cannot_work_is_refused() {
+    fn invalid_config_is_rejected() {
         for config in [
             value!({"batch_size": 0}),
             value!({"strategy": "by_key"}),

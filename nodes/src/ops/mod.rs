@@ -1,4 +1,4 @@
-//! Nodes for operating workflows: batches, a cache, metrics, health, audit.
+//! Operational nodes: batching, caching, metrics, health checks and audit logs.
 
 mod audit;
 mod batch;
@@ -13,10 +13,10 @@ pub use health::HealthCheck;
 use kailash_core::{Registry, Result};
 pub use metrics::{Family, MetricKind, MetricsCollector, MetricsLimits, NodeMetrics, Sample, Series};
 
-/// Adds the types of this family.
+/// Registers the operations node types.
 ///
 /// # Errors
-/// A name that is taken.
+/// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<AuditLog>()?;
     registry.register::<BatchProcessor>()?;

@@ -1,15 +1,15 @@
-//! The ranges of IP addresses that a policy tells apart.
+//! Classifies IP addresses as public, private or link-local.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Where an address leads.
+/// The class of an IP address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AddressRange {
     /// The internet.
     Public,
     /// This machine, a local network, or a range that the internet does not route.
     Private,
-    /// The link, and the addresses at which clouds serve metadata and credentials.
+    /// Link-local addresses, and those at which cloud providers serve metadata and credentials.
     LinkLocal,
 }
 

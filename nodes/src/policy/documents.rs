@@ -1,5 +1,7 @@
-//! Refuses at validation what the config of a node already shows. Values that arrive at a run are checked where they are
-//! used; only the node types and `workflow_file` are checked here alone.
+//! Applies the node policy to configs at validation.
+//!
+//! Values that arrive at run time are checked where they are used. Only node types and `workflow_file` are checked here
+//! alone.
 
 use std::{collections::HashSet, path::Path};
 
@@ -9,15 +11,15 @@ use url::Url;
 use super::{FileAccess, NodePolicy, denied, invalid};
 use crate::{SecretRef, data::WorkDir};
 
-/// What the text of a field names.
+/// The kind of resource that a config field names.
 #[derive(Clone, Copy)]
-enum Field {
+enum FieldKind {
     Read,
     Write,
-    /// A file that is read relative to the process, not to the folder of nodes.
+    /// A file that is read relative to the working directory of the process, not to the folder of the nodes.
     ProcessFile,
     Url,
-    /// Hosts with commas between them, and the port of those that name none.
+    /// Comma-separated hosts, with the default port.
     Endpoints(u16),
     Database,
     Secret,
@@ -25,9 +27,9 @@ enum Field {
     Sandbox,
 }
 
-/// The fields of a type of the catalog that the policy looks at. A path leads through maps and lists.
-fn fields(type_name: &str) -> &'static [(&'static str, Field)] {
-    use Field::{Database, Endpoints, Listen, ProcessFile, Read, Sandbox, Secret, Url, Write};
+/// Returns the fields of a built-in node type that the policy checks. A path traverses maps and lists.
+fn fields(type_name: &str) -> &'static [(&'static str, FieldKind)] {
+    use FieldKind::{Database, Endpoints, Listen, ProcessFile, Read, Sandbox, Secret, Url, Write};
     match type_name {
         "CSVReader" | "JSONReader" | "JSONLinesReader" | "TextReader" | "FileReader"
         | "DocumentProcessor" | "VideoReader" | "AuditLog" => &[("file_path", Read)],
@@ -72,10 +74,10 @@ struct DocumentGuard {
 }
 
 impl NodePolicy {
-    /// Makes `registry` refuse the nodes that the policy forbids. `folder` is where relative paths of nodes start from.
+    /// Makes `registry` reject the nodes that the policy forbids. `folder` is the base of the relative paths of nodes.
     ///
     /// # Errors
-    /// Kind `Invalid`, code `config.invalid`: `types` lists one that `registry` does not have.
+    /// Kind `Invalid`, code `config.invalid`, if `types` lists a type that `registry` does not have.
     pub fn guard(&self, registry: &mut Registry, folder: Option<&Path>) -> Result<()> {
         let Some(settings) = self.settings() else { return Ok(()) };
         let registered = |name: &String| match registry.get(name) {
@@ -109,10 +111,10 @@ impl NodeGuard for DocumentGuard {
                 values = values.into_iter().filter_map(|value| value.get(step)).flat_map(items).collect();
             }
             let texts = values.into_iter().filter_map(Value::as_str);
-            let refusals = texts.filter_map(|text| self.check_field(*field, text, config).err());
+            let denials = texts.filter_map(|text| self.check_field(*field, text, config).err());
             // The type itself reports values that are malformed.
-            let refusals = refusals.filter(|error| error.code().starts_with("policy."));
-            issues.extend(refusals.map(|error| Issue::from_error(&error).at(format!("config.{top}"))));
+            let denials = denials.filter(|error| error.code().starts_with("policy."));
+            issues.extend(denials.map(|error| Issue::from_error(&error).at(format!("config.{top}"))));
         }
         issues
     }
@@ -131,35 +133,35 @@ impl DocumentGuard {
         not(feature = "sql"),
         expect(unused_variables, reason = "only databases depend on other fields")
     )]
-    fn check_field(&self, field: Field, text: &str, config: &Map) -> Result<()> {
+    fn check_field(&self, field: FieldKind, text: &str, config: &Map) -> Result<()> {
         let policy = &self.files.policy;
         match field {
-            Field::Read => self.files.readable(text).map(drop),
-            Field::Write => self.files.writable(text).map(drop),
-            Field::ProcessFile => policy.check_read(Path::new(text)),
-            Field::Url => Url::parse(text.trim()).map_or(Ok(()), |url| {
-                let usual = match url.scheme() {
+            FieldKind::Read => self.files.readable(text).map(drop),
+            FieldKind::Write => self.files.writable(text).map(drop),
+            FieldKind::ProcessFile => policy.check_read(Path::new(text)),
+            FieldKind::Url => Url::parse(text.trim()).map_or(Ok(()), |url| {
+                let default_port = match url.scheme() {
                     "mqtt" => 1883,
                     "mqtts" => 8883,
                     "redis" => 6379,
                     _ => return policy.check_url(&url),
                 };
-                policy.check_host(url.host_str().unwrap_or_default(), url.port().unwrap_or(usual))
+                policy.check_host(url.host_str().unwrap_or_default(), url.port().unwrap_or(default_port))
             }),
-            Field::Endpoints(usual) => {
-                text.split(',').try_for_each(|one| policy.check_endpoint(one.trim(), usual))
+            FieldKind::Endpoints(default_port) => {
+                text.split(',').try_for_each(|endpoint| policy.check_endpoint(endpoint.trim(), default_port))
             }
             #[cfg(feature = "sql")]
-            Field::Database => {
+            FieldKind::Database => {
                 let read_only = config.get("read_only") == Some(&Value::Bool(true));
                 crate::sql::check_configured(text, read_only, &self.files)
             }
             #[cfg(not(feature = "sql"))]
-            Field::Database => Ok(()),
-            Field::Secret => SecretRef::parse(text).map_or(Ok(()), |secret| policy.check_secret(&secret)),
-            Field::Listen => text.parse().map_or(Ok(()), |address| policy.check_listen(address)),
-            Field::Sandbox if text == "restricted" => Ok(()),
-            Field::Sandbox => policy.check_trusted_python(),
+            FieldKind::Database => Ok(()),
+            FieldKind::Secret => SecretRef::parse(text).map_or(Ok(()), |secret| policy.check_secret(&secret)),
+            FieldKind::Listen => text.parse().map_or(Ok(()), |address| policy.check_listen(address)),
+            FieldKind::Sandbox if text == "restricted" => Ok(()),
+            FieldKind::Sandbox => policy.check_trusted_python(),
         }
     }
 }

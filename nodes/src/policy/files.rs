@@ -1,4 +1,4 @@
-//! Which files nodes may open. Paths are compared after their links are resolved.
+//! File access rules for nodes. Paths are compared after their symlinks are resolved.
 
 use std::{
     fs, io,
@@ -7,24 +7,24 @@ use std::{
 
 use kailash_core::{Result, node::BuildContext};
 
-use super::{NodePolicy, Rules, denied, invalid};
+use super::{NodePolicy, PolicyRules, denied, invalid};
 use crate::data::WorkDir;
 
-/// What a path is used for.
+/// The purpose for which a path is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Access {
+pub(super) enum AccessKind {
     Read,
     Write,
     Secret,
 }
 
-/// The absolute path without links that `path` leads to; its last parts need not exist. `None` where that cannot be
-/// known: behind a dangling link, or with `..` after a part that does not exist. Blocks.
+/// Resolves `path` to an absolute path without symlinks; its last components need not exist. Returns `None` for a
+/// dangling symlink, or for `..` after a missing component. Blocks.
 pub(super) fn resolve(path: &Path) -> Option<PathBuf> {
     let absolute: PathBuf = std::path::absolute(path).ok()?.components().collect();
     let (mut existing, mut missing) = (absolute.as_path(), Vec::new());
     loop {
-        // A link counts as existing, also if it leads nowhere.
+        // A symlink counts as existing, even if it dangles.
         match fs::symlink_metadata(existing).map_err(|error| error.kind()) {
             Ok(_) => {
                 let mut resolved = fs::canonicalize(existing).ok()?;
@@ -41,27 +41,28 @@ pub(super) fn resolve(path: &Path) -> Option<PathBuf> {
 }
 
 /// Resolves a path that `setting` lists.
-pub(super) fn listed(path: &Path, setting: &str, data: Option<&Path>) -> Result<PathBuf> {
-    let wrong = |reason: &str| invalid(setting, format!("`{}` {reason}", path.display()));
-    let resolved = fs::canonicalize(path).map_err(|error| wrong(&format!("cannot be used: {error}")))?;
+pub(super) fn resolve_listed(path: &Path, setting: &str, data: Option<&Path>) -> Result<PathBuf> {
+    let invalid_path = |reason: &str| invalid(setting, format!("`{}` {reason}", path.display()));
+    let resolved =
+        fs::canonicalize(path).map_err(|error| invalid_path(&format!("cannot be used: {error}")))?;
     if data.is_some_and(|data| resolved.starts_with(data)) {
-        return Err(wrong("is in the data folder, which nodes may never use"));
+        return Err(invalid_path("is in the data folder, which nodes may never use"));
     }
     // Writers create a temporary file beside their target.
     if setting == "nodes.write" && !resolved.is_dir() {
-        return Err(wrong("is not a folder"));
+        return Err(invalid_path("is not a folder"));
     }
     Ok(resolved)
 }
 
-/// Whether `path` is below `/proc/PID`, where the environment and the memory of a process are files.
-fn is_of_process(path: &Path) -> bool {
+/// Returns whether `path` is below `/proc/PID`, which exposes the environment and memory of a process.
+fn is_process_file(path: &Path) -> bool {
     let first = path.strip_prefix("/proc").ok().and_then(|rest| rest.iter().next());
     first.is_some_and(|name| name.as_encoded_bytes().iter().all(u8::is_ascii_digit))
 }
 
-impl Rules {
-    pub(super) fn check_path(&self, path: &Path, access: Access) -> Result<()> {
+impl PolicyRules {
+    pub(super) fn check_path(&self, path: &Path, access: AccessKind) -> Result<()> {
         let settings = &self.settings;
         let resolved = resolve(path);
         let within = |folders: &[PathBuf]| {
@@ -70,18 +71,18 @@ impl Rules {
                 .is_some_and(|resolved| folders.iter().any(|folder| resolved.starts_with(folder)))
         };
         let (verb, setting, is_listed) = match access {
-            Access::Read => ("read", "nodes.read", within(&settings.read) || within(&settings.write)),
-            Access::Write => ("write", "nodes.write", within(&settings.write)),
-            Access::Secret => ("use the secret in", "nodes.secret_files", within(&settings.secret_files)),
+            AccessKind::Read => ("read", "nodes.read", within(&settings.read) || within(&settings.write)),
+            AccessKind::Write => ("write", "nodes.write", within(&settings.write)),
+            AccessKind::Secret => ("use the secret in", "nodes.secret_files", within(&settings.secret_files)),
         };
         // One message for all paths outside: it must not reveal which of them exist.
         let reason = if !is_listed {
             format!("it does not resolve to a path within `{setting}`")
         } else if within(self.data.as_slice()) {
             format!("the data folder is closed, whatever `{setting}` lists")
-        } else if resolved.as_deref().is_some_and(is_of_process) {
+        } else if resolved.as_deref().is_some_and(is_process_file) {
             format!("the files of processes are closed, whatever `{setting}` lists")
-        } else if access != Access::Secret && within(&settings.secret_files) {
+        } else if access != AccessKind::Secret && within(&settings.secret_files) {
             "it is within `nodes.secret_files`".to_owned()
         } else {
             return Ok(());
@@ -91,24 +92,24 @@ impl Rules {
 }
 
 impl NodePolicy {
-    /// Checks that a node may read the file or folder at `path`. Asks the file system.
+    /// Checks that a node may read the file or folder at `path`. Accesses the file system.
     ///
     /// # Errors
     /// Code `policy.file`.
     pub fn check_read(&self, path: &Path) -> Result<()> {
-        self.0.as_ref().map_or(Ok(()), |rules| rules.check_path(path, Access::Read))
+        self.0.as_ref().map_or(Ok(()), |rules| rules.check_path(path, AccessKind::Read))
     }
 
-    /// Checks that a node may create or change the file or folder at `path`. Asks the file system.
+    /// Checks that a node may create or change the file or folder at `path`. Accesses the file system.
     ///
     /// # Errors
     /// Code `policy.file`.
     pub fn check_write(&self, path: &Path) -> Result<()> {
-        self.0.as_ref().map_or(Ok(()), |rules| rules.check_path(path, Access::Write))
+        self.0.as_ref().map_or(Ok(()), |rules| rules.check_path(path, AccessKind::Write))
     }
 }
 
-/// The way from a path in a document to a path that a node may open.
+/// Resolves the paths in a document and checks them against the policy.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FileAccess {
     pub(crate) dir: WorkDir,

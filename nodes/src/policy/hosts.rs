@@ -1,4 +1,4 @@
-//! The entries of `nodes.hosts`, and how hosts are compared with them.
+//! Parses the entries of `nodes.hosts` and matches hosts against them.
 
 use std::net::Ipv6Addr;
 
@@ -10,27 +10,27 @@ use super::invalid;
 /// One entry of `nodes.hosts`.
 #[derive(Debug)]
 pub(super) struct HostPattern {
-    names: Names,
+    names: HostMatcher,
     port: Option<u16>,
 }
 
 #[derive(Debug)]
-enum Names {
+enum HostMatcher {
     All,
-    /// The names that end with this text, which begins with a dot.
-    Below(String),
-    One(Host),
+    /// The names that end with this suffix, which starts with a dot.
+    Subdomains(String),
+    Exact(Host),
 }
 
-/// `text` in the one form that all its spellings share.
-pub(super) fn normal(text: &str) -> Option<Host> {
+/// Returns the canonical form of the host `text`.
+pub(super) fn normalize(text: &str) -> Option<Host> {
     match text.parse::<Ipv6Addr>() {
         Ok(address) => Some(Host::Ipv6(address)),
         Err(_) => Host::parse(text.strip_suffix('.').unwrap_or(text)).ok(),
     }
 }
 
-/// The host and the port of `host`, `host:port` or `[address]:port`; `None` if the port is no number.
+/// Splits `host`, `host:port` or `[address]:port`. Returns `None` if the port is not a number.
 pub(super) fn split_port(text: &str) -> Option<(&str, Option<u16>)> {
     match text.rsplit_once(':') {
         Some((host, port)) if host.ends_with(']') || !host.contains([':', '[']) => {
@@ -42,33 +42,35 @@ pub(super) fn split_port(text: &str) -> Option<(&str, Option<u16>)> {
 
 impl HostPattern {
     pub(super) fn parse(text: &str) -> Result<Self> {
-        Self::read(text).ok_or_else(|| {
+        Self::try_parse(text).ok_or_else(|| {
             invalid("nodes.hosts", format!("`{text}` is not a host")).with_hint(
                 "write a name, `*.domain`, an address or `*`, with an optional `:port` and no scheme",
             )
         })
     }
 
-    fn read(text: &str) -> Option<Self> {
+    fn try_parse(text: &str) -> Option<Self> {
         let (host, port) = split_port(text)?;
         let names = match host.strip_prefix("*.") {
-            _ if host == "*" => Names::All,
-            Some(domain) if !domain.contains('*') => match normal(domain)? {
-                Host::Domain(domain) => Names::Below(format!(".{domain}")),
+            _ if host == "*" => HostMatcher::All,
+            Some(domain) if !domain.contains('*') => match normalize(domain)? {
+                Host::Domain(domain) => HostMatcher::Subdomains(format!(".{domain}")),
                 _ => return None,
             },
-            None if !host.contains('*') => Names::One(normal(host)?),
+            None if !host.contains('*') => HostMatcher::Exact(normalize(host)?),
             _ => return None,
         };
         Some(Self { names, port })
     }
 
-    pub(super) fn fits(&self, host: &Host, port: u16) -> bool {
-        self.port.is_none_or(|own| own == port)
+    pub(super) fn matches(&self, host: &Host, port: u16) -> bool {
+        self.port.is_none_or(|allowed| allowed == port)
             && match &self.names {
-                Names::All => true,
-                Names::Below(domain) => matches!(host, Host::Domain(name) if name.ends_with(domain)),
-                Names::One(own) => own == host,
+                HostMatcher::All => true,
+                HostMatcher::Subdomains(domain) => {
+                    matches!(host, Host::Domain(name) if name.ends_with(domain))
+                }
+                HostMatcher::Exact(allowed) => allowed == host,
             }
     }
 }
@@ -85,8 +87,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_fit_their_hosts_and_no_others() {
-        for (pattern, host, port, fits) in [
+    fn patterns_match_only_their_hosts() {
+        for (pattern, host, port, expected) in [
             ("api.example", "API.example.", 1, true),
             ("api.example", "api.example.evil.example", 1, false),
             ("api.example:443", "api.example", 80, false),
@@ -99,12 +101,12 @@ mod tests {
             ("::1", "[0::1]", 80, true),
         ] {
             let parsed = HostPattern::parse(pattern).unwrap();
-            assert_eq!(parsed.fits(&normal(host).unwrap(), port), fits, "{pattern} {host}");
+            assert_eq!(parsed.matches(&normalize(host).unwrap(), port), expected, "{pattern} {host}");
         }
     }
 
     #[test]
-    fn what_is_no_host_is_refused() {
+    fn invalid_pattern_is_rejected() {
         for text in ["", "https://a.example", "a.example/path", "a*.example", "a.example:x", "10.0.0.0/8"] {
             assert_eq!(HostPattern::parse(text).unwrap_err().place(), Some("nodes.hosts"), "{text}");
         }

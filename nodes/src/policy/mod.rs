@@ -1,10 +1,10 @@
 //! Confinement of nodes: the files, hosts, secrets and node types that documents may use.
 //!
 //! ```text
-//! PolicySettings ──> NodePolicy ──guard──> Registry   refuses what stands in a config, at validation
-//!                        └──Surroundings──> Services  refuses every path and address before it is used
+//! PolicySettings ──> NodePolicy ──guard──> Registry   rejects forbidden config values at validation
+//!                        └──Surroundings──> Services  checks every path and address before it is used
 //! ```
-//! A program needs both. Node types of its own ask [`NodePolicy::of`] before they open a file or a connection.
+//! A program needs both. Custom node types consult [`NodePolicy::of`] before they open a file or a connection.
 
 mod addresses;
 mod documents;
@@ -30,31 +30,31 @@ pub use settings::{PolicySettings, PythonLimits};
 use self::hosts::HostPattern;
 use crate::{SecretRef, code::python::PythonSettings};
 
-/// The variable that carries a policy to a child process.
-const VARIABLE: &str = "KAILASH_NODE_POLICY";
+/// The environment variable that passes a policy to a child process.
+const POLICY_ENV_VAR: &str = "KAILASH_NODE_POLICY";
 
-/// The service that decides what nodes may reach. The default allows everything. Clones share the rules.
+/// The service that decides which resources nodes may access. The default allows everything. Clones share the rules.
 ///
-/// Every refusal has the kind `Denied` and a code that begins with `policy.`.
+/// Every denial has the kind `Denied` and a code that starts with `policy.`.
 #[derive(Clone, Debug, Default)]
-pub struct NodePolicy(Option<Arc<Rules>>);
+pub struct NodePolicy(Option<Arc<PolicyRules>>);
 
 #[derive(Debug)]
-struct Rules {
-    /// With all paths resolved.
+struct PolicyRules {
+    /// The settings, with all paths resolved.
     settings: PolicySettings,
     hosts: Vec<HostPattern>,
-    /// The resolved folder that no setting opens.
+    /// The resolved data folder, which no setting can make accessible.
     data: Option<PathBuf>,
 }
 
 impl NodePolicy {
-    /// The policy of `settings`. `data` is the data folder of a host, which stays closed whatever they list. Relative
-    /// paths start from the working directory of the process. Blocks.
+    /// Creates the policy for `settings`. `data` is the data folder of a host, which is always inaccessible. Relative
+    /// paths are resolved against the working directory of the process. Blocks.
     ///
     /// # Errors
-    /// Kind `Invalid`, code `config.invalid`: a path that does not exist or lies in `data`, a host or proxy that is
-    /// none, a limit of 0.
+    /// Kind `Invalid`, code `config.invalid`: a path that does not exist or is inside `data`, an invalid host or proxy,
+    /// or a limit of 0.
     pub fn new(settings: &PolicySettings, data: Option<&Path>) -> Result<Self> {
         let unresolved =
             || invalid("host.data", "the links in the path of the data folder cannot be resolved");
@@ -65,7 +65,7 @@ impl NodePolicy {
             [("nodes.read", read), ("nodes.write", write), ("nodes.secret_files", secret_files)]
         {
             for path in paths {
-                *path = files::listed(path, setting, data.as_deref())?;
+                *path = files::resolve_listed(path, setting, data.as_deref())?;
             }
         }
         let hosts = settings.hosts.iter().map(|host| HostPattern::parse(host)).collect::<Result<_>>()?;
@@ -74,10 +74,10 @@ impl NodePolicy {
         if max_processes == 0 || memory_mb == 0 || timeout_s == 0 {
             return Err(invalid("nodes.python", "a limit of Python processes is 0"));
         }
-        Ok(Self(Some(Arc::new(Rules { settings, hosts, data }))))
+        Ok(Self(Some(Arc::new(PolicyRules { settings, hosts, data }))))
     }
 
-    /// The policy among `services`; one that allows everything if there is none.
+    /// Returns the policy in `services`, or one that allows everything.
     #[must_use]
     pub fn of(services: &Services) -> Self {
         services.get::<Self>().cloned().unwrap_or_default()
@@ -89,7 +89,7 @@ impl NodePolicy {
         self.0.as_ref().map(|rules| &rules.settings)
     }
 
-    /// The settings of a pool of Python processes that keeps this policy.
+    /// Returns the settings of a Python pool that enforces this policy.
     #[must_use]
     pub fn python_settings(&self) -> PythonSettings {
         let Some(rules) = &self.0 else { return PythonSettings::default() };
@@ -97,27 +97,28 @@ impl NodePolicy {
         PythonSettings { closed, ..rules.settings.python.pool_settings() }
     }
 
-    /// Gives the policy to the process that `command` starts, where [`NodePolicy::inherited`] returns it.
+    /// Passes the policy to the process that `command` starts, where [`NodePolicy::inherited`] returns it.
     pub fn pass_to(&self, command: &mut Command) {
         match &self.0 {
-            // A policy that cannot be written becomes empty text, which the child refuses.
+            // A policy that cannot be serialized becomes an empty string, which the child rejects.
             Some(rules) => {
                 let data = rules.data.as_ref().map(path_text::encode);
-                command.env(VARIABLE, serde_json::to_string(&(&rules.settings, data)).unwrap_or_default())
+                command
+                    .env(POLICY_ENV_VAR, serde_json::to_string(&(&rules.settings, data)).unwrap_or_default())
             }
-            None => command.env_remove(VARIABLE),
+            None => command.env_remove(POLICY_ENV_VAR),
         };
     }
 
-    /// The policy that the parent process passed on; one that allows everything if it passed none. Blocks.
+    /// Returns the policy that the parent process passed, or one that allows everything. Blocks.
     ///
     /// # Errors
     /// As [`NodePolicy::new`].
     pub fn inherited() -> Result<Self> {
-        let Some(text) = std::env::var_os(VARIABLE) else { return Ok(Self::default()) };
+        let Some(text) = std::env::var_os(POLICY_ENV_VAR) else { return Ok(Self::default()) };
         let (settings, data): (PolicySettings, Option<String>) =
             serde_json::from_slice(text.as_encoded_bytes()).map_err(|error| {
-                invalid(VARIABLE, format!("the policy of the parent process cannot be read: {error}"))
+                invalid(POLICY_ENV_VAR, format!("the policy of the parent process cannot be read: {error}"))
             })?;
         Self::new(&settings, data.as_deref().map(path_text::decode).as_deref())
     }
@@ -129,12 +130,12 @@ impl NodePolicy {
     pub fn check_secret(&self, secret: &SecretRef) -> Result<()> {
         let Some(rules) = &self.0 else { return Ok(()) };
         match secret {
-            SecretRef::File(path) => rules.check_path(path, files::Access::Secret),
+            SecretRef::File(path) => rules.check_path(path, files::AccessKind::Secret),
             SecretRef::Env(name) => {
-                let fits = |pattern: &String| {
+                let matches = |pattern: &String| {
                     pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start))
                 };
-                if rules.settings.env.iter().any(fits) {
+                if rules.settings.env.iter().any(matches) {
                     return Ok(());
                 }
                 Err(denied("policy.env", format!("the variable `{name}` is not listed in `nodes.env`")))
@@ -166,7 +167,7 @@ impl Hash for NodePolicy {
     }
 }
 
-/// A refusal. The message names the thing and the setting.
+/// Creates a policy denial. The message names the resource and the setting.
 pub(crate) fn denied(code: &'static str, message: impl Into<String>) -> Error {
     Error::new(ErrorKind::Denied, code, message)
         .with_hint("the operator sets this in the section `[nodes]` of the config")

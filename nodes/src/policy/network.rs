@@ -1,7 +1,7 @@
-//! Which hosts nodes may connect to, and where they may listen.
+//! Network access rules for nodes: outgoing connections and listen addresses.
 //!
-//! A host must be listed, and its address must be in an allowed range. Nodes connect to the addresses that were checked,
-//! so that a second answer of the name server cannot lead elsewhere.
+//! A host must be listed, and its address must be in an allowed range. Nodes connect to the checked addresses, which
+//! prevents DNS rebinding.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -11,13 +11,15 @@ use url::{Host, Url};
 use super::{NodePolicy, addresses::AddressRange, denied, hosts};
 
 impl NodePolicy {
-    /// Checks what is known without a name server: `host` is listed, and is in an allowed range if it is an address.
+    /// Checks without a DNS lookup that `host` is listed and, if it is an address, is in an allowed range.
     ///
     /// # Errors
     /// Codes `policy.host` and `policy.address`.
     pub fn check_host(&self, host: &str, port: u16) -> Result<()> {
         let Some(rules) = &self.0 else { return Ok(()) };
-        match hosts::normal(host).filter(|host| rules.hosts.iter().any(|pattern| pattern.fits(host, port))) {
+        match hosts::normalize(host)
+            .filter(|host| rules.hosts.iter().any(|pattern| pattern.matches(host, port)))
+        {
             None => Err(denied("policy.host", format!("`{host}:{port}` is not listed in `nodes.hosts`"))),
             Some(Host::Domain(_)) => Ok(()),
             Some(Host::Ipv4(address)) => self.check_address(host, address.into()),
@@ -30,9 +32,9 @@ impl NodePolicy {
         self.check_host(url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or_default())
     }
 
-    /// [`NodePolicy::check_host`] for `host:port`, or for `host` with the port `usual`.
-    pub(crate) fn check_endpoint(&self, endpoint: &str, usual: u16) -> Result<()> {
-        let (host, port) = split(endpoint, usual);
+    /// [`NodePolicy::check_host`] for `host:port`, or for `host` with `default_port`.
+    pub(crate) fn check_endpoint(&self, endpoint: &str, default_port: u16) -> Result<()> {
+        let (host, port) = split(endpoint, default_port);
         self.check_host(host, port)
     }
 
@@ -51,27 +53,27 @@ impl NodePolicy {
         ))
     }
 
-    /// Those of the addresses of `host` that are in an allowed range; an error if that removes all.
-    pub(crate) fn allowed(
+    /// Returns the addresses of `host` that are in an allowed range. Fails if all of them are denied.
+    pub(crate) fn filter_allowed(
         &self,
         host: &str,
-        found: impl Iterator<Item = SocketAddr>,
+        addresses: impl Iterator<Item = SocketAddr>,
     ) -> Result<Vec<SocketAddr>> {
-        let mut refusal = None;
+        let mut denial = None;
         let is_allowed = |address: &SocketAddr| {
-            self.check_address(host, address.ip()).map_err(|error| refusal = Some(error)).is_ok()
+            self.check_address(host, address.ip()).map_err(|error| denial = Some(error)).is_ok()
         };
-        let allowed: Vec<SocketAddr> = found.filter(is_allowed).collect();
-        refusal.filter(|_| allowed.is_empty()).map_or(Ok(allowed), Err)
+        let allowed: Vec<SocketAddr> = addresses.filter(is_allowed).collect();
+        denial.filter(|_| allowed.is_empty()).map_or(Ok(allowed), Err)
     }
 
-    /// The addresses of `host` that a node may connect to.
+    /// Resolves `host` to the addresses that a node may connect to.
     ///
     /// # Errors
     /// As [`NodePolicy::check_host`]; kind `Unavailable`, code `host.unresolved`, for a name without an address.
     pub async fn resolve(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>> {
         self.check_host(host, port)?;
-        let found =
+        let addresses =
             tokio::net::lookup_host((host.trim_matches(['[', ']']), port)).await.map_err(|error| {
                 Error::new(
                     ErrorKind::Unavailable,
@@ -79,22 +81,26 @@ impl NodePolicy {
                     format!("cannot resolve `{host}`: {error}"),
                 )
             })?;
-        self.allowed(host, found)
+        self.filter_allowed(host, addresses)
     }
 
-    /// [`NodePolicy::resolve`] for `host:port`, or for `host` with the port `usual`.
-    pub(crate) async fn resolve_endpoint(&self, endpoint: &str, usual: u16) -> Result<Vec<SocketAddr>> {
-        let (host, port) = split(endpoint, usual);
+    /// [`NodePolicy::resolve`] for `host:port`, or for `host` with `default_port`.
+    pub(crate) async fn resolve_endpoint(
+        &self,
+        endpoint: &str,
+        default_port: u16,
+    ) -> Result<Vec<SocketAddr>> {
+        let (host, port) = split(endpoint, default_port);
         self.resolve(host, port).await
     }
 
-    /// Connects to `host:port`, or to `host` with the port `usual`. A refusal is the outer error.
+    /// Connects to `host:port`, or to `host` with `default_port`. A policy denial is the outer error.
     pub(crate) async fn connect(
         &self,
         endpoint: &str,
-        usual: u16,
+        default_port: u16,
     ) -> Result<std::io::Result<tokio::net::TcpStream>> {
-        match self.resolve_endpoint(endpoint, usual).await {
+        match self.resolve_endpoint(endpoint, default_port).await {
             Ok(addresses) => Ok(tokio::net::TcpStream::connect(addresses.as_slice()).await),
             Err(error) if error.kind() == ErrorKind::Denied => Err(error),
             Err(error) => Ok(Err(std::io::Error::other(error))),
@@ -112,20 +118,21 @@ impl NodePolicy {
         Err(denied("policy.listen", format!("`{address}` is not listed in `nodes.listen`")))
     }
 
-    /// Whether `url` leads to an address of this machine that nodes may listen on.
+    /// Returns whether `url` points to a local address that nodes may listen on.
     #[cfg(all(feature = "gateway", feature = "http"))]
     pub(crate) fn is_listener(&self, url: &Url) -> bool {
         let address = url.host_str().and_then(|host| host.trim_matches(['[', ']']).parse::<IpAddr>().ok());
         let (Some(address), Some(settings)) = (address, self.settings()) else { return false };
-        settings.listen.iter().any(|own| {
-            (own.port() == 0 || Some(own.port()) == url.port_or_known_default())
-                && (own.ip() == address || (own.ip().is_unspecified() && address.is_loopback()))
+        settings.listen.iter().any(|listener| {
+            (listener.port() == 0 || Some(listener.port()) == url.port_or_known_default())
+                && (listener.ip() == address || (listener.ip().is_unspecified() && address.is_loopback()))
         })
     }
 }
 
-fn split(endpoint: &str, usual: u16) -> (&str, u16) {
-    hosts::split_port(endpoint).map_or((endpoint, usual), |(host, port)| (host, port.unwrap_or(usual)))
+fn split(endpoint: &str, default_port: u16) -> (&str, u16) {
+    hosts::split_port(endpoint)
+        .map_or((endpoint, default_port), |(host, port)| (host, port.unwrap_or(default_port)))
 }
 
 /// Whether `host`, a name or an address, is this machine.
@@ -159,11 +166,14 @@ mod tests {
     }
 
     #[test]
-    fn a_name_keeps_only_its_allowed_addresses() {
+    fn denied_addresses_of_a_name_are_filtered_out() {
         let [public, private] =
             ["203.0.113.7:80", "10.0.0.1:80"].map(|text| text.parse::<SocketAddr>().unwrap());
         let policy = policy(false, false);
-        assert_eq!(policy.allowed("a.example", [private, public].into_iter()).unwrap(), [public]);
-        assert_eq!(policy.allowed("a.example", [private].into_iter()).unwrap_err().code(), "policy.address");
+        assert_eq!(policy.filter_allowed("a.example", [private, public].into_iter()).unwrap(), [public]);
+        assert_eq!(
+            policy.filter_allowed("a.example", [private].into_iter()).unwrap_err().code(),
+            "policy.address"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! What an operator allows nodes to do: the section `[nodes]` of a host's config.
+//! The `[nodes]` section of the host config: the permissions of nodes.
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::code::python::PythonSettings;
 
-/// What nodes may reach. Everything that is not listed is closed; only `types` allows all if it is left out.
+/// The resources that nodes may access. Everything that is not listed is denied, except that an omitted `types` allows
+/// all node types.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -21,21 +22,22 @@ pub struct PolicySettings {
     /// Folders and files that `file:` references may name. Nodes cannot read them as data.
     #[serde(with = "path_text::list")]
     pub secret_files: Vec<PathBuf>,
-    /// Variables that `env:` references may name: `NAME`, or `PREFIX*`.
+    /// Environment variables that `env:` references may name: `NAME`, or `PREFIX*`.
     pub env: Vec<String>,
     /// Hosts that nodes may connect to: a name, `*.domain`, an address or `*`, each with an optional `:port`.
     pub hosts: Vec<String>,
-    /// Whether those hosts may have private or loopback addresses.
+    /// Whether nodes may connect to listed hosts that have private or loopback addresses.
     pub private_addresses: bool,
-    /// Whether those hosts may have link-local addresses, where clouds serve credentials.
+    /// Whether nodes may connect to listed hosts that have link-local addresses, where cloud providers serve
+    /// credentials.
     pub link_local_addresses: bool,
-    /// The proxy for all HTTP requests. Variables such as `HTTPS_PROXY` are ignored.
+    /// The proxy for all HTTP requests of nodes. Variables such as `HTTPS_PROXY` are ignored.
     pub proxy: Option<String>,
     /// Addresses that nodes may listen on.
     pub listen: Vec<SocketAddr>,
-    /// The node types that documents may use; all if it is left out.
+    /// The node types that documents may use; all types if omitted.
     pub types: Option<Vec<String>>,
-    /// Whether Python may run outside the sandbox, where no other setting applies to it.
+    /// Whether Python code may run outside the sandbox, where no other `nodes` setting restricts it.
     pub trusted_python: bool,
     /// Limits of Python processes.
     pub python: PythonLimits,
@@ -46,11 +48,11 @@ pub struct PolicySettings {
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct PythonLimits {
-    /// The most processes at a time; further calls wait.
+    /// The maximum number of concurrent Python processes; further calls wait.
     pub max_processes: usize,
-    /// The address space of one process, in MiB.
+    /// The address space limit of one Python process, in MiB.
     pub memory_mb: u32,
-    /// The longest time of one call, in seconds. It also caps the `timeout` of nodes.
+    /// The maximum duration of one Python call, in seconds. It also caps the `timeout` of nodes.
     pub timeout_s: u32,
 }
 
@@ -65,14 +67,14 @@ impl PythonLimits {
         Duration::from_secs(self.timeout_s.into())
     }
 
-    /// The settings of a pool that keeps these limits.
+    /// Returns the settings of a pool that enforces these limits.
     pub(super) fn pool_settings(self) -> PythonSettings {
-        let usual = PythonSettings::default();
+        let defaults = PythonSettings::default();
         PythonSettings {
             max_workers: self.max_processes,
             memory: u64::from(self.memory_mb) << 20,
-            default_timeout: usual.default_timeout.min(self.timeout()),
-            ..usual
+            default_timeout: defaults.default_timeout.min(self.timeout()),
+            ..defaults
         }
     }
 }

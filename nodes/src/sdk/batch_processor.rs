@@ -11,7 +11,7 @@ use kailash_core::{
 use super::parameter::{number, text, truth};
 use crate::code::{
     SandboxMode,
-    environment::Environment,
+    environment::ScriptEnvironment,
     python::{Mode, PythonPool},
     script::Script,
 };
@@ -207,7 +207,7 @@ impl Attempts {
             mode,
             sandbox,
             timeout: None,
-            environment: Environment::default(),
+            environment: ScriptEnvironment::default(),
         };
         let given = Map::from_iter([(Text::from("batch"), batch)]);
         let mut attempt = 0;

@@ -50,7 +50,7 @@ impl NodeType for Template {
         };
         let names: Arc<[Text]> = cx.inputs.into();
         let body = Body::compute(move |inputs: Inputs, _| {
-            Ok(Outputs::one(template.render(variables::of(&names, &inputs))?).into())
+            Ok(Outputs::one(template.render(variables::from_inputs(&names, &inputs))?).into())
         });
         Ok(body.bounded().with_stream_adapter(StreamAdapter::PerItem))
     }

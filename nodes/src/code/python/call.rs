@@ -1,4 +1,4 @@
-//! One request to run user code, and what comes back.
+//! The request to run user code, and its reply.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,18 +9,17 @@ pub enum Mode {
     /// Statements. The inputs are global names, every call has fresh globals, and the value of the
     /// variable `result` is the reply.
     Exec,
-    /// Like [`Mode::Exec`], and the statements may use `await`, `async for` and `async with` at the
-    /// top level; they run in an event loop of their own.
+    /// Like [`Mode::Exec`], but the statements may use `await`, `async for` and `async with` at the top level. They run
+    /// in a separate event loop.
     AsyncExec,
-    /// [`Call::code`] is a JSON list of sources that are applied in order, each to the value of the one
-    /// before it; the first gets the input `data` (`None` where there is none). The last value is the
-    /// reply. What happens to a source depends on what it is:
+    /// [`Call::code`] is a JSON list of sources that are applied in order, each to the result of the previous one. The
+    /// first receives the input `data` (`None` if absent). The last result is the reply. A source is one of:
     ///
-    /// - a lambda, or one `def`: it is called. A list is passed element by element when the function
-    ///   takes exactly one parameter, so `lambda x: x * 2` makes `[1, 2, 3]` into `[2, 4, 6]`;
-    /// - another expression: its value is the next value, with the inputs as names and the value so far
-    ///   as `data` and `x`. A value that can be called (`sorted`, `len`) is called with the value so far;
-    /// - statements: they see the same names, the value so far also as `result`, and must set `result`.
+    /// - a lambda or a single `def`, which is called. A list is passed element by element if the function takes exactly
+    ///   one parameter, so `lambda x: x * 2` turns `[1, 2, 3]` into `[2, 4, 6]`;
+    /// - another expression, which is evaluated with the inputs as variables and the current value as `data` and `x`. A
+    ///   callable result (`sorted`, `len`) is called with the current value;
+    /// - statements, which see the same variables, see the current value also as `result`, and must set `result`.
     Transform,
 }
 
@@ -34,23 +33,23 @@ impl Mode {
     }
 }
 
-/// How far the code of a [`Call`] is trusted.
+/// The trust level of the code of a [`Call`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Sandbox {
-    /// The kernel keeps the code from files, sockets, processes and signals. The code can read what
-    /// Python lives from (its library, shared libraries, time zones) and can use threads.
+    /// The kernel denies the code access to files, sockets, processes and signals. The code can read the files that
+    /// Python needs (its library, shared libraries, time zones) and can use threads.
     Restricted,
-    /// The code may do what this process may do, with an empty environment and the same limits of
-    /// memory, time and output. A process it starts and moves to another process group outlives it.
+    /// The code has the permissions of this process, with an empty environment and the same memory, time and output
+    /// limits. A child process that it moves to another process group outlives it.
     Trusted,
 }
 
 /// One request to run user code.
 ///
-/// Values travel as JSON, with two objects of one key for what JSON lacks: `{"$bytes": "<base64>"}` for
-/// bytes, and `{"$array": {"dtype": "f64", "data": "<base64 of little endian numbers>"}}` for an array
-/// of numbers of one dimension, of dtype `f64`, `f32`, or `i` or `u` with 8, 16, 32 or 64. The code sees
-/// an array as a numpy array where numpy can be imported, else as an `array.array`.
+/// Values are encoded as JSON, with two single-key objects for types that JSON lacks. Bytes are `{"$bytes":
+/// "<base64>"}`. A one-dimensional numeric array is `{"$array": {"dtype": "f64", "data": "<base64 of little endian
+/// numbers>"}}`, where dtype is `f64`, `f32`, or `i` or `u` with 8, 16, 32 or 64. The code sees an array as a numpy
+/// array if numpy can be imported, otherwise as an `array.array`.
 #[derive(Debug, Clone)]
 pub struct Call {
     /// The Python source; for [`Mode::Transform`] a JSON list of sources.
@@ -59,27 +58,26 @@ pub struct Call {
     pub mode: Mode,
     /// One JSON object of the inputs, by name.
     pub inputs: Vec<u8>,
-    /// How far the code is trusted.
+    /// The trust level of the code.
     pub sandbox: Sandbox,
-    /// The time the run may take, from when a worker is ready for it; `None` takes
+    /// The timeout, measured from when a worker is ready. `None` uses
     /// [`PythonSettings::default_timeout`](super::PythonSettings::default_timeout).
     pub timeout: Option<Duration>,
 }
 
-/// What user code gave back.
+/// The result of a successful [`Call`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reply {
     /// The value, as JSON.
     ///
-    /// Besides what JSON knows: bytes and arrays as in [`Call`] (an array of more than one dimension as
-    /// nested lists), tuples and sets as lists (a set sorted where its members can be), numpy scalars and
-    /// `Decimal` as numbers, dates and times in ISO format, a pandas data frame as a list of records.
-    /// Keys that are numbers, booleans or `None` become text as Python's `json` does it. An integer
-    /// beyond 64 bits is written with all its digits; readers without such integers take it as a float.
-    /// The value may be nested as deep as Python can write it, which is deeper than many readers go.
+    /// Bytes and arrays are encoded as in [`Call`], multi-dimensional arrays as nested lists. Tuples and sets become
+    /// lists (sets sorted if possible), numpy scalars and `Decimal` become numbers, and dates and times use ISO format.
+    /// A pandas data frame becomes a list of records. Keys that are numbers, booleans or `None` become strings, as in
+    /// Python's `json`. An integer beyond 64 bits is written with all its digits; parsers without big integers read it
+    /// as a float. The value may be nested as deeply as Python can write it, which exceeds the limit of many parsers.
     pub value: Vec<u8>,
-    /// What the code printed to its standard output and error, in order. Where it is longer than
-    /// [`PythonSettings::max_captured_output`](super::PythonSettings::max_captured_output), it ends with
-    /// a line that says so.
+    /// The captured standard output and standard error, in order. Output beyond
+    /// [`PythonSettings::max_captured_output`](super::PythonSettings::max_captured_output) is truncated, and a final
+    /// line reports that.
     pub printed: String,
 }

@@ -1,27 +1,27 @@
-//! Why a call gave no value.
+//! The errors of a Python call.
 
 use std::fmt::{self, Display, Formatter};
 use std::io;
 use std::time::Duration;
 
-/// Why a [`PythonPool::call`](super::PythonPool::call) gave no value.
+/// The error of a [`PythonPool::call`](super::PythonPool::call).
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PythonError {
-    /// There is no interpreter that can be used.
+    /// No usable interpreter was found.
     #[error("no usable python3: {hint}")]
     NoInterpreter {
-        /// What was tried and what to do about it.
+        /// What was tried and how to fix it.
         hint: String,
     },
-    /// This host cannot confine a worker, so restricted code is not run.
+    /// This host cannot sandbox a worker, so restricted code does not run.
     #[error("python code cannot be sandboxed on this host, which lacks {missing}")]
     SandboxUnavailable {
-        /// What is missing.
+        /// The missing feature.
         missing: String,
     },
     /// The code does not compile.
-    #[error("python syntax error{}: {message}", Place(*line))]
+    #[error("python syntax error{}: {message}", LineSuffix(*line))]
     Syntax {
         /// Python's message.
         message: String,
@@ -29,45 +29,45 @@ pub enum PythonError {
         line: Option<u32>,
     },
     /// The code raised an exception, also `SystemExit` or `KeyboardInterrupt`.
-    #[error("python raised {exception}{}: {message}", Place(*line))]
+    #[error("python raised {exception}{}: {message}", LineSuffix(*line))]
     Raised {
         /// The name of the exception's type, such as `KeyError`.
         exception: String,
-        /// The exception's message, cut after 8192 characters.
+        /// The exception's message, truncated to 8192 characters.
         message: String,
         /// The innermost line of the user's source, from 1.
         line: Option<u32>,
         /// The traceback as Python prints it, with the frames of the user's code only.
         traceback: String,
     },
-    /// The code ran for longer than it may; its worker was ended.
-    #[error("python code did not end within {after:?}")]
+    /// The code exceeded its timeout; the worker was killed.
+    #[error("python code timed out after {after:?}")]
     Timeout {
-        /// The time it had.
+        /// The timeout.
         after: Duration,
     },
-    /// The code needed more memory than a worker has; its worker was ended.
-    #[error("python code needs more memory than its worker has")]
+    /// The code exceeded the memory limit; the worker was killed.
+    #[error("python code exceeded the memory limit of its worker")]
     MemoryLimit,
-    /// The value is longer than a reply may be; the worker was ended.
+    /// The value exceeds the maximum reply size; the worker was killed.
     #[error("the result of the python code is longer than {limit} bytes")]
     OutputLimit {
-        /// The most bytes a reply may have.
+        /// The maximum reply size, in bytes.
         limit: usize,
     },
     /// The code ended without setting `result`.
     #[error("the python code did not set `result`")]
     NoResult,
     /// A value has no JSON form, or the inputs are not a JSON object.
-    #[error("not a value that can be passed: {message}")]
+    #[error("unsupported value: {message}")]
     NotJson {
-        /// Which value it is and what is the matter with it.
+        /// The affected value and the reason.
         message: String,
     },
-    /// The worker ended by itself during the call, or spoke out of turn and was ended.
+    /// The worker exited during the call, or violated the protocol and was killed.
     #[error("the python worker died: {status}")]
     WorkerDied {
-        /// How it ended.
+        /// The exit status or the protocol violation.
         status: String,
     },
     /// The pool has been shut down.
@@ -79,7 +79,7 @@ pub enum PythonError {
 }
 
 impl PythonError {
-    /// Whether the same call may well succeed when it is made again.
+    /// Returns whether a retry of the same call may succeed.
     #[must_use]
     pub fn retryable(&self) -> bool {
         match self {
@@ -97,10 +97,10 @@ impl PythonError {
     }
 }
 
-/// The line of an error as part of a sentence.
-struct Place(Option<u32>);
+/// Formats an optional line number as ` on line N`.
+struct LineSuffix(Option<u32>);
 
-impl Display for Place {
+impl Display for LineSuffix {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self.0 {
             Some(line) => write!(f, " on line {line}"),

@@ -1,19 +1,17 @@
-//! Runs user Python in a pool of `python3` worker processes that the kernel confines.
+//! Runs user Python in a pool of sandboxed `python3` worker processes.
 //!
-//! [`PythonPool`] hands each [`Call`] to one worker. A worker serves one call at a time and many
-//! calls in its life; a worker of [`Sandbox::Restricted`] is confined by landlock, seccomp and
-//! resource limits before it sees any user code.
+//! [`PythonPool`] dispatches each [`Call`] to one worker. A worker serves one call at a time and is reused. A
+//! [`Sandbox::Restricted`] worker is confined by landlock, seccomp and resource limits before it receives any user
+//! code.
 //!
-//! # What a worker is a boundary for
+//! # Isolation boundary
 //!
-//! The confinement stands between user code and the host. Calls that share a worker share its
-//! interpreter: each has fresh globals, but code that sets out to do so can change a module for the
-//! calls that come after it. Set [`PythonSettings::calls_per_worker`] to 1 where documents that must
-//! not trust one another meet in one pool.
+//! The sandbox isolates user code from the host, not calls from each other. Calls that share a worker share its
+//! interpreter. Each has fresh globals, but code can deliberately change a module for later calls. Set
+//! [`PythonSettings::calls_per_worker`] to 1 if mutually untrusted documents share a pool.
 
 mod call;
 mod error;
-mod guardian;
 mod interpreter;
 mod pool;
 mod protocol;
@@ -21,6 +19,7 @@ mod sandbox;
 #[cfg(target_os = "linux")]
 mod seccomp;
 mod settings;
+mod supervisor;
 #[cfg(test)]
 mod tests;
 mod worker;

@@ -1,4 +1,4 @@
-//! The pool: which worker serves a call, and how long workers live.
+//! The worker pool: assigns calls to workers and evicts idle ones.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -8,15 +8,14 @@ use tokio::sync::{Notify, OnceCell, Semaphore};
 use tokio::time::Instant;
 
 use super::interpreter::{self, Interpreter};
-use super::worker::{Done, NotRun, Worker};
+use super::worker::{CallOutcome, PythonWorker, StaleWorker};
 use super::{Call, PythonError, PythonSettings, Reply, Sandbox};
 
 /// A pool of worker processes that run user Python.
 ///
-/// A clone is another handle of the same pool. Making a pool starts nothing: the interpreter is looked
-/// for and a worker is started when a call needs one. All workers end with the last handle. A worker
-/// serves the tokio executor that it was started in, which needs its I/O and time drivers; a call made
-/// in another executor replaces it.
+/// Clones share the pool. Creating a pool starts nothing: the first call locates the interpreter, and workers start on
+/// demand. Dropping the last handle kills all workers. A worker is bound to the tokio runtime that started it, which
+/// needs the I/O and time drivers. A call from another runtime replaces the worker.
 #[derive(Debug, Clone)]
 pub struct PythonPool {
     inner: Arc<Inner>,
@@ -26,26 +25,26 @@ pub struct PythonPool {
 struct Inner {
     settings: PythonSettings,
     interpreter: OnceCell<Arc<Interpreter>>,
-    /// One permit for each call that may run at a time; first come, first served.
+    /// One permit per concurrent call, granted in FIFO order.
     slots: Semaphore,
-    state: Mutex<State>,
-    /// Told when no call runs any more.
-    quiet: Notify,
+    state: Mutex<PoolState>,
+    /// Notified when no call is in flight.
+    drained: Notify,
 }
 
 #[derive(Debug, Default)]
-struct State {
-    /// The free workers, the one that waits longest first.
-    free: Vec<Worker>,
-    /// The calls that run or wait for their worker to start.
+struct PoolState {
+    /// The idle workers, longest idle first.
+    idle: Vec<PythonWorker>,
+    /// The number of calls that are running or waiting for their worker to start.
     busy: usize,
-    /// The executor whose task ends the workers that wait too long.
-    reaping: Option<tokio::runtime::Id>,
+    /// The runtime that runs the task which evicts idle workers.
+    reaper_runtime: Option<tokio::runtime::Id>,
     closed: bool,
 }
 
 impl PythonPool {
-    /// A pool with these settings; starts no process.
+    /// Creates a pool without starting any process.
     #[must_use]
     pub fn new(settings: PythonSettings) -> Self {
         let settings = PythonSettings { max_workers: settings.max_workers.max(1), ..settings };
@@ -54,119 +53,118 @@ impl PythonPool {
                 interpreter: OnceCell::new(),
                 slots: Semaphore::new(settings.max_workers.min(Semaphore::MAX_PERMITS)),
                 state: Mutex::default(),
-                quiet: Notify::new(),
+                drained: Notify::new(),
                 settings,
             }),
         }
     }
 
-    /// Runs a call in a worker, waiting for a free one where all are in use.
+    /// Runs a call in a worker. Waits if all workers are busy.
     ///
-    /// The call's time begins when a worker is ready for it. Dropping the future ends the worker that
-    /// runs the call, since nothing is known of its state then.
+    /// The timeout starts when a worker is ready. Dropping the future kills the worker, because its state is then
+    /// unknown.
     ///
     /// # Errors
     ///
-    /// A [`PythonError`] that says what is the matter with the code, its value or the worker.
+    /// A [`PythonError`] if the code fails, its value is unsupported or the worker fails.
     pub async fn call(&self, call: Call) -> Result<Reply, PythonError> {
         let _slot = self.inner.slots.acquire().await.map_err(|_| PythonError::Closed)?;
-        let _lease = Lease::new(&self.inner);
+        let _busy = BusyGuard::new(&self.inner);
         let settings = &self.inner.settings;
         loop {
-            let worker = match self.inner.take(call.sandbox) {
+            let worker = match self.inner.checkout(call.sandbox) {
                 Some(worker) => worker,
                 None => self.start(call.sandbox).await?,
             };
             match worker.call(&call, settings).await {
-                Ok(Done { worker, result }) => {
-                    if let Some(unwanted) = worker.and_then(|worker| self.inner.give_back(worker)) {
-                        unwanted.end().await;
+                Ok(CallOutcome { worker, result }) => {
+                    if let Some(rejected) = worker.and_then(|worker| self.inner.checkin(worker)) {
+                        rejected.kill().await;
                     }
                     return result;
                 }
-                Err(NotRun) => tracing::debug!("a free python worker had died; taking another one"),
+                Err(StaleWorker) => tracing::debug!("idle python worker had died; retrying with another"),
             }
         }
     }
 
-    /// Ends the pool: calls that wait answer [`PythonError::Closed`], calls that run come to their end,
-    /// then all workers are ended. Returns when their processes are gone.
+    /// Shuts down the pool. Waiting calls fail with [`PythonError::Closed`], running calls finish, and all workers are
+    /// killed. Returns when their processes have exited.
     pub async fn shutdown(&self) {
         self.inner.slots.close();
-        let free = {
+        let idle = {
             let mut state = self.inner.state();
             state.closed = true;
-            std::mem::take(&mut state.free)
+            std::mem::take(&mut state.idle)
         };
-        for worker in free {
-            worker.end().await;
+        for worker in idle {
+            worker.kill().await;
         }
         loop {
-            let quiet = self.inner.quiet.notified();
-            tokio::pin!(quiet);
-            quiet.as_mut().enable();
+            let drained = self.inner.drained.notified();
+            tokio::pin!(drained);
+            drained.as_mut().enable();
             if self.inner.state().busy == 0 {
                 break;
             }
-            quiet.await;
+            drained.await;
         }
     }
 
-    async fn start(&self, confinement: Sandbox) -> Result<Worker, PythonError> {
+    async fn start(&self, confinement: Sandbox) -> Result<PythonWorker, PythonError> {
         let settings = &self.inner.settings;
-        let found = self
+        let interpreter = self
             .inner
             .interpreter
             .get_or_try_init(|| async { interpreter::find(settings).await.map(Arc::new) })
             .await?;
-        Worker::start(Arc::clone(found), settings, confinement).await
+        PythonWorker::start(Arc::clone(interpreter), settings, confinement).await
     }
 }
 
 impl Inner {
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, PoolState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The free worker of this kind that was used last. Where there is none, makes room for a new one.
-    fn take(&self, confinement: Sandbox) -> Option<Worker> {
+    /// Takes the most recently used idle worker of this kind. If there is none, frees capacity for a new one.
+    fn checkout(&self, confinement: Sandbox) -> Option<PythonWorker> {
         let mut state = self.state();
-        state.free.retain(Worker::is_at_home);
-        if let Some(index) = state.free.iter().rposition(|worker| worker.confinement == confinement) {
-            return Some(state.free.remove(index));
+        state.idle.retain(PythonWorker::is_on_current_runtime);
+        if let Some(index) = state.idle.iter().rposition(|worker| worker.confinement == confinement) {
+            return Some(state.idle.remove(index));
         }
-        // The caller is counted in `busy`. A free worker of the other kind must go where the new one
-        // would be one too many.
-        if state.free.len() + state.busy > self.settings.max_workers && !state.free.is_empty() {
-            drop(state.free.remove(0));
+        // The caller is counted in `busy`. Evict an idle worker of the other kind if a new one would exceed the limit.
+        if state.idle.len() + state.busy > self.settings.max_workers && !state.idle.is_empty() {
+            drop(state.idle.remove(0));
         }
         None
     }
 
-    /// Keeps a worker for the next call, or gives it back where the pool is shut down.
-    fn give_back(self: &Arc<Self>, worker: Worker) -> Option<Worker> {
+    /// Stores a worker for reuse, or returns it if the pool is shut down.
+    fn checkin(self: &Arc<Self>, worker: PythonWorker) -> Option<PythonWorker> {
         let mut state = self.state();
         if state.closed {
             return Some(worker);
         }
-        state.free.push(worker);
-        let here = Some(Handle::current().id());
-        if state.reaping != here {
-            state.reaping = here;
+        state.idle.push(worker);
+        let current = Some(Handle::current().id());
+        if state.reaper_runtime != current {
+            state.reaper_runtime = current;
             tokio::spawn(reap(Arc::downgrade(self), self.settings.idle_timeout));
         }
         None
     }
 
-    /// Ends the workers that have waited too long; when to look again, if any worker still waits.
-    fn expire(&self, idle_timeout: Duration) -> Option<Instant> {
+    /// Kills workers that exceeded the idle timeout. Returns the next deadline, if any worker is still idle.
+    fn evict_idle(&self, idle_timeout: Duration) -> Option<Instant> {
         let mut state = self.state();
         let now = Instant::now();
-        state.free.retain(|worker| now.duration_since(worker.free_since) < idle_timeout);
-        let next = state.free.iter().map(|worker| worker.free_since + idle_timeout).min();
-        let here = Some(Handle::current().id());
-        if next.is_none() && state.reaping == here {
-            state.reaping = None;
+        state.idle.retain(|worker| now.duration_since(worker.idle_since) < idle_timeout);
+        let next = state.idle.iter().map(|worker| worker.idle_since + idle_timeout).min();
+        let current = Some(Handle::current().id());
+        if next.is_none() && state.reaper_runtime == current {
+            state.reaper_runtime = None;
         }
         next
     }
@@ -175,7 +173,7 @@ impl Inner {
 async fn reap(pool: Weak<Inner>, idle_timeout: Duration) {
     loop {
         let next = match pool.upgrade() {
-            Some(pool) => pool.expire(idle_timeout),
+            Some(pool) => pool.evict_idle(idle_timeout),
             None => return,
         };
         match next {
@@ -185,22 +183,22 @@ async fn reap(pool: Weak<Inner>, idle_timeout: Duration) {
     }
 }
 
-/// Counts a call as busy as long as it runs.
-struct Lease<'a>(&'a Inner);
+/// Counts a call as busy until dropped.
+struct BusyGuard<'a>(&'a Inner);
 
-impl<'a> Lease<'a> {
+impl<'a> BusyGuard<'a> {
     fn new(pool: &'a Inner) -> Self {
         pool.state().busy += 1;
         Self(pool)
     }
 }
 
-impl Drop for Lease<'_> {
+impl Drop for BusyGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.0.state();
         state.busy -= 1;
         if state.busy == 0 {
-            self.0.quiet.notify_waiters();
+            self.0.drained.notify_waiters();
         }
     }
 }

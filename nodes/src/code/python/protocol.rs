@@ -1,81 +1,81 @@
-//! The frames between the pool and a worker: a header of fixed size, then the parts it announces.
+//! The wire protocol between the pool and a worker: a fixed-size header, then variable-length parts.
 //!
-//! All numbers are little endian. A request is `id: u64, mode: u8, code: u32, inputs: u64` and those
-//! many bytes of code and inputs. A reply is `id: u64, failed: u8, state: u8, printed: u32, body: u64`
-//! and those many bytes of printed text and body; the body is the value or, of a failure, a [`Failure`].
+//! All numbers are little endian. A request is `id: u64, mode: u8, code: u32, inputs: u64`, followed by that many bytes
+//! of code and inputs. A reply is `id: u64, failed: u8, state: u8, printed: u32, body: u64`, followed by that many
+//! bytes of printed text and body. The body is the value or a [`HarnessFailure`].
 
 use std::io;
 
 use serde::Deserialize;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// The mode of the first request, which prepares the worker.
+/// The mode of the first request, which initializes the worker.
 pub(super) const INIT: u8 = 255;
 
-const OUT_OF_TURN: &str = "it wrote to the pool out of turn";
-const REQUEST_HEADER: usize = 21;
-const REPLY_HEADER: usize = 22;
-/// A request up to this long is written at once.
-const SMALL: usize = 64 << 10;
-/// The longest description of a failure.
-const MAX_FAILURE: u64 = 1 << 20;
-/// The most that is allocated for a part before it arrives.
-const READ_AHEAD: u64 = 1 << 20;
-/// The room for the line that says that the printed text was cut.
-const CUT_MARK: u64 = 128;
+const UNEXPECTED_DATA: &str = "it sent unexpected data to the pool";
+const REQUEST_HEADER_BYTES: usize = 21;
+const REPLY_HEADER_BYTES: usize = 22;
+/// A request up to this size is sent in a single write.
+const MAX_SINGLE_WRITE_BYTES: usize = 64 << 10;
+/// The maximum size of a failure description.
+const MAX_FAILURE_BYTES: u64 = 1 << 20;
+/// The maximum allocation for a part before its data arrives.
+const MAX_PREALLOC_BYTES: u64 = 1 << 20;
+/// The space allowed for the line that reports truncated output.
+const TRUNCATION_NOTICE_BYTES: u64 = 128;
 
-/// What a worker is asked.
+/// A request to a worker.
 #[derive(Clone, Copy)]
-pub(super) struct Request<'a> {
+pub(super) struct WorkerRequest<'a> {
     pub(super) id: u64,
     pub(super) mode: u8,
     pub(super) code: &'a str,
     pub(super) inputs: &'a [u8],
 }
 
-/// What a worker answered.
-pub(super) struct Answer {
+/// The response of a worker.
+pub(super) struct WorkerResponse {
     /// The body: the value, or the description of the failure.
-    pub(super) body: Result<Vec<u8>, Failure>,
+    pub(super) body: Result<Vec<u8>, HarnessFailure>,
     pub(super) printed: String,
-    pub(super) state: State,
+    pub(super) state: WorkerState,
 }
 
-/// How a call left its worker.
+/// The state of a worker after a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum State {
-    /// As it was.
+pub(super) enum WorkerState {
+    /// Unchanged.
     Clean,
-    /// With threads of the user's code that still run.
+    /// Threads started by user code are still running.
     Threads,
-    /// Perhaps with half of its memory in use or more.
+    /// Half or more of its memory may be in use.
     Large,
 }
 
-impl TryFrom<u8> for State {
-    type Error = Broken;
+impl TryFrom<u8> for WorkerState {
+    type Error = ReceiveError;
 
-    fn try_from(code: u8) -> Result<Self, Broken> {
+    fn try_from(code: u8) -> Result<Self, ReceiveError> {
         match code {
             0 => Ok(Self::Clean),
             1 => Ok(Self::Threads),
             2 => Ok(Self::Large),
-            _ => Err(Broken::Malformed(OUT_OF_TURN)),
+            _ => Err(ReceiveError::Malformed(UNEXPECTED_DATA)),
         }
     }
 }
 
-/// The longest parts an answer may have, in bytes.
+/// The maximum sizes of the parts of a response, in bytes.
 #[derive(Clone, Copy)]
-pub(super) struct Limits {
+pub(super) struct ResponseLimits {
     pub(super) reply: usize,
     pub(super) printed: usize,
 }
 
-/// How the harness describes a failure.
+/// A failure reported by the Python harness.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
-pub(super) enum Failure {
+pub(super) enum HarnessFailure {
     Syntax { message: String, line: Option<u32> },
     Raised { exception: String, message: String, line: Option<u32>, traceback: String },
     NotJson { message: String },
@@ -84,20 +84,20 @@ pub(super) enum Failure {
     Memory,
 }
 
-/// Why there is no answer.
+/// The reason why no response was received.
 #[derive(Debug)]
-pub(super) enum Broken {
-    /// The worker closed its end.
+pub(super) enum ReceiveError {
+    /// The worker closed the pipe.
     Closed,
-    /// The value is longer than it may be.
+    /// The value exceeds the size limit.
     TooLong,
-    /// What came is not an answer to this request.
+    /// The data is not a valid response to this request.
     Malformed(&'static str),
     /// The pipe failed.
     Io(io::Error),
 }
 
-impl From<io::Error> for Broken {
+impl From<io::Error> for ReceiveError {
     fn from(error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::UnexpectedEof => Self::Closed,
@@ -107,12 +107,12 @@ impl From<io::Error> for Broken {
 }
 
 /// Writes a whole request.
-pub(super) async fn send(pipe: &mut (impl AsyncWrite + Unpin), request: Request<'_>) -> io::Result<()> {
+pub(super) async fn send(pipe: &mut (impl AsyncWrite + Unpin), request: WorkerRequest<'_>) -> io::Result<()> {
     let code = u32::try_from(request.code.len())
         .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, "the python code is longer than 4 GiB"))?;
-    let small = request.inputs.len() + request.code.len() <= SMALL;
+    let small = request.inputs.len() + request.code.len() <= MAX_SINGLE_WRITE_BYTES;
     let inline = if small { request.inputs.len() } else { 0 };
-    let mut frame = Vec::with_capacity(REQUEST_HEADER + request.code.len() + inline);
+    let mut frame = Vec::with_capacity(REQUEST_HEADER_BYTES + request.code.len() + inline);
     frame.extend_from_slice(&request.id.to_le_bytes());
     frame.push(request.mode);
     frame.extend_from_slice(&code.to_le_bytes());
@@ -126,52 +126,53 @@ pub(super) async fn send(pipe: &mut (impl AsyncWrite + Unpin), request: Request<
     pipe.write_all(request.inputs).await
 }
 
-/// Reads the whole answer to the request `id`; nothing is allocated for parts beyond the limits.
+/// Reads the complete response to the request `id`. Parts that exceed the limits are not allocated.
 pub(super) async fn receive(
     pipe: &mut (impl AsyncRead + Unpin),
     id: u64,
-    limits: Limits,
-) -> Result<Answer, Broken> {
-    let mut header = [0; REPLY_HEADER];
+    limits: ResponseLimits,
+) -> Result<WorkerResponse, ReceiveError> {
+    let mut header = [0; REPLY_HEADER_BYTES];
     pipe.read_exact(&mut header).await?;
     let mut header = header.as_slice();
-    let (answered, failed, state) =
+    let (response_id, failed, state) =
         (header.read_u64_le().await?, header.read_u8().await?, header.read_u8().await?);
     let (printed, body) = (u64::from(header.read_u32_le().await?), header.read_u64_le().await?);
-    if answered != id || failed > 1 {
-        return Err(Broken::Malformed(OUT_OF_TURN));
+    if response_id != id || failed > 1 {
+        return Err(ReceiveError::Malformed(UNEXPECTED_DATA));
     }
     let state = state.try_into()?;
-    if printed > limits.printed as u64 + CUT_MARK || (failed == 1 && body > MAX_FAILURE) {
-        return Err(Broken::Malformed("its answer is longer than it may be"));
+    if printed > limits.printed as u64 + TRUNCATION_NOTICE_BYTES || (failed == 1 && body > MAX_FAILURE_BYTES)
+    {
+        return Err(ReceiveError::Malformed("its response exceeds the size limit"));
     }
     if failed == 0 && body > limits.reply as u64 {
-        return Err(Broken::TooLong);
+        return Err(ReceiveError::TooLong);
     }
     let printed = String::from_utf8_lossy(&read_part(pipe, printed).await?).into_owned();
     let body = read_part(pipe, body).await?;
     let body = match failed {
         0 => Ok(body),
         _ => Err(serde_json::from_slice(&body)
-            .map_err(|_| Broken::Malformed("its account of a failure cannot be read"))?),
+            .map_err(|_| ReceiveError::Malformed("its failure description is malformed"))?),
     };
-    Ok(Answer { body, printed, state })
+    Ok(WorkerResponse { body, printed, state })
 }
 
 /// Reads one part, allocating as it arrives.
-async fn read_part(pipe: &mut (impl AsyncRead + Unpin), length: u64) -> Result<Vec<u8>, Broken> {
-    let mut part = Vec::with_capacity(length.min(READ_AHEAD) as usize);
+async fn read_part(pipe: &mut (impl AsyncRead + Unpin), length: u64) -> Result<Vec<u8>, ReceiveError> {
+    let mut part = Vec::with_capacity(length.min(MAX_PREALLOC_BYTES) as usize);
     let read = pipe.take(length).read_to_end(&mut part).await?;
-    if (read as u64) < length { Err(Broken::Closed) } else { Ok(part) }
+    if (read as u64) < length { Err(ReceiveError::Closed) } else { Ok(part) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const LIMITS: Limits = Limits { reply: 100, printed: 10 };
+    const LIMITS: ResponseLimits = ResponseLimits { reply: 100, printed: 10 };
 
-    fn answer(id: u64, failed: u8, printed: &[u8], body_length: u64, body: &[u8]) -> Vec<u8> {
+    fn response_frame(id: u64, failed: u8, printed: &[u8], body_length: u64, body: &[u8]) -> Vec<u8> {
         let mut frame = id.to_le_bytes().to_vec();
         frame.extend([failed, 0]);
         frame.extend((printed.len() as u32).to_le_bytes());
@@ -181,41 +182,41 @@ mod tests {
         frame
     }
 
-    async fn read(frame: &[u8]) -> Result<Answer, Broken> {
+    async fn read(frame: &[u8]) -> Result<WorkerResponse, ReceiveError> {
         receive(&mut &frame[..], 7, LIMITS).await
     }
 
     #[tokio::test]
-    async fn an_answer_has_its_value_and_printed_text() {
-        let answer = read(&answer(7, 0, b"hi", 2, b"42")).await.unwrap();
+    async fn response_has_its_value_and_printed_text() {
+        let response = read(&response_frame(7, 0, b"hi", 2, b"42")).await.unwrap();
         assert_eq!(
-            (answer.body.unwrap(), answer.printed.as_str(), answer.state),
-            (b"42".to_vec(), "hi", State::Clean)
+            (response.body.unwrap(), response.printed.as_str(), response.state),
+            (b"42".to_vec(), "hi", WorkerState::Clean)
         );
     }
 
     #[tokio::test]
-    async fn an_answer_to_another_request_is_refused() {
-        assert!(matches!(read(&answer(8, 0, b"", 2, b"42")).await, Err(Broken::Malformed(_))));
+    async fn response_to_another_request_is_rejected() {
+        assert!(matches!(read(&response_frame(8, 0, b"", 2, b"42")).await, Err(ReceiveError::Malformed(_))));
     }
 
     #[tokio::test]
-    async fn a_value_that_announces_too_much_is_refused_before_it_is_read() {
-        assert!(matches!(read(&answer(7, 0, b"", u64::MAX, b"")).await, Err(Broken::TooLong)));
+    async fn oversized_value_is_rejected_before_it_is_read() {
+        assert!(matches!(read(&response_frame(7, 0, b"", u64::MAX, b"")).await, Err(ReceiveError::TooLong)));
     }
 
     #[tokio::test]
-    async fn an_answer_that_breaks_off_is_a_closed_pipe() {
-        assert!(matches!(read(&answer(7, 0, b"", 5, b"42")).await, Err(Broken::Closed)));
-        assert!(matches!(read(&[1, 2, 3]).await, Err(Broken::Closed)));
+    async fn truncated_response_is_a_closed_pipe() {
+        assert!(matches!(read(&response_frame(7, 0, b"", 5, b"42")).await, Err(ReceiveError::Closed)));
+        assert!(matches!(read(&[1, 2, 3]).await, Err(ReceiveError::Closed)));
     }
 
     #[tokio::test]
-    async fn a_failure_is_read_by_its_kind() {
+    async fn failure_is_decoded_by_kind() {
         let body = br#"{"kind":"no_result"}"#;
-        let answer = read(&answer(7, 1, b"", body.len() as u64, body)).await.unwrap();
-        assert!(matches!(answer.body, Err(Failure::NoResult)));
+        let response = read(&response_frame(7, 1, b"", body.len() as u64, body)).await.unwrap();
+        assert!(matches!(response.body, Err(HarnessFailure::NoResult)));
         let frame = [&7u64.to_le_bytes()[..], &[1, 0], &[0; 4], &3u64.to_le_bytes(), b"huh"].concat();
-        assert!(matches!(read(&frame).await, Err(Broken::Malformed(_))));
+        assert!(matches!(read(&frame).await, Err(ReceiveError::Malformed(_))));
     }
 }

@@ -1,26 +1,26 @@
-//! Confines a worker: the paths it can open, its resource limits, and the proof that it is sealed.
+//! Sandboxes a worker: restricts its paths, sets resource limits and verifies the seccomp filter.
 
 use std::io;
 
 use super::interpreter::Interpreter;
 use super::{PythonError, PythonSettings, Sandbox};
 
-/// Directories that programs and their shared libraries live in.
+/// Directories that contain programs and their shared libraries.
 #[cfg(target_os = "linux")]
 const LIBRARIES: [&str; 8] =
     ["/lib", "/lib32", "/lib64", "/usr/lib", "/usr/lib64", "/usr/local/lib", "/nix/store", "/gnu/store"];
-/// What any Python may read besides.
+/// Additional paths that every interpreter may read.
 #[cfg(target_os = "linux")]
-const COMMON: [&str; 4] = ["/etc/ld.so.cache", "/etc/localtime", "/usr/share/zoneinfo", "/dev/urandom"];
-/// The most descriptors of a restricted worker; its pipes are at 200 and 201.
+const COMMON_PATHS: [&str; 4] = ["/etc/ld.so.cache", "/etc/localtime", "/usr/share/zoneinfo", "/dev/urandom"];
+/// The descriptor limit of a restricted worker. Its pipes are descriptors 200 and 201.
 #[cfg(target_os = "linux")]
-const DESCRIPTORS: u64 = 256;
+const MAX_DESCRIPTORS: u64 = 256;
 
 fn unavailable(missing: impl Into<String>) -> PythonError {
     PythonError::SandboxUnavailable { missing: missing.into() }
 }
 
-/// Takes from this thread, and from what it starts, every path but those that Python needs.
+/// Restricts this thread and its children to the paths that Python needs.
 #[cfg(target_os = "linux")]
 pub(super) fn confine_this_thread(interpreter: &Interpreter) -> Result<(), PythonError> {
     use landlock::RulesetStatus;
@@ -44,8 +44,8 @@ fn restrict(interpreter: &Interpreter) -> Result<landlock::RestrictionStatus, la
         ABI, Access, AccessFs, AccessNet, Ruleset, RulesetAttr, RulesetCreatedAttr, Scope, path_beneath_rules,
     };
 
-    // All that the newest kernel known here can deny; an older one denies what it can, which from its
-    // first version on includes opening files. The system call filter denies the rest in any case.
+    // Request all restrictions of the newest supported ABI. An older kernel enforces a subset, which always includes
+    // opening files. The system call filter denies the rest in any case.
     let abi = ABI::V9;
     let read = AccessFs::ReadFile | AccessFs::ReadDir;
     Ruleset::default()
@@ -54,49 +54,49 @@ fn restrict(interpreter: &Interpreter) -> Result<landlock::RestrictionStatus, la
         .scope(Scope::from_all(abi))?
         .create()?
         .add_rules(path_beneath_rules(&interpreter.readable, read))?
-        .add_rules(path_beneath_rules(COMMON, read))?
+        .add_rules(path_beneath_rules(COMMON_PATHS, read))?
         .add_rules(path_beneath_rules(LIBRARIES, read | AccessFs::Execute))?
         .add_rules(path_beneath_rules([&interpreter.executable], read | AccessFs::Execute))?
         .add_rules(path_beneath_rules(["/dev/null"], AccessFs::ReadFile | AccessFs::WriteFile))?
         .restrict_self()
 }
 
-/// Bounds the memory, and of a restricted worker also files, of the process `pid`.
+/// Limits the memory of the process `pid`, and also the files of a restricted worker.
 #[cfg(target_os = "linux")]
 pub(super) fn limit(pid: u32, confinement: Sandbox, settings: &PythonSettings) -> io::Result<()> {
     use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
     let pid = pid.ok_or_else(|| io::Error::other("the worker has no process id"))?;
-    let bound = |resource, wanted: u64| {
+    let bound = |resource, requested: u64| {
         // The worker inherited the limits of this process, which it may not exceed.
-        let most = getrlimit(resource).maximum.map_or(wanted, |maximum| maximum.min(wanted));
-        prlimit(Some(pid), resource, Rlimit { current: Some(most), maximum: Some(most) }).map(drop)
+        let max = getrlimit(resource).maximum.map_or(requested, |maximum| maximum.min(requested));
+        prlimit(Some(pid), resource, Rlimit { current: Some(max), maximum: Some(max) }).map(drop)
     };
     bound(Resource::As, settings.memory)?;
     bound(Resource::Core, 0)?;
     if confinement == Sandbox::Restricted {
         bound(Resource::Fsize, 0)?;
-        bound(Resource::Nofile, DESCRIPTORS)?;
+        bound(Resource::Nofile, MAX_DESCRIPTORS)?;
     }
     Ok(())
 }
 
-/// Whether the kernel says that the process `pid` is sealed.
+/// Verifies with the kernel that the process `pid` has `no_new_privs` and a seccomp filter.
 #[cfg(target_os = "linux")]
 pub(super) fn verify(pid: u32) -> Result<(), PythonError> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))
-        .map_err(|error| unavailable(format!("/proc to see that a worker is sealed: {error}")))?;
-    for (field, wanted) in [("NoNewPrivs", "1"), ("Seccomp", "2")] {
+        .map_err(|error| unavailable(format!("/proc to verify the sandbox: {error}")))?;
+    for (field, expected) in [("NoNewPrivs", "1"), ("Seccomp", "2")] {
         let found = status.lines().filter_map(|line| line.split_once(':')).find(|(name, _)| *name == field);
-        if found.map(|(_, value)| value.trim()) != Some(wanted) {
-            return Err(unavailable(format!("a worker that is sealed: its {field} is not {wanted}")));
+        if found.map(|(_, value)| value.trim()) != Some(expected) {
+            return Err(unavailable(format!("a sandboxed worker: its {field} is not {expected}")));
         }
     }
     Ok(())
 }
 
-/// Bytes of memory that the process `pid` has in use, where the kernel tells.
+/// Returns the resident memory of the process `pid` in bytes, if the kernel reports it.
 #[cfg(target_os = "linux")]
 pub(super) fn memory_in_use(pid: u32) -> Option<u64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
@@ -105,7 +105,7 @@ pub(super) fn memory_in_use(pid: u32) -> Option<u64> {
     Some(kibibytes << 10)
 }
 
-/// What the worker needs to install the filter: the number of the system call, and the program.
+/// Returns the system call number and the program that the worker needs to install the filter.
 #[cfg(target_os = "linux")]
 pub(super) fn filter(pid: u32) -> Result<(i64, Vec<u8>), PythonError> {
     let program = super::seccomp::program(pid).map_err(unavailable)?;
@@ -113,7 +113,7 @@ pub(super) fn filter(pid: u32) -> Result<(i64, Vec<u8>), PythonError> {
 }
 
 #[cfg(not(target_os = "linux"))]
-mod elsewhere {
+mod unsupported {
     use super::*;
 
     const NEEDED: &str = "landlock and seccomp, which only Linux has";
@@ -140,4 +140,4 @@ mod elsewhere {
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(super) use elsewhere::{confine_this_thread, filter, limit, memory_in_use, verify};
+pub(super) use unsupported::{confine_this_thread, filter, limit, memory_in_use, verify};

@@ -1,4 +1,4 @@
-//! The system calls that a restricted worker may make; every other one answers `EPERM`.
+//! The seccomp allowlist of a restricted worker; all other system calls fail with `EPERM`.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,10 @@ use seccompiler::{
 /// The number of the system call that installs a filter.
 pub(super) const INSTALL: i64 = libc::SYS_seccomp;
 
-/// Allowed with any arguments: what reads and writes descriptors, memory, clocks and threads of the
-/// process itself. Which paths can be opened is landlock's part.
+/// System calls allowed with any arguments: those on the process's own descriptors, memory, clocks and threads.
+/// Landlock controls which paths can be opened.
 const ALLOWED: &[c_long] = &[
-    // Descriptors it has, and files it may open.
+    // Open descriptors and permitted files.
     libc::SYS_read,
     libc::SYS_readv,
     libc::SYS_pread64,
@@ -70,13 +70,13 @@ const ALLOWED: &[c_long] = &[
     libc::SYS_getcpu,
     libc::SYS_exit,
     libc::SYS_exit_group,
-    // How it handles its own signals.
+    // Signal handling.
     libc::SYS_rt_sigaction,
     libc::SYS_rt_sigprocmask,
     libc::SYS_rt_sigreturn,
     libc::SYS_sigaltstack,
     libc::SYS_restart_syscall,
-    // Clocks, chance, and what it is.
+    // Clocks, randomness and process information.
     libc::SYS_clock_gettime,
     libc::SYS_clock_getres,
     libc::SYS_clock_nanosleep,
@@ -96,9 +96,9 @@ const ALLOWED: &[c_long] = &[
     libc::SYS_uname,
 ];
 
-/// Older forms of the calls above that only this processor has.
+/// Legacy variants of the calls above that only this architecture has.
 #[cfg(target_arch = "x86_64")]
-const ALLOWED_HERE: &[c_long] = &[
+const ALLOWED_ON_ARCH: &[c_long] = &[
     libc::SYS_open,
     libc::SYS_stat,
     libc::SYS_lstat,
@@ -113,7 +113,7 @@ const ALLOWED_HERE: &[c_long] = &[
     libc::SYS_time,
 ];
 #[cfg(not(target_arch = "x86_64"))]
-const ALLOWED_HERE: &[c_long] = &[];
+const ALLOWED_ON_ARCH: &[c_long] = &[];
 
 /// Descriptor commands; those that let a descriptor send signals (`F_SETOWN`, `F_SETSIG`) are not here.
 const FCNTL: [i32; 7] = [
@@ -126,12 +126,12 @@ const FCNTL: [i32; 7] = [
     libc::F_GETPIPE_SZ,
 ];
 
-/// Device commands: whether it is a terminal, how much can be read, and the flags that `fcntl` sets too.
+/// Allowed ioctls: terminal queries, the number of readable bytes, and flags that `fcntl` can also set.
 const IOCTL: [libc::Ioctl; 6] =
     [libc::TCGETS, libc::TIOCGWINSZ, libc::FIONREAD, libc::FIONBIO, libc::FIOCLEX, libc::FIONCLEX];
 
 /// Flags of `clone` that must not be set: new namespaces and tracing.
-const CLONE_REFUSED: i32 = libc::CLONE_NEWNS
+const CLONE_DENIED: i32 = libc::CLONE_NEWNS
     | libc::CLONE_NEWCGROUP
     | libc::CLONE_NEWUTS
     | libc::CLONE_NEWIPC
@@ -141,11 +141,11 @@ const CLONE_REFUSED: i32 = libc::CLONE_NEWNS
     | libc::CLONE_PTRACE
     | libc::CLONE_IO;
 
-/// The filter for the worker process `pid`, as the kernel takes it.
+/// Returns the filter for the worker process `pid` in the kernel's format.
 ///
 /// # Errors
 ///
-/// What is missing, where there is no filter for this processor.
+/// The missing feature, if there is no filter for this architecture.
 pub(super) fn program(pid: u32) -> Result<Vec<u8>, String> {
     if !cfg!(any(target_arch = "x86_64", target_arch = "aarch64")) {
         return Err(format!("a system call filter for {}", std::env::consts::ARCH));
@@ -157,23 +157,23 @@ pub(super) fn program(pid: u32) -> Result<Vec<u8>, String> {
 fn compile(pid: u32) -> Result<BpfProgram, BackendError> {
     let arch: TargetArch = std::env::consts::ARCH.try_into()?;
     let mut rules: BTreeMap<i64, Vec<SeccompRule>> =
-        ALLOWED.iter().chain(ALLOWED_HERE).map(|number| (*number, Vec::new())).collect();
+        ALLOWED.iter().chain(ALLOWED_ON_ARCH).map(|number| (*number, Vec::new())).collect();
 
     let int = |index, operator, value: i32| {
         SeccompCondition::new(index, Dword, operator, u64::from(value.cast_unsigned()))
     };
     let null = |index| SeccompCondition::new(index, Qword, Eq, 0);
 
-    // Only threads: their flag is set and none of the refused ones is.
-    let thread_flags = (libc::CLONE_THREAD | CLONE_REFUSED).cast_unsigned();
+    // Only threads: `CLONE_THREAD` is set and no denied flag is.
+    let thread_flags = (libc::CLONE_THREAD | CLONE_DENIED).cast_unsigned();
     let thread = int(0, MaskedEq(thread_flags.into()), libc::CLONE_THREAD)?;
     rules.insert(libc::SYS_clone, vec![SeccompRule::new(vec![thread])?]);
 
     // Signals only to its own threads.
-    let own = SeccompCondition::new(0, Dword, Eq, pid.into())?;
-    rules.insert(libc::SYS_tgkill, vec![SeccompRule::new(vec![own])?]);
+    let own_process = SeccompCondition::new(0, Dword, Eq, pid.into())?;
+    rules.insert(libc::SYS_tgkill, vec![SeccompRule::new(vec![own_process])?]);
 
-    // Limits only read, and only its own.
+    // It may only read limits, and only its own.
     rules.insert(libc::SYS_prlimit64, vec![SeccompRule::new(vec![int(0, Eq, 0)?, null(2)?])?]);
 
     // Names of its threads.
@@ -185,8 +185,8 @@ fn compile(pid: u32) -> Result<BpfProgram, BackendError> {
         ],
     );
 
-    // An event loop wakes itself through a pair of sockets. A pair of streams reaches nothing else;
-    // a datagram socket could be told another address, which a stream is denied here too.
+    // An event loop wakes itself through a socket pair. A stream pair cannot reach anything else. A datagram socket
+    // could send to another address; `sendto` with an address is denied for streams too.
     let kind = !(libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK).cast_unsigned();
     let pair = vec![int(0, Eq, libc::AF_UNIX)?, int(1, MaskedEq(kind.into()), libc::SOCK_STREAM)?];
     rules.insert(libc::SYS_socketpair, vec![SeccompRule::new(pair)?]);
@@ -199,12 +199,12 @@ fn compile(pid: u32) -> Result<BpfProgram, BackendError> {
     });
     rules.insert(libc::SYS_ioctl, commands.into_iter().collect::<Result<_, _>>()?);
 
-    let refuse = SeccompAction::Errno(libc::EPERM.cast_unsigned());
-    SeccompFilter::new(rules, refuse, SeccompAction::Allow, arch)?.try_into()
+    let deny = SeccompAction::Errno(libc::EPERM.cast_unsigned());
+    SeccompFilter::new(rules, deny, SeccompAction::Allow, arch)?.try_into()
 }
 
-/// Lets `clone3` answer `ENOSYS`, as on a kernel without it: a filter cannot see its flags, and the C
-/// library then starts threads with `clone`, whose flags it can see.
+/// Makes `clone3` fail with `ENOSYS`, because a filter cannot inspect its flags. The C library then falls back to
+/// `clone`, whose flags the filter can inspect.
 fn without_clone3(filter: BpfProgram) -> BpfProgram {
     const LOAD_NUMBER: sock_filter =
         sock_filter { code: (libc::BPF_LD | libc::BPF_W | libc::BPF_ABS) as u16, jt: 0, jf: 0, k: 0 };
@@ -214,13 +214,13 @@ fn without_clone3(filter: BpfProgram) -> BpfProgram {
         jf: 1,
         k: libc::SYS_clone3 as u32,
     };
-    let answer = sock_filter {
+    let return_enosys = sock_filter {
         code: (libc::BPF_RET | libc::BPF_K) as u16,
         jt: 0,
         jf: 0,
         k: u32::from(SeccompAction::Errno(libc::ENOSYS.cast_unsigned())),
     };
-    [LOAD_NUMBER, is_clone3, answer].into_iter().chain(filter).collect()
+    [LOAD_NUMBER, is_clone3, return_enosys].into_iter().chain(filter).collect()
 }
 
 fn bytes_of(instruction: &sock_filter) -> [u8; 8] {

@@ -1,4 +1,4 @@
-//! What the owner of a pool chooses.
+//! The settings of the Python worker pool.
 
 use std::num::NonZero;
 use std::path::PathBuf;
@@ -7,24 +7,24 @@ use std::time::Duration;
 /// The settings of a [`PythonPool`](super::PythonPool).
 #[derive(Debug, Clone)]
 pub struct PythonSettings {
-    /// The interpreter to run; `None` takes `python3` from the `PATH`.
+    /// The interpreter to run; `None` uses `python3` from the `PATH`.
     pub interpreter: Option<PathBuf>,
-    /// The most worker processes at one time; 0 counts as 1. Default: the available cores, at least 2.
+    /// The maximum number of worker processes; 0 counts as 1. Default: the available cores, at least 2.
     pub max_workers: usize,
-    /// Bytes of address space (`RLIMIT_AS`) of one worker. Default: 512 MiB. An interpreter needs some
-    /// 50 MiB of it for itself, numpy some 100 MiB more.
+    /// The address space limit (`RLIMIT_AS`) of one worker, in bytes. Default: 512 MiB. The interpreter needs about 50
+    /// MiB, and numpy about 100 MiB more.
     pub memory: u64,
-    /// The most bytes of JSON one reply may have. Default: 64 MiB.
+    /// The maximum JSON size of one reply, in bytes. Default: 64 MiB.
     pub max_reply: usize,
-    /// The most bytes that are kept of what user code prints in one call. Default: 64 KiB.
+    /// The maximum captured output of one call, in bytes. Default: 64 KiB.
     pub max_captured_output: usize,
-    /// How long a worker may wait for work before it ends. Default: 60 s.
+    /// The idle time after which a worker is killed. Default: 60 s.
     pub idle_timeout: Duration,
-    /// After how many calls a worker is replaced; 0 counts as 1. Default: 10 000.
+    /// The number of calls after which a worker is replaced; 0 counts as 1. Default: 10 000.
     pub calls_per_worker: u32,
-    /// The time one call may take when the call itself names none. Default: 30 s.
+    /// The timeout of a call that specifies none. Default: 30 s.
     pub default_timeout: Duration,
-    /// Resolved paths that restricted code may not read, even if they lie on the module path of the interpreter.
+    /// Resolved paths that restricted code may not read, even if they are on the module path of the interpreter.
     pub closed: Vec<PathBuf>,
 }
 

@@ -1,4 +1,4 @@
-//! One worker process that is ready for calls.
+//! A single Python worker process: startup, calls and termination.
 
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
@@ -12,95 +12,100 @@ use tokio::process::{ChildStdin, ChildStdout};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
-use super::guardian::{Guardian, Started};
 use super::interpreter::Interpreter;
-use super::protocol::{self, Answer, Broken, Failure, INIT, Limits, Request, State};
+use super::protocol::{
+    self, HarnessFailure, INIT, ReceiveError, ResponseLimits, WorkerRequest, WorkerResponse, WorkerState,
+};
+use super::supervisor::{ProcessSupervisor, SpawnedProcess};
 use super::{Call, PythonError, PythonSettings, Reply, Sandbox, sandbox};
 
-/// The time a worker has to become ready.
-const START_TIME: Duration = Duration::from_secs(30);
+/// The time limit for a worker to become ready.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A worker process. It is killed when it is dropped, as when a call is cancelled.
+/// A worker process. Dropping it kills the process, for example when a call is cancelled.
 #[derive(Debug)]
-pub(super) struct Worker {
-    guardian: Guardian,
+pub(super) struct PythonWorker {
+    supervisor: ProcessSupervisor,
     stdin: ChildStdin,
     stdout: BufReader<ChildStdout>,
     pub(super) confinement: Sandbox,
-    /// The calls it has served.
+    /// The number of calls it has served.
     calls: u32,
-    /// When it was last free.
-    pub(super) free_since: Instant,
+    /// When it last became idle.
+    pub(super) idle_since: Instant,
     /// The executor that its pipes are registered with.
     executor: tokio::runtime::Id,
 }
 
-/// A call that was run.
-pub(super) struct Done {
+/// The outcome of an executed call.
+pub(super) struct CallOutcome {
     /// The worker, if it can serve more calls.
-    pub(super) worker: Option<Worker>,
+    pub(super) worker: Option<PythonWorker>,
     pub(super) result: Result<Reply, PythonError>,
 }
 
-/// The worker had died while it was free, so the call can go to another one.
-pub(super) struct NotRun;
+/// The worker died while idle, so the call can be retried on another one.
+pub(super) struct StaleWorker;
 
-impl Worker {
-    /// Starts a process and prepares it: limits first, then the seal, then the look at the seal.
+impl PythonWorker {
+    /// Spawns a process, sets its resource limits, installs the seccomp filter and verifies it.
     pub(super) async fn start(
         interpreter: Arc<Interpreter>,
         settings: &PythonSettings,
         confinement: Sandbox,
     ) -> Result<Self, PythonError> {
-        let Started { guardian, stdin, stdout } = Guardian::start(interpreter, confinement).await?;
+        let SpawnedProcess { supervisor, stdin, stdout } =
+            ProcessSupervisor::start(interpreter, confinement).await?;
         let mut worker = Self {
-            guardian,
+            supervisor,
             stdin: ChildStdin::from_std(stdin)?,
             stdout: BufReader::new(ChildStdout::from_std(stdout)?),
             confinement,
             calls: 0,
-            free_since: Instant::now(),
+            idle_since: Instant::now(),
             executor: Handle::current().id(),
         };
-        match timeout(START_TIME, worker.prepare(settings)).await {
+        match timeout(START_TIMEOUT, worker.prepare(settings)).await {
             Ok(Ok(())) => {
-                tracing::debug!(pid = worker.guardian.pid(), ?confinement, "started a python worker");
+                tracing::debug!(pid = worker.supervisor.pid(), ?confinement, "started a python worker");
                 Ok(worker)
             }
             Ok(Err(Some(error))) => {
-                worker.guardian.kill().await;
+                worker.supervisor.kill().await;
                 Err(error)
             }
-            Ok(Err(None)) => Err(PythonError::WorkerDied { status: worker.guardian.let_end().await }),
+            Ok(Err(None)) => Err(PythonError::WorkerDied { status: worker.supervisor.await_exit().await }),
             Err(_) => {
-                worker.guardian.kill().await;
-                Err(PythonError::Timeout { after: START_TIME })
+                worker.supervisor.kill().await;
+                Err(PythonError::Timeout { after: START_TIMEOUT })
             }
         }
     }
 
-    /// Fails with `None` where the process ended by itself.
+    /// Initializes the worker. Fails with `None` if the process exited.
     async fn prepare(&mut self, settings: &PythonSettings) -> Result<(), Option<PythonError>> {
-        let pid = self.guardian.pid();
+        let pid = self.supervisor.pid();
         sandbox::limit(pid, self.confinement, settings).map_err(PythonError::Io)?;
         let (number, program) = match self.confinement {
             Sandbox::Restricted => sandbox::filter(pid)?,
             Sandbox::Trusted => (0, Vec::new()),
         };
-        let terms = serde_json::json!({
+        let init_config = serde_json::json!({
             "sandbox": self.confinement == Sandbox::Restricted,
             "seccomp": number,
             "memory": settings.memory,
             "printed": settings.max_captured_output,
         })
         .to_string();
-        let request = Request { id: new_id(), mode: INIT, code: &terms, inputs: &program };
+        let request = WorkerRequest { id: new_id(), mode: INIT, code: &init_config, inputs: &program };
         match self.exchange(request, limits(settings)).await {
-            Ok((Answer { body: Ok(_), .. }, true)) => {}
-            Ok((Answer { body: Err(Failure::Unavailable { missing }), .. }, _)) => {
+            Ok((WorkerResponse { body: Ok(_), .. }, true)) => {}
+            Ok((WorkerResponse { body: Err(HarnessFailure::Unavailable { missing }), .. }, _)) => {
                 return Err(Some(PythonError::SandboxUnavailable { missing }));
             }
-            Ok((Answer { body: Err(Failure::Memory), .. }, _)) => return Err(Some(PythonError::MemoryLimit)),
+            Ok((WorkerResponse { body: Err(HarnessFailure::Memory), .. }, _)) => {
+                return Err(Some(PythonError::MemoryLimit));
+            }
             Ok(_) => return Err(Some(io::Error::other("the python worker did not become ready").into())),
             Err(_) => return Err(None),
         }
@@ -110,139 +115,152 @@ impl Worker {
         Ok(())
     }
 
-    /// Whether it can serve calls made in the executor around; its pipes die with the one it was started in.
-    pub(super) fn is_at_home(&self) -> bool {
+    /// Returns whether the worker was started on the current runtime. Its pipes only work on that runtime.
+    pub(super) fn is_on_current_runtime(&self) -> bool {
         self.executor == Handle::current().id()
     }
 
     /// Runs one call.
-    pub(super) async fn call(mut self, call: &Call, settings: &PythonSettings) -> Result<Done, NotRun> {
+    pub(super) async fn call(
+        mut self,
+        call: &Call,
+        settings: &PythonSettings,
+    ) -> Result<CallOutcome, StaleWorker> {
         let after = call.timeout.unwrap_or(settings.default_timeout);
         let request =
-            Request { id: new_id(), mode: call.mode.code(), code: &call.code, inputs: &call.inputs };
+            WorkerRequest { id: new_id(), mode: call.mode.code(), code: &call.code, inputs: &call.inputs };
         let used = self.calls > 0;
         self.calls += 1;
-        let (answer, whole) = match timeout(after, self.exchange(request, limits(settings))).await {
-            Ok(Ok(answered)) => answered,
-            Ok(Err(Unanswered::NotSent)) if used => return Err(NotRun),
-            Ok(Err(unanswered)) => {
-                return Ok(Done { worker: None, result: Err(self.bury(unanswered, settings).await) });
+        let (response, fully_sent) = match timeout(after, self.exchange(request, limits(settings))).await {
+            Ok(Ok(received)) => received,
+            Ok(Err(ExchangeError::NotSent)) if used => return Err(StaleWorker),
+            Ok(Err(failure)) => {
+                return Ok(CallOutcome {
+                    worker: None,
+                    result: Err(self.terminate(failure, settings).await),
+                });
             }
             Err(_) => {
-                tracing::warn!(pid = self.guardian.pid(), ?after, "ended a python worker that ran too long");
-                self.guardian.kill().await;
-                return Ok(Done { worker: None, result: Err(PythonError::Timeout { after }) });
+                tracing::warn!(pid = self.supervisor.pid(), ?after, "killed a python worker after a timeout");
+                self.supervisor.kill().await;
+                return Ok(CallOutcome { worker: None, result: Err(PythonError::Timeout { after }) });
             }
         };
-        let result = match answer.body {
+        let result = match response.body {
             Ok(value) => match serde_json::from_slice::<IgnoredAny>(&value) {
-                Ok(_) => Ok(Reply { value, printed: answer.printed }),
+                Ok(_) => Ok(Reply { value, printed: response.printed }),
                 Err(error) => Err(PythonError::NotJson { message: format!("result: {error}") }),
             },
             Err(failure) => Err(failure.into()),
         };
-        let reusable = whole
-            && !self.is_spent(answer.state, settings)
+        let reusable = fully_sent
+            && !self.needs_replacement(response.state, settings)
             && self.calls < settings.calls_per_worker
             && !matches!(result, Err(PythonError::MemoryLimit));
         if reusable {
-            self.free_since = Instant::now();
-            return Ok(Done { worker: Some(self), result });
+            self.idle_since = Instant::now();
+            return Ok(CallOutcome { worker: Some(self), result });
         }
-        self.guardian.kill().await;
-        Ok(Done { worker: None, result })
+        self.supervisor.kill().await;
+        Ok(CallOutcome { worker: None, result })
     }
 
-    /// Whether a call left the process so that it is better replaced.
-    fn is_spent(&self, state: State, settings: &PythonSettings) -> bool {
+    /// Returns whether the state after a call requires a new process.
+    fn needs_replacement(&self, state: WorkerState, settings: &PythonSettings) -> bool {
         match state {
-            State::Clean => false,
-            State::Threads => true,
-            State::Large => {
-                sandbox::memory_in_use(self.guardian.pid()).is_some_and(|used| used > settings.memory / 2)
+            WorkerState::Clean => false,
+            WorkerState::Threads => true,
+            WorkerState::Large => {
+                sandbox::memory_in_use(self.supervisor.pid()).is_some_and(|used| used > settings.memory / 2)
             }
         }
     }
 
-    /// Kills the process and waits until it is gone.
-    pub(super) async fn end(self) {
-        self.guardian.kill().await;
+    /// Kills the process and waits for it to exit.
+    pub(super) async fn kill(self) {
+        self.supervisor.kill().await;
     }
 
-    /// Sends a request and receives its answer. `true` with it says that the request was taken whole;
-    /// a worker that answers before that has not understood it and cannot be used again.
-    async fn exchange(&mut self, request: Request<'_>, limits: Limits) -> Result<(Answer, bool), Unanswered> {
-        let answer = protocol::receive(&mut self.stdout, request.id, limits);
-        tokio::pin!(answer);
+    /// Sends a request and receives its response. The flag is `true` if the request was sent completely. A worker that
+    /// responds earlier has not understood the request and cannot be reused.
+    async fn exchange(
+        &mut self,
+        request: WorkerRequest<'_>,
+        limits: ResponseLimits,
+    ) -> Result<(WorkerResponse, bool), ExchangeError> {
+        let response = protocol::receive(&mut self.stdout, request.id, limits);
+        tokio::pin!(response);
         tokio::select! {
             biased;
             sent = protocol::send(&mut self.stdin, request) => match sent {
-                Ok(()) => Ok((answer.await?, true)),
-                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => match answer.await {
-                    Ok(answer) => Ok((answer, false)),
-                    Err(_) => Err(Unanswered::NotSent),
+                Ok(()) => Ok((response.await?, true)),
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => match response.await {
+                    Ok(response) => Ok((response, false)),
+                    Err(_) => Err(ExchangeError::NotSent),
                 },
-                Err(error) => Err(Broken::Io(error).into()),
+                Err(error) => Err(ReceiveError::Io(error).into()),
             },
-            early = &mut answer => Ok((early?, false)),
+            early = &mut response => Ok((early?, false)),
         }
     }
 
-    /// Ends the worker and says why there is no answer.
-    async fn bury(self, unanswered: Unanswered, settings: &PythonSettings) -> PythonError {
-        let pid = self.guardian.pid();
-        let error = match unanswered {
-            Unanswered::NotSent | Unanswered::Broken(Broken::Closed) => {
-                PythonError::WorkerDied { status: self.guardian.let_end().await }
+    /// Terminates the worker and converts the failure into an error.
+    async fn terminate(self, failure: ExchangeError, settings: &PythonSettings) -> PythonError {
+        let pid = self.supervisor.pid();
+        let error = match failure {
+            ExchangeError::NotSent | ExchangeError::Receive(ReceiveError::Closed) => {
+                PythonError::WorkerDied { status: self.supervisor.await_exit().await }
             }
-            Unanswered::Broken(broken) => {
-                self.guardian.kill().await;
-                match broken {
-                    Broken::TooLong => PythonError::OutputLimit { limit: settings.max_reply },
-                    Broken::Malformed(what) => PythonError::WorkerDied { status: what.to_owned() },
-                    Broken::Io(error) => error.into(),
-                    Broken::Closed => PythonError::WorkerDied { status: "it closed its pipe".to_owned() },
+            ExchangeError::Receive(receive_error) => {
+                self.supervisor.kill().await;
+                match receive_error {
+                    ReceiveError::TooLong => PythonError::OutputLimit { limit: settings.max_reply },
+                    ReceiveError::Malformed(reason) => PythonError::WorkerDied { status: reason.to_owned() },
+                    ReceiveError::Io(error) => error.into(),
+                    ReceiveError::Closed => {
+                        PythonError::WorkerDied { status: "it closed its pipe".to_owned() }
+                    }
                 }
             }
         };
-        tracing::warn!(pid, %error, "ended a python worker");
+        tracing::warn!(pid, %error, "terminated a python worker");
         error
     }
 }
 
-/// Why a request has no answer.
-enum Unanswered {
-    /// The worker was gone before it had the request.
+/// The reason why a request got no response.
+enum ExchangeError {
+    /// The worker exited before it received the request.
     NotSent,
-    Broken(Broken),
+    Receive(ReceiveError),
 }
 
-impl From<Broken> for Unanswered {
-    fn from(broken: Broken) -> Self {
-        Self::Broken(broken)
+impl From<ReceiveError> for ExchangeError {
+    fn from(receive_error: ReceiveError) -> Self {
+        Self::Receive(receive_error)
     }
 }
 
-impl From<Failure> for PythonError {
-    fn from(failure: Failure) -> Self {
+impl From<HarnessFailure> for PythonError {
+    fn from(failure: HarnessFailure) -> Self {
         match failure {
-            Failure::Syntax { message, line } => Self::Syntax { message, line },
-            Failure::Raised { exception, message, line, traceback } => {
+            HarnessFailure::Syntax { message, line } => Self::Syntax { message, line },
+            HarnessFailure::Raised { exception, message, line, traceback } => {
                 Self::Raised { exception, message, line, traceback }
             }
-            Failure::NotJson { message } => Self::NotJson { message },
-            Failure::Unavailable { missing } => Self::SandboxUnavailable { missing },
-            Failure::NoResult => Self::NoResult,
-            Failure::Memory => Self::MemoryLimit,
+            HarnessFailure::NotJson { message } => Self::NotJson { message },
+            HarnessFailure::Unavailable { missing } => Self::SandboxUnavailable { missing },
+            HarnessFailure::NoResult => Self::NoResult,
+            HarnessFailure::Memory => Self::MemoryLimit,
         }
     }
 }
 
-fn limits(settings: &PythonSettings) -> Limits {
-    Limits { reply: settings.max_reply, printed: settings.max_captured_output }
+fn limits(settings: &PythonSettings) -> ResponseLimits {
+    ResponseLimits { reply: settings.max_reply, printed: settings.max_captured_output }
 }
 
-/// An id that code in a worker cannot foresee, so that it cannot answer the call after its own.
+/// Returns an unpredictable id, so that user code cannot forge the response to the next call.
 fn new_id() -> u64 {
     RandomState::new().build_hasher().finish()
 }

@@ -1,4 +1,4 @@
-//! An action or a compensation: a scope around its node, which tells a failure as a value.
+//! The internal node that runs a saga action or compensation and outputs a failure as a value.
 
 use kailash_core::{
     Error, Kind, Result, Text, Workflow, WorkflowBuilder,
@@ -12,53 +12,53 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    super::inner::{self, Inside, Mapped},
-    act::Act,
+    super::nested::{self, MappedInput, NestedWorkflowIndex},
+    action::StepAction,
 };
 
-/// The output with the outputs of the node, by its name.
+/// The output that contains the outputs of the wrapped node, under the node's name.
 pub(super) const DONE: &str = ":done";
-/// The output with the error.
+/// The output that contains the error.
 pub(super) const ERROR: &str = ":error";
-/// The inner node that follows dot paths.
+/// The inner node that resolves dot paths.
 const PICK: &str = "pick";
 
 /// An action or a compensation.
 ///
-/// Its inputs are the gates, without which it is skipped, then those that are fed, then those that are picked. Its outputs
-/// are [`DONE`], [`ERROR`], then those of the node.
+/// Its inputs are, in order, `gates`, `fed` and `picked`. Its outputs are [`DONE`], [`ERROR`], then those of the
+/// wrapped node.
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Attempt {
-    /// What the node inside is called: action or compensation.
+pub(super) struct AttemptNode {
+    /// The name of the wrapped node: action or compensation.
     pub(super) name: String,
-    /// What the node does.
-    pub(super) act: Act,
-    /// Inputs that must have a value, and that the node does not see.
+    /// The config of the wrapped node.
+    pub(super) act: StepAction,
+    /// Inputs that must have a value for the attempt to run. The wrapped node does not see them.
     pub(super) gates: Vec<String>,
-    /// Inputs of the node that have the value of an input of the saga, as if the config had it.
+    /// Inputs that receive a saga input directly, as if it were set in the config.
     pub(super) fed: Vec<String>,
-    /// Inputs of the node that have a value from elsewhere, or one inside another.
-    pub(super) picked: Vec<Picked>,
+    /// Inputs that receive a value from another source or through a dot path.
+    pub(super) picked: Vec<PickedInput>,
     #[serde(skip)]
     #[schemars(skip)]
     pub(super) scope: Option<Scope>,
 }
 
-/// An input of the node that gets what is at a dot path.
+/// An input of the wrapped node that receives the value at a dot path.
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Picked {
-    /// The input.
+pub(super) struct PickedInput {
+    /// The input name.
     pub(super) name: String,
-    /// The way into the value.
+    /// The segments of the dot path.
     pub(super) path: Vec<String>,
-    /// Whether there must be a value.
+    /// Whether a value is required.
     pub(super) required: bool,
 }
 
-impl Attempt {
-    /// The node of this in the workflow of the saga.
+impl AttemptNode {
+    /// Returns the node draft for the workflow of the saga.
     pub(super) fn draft(&self, id: &Text) -> Result<NodeDraft> {
         let config = to_value(self)?.into_map().unwrap_or_default();
         Ok(NodeDraft { id: id.clone(), type_name: Self::spec().name.into(), config, ..NodeDraft::default() })
@@ -72,12 +72,12 @@ impl Attempt {
             return document;
         }
         let picks: Vec<_> = self.picked.iter().map(|picked| (&picked.name, &picked.path)).collect();
-        let config = to_value(&picks)
-            .map(|picks| value!({"picks": picks}))
-            .and_then(|config| config.into_map().map_err(|_| Error::internal("a map is a map")));
+        let config = to_value(&picks).map(|picks| value!({"picks": picks})).and_then(|config| {
+            config.into_map().map_err(|_| Error::internal("the config of a pick node is not a map"))
+        });
         document.nodes.push(NodeDraft {
             id: PICK.into(),
-            type_name: super::pick::Pick::spec().name.into(),
+            type_name: super::pick::PickNode::spec().name.into(),
             config: config.unwrap_or_default(),
             ..NodeDraft::default()
         });
@@ -95,15 +95,15 @@ impl Attempt {
         document
     }
 
-    /// The same problem at its place in the act.
+    /// Reports `issue` at its location in the action's config.
     fn report(&self, mut issue: Issue, setup: &mut Setup<'_>) {
         issue.node = None;
-        let place = issue.place.take().unwrap_or_default();
+        let location = issue.place.take().unwrap_or_default();
         let node = format!("nodes.{}", self.name);
-        issue.place = match place.strip_prefix(&node) {
+        issue.place = match location.strip_prefix(&node) {
             Some(rest) => rest.strip_prefix('.').map(|rest| self.act.place(rest)),
             None => {
-                let index = place.strip_prefix("connections[").and_then(|rest| rest.strip_suffix(']'));
+                let index = location.strip_prefix("connections[").and_then(|rest| rest.strip_suffix(']'));
                 let picked = index.and_then(|index| self.picked.get(index.parse::<usize>().ok()?));
                 Some(picked.map_or_else(|| "inputs".to_owned(), |picked| format!("inputs.{}", picked.name)))
             }
@@ -111,22 +111,27 @@ impl Attempt {
         setup.issues.push(issue);
     }
 
-    /// Inputs of the node without which it could never run.
-    fn check_given(&self, workflow: &Workflow, inside: &Inside<'_>, setup: &mut Setup<'_>) {
-        let Some(at) = workflow.position(&self.name) else { return };
-        let node = &workflow.nodes()[at];
+    /// Reports required inputs of the wrapped node that have no source.
+    fn check_required_inputs(
+        &self,
+        workflow: &Workflow,
+        nested: &NestedWorkflowIndex<'_>,
+        setup: &mut Setup<'_>,
+    ) {
+        let Some(position) = workflow.position(&self.name) else { return };
+        let node = &workflow.nodes()[position];
         for (index, name) in node.inputs.iter().enumerate() {
-            if inside.wanting(at, index) && !self.fed.iter().any(|fed| *name == **fed) {
-                let what = node.registered.spec().name;
-                let issue = Issue::error("input.missing", format!("{what} needs `{name}`"));
-                let hint = "give it in `config`, or say in `inputs` where its value comes from";
+            if nested.needs_value(position, index) && !self.fed.iter().any(|fed| *name == **fed) {
+                let type_name = node.registered.spec().name;
+                let issue = Issue::error("input.missing", format!("{type_name} needs `{name}`"));
+                let hint = "set it in `config`, or name its source in `inputs`";
                 setup.issues.push(issue.hint(hint).at(format!("inputs.{name}")));
             }
         }
     }
 }
 
-impl NodeType for Attempt {
+impl NodeType for AttemptNode {
     fn spec() -> Spec {
         Spec::new("saga:attempt", "logic", "An action or a compensation of a saga.").config_ports()
     }
@@ -144,31 +149,36 @@ impl NodeType for Attempt {
             }
         };
         workflow.warnings().iter().for_each(|warning| self.report(warning.clone(), setup));
-        let inside = Inside::new(&workflow);
+        let nested = NestedWorkflowIndex::new(&workflow);
         let mut inputs: Vec<Input> =
             self.gates.iter().map(|gate| Input::required(gate, Kind::Any, "")).collect();
         let mut feeds = Vec::new();
         for (_, name) in fed {
-            let place = format!("inputs.{name}");
-            let mapped = Mapped { ends: vec![(node.clone(), name.clone())], name };
-            let (input, feed) = inner::input(&inside, &mapped, inputs.len(), &place, setup);
+            let location = format!("inputs.{name}");
+            let mapped = MappedInput { ends: vec![(node.clone(), name.clone())], name };
+            let (input, feed) = nested::map_input(&nested, &mapped, inputs.len(), &location, setup);
             inputs.push(input);
             feeds.extend(feed);
         }
-        for Picked { name, required, .. } in &self.picked {
+        for PickedInput { name, required, .. } in &self.picked {
             feeds.push(Feed { outer: inputs.len(), node: PICK.into(), input: name.into() });
             inputs.push(Input { required: *required, ..Input::optional(name, Kind::Any, "") });
         }
-        self.check_given(&workflow, &inside, setup);
-        let own =
+        self.check_required_inputs(&workflow, &nested, setup);
+        let node_outputs =
             workflow.nodes().iter().find(|inner| inner.id == node).map(|node| &node.config.ports.outputs);
-        let own = own.into_iter().flat_map(|outputs| outputs.iter());
-        let taps = own.clone().enumerate().map(|(output, _)| Tap { node: node.clone(), output, path: None });
+        let node_outputs = node_outputs.into_iter().flat_map(|outputs| outputs.iter());
+        let taps = node_outputs.clone().enumerate().map(|(output, _)| Tap {
+            node: node.clone(),
+            output,
+            path: None,
+        });
         let taps = taps.collect();
         let first = [Output::new(DONE, Kind::Map, ""), Output::new(ERROR, Kind::Map, "")];
-        let outputs = first.into_iter().chain(own.map(|output| Output { streams: false, ..output.clone() }));
+        let outputs =
+            first.into_iter().chain(node_outputs.map(|output| Output { streams: false, ..output.clone() }));
         setup.ports = Ports { inputs: inputs.into(), outputs: outputs.collect(), open_inputs: false };
-        setup.effect = inner::effect(&workflow);
+        setup.effect = nested::effect(&workflow);
         let repeat = Repeat::Once { results_at: Some(0), error_at: Some(1) };
         self.scope = Some(Scope { workflow, feeds, taps, repeat });
         Ok(())

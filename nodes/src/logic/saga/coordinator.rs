@@ -1,4 +1,4 @@
-//! The node type of sagas: its config, its ports and its scope.
+//! The `SagaCoordinator` node: its config, ports and scope.
 
 use kailash_core::{
     Error, Kind, Registry, Result, Value, Workflow, WorkflowBuilder,
@@ -10,60 +10,59 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    super::inner::{self, Inside, Mapped, Rest},
-    attempt::Attempt,
-    draft::{Draft, OUTCOME},
-    outcome::{self, Outcome},
-    pick::Pick,
-    ran::Ran,
+    super::nested::{self, ExtraKeys, MappedInput, NestedWorkflowIndex},
+    action_gate::ActionGateNode,
+    attempt::AttemptNode,
+    draft::{OUTCOME, SagaDraft},
+    outcome::{self, OutcomeNode},
+    pick::PickNode,
     step::{self, StepConfig},
-    unwind::Unwind,
+    unwind::UnwindNode,
 };
 
-const STATICS: [&str; 2] = ["steps", "on_failure"];
+const STATIC_PARAMS: [&str; 2] = ["steps", "on_failure"];
 
-/// Runs steps one after another, and takes them back in reverse order when one fails.
+/// Runs steps in sequence and compensates them in reverse order when one fails.
 ///
-/// A step has an action and perhaps a compensation, each a node of some type or a workflow. When an action has failed, and
-/// nothing is left to try, the compensations of the steps before it run, the last first. A step whose action was skipped,
-/// because all it gets comes from branches not taken, is not compensated, nor is one without compensation, nor the step that
-/// failed. A compensation that fails does not keep the others from running. One that is skipped although its action ran,
-/// because what it gets has no value, counts as failed, with code `saga.compensation_skipped`.
+/// A step has an action and an optional compensation, each a single node or a workflow. When an action fails and its
+/// retries are exhausted, the compensations of the earlier steps run in reverse order. The failed step is not
+/// compensated. Neither is a step without a compensation, or one whose action was skipped because all its inputs come
+/// from branches not taken. A failed compensation does not stop the others. If an action ran but its compensation is
+/// skipped because its inputs have no value, the compensation fails with `saga.compensation_skipped`.
 ///
-/// With a journal a saga that was cut off goes on where it was. An action of which nobody knows whether it acted, because it
-/// was under way and does not send its idempotency key, counts as failed, with code `node.in_doubt`; so does such a
-/// compensation. After an action whose code says that it may have acted (`node.in_doubt`, `http.in_doubt`, `mqtt.in_doubt`)
-/// the steps before it are compensated, and the saga fails with `saga.in_doubt`, whatever `on_failure` says: what that action
-/// did is not taken back. Nothing is compensated when the run ends for another reason:
-/// when it is cancelled, at its time limit, or when a node elsewhere fails under the policy `fail_fast`.
+/// With a journal, an interrupted saga resumes where it stopped. An action or compensation that was in flight and does
+/// not send its idempotency key has an unknown outcome, and fails with `node.in_doubt`. If an action fails as in doubt
+/// (`node.in_doubt`, `http.in_doubt`, `mqtt.in_doubt`), the earlier steps are compensated but that action is not. The
+/// saga then fails with `saga.in_doubt`, regardless of `on_failure`. Nothing is compensated when the run ends for
+/// another reason: cancellation, the run's timeout, or the failure of another node under the policy `fail_fast`.
 #[derive(Deserialize, JsonSchema)]
 pub struct SagaCoordinator {
-    /// The steps, in the order in which they run: maps of `id`, `action` and perhaps `compensation`. An action or
-    /// compensation is a map of `type` and `config`, or of `workflow`; of `inputs`, each with where its value comes from
-    /// (`inputs.NAME`, `STEP.OUTPUT`; in a compensation also `action.OUTPUT` and `failure`); and of `retry`, `breaker` and
-    /// `timeout_ms`.
+    /// The steps, in execution order: maps of `id`, `action` and an optional `compensation`. An action or compensation
+    /// has either `type` and `config`, or `workflow`. It may also have `retry`, `breaker`, `timeout_ms` and `inputs`.
+    /// `inputs` maps each input to its source: `inputs.NAME` or `STEP.OUTPUT`, and in a compensation also
+    /// `action.OUTPUT` or `failure`.
     #[schemars(with = "Vec<StepConfig>")]
     steps: Vec<Value>,
-    /// What a saga does that was taken back: fail fails the node with `saga.failed`, so that the run is not taken for
-    /// completed; branch gives the output `compensated`. A saga that could not be taken back as a whole always fails, with
-    /// `saga.compensation_failed`, and so does one of which nobody knows, with `saga.in_doubt`.
+    /// The outcome of a compensated saga. `fail` fails the node with `saga.failed`, so that the run does not count as
+    /// completed. `branch` emits the output `compensated`. An incomplete compensation always fails with
+    /// `saga.compensation_failed`, and an action in doubt with `saga.in_doubt`.
     #[serde(default)]
     on_failure: OnFailure,
     #[serde(flatten)]
     #[schemars(skip)]
-    rest: Rest,
+    rest: ExtraKeys,
     #[serde(skip)]
     scope: Option<Scope>,
 }
 
-/// What a saga does that was taken back.
+/// The outcome of a compensated saga.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum OnFailure {
     /// The node fails.
     #[default]
     Fail,
-    /// The node gives the output `compensated`.
+    /// The node emits the output `compensated`.
     Branch,
 }
 
@@ -72,7 +71,7 @@ impl NodeType for SagaCoordinator {
         Spec::new(
             "SagaCoordinator",
             "logic",
-            "Runs steps one after another, and takes them back in reverse order when one fails.",
+            "Runs steps in sequence and compensates them in reverse order when one fails.",
         )
         .outputs(outcome::outputs())
         .config_ports()
@@ -84,22 +83,22 @@ impl NodeType for SagaCoordinator {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         if self.steps.is_empty() {
-            let issue = Issue::error("saga.steps", "a saga has at least one step");
+            let issue = Issue::error("saga.steps", "a saga needs at least one step");
             setup.issues.push(issue.at("config.steps"));
             return Ok(());
         }
-        let before = setup.issues.len();
-        let steps = step::read(&self.steps, &mut setup.issues);
-        let sound = setup.issues.len() == before;
-        let draft = Draft::of(&steps, self.on_failure, &mut setup.issues)?;
+        let issue_count = setup.issues.len();
+        let steps = step::parse_steps(&self.steps, &mut setup.issues);
+        let steps_valid = setup.issues.len() == issue_count;
+        let draft = SagaDraft::from_steps(&steps, self.on_failure, &mut setup.issues)?;
         let Some(workflow) = build(&draft, setup)? else { return Ok(()) };
-        if !sound {
+        if !steps_valid {
             return Ok(());
         }
         let (inputs, feeds) = inputs(&draft, &workflow, setup);
-        inner::check_names(self.rest.keys(), &inputs, &STATICS, setup);
+        nested::check_names(self.rest.keys(), &inputs, &STATIC_PARAMS, setup);
         let taps = (0..2).map(|output| Tap { node: OUTCOME.into(), output, path: None }).collect();
-        setup.effect = inner::effect(&workflow);
+        setup.effect = nested::effect(&workflow);
         let outputs = setup.ports.outputs.clone();
         setup.ports = Ports { inputs: inputs.into(), outputs, open_inputs: false };
         let repeat = Repeat::Once { results_at: None, error_at: None };
@@ -117,9 +116,9 @@ impl NodeType for SagaCoordinator {
     }
 }
 
-/// Validates the workflow of the saga; problems and warnings go to `setup`, at their places in the config.
-fn build(draft: &Draft, setup: &mut Setup<'_>) -> Result<Option<Workflow>> {
-    let registry = with_parts(setup.registry)?;
+/// Validates the workflow of the saga. Reports errors and warnings to `setup`, at their locations in the config.
+fn build(draft: &SagaDraft, setup: &mut Setup<'_>) -> Result<Option<Workflow>> {
+    let registry = with_internal_types(setup.registry)?;
     let builder = WorkflowBuilder::from(draft.document.clone());
     let (workflow, issues) = match builder.build_inner(&registry, &setup.nesting.inner(), &[]) {
         Ok(workflow) => {
@@ -128,43 +127,44 @@ fn build(draft: &Draft, setup: &mut Setup<'_>) -> Result<Option<Workflow>> {
         }
         Err(issues) => (None, issues.0),
     };
-    setup.issues.extend(issues.into_iter().filter_map(|issue| draft.place(issue)));
+    setup.issues.extend(issues.into_iter().filter_map(|issue| draft.map_issue(issue)));
     if workflow.is_none() && !setup.issues.iter().any(Issue::is_error) {
-        return Err(Error::internal("the workflow of a saga is not sound"));
+        return Err(Error::internal("the generated workflow of a saga is invalid"));
     }
     Ok(workflow)
 }
 
-/// The registry with the types that only the workflow of a saga is made of.
-fn with_parts(registry: &Registry) -> Result<Registry> {
+/// Returns `registry` extended with the internal node types of sagas.
+fn with_internal_types(registry: &Registry) -> Result<Registry> {
     let mut registry = registry.clone();
-    // A saga inside a saga finds them there.
-    if registry.get(Attempt::spec().name).is_err() {
-        registry.register::<Attempt>()?;
-        registry.register::<Pick>()?;
-        registry.register::<Ran>()?;
-        registry.register::<Unwind>()?;
-        registry.register::<Outcome>()?;
+    // In a nested saga they are already registered.
+    if registry.get(AttemptNode::spec().name).is_err() {
+        registry.register::<AttemptNode>()?;
+        registry.register::<PickNode>()?;
+        registry.register::<ActionGateNode>()?;
+        registry.register::<UnwindNode>()?;
+        registry.register::<OutcomeNode>()?;
     }
     Ok(registry)
 }
 
-/// The inputs of the saga, and what they feed.
-fn inputs(draft: &Draft, workflow: &Workflow, setup: &mut Setup<'_>) -> (Vec<Input>, Vec<Feed>) {
-    let inside = Inside::new(workflow);
+/// Returns the inputs of the saga and their feeds.
+fn inputs(draft: &SagaDraft, workflow: &Workflow, setup: &mut Setup<'_>) -> (Vec<Input>, Vec<Feed>) {
+    let index = NestedWorkflowIndex::new(workflow);
     let (mut inputs, mut feeds) = (Vec::new(), Vec::new());
     for (outer, (name, ends)) in draft.inputs.iter().enumerate() {
-        let place = ends.first().map_or("config.steps", |(_, place)| place);
-        let mapped = Mapped { name: name.clone(), ends: ends.iter().map(|(end, _)| end.clone()).collect() };
-        let (mut input, fed) = inner::input(&inside, &mapped, outer, place, setup);
+        let location = ends.first().map_or("config.steps", |(_, location)| location);
+        let mapped =
+            MappedInput { name: name.clone(), ends: ends.iter().map(|(end, _)| end.clone()).collect() };
+        let (mut input, fed) = nested::map_input(&index, &mapped, outer, location, setup);
         let kinds: Vec<Kind> = fed.iter().filter_map(|feed| kind(workflow, feed)).collect();
         match narrowest(&kinds) {
             Some(kind) => input.kind = kind,
             None => {
                 let kinds: Vec<String> = kinds.iter().map(ToString::to_string).collect();
                 let message =
-                    format!("no value of `inputs.{name}` fits all that it goes to: {}", kinds.join(", "));
-                setup.issues.push(Issue::error("saga.input.kind", message).at(place));
+                    format!("`inputs.{name}` feeds inputs of incompatible kinds: {}", kinds.join(", "));
+                setup.issues.push(Issue::error("saga.input.kind", message).at(location));
             }
         }
         inputs.push(input);
@@ -178,11 +178,11 @@ fn kind(workflow: &Workflow, feed: &Feed) -> Option<Kind> {
     Some(ports.inputs.get(ports.input(&feed.input)?)?.kind)
 }
 
-/// The kind whose values all of `kinds` take.
+/// Returns the kind whose values all of `kinds` accept.
 fn narrowest(kinds: &[Kind]) -> Option<Kind> {
-    let mut given = kinds.iter().filter(|kind| **kind != Kind::Any);
-    if given.clone().next().is_none() {
+    let mut specific = kinds.iter().filter(|kind| **kind != Kind::Any);
+    if specific.clone().next().is_none() {
         return Some(Kind::Any);
     }
-    given.find(|kind| kinds.iter().all(|other| other.accepts_kind(**kind))).copied()
+    specific.find(|kind| kinds.iter().all(|other| other.accepts_kind(**kind))).copied()
 }

@@ -1,16 +1,16 @@
-//! The workflow that a saga is: a chain of actions, and a chain of compensations that runs the other way.
+//! Compiles a saga into a workflow: a chain of actions and a reverse chain of compensations.
 //!
 //! ```text
 //! a ──done──> b ──done──> c ──done──────────────────────> outcome
 //!  └error┐     └error┐     └error┐                           ^
 //!        v           v           v                           │
-//!    unwound a <─ unwound b <─ unwound c      account of a ──┘
+//!     unwound a <─ unwound b <─ unwound c       report of a ──┘
 //!        ^ ^         ^ │
-//!        │ └ undo b ─┘ │      undo b runs where b ran and the account of c is open
+//!         │ └ undo b ─┘ │      undo b runs if b ran and c has produced a report
 //!        └── undo a <──┘
 //! ```
-//! Whatever is not on the way that a run takes is skipped, as in any workflow. Each action and each compensation is a unit
-//! by itself, so that a journal knows what need not be done again.
+//! Nodes off the path of a run are skipped, as in any workflow. Each action and compensation is a separate unit, so the
+//! journal records which ones have completed.
 
 use std::collections::BTreeMap;
 
@@ -23,15 +23,15 @@ use kailash_core::{
 };
 
 use super::{
-    super::mapping::End,
-    act::Act,
-    attempt::{self, Attempt, Picked},
+    super::mapping::PortRef,
+    action::StepAction,
+    action_gate::ActionGateNode,
+    attempt::{self, AttemptNode, PickedInput},
     coordinator::OnFailure,
-    origin::{ACTION, Origin, Root},
-    outcome::{self, Outcome},
-    ran::Ran,
-    step::Step,
-    unwind::{self, Unwind},
+    origin::{ACTION, InputOrigin, OriginRoot},
+    outcome::{self, OutcomeNode},
+    step::SagaStep,
+    unwind::{self, UnwindNode},
 };
 
 /// The node that ends the saga.
@@ -42,125 +42,133 @@ const AFTER: &str = ":after";
 const OWN: &str = ":own";
 const FAILED: &str = ":failed";
 
-/// The workflow of a saga, with where its parts stand in the config.
+/// The generated workflow of a saga, with the config locations of its parts.
 #[derive(Default)]
-pub(super) struct Draft {
+pub(super) struct SagaDraft {
     pub(super) document: Document,
-    /// The inputs of the saga, each with the inputs inside that have its value and where these stand.
-    pub(super) inputs: BTreeMap<Text, Vec<(End, String)>>,
-    /// Where the action or compensation of a node stands, and its step.
+    /// The inputs of the saga, each with the inner inputs that it feeds and their config locations.
+    pub(super) inputs: BTreeMap<Text, Vec<(PortRef, String)>>,
+    /// The config location and the step of each action or compensation node.
     nodes: BTreeMap<Text, (String, Text)>,
-    /// For a connection that the config names, where it does, and the step and output that are meant.
+    /// The config location, source step and output of each connection that the config declares.
     connections: BTreeMap<usize, (String, Text, Text)>,
 }
 
-/// The id of a node that belongs to a step.
-fn of(step: &Text, what: &str) -> Text {
-    Text::from(format!("{step}:{what}"))
+/// Returns the id of a helper node of `step`.
+fn step_node_id(step: &Text, suffix: &str) -> Text {
+    Text::from(format!("{step}:{suffix}"))
 }
 
-impl Draft {
-    /// The workflow of `steps`; problems go to `issues`.
-    pub(super) fn of(steps: &[Step], on_failure: OnFailure, issues: &mut Vec<Issue>) -> Result<Self> {
+impl SagaDraft {
+    /// Builds the workflow of `steps`. Reports problems to `issues`.
+    pub(super) fn from_steps(
+        steps: &[SagaStep],
+        on_failure: OnFailure,
+        issues: &mut Vec<Issue>,
+    ) -> Result<Self> {
         let mut draft = Self::default();
         draft.document.name = "saga".into();
         let ids: Vec<&str> = steps.iter().map(|step| step.id.as_str()).collect();
-        for (at, step) in steps.iter().enumerate() {
+        for (index, step) in steps.iter().enumerate() {
             let id = &step.id;
-            if at > 0 {
-                draft.connect(&steps[at - 1].id, attempt::DONE, id, AFTER);
+            if index > 0 {
+                draft.connect(&steps[index - 1].id, attempt::DONE, id, AFTER);
             }
             if let Some(action) = &step.action {
-                let gates = if at > 0 { vec![AFTER] } else { Vec::new() };
-                let place = format!("{}.{ACTION}", step.place);
-                draft.act(
+                let gates = if index > 0 { vec![AFTER] } else { Vec::new() };
+                let place = format!("{}.{ACTION}", step.location);
+                draft.add_action(
                     id,
-                    Part { step, act: action, place, gates, before: &ids[..at], later: None },
+                    ActionContext { step, act: action, place, gates, before: &ids[..index], later: None },
                     issues,
                 )?;
             }
-            let unwound = of(id, "unwound");
+            let unwound = step_node_id(id, "unwound");
             let config = value!({"step": (id.clone())}).into_map().unwrap_or_default();
-            draft.node(&unwound, Unwind::spec().name, config);
+            draft.add_node(&unwound, UnwindNode::spec().name, config);
             draft.connect(id, attempt::ERROR, &unwound, unwind::ERROR);
-            // Nothing comes after the last step that could fail: its compensation is checked, and never run.
-            let later = steps.get(at + 1).map(|later| of(&later.id, "unwound"));
+            // No step can fail after the last one, so its compensation is validated but never runs.
+            let later = steps.get(index + 1).map(|later| step_node_id(&later.id, "unwound"));
             if let Some(later) = &later {
-                draft.connect(later, unwind::ACCOUNT, &unwound, unwind::LATER);
+                draft.connect(later, unwind::REPORT, &unwound, unwind::LATER);
             }
             if let Some(compensation) = &step.compensation {
-                draft.compensation(step, compensation, &ids[..at], later.as_ref(), issues)?;
+                draft.add_compensation(step, compensation, &ids[..index], later.as_ref(), issues)?;
             }
         }
-        draft.outcome(steps, on_failure)?;
+        draft.add_outcome(steps, on_failure)?;
         Ok(draft)
     }
 
-    fn compensation(
+    fn add_compensation(
         &mut self,
-        step: &Step,
-        act: &Act,
+        step: &SagaStep,
+        act: &StepAction,
         before: &[&str],
         later: Option<&Text>,
         issues: &mut Vec<Issue>,
     ) -> Result<()> {
-        let (undo, unwound) = (of(&step.id, "undo"), of(&step.id, "unwound"));
-        let place = format!("{}.{COMPENSATION}", step.place);
-        self.act(&undo, Part { step, act, place, gates: vec![OWN, FAILED], before, later }, issues)?;
+        let (undo, unwound) = (step_node_id(&step.id, "undo"), step_node_id(&step.id, "unwound"));
+        let place = format!("{}.{COMPENSATION}", step.location);
+        self.add_action(
+            &undo,
+            ActionContext { step, act, place, gates: vec![OWN, FAILED], before, later },
+            issues,
+        )?;
         self.connect_ran(&step.id, &undo, OWN);
         if let Some(later) = later {
-            self.connect(later, unwind::ACCOUNT, &undo, FAILED);
+            self.connect(later, unwind::REPORT, &undo, FAILED);
         }
         self.connect(&undo, &format!("{}.{COMPENSATION}", attempt::DONE), &unwound, unwind::DONE);
         self.connect(&undo, attempt::ERROR, &unwound, unwind::UNDO_ERROR);
         Ok(())
     }
 
-    fn outcome(&mut self, steps: &[Step], on_failure: OnFailure) -> Result<()> {
+    fn add_outcome(&mut self, steps: &[SagaStep], on_failure: OnFailure) -> Result<()> {
         let ids: kailash_core::Value = steps.iter().map(|step| step.id.clone().into()).collect();
         let mut config = Map::new();
         config.insert("steps", ids);
         config.insert("on_failure", kailash_core::to_value(&on_failure)?);
-        self.node(&OUTCOME.into(), Outcome::spec().name, config);
+        self.add_node(&OUTCOME.into(), OutcomeNode::spec().name, config);
         for step in steps {
             self.connect(&step.id, &format!("{}.{ACTION}", attempt::DONE), &OUTCOME.into(), &step.id);
         }
         if let Some(first) = steps.first() {
-            let unwound = of(&first.id, "unwound");
-            self.connect(&unwound, unwind::ACCOUNT, &OUTCOME.into(), &outcome::account_input());
+            let unwound = step_node_id(&first.id, "unwound");
+            self.connect(&unwound, unwind::REPORT, &OUTCOME.into(), &outcome::report_input());
         }
         Ok(())
     }
 
     /// Adds an action or a compensation with the connections that its config names.
-    fn act(&mut self, id: &Text, part: Part<'_>, issues: &mut Vec<Issue>) -> Result<()> {
-        let Part { step, act, place, gates, before, later } = part;
-        let own = (*id != step.id).then_some(step.id.as_str());
+    fn add_action(&mut self, id: &Text, part: ActionContext<'_>, issues: &mut Vec<Issue>) -> Result<()> {
+        let ActionContext { step, act, place, gates, before, later } = part;
+        let own_step = (*id != step.id).then_some(step.id.as_str());
         let (mut fed, mut picked) = (Vec::new(), Vec::new());
         for (name, origin) in act.inputs() {
-            let here = format!("{place}.inputs.{name}");
-            let Origin { root, path } = match Origin::parse(origin, before, own) {
+            let input_location = format!("{place}.inputs.{name}");
+            let InputOrigin { root, path } = match InputOrigin::parse(origin, before, own_step) {
                 Ok(origin) => origin,
                 Err(issue) => {
-                    issues.push(named(&step.id, issue).at(here));
+                    issues.push(with_step_prefix(&step.id, issue).at(input_location));
                     continue;
                 }
             };
-            let is_input = matches!(root, Root::Input(_));
+            let is_input = matches!(root, OriginRoot::Input(_));
             match root {
-                Root::Input(input) => {
+                OriginRoot::Input(input) => {
                     let end = (id.clone(), Text::from(name));
-                    self.inputs.entry(input).or_default().push((end, here));
+                    self.inputs.entry(input).or_default().push((end, input_location));
                 }
-                Root::Output { step, output: Some(output) } => {
-                    let at = self.document.connections.len();
+                OriginRoot::Output { step, output: Some(output) } => {
+                    let index = self.document.connections.len();
                     self.connect(&step, &output, id, name);
-                    self.connections.insert(at, (here, step, output));
+                    self.connections.insert(index, (input_location, step, output));
                 }
-                Root::Output { step, output: None } => self.connect_ran(&step, id, name),
-                Root::Failure => {
+                OriginRoot::Output { step, output: None } => self.connect_ran(&step, id, name),
+                OriginRoot::Failure => {
                     if let Some(later) = later {
-                        self.connect(later, unwind::ACCOUNT, id, name);
+                        self.connect(later, unwind::REPORT, id, name);
                     }
                 }
             }
@@ -168,28 +176,28 @@ impl Draft {
                 fed.push(name.to_owned());
             } else {
                 let path = path.iter().map(ToString::to_string).collect();
-                picked.push(Picked { name: name.to_owned(), path, required: is_input });
+                picked.push(PickedInput { name: name.to_owned(), path, required: is_input });
             }
         }
-        let name = if own.is_some() { COMPENSATION } else { ACTION };
+        let name = if own_step.is_some() { COMPENSATION } else { ACTION };
         let gates = gates.into_iter().map(str::to_owned).collect();
-        let attempt = Attempt { name: name.into(), act: act.clone(), gates, fed, picked, scope: None };
+        let attempt = AttemptNode { name: name.into(), act: act.clone(), gates, fed, picked, scope: None };
         self.nodes.insert(id.clone(), (place, step.id.clone()));
         self.document.nodes.push(attempt.draft(id)?);
         Ok(())
     }
 
-    fn node(&mut self, id: &Text, type_name: &str, config: Map) {
+    fn add_node(&mut self, id: &Text, type_name: &str, config: Map) {
         let (id, type_name) = (id.clone(), type_name.into());
         self.document.nodes.push(NodeDraft { id, type_name, config, ..NodeDraft::default() });
     }
 
-    /// Leads all outputs of the action of `step`, as a map, to an input that is on a branch not taken if the action was
+    /// Connects all outputs of the action of `step`, as a map, to an input. The input has no value if the action was
     /// skipped.
     fn connect_ran(&mut self, step: &Text, to: &Text, input: &str) {
-        let ran = of(step, "ran");
+        let ran = step_node_id(step, "ran");
         if !self.document.nodes.iter().any(|node| node.id == ran) {
-            self.node(&ran, Ran::spec().name, Map::new());
+            self.add_node(&ran, ActionGateNode::spec().name, Map::new());
             self.connect(step, &format!("{}.{ACTION}", attempt::DONE), &ran, "outputs");
         }
         self.connect(&ran, "ran", to, input);
@@ -205,8 +213,9 @@ impl Draft {
         });
     }
 
-    /// A problem of the workflow as one of the config; none for what only follows from a problem told already.
-    pub(super) fn place(&self, mut issue: Issue) -> Option<Issue> {
+    /// Maps an issue of the generated workflow to the config. Returns `None` if it only follows from an issue that is
+    /// already reported.
+    pub(super) fn map_issue(&self, mut issue: Issue) -> Option<Issue> {
         let place = issue.place.take().unwrap_or_default();
         if issue.code.starts_with("node.id.") {
             return None;
@@ -214,38 +223,38 @@ impl Draft {
         if let Some(node) = issue.node.take() {
             let (act, step) = self.nodes.get(&node)?;
             let rest = place.strip_prefix(&format!("nodes.{node}")).unwrap_or_default();
-            return Some(named(step, issue).at(format!("{act}{rest}")));
+            return Some(with_step_prefix(step, issue).at(format!("{act}{rest}")));
         }
         let Some(rest) = place.strip_prefix("connections[") else { return Some(issue.at("config.steps")) };
         let index: usize = rest.trim_end_matches(']').parse().ok()?;
-        let (here, step, output) = self.connections.get(&index)?;
+        let (input_location, step, output) = self.connections.get(&index)?;
         if issue.code != "connection.output.unknown" {
             return None;
         }
-        let known = issue.hint.unwrap_or_default();
-        let own = format!("it has: {}, {}, ", attempt::DONE, attempt::ERROR);
+        let hint = issue.hint.unwrap_or_default();
+        let prefix = format!("it has: {}, {}, ", attempt::DONE, attempt::ERROR);
         let message = format!("the action of step `{step}` has no output `{output}`");
-        let issue = Issue::error("saga.origin", message).at(here.clone());
-        Some(match known.strip_prefix(&own) {
-            Some(known) => issue.hint(format!("it has: {known}")),
+        let issue = Issue::error("saga.origin", message).at(input_location.clone());
+        Some(match hint.strip_prefix(&prefix) {
+            Some(hint) => issue.hint(format!("it has: {hint}")),
             None => issue.hint("it has no outputs"),
         })
     }
 }
 
-/// An action or a compensation on its way into the workflow.
-struct Part<'s> {
-    step: &'s Step,
-    act: &'s Act,
+/// An action or compensation to add to the workflow.
+struct ActionContext<'s> {
+    step: &'s SagaStep,
+    act: &'s StepAction,
     place: String,
     gates: Vec<&'static str>,
-    /// The steps whose actions have ended.
+    /// The steps whose actions have completed.
     before: &'s [&'s str],
-    /// For a compensation, the account of the step behind.
+    /// For a compensation, the node that outputs the unwind report of the next step.
     later: Option<&'s Text>,
 }
 
-/// The same problem with its step in the message.
-fn named(step: &str, issue: Issue) -> Issue {
+/// Prefixes the message of `issue` with its step.
+fn with_step_prefix(step: &str, issue: Issue) -> Issue {
     Issue { message: format!("step `{step}`: {}", issue.message), ..issue }
 }

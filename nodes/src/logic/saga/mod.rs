@@ -1,13 +1,13 @@
-//! Sagas: steps that are taken back in reverse order when a later one fails.
+//! Sagas: sequences of steps that are compensated in reverse order when a later step fails.
 
-mod act;
+mod action;
+mod action_gate;
 mod attempt;
 mod coordinator;
 mod draft;
 mod origin;
 mod outcome;
 mod pick;
-mod ran;
 mod step;
 mod unwind;
 

@@ -1,4 +1,4 @@
-//! The end of a saga: completed, compensated, or failed.
+//! The internal node that ends a saga as completed, compensated or failed.
 
 use kailash_core::{
     Error, ErrorKind, Kind, Map, Result, Retry, Text, Value, from_value,
@@ -10,32 +10,32 @@ use serde::Deserialize;
 
 use super::{
     coordinator::OnFailure,
-    unwind::{ACCOUNT, Account, field},
+    unwind::{REPORT, UnwindReport, field},
 };
 
 pub(super) const COMPLETED: &str = "completed";
 pub(super) const COMPENSATED: &str = "compensated";
 
-/// Gives the results of all steps, or says that they were taken back.
+/// Outputs the results of all steps, or reports that they were compensated.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Outcome {
-    /// The steps; the results of each are the input by its id.
+pub(super) struct OutcomeNode {
+    /// The step ids. The results of each step arrive in the input named after it.
     steps: Vec<String>,
-    /// What a saga that was taken back does.
+    /// The outcome of a compensated saga.
     on_failure: OnFailure,
 }
 
-impl NodeType for Outcome {
+impl NodeType for OutcomeNode {
     fn spec() -> Spec {
         Spec::new("saga:outcome", "logic", "Ends a saga.").outputs(outputs())
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         let results = self.steps.iter().map(|step| Input::optional(step, Kind::Any, ""));
-        // No step is called so: its id would have a colon.
-        let account = Input::optional(&account_input(), Kind::Map, "");
-        let inputs = [account].into_iter().chain(results).collect();
+        // This name cannot collide with a step, because step ids contain no colon.
+        let report = Input::optional(&report_input(), Kind::Map, "");
+        let inputs = [report].into_iter().chain(results).collect();
         setup.ports = Ports { inputs, ..setup.ports.clone() };
         Ok(())
     }
@@ -44,17 +44,17 @@ impl NodeType for Outcome {
         let steps: Vec<Text> = self.steps.iter().map(Text::from).collect();
         let on_failure = self.on_failure;
         Ok(Body::inline(move |mut inputs, _| {
-            if let Some(account) = inputs.take(0) {
-                return compensated(&from_value(&account)?, on_failure).map(Into::into);
+            if let Some(report) = inputs.take(0) {
+                return compensated(&from_value(&report)?, on_failure).map(Into::into);
             }
             Ok(Outputs::one(results(&steps, &mut inputs)).into())
         }))
     }
 }
 
-/// The name of the input for the account of a saga that was taken back.
-pub(super) fn account_input() -> String {
-    format!(":{ACCOUNT}")
+/// Returns the name of the input that receives the unwind report.
+pub(super) fn report_input() -> String {
+    format!(":{REPORT}")
 }
 
 /// The outputs of a saga.
@@ -63,35 +63,37 @@ pub(super) fn outputs() -> [Output; 2] {
         Output::new(
             COMPLETED,
             Kind::Map,
-            "Where every step was done: for each step by id the outputs of its action by name, null for one that was skipped.",
+            "If every step completed: the outputs of each action, by step id and output name; null for a skipped step.",
         ),
         Output::new(
             COMPENSATED,
             Kind::Map,
-            "Where a step failed and `on_failure` is branch: `failed_step`, its `error` (`kind`, `code`, `message`, `node`) \
-             and `compensated`, the ids of the steps taken back, in that order.",
+            "If a step failed and `on_failure` is branch: `failed_step`, its `error` (`kind`, `code`, `message`, `node`) \
+             and `compensated`, the ids of the compensated steps in compensation order.",
         ),
     ]
 }
 
 fn results(steps: &[Text], inputs: &mut Inputs) -> Map {
-    let results = (1..).zip(steps).map(|(at, step)| (step.clone(), inputs.take(at).unwrap_or_default()));
+    let results =
+        (1..).zip(steps).map(|(index, step)| (step.clone(), inputs.take(index).unwrap_or_default()));
     results.collect()
 }
 
-/// Whether an action that failed with `code` may have acted all the same: nobody knows, or it was a saga that stands in
-/// part.
-fn may_have_acted(code: &str) -> bool {
+/// Returns whether an action that failed with `code` may still have had an effect: it is in doubt, or is a partially
+/// compensated saga.
+fn is_in_doubt(code: &str) -> bool {
     code.ends_with(".in_doubt") || code == "saga.compensation_failed"
 }
 
-fn compensated(account: &Account, on_failure: OnFailure) -> Result<Outputs> {
-    let Account { failed_step, error, compensated, failed_compensations } = account;
-    let why = format!("step `{failed_step}` failed: {} [{}]", field(error, "message"), field(error, "code"));
-    let done = if compensated.is_empty() { "none".to_owned() } else { compensated.join(", ") };
-    let may_stand = may_have_acted(field(error, "code"));
+fn compensated(report: &UnwindReport, on_failure: OnFailure) -> Result<Outputs> {
+    let UnwindReport { failed_step, error, compensated, failed_compensations } = report;
+    let reason =
+        format!("step `{failed_step}` failed: {} [{}]", field(error, "message"), field(error, "code"));
+    let compensated_list = if compensated.is_empty() { "none".to_owned() } else { compensated.join(", ") };
+    let in_doubt = is_in_doubt(field(error, "code"));
     if !failed_compensations.is_empty() {
-        let not: Vec<String> = failed_compensations
+        let failures: Vec<String> = failed_compensations
             .iter()
             .map(|failed| {
                 format!(
@@ -102,28 +104,31 @@ fn compensated(account: &Account, on_failure: OnFailure) -> Result<Outputs> {
                 )
             })
             .collect();
-        let message = format!("{why}; compensated: {done}; not compensated: {}", not.join(", "));
+        let message =
+            format!("{reason}; compensated: {compensated_list}; not compensated: {}", failures.join(", "));
         let ids: Vec<&str> = failed_compensations.iter().map(|failed| failed.step.as_str()).collect();
-        let mut hint = format!("take back by hand what was done by: {}", ids.join(", "));
-        if may_stand {
-            hint.push_str(&format!("; look whether `{failed_step}` acted"));
+        let mut hint = format!("manually undo the effects of: {}", ids.join(", "));
+        if in_doubt {
+            hint.push_str(&format!("; check whether `{failed_step}` took effect"));
         }
         return Err(Error::node("saga.compensation_failed", message)
             .with_retry(Retry::Never)
             .with_hint(hint));
     }
-    if may_stand {
-        let message = format!("{why}; it may have acted, and is not taken back; compensated: {done}");
+    if in_doubt {
+        let message = format!(
+            "{reason}; it may have taken effect and is not compensated; compensated: {compensated_list}"
+        );
         return Err(Error::node("saga.in_doubt", message)
             .with_retry(Retry::Never)
-            .with_hint(format!("look whether `{failed_step}` acted, and take it back by hand if it did")));
+            .with_hint(format!("check whether `{failed_step}` took effect, and undo it manually if so")));
     }
     if on_failure == OnFailure::Fail {
         let kind = error.get("kind").and_then(|kind| from_value(kind).ok()).unwrap_or(ErrorKind::Node);
-        let error = Error::new(kind, "saga.failed", format!("{why}; compensated: {done}"));
+        let error = Error::new(kind, "saga.failed", format!("{reason}; compensated: {compensated_list}"));
         return Err(error
             .with_retry(Retry::Never)
-            .with_hint("`on_failure: branch` makes this the output `compensated` instead"));
+            .with_hint("set `on_failure: branch` to emit the output `compensated` instead"));
     }
     let compensated: Value = compensated.iter().cloned().map(Value::from).collect();
     let mut outputs = Outputs::none(2);

@@ -1,4 +1,4 @@
-//! Follows dot paths into values on their way to a step, where a wrong one is a failure of that step.
+//! The internal node that resolves dot paths in step inputs, so that a bad path fails that step.
 
 use kailash_core::{
     Error, Kind, Path, Result, Text,
@@ -7,17 +7,17 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-/// Gives what its inputs hold at dot paths. An input without a value is an output without one.
+/// Outputs the value at a dot path of each input. An absent input produces no output.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Pick {
-    /// The inputs by name, each with the way into it.
+pub(super) struct PickNode {
+    /// The input names, each with its dot path.
     picks: Vec<(String, Vec<String>)>,
 }
 
-impl NodeType for Pick {
+impl NodeType for PickNode {
     fn spec() -> Spec {
-        Spec::new("saga:pick", "logic", "Follows dot paths into values on their way to a step.")
+        Spec::new("saga:pick", "logic", "Resolves dot paths in the inputs of a step.")
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
@@ -37,14 +37,14 @@ impl NodeType for Pick {
             .collect();
         Ok(Body::inline(move |mut inputs, _| {
             let mut outputs = Outputs::none(picks.len());
-            for (at, (name, path)) in picks.iter().enumerate() {
-                let Some(value) = inputs.take(at) else { continue };
+            for (index, (name, path)) in picks.iter().enumerate() {
+                let Some(value) = inputs.take(index) else { continue };
                 let value = path.resolve(&value).map_err(|segment| {
-                    let message = format!("the value for `{name}` has no `{segment}` on the way `{path}`");
+                    let message = format!("the value for `{name}` has no `{segment}` in path `{path}`");
                     Error::missing("connection.path", message)
-                        .with_hint("does the step before give what the dot path names?")
+                        .with_hint("check that the earlier step outputs a value at this path")
                 })?;
-                outputs.set(at, value);
+                outputs.set(index, value);
             }
             Ok(outputs.into())
         }))

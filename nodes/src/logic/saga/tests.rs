@@ -1,4 +1,4 @@
-//! What a saga makes of its config, and what its parts do by themselves.
+//! Tests of saga config validation and of the internal saga nodes.
 
 use kailash_core::{
     ErrorKind, Map, NodeConfig, Registry, Result, Services, Text,
@@ -9,9 +9,9 @@ use kailash_core::{
 };
 
 use super::{
-    outcome::Outcome,
-    pick::Pick,
-    unwind::{ERROR, LATER, Unwind},
+    outcome::OutcomeNode,
+    pick::PickNode,
+    unwind::{ERROR, LATER, UnwindNode},
 };
 use kailash_core::Value;
 
@@ -22,14 +22,14 @@ fn configure(config: &Value) -> Result<NodeConfig, Vec<Issue>> {
     saga.configure(config.as_map().unwrap(), &registry, &Nesting::default())
 }
 
-/// The places and codes of the issues.
+/// Returns the locations and codes of the issues.
 fn issues(config: &Value) -> Vec<(String, String)> {
     let issues = configure(config).expect_err("there are issues");
     issues.iter().map(|issue| (issue.place.clone().unwrap_or_default(), issue.code.to_string())).collect()
 }
 
-fn places(config: &Value) -> Vec<String> {
-    issues(config).into_iter().map(|(place, _)| place).collect()
+fn locations(config: &Value) -> Vec<String> {
+    issues(config).into_iter().map(|(location, _)| location).collect()
 }
 
 fn expression(source: &str, inputs: Value) -> Value {
@@ -64,11 +64,11 @@ fn scope(node: &NodeConfig) -> Scope {
 }
 
 #[test]
-fn what_the_steps_take_from_the_saga_are_its_inputs() {
+fn saga_inputs_are_derived_from_the_steps() {
     let node = configure(&trip()).unwrap();
     let inputs: Vec<_> =
         node.ports.inputs.iter().map(|input| (input.name.as_str(), input.required)).collect();
-    assert_eq!(inputs, [("order", true)], "a value inside of it is wanted");
+    assert_eq!(inputs, [("order", true)], "a dot path into it makes it required");
     let outputs: Vec<_> = node.ports.outputs.iter().map(|output| output.name.as_str()).collect();
     assert_eq!(outputs, ["completed", "compensated"]);
     assert_eq!(node.effect, Effect::Pure);
@@ -77,7 +77,7 @@ fn what_the_steps_take_from_the_saga_are_its_inputs() {
 }
 
 #[test]
-fn an_input_may_be_given_by_the_config_and_is_wanted_only_where_the_step_wants_it() {
+fn input_may_be_set_in_the_config_and_is_required_only_if_the_step_requires_it() {
     let step = |inputs| {
         let action = value!({"type": "Switch", "config": {"value": 1}, "inputs": inputs});
         value!({"steps": [{"id": "a", "action": action}], "x": 3})
@@ -87,12 +87,12 @@ fn an_input_may_be_given_by_the_config_and_is_wanted_only_where_the_step_wants_i
         node.ports.inputs.iter().map(|input| (input.name.as_str(), input.required)).collect();
     assert_eq!(inputs, [("x", true), ("y", false)]);
     assert_eq!(node.inputs, [Some(value!(3)), None]);
-    let slip = issues(&step(value!({"input_data": "inputs.xx"})));
-    assert_eq!(slip, [("config.x".to_owned(), "config.unknown".to_owned())]);
+    let typo = issues(&step(value!({"input_data": "inputs.xx"})));
+    assert_eq!(typo, [("config.x".to_owned(), "config.unknown".to_owned())]);
 }
 
 #[test]
-fn an_input_that_nothing_could_fit_is_refused() {
+fn input_with_incompatible_kinds_is_rejected() {
     let text =
         value!({"type": "TextWriter", "config": {"file_path": "a.txt"}, "inputs": {"text": "inputs.x"}});
     let list = value!({"type": "Sort", "inputs": {"data": "inputs.x"}});
@@ -102,14 +102,14 @@ fn an_input_that_nothing_could_fit_is_refused() {
 }
 
 #[test]
-fn a_saga_acts_on_the_world_as_its_steps_do() {
+fn saga_has_the_effect_of_its_steps() {
     let write = value!({"type": "TextWriter", "config": {"file_path": "a.txt", "text": "x", "append": true}});
     let config = value!({"steps": [{"id": "a", "action": (expression("1", Value::Null)), "compensation": write}, {"id": "b", "action": (expression("1", Value::Null))}]});
     assert_eq!(configure(&config).unwrap().effect, Effect::Effectful);
 }
 
 #[test]
-fn every_problem_of_every_step_is_told_with_its_place() {
+fn every_step_issue_is_reported_with_its_location() {
     let config = value!({"steps": [
         {"id": "a", "action": {"type": "Swich"}},
         {"id": "a", "action": {"type": "Merge", "config": {"merge_typ": "zip"}}},
@@ -135,24 +135,24 @@ fn every_problem_of_every_step_is_told_with_its_place() {
         "config.steps[7].action.inputs.data9",
         "config.steps[7].id",
     ];
-    let mut places = places(&config);
-    places.sort();
-    assert_eq!(places, expected, "{:#?}", configure(&config).unwrap_err());
+    let mut locations = locations(&config);
+    locations.sort();
+    assert_eq!(locations, expected, "{:#?}", configure(&config).unwrap_err());
 }
 
 #[test]
-fn an_origin_must_be_an_output_that_is_there_by_then() {
+fn origin_must_be_an_output_of_an_earlier_step() {
     let compensation = expression("x", value!({"x": "pay.result"}));
     let config = value!({"steps": [
         {"id": "car", "action": (expression("x", value!({"x": "hotel.result"}))), "compensation": compensation},
         {"id": "hotel", "action": (expression("x", value!({"x": "car.reslt"}))), "compensation": (expression("x", value!({"x": "action.reslt"})))},
         {"id": "pay", "action": (expression("x", value!({"x": "failure.error"})))},
     ]});
-    let found = configure(&config).unwrap_err();
-    assert!(found.iter().all(|issue| issue.code == "saga.origin"), "{found:#?}");
-    let mut found: Vec<_> =
-        found.iter().map(|issue| (issue.place.as_deref(), issue.hint.as_deref())).collect();
-    found.sort_unstable();
+    let reported = configure(&config).unwrap_err();
+    assert!(reported.iter().all(|issue| issue.code == "saga.origin"), "{reported:#?}");
+    let mut reported: Vec<_> =
+        reported.iter().map(|issue| (issue.place.as_deref(), issue.hint.as_deref())).collect();
+    reported.sort_unstable();
     let expected = [
         (Some("config.steps[0].action.inputs.x"), Some("there are: inputs")),
         (Some("config.steps[0].compensation.inputs.x"), Some("there are: inputs, action, failure")),
@@ -160,97 +160,103 @@ fn an_origin_must_be_an_output_that_is_there_by_then() {
         (Some("config.steps[1].compensation.inputs.x"), Some("it has: result")),
         (Some("config.steps[2].action.inputs.x"), Some("there are: car, hotel, inputs")),
     ];
-    assert_eq!(found, expected);
+    assert_eq!(reported, expected);
 }
 
 #[test]
-fn a_saga_without_steps_is_refused() {
+fn saga_without_steps_is_rejected() {
     assert_eq!(issues(&value!({"steps": []})), [("config.steps".to_owned(), "saga.steps".to_owned())]);
     assert_eq!(configure(&value!({})).unwrap_err()[0].code, "config.invalid");
 }
 
 #[test]
-fn a_saga_may_be_a_step_of_another_and_not_without_end() {
+fn sagas_nest_up_to_the_depth_limit() {
     let mut config = value!({"steps": [{"id": "a", "action": (expression("1", Value::Null))}]});
     config = value!({"steps": [{"id": "a", "action": {"type": "SagaCoordinator", "config": config}}]});
     assert!(configure(&config).is_ok());
     for _ in 0..12 {
         config = value!({"steps": [{"id": "a", "action": {"type": "SagaCoordinator", "config": config}}]});
     }
-    let found = configure(&config).unwrap_err();
-    assert_eq!(found[0].code, "workflow.depth");
+    let reported = configure(&config).unwrap_err();
+    assert_eq!(reported[0].code, "workflow.depth");
 }
 
-async fn run<T: NodeType>(config: Value, given: Value) -> Result<Map> {
-    NodeTest::new::<T>(config, &Services::default())?.run(given).await
+async fn run<T: NodeType>(config: Value, inputs: Value) -> Result<Map> {
+    NodeTest::new::<T>(config, &Services::default())?.run(inputs).await
 }
 
 #[tokio::test]
-async fn picks_follow_their_paths_and_leave_out_what_is_absent() {
+async fn pick_resolves_paths_and_omits_absent_inputs() {
     let picks = value!({"picks": [["x", ["a", "0"]], ["y", []], ["z", ["b"]]]});
-    let given = value!({"x": {"a": [7]}, "y": 1});
-    let picked = run::<Pick>(picks.clone(), given).await.unwrap();
+    let inputs = value!({"x": {"a": [7]}, "y": 1});
+    let picked = run::<PickNode>(picks.clone(), inputs).await.unwrap();
     assert_eq!(Value::from(picked), value!({"x": 7, "y": 1}));
-    let error = run::<Pick>(picks, value!({"z": {"a": 1}})).await.unwrap_err();
+    let error = run::<PickNode>(picks, value!({"z": {"a": 1}})).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Missing, "connection.path"));
-    assert!(error.message().contains("no `b` on the way"), "{error}");
+    assert!(error.message().contains("no `b` in path"), "{error}");
 }
 
-fn told(code: &str) -> Value {
+fn error_value(code: &str) -> Value {
     value!({"kind": "timeout", "code": code, "message": "it took too long", "node": "saga/x/action"})
 }
 
-/// The account of a saga whose step `pay` failed, after what became of `undone`: its name and the given inputs.
-async fn account(undone: &[(&str, Value)]) -> Value {
-    account_of("test.slow", undone).await
+/// Returns the unwind report of a saga whose step `pay` failed. `undone` lists the earlier steps and their unwind
+/// inputs.
+async fn unwind_report(undone: &[(&str, Value)]) -> Value {
+    unwind_report_with_code("test.slow", undone).await
 }
 
-/// As [`account`], where `pay` failed with `code`.
-async fn account_of(code: &str, undone: &[(&str, Value)]) -> Value {
-    let opened = run::<Unwind>(value!({"step": "pay"}), value!({ERROR: (told(code))})).await.unwrap();
-    let mut account = opened.get("account").cloned().unwrap();
-    for (step, became) in undone {
-        let mut given = became.clone().into_map().unwrap();
-        given.insert(LATER, account);
-        account =
-            run::<Unwind>(value!({"step": (*step)}), given.into()).await.unwrap().remove("account").unwrap();
+/// Like [`unwind_report`], but `pay` fails with `code`.
+async fn unwind_report_with_code(code: &str, undone: &[(&str, Value)]) -> Value {
+    let initial =
+        run::<UnwindNode>(value!({"step": "pay"}), value!({ERROR: (error_value(code))})).await.unwrap();
+    let mut report = initial.get("account").cloned().unwrap();
+    for (step, result) in undone {
+        let mut inputs = result.clone().into_map().unwrap();
+        inputs.insert(LATER, report);
+        report = run::<UnwindNode>(value!({"step": (*step)}), inputs.into())
+            .await
+            .unwrap()
+            .remove("account")
+            .unwrap();
     }
-    account
+    report
 }
 
-async fn end(on_failure: &str, account: Value) -> Result<Map> {
-    run::<Outcome>(
+async fn run_outcome(on_failure: &str, report: Value) -> Result<Map> {
+    run::<OutcomeNode>(
         value!({"steps": ["car", "pay"], "on_failure": on_failure}),
-        value!({":account": account, "car": {}}),
+        value!({":account": report, "car": {}}),
     )
     .await
 }
 
 #[tokio::test]
-async fn a_saga_that_was_taken_back_fails_or_says_so() {
+async fn compensated_saga_fails_or_branches() {
     // The action of `bus` was skipped, or it has no compensation.
     let undone = [("hotel", value!({"done": {}})), ("bus", value!({})), ("car", value!({"done": {"x": 1}}))];
-    let account = account(&undone).await;
-    let outputs = end("branch", account.clone()).await.unwrap();
+    let report = unwind_report(&undone).await;
+    let outputs = run_outcome("branch", report.clone()).await.unwrap();
     let expected =
-        value!({"failed_step": "pay", "error": (told("test.slow")), "compensated": ["hotel", "car"]});
+        value!({"failed_step": "pay", "error": (error_value("test.slow")), "compensated": ["hotel", "car"]});
     assert_eq!(Value::from(outputs), value!({"compensated": expected}));
-    let error = end("fail", account).await.unwrap_err();
+    let error = run_outcome("fail", report).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Timeout, "saga.failed"));
     assert_eq!(error.message(), "step `pay` failed: it took too long [test.slow]; compensated: hotel, car");
 }
 
 #[tokio::test]
-async fn a_saga_that_could_not_be_taken_back_fails_and_names_both() {
-    let undone = [("hotel", value!({"undo_error": (told("test.gone"))})), ("car", value!({"done": {}}))];
+async fn failed_compensation_reports_both_errors() {
+    let undone =
+        [("hotel", value!({"undo_error": (error_value("test.gone"))})), ("car", value!({"done": {}}))];
     for on_failure in ["branch", "fail"] {
-        let error = end(on_failure, account(&undone).await).await.unwrap_err();
+        let error = run_outcome(on_failure, unwind_report(&undone).await).await.unwrap_err();
         assert_eq!((error.kind(), error.code()), (ErrorKind::Node, "saga.compensation_failed"));
         assert_eq!(
             error.message(),
             "step `pay` failed: it took too long [test.slow]; compensated: car; not compensated: hotel (it took too long [test.gone])"
         );
-        assert_eq!(error.hint(), Some("take back by hand what was done by: hotel"));
+        assert_eq!(error.hint(), Some("manually undo the effects of: hotel"));
         assert_eq!(error.retry(), kailash_core::Retry::Never);
     }
 }
@@ -259,7 +265,7 @@ async fn a_saga_that_could_not_be_taken_back_fails_and_names_both() {
 async fn a_compensation_that_was_skipped_although_its_action_ran_counts_as_failed() {
     let undone = [("hotel", value!({"done": null})), ("car", value!({"done": {}}))];
     for on_failure in ["branch", "fail"] {
-        let error = end(on_failure, account(&undone).await).await.unwrap_err();
+        let error = run_outcome(on_failure, unwind_report(&undone).await).await.unwrap_err();
         assert_eq!(error.code(), "saga.compensation_failed");
         assert!(
             error.message().contains("compensated: car; not compensated: hotel (it was skipped"),
@@ -270,11 +276,12 @@ async fn a_compensation_that_was_skipped_although_its_action_ran_counts_as_faile
 }
 
 #[tokio::test]
-async fn a_saga_whose_failed_step_may_have_acted_is_in_doubt_and_not_taken_back() {
+async fn step_in_doubt_is_not_compensated() {
     let undone = [("car", value!({"done": {}}))];
     for on_failure in ["branch", "fail"] {
         for code in ["node.in_doubt", "http.in_doubt", "saga.in_doubt", "saga.compensation_failed"] {
-            let error = end(on_failure, account_of(code, &undone).await).await.unwrap_err();
+            let error =
+                run_outcome(on_failure, unwind_report_with_code(code, &undone).await).await.unwrap_err();
             assert_eq!(
                 (error.code(), error.retry()),
                 ("saga.in_doubt", kailash_core::Retry::Never),
@@ -285,22 +292,26 @@ async fn a_saga_whose_failed_step_may_have_acted_is_in_doubt_and_not_taken_back(
             );
             assert!(error.message().ends_with("compensated: car"), "{error}");
         }
-        let undone = [("car", value!({"undo_error": (told("test.gone"))}))];
-        let error = end(on_failure, account_of("node.in_doubt", &undone).await).await.unwrap_err();
+        let undone = [("car", value!({"undo_error": (error_value("test.gone"))}))];
+        let error = run_outcome(on_failure, unwind_report_with_code("node.in_doubt", &undone).await)
+            .await
+            .unwrap_err();
         assert_eq!(error.code(), "saga.compensation_failed");
         assert_eq!(
             error.hint(),
-            Some("take back by hand what was done by: car; look whether `pay` acted"),
-            "both are told"
+            Some("manually undo the effects of: car; check whether `pay` took effect"),
+            "both are reported"
         );
     }
 }
 
 #[tokio::test]
-async fn a_completed_saga_gives_the_results_of_all_steps() {
-    let outputs =
-        run::<Outcome>(value!({"steps": ["car", "pay"], "on_failure": "fail"}), value!({"pay": {"x": 1}}))
-            .await
-            .unwrap();
+async fn completed_saga_outputs_the_results_of_all_steps() {
+    let outputs = run::<OutcomeNode>(
+        value!({"steps": ["car", "pay"], "on_failure": "fail"}),
+        value!({"pay": {"x": 1}}),
+    )
+    .await
+    .unwrap();
     assert_eq!(Value::from(outputs), value!({"completed": {"car": null, "pay": {"x": 1}}}));
 }

@@ -1,4 +1,4 @@
-//! Keeps the account of a saga that is taken back: why, what was compensated and what could not be.
+//! The internal node that records a saga rollback: the cause and the result of each compensation.
 
 use kailash_core::{
     ErrorKind, Kind, Map, Result, Text, Value, from_value,
@@ -12,52 +12,52 @@ pub(super) const ERROR: &str = "error";
 pub(super) const LATER: &str = "later";
 pub(super) const DONE: &str = "done";
 pub(super) const UNDO_ERROR: &str = "undo_error";
-pub(super) const ACCOUNT: &str = "account";
+pub(super) const REPORT: &str = "account";
 
-/// The account of a saga that is taken back.
+/// The report of a saga rollback.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Account {
+pub(super) struct UnwindReport {
     /// The step whose action failed.
     pub(super) failed_step: Text,
     /// Its error: kind, code, message and node.
     pub(super) error: Map,
-    /// The steps that were compensated, in the order in which they were.
+    /// The compensated steps, in compensation order.
     pub(super) compensated: Vec<Text>,
     /// The steps whose compensation failed or was skipped, each with its error.
-    pub(super) failed_compensations: Vec<Failed>,
+    pub(super) failed_compensations: Vec<FailedCompensation>,
 }
 
 /// A compensation that failed or was skipped.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Failed {
+pub(super) struct FailedCompensation {
     /// The step.
     pub(super) step: Text,
-    /// Why.
+    /// The error of the compensation.
     pub(super) error: Map,
 }
 
-/// Opens the account where the action of a step failed, or adds to it what became of the step's compensation.
+/// Creates the report if the step's action failed, or adds the result of the step's compensation to it.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Unwind {
+pub(super) struct UnwindNode {
     /// The step.
     step: String,
 }
 
-impl NodeType for Unwind {
+impl NodeType for UnwindNode {
     fn spec() -> Spec {
-        Spec::new("saga:unwind", "logic", "Keeps the account of a saga that is taken back.")
+        Spec::new("saga:unwind", "logic", "Records the results of the compensations of a saga.")
             .inputs([
                 Input::optional(ERROR, Kind::Map, "The error of the step's action."),
-                Input::optional(LATER, Kind::Map, "The account so far, where a later step failed."),
+                Input::optional(LATER, Kind::Map, "The report so far, if a later step failed."),
                 Input::optional(
                     DONE,
                     Kind::Any,
-                    "What the step's compensation gave; null if it was skipped although the action ran.",
+                    "The outputs of the step's compensation; null if it was skipped although the action ran.",
                 ),
                 Input::optional(UNDO_ERROR, Kind::Map, "The error of the step's compensation."),
             ])
-            .outputs([Output::new(ACCOUNT, Kind::Map, "The account.")])
+            .outputs([Output::new(REPORT, Kind::Map, "The updated report.")])
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
@@ -66,36 +66,41 @@ impl NodeType for Unwind {
             if inputs.get(0).is_some() {
                 let (compensated, failed_compensations) = (Vec::new(), Vec::new());
                 let error = inputs.map(0)?;
-                let opened = Account { failed_step: step.clone(), error, compensated, failed_compensations };
-                return Ok(Outputs::one(to_value(&opened)?).into());
+                let initial =
+                    UnwindReport { failed_step: step.clone(), error, compensated, failed_compensations };
+                return Ok(Outputs::one(to_value(&initial)?).into());
             }
-            let mut account: Account = from_value(&inputs.value(1)?)?;
+            let mut report: UnwindReport = from_value(&inputs.value(1)?)?;
             match inputs.get(2) {
                 Some(Value::Null) => {
-                    account.failed_compensations.push(Failed { step: step.clone(), error: skipped() });
+                    report
+                        .failed_compensations
+                        .push(FailedCompensation { step: step.clone(), error: skipped_error() });
                 }
-                Some(_) => account.compensated.push(step.clone()),
+                Some(_) => report.compensated.push(step.clone()),
                 None => {}
             }
             if inputs.get(3).is_some() {
-                account.failed_compensations.push(Failed { step: step.clone(), error: inputs.map(3)? });
+                report
+                    .failed_compensations
+                    .push(FailedCompensation { step: step.clone(), error: inputs.map(3)? });
             }
-            Ok(Outputs::one(to_value(&account)?).into())
+            Ok(Outputs::one(to_value(&report)?).into())
         }))
     }
 }
 
-/// The error of a compensation that did not run although its action did.
-fn skipped() -> Map {
-    let told = [
+/// Returns the error of a compensation that was skipped although its action ran.
+fn skipped_error() -> Map {
+    let fields = [
         ("kind", ErrorKind::Missing.as_str()),
         ("code", "saga.compensation_skipped"),
-        ("message", "it was skipped, because what it gets has no value"),
+        ("message", "it was skipped because its inputs have no value"),
     ];
-    told.into_iter().map(|(name, text)| (Text::from(name), Value::from(text))).collect()
+    fields.into_iter().map(|(name, text)| (Text::from(name), Value::from(text))).collect()
 }
 
-/// A field of an error that is told as a value.
+/// Returns a string field of an error that is represented as a map.
 pub(super) fn field<'e>(error: &'e Map, name: &str) -> &'e str {
     error.get(name).and_then(Value::as_str).unwrap_or_default()
 }

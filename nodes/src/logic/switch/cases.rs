@@ -4,22 +4,22 @@ use kailash_core::Value;
 
 /// The cases with the names of their outputs, in order.
 #[derive(Debug)]
-pub(super) struct Cases {
+pub(super) struct SwitchCases {
     pub(super) cases: Vec<Value>,
     pub(super) names: Vec<String>,
     /// Whether only the first case that matches is taken.
     pub(super) first_only: bool,
 }
 
-/// What the Kailash SDK for Python calls the output of `case`, without its prefix.
+/// Returns the output name of `case` in the Kailash SDK for Python, without the prefix.
 pub(super) fn sdk_name(case: &Value) -> String {
-    printed(case).replace([' ', '-', '.', ':', '/'], "_")
+    python_str(case).replace([' ', '-', '.', ':', '/'], "_")
 }
 
-/// The output of `case`: the prefix, then the case as Python prints it with `_` for blanks and hyphens, and only letters
-/// and digits else.
+/// Returns the output name of `case`: the prefix, then the case as Python prints it. Spaces and hyphens become `_`, and
+/// other symbols are removed.
 pub(super) fn output_name(prefix: &str, case: &Value) -> String {
-    let printed = printed(case);
+    let printed = python_str(case);
     let clean = printed.chars().filter_map(|c| match c {
         ' ' | '-' => Some('_'),
         c if c.is_alphanumeric() || c == '_' => Some(c),
@@ -28,8 +28,8 @@ pub(super) fn output_name(prefix: &str, case: &Value) -> String {
     prefix.chars().chain(clean).collect()
 }
 
-/// `case` as Python prints it.
-fn printed(case: &Value) -> String {
+/// Formats `case` as Python prints it.
+fn python_str(case: &Value) -> String {
     match case {
         Value::Null => "None".to_owned(),
         Value::Bool(true) => "True".to_owned(),
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_output_is_called_as_python_prints_its_case() {
+    fn output_name_follows_python_formatting() {
         let names =
             [value!("a"), value!(1), value!(true), value!(null), value!("New York"), value!(-2), value!(1.5)];
         let names: Vec<String> = names.iter().map(|case| output_name("case_", case)).collect();

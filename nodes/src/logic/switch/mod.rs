@@ -1,19 +1,18 @@
-//! Leads a value to one of several outputs.
+//! The `Switch` node: routes a value to one of several outputs.
 //!
 //! ```text
 //!                          ┌─ true_output           ┌─ case_a
 //! input_data ─> condition ─┤           or, by cases ┼─ case_b
 //!                          └─ false_output          └─ default
 //! ```
-//! A branch that is not taken is an output without a value: what hangs only on it is not run.
+//! The output of a branch that is not taken has no value, so nodes that depend only on it are skipped.
 
 mod cases;
-mod decide;
+mod routing;
 
 use std::sync::Arc;
 
-use cases::Cases;
-use decide::{Checked, Decision};
+use cases::SwitchCases;
 use kailash_core::{
     Error, Kind, Result, Value,
     comparison::Comparison,
@@ -21,6 +20,7 @@ use kailash_core::{
     import::SdkNode,
     node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
 };
+use routing::{ConditionSubject, SwitchRouter};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -31,39 +31,38 @@ const FIELD: usize = 1;
 const OPERATOR: usize = 2;
 const VALUE: usize = 3;
 
-/// Leads a value to `true_output` or `false_output`, or with `cases` to the output of the case that matches.
+/// Routes a value to `true_output` or `false_output`, or with `cases` to the output of the matching case.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Switch {
-    /// The cases, each with an output of its own: `case_` and the case as Python prints it, with `_` for blanks and
-    /// hyphens and without other signs. What matches none goes to the output `default`.
+    /// The cases. Each has an output named `case_` plus the case as Python prints it, with `_` for spaces and hyphens
+    /// and without other symbols. A value that matches no case goes to the output `default`.
     #[serde(default)]
     #[schemars(with = "Option<Vec<serde_json::Value>>")]
     cases: Option<Vec<Value>>,
-    /// What the names of the outputs of cases begin with.
+    /// The prefix of the case output names.
     #[serde(default = "case_prefix")]
     case_prefix: String,
-    /// The names of the outputs of cases behind `case_prefix`, in order, in place of those made of the cases.
+    /// Explicit names for the case outputs, in order. Each is appended to `case_prefix` instead of the derived name.
     #[serde(default)]
     case_names: Option<Vec<String>>,
-    /// The name of the output for what matches no case.
+    /// The name of the output for values that match no case.
     #[serde(default = "default_field")]
     default_field: String,
-    /// Whether there is an output `condition_result`: whether the condition holds, or the case that matched last.
-    #[serde(default = "yes")]
+    /// Whether to add the output `condition_result`: the result of the condition, or the last matching case.
+    #[serde(default = "default_true")]
     pass_condition_result: bool,
     /// Whether only the first case that matches is taken.
-    #[serde(default = "yes")]
+    #[serde(default = "default_true")]
     break_after_first_match: bool,
-    /// A condition in place of `condition_field`, `operator` and `value`: an expression that sees `input_data`, and its
-    /// entries by name if it is a map. With `cases` it gives the value to compare.
+    /// An expression to use instead of `condition_field`, `operator` and `value`. It can use `input_data` and, if that
+    /// is a map, its entries by name. With `cases`, it computes the value to compare.
     #[serde(default)]
     expression: Option<String>,
-    /// How values compare: `number`, where text that holds a number counts as one, or `text`, where text only compares with
-    /// text.
+    /// The comparison mode: `number` treats numeric strings as numbers, `text` compares strings only with strings.
     #[serde(default)]
     compare: Comparison,
-    /// Whether it is no error if no item of a list has `condition_field`.
+    /// Whether to accept a list in which no item has `condition_field`.
     #[serde(default)]
     optional: bool,
     #[serde(skip)]
@@ -78,7 +77,7 @@ fn default_field() -> String {
     "default".into()
 }
 
-fn yes() -> bool {
+fn default_true() -> bool {
     true
 }
 
@@ -87,13 +86,13 @@ fn output(name: &str, doc: &str) -> Output {
 }
 
 fn result_output() -> Output {
-    output("condition_result", "whether the condition holds; with cases, the case that matched last, or null")
+    output("condition_result", "The result of the condition; with cases, the last matching case, or null.")
 }
 
 impl Switch {
-    fn cases(&self) -> Option<Cases> {
+    fn cases(&self) -> Option<SwitchCases> {
         let cases = self.cases.clone()?;
-        Some(Cases {
+        Some(SwitchCases {
             names: match &self.case_names {
                 Some(names) => names.iter().map(|name| format!("{}{name}", self.case_prefix)).collect(),
                 None => cases.iter().map(|case| cases::output_name(&self.case_prefix, case)).collect(),
@@ -106,13 +105,13 @@ impl Switch {
     fn ports(&self) -> Result<Vec<Output>> {
         let mut outputs: Vec<Output> = match self.cases() {
             None => vec![
-                output("true_output", "the input, if the condition holds"),
-                output("false_output", "the input, if the condition does not hold"),
+                output("true_output", "The input, if the condition is true."),
+                output("false_output", "The input, if the condition is false."),
             ],
             Some(cases) => {
-                let doc = "the input, if it matches this case";
+                let doc = "The input, if it matches this case.";
                 let matched = cases.names.iter().map(|name| output(name, doc));
-                matched.chain([output(&self.default_field, "the input, if it matches no case")]).collect()
+                matched.chain([output(&self.default_field, "The input, if it matches no case.")]).collect()
             }
         };
         if self.pass_condition_result {
@@ -120,7 +119,7 @@ impl Switch {
         }
         for (index, output) in outputs.iter().enumerate() {
             if outputs[..index].iter().any(|other| other.name == output.name) {
-                let message = format!("two outputs would be called `{}`", output.name);
+                let message = format!("duplicate output name `{}`", output.name);
                 return Err(Error::invalid("switch.outputs", message)
                     .at("cases")
                     .with_hint("cases must differ in letters or digits, and from `default_field`"));
@@ -132,10 +131,10 @@ impl Switch {
 
 impl NodeType for Switch {
     fn spec() -> Spec {
-        Spec::new("Switch", "logic", "Leads a value to one of several outputs, by a condition or by cases.")
+        Spec::new("Switch", "logic", "Routes a value to one of several outputs, by a condition or by cases.")
             .aliases(&["AsyncSwitch"])
             .inputs([
-                Input::required("input_data", Kind::Any, "The value to lead on; a list with condition_field, item by item.")
+                Input::required("input_data", Kind::Any, "The value to route. With `condition_field`, a list is routed item by item.")
                     .streaming(),
                 Input::optional(
                     "condition_field",
@@ -146,13 +145,13 @@ impl NodeType for Switch {
                     "operator",
                     Kind::Text,
                     "==",
-                    "how to compare: == != > < >= <= contains in not_in starts_with ends_with is_null not_null",
+                    "The comparison operator: == != > < >= <= contains in not_in starts_with ends_with is_null not_null",
                 ),
-                Input::optional("value", Kind::Any, "What to compare with, where there are no cases."),
+                Input::optional("value", Kind::Any, "The value to compare with, if there are no cases."),
             ])
             .outputs([
-                output("true_output", "the input, if the condition holds; absent where there are cases"),
-                output("false_output", "the input, if the condition does not hold; absent where there are cases"),
+                output("true_output", "The input, if the condition is true; absent with cases."),
+                output("false_output", "The input, if the condition is false; absent with cases."),
                 result_output(),
             ])
     }
@@ -179,7 +178,7 @@ impl NodeType for Switch {
             if setup.config.get("condition_field").is_some_and(|field| !field.is_null()) {
                 return Err(Error::invalid(
                     "switch.condition",
-                    "`expression` and `condition_field` exclude each other",
+                    "`expression` and `condition_field` are mutually exclusive",
                 ));
             }
             self.compiled = Some(Arc::new(Expr::compile(source).map_err(|error| error.at("expression"))?));
@@ -206,15 +205,15 @@ impl NodeType for Switch {
                 None => Operator::default(),
             };
             let field = Field::from_input(&inputs, FIELD);
-            let checked = match (&expression, field) {
-                (Some(expression), _) => Checked::Expression(Arc::clone(expression)),
-                (None, Some(field)) => Checked::Field(field),
-                (None, None) => Checked::Whole,
+            let subject = match (&expression, field) {
+                (Some(expression), _) => ConditionSubject::Expression(Arc::clone(expression)),
+                (None, Some(field)) => ConditionSubject::Field(field),
+                (None, None) => ConditionSubject::Whole,
             };
-            let against = inputs.take(VALUE).unwrap_or_default();
-            let decision = Decision { checked, operator, compare, optional };
+            let operand = inputs.take(VALUE).unwrap_or_default();
+            let decision = SwitchRouter { subject, operator, compare, optional };
             let input = inputs.value(INPUT)?;
-            let (branches, result) = decision.branches(input, cases.as_ref(), &against, cx)?;
+            let (branches, result) = decision.branches(input, cases.as_ref(), &operand, cx)?;
             let result = passes_result.then_some(Some(result));
             Ok(branches.into_iter().chain(result).collect::<Outputs>().into())
         });

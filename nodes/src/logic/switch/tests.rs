@@ -1,4 +1,4 @@
-//! What a switch does with values and lists.
+//! Tests of the `Switch` node.
 
 use kailash_core::{Map, Registry, Services, testing::NodeTest, value};
 
@@ -19,7 +19,7 @@ async fn a_condition_takes_one_of_two_branches() {
 }
 
 #[tokio::test]
-async fn a_case_that_matches_has_an_output_of_its_own() {
+async fn matching_case_selects_its_output() {
     let config = value!({"condition_field": "kind", "cases": ["a", "b"]});
     let outputs = run(config.clone(), value!({"kind": "b"})).await.unwrap();
     assert_eq!(outputs, value!({"case_b": {"kind": "b"}, "condition_result": "b"}));
@@ -28,7 +28,7 @@ async fn a_case_that_matches_has_an_output_of_its_own() {
 }
 
 #[tokio::test]
-async fn every_matching_case_is_taken_if_asked_for() {
+async fn all_matching_cases_are_taken_without_break() {
     let config = value!({"operator": ">=", "cases": [1, 10], "break_after_first_match": false});
     let outputs = run(config, value!(20)).await.unwrap();
     assert_eq!(outputs, value!({"case_1": 20, "case_10": 20, "condition_result": 10}));
@@ -44,7 +44,7 @@ async fn a_run_may_replace_value_and_operator() {
 }
 
 #[tokio::test]
-async fn a_dot_path_leads_into_maps_and_a_missing_field_is_null() {
+async fn dot_path_resolves_in_maps_and_a_missing_field_is_null() {
     let config = value!({"condition_field": "user.age", "operator": ">", "value": 17});
     let outputs = run(config, value!({"user": {"age": 20}})).await.unwrap();
     assert_eq!(outputs.get("condition_result"), Some(&value!(true)));
@@ -54,7 +54,7 @@ async fn a_dot_path_leads_into_maps_and_a_missing_field_is_null() {
 }
 
 #[tokio::test]
-async fn a_list_is_sorted_into_branches_item_by_item() {
+async fn list_is_routed_item_by_item() {
     let rows = value!([{"k": "a", "n": 1}, {"k": "z", "n": 2}, {"k": "a", "n": 3}]);
     let outputs = run(value!({"condition_field": "k", "cases": ["a", "b"]}), rows.clone()).await.unwrap();
     let expected = value!({
@@ -76,7 +76,7 @@ async fn an_empty_list_takes_the_last_branch() {
 }
 
 #[tokio::test]
-async fn an_expression_decides_in_place_of_a_field() {
+async fn expression_replaces_the_condition_field() {
     let config = value!({"expression": "score > 50 and input_data.name != ''"});
     let outputs = run(config, value!({"score": 60, "name": "a"})).await.unwrap();
     assert_eq!(outputs.get("condition_result"), Some(&value!(true)));
@@ -85,7 +85,7 @@ async fn an_expression_decides_in_place_of_a_field() {
 }
 
 #[tokio::test]
-async fn the_result_can_be_left_out() {
+async fn condition_result_can_be_disabled() {
     let config = value!({"value": 1, "pass_condition_result": false});
     assert_eq!(run(config, value!(1)).await.unwrap(), value!({"true_output": 1}));
 }
@@ -104,7 +104,7 @@ fn issue(config: Value) -> String {
 }
 
 #[test]
-fn what_cannot_work_is_found_before_any_run() {
+fn invalid_config_is_reported_at_validation() {
     assert_eq!(issue(value!({"operator": "=>"})), "compare.operator");
     assert_eq!(issue(value!({"expression": "a <"})), "expression.syntax");
     assert_eq!(issue(value!({"expression": "a", "condition_field": "b"})), "switch.condition");

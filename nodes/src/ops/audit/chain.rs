@@ -1,49 +1,50 @@
-//! The chain of an audit log: each line carries the hash of the one before and its own, so that a line that was changed,
-//! removed or put in shows.
+//! The hash chain of an audit log. Each line contains the previous hash and its own, which reveals changed, removed or
+//! inserted lines.
 //!
 //! ```text
 //! {"seq":1,"prev":"000..", ..., "hash": BLAKE3 of this line without `hash`}
 //! {"seq":2,"prev": the hash of line 1, ..., "hash": ..}
 //! ```
-//! What was cut off at the end does not show by itself, nor does a last line whose own hash was made anew: keep the hash
-//! that the node gives, and verify against it. A log that goes on behind the line with that hash is whole; one without
-//! such a line was cut off or rewritten.
+//! The chain alone does not reveal truncation, or a last line whose hash was recomputed. To detect those, store the
+//! hash that the node outputs and verify against it. A log that contains the line with that hash is intact, even if
+//! more lines follow. A log without it was truncated or rewritten.
 //!
-//! Lines of older releases have no hash of their own: theirs is that of the whole line. None follows one that has it.
+//! Lines from older releases contain no hash of themselves; their hash is that of the whole line. Such a line never
+//! follows one that contains its hash.
 
 use kailash_core::{Error, ErrorKind, FormatVersion, Map, Result, Retry, Text, Value};
 
-/// The format of lines. One without the key `format` is 1.0.
+/// The format version of lines. A line without the key `format` has version 1.0.
 const FORMAT: FormatVersion = FormatVersion::new(1, 0);
 
-/// What the first line has in place of a hash.
-const NOTHING: &str = "0000000000000000000000000000000000000000000000000000000000000000";
+/// The `prev` hash of the first line.
+const GENESIS_HASH: &str = "0000000000000000000000000000000000000000000000000000000000000000";
 
-/// What stands before and behind the own hash of a line, at its end.
-const SEAL: (&str, &str) = (",\"hash\":\"", "\"}");
+/// The text before and after the hash at the end of a line.
+const HASH_DELIMITERS: (&str, &str) = (",\"hash\":\"", "\"}");
 
-/// The end of a chain, which the next line is tied to.
+/// The end of a chain, which the next line links to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Tip {
+pub(super) struct ChainTip {
     /// The number of the last line, from 1; 0 if there is none.
     pub(super) seq: u64,
     /// The hash of the last line, in hex.
     pub(super) hash: Text,
-    /// Whether the last line carries it itself.
-    sealed: bool,
+    /// Whether the last line contains its own hash.
+    has_own_hash: bool,
 }
 
-impl Tip {
-    /// The end of a chain without lines.
+impl ChainTip {
+    /// Returns the tip of an empty chain.
     pub(super) fn empty() -> Self {
-        Self { seq: 0, hash: NOTHING.into(), sealed: false }
+        Self { seq: 0, hash: GENESIS_HASH.into(), has_own_hash: false }
     }
 
-    /// The next line, without its line end, of `record`.
+    /// Encodes `record` as the next line, without a line terminator.
     ///
     /// # Errors
-    /// What JSON has no form for.
-    pub(super) fn line(&self, record: &Map) -> Result<String> {
+    /// Fails if the record cannot be encoded as JSON.
+    pub(super) fn encode_line(&self, record: &Map) -> Result<String> {
         let mut line = Map::with_capacity(record.len() + 2);
         line.insert("seq", self.seq + 1);
         line.insert("prev", self.hash.clone());
@@ -51,61 +52,62 @@ impl Tip {
             line.insert(name.clone(), value.clone());
         }
         let mut line = Value::from(line).to_json()?;
-        let own = hash(line.as_bytes());
+        let own_hash = hash(line.as_bytes());
         line.truncate(line.len() - 1);
-        line.extend([SEAL.0, own.as_str(), SEAL.1]);
+        line.extend([HASH_DELIMITERS.0, own_hash.as_str(), HASH_DELIMITERS.1]);
         Ok(line)
     }
 
-    /// The end of the chain after `line`, which was made by [`Tip::line`].
-    pub(super) fn after(&self, line: &[u8]) -> Self {
-        let own = sealed(line).and_then(|(_, own)| std::str::from_utf8(own).ok());
-        let hash = own.map_or_else(|| hash(line), Text::from);
-        Self { seq: self.seq + 1, hash, sealed: own.is_some() }
+    /// Returns the tip after `line`, which [`ChainTip::encode_line`] produced.
+    pub(super) fn advance(&self, line: &[u8]) -> Self {
+        let own_hash = split_own_hash(line).and_then(|(_, own_hash)| std::str::from_utf8(own_hash).ok());
+        let hash = own_hash.map_or_else(|| hash(line), Text::from);
+        Self { seq: self.seq + 1, hash, has_own_hash: own_hash.is_some() }
     }
 
-    /// The end of the chain after a `line` that was read, and the record.
+    /// Verifies a stored `line` against this tip. Returns the new tip and the record.
     ///
     /// # Errors
-    /// Kind `Invalid`, code `audit.broken`: it is no record or not tied to the one before. Code `format.newer`.
-    pub(super) fn follow(&self, line: &[u8]) -> Result<(Self, Value)> {
+    /// Kind `Invalid`, code `audit.broken`, if the line is not a record or does not link to the previous one. Code
+    /// `format.newer`.
+    pub(super) fn verify_next(&self, line: &[u8]) -> Result<(Self, Value)> {
         let record = Value::from_json_slice(line)
-            .map_err(|error| self.broken(&format!("is no record: {}", error.message())))?;
-        if let Some(written) = record.get("format").and_then(Value::as_str).and_then(|text| text.parse().ok())
+            .map_err(|error| self.broken(&format!("is not a valid record: {}", error.message())))?;
+        if let Some(version) = record.get("format").and_then(Value::as_str).and_then(|text| text.parse().ok())
         {
-            FORMAT.check(written)?;
+            FORMAT.check(version)?;
         }
         if record.get("seq").and_then(Value::as_u64) != Some(self.seq + 1) {
-            return Err(self.broken("has another number"));
+            return Err(self.broken("has an unexpected sequence number"));
         }
         if record.get("prev").and_then(Value::as_str) != Some(self.hash.as_str()) {
-            return Err(self.broken("does not carry the hash of the line before"));
+            return Err(self.broken("does not contain the hash of the previous line"));
         }
-        match sealed(line) {
-            Some((content, own)) if hash_of(&[content, b"}"]).as_bytes() != own => {
-                Err(self.broken("is not what its own hash says"))
+        match split_own_hash(line) {
+            Some((content, own_hash)) if hash_of(&[content, b"}"]).as_bytes() != own_hash => {
+                Err(self.broken("does not match its own hash"))
             }
-            None if self.sealed || record.get("hash").is_some() => {
+            None if self.has_own_hash || record.get("hash").is_some() => {
                 Err(self.broken("does not end with its own hash"))
             }
-            _ => Ok((self.after(line), record)),
+            _ => Ok((self.advance(line), record)),
         }
     }
 
-    fn broken(&self, what: &str) -> Error {
+    fn broken(&self, reason: &str) -> Error {
         let number = self.seq + 1;
-        Error::new(ErrorKind::Invalid, "audit.broken", format!("line {number} {what}"))
+        Error::new(ErrorKind::Invalid, "audit.broken", format!("line {number} {reason}"))
             .with_retry(Retry::Never)
             .with_hint("the log was changed, or something else wrote to the file")
     }
 }
 
-/// What stands in a line before its own hash, and the hash; none if it carries none.
-fn sealed(line: &[u8]) -> Option<(&[u8], &[u8])> {
-    let line = line.strip_suffix(SEAL.1.as_bytes())?;
-    let (line, own) = line.split_at_checked(line.len().checked_sub(NOTHING.len())?)?;
-    let content = line.strip_suffix(SEAL.0.as_bytes())?;
-    own.iter().all(u8::is_ascii_hexdigit).then_some((content, own))
+/// Splits a line into its content and its own hash. Returns `None` if it contains no hash.
+fn split_own_hash(line: &[u8]) -> Option<(&[u8], &[u8])> {
+    let line = line.strip_suffix(HASH_DELIMITERS.1.as_bytes())?;
+    let (line, own_hash) = line.split_at_checked(line.len().checked_sub(GENESIS_HASH.len())?)?;
+    let content = line.strip_suffix(HASH_DELIMITERS.0.as_bytes())?;
+    own_hash.iter().all(u8::is_ascii_hexdigit).then_some((content, own_hash))
 }
 
 fn hash(line: &[u8]) -> Text {
@@ -127,66 +129,70 @@ mod tests {
     use super::*;
 
     fn lines() -> Vec<String> {
-        let mut tip = Tip::empty();
+        let mut tip = ChainTip::empty();
         let mut lines = Vec::new();
         for action in ["a", "b", "c"] {
-            let line = tip.line(value!({"action": action}).as_map().unwrap()).unwrap();
-            tip = tip.after(line.as_bytes());
+            let line = tip.encode_line(value!({"action": action}).as_map().unwrap()).unwrap();
+            tip = tip.advance(line.as_bytes());
             lines.push(line);
         }
         lines
     }
 
-    fn verify(lines: &[String]) -> Result<Tip> {
-        lines.iter().try_fold(Tip::empty(), |tip, line| tip.follow(line.as_bytes()).map(|(tip, _)| tip))
+    fn verify(lines: &[String]) -> Result<ChainTip> {
+        lines
+            .iter()
+            .try_fold(ChainTip::empty(), |tip, line| tip.verify_next(line.as_bytes()).map(|(tip, _)| tip))
     }
 
     #[test]
-    fn a_chain_that_was_not_touched_holds() {
+    fn unmodified_chain_verifies() {
         let lines = lines();
         assert_eq!(verify(&lines).unwrap().seq, 3);
-        assert!(lines[0].contains(NOTHING));
+        assert!(lines[0].contains(GENESIS_HASH));
     }
 
     #[test]
-    fn a_line_of_a_later_major_is_refused_as_such() {
-        let line = |format: &str| Tip::empty().line(value!({"format": format}).as_map().unwrap()).unwrap();
+    fn line_of_a_newer_major_version_is_rejected() {
+        let line = |format: &str| {
+            ChainTip::empty().encode_line(value!({"format": format}).as_map().unwrap()).unwrap()
+        };
         verify(&[line("1.3")]).unwrap();
         assert_eq!(verify(&[line("2.0")]).unwrap_err().code(), "format.newer");
     }
 
     #[test]
-    fn a_line_changed_removed_moved_or_put_in_shows() {
+    fn changed_removed_moved_or_inserted_line_is_detected() {
         let good = lines();
         let changed = [good[0].replace("\"a\"", "\"x\""), good[1].clone(), good[2].clone()];
         let removed = [good[0].clone(), good[2].clone()];
         let moved = [good[1].clone(), good[0].clone(), good[2].clone()];
-        let put_in = [good[0].clone(), good[0].clone(), good[1].clone()];
+        let inserted = [good[0].clone(), good[0].clone(), good[1].clone()];
         let last = [good[0].clone(), good[1].clone(), good[2].replace("\"c\"", "\"x\"")];
         let only = [good[0].replace("\"a\"", "\"x\"")];
-        for bad in [&changed[..], &removed, &moved, &put_in, &last, &only] {
+        for bad in [&changed[..], &removed, &moved, &inserted, &last, &only] {
             assert_eq!(verify(bad).unwrap_err().code(), "audit.broken");
         }
     }
 
     /// A line as older releases wrote it.
-    fn old(line: &str) -> String {
-        let (content, _) = sealed(line.as_bytes()).unwrap();
+    fn legacy_line(line: &str) -> String {
+        let (content, _) = split_own_hash(line.as_bytes()).unwrap();
         format!("{}}}", std::str::from_utf8(content).unwrap())
     }
 
     #[test]
-    fn a_chain_of_an_older_release_goes_on_with_lines_that_carry_their_own_hash() {
-        let first = old(&lines()[0]);
-        let tip = Tip::empty().after(first.as_bytes());
-        let second = tip.line(value!({"action": "b"}).as_map().unwrap()).unwrap();
+    fn legacy_chain_continues_with_self_hashed_lines() {
+        let first = legacy_line(&lines()[0]);
+        let tip = ChainTip::empty().advance(first.as_bytes());
+        let second = tip.encode_line(value!({"action": "b"}).as_map().unwrap()).unwrap();
         assert_eq!(verify(&[first.clone(), second.clone()]).unwrap().seq, 2);
-        let tip = tip.after(second.as_bytes());
-        let third = old(&tip.line(value!({"action": "c"}).as_map().unwrap()).unwrap());
+        let tip = tip.advance(second.as_bytes());
+        let third = legacy_line(&tip.encode_line(value!({"action": "c"}).as_map().unwrap()).unwrap());
         assert_eq!(
             verify(&[first, second, third]).unwrap_err().code(),
             "audit.broken",
-            "its hash was taken off"
+            "its hash was stripped"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! The file of an audit log: opened once, its last line repaired, appended to and synced. Blocks.
+//! An audit log file: opening, repair of a torn last line, appending and syncing. All operations block.
 
 use std::{
     collections::VecDeque,
@@ -10,48 +10,48 @@ use std::{
 
 use kailash_core::{Error, ErrorKind, Map, Result, Retry, Text, Value};
 
-use super::chain::Tip;
+use super::chain::ChainTip;
 
-/// How many of the last records are remembered, to know one that comes again.
-pub(super) const REMEMBERED: usize = 10_000;
-/// The longest line.
+/// The number of recent record keys that are retained for deduplication.
+pub(super) const MAX_RECENT_KEYS: usize = 10_000;
+/// The maximum length of a line.
 pub(super) const MAX_LINE_BYTES: usize = 1 << 20;
 
-/// A file that is appended to.
-pub(super) struct LogFile {
+/// An audit log file that is open for appending.
+pub(super) struct AuditFile {
     path: PathBuf,
     file: File,
-    tip: Tip,
+    tip: ChainTip,
     bytes: u64,
-    /// Keys of the last records with their number and hash, oldest first.
-    keys: VecDeque<(Text, Tip)>,
-    /// Why nothing can be appended any more.
+    /// The keys of the most recent records with their number and hash, oldest first.
+    keys: VecDeque<(Text, ChainTip)>,
+    /// Whether a write failed, which prevents further appends.
     failed: bool,
 }
 
-/// What a check of a whole chain found.
+/// The result of verifying a whole chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Verified {
+pub(super) struct VerifyResult {
     /// The end of the chain.
-    pub(super) tip: Tip,
-    /// Whether the chain goes through the line whose hash was expected, or none was.
+    pub(super) tip: ChainTip,
+    /// Whether the chain contains the expected hash, or no hash was expected.
     pub(super) has_expected: bool,
 }
 
-/// What became of a record.
+/// The result of an append.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Appended {
-    pub(super) tip: Tip,
-    /// Whether it was there already.
+pub(super) struct AppendResult {
+    pub(super) tip: ChainTip,
+    /// Whether the record already existed.
     pub(super) repeated: bool,
 }
 
-impl LogFile {
-    /// Opens or makes the file at `path`, checks its chain and cuts off a last line that was not finished.
+impl AuditFile {
+    /// Opens or creates the file at `path`, verifies its chain and truncates an incomplete last line.
     ///
     /// # Errors
-    /// Kind `Invalid`, code `audit.broken`; kind `Conflict`, code `audit.locked`, if another process has it; a file that
-    /// cannot be read or written.
+    /// Kind `Invalid`, code `audit.broken`; kind `Conflict`, code `audit.locked`, if another process holds the lock; an
+    /// I/O error.
     pub(super) fn open(path: &Path) -> Result<Self> {
         let fail = |error| Error::io(path, error);
         let mut options = OpenOptions::new();
@@ -62,9 +62,9 @@ impl LogFile {
             return Err(match error {
                 std::fs::TryLockError::Error(error) => fail(error),
                 std::fs::TryLockError::WouldBlock => {
-                    let message = format!("{} is written to by another process", path.display());
+                    let message = format!("{} is locked by another process", path.display());
                     Error::new(ErrorKind::Conflict, "audit.locked", message)
-                        .with_hint("give each process a log of its own")
+                        .with_hint("use a separate log for each process")
                 }
             });
         }
@@ -72,69 +72,72 @@ impl LogFile {
             sync_folder(path)?;
         }
         let mut keys = VecDeque::new();
-        let read = read(&mut file, path, |tip, record| {
+        let scan = scan_chain(&mut file, path, |tip, record| {
             if let Some(key) = record.get("key").and_then(Value::as_str) {
-                remember(&mut keys, key.into(), tip.clone());
+                record_key(&mut keys, key.into(), tip.clone());
             }
         })?;
-        if read.torn {
-            tracing::warn!(path = %path.display(), "the last line of an audit log was not finished and is cut off");
-            file.set_len(read.bytes).map_err(fail)?;
+        if scan.torn {
+            tracing::warn!(path = %path.display(), "truncating the incomplete last line of an audit log");
+            file.set_len(scan.bytes).map_err(fail)?;
             file.sync_all().map_err(fail)?;
         }
-        Ok(Self { path: path.to_owned(), file, tip: read.tip, bytes: read.bytes, keys, failed: false })
+        Ok(Self { path: path.to_owned(), file, tip: scan.tip, bytes: scan.bytes, keys, failed: false })
     }
 
-    /// Appends `record`, which carries `key`, unless one of the last records carries it; syncs.
+    /// Appends `record` and syncs, unless a recent record has the same `key`.
     ///
     /// # Errors
-    /// Kind `Limit`, code `audit.too_large`; what writing can fail with.
-    pub(super) fn append(&mut self, record: &Map, key: &Text) -> Result<Appended> {
-        if let Some((_, tip)) = self.keys.iter().rev().find(|(known, _)| known == key) {
-            return Ok(Appended { tip: tip.clone(), repeated: true });
+    /// Kind `Limit`, code `audit.too_large`; an I/O error.
+    pub(super) fn append(&mut self, record: &Map, key: &Text) -> Result<AppendResult> {
+        if let Some((_, tip)) = self.keys.iter().rev().find(|(recent, _)| recent == key) {
+            return Ok(AppendResult { tip: tip.clone(), repeated: true });
         }
         if self.failed {
-            let message = format!("{} could not be written to before", self.path.display());
+            let message = format!("an earlier write to {} failed", self.path.display());
             return Err(Error::new(ErrorKind::Unavailable, "audit.failed", message));
         }
-        let mut line = self.tip.line(record)?.into_bytes();
+        let mut line = self.tip.encode_line(record)?.into_bytes();
         if line.len() > MAX_LINE_BYTES {
-            let message = format!("the record takes {} bytes, more than {MAX_LINE_BYTES}", line.len());
+            let message =
+                format!("the record has {} bytes, more than the limit of {MAX_LINE_BYTES}", line.len());
             return Err(Error::new(ErrorKind::Limit, "audit.too_large", message)
                 .with_retry(Retry::Never)
                 .with_hint("shorten `details`"));
         }
-        let tip = self.tip.after(&line);
+        let tip = self.tip.advance(&line);
         line.push(b'\n');
         if let Err(error) = self.file.write_all(&line).and_then(|()| self.file.sync_data()) {
-            // After a failed sync nobody knows what is on the disk; opening the file again finds out.
+            // After a failed sync the content on disk is unknown until the file is reopened.
             self.failed = true;
             if let Err(error) = self.file.set_len(self.bytes) {
-                tracing::warn!(path = %self.path.display(), %error, "an audit log cannot be cut back");
+                tracing::warn!(path = %self.path.display(), %error, "cannot truncate an audit log");
             }
             return Err(Error::io(&self.path, error));
         }
         self.bytes += line.len() as u64;
         self.tip = tip.clone();
-        remember(&mut self.keys, key.clone(), tip.clone());
-        Ok(Appended { tip, repeated: false })
+        record_key(&mut self.keys, key.clone(), tip.clone());
+        Ok(AppendResult { tip, repeated: false })
     }
 
-    /// Whether it can be appended to as it is: nothing failed, and the file at its path is this one, as long as it was
-    /// left. Otherwise it must be opened again.
+    /// Returns whether no write has failed and the path still refers to this file, at the expected length. Otherwise
+    /// the file must be reopened.
     pub(super) fn is_current(&self) -> bool {
-        let there = std::fs::metadata(&self.path);
+        let on_disk = std::fs::metadata(&self.path);
         !self.failed
-            && there.and_then(|there| Ok((there, self.file.metadata()?))).is_ok_and(|(there, this)| {
-                (there.dev(), there.ino(), there.len()) == (this.dev(), this.ino(), self.bytes)
-            })
+            && on_disk.and_then(|on_disk| Ok((on_disk, self.file.metadata()?))).is_ok_and(
+                |(on_disk, opened)| {
+                    (on_disk.dev(), on_disk.ino(), on_disk.len()) == (opened.dev(), opened.ino(), self.bytes)
+                },
+            )
     }
 
-    /// Checks the chain of the whole file as it is on the disk, and looks for the line with the hash `expected`.
+    /// Verifies the whole chain on disk and searches for the line with the hash `expected`.
     ///
     /// # Errors
-    /// As [`verify`]; kind `Invalid`, code `audit.broken`, if the file ends elsewhere than what was appended.
-    pub(super) fn verify(&self, expected: Option<&Text>) -> Result<Verified> {
+    /// As [`verify`]; kind `Invalid`, code `audit.broken`, if the file does not end with the last appended record.
+    pub(super) fn verify(&self, expected: Option<&Text>) -> Result<VerifyResult> {
         let verified = verify(&self.path, expected)?;
         if verified.tip != self.tip {
             let message = format!("the log ends with line {}, not {}", verified.tip.seq, self.tip.seq);
@@ -144,60 +147,60 @@ impl LogFile {
     }
 }
 
-/// Checks the chain of the file at `path`, and looks for the line with the hash `expected`.
+/// Verifies the chain of the file at `path` and searches for the line with the hash `expected`.
 ///
 /// # Errors
 /// Kind `Invalid`, code `audit.broken`; a file that cannot be read.
-pub(super) fn verify(path: &Path, expected: Option<&Text>) -> Result<Verified> {
+pub(super) fn verify(path: &Path, expected: Option<&Text>) -> Result<VerifyResult> {
     let mut file = File::open(path).map_err(|error| Error::io(path, error))?;
-    let is_expected = |tip: &Tip| expected.is_none_or(|hash| *hash == tip.hash);
-    let mut has_expected = is_expected(&Tip::empty());
-    let read = read(&mut file, path, |tip, _| has_expected |= is_expected(tip))?;
-    if read.torn {
-        let message = format!("the last line, {}, was not finished", read.tip.seq + 1);
+    let is_expected = |tip: &ChainTip| expected.is_none_or(|hash| *hash == tip.hash);
+    let mut has_expected = is_expected(&ChainTip::empty());
+    let scan = scan_chain(&mut file, path, |tip, _| has_expected |= is_expected(tip))?;
+    if scan.torn {
+        let message = format!("the last line, {}, is incomplete", scan.tip.seq + 1);
         return Err(Error::invalid("audit.broken", message).at(path.display().to_string()));
     }
-    Ok(Verified { tip: read.tip, has_expected })
+    Ok(VerifyResult { tip: scan.tip, has_expected })
 }
 
-/// What a file holds.
-struct Followed {
-    tip: Tip,
-    /// The length of its finished lines.
+/// The result of scanning a file.
+struct ScanResult {
+    tip: ChainTip,
+    /// The total length of the complete lines.
     bytes: u64,
-    /// Whether something that is no finished line follows them.
+    /// Whether an incomplete line follows them.
     torn: bool,
 }
 
-/// Follows the chain of `file`, telling `each` record.
-fn read(file: &mut File, path: &Path, mut each: impl FnMut(&Tip, &Value)) -> Result<Followed> {
+/// Verifies the chain of `file` and calls `visit` for each record.
+fn scan_chain(file: &mut File, path: &Path, mut visit: impl FnMut(&ChainTip, &Value)) -> Result<ScanResult> {
     let fail = |error| Error::io(path, error);
     file.seek(SeekFrom::Start(0)).map_err(fail)?;
     let mut reader = BufReader::new(file);
-    let (mut tip, mut bytes, mut line) = (Tip::empty(), 0, Vec::new());
+    let (mut tip, mut bytes, mut line) = (ChainTip::empty(), 0, Vec::new());
     loop {
         line.clear();
-        let most = MAX_LINE_BYTES as u64 + 2;
-        let count = reader.by_ref().take(most).read_until(b'\n', &mut line).map_err(fail)?;
+        let max_bytes = MAX_LINE_BYTES as u64 + 2;
+        let count = reader.by_ref().take(max_bytes).read_until(b'\n', &mut line).map_err(fail)?;
         if count == 0 {
-            return Ok(Followed { tip, bytes, torn: false });
+            return Ok(ScanResult { tip, bytes, torn: false });
         }
         if line.pop_if(|last| *last == b'\n').is_none() {
             if line.len() > MAX_LINE_BYTES {
-                let message = format!("line {} is longer than any record", tip.seq + 1);
+                let message = format!("line {} exceeds the maximum record size", tip.seq + 1);
                 return Err(Error::invalid("audit.broken", message).at(path.display().to_string()));
             }
-            return Ok(Followed { tip, bytes, torn: true });
+            return Ok(ScanResult { tip, bytes, torn: true });
         }
-        let (next, record) = tip.follow(&line).map_err(|error| error.at(path.display().to_string()))?;
-        each(&next, &record);
+        let (next, record) = tip.verify_next(&line).map_err(|error| error.at(path.display().to_string()))?;
+        visit(&next, &record);
         tip = next;
         bytes += count as u64;
     }
 }
 
-fn remember(keys: &mut VecDeque<(Text, Tip)>, key: Text, tip: Tip) {
-    if keys.len() >= REMEMBERED {
+fn record_key(keys: &mut VecDeque<(Text, ChainTip)>, key: Text, tip: ChainTip) {
+    if keys.len() >= MAX_RECENT_KEYS {
         keys.pop_front();
     }
     keys.push_back((key, tip));

@@ -1,4 +1,4 @@
-//! An append-only log of who did what, in which tampering shows.
+//! A tamper-evident, append-only audit log.
 
 mod chain;
 mod file;

@@ -1,4 +1,4 @@
-//! `AuditLog`: who did what, appended to a file in which tampering shows.
+//! The `AuditLog` node: appends records to a tamper-evident file.
 
 use std::path::PathBuf;
 
@@ -12,20 +12,20 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{AuditLogs, file::Verified, redact::redact};
+use super::{AuditLogs, file::VerifyResult, redact::redact};
 use crate::operation;
 use crate::policy::FileAccess;
 
-/// Appends a record of who did what to a file, one line of JSON each, and answers when it is on the disk.
+/// Appends an audit record to a file as one line of JSON, and completes once it is on disk.
 ///
-/// Each line carries the hash of the one before and its own (BLAKE3), so that a change shows; operation `verify` looks.
-/// That lines at the end were cut off, or written anew with their hashes, shows only to who kept the `hash` of one of them
-/// elsewhere and gives it as `expected_hash`. A node that runs again after a crash does not write its record twice: it is
-/// known by its key among the last 10,000 records. One process writes to a file at a time.
+/// Each line contains the previous hash and its own (BLAKE3), so the operation `verify` can detect changes. To detect
+/// truncated or rewritten final lines, store the `hash` of one of them elsewhere and pass it as `expected_hash`. A node
+/// that runs again after a crash does not write its record twice: the last 10,000 records are deduplicated by key. Only
+/// one process can write to a file at a time.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct AuditLog {
-    /// The names of fields of `details`, at any depth and in any case, whose values are not written.
+    /// The fields of `details` whose values are redacted. Names match at any depth and ignore case.
     redact: Vec<String>,
 }
 
@@ -39,12 +39,12 @@ const DETAILS: usize = 6;
 const EXPECTED: usize = 7;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Operation {
+enum AuditOperation {
     Append,
     Verify,
 }
 
-impl Operation {
+impl AuditOperation {
     fn parse(name: &str) -> Result<Self> {
         match name {
             "append" | "log" => Ok(Self::Append),
@@ -60,51 +60,51 @@ impl NodeType for AuditLog {
         let spec = Spec::new(
             "AuditLog",
             "operations",
-            "Appends who did what to a log in which tampering shows.",
+            "Appends a record to a tamper-evident audit log.",
         )
         .inputs([
             Input::with_default(
                 "file_path",
                 Kind::Text,
                 "audit.jsonl",
-                "The file of the log; its folder has to be there.",
+                "The log file. Its folder must exist.",
             ),
             Input::with_default(
                 "operation",
                 Kind::Text,
                 "append",
-                "Append, or verify: check the chain of the whole file.",
+                "The operation: append, or verify to check the hash chain of the whole file.",
             ),
-            Input::optional("action", Kind::Text, "What was done; needed to append."),
-            Input::optional("actor", Kind::Text, "Who did it."),
-            Input::optional("resource", Kind::Text, "What it was done to."),
-            Input::with_default("outcome", Kind::Text, "success", "How it ended."),
-            Input::optional("details", Kind::Any, "More about it."),
+            Input::optional("action", Kind::Text, "The action that was performed. Required for append."),
+            Input::optional("actor", Kind::Text, "The user or service that performed the action."),
+            Input::optional("resource", Kind::Text, "The resource that the action affected."),
+            Input::with_default("outcome", Kind::Text, "success", "The outcome of the action."),
+            Input::optional("details", Kind::Any, "Additional details."),
             Input::optional(
                 "expected_hash",
                 Kind::Text,
-                "The hash of a line as it was given before: on verify, a log without that line was cut off or rewritten.",
+                "For verify: a `hash` from an earlier append. A log without that line was truncated or rewritten.",
             ),
         ])
         .outputs([
-            Output::new("seq", Kind::Int, "The number of the record, from 1; of the last one for verify."),
+            Output::new("seq", Kind::Int, "The sequence number of the record, from 1. For verify, that of the last record."),
             Output::new(
                 "hash",
                 Kind::Text,
-                "The hash of its line, which the line carries as well: keep it elsewhere to prove what stood in the log.",
+                "The hash of the line, which the line also contains. Store it elsewhere to prove the content of the log.",
             ),
             Output::new(
                 "repeated",
                 Kind::Bool,
-                "Whether this unit's record was there already; only for append.",
+                "For append: whether the record of this unit already existed.",
             ),
-            Output::new("valid", Kind::Bool, "Whether the chain holds; only for verify."),
+            Output::new("valid", Kind::Bool, "For verify: whether the hash chain is valid."),
             Output::new(
                 "problem",
                 Kind::Text,
-                "What is wrong with the chain; only for verify and if it does not hold.",
+                "For verify: the reason why the chain is invalid, if it is.",
             ),
-            Output::new("success", Kind::Bool, "True."),
+            Output::new("success", Kind::Bool, "Always true."),
         ])
         .effect(Effect::Effectful);
         Spec { honours_key: true, ..spec }
@@ -115,51 +115,51 @@ impl NodeType for AuditLog {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        operation::check_configured(setup, Operation::parse)
+        operation::check_configured(setup, AuditOperation::parse)
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let logs = cx.services.get::<AuditLogs>().cloned().unwrap_or_default();
-        let (dir, names) = (FileAccess::of(cx), self.redact.clone());
+        let (files, names) = (FileAccess::of(cx), self.redact.clone());
         Ok(Body::future(move |inputs: Inputs, cx: Context| {
-            let job = Job::new(inputs, &dir, &names, &cx);
+            let request = AuditRequest::new(inputs, &files, &names, &cx);
             let logs = logs.clone();
             async move {
-                let job = job?;
-                cx.blocking(move || job.run(&logs)).await.map(Outcome::Done)
+                let request = request?;
+                cx.blocking(move || request.run(&logs)).await.map(Outcome::Done)
             }
         }))
     }
 }
 
-/// What one run asks for.
-enum Job {
+/// The operation requested by one execution of the node.
+enum AuditRequest {
     Append(PathBuf, Map, Text),
     Verify(PathBuf, Option<Text>),
 }
 
-impl Job {
-    fn new(mut inputs: Inputs, dir: &FileAccess, names: &[String], cx: &Context) -> Result<Self> {
-        let path = dir.readable(&inputs.text(FILE_PATH)?)?;
-        let operation = Operation::parse(&inputs.text(OPERATION)?)?;
-        let given = |value: &Value| !value.is_null();
-        if operation == Operation::Verify {
-            let expected = inputs.take(EXPECTED).filter(given);
+impl AuditRequest {
+    fn new(mut inputs: Inputs, files: &FileAccess, names: &[String], cx: &Context) -> Result<Self> {
+        let path = files.readable(&inputs.text(FILE_PATH)?)?;
+        let operation = AuditOperation::parse(&inputs.text(OPERATION)?)?;
+        let is_present = |value: &Value| !value.is_null();
+        if operation == AuditOperation::Verify {
+            let expected = inputs.take(EXPECTED).filter(is_present);
             return Ok(Self::Verify(path, expected.and_then(|hash| hash.as_str().map(Text::from))));
         }
-        dir.policy.check_write(&path)?;
+        files.policy.check_write(&path)?;
         let (unit, key) = (cx.unit(), Text::from(cx.idempotency_key()));
-        let action = inputs.take(ACTION).filter(given);
+        let action = inputs.take(ACTION).filter(is_present);
         let action = action.ok_or_else(|| Error::missing("audit.action", "a record needs `action`"))?;
         let mut record = Map::with_capacity(10);
         record.insert("at", cx.clock().now().to_string());
         record.insert("action", action);
         for (name, index) in [("actor", ACTOR), ("resource", RESOURCE), ("outcome", OUTCOME)] {
-            if let Some(value) = inputs.take(index).filter(given) {
+            if let Some(value) = inputs.take(index).filter(is_present) {
                 record.insert(name, value);
             }
         }
-        if let Some(details) = inputs.take(DETAILS).filter(given) {
+        if let Some(details) = inputs.take(DETAILS).filter(is_present) {
             record.insert("details", redact(details, names));
         }
         record.insert("run", unit.run.to_string());
@@ -179,7 +179,7 @@ impl Job {
                 outputs.set(2, appended.repeated);
             }
             Self::Verify(path, expected) => match logs.verify(&path, expected.as_ref()) {
-                Ok(Verified { tip, has_expected }) => {
+                Ok(VerifyResult { tip, has_expected }) => {
                     if !has_expected {
                         outputs.set(4, format!("none of {} lines has the expected hash", tip.seq));
                     }

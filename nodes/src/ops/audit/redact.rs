@@ -1,13 +1,13 @@
-//! Fields that an audit log must not keep.
+//! Redacts sensitive fields from audit records.
 
 use std::sync::Arc;
 
 use kailash_core::{Map, Value};
 
-/// What stands in place of a value.
-const MARK: &str = "[redacted]";
+/// The replacement for a redacted value.
+const PLACEHOLDER: &str = "[redacted]";
 
-/// `value` with the fields called one of `names`, in any case and at any depth, replaced by a mark.
+/// Replaces the values of the fields in `names` with a placeholder, at any depth and ignoring case.
 pub(super) fn redact(value: Value, names: &[String]) -> Value {
     if names.is_empty() {
         return value;
@@ -16,7 +16,7 @@ pub(super) fn redact(value: Value, names: &[String]) -> Value {
         Value::Map(map) => {
             let redacted = map.iter().map(|(name, value)| {
                 let is_secret = names.iter().any(|secret| secret.eq_ignore_ascii_case(name));
-                let value = if is_secret { MARK.into() } else { redact(value.clone(), names) };
+                let value = if is_secret { PLACEHOLDER.into() } else { redact(value.clone(), names) };
                 (name.clone(), value)
             });
             redacted.collect::<Map>().into()
@@ -36,10 +36,11 @@ mod tests {
 
     #[test]
     fn named_fields_are_replaced_at_any_depth() {
-        let given = value!({"user": "a", "Password": "x", "inner": [{"token": {"deep": 1}}, "password"]});
+        let input = value!({"user": "a", "Password": "x", "inner": [{"token": {"deep": 1}}, "password"]});
         let names = ["password".to_owned(), "token".to_owned()];
-        let expected = value!({"user": "a", "Password": MARK, "inner": [{"token": MARK}, "password"]});
-        assert_eq!(redact(given.clone(), &names), expected);
-        assert_eq!(redact(given.clone(), &[]), given);
+        let expected =
+            value!({"user": "a", "Password": PLACEHOLDER, "inner": [{"token": PLACEHOLDER}, "password"]});
+        assert_eq!(redact(input.clone(), &names), expected);
+        assert_eq!(redact(input.clone(), &[]), input);
     }
 }

@@ -1,4 +1,4 @@
-//! The audit logs of a host: one writer for each file, whichever nodes and runs write to it.
+//! The audit logs of a host: one writer per file, shared by all nodes and runs.
 
 use std::{
     collections::HashMap,
@@ -9,40 +9,40 @@ use std::{
 use kailash_core::{Error, ErrorKind, Map, Result, Text};
 use tokio::time::Instant;
 
-use super::file::{Appended, LogFile, Verified, verify};
+use super::file::{AppendResult, AuditFile, VerifyResult, verify};
 
-/// How many files a host has open at most.
-pub(super) const MAX_LOGS: usize = 64;
+/// The maximum number of open files per host.
+pub(super) const MAX_OPEN_LOGS: usize = 64;
 
-/// A handle to the audit logs that a host's nodes write to. A file is opened with its first record, and closed when many
-/// others were written to since.
+/// A handle to the audit logs of a host. A file is opened on its first record, and the least recently used file is
+/// closed when too many are open.
 #[derive(Clone, Default)]
-pub struct AuditLogs(Arc<Mutex<HashMap<PathBuf, Entry>>>);
+pub struct AuditLogs(Arc<Mutex<HashMap<PathBuf, WriterEntry>>>);
 
-struct Entry {
-    writer: Writer,
-    used: Instant,
+struct WriterEntry {
+    writer: SharedAuditFile,
+    last_used: Instant,
 }
 
-/// The writer of one file; none if it was not opened yet or has to be opened again.
-type Writer = Arc<Mutex<Option<LogFile>>>;
+/// The writer of one file. `None` if the file is not yet open or must be reopened.
+type SharedAuditFile = Arc<Mutex<Option<AuditFile>>>;
 
 impl AuditLogs {
     /// Appends a record to the log at `path`. Blocks.
-    pub(super) fn append(&self, path: &Path, record: &Map, key: &Text) -> Result<Appended> {
+    pub(super) fn append(&self, path: &Path, record: &Map, key: &Text) -> Result<AppendResult> {
         let writer = self.writer(path)?;
         let mut file = lock(&writer);
-        if !file.as_ref().is_some_and(LogFile::is_current) {
-            // The lock of the old one has to be gone before the new one can have it.
+        if !file.as_ref().is_some_and(AuditFile::is_current) {
+            // Release the lock of the old handle before the new one acquires it.
             *file = None;
-            *file = Some(LogFile::open(path)?);
+            *file = Some(AuditFile::open(path)?);
         }
         let file = file.as_mut().ok_or_else(|| Error::internal("an audit log was not opened"))?;
         file.append(record, key)
     }
 
-    /// Checks the chain of the log at `path`, and looks for the line with the hash `expected`. Blocks.
-    pub(super) fn verify(&self, path: &Path, expected: Option<&Text>) -> Result<Verified> {
+    /// Verifies the chain of the log at `path` and searches for the line with the hash `expected`. Blocks.
+    pub(super) fn verify(&self, path: &Path, expected: Option<&Text>) -> Result<VerifyResult> {
         if !path.exists() {
             return Err(Error::io(path, std::io::ErrorKind::NotFound.into()));
         }
@@ -54,35 +54,37 @@ impl AuditLogs {
         }
     }
 
-    fn writer(&self, path: &Path) -> Result<Writer> {
-        // Two names of one file are one file.
+    fn writer(&self, path: &Path) -> Result<SharedAuditFile> {
+        // Canonicalize the path, so that two names of one file share a writer.
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let resolved = match path.canonicalize() {
             Ok(resolved) => resolved,
             Err(_) => {
                 let folder = folder.canonicalize().map_err(|error| {
-                    Error::io(folder, error).with_hint("the folder of an audit log has to be there")
+                    Error::io(folder, error).with_hint("the folder of an audit log must exist")
                 })?;
                 folder.join(path.file_name().unwrap_or_default())
             }
         };
         let mut entries = lock(&self.0);
-        if !entries.contains_key(&resolved) && entries.len() >= MAX_LOGS {
-            make_room(&mut entries)?;
+        if !entries.contains_key(&resolved) && entries.len() >= MAX_OPEN_LOGS {
+            evict_idle(&mut entries)?;
         }
-        let used = Instant::now();
-        let entry = entries.entry(resolved).or_insert_with(|| Entry { writer: Writer::default(), used });
-        entry.used = used;
+        let last_used = Instant::now();
+        let entry = entries
+            .entry(resolved)
+            .or_insert_with(|| WriterEntry { writer: SharedAuditFile::default(), last_used });
+        entry.last_used = last_used;
         Ok(Arc::clone(&entry.writer))
     }
 }
 
-/// Closes the file that nobody wrote to for longest.
-fn make_room(entries: &mut HashMap<PathBuf, Entry>) -> Result<()> {
+/// Closes the least recently used file that is not in use.
+fn evict_idle(entries: &mut HashMap<PathBuf, WriterEntry>) -> Result<()> {
     let idle = entries.iter().filter(|(_, entry)| Arc::strong_count(&entry.writer) == 1);
-    let oldest = idle.min_by_key(|(_, entry)| entry.used).map(|(path, _)| path.clone());
+    let oldest = idle.min_by_key(|(_, entry)| entry.last_used).map(|(path, _)| path.clone());
     let oldest = oldest.ok_or_else(|| {
-        Error::new(ErrorKind::Limit, "audit.logs", format!("{MAX_LOGS} audit logs are written to at once"))
+        Error::new(ErrorKind::Limit, "audit.logs", format!("all {MAX_OPEN_LOGS} open audit logs are in use"))
     })?;
     entries.remove(&oldest);
     Ok(())

@@ -1,4 +1,4 @@
-//! The audit log on disk: what is written, repaired, repeated and found.
+//! Tests of the audit log on disk: appending, repair, deduplication and verification.
 
 use std::{fs, io::Write, path::Path, sync::Arc};
 
@@ -9,11 +9,11 @@ use kailash_core::{
     value,
 };
 
-use super::{AuditLog, AuditLogs, service::MAX_LOGS};
+use super::{AuditLog, AuditLogs, service::MAX_OPEN_LOGS};
 use crate::data::WorkDir;
 
-/// The node in run `run`, so that each run is a unit of its own.
-async fn run(dir: &Path, logs: &AuditLogs, number: u128, config: Value, given: Value) -> Result<Map> {
+/// Runs the node in the run `number`, so that each number is a separate unit.
+async fn run(dir: &Path, logs: &AuditLogs, number: u128, config: Value, inputs: Value) -> Result<Map> {
     let services = Services::builder().with(WorkDir(dir.into())).unwrap().with(logs.clone()).unwrap().build();
     let node: AuditLog = kailash_core::from_value(&config).unwrap();
     let names: Vec<Text> = AuditLog::spec().ports.inputs.iter().map(|input| input.name.clone()).collect();
@@ -23,11 +23,11 @@ async fn run(dir: &Path, logs: &AuditLogs, number: u128, config: Value, given: V
         .ports
         .inputs
         .iter()
-        .map(|input| given.get(&input.name).cloned().or(input.default.clone()))
+        .map(|input| inputs.get(&input.name).cloned().or(input.default.clone()))
         .collect();
-    let Some(Whole::Future(body)) = body.whole else { panic!("it is a future") };
+    let Some(Whole::Future(body)) = body.whole else { panic!("expected an async body") };
     let Outcome::Done(outputs) = body.run(inputs, crate::testing::context(number)).await? else {
-        panic!("it waits for nothing")
+        panic!("the node must not suspend")
     };
     let names = AuditLog::spec().ports.outputs.iter().map(|output| output.name.clone()).collect::<Vec<_>>();
     Ok(names.into_iter().zip(outputs).filter_map(|(name, value)| Some((name, value?))).collect())
@@ -37,10 +37,10 @@ async fn append(dir: &Path, logs: &AuditLogs, number: u128) -> Result<Map> {
     run(dir, logs, number, value!({}), value!({"action": (format!("act {number}")), "actor": "me"})).await
 }
 
-async fn verify(dir: &Path, logs: &AuditLogs, given: Value) -> Map {
-    let mut given = given.into_map().unwrap();
-    given.insert("operation", "verify");
-    run(dir, logs, 0, value!({}), given.into()).await.unwrap()
+async fn verify(dir: &Path, logs: &AuditLogs, inputs: Value) -> Map {
+    let mut inputs = inputs.into_map().unwrap();
+    inputs.insert("operation", "verify");
+    run(dir, logs, 0, value!({}), inputs.into()).await.unwrap()
 }
 
 fn log(dir: &Path) -> Vec<Value> {
@@ -49,14 +49,14 @@ fn log(dir: &Path) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn a_record_says_who_did_what_and_hides_what_it_must() {
+async fn record_has_its_fields_and_redacts_secrets() {
     let (dir, logs) = (tempfile::tempdir().unwrap(), AuditLogs::default());
-    let given = value!({
+    let inputs = value!({
         "action": "login", "actor": "ann", "resource": "door", "outcome": "denied",
         "details": {"password": "hunter2", "from": "here"},
     });
-    let got = run(dir.path(), &logs, 7, value!({"redact": ["Password"]}), given).await.unwrap();
-    assert_eq!((got.get("seq"), got.get("repeated")), (Some(&value!(1)), Some(&value!(false))));
+    let outputs = run(dir.path(), &logs, 7, value!({"redact": ["Password"]}), inputs).await.unwrap();
+    assert_eq!((outputs.get("seq"), outputs.get("repeated")), (Some(&value!(1)), Some(&value!(false))));
     let record = &log(dir.path())[0];
     for (name, expected) in
         [("action", "login"), ("actor", "ann"), ("resource", "door"), ("outcome", "denied"), ("unit", "node")]
@@ -66,25 +66,25 @@ async fn a_record_says_who_did_what_and_hides_what_it_must() {
     assert_eq!(record.get("details"), Some(&value!({"password": "[redacted]", "from": "here"})));
     assert!(record.get("at").and_then(Value::as_str).unwrap().ends_with('Z'));
     assert_eq!(record.get("key").and_then(Value::as_str).map(str::len), Some(32));
-    let verified = verify(dir.path(), &logs, value!({"expected_hash": (got.get("hash").cloned())})).await;
+    let verified = verify(dir.path(), &logs, value!({"expected_hash": (outputs.get("hash").cloned())})).await;
     assert_eq!((verified.get("valid"), verified.get("seq")), (Some(&value!(true)), Some(&value!(1))));
 }
 
 #[tokio::test]
-async fn a_unit_that_runs_again_is_not_written_twice_even_by_another_process() {
+async fn repeated_unit_is_deduplicated_across_processes() {
     let dir = tempfile::tempdir().unwrap();
     let first = append(dir.path(), &AuditLogs::default(), 1).await.unwrap();
     let logs = AuditLogs::default();
-    let again = append(dir.path(), &logs, 1).await.unwrap();
-    assert_eq!(again.get("repeated"), Some(&value!(true)));
-    assert_eq!((again.get("seq"), again.get("hash")), (first.get("seq"), first.get("hash")));
+    let second = append(dir.path(), &logs, 1).await.unwrap();
+    assert_eq!(second.get("repeated"), Some(&value!(true)));
+    assert_eq!((second.get("seq"), second.get("hash")), (first.get("seq"), first.get("hash")));
     append(dir.path(), &logs, 2).await.unwrap();
     assert_eq!(append(dir.path(), &logs, 1).await.unwrap().get("repeated"), Some(&value!(true)));
     assert_eq!(log(dir.path()).len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_written_at_once_make_one_chain() {
+async fn concurrent_appends_form_one_chain() {
     let (dir, logs) = (Arc::new(tempfile::tempdir().unwrap()), AuditLogs::default());
     let writers = (0..40).map(|number| {
         let (dir, logs) = (Arc::clone(&dir), logs.clone());
@@ -98,7 +98,7 @@ async fn records_written_at_once_make_one_chain() {
 }
 
 #[tokio::test]
-async fn a_last_line_that_was_not_finished_is_cut_off() {
+async fn incomplete_last_line_is_truncated() {
     let dir = tempfile::tempdir().unwrap();
     append(dir.path(), &AuditLogs::default(), 1).await.unwrap();
     let path = dir.path().join("audit.jsonl");
@@ -112,7 +112,7 @@ async fn a_last_line_that_was_not_finished_is_cut_off() {
 }
 
 #[tokio::test]
-async fn a_line_that_was_changed_is_found_and_nothing_is_added_to_such_a_log() {
+async fn changed_line_is_detected_and_blocks_appends() {
     let (dir, logs) = (tempfile::tempdir().unwrap(), AuditLogs::default());
     for number in 1..=3 {
         append(dir.path(), &logs, number).await.unwrap();
@@ -120,9 +120,9 @@ async fn a_line_that_was_changed_is_found_and_nothing_is_added_to_such_a_log() {
     let path = dir.path().join("audit.jsonl");
     let text = fs::read_to_string(&path).unwrap();
     fs::write(&path, text.replace("act 2", "act X")).unwrap();
-    let found = verify(dir.path(), &logs, value!({})).await;
-    assert_eq!(found.get("valid"), Some(&value!(false)));
-    assert!(found.get("problem").and_then(Value::as_str).unwrap().contains("line 2"), "{found:?}");
+    let result = verify(dir.path(), &logs, value!({})).await;
+    assert_eq!(result.get("valid"), Some(&value!(false)));
+    assert!(result.get("problem").and_then(Value::as_str).unwrap().contains("line 2"), "{result:?}");
     drop(logs);
     let error = append(dir.path(), &AuditLogs::default(), 4).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Invalid, "audit.broken"));
@@ -130,18 +130,18 @@ async fn a_line_that_was_changed_is_found_and_nothing_is_added_to_such_a_log() {
 }
 
 #[tokio::test]
-async fn a_change_of_the_only_record_is_found() {
+async fn change_of_the_only_record_is_detected() {
     let (dir, logs) = (tempfile::tempdir().unwrap(), AuditLogs::default());
     append(dir.path(), &logs, 1).await.unwrap();
     let path = dir.path().join("audit.jsonl");
     let text = fs::read_to_string(&path).unwrap();
     fs::write(&path, text.replace("act 1", "act X")).unwrap();
-    let found = verify(dir.path(), &AuditLogs::default(), value!({})).await;
-    assert_eq!(found.get("valid"), Some(&value!(false)), "{found:?}");
+    let result = verify(dir.path(), &AuditLogs::default(), value!({})).await;
+    assert_eq!(result.get("valid"), Some(&value!(false)), "{result:?}");
 }
 
 #[tokio::test]
-async fn lines_that_were_cut_off_are_missed_by_who_kept_the_hash() {
+async fn truncation_is_detected_with_the_expected_hash() {
     let dir = tempfile::tempdir().unwrap();
     let logs = AuditLogs::default();
     append(dir.path(), &logs, 1).await.unwrap();
@@ -149,40 +149,40 @@ async fn lines_that_were_cut_off_are_missed_by_who_kept_the_hash() {
     let path = dir.path().join("audit.jsonl");
     let text = fs::read_to_string(&path).unwrap();
     fs::write(&path, format!("{}\n", text.lines().next().unwrap())).unwrap();
-    let found = verify(dir.path(), &logs, value!({})).await;
-    assert_eq!(found.get("valid"), Some(&value!(false)), "who has it open knows where it ended");
+    let result = verify(dir.path(), &logs, value!({})).await;
+    assert_eq!(result.get("valid"), Some(&value!(false)), "the open writer detects the truncation");
     let other = AuditLogs::default();
     assert_eq!(verify(dir.path(), &other, value!({})).await.get("valid"), Some(&value!(true)));
-    let found = verify(dir.path(), &other, value!({"expected_hash": last})).await;
-    assert_eq!(found.get("valid"), Some(&value!(false)));
+    let result = verify(dir.path(), &other, value!({"expected_hash": last})).await;
+    assert_eq!(result.get("valid"), Some(&value!(false)));
 }
 
 #[tokio::test]
-async fn lines_behind_the_one_whose_hash_was_kept_are_no_sign_of_tampering() {
+async fn lines_after_the_expected_hash_are_valid() {
     let (dir, logs) = (tempfile::tempdir().unwrap(), AuditLogs::default());
     let first = append(dir.path(), &logs, 1).await.unwrap().get("hash").cloned();
     for number in 2..=3 {
         append(dir.path(), &logs, number).await.unwrap();
     }
-    let found = verify(dir.path(), &logs, value!({"expected_hash": (first.clone())})).await;
-    assert_eq!((found.get("valid"), found.get("seq")), (Some(&value!(true)), Some(&value!(3))));
+    let result = verify(dir.path(), &logs, value!({"expected_hash": (first.clone())})).await;
+    assert_eq!((result.get("valid"), result.get("seq")), (Some(&value!(true)), Some(&value!(3))));
     drop(logs);
     let other = AuditLogs::default();
-    let found = verify(dir.path(), &other, value!({"expected_hash": first})).await;
-    assert_eq!(found.get("valid"), Some(&value!(true)));
-    let found = verify(dir.path(), &other, value!({"expected_hash": "ab"})).await;
-    assert_eq!(found.get("valid"), Some(&value!(false)));
-    assert_eq!(found.get("problem"), Some(&value!("none of 3 lines has the expected hash")));
+    let result = verify(dir.path(), &other, value!({"expected_hash": first})).await;
+    assert_eq!(result.get("valid"), Some(&value!(true)));
+    let result = verify(dir.path(), &other, value!({"expected_hash": "ab"})).await;
+    assert_eq!(result.get("valid"), Some(&value!(false)));
+    assert_eq!(result.get("problem"), Some(&value!("none of 3 lines has the expected hash")));
 }
 
 #[tokio::test]
-async fn files_that_nobody_wrote_to_for_long_are_closed() {
+async fn least_recently_used_file_is_closed() {
     let (dir, logs) = (tempfile::tempdir().unwrap(), AuditLogs::default());
     let write = async |logs: &AuditLogs, file: usize, number: u128| {
-        let given = value!({"action": "a", "file_path": (format!("{file}.jsonl"))});
-        run(dir.path(), logs, number, value!({}), given).await
+        let inputs = value!({"action": "a", "file_path": (format!("{file}.jsonl"))});
+        run(dir.path(), logs, number, value!({}), inputs).await
     };
-    for file in 0..MAX_LOGS + 1 {
+    for file in 0..MAX_OPEN_LOGS + 1 {
         write(&logs, file, 1).await.unwrap();
     }
     let other = AuditLogs::default();
@@ -193,9 +193,9 @@ async fn files_that_nobody_wrote_to_for_long_are_closed() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_written_is_refused() {
+async fn invalid_requests_are_rejected() {
     let (dir, logs) = (tempfile::tempdir().unwrap(), AuditLogs::default());
-    for (given, code) in [
+    for (inputs, code) in [
         (value!({}), "audit.action"),
         (value!({"operation": "forget", "action": "a"}), "audit.operation"),
         (value!({"action": "a", "file_path": "no/such/folder/a"}), "io.not_found"),
@@ -203,7 +203,7 @@ async fn what_cannot_be_written_is_refused() {
         (value!({"action": "a", "details": ("x".repeat(2 << 20))}), "audit.too_large"),
         (value!({"operation": "verify", "file_path": "none"}), "io.not_found"),
     ] {
-        assert_eq!(run(dir.path(), &logs, 1, value!({}), given).await.unwrap_err().code(), code);
+        assert_eq!(run(dir.path(), &logs, 1, value!({}), inputs).await.unwrap_err().code(), code);
     }
     append(dir.path(), &logs, 1).await.unwrap();
     let error = append(dir.path(), &AuditLogs::default(), 2).await.unwrap_err();
@@ -215,7 +215,7 @@ async fn what_cannot_be_written_is_refused() {
 }
 
 #[tokio::test]
-async fn a_log_that_was_moved_away_is_begun_again() {
+async fn moved_log_is_recreated() {
     let (dir, logs) = (tempfile::tempdir().unwrap(), AuditLogs::default());
     append(dir.path(), &logs, 1).await.unwrap();
     fs::rename(dir.path().join("audit.jsonl"), dir.path().join("old.jsonl")).unwrap();

@@ -1,5 +1,4 @@
-//! Entries by key, bounded in number and bytes: what was not used for longest goes first, what is too old is not found.
-//! Time comes from outside.
+//! An LRU cache with expiry, bounded by entry count and bytes. The caller supplies the time.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -11,74 +10,74 @@ use kailash_core::{
     exec::{Monotonic, Timestamp},
 };
 
-/// What an entry takes beside its key and value, in bytes.
-const ENTRY_BYTES: usize = 160;
+/// The size of an entry excluding its key and value.
+const ENTRY_OVERHEAD_BYTES: usize = 160;
 
 /// Entries by namespace and key.
 #[derive(Debug)]
-pub(super) struct Lru {
+pub(super) struct LruCache {
     max_entries: usize,
     max_bytes: usize,
     bytes: usize,
-    entries: HashMap<(Text, Text), Entry>,
+    entries: HashMap<(Text, Text), CacheEntry>,
     /// Keys by their last use.
-    used: BTreeMap<u64, (Text, Text)>,
-    uses: u64,
+    by_last_use: BTreeMap<u64, (Text, Text)>,
+    use_counter: u64,
 }
 
 #[derive(Debug)]
-struct Entry {
+struct CacheEntry {
     value: Value,
     bytes: usize,
-    until: Option<Monotonic>,
-    used: u64,
-    /// The change that it was restored from, if no later one replaced it.
-    restored: Option<Change>,
+    expires_at: Option<Monotonic>,
+    last_use: u64,
+    /// The change that restored this entry, unless a later write replaced it.
+    restored: Option<ReplayedChange>,
 }
 
-/// A change that a run made in the memory of an earlier process.
+/// A cache change that a run made in an earlier process.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Change {
+pub(super) struct ReplayedChange {
     pub(super) run: RunId,
     pub(super) at: Timestamp,
 }
 
-impl Change {
-    /// Whether it replaces what `before` left.
-    fn follows(self, before: Option<Self>) -> bool {
-        before.is_some_and(|before| before.run == self.run && before.at <= self.at)
+impl ReplayedChange {
+    /// Returns whether this change replaces the result of `previous`.
+    fn supersedes(self, previous: Option<Self>) -> bool {
+        previous.is_some_and(|previous| previous.run == self.run && previous.at <= self.at)
     }
 }
 
-impl Lru {
-    /// An empty one.
+impl LruCache {
+    /// Creates an empty cache.
     pub(super) fn new(max_entries: usize, max_bytes: usize) -> Self {
-        let (entries, used) = (HashMap::new(), BTreeMap::new());
-        Self { max_entries, max_bytes, bytes: 0, entries, used, uses: 0 }
+        let (entries, by_last_use) = (HashMap::new(), BTreeMap::new());
+        Self { max_entries, max_bytes, bytes: 0, entries, by_last_use, use_counter: 0 }
     }
 
-    /// The value of `key`, which counts as a use.
+    /// Returns the value of `key` and marks it as recently used.
     pub(super) fn get(&mut self, namespace: &Text, key: &Text, now: Monotonic) -> Option<Value> {
         let id = (namespace.clone(), key.clone());
         if !self.is_fresh(&id, now) {
-            self.forget(&id);
+            self.evict(&id);
             return None;
         }
         let entry = self.entries.get_mut(&id)?;
-        self.used.remove(&entry.used);
-        self.uses += 1;
-        entry.used = self.uses;
-        self.used.insert(self.uses, id);
+        self.by_last_use.remove(&entry.last_use);
+        self.use_counter += 1;
+        entry.last_use = self.use_counter;
+        self.by_last_use.insert(self.use_counter, id);
         Some(entry.value.clone())
     }
 
-    /// Whether `key` has a value, which is no use of it.
+    /// Returns whether `key` has a value, without marking it as used.
     pub(super) fn contains(&self, namespace: &Text, key: &Text, now: Monotonic) -> bool {
         self.is_fresh(&(namespace.clone(), key.clone()), now)
     }
 
-    /// Gives `key` a value for `ttl`, for ever without; others go to make room. False if it is larger than everything may
-    /// be; then the key has no value.
+    /// Stores `value` for `ttl`, or without expiry, and evicts other entries as needed. Returns false if the value
+    /// exceeds the capacity; the key then has no value.
     pub(super) fn set(
         &mut self,
         namespace: &Text,
@@ -88,24 +87,25 @@ impl Lru {
         now: Monotonic,
     ) -> bool {
         let id = (namespace.clone(), key.clone());
-        self.forget(&id);
-        let bytes = ENTRY_BYTES + 2 * (namespace.len() + key.len()) + weight(&value);
+        self.evict(&id);
+        let bytes = ENTRY_OVERHEAD_BYTES + 2 * (namespace.len() + key.len()) + estimate_bytes(&value);
         if bytes > self.max_bytes || self.max_entries == 0 {
             return false;
         }
         while self.entries.len() >= self.max_entries || self.bytes + bytes > self.max_bytes {
-            let Some((_, oldest)) = self.used.pop_first() else { break };
-            self.forget(&oldest);
+            let Some((_, oldest)) = self.by_last_use.pop_first() else { break };
+            self.evict(&oldest);
         }
-        self.uses += 1;
+        self.use_counter += 1;
         self.bytes += bytes;
-        self.used.insert(self.uses, id.clone());
-        let until = ttl.map(|ttl| now.after(ttl));
-        self.entries.insert(id, Entry { value, bytes, until, used: self.uses, restored: None });
+        self.by_last_use.insert(self.use_counter, id.clone());
+        let expires_at = ttl.map(|ttl| now.after(ttl));
+        self.entries
+            .insert(id, CacheEntry { value, bytes, expires_at, last_use: self.use_counter, restored: None });
         true
     }
 
-    /// Gives `key` the value again that `change` gave it, unless it has one that is newer.
+    /// Restores the value that `change` stored, unless `key` has a newer one.
     pub(super) fn restore(
         &mut self,
         namespace: &Text,
@@ -113,11 +113,11 @@ impl Lru {
         value: Value,
         ttl: Option<Duration>,
         now: Monotonic,
-        change: Change,
+        change: ReplayedChange,
     ) {
         let id = (namespace.clone(), key.clone());
         let replaced = !self.is_fresh(&id, now)
-            || self.entries.get(&id).is_some_and(|entry| change.follows(entry.restored));
+            || self.entries.get(&id).is_some_and(|entry| change.supersedes(entry.restored));
         if replaced
             && self.set(namespace, key, value, ttl, now)
             && let Some(entry) = self.entries.get_mut(&id)
@@ -126,60 +126,67 @@ impl Lru {
         }
     }
 
-    /// Forgets again what `change` forgot: of the values that were restored `key`, or all of the namespace.
-    pub(super) fn forget_restored(&mut self, namespace: &Text, key: Option<&Text>, change: Change) {
-        let is_gone = |((of, name), entry): &(&(Text, Text), &Entry)| {
-            of == namespace && key.is_none_or(|key| name == key) && change.follows(entry.restored)
+    /// Replays a removal: removes the restored value of `key`, or all restored values of the namespace.
+    pub(super) fn remove_restored(&mut self, namespace: &Text, key: Option<&Text>, change: ReplayedChange) {
+        let should_remove = |((entry_namespace, name), entry): &(&(Text, Text), &CacheEntry)| {
+            entry_namespace == namespace
+                && key.is_none_or(|key| name == key)
+                && change.supersedes(entry.restored)
         };
-        let gone: Vec<_> = self.entries.iter().filter(is_gone).map(|(id, _)| id.clone()).collect();
-        gone.iter().for_each(|id| self.forget(id));
+        let removed: Vec<_> = self.entries.iter().filter(should_remove).map(|(id, _)| id.clone()).collect();
+        removed.iter().for_each(|id| self.evict(id));
     }
 
-    /// Forgets `key`; whether it had a value.
+    /// Removes `key` and returns whether it had a value.
     pub(super) fn remove(&mut self, namespace: &Text, key: &Text, now: Monotonic) -> bool {
         let id = (namespace.clone(), key.clone());
-        let was = self.is_fresh(&id, now);
-        self.forget(&id);
-        was
+        let existed = self.is_fresh(&id, now);
+        self.evict(&id);
+        existed
     }
 
-    /// Forgets all of a namespace; how many values there were.
+    /// Removes all entries of a namespace and returns the number of unexpired ones.
     pub(super) fn clear(&mut self, namespace: &Text, now: Monotonic) -> usize {
-        let ids: Vec<_> = self.entries.keys().filter(|(of, _)| of == namespace).cloned().collect();
+        let ids: Vec<_> = self
+            .entries
+            .keys()
+            .filter(|(entry_namespace, _)| entry_namespace == namespace)
+            .cloned()
+            .collect();
         let fresh = ids.iter().filter(|id| self.is_fresh(id, now)).count();
-        ids.iter().for_each(|id| self.forget(id));
+        ids.iter().for_each(|id| self.evict(id));
         fresh
     }
 
-    /// How many entries there are, and the bytes they take.
+    /// Returns the number of entries and their size in bytes.
     #[cfg(test)]
     pub(super) fn size(&self) -> (usize, usize) {
         (self.entries.len(), self.bytes)
     }
 
     fn is_fresh(&self, id: &(Text, Text), now: Monotonic) -> bool {
-        self.entries.get(id).is_some_and(|entry| entry.until.is_none_or(|until| now < until))
+        self.entries.get(id).is_some_and(|entry| entry.expires_at.is_none_or(|expires_at| now < expires_at))
     }
 
-    fn forget(&mut self, id: &(Text, Text)) {
+    fn evict(&mut self, id: &(Text, Text)) {
         if let Some(entry) = self.entries.remove(id) {
             self.bytes -= entry.bytes;
-            self.used.remove(&entry.used);
+            self.by_last_use.remove(&entry.last_use);
         }
     }
 }
 
-/// About how many bytes `value` takes.
-fn weight(value: &Value) -> usize {
-    let inside = match value {
+/// Estimates the size of `value` in bytes.
+fn estimate_bytes(value: &Value) -> usize {
+    let payload = match value {
         Value::Str(text) => text.len(),
         Value::Bytes(bytes) => bytes.len(),
         Value::Array(array) => array.len() * 8,
-        Value::List(items) => items.iter().map(weight).sum(),
-        Value::Map(map) => map.iter().map(|(key, value)| 32 + key.len() + weight(value)).sum(),
+        Value::List(items) => items.iter().map(estimate_bytes).sum(),
+        Value::Map(map) => map.iter().map(|(key, value)| 32 + key.len() + estimate_bytes(value)).sum(),
         Value::Null | Value::Bool(_) | Value::Int(_) | Value::UInt(_) | Value::Float(_) => 0,
     };
-    size_of::<Value>() + inside
+    size_of::<Value>() + payload
 }
 
 #[cfg(test)]
@@ -197,22 +204,22 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_used_for_longest_goes_first() {
-        let mut cache = Lru::new(2, 1 << 20);
+    fn least_recently_used_entry_is_evicted_first() {
+        let mut cache = LruCache::new(2, 1 << 20);
         let n = text("n");
         for key in ["a", "b"] {
             assert!(cache.set(&n, &text(key), key.into(), None, at(0)));
         }
         assert_eq!(cache.get(&n, &text("a"), at(0)), Some("a".into()));
-        assert!(cache.contains(&n, &text("b"), at(0)), "asking for it is no use");
+        assert!(cache.contains(&n, &text("b"), at(0)), "`contains` does not count as a use");
         cache.set(&n, &text("c"), "c".into(), None, at(0));
         assert_eq!(cache.get(&n, &text("b"), at(0)), None);
         assert_eq!(cache.get(&n, &text("a"), at(0)), Some("a".into()));
     }
 
     #[test]
-    fn what_is_too_old_is_not_found_and_takes_no_room() {
-        let mut cache = Lru::new(10, 1 << 20);
+    fn expired_entry_is_a_miss_and_is_removed() {
+        let mut cache = LruCache::new(10, 1 << 20);
         let n = text("n");
         cache.set(&n, &text("a"), 1.into(), Some(Duration::from_secs(5)), at(10));
         assert_eq!(cache.get(&n, &text("a"), at(14)), Some(1.into()));
@@ -222,17 +229,17 @@ mod tests {
     }
 
     #[test]
-    fn a_value_larger_than_everything_may_be_is_not_kept() {
-        let mut cache = Lru::new(10, 1000);
+    fn value_larger_than_the_capacity_is_not_stored() {
+        let mut cache = LruCache::new(10, 1000);
         let n = text("n");
         assert!(cache.set(&n, &text("a"), 1.into(), None, at(0)));
         assert!(!cache.set(&n, &text("a"), "x".repeat(1000).into(), None, at(0)));
-        assert_eq!(cache.get(&n, &text("a"), at(0)), None, "the old value is not given for the new one");
+        assert_eq!(cache.get(&n, &text("a"), at(0)), None, "the stale value must not be returned");
     }
 
     #[test]
-    fn namespaces_are_apart() {
-        let mut cache = Lru::new(10, 1 << 20);
+    fn namespaces_are_isolated() {
+        let mut cache = LruCache::new(10, 1 << 20);
         cache.set(&text("n"), &text("a"), 1.into(), None, at(0));
         cache.set(&text("m"), &text("a"), 2.into(), None, at(0));
         assert_eq!(cache.clear(&text("n"), at(0)), 1);
@@ -242,35 +249,36 @@ mod tests {
     }
 
     #[test]
-    fn a_restored_value_gives_way_to_newer_ones_and_to_later_changes_of_its_run() {
-        let mut cache = Lru::new(10, 1 << 20);
+    fn restored_value_yields_to_newer_values_and_later_changes_of_its_run() {
+        let mut cache = LruCache::new(10, 1 << 20);
         let (n, a) = (text("n"), text("a"));
-        let change = |run, at| Change { run: RunId::from_u128(run), at: Timestamp::from_unix_millis(at) };
+        let change =
+            |run, at| ReplayedChange { run: RunId::from_u128(run), at: Timestamp::from_unix_millis(at) };
         cache.restore(&n, &a, 1.into(), None, at(0), change(1, 10));
         cache.restore(&n, &a, 2.into(), None, at(0), change(1, 20));
         cache.restore(&n, &a, 1.into(), None, at(0), change(1, 10));
         assert_eq!(cache.get(&n, &a, at(0)), Some(2.into()), "the last change of the run");
         cache.restore(&n, &a, 3.into(), None, at(0), change(2, 30));
-        assert_eq!(cache.get(&n, &a, at(0)), Some(2.into()), "another run does not take it away");
-        cache.forget_restored(&n, None, change(1, 30));
+        assert_eq!(cache.get(&n, &a, at(0)), Some(2.into()), "another run does not overwrite it");
+        cache.remove_restored(&n, None, change(1, 30));
         assert_eq!(cache.get(&n, &a, at(0)), None);
         cache.set(&n, &a, 4.into(), None, at(0));
         cache.restore(&n, &a, 1.into(), None, at(0), change(1, 10));
-        cache.forget_restored(&n, Some(&a), change(1, 30));
-        assert_eq!(cache.get(&n, &a, at(0)), Some(4.into()), "it is newer than what is restored");
+        cache.remove_restored(&n, Some(&a), change(1, 30));
+        assert_eq!(cache.get(&n, &a, at(0)), Some(4.into()), "it is newer than the restored value");
     }
 
     proptest! {
         #[test]
-        fn bounds_hold_and_books_balance(steps in prop::collection::vec((0_u8..4, 0_u8..12, 0_usize..400, 0_u64..9), 1..200)) {
-            let (mut cache, n) = (Lru::new(5, 1500), text("n"));
-            for (time, (what, key, size, ttl)) in steps.into_iter().enumerate() {
+        fn bounds_and_accounting_hold(steps in prop::collection::vec((0_u8..4, 0_u8..12, 0_usize..400, 0_u64..9), 1..200)) {
+            let (mut cache, n) = (LruCache::new(5, 1500), text("n"));
+            for (time, (operation, key, size, ttl)) in steps.into_iter().enumerate() {
                 let (key, now) = (text(&key.to_string()), at(time as u64));
-                match what {
+                match operation {
                     0 | 1 => {
                         let ttl = (ttl > 0).then(|| Duration::from_secs(ttl));
-                        let kept = cache.set(&n, &key, "x".repeat(size).into(), ttl, now);
-                        prop_assert_eq!(cache.contains(&n, &key, now), kept);
+                        let stored = cache.set(&n, &key, "x".repeat(size).into(), ttl, now);
+                        prop_assert_eq!(cache.contains(&n, &key, now), stored);
                     }
                     2 => drop(cache.get(&n, &key, now)),
                     _ => drop(cache.remove(&n, &key, now)),
@@ -278,7 +286,7 @@ mod tests {
                 let (entries, bytes) = cache.size();
                 prop_assert!(entries <= 5 && bytes <= 1500);
                 prop_assert_eq!(bytes, cache.entries.values().map(|entry| entry.bytes).sum::<usize>());
-                prop_assert_eq!(cache.used.len(), entries);
+                prop_assert_eq!(cache.by_last_use.len(), entries);
             }
         }
     }

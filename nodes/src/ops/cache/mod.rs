@@ -1,4 +1,4 @@
-//! Values remembered between nodes and runs.
+//! An in-memory cache shared by nodes and runs.
 
 mod lru;
 mod node;

@@ -1,4 +1,4 @@
-//! `Cache`: values remembered between nodes and runs, by key.
+//! The `Cache` node: stores values by key across nodes and runs.
 
 use std::time::Duration;
 
@@ -15,19 +15,19 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{Cache, lru::Change};
+use super::{Cache, lru::ReplayedChange};
 use crate::operation;
 
-/// Remembers values by key in the memory of the host: later nodes and later runs find them.
+/// Stores values by key in the memory of the host, for later nodes and runs.
 ///
-/// When there is no room, what was not used for longest goes. After a restart everything is forgotten, except that a run that is
-/// resumed finds what it set itself.
+/// When the cache is full, the least recently used entry is evicted. A restart clears the cache, except that a resumed
+/// run restores the values that it set.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct CacheNode {
-    /// Keys of different namespaces don't meet.
+    /// The namespace of the keys. Namespaces are isolated from each other.
     namespace: String,
-    /// Seconds for which a value is remembered; without it until there is no room.
+    /// The time to live of a value, in seconds. Without it, a value stays until it is evicted.
     #[serde(alias = "ttl")]
     ttl_s: Option<f64>,
 }
@@ -48,7 +48,7 @@ const ITEMS: usize = 4;
 const OPERATIONS: &str = "get set delete exists clear get_many set_many";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Operation {
+enum CacheOperation {
     Get,
     Set,
     Delete,
@@ -58,7 +58,7 @@ enum Operation {
     SetMany,
 }
 
-impl Operation {
+impl CacheOperation {
     fn parse(name: &str) -> Result<Self> {
         Ok(match name {
             "get" => Self::Get,
@@ -75,13 +75,13 @@ impl Operation {
 
 impl NodeType for CacheNode {
     fn spec() -> Spec {
-        Spec::new("Cache", "operations", "Remembers values by key, between nodes and between runs.")
+        Spec::new("Cache", "operations", "Stores values by key, across nodes and runs.")
             .inputs([
                 Input::with_default(
                     "operation",
                     Kind::Text,
                     "get",
-                    "Get, set, delete, exists, clear (all of the namespace), get_many or set_many.",
+                    "The operation: get, set, delete, exists, clear (the whole namespace), get_many or set_many.",
                 ),
                 Input::optional("key", Kind::Text, "The key; for get, set, delete and exists."),
                 Input::optional("value", Kind::Any, "The value; for set."),
@@ -93,12 +93,12 @@ impl NodeType for CacheNode {
                 Output::new(
                     "hit",
                     Kind::Bool,
-                    "Whether the key had a value; for get_many, whether every key had one. Not with set, set_many and clear.",
+                    "Whether the key had a value; for get_many, whether every key had one. Absent for set, set_many and clear.",
                 ),
-                Output::new("success", Kind::Bool, "True."),
+                Output::new("success", Kind::Bool, "Always true."),
                 Output::new("values", Kind::Map, "The values that were found, by key; for get_many."),
                 Output::new("missing", Kind::List, "The keys without a value; for get_many."),
-                Output::new("count", Kind::Int, "How many values were set, found, or forgotten."),
+                Output::new("count", Kind::Int, "The number of values that were set, found or removed."),
                 Output::new("on_hit", Kind::Any, "The value, if get found one."),
                 Output::new("on_miss", Kind::Any, "The key, if get found no value."),
             ])
@@ -114,24 +114,26 @@ impl NodeType for CacheNode {
         if let Some(seconds) = self.ttl_s
             && !Duration::try_from_secs_f64(seconds).is_ok_and(|ttl| !ttl.is_zero())
         {
-            let issue =
-                Issue::error("config.seconds", format!("ttl_s is {seconds}, no number of seconds above 0"));
+            let issue = Issue::error(
+                "config.seconds",
+                format!("ttl_s is {seconds}, but must be a positive number of seconds"),
+            );
             setup.issues.push(issue.at("config.ttl_s"));
         }
-        operation::check_configured(setup, Operation::parse)
+        operation::check_configured(setup, CacheOperation::parse)
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let work = Work {
+        let body = CacheBody {
             cache: cx.services.get::<Cache>().cloned().unwrap_or_default(),
             namespace: self.namespace.as_str().into(),
             ttl: self.ttl_s.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()),
         };
-        Ok(Body::compute_with(work))
+        Ok(Body::compute_with(body))
     }
 }
 
-struct Work {
+struct CacheBody {
     cache: Cache,
     namespace: Text,
     ttl: Option<Duration>,
@@ -139,7 +141,7 @@ struct Work {
 
 /// The outputs by name, in the order of the spec.
 #[derive(Default)]
-struct Told {
+struct CacheOutputs {
     value: Option<Value>,
     hit: Option<bool>,
     values: Option<Map>,
@@ -149,25 +151,25 @@ struct Told {
     on_miss: Option<Value>,
 }
 
-impl From<Told> for Outputs {
-    fn from(told: Told) -> Self {
+impl From<CacheOutputs> for Outputs {
+    fn from(result: CacheOutputs) -> Self {
         let outputs = [
-            told.value,
-            told.hit.map(Into::into),
+            result.value,
+            result.hit.map(Into::into),
             Some(true.into()),
-            told.values.map(Into::into),
-            told.missing.map(Into::into),
-            told.count.map(Into::into),
-            told.on_hit,
-            told.on_miss,
+            result.values.map(Into::into),
+            result.missing.map(Into::into),
+            result.count.map(Into::into),
+            result.on_hit,
+            result.on_miss,
         ];
         outputs.into_iter().collect()
     }
 }
 
-impl Run for Work {
+impl Run for CacheBody {
     fn run(&self, inputs: Inputs, _: &Context) -> Result<Outcome> {
-        self.operate(inputs).map(Into::into)
+        self.execute(inputs).map(Into::into)
     }
 
     fn restore(&self) -> Option<&dyn Restore> {
@@ -175,105 +177,114 @@ impl Run for Work {
     }
 }
 
-impl Restore for Work {
+impl Restore for CacheBody {
     fn restore(&self, mut inputs: Inputs, at: Timestamp, cx: &Context) -> Result<()> {
-        let change = Change { run: cx.unit().run, at };
+        let change = ReplayedChange { run: cx.unit().run, at };
         let age = cx.clock().now().saturating_since(at);
         let ttl = match self.ttl {
             None => None,
             Some(ttl) if age < ttl => Some(ttl - age),
-            // It has been forgotten by now, and what it replaced with it.
+            // The value has expired, and the value that it replaced must not reappear.
             Some(_) => Some(Duration::ZERO),
         };
-        let (mut entries, now) = self.cache.open();
+        let (mut entries, now) = self.cache.lock();
         let mut set = |key: &Text, value: Value| {
             entries.restore(&self.namespace, key, value, ttl, now, change);
         };
-        match Operation::parse(&inputs.text(OPERATION)?)? {
-            Operation::Set => {
+        match CacheOperation::parse(&inputs.text(OPERATION)?)? {
+            CacheOperation::Set => {
                 let key = key(&mut inputs)?;
                 inputs.take(VALUE).into_iter().for_each(|value| set(&key, value));
             }
-            Operation::SetMany => {
+            CacheOperation::SetMany => {
                 let items = inputs.map(ITEMS)?;
                 items.iter().for_each(|(key, value)| set(key, value.clone()));
             }
-            Operation::Delete => {
-                entries.forget_restored(&self.namespace, Some(&key(&mut inputs)?), change);
+            CacheOperation::Delete => {
+                entries.remove_restored(&self.namespace, Some(&key(&mut inputs)?), change);
             }
-            Operation::Clear => entries.forget_restored(&self.namespace, None, change),
-            Operation::Get | Operation::Exists | Operation::GetMany => {}
+            CacheOperation::Clear => entries.remove_restored(&self.namespace, None, change),
+            CacheOperation::Get | CacheOperation::Exists | CacheOperation::GetMany => {}
         }
         Ok(())
     }
 }
 
-impl Work {
-    fn operate(&self, mut inputs: Inputs) -> Result<Outputs> {
-        let operation = Operation::parse(&inputs.text(OPERATION)?)?;
-        let told = match operation {
-            Operation::Get => self.get(&key(&mut inputs)?),
-            Operation::Set => {
+impl CacheBody {
+    fn execute(&self, mut inputs: Inputs) -> Result<Outputs> {
+        let operation = CacheOperation::parse(&inputs.text(OPERATION)?)?;
+        let result = match operation {
+            CacheOperation::Get => self.get(&key(&mut inputs)?),
+            CacheOperation::Set => {
                 let key = key(&mut inputs)?;
                 let value =
                     inputs.take(VALUE).ok_or_else(|| operation::needs("cache.input", "set", "value"))?;
                 self.set(&key, &value)?;
-                Told { value: Some(value), count: Some(1), ..Told::default() }
+                CacheOutputs { value: Some(value), count: Some(1), ..CacheOutputs::default() }
             }
-            Operation::Delete => {
+            CacheOperation::Delete => {
                 let key = key(&mut inputs)?;
-                let (mut entries, now) = self.cache.open();
-                let was = entries.remove(&self.namespace, &key, now);
-                Told { hit: Some(was), count: Some(usize::from(was)), ..Told::default() }
+                let (mut entries, now) = self.cache.lock();
+                let existed = entries.remove(&self.namespace, &key, now);
+                CacheOutputs {
+                    hit: Some(existed),
+                    count: Some(usize::from(existed)),
+                    ..CacheOutputs::default()
+                }
             }
-            Operation::Exists => {
+            CacheOperation::Exists => {
                 let key = key(&mut inputs)?;
-                let (entries, now) = self.cache.open();
-                Told { hit: Some(entries.contains(&self.namespace, &key, now)), ..Told::default() }
+                let (entries, now) = self.cache.lock();
+                CacheOutputs {
+                    hit: Some(entries.contains(&self.namespace, &key, now)),
+                    ..CacheOutputs::default()
+                }
             }
-            Operation::Clear => {
-                let (mut entries, now) = self.cache.open();
-                Told { count: Some(entries.clear(&self.namespace, now)), ..Told::default() }
+            CacheOperation::Clear => {
+                let (mut entries, now) = self.cache.lock();
+                CacheOutputs { count: Some(entries.clear(&self.namespace, now)), ..CacheOutputs::default() }
             }
-            Operation::GetMany => self.get_many(given(&mut inputs, KEYS, "keys", "get_many")?)?,
-            Operation::SetMany => {
-                let items = given(&mut inputs, ITEMS, "items", "set_many")?;
+            CacheOperation::GetMany => {
+                self.get_many(required_input(&mut inputs, KEYS, "keys", "get_many")?)?
+            }
+            CacheOperation::SetMany => {
+                let items = required_input(&mut inputs, ITEMS, "items", "set_many")?;
                 let items =
                     items.as_map().ok_or_else(|| operation::needs("cache.input", "set_many", "items"))?;
                 items.iter().try_for_each(|(key, value)| self.set(key, value))?;
-                Told { count: Some(items.len()), ..Told::default() }
+                CacheOutputs { count: Some(items.len()), ..CacheOutputs::default() }
             }
         };
-        Ok(told.into())
+        Ok(result.into())
     }
 
-    fn get(&self, key: &Text) -> Told {
-        let (mut entries, now) = self.cache.open();
+    fn get(&self, key: &Text) -> CacheOutputs {
+        let (mut entries, now) = self.cache.lock();
         match entries.get(&self.namespace, key, now) {
-            Some(value) => Told {
+            Some(value) => CacheOutputs {
                 value: Some(value.clone()),
                 hit: Some(true),
                 count: Some(1),
                 on_hit: Some(value),
-                ..Told::default()
+                ..CacheOutputs::default()
             },
-            None => Told {
+            None => CacheOutputs {
                 value: Some(Value::Null),
                 hit: Some(false),
                 count: Some(0),
                 on_miss: Some(key.clone().into()),
-                ..Told::default()
+                ..CacheOutputs::default()
             },
         }
     }
 
-    fn get_many(&self, keys: Value) -> Result<Told> {
+    fn get_many(&self, keys: Value) -> Result<CacheOutputs> {
         let keys = keys.into_list().map_err(|_| operation::needs("cache.input", "get_many", "keys"))?;
         let (mut values, mut missing) = (Map::with_capacity(keys.len()), Vec::new());
-        let (mut entries, now) = self.cache.open();
+        let (mut entries, now) = self.cache.lock();
         for key in keys {
             let Value::Str(key) = key else {
-                let message = format!("a key is text, not {}", key.kind());
+                let message = format!("a key must be text, not {}", key.kind());
                 return Err(Error::invalid("cache.key", message).at("keys"));
             };
             match entries.get(&self.namespace, &key, now) {
@@ -282,11 +293,17 @@ impl Work {
             }
         }
         let (hit, count) = (Some(missing.is_empty()), Some(values.len()));
-        Ok(Told { hit, count, values: Some(values), missing: Some(missing), ..Told::default() })
+        Ok(CacheOutputs {
+            hit,
+            count,
+            values: Some(values),
+            missing: Some(missing),
+            ..CacheOutputs::default()
+        })
     }
 
     fn set(&self, key: &Text, value: &Value) -> Result<()> {
-        let (mut entries, now) = self.cache.open();
+        let (mut entries, now) = self.cache.lock();
         if entries.set(&self.namespace, key, value.clone(), self.ttl, now) {
             return Ok(());
         }
@@ -302,7 +319,7 @@ fn key(inputs: &mut Inputs) -> Result<Text> {
     }
 }
 
-fn given(inputs: &mut Inputs, index: usize, name: &str, operation: &str) -> Result<Value> {
+fn required_input(inputs: &mut Inputs, index: usize, name: &str, operation: &str) -> Result<Value> {
     inputs
         .take(index)
         .filter(|value| !value.is_null())

@@ -10,14 +10,14 @@ use kailash_core::{
     exec::{Clock, Monotonic, SystemClock},
 };
 
-use super::lru::Lru;
+use super::lru::LruCache;
 
-/// How much a cache holds.
+/// The capacity of a cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CacheSettings {
-    /// The most entries.
+    /// The maximum number of entries.
     pub max_entries: usize,
-    /// The most bytes that entries take, about.
+    /// The approximate maximum size of all entries, in bytes.
     pub max_bytes: usize,
 }
 
@@ -27,43 +27,43 @@ impl Default for CacheSettings {
     }
 }
 
-/// A handle to a host's cache: in memory, empty at first, gone with the process.
+/// A handle to the in-memory cache of a host. The cache starts empty and is not persisted.
 #[derive(Clone)]
-pub struct Cache(Arc<Shared>);
+pub struct Cache(Arc<CacheInner>);
 
-struct Shared {
-    entries: Mutex<Lru>,
+struct CacheInner {
+    entries: Mutex<LruCache>,
     clock: Box<dyn Clock>,
 }
 
 impl Cache {
-    /// A cache that holds as much as `settings` say.
+    /// Creates a cache with the capacity in `settings`.
     #[must_use]
     pub fn new(settings: CacheSettings) -> Self {
         Self::with_clock(settings, SystemClock::default())
     }
 
-    /// The same with another clock.
+    /// Creates a cache that uses `clock` for expiry.
     #[must_use]
     pub fn with_clock(settings: CacheSettings, clock: impl Clock + 'static) -> Self {
-        let entries = Mutex::new(Lru::new(settings.max_entries, settings.max_bytes));
-        Self(Arc::new(Shared { entries, clock: Box::new(clock) }))
+        let entries = Mutex::new(LruCache::new(settings.max_entries, settings.max_bytes));
+        Self(Arc::new(CacheInner { entries, clock: Box::new(clock) }))
     }
 
-    /// The value of `key` in `namespace`, for nodes of other families.
+    /// Returns the value of `key` in `namespace`. For nodes in other modules.
     pub(crate) fn load(&self, namespace: &Text, key: &Text) -> Option<Value> {
-        let (mut entries, now) = self.open();
+        let (mut entries, now) = self.lock();
         entries.get(namespace, key, now)
     }
 
-    /// Keeps `value` for `ttl`, if there is room; for nodes of other families.
+    /// Stores `value` for `ttl` if it fits. For nodes in other modules.
     pub(crate) fn store(&self, namespace: &Text, key: &Text, value: Value, ttl: Duration) {
-        let (mut entries, now) = self.open();
+        let (mut entries, now) = self.lock();
         entries.set(namespace, key, value, Some(ttl), now);
     }
 
-    /// The entries, and the time.
-    pub(super) fn open(&self) -> (MutexGuard<'_, Lru>, Monotonic) {
+    /// Locks the entries and returns them with the current time.
+    pub(super) fn lock(&self) -> (MutexGuard<'_, LruCache>, Monotonic) {
         let entries = self.0.entries.lock().unwrap_or_else(PoisonError::into_inner);
         (entries, self.0.clock.monotonic())
     }

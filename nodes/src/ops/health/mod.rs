@@ -1,4 +1,4 @@
-//! Whether what a workflow leans on is well.
+//! Health checks for the dependencies of a workflow.
 
 mod node;
 mod probe;

@@ -1,4 +1,4 @@
-//! `HealthCheck`: whether what a workflow leans on is well.
+//! The `HealthCheck` node: probes the dependencies of a workflow.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,22 +14,22 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{probe::Prober, target::Target};
+use super::{probe::HealthProber, target::HealthTarget};
 use crate::policy::{FileAccess, NodePolicy};
 use crate::seconds::{check_seconds, seconds};
 
-/// Checks a list of targets at once: servers, ports, file systems, processes.
+/// Checks a list of targets concurrently: servers, ports, file systems and processes.
 ///
-/// A target that is not well does not fail the node: look at `status`.
+/// An unhealthy target does not fail the node; check the output `status`.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct HealthCheck {
-    /// Seconds that one target may take, unless it says otherwise.
+    /// The default timeout per target, in seconds.
     #[serde(alias = "timeout")]
     timeout_s: f64,
-    /// How many targets are checked at the same time.
+    /// The maximum number of targets that are checked concurrently.
     max_concurrency: usize,
-    /// The most targets.
+    /// The maximum number of targets.
     max_targets: usize,
 }
 
@@ -41,28 +41,27 @@ impl Default for HealthCheck {
 
 impl NodeType for HealthCheck {
     fn spec() -> Spec {
-        Spec::new("HealthCheck", "operations", "Checks whether servers, ports, file systems and processes are well.")
+        Spec::new("HealthCheck", "operations", "Checks the health of servers, ports, file systems and processes.")
             .inputs([Input::required(
                 "targets",
                 Kind::List,
                 "Maps of name, type (http, tcp, disk, process), timeout_s, critical and, by type: url and expected_status (a \
-                 status or a list; else 2xx); address (HOST:PORT); path, min_free_bytes and min_free_percent (else 5); pid or \
+                 status or a list; default 2xx); address (HOST:PORT); path, min_free_bytes and min_free_percent (default 5); pid or \
                  pid_file.",
             )])
             .outputs([
                 Output::new(
                     "status",
                     Kind::Text,
-                    "Healthy: all are well; unhealthy: none is, or one that is `critical` is not; else degraded.",
+                    "`healthy` if all targets are healthy; `unhealthy` if none is or a `critical` one is not; otherwise `degraded`.",
                 ),
                 Output::new(
                     "results",
                     Kind::List,
-                    "For each target, in order: name, type, healthy, critical, response_time_ms, and error and code, or what was \
-                     found.",
+                    "For each target, in order: name, type, healthy, critical, response_time_ms, and either error and code or the probe details.",
                 ),
-                Output::new("healthy_count", Kind::Int, "How many targets are well."),
-                Output::new("total_count", Kind::Int, "How many targets there are."),
+                Output::new("healthy_count", Kind::Int, "The number of healthy targets."),
+                Output::new("total_count", Kind::Int, "The number of targets."),
             ])
             .effect(Effect::Idempotent)
     }
@@ -74,12 +73,12 @@ impl NodeType for HealthCheck {
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         check_seconds(setup, "timeout_s", self.timeout_s);
         if self.max_concurrency == 0 {
-            let issue = Issue::error("health.max_concurrency", "max_concurrency is 0");
+            let issue = Issue::error("health.max_concurrency", "max_concurrency must be at least 1");
             setup.issues.push(issue.at("config.max_concurrency"));
         }
         let targets = setup.config.get("targets").and_then(Value::as_list).unwrap_or_default();
         for (index, target) in targets.iter().enumerate() {
-            if let Err(error) = Target::read(target, Duration::from_secs(1), &FileAccess::default()) {
+            if let Err(error) = HealthTarget::parse(target, Duration::from_secs(1), &FileAccess::default()) {
                 setup.issues.push(Issue::from_error(&error).at(format!("config.targets[{index}]")));
             }
         }
@@ -88,51 +87,53 @@ impl NodeType for HealthCheck {
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let timeout = seconds(self.timeout_s)?;
-        let prober = Prober {
+        let prober = HealthProber {
             policy: NodePolicy::of(cx.services),
             #[cfg(feature = "http")]
             http: crate::http::HttpClient::from_services(cx.services),
         };
-        let work = Arc::new(Work {
+        let body = Arc::new(HealthCheckBody {
             prober,
             timeout,
-            dir: FileAccess::of(cx),
-            at_once: self.max_concurrency,
-            most: self.max_targets,
+            files: FileAccess::of(cx),
+            max_concurrency: self.max_concurrency,
+            max_targets: self.max_targets,
         });
         Ok(Body::future(move |inputs, cx| {
-            let work = Arc::clone(&work);
-            async move { work.run(inputs, cx).await }
+            let body = Arc::clone(&body);
+            async move { body.run(inputs, cx).await }
         }))
     }
 }
 
-struct Work {
-    prober: Prober,
+struct HealthCheckBody {
+    prober: HealthProber,
     timeout: Duration,
-    dir: FileAccess,
-    at_once: usize,
-    most: usize,
+    files: FileAccess,
+    max_concurrency: usize,
+    max_targets: usize,
 }
 
-impl Work {
+impl HealthCheckBody {
     async fn run(&self, mut inputs: Inputs, cx: Context) -> Result<Outcome> {
-        let given = inputs.list(0)?;
-        if given.is_empty() {
+        let items = inputs.list(0)?;
+        if items.is_empty() {
             return Err(Error::invalid("health.target", "there is no target to check").at("targets"));
         }
-        if given.len() > self.most {
-            let message = format!("there are {} targets, more than {}", given.len(), self.most);
+        if items.len() > self.max_targets {
+            let message = format!("there are {} targets, more than {}", items.len(), self.max_targets);
             return Err(Error::new(ErrorKind::Limit, "health.max_targets", message)
                 .with_retry(kailash_core::Retry::Never)
                 .with_hint("raise `max_targets`"));
         }
-        let targets = given.iter().enumerate().map(|(index, item)| {
-            Target::read(item, self.timeout, &self.dir).map_err(|error| error.at(format!("targets[{index}]")))
+        let targets = items.iter().enumerate().map(|(index, item)| {
+            HealthTarget::parse(item, self.timeout, &self.files)
+                .map_err(|error| error.at(format!("targets[{index}]")))
         });
-        let targets = targets.collect::<Result<Vec<Target>>>()?;
+        let targets = targets.collect::<Result<Vec<HealthTarget>>>()?;
         let checks = targets.into_iter().map(|target| self.check(target, &cx));
-        let results: Vec<(bool, bool, Value)> = stream::iter(checks).buffered(self.at_once).collect().await;
+        let results: Vec<(bool, bool, Value)> =
+            stream::iter(checks).buffered(self.max_concurrency).collect().await;
         let healthy = results.iter().filter(|(healthy, ..)| *healthy).count();
         let is_critical = results.iter().any(|(healthy, critical, _)| *critical && !healthy);
         let status = match healthy {
@@ -147,24 +148,29 @@ impl Work {
         Ok(outputs.into_iter().map(Some).collect::<Outputs>().into())
     }
 
-    /// Whether a target is well, whether it is critical, and what is told of it.
-    async fn check(&self, target: Target, cx: &Context) -> (bool, bool, Value) {
-        let Target { name, kind, check, timeout, critical } = target;
-        let began = cx.clock().monotonic();
-        let found = tokio::time::timeout(timeout, self.prober.look(check, cx)).await.unwrap_or_else(|_| {
-            Err(Error::new(ErrorKind::Timeout, "health.timeout", format!("no answer within {timeout:?}")))
-        });
-        let took = cx.clock().monotonic().saturating_since(began);
+    /// Probes a target. Returns whether it is healthy, whether it is critical, and its result entry.
+    async fn check(&self, target: HealthTarget, cx: &Context) -> (bool, bool, Value) {
+        let HealthTarget { name, kind, check, timeout, critical } = target;
+        let started = cx.clock().monotonic();
+        let outcome =
+            tokio::time::timeout(timeout, self.prober.probe(check, cx)).await.unwrap_or_else(|_| {
+                Err(Error::new(
+                    ErrorKind::Timeout,
+                    "health.timeout",
+                    format!("no response within {timeout:?}"),
+                ))
+            });
+        let elapsed = cx.clock().monotonic().saturating_since(started);
         let mut result = Map::with_capacity(8);
         result.insert("name", name);
         result.insert("type", kind);
-        result.insert("healthy", found.is_ok());
+        result.insert("healthy", outcome.is_ok());
         result.insert("critical", critical);
-        result.insert("response_time_ms", took.as_secs_f64() * 1e3);
-        let healthy = found.is_ok();
-        match found {
-            Ok(found) => {
-                for (name, value) in &found {
+        result.insert("response_time_ms", elapsed.as_secs_f64() * 1e3);
+        let healthy = outcome.is_ok();
+        match outcome {
+            Ok(details) => {
+                for (name, value) in &details {
                     result.insert(name.clone(), value.clone());
                 }
             }
@@ -197,18 +203,18 @@ mod tests {
         results.map(|result| result.get("code").and_then(Value::as_str)).collect()
     }
 
-    /// A port that nobody listens at, and one that somebody does.
+    /// Returns a target for a closed port, a listener, and a target for that listener.
     fn ports() -> (Value, std::net::TcpListener, Value) {
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = taken.local_addr().unwrap();
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
         let target =
             |address: std::net::SocketAddr| value!({"type": "tcp", "address": (address.to_string())});
-        (target(free), taken, target(address))
+        (target(free), listener, target(address))
     }
 
     #[tokio::test]
-    async fn the_status_goes_by_how_many_are_well_and_by_those_that_are_critical() {
+    async fn status_depends_on_healthy_and_critical_targets() {
         let (down, _listener, up) = ports();
         let critical = |target: &Value| {
             let mut target = target.clone().into_map().unwrap();
@@ -223,19 +229,19 @@ mod tests {
             (vec![critical(&up), down.clone()], "degraded", 1),
         ] {
             let total = targets.len();
-            let got = run(value!({}), targets).await.unwrap();
-            assert_eq!(got.get("status"), Some(&value!(status)));
-            assert_eq!(got.get("healthy_count"), Some(&value!(healthy)));
-            assert_eq!(got.get("total_count"), Some(&value!(total)));
+            let outputs = run(value!({}), targets).await.unwrap();
+            assert_eq!(outputs.get("status"), Some(&value!(status)));
+            assert_eq!(outputs.get("healthy_count"), Some(&value!(healthy)));
+            assert_eq!(outputs.get("total_count"), Some(&value!(total)));
         }
-        let got = run(value!({}), vec![down]).await.unwrap();
-        assert_eq!(codes(&got), [Some("health.connect")]);
-        assert!(result(&got, 0).get("response_time_ms").and_then(Value::as_f64).is_some());
+        let outputs = run(value!({}), vec![down]).await.unwrap();
+        assert_eq!(codes(&outputs), [Some("health.connect")]);
+        assert!(result(&outputs, 0).get("response_time_ms").and_then(Value::as_f64).is_some());
     }
 
     #[cfg(feature = "http")]
     #[tokio::test]
-    async fn a_server_is_well_if_it_answers_as_expected() {
+    async fn http_target_is_healthy_with_the_expected_status() {
         use wiremock::{Mock, MockServer, ResponseTemplate, matchers::path};
         let server = MockServer::start().await;
         Mock::given(path("/ok")).respond_with(ResponseTemplate::new(204)).mount(&server).await;
@@ -249,33 +255,33 @@ mod tests {
             value!({"name": "slow", "url": (url("/slow")), "timeout_s": 0.2}),
             value!({"name": "nowhere", "url": "no address"}),
         ];
-        let got = run(value!({}), targets).await.unwrap();
+        let outputs = run(value!({}), targets).await.unwrap();
         let expected = [None, Some("health.status"), None, Some("health.timeout"), Some("http.url")];
-        assert_eq!(codes(&got), expected, "in the order of the targets");
-        assert_eq!(result(&got, 0).get("status_code"), Some(&value!(204)));
-        assert!(!format!("{got:?}").contains("hunter2"));
+        assert_eq!(codes(&outputs), expected, "in the order of the targets");
+        assert_eq!(result(&outputs, 0).get("status_code"), Some(&value!(204)));
+        assert!(!format!("{outputs:?}").contains("hunter2"));
     }
 
     #[tokio::test]
-    async fn a_file_system_has_room_or_not_and_a_process_runs_or_not() {
+    async fn disk_and_process_targets_are_checked() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().display().to_string();
         let file = |name: &str, content: &str| {
             std::fs::write(dir.path().join(name), content).unwrap();
             dir.path().join(name).display().to_string()
         };
-        let mut gone = std::process::Command::new("true").spawn().unwrap();
-        gone.wait().unwrap();
+        let mut exited = std::process::Command::new("true").spawn().unwrap();
+        exited.wait().unwrap();
         let targets = vec![
             value!({"path": (path.clone()), "min_free_percent": 0}),
             value!({"path": (path.clone()), "min_free_bytes": (u64::MAX)}),
             value!({"path": (format!("{path}/none"))}),
             value!({"pid": (i64::from(std::process::id()))}),
-            value!({"pid": (i64::from(gone.id()))}),
+            value!({"pid": (i64::from(exited.id()))}),
             value!({"pid_file": (file("pid", &format!("{}\n", std::process::id())))}),
             value!({"pid_file": (file("bad", "nothing"))}),
         ];
-        let got = run(value!({}), targets).await.unwrap();
+        let outputs = run(value!({}), targets).await.unwrap();
         let expected = [
             None,
             Some("health.disk"),
@@ -285,23 +291,23 @@ mod tests {
             None,
             Some("health.pid"),
         ];
-        assert_eq!(codes(&got), expected);
-        assert!(result(&got, 0).get("free_bytes").and_then(Value::as_u64).unwrap() > 0);
+        assert_eq!(codes(&outputs), expected);
+        assert!(result(&outputs, 0).get("free_bytes").and_then(Value::as_u64).unwrap() > 0);
     }
 
     #[tokio::test]
-    async fn targets_are_checked_at_once() {
-        // Peers that take a connection and say nothing: each takes its whole time.
+    async fn targets_are_checked_concurrently() {
+        // The peer accepts connections but never responds, so each check times out.
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let target = value!({"url": (format!("http://{}/", silent.local_addr().unwrap())), "timeout_s": 0.5});
-        let began = std::time::Instant::now();
-        let got = run(value!({}), vec![target; 10]).await.unwrap();
-        assert_eq!(got.get("status"), Some(&value!("unhealthy")));
-        assert!(began.elapsed() < Duration::from_secs(4), "one after the other takes 5 s");
+        let started = std::time::Instant::now();
+        let outputs = run(value!({}), vec![target; 10]).await.unwrap();
+        assert_eq!(outputs.get("status"), Some(&value!("unhealthy")));
+        assert!(started.elapsed() < Duration::from_secs(4), "sequential checks would take 5 s");
     }
 
     #[tokio::test]
-    async fn what_cannot_be_checked_is_refused() {
+    async fn invalid_targets_and_config_are_rejected() {
         let (up, _listener, _) = ports();
         assert_eq!(run(value!({}), vec![]).await.unwrap_err().code(), "health.target");
         let error = run(value!({}), vec![up.clone(), value!({"type": "ftp"})]).await.unwrap_err();

@@ -1,69 +1,69 @@
-//! Looks whether one target is well.
+//! The HTTP, TCP, disk and process probes.
 
 use std::path::Path;
 
 use kailash_core::{Error, ErrorKind, Map, Result, node::Context};
 use rustix::{fs::statvfs, process::test_kill_process};
 
-use super::target::{Check, Pid};
+use super::target::{HealthProbe, PidSource};
 use crate::policy::NodePolicy;
 
-/// What is needed to look.
+/// The services that probes need.
 #[derive(Clone)]
-pub(super) struct Prober {
+pub(super) struct HealthProber {
     pub(super) policy: NodePolicy,
     #[cfg(feature = "http")]
     pub(super) http: crate::http::HttpClient,
 }
 
-impl Prober {
-    /// What was found of a target that is well.
+impl HealthProber {
+    /// Probes a target and returns its details if it is healthy.
     ///
     /// # Errors
-    /// Why it is not.
-    pub(super) async fn look(&self, check: Check, cx: &Context) -> Result<Map> {
+    /// The reason why the target is unhealthy.
+    pub(super) async fn probe(&self, check: HealthProbe, cx: &Context) -> Result<Map> {
         match check {
-            Check::Http { url, expected } => self.http(&url, &expected, cx).await,
-            Check::Tcp { address } => tcp(&address, &self.policy).await,
-            Check::Disk { path, min_free_bytes, min_free_percent } => {
+            HealthProbe::Http { url, expected } => self.http(&url, &expected, cx).await,
+            HealthProbe::Tcp { address } => tcp(&address, &self.policy).await,
+            HealthProbe::Disk { path, min_free_bytes, min_free_percent } => {
                 cx.blocking(move || disk(&path, min_free_bytes, min_free_percent)).await
             }
-            Check::Process(pid) => cx.blocking(move || process(&pid)).await,
+            HealthProbe::Process(pid) => cx.blocking(move || process(&pid)).await,
         }
     }
 
     #[cfg(feature = "http")]
     async fn http(&self, url: &str, expected: &[u16], cx: &Context) -> Result<Map> {
         let status = crate::http::probe(&self.http, url, cx).await?;
-        let is_well =
+        let is_healthy =
             if expected.is_empty() { (200..300).contains(&status) } else { expected.contains(&status) };
-        if is_well {
+        if is_healthy {
             return Ok(Map::from_iter([("status_code".into(), status.into())]));
         }
-        Err(unwell("health.status", format!("the server answered {status}")))
+        Err(unhealthy("health.status", format!("the server returned status {status}")))
     }
 
     #[cfg(not(feature = "http"))]
     async fn http(&self, _: &str, _: &[u16], _: &Context) -> Result<Map> {
-        Err(Error::new(ErrorKind::Unavailable, "health.http", "this build has no HTTP"))
+        Err(Error::new(ErrorKind::Unavailable, "health.http", "this build has no HTTP support"))
     }
 }
 
 async fn tcp(address: &str, policy: &NodePolicy) -> Result<Map> {
     match policy.connect(address, 0).await? {
         Ok(_) => Ok(Map::new()),
-        Err(error) => Err(unwell("health.connect", format!("cannot connect: {error}"))),
+        Err(error) => Err(unhealthy("health.connect", format!("cannot connect: {error}"))),
     }
 }
 
-/// Blocks.
+/// Checks the free space of the file system at `path`. Blocks.
 fn disk(path: &Path, min_free_bytes: u64, min_free_percent: f64) -> Result<Map> {
     let stat = statvfs(path).map_err(|error| Error::io(path, error.into()))?;
     let (free, total) = (stat.f_bavail * stat.f_frsize, stat.f_blocks * stat.f_frsize);
     #[expect(clippy::cast_precision_loss, reason = "a percentage needs no more digits")]
     let percent = if total == 0 { 0.0 } else { free as f64 * 100.0 / total as f64 };
     if free < min_free_bytes || percent < min_free_percent {
-        return Err(unwell("health.disk", format!("only {free} bytes ({percent:.1} %) are free")));
+        return Err(unhealthy("health.disk", format!("only {free} bytes ({percent:.1} %) are free")));
     }
     Ok(Map::from_iter([
         ("free_bytes".into(), free.into()),
@@ -72,24 +72,26 @@ fn disk(path: &Path, min_free_bytes: u64, min_free_percent: f64) -> Result<Map> 
     ]))
 }
 
-/// Blocks.
-fn process(pid: &Pid) -> Result<Map> {
+/// Checks that the process exists. Blocks.
+fn process(pid: &PidSource) -> Result<Map> {
     let number = match pid {
-        Pid::Number(number) => *number,
-        Pid::File(path) => {
+        PidSource::Number(number) => *number,
+        PidSource::File(path) => {
             let text = std::fs::read_to_string(path).map_err(|error| Error::io(path, error))?;
             let number = text.trim().parse::<i32>().ok().filter(|number| *number > 0);
-            number.ok_or_else(|| unwell("health.pid", format!("{} holds no process id", path.display())))?
+            number.ok_or_else(|| {
+                unhealthy("health.pid", format!("{} does not contain a process id", path.display()))
+            })?
         }
     };
     let id = rustix::process::Pid::from_raw(number).ok_or_else(|| Error::internal("a process id of 0"))?;
     match test_kill_process(id) {
-        // It is there, but somebody else's.
+        // `EPERM` means that the process exists but belongs to another user.
         Ok(()) | Err(rustix::io::Errno::PERM) => Ok(Map::from_iter([("pid".into(), number.into())])),
-        Err(_) => Err(unwell("health.process", format!("process {number} does not run"))),
+        Err(_) => Err(unhealthy("health.process", format!("process {number} is not running"))),
     }
 }
 
-fn unwell(code: &'static str, message: String) -> Error {
+fn unhealthy(code: &'static str, message: String) -> Error {
     Error::new(ErrorKind::Unavailable, code, message)
 }

@@ -1,4 +1,4 @@
-//! What is checked, read from the items of the input.
+//! Parses health check targets from the input `targets`.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -8,40 +8,40 @@ use serde::Deserialize;
 use crate::policy::FileAccess;
 use crate::seconds::seconds;
 
-/// One thing to check.
+/// A validated health check target.
 #[derive(Clone, Debug)]
-pub(super) struct Target {
+pub(super) struct HealthTarget {
     pub(super) name: String,
     pub(super) kind: &'static str,
-    pub(super) check: Check,
+    pub(super) check: HealthProbe,
     pub(super) timeout: Duration,
     pub(super) critical: bool,
 }
 
-/// How it is checked.
+/// The probe for a target.
 #[derive(Clone, Debug)]
-pub(super) enum Check {
-    /// A GET is answered with one of these statuses; with none given, with 2xx.
+pub(super) enum HealthProbe {
+    /// A GET request returns one of these statuses, or 2xx if the list is empty.
     Http { url: String, expected: Vec<u16> },
-    /// A connection is taken.
+    /// A TCP connection is accepted.
     Tcp { address: String },
-    /// A file system has room.
+    /// A file system has enough free space.
     Disk { path: PathBuf, min_free_bytes: u64, min_free_percent: f64 },
-    /// A process runs, whose id is here.
-    Process(Pid),
+    /// A process is running.
+    Process(PidSource),
 }
 
-/// Where the id of a process is found.
+/// The source of a process id.
 #[derive(Clone, Debug)]
-pub(super) enum Pid {
+pub(super) enum PidSource {
     Number(i32),
     File(PathBuf),
 }
 
-/// An item as it is written.
+/// A target as written in the input.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Item {
+struct TargetConfig {
     #[serde(default)]
     name: Option<String>,
     #[serde(rename = "type", default)]
@@ -68,20 +68,20 @@ struct Item {
     critical: bool,
 }
 
-impl Target {
-    /// Reads an item. Its type may be left out where another field says it.
+impl HealthTarget {
+    /// Parses a target. The type is optional if another field implies it.
     ///
     /// # Errors
     /// Kind `Invalid`, code `health.target`.
-    pub(super) fn read(item: &Value, timeout: Duration, dir: &FileAccess) -> Result<Self> {
-        let item: Item = from_value(item).map_err(|error| wrong(error.message()))?;
+    pub(super) fn parse(item: &Value, timeout: Duration, files: &FileAccess) -> Result<Self> {
+        let item: TargetConfig = from_value(item).map_err(|error| invalid_target(error.message()))?;
         let kind = match item.kind.as_deref() {
             Some("http" | "https") => "http",
             Some("tcp") => "tcp",
             Some("disk") => "disk",
             Some("process") => "process",
             Some(other) => {
-                return Err(wrong(format!("`{other}` is no type of a target"))
+                return Err(invalid_target(format!("unknown target type `{other}`"))
                     .with_hint("http, tcp, disk or process"));
             }
             None if item.url.is_some() => "http",
@@ -89,32 +89,38 @@ impl Target {
             None if item.path.is_some() => "disk",
             None => "process",
         };
-        item.only(kind)?;
+        item.reject_unrelated_fields(kind)?;
         let check = match kind {
-            "http" => Check::Http {
-                url: item.url.clone().ok_or_else(|| wrong("a target of type http needs `url`"))?,
+            "http" => HealthProbe::Http {
+                url: item.url.clone().ok_or_else(|| invalid_target("a target of type http needs `url`"))?,
                 expected: item.expected()?,
             },
-            "tcp" => Check::Tcp { address: item.address()? },
+            "tcp" => HealthProbe::Tcp { address: item.address()? },
             "disk" => {
                 let percent = item.min_free_percent.unwrap_or(5.0);
                 if !(0.0..=100.0).contains(&percent) {
-                    return Err(wrong("`min_free_percent` is a number from 0 to 100"));
+                    return Err(invalid_target("`min_free_percent` must be a number from 0 to 100"));
                 }
-                let path = item.path.as_deref().ok_or_else(|| wrong("a target of type disk needs `path`"))?;
+                let path = item
+                    .path
+                    .as_deref()
+                    .ok_or_else(|| invalid_target("a target of type disk needs `path`"))?;
                 let min_free_bytes = item.min_free_bytes.unwrap_or(0);
-                Check::Disk { path: dir.readable(path)?, min_free_bytes, min_free_percent: percent }
+                HealthProbe::Disk { path: files.readable(path)?, min_free_bytes, min_free_percent: percent }
             }
-            _ => Check::Process(match (item.pid, &item.pid_file) {
-                (Some(pid), None) if pid > 0 => Pid::Number(pid),
-                (None, Some(file)) => Pid::File(dir.readable(file)?),
-                _ => return Err(wrong("a target of type process needs either `pid` above 0 or `pid_file`")),
+            _ => HealthProbe::Process(match (item.pid, &item.pid_file) {
+                (Some(pid), None) if pid > 0 => PidSource::Number(pid),
+                (None, Some(file)) => PidSource::File(files.readable(file)?),
+                _ => {
+                    return Err(invalid_target(
+                        "a target of type process needs either `pid` above 0 or `pid_file`",
+                    ));
+                }
             }),
         };
         let timeout = match item.timeout_s {
-            Some(number) => {
-                seconds(number).map_err(|_| wrong("`timeout_s` is a number of seconds above 0"))?
-            }
+            Some(number) => seconds(number)
+                .map_err(|_| invalid_target("`timeout_s` must be a positive number of seconds"))?,
             None => timeout,
         };
         let name = item.name.or(item.address).or(item.path).unwrap_or_else(|| kind.to_owned());
@@ -122,9 +128,9 @@ impl Target {
     }
 }
 
-impl Item {
-    /// Whether no field is given that means nothing for `kind`.
-    fn only(&self, kind: &str) -> Result<()> {
+impl TargetConfig {
+    /// Rejects fields that do not apply to `kind`.
+    fn reject_unrelated_fields(&self, kind: &str) -> Result<()> {
         let fields = [
             ("url", self.url.is_some(), "http"),
             ("expected_status", self.expected_status.is_some(), "http"),
@@ -135,37 +141,40 @@ impl Item {
             ("pid", self.pid.is_some(), "process"),
             ("pid_file", self.pid_file.is_some(), "process"),
         ];
-        match fields.iter().find(|(_, given, of)| *given && *of != kind) {
-            Some((name, ..)) => Err(wrong(format!("`{name}` means nothing for a target of type {kind}"))),
+        match fields.iter().find(|(_, is_set, field_kind)| *is_set && *field_kind != kind) {
+            Some((name, ..)) => {
+                Err(invalid_target(format!("`{name}` does not apply to a target of type {kind}")))
+            }
             None => Ok(()),
         }
     }
 
     fn expected(&self) -> Result<Vec<u16>> {
-        let Some(given) = self.expected_status.as_ref().filter(|given| !given.is_null()) else {
+        let Some(value) = self.expected_status.as_ref().filter(|value| !value.is_null()) else {
             return Ok(Vec::new());
         };
-        let several = given.as_list().unwrap_or(std::slice::from_ref(given));
-        let statuses = several.iter().map(|status| {
+        let values = value.as_list().unwrap_or(std::slice::from_ref(value));
+        let statuses = values.iter().map(|status| {
             let status = status.as_u64().and_then(|status| u16::try_from(status).ok());
             status.filter(|status| (100..600).contains(status))
         });
         let statuses: Option<Vec<u16>> = statuses.collect();
-        statuses.ok_or_else(|| wrong("`expected_status` is a status of HTTP or a list of such"))
+        statuses.ok_or_else(|| invalid_target("`expected_status` must be an HTTP status or a list of them"))
     }
 
     fn address(&self) -> Result<String> {
-        let address = self.address.clone().ok_or_else(|| wrong("a target of type tcp needs `address`"))?;
+        let address =
+            self.address.clone().ok_or_else(|| invalid_target("a target of type tcp needs `address`"))?;
         match address.rsplit_once(':') {
             Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0) => {
                 Ok(address)
             }
-            _ => Err(wrong("an address is HOST:PORT")),
+            _ => Err(invalid_target("`address` must be HOST:PORT")),
         }
     }
 }
 
-fn wrong(message: impl Into<String>) -> Error {
+fn invalid_target(message: impl Into<String>) -> Error {
     Error::invalid("health.target", message)
 }
 
@@ -176,8 +185,8 @@ mod tests {
     use super::*;
     use crate::data::WorkDir;
 
-    fn read(item: &Value) -> Result<Target> {
-        Target::read(
+    fn parse(item: &Value) -> Result<HealthTarget> {
+        HealthTarget::parse(
             item,
             Duration::from_secs(5),
             &FileAccess { dir: WorkDir("/srv".into()), ..FileAccess::default() },
@@ -185,28 +194,28 @@ mod tests {
     }
 
     #[test]
-    fn the_type_may_be_left_out_where_another_field_says_it() {
+    fn type_is_inferred_from_other_fields() {
         for (item, kind, name) in [
             (value!({"url": "http://a"}), "http", "http"),
             (value!({"address": "db:5432"}), "tcp", "db:5432"),
             (value!({"path": "data", "name": "store"}), "disk", "store"),
             (value!({"pid": 1}), "process", "process"),
         ] {
-            let target = read(&item).unwrap();
+            let target = parse(&item).unwrap();
             assert_eq!((target.kind, target.name.as_str()), (kind, name));
         }
-        let disk = read(&value!({"path": "data"})).unwrap();
-        assert!(matches!(disk.check, Check::Disk { path, .. } if path.as_os_str() == "/srv/data"));
+        let disk = parse(&value!({"path": "data"})).unwrap();
+        assert!(matches!(disk.check, HealthProbe::Disk { path, .. } if path.as_os_str() == "/srv/data"));
     }
 
     #[test]
-    fn a_time_beyond_what_a_clock_can_add_is_cut() {
-        let target = read(&value!({"url": "http://a", "timeout_s": 1e19})).unwrap();
+    fn huge_timeout_is_clamped() {
+        let target = parse(&value!({"url": "http://a", "timeout_s": 1e19})).unwrap();
         assert_eq!(target.timeout, Duration::from_secs(365 * 86_400));
     }
 
     #[test]
-    fn what_cannot_be_checked_is_refused() {
+    fn invalid_targets_are_rejected() {
         for item in [
             value!(1),
             value!({}),
@@ -223,7 +232,7 @@ mod tests {
             value!({"pid": 0}),
             value!({"pid": 1, "pid_file": "x"}),
         ] {
-            assert_eq!(read(&item).unwrap_err().code(), "health.target", "{item:?}");
+            assert_eq!(parse(&item).unwrap_err().code(), "health.target", "{item:?}");
         }
     }
 }

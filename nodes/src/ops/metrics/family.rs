@@ -1,18 +1,18 @@
-//! What a registry of metrics tells: families of series, each with its sample.
+//! Snapshot types of the metrics registry: families, series and samples.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What a metric counts.
+/// The type of a metric.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MetricKind {
-    /// What only grows: requests, errors.
+    /// A value that only increases, such as requests or errors.
     #[default]
     Counter,
-    /// What goes up and down: temperature, queue length.
+    /// A value that can increase and decrease, such as a temperature or a queue length.
     Gauge,
-    /// How often values fell into ranges: latencies, sizes.
+    /// A distribution of values over buckets, such as latencies or sizes.
     Histogram,
 }
 
@@ -31,11 +31,11 @@ impl MetricKind {
 /// A metric with all its series.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Family {
-    /// Its name.
+    /// The metric name.
     pub name: String,
-    /// What it counts.
+    /// The metric type.
     pub kind: MetricKind,
-    /// One sentence about it; may be empty.
+    /// The help text; may be empty.
     pub help: String,
     /// A series for each set of labels, in order of the labels.
     pub series: Vec<Series>,
@@ -46,22 +46,22 @@ pub struct Family {
 pub struct Series {
     /// The labels by name, sorted.
     pub labels: Vec<(String, String)>,
-    /// What was counted.
+    /// The current value.
     pub sample: Sample,
 }
 
-/// What was counted.
+/// The current value of a series.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Sample {
     /// The total of a counter or the value of a gauge.
     Number(f64),
     /// The state of a histogram.
     Histogram {
-        /// The upper bound of each range, and how many values fell into it and all below. The last bound is infinite.
+        /// The upper bound and cumulative count of each bucket. The last bound is infinite.
         buckets: Vec<(f64, u64)>,
         /// The sum of all values.
         sum: f64,
-        /// How many values there were.
+        /// The number of observations.
         count: u64,
     },
 }

@@ -1,4 +1,4 @@
-//! Counters, gauges and histograms that workflows keep.
+//! Counters, gauges and histograms that workflows record.
 
 mod family;
 mod names;

@@ -1,42 +1,42 @@
-//! The names that metrics and labels may have (Prometheus, "Metric names and labels").
+//! Validates metric and label names (Prometheus, "Metric names and labels").
 
 use kailash_core::{Error, Map, Result, Value};
 
-/// How the names of the host's own metrics begin.
-const HOSTS_OWN: &str = "kailash_";
+/// The prefix of the host's own metrics.
+const RESERVED_PREFIX: &str = "kailash_";
 
-/// Whether a metric may be called `name`.
+/// Validates a metric name.
 ///
 /// # Errors
 /// Kind `Invalid`, code `metrics.name`.
 pub(super) fn check_metric(name: &str) -> Result<()> {
-    if name.starts_with(HOSTS_OWN) {
-        let message = format!("`{name}` begins as the metrics of the host do");
-        return Err(Error::invalid("metrics.name", message).with_hint("leave `kailash_` away"));
+    if name.starts_with(RESERVED_PREFIX) {
+        let message = format!("`{name}` uses the prefix reserved for host metrics");
+        return Err(Error::invalid("metrics.name", message).with_hint("remove the prefix `kailash_`"));
     }
-    let fits = is_word(name.strip_prefix(':').unwrap_or(name), |c| c == ':') || name == ":";
-    if fits && name.len() <= 200 {
+    let is_valid = is_word(name.strip_prefix(':').unwrap_or(name), |c| c == ':') || name == ":";
+    if is_valid && name.len() <= 200 {
         return Ok(());
     }
-    let message = format!("`{name}` is no name of a metric");
+    let message = format!("`{name}` is not a valid metric name");
     Err(Error::invalid("metrics.name", message)
-        .with_hint("letters, digits, `_` and `:`, no digit first, 200 at most"))
+        .with_hint("use up to 200 letters, digits, `_` and `:`, not starting with a digit"))
 }
 
-/// The labels of `given`, sorted by name.
+/// Validates the labels in `input` and returns them sorted by name.
 ///
 /// # Errors
 /// Kind `Invalid`, code `metrics.label`.
-pub(super) fn labels(given: &Map) -> Result<Vec<(String, String)>> {
-    let mut labels = Vec::with_capacity(given.len());
-    for (name, value) in given {
+pub(super) fn labels(input: &Map) -> Result<Vec<(String, String)>> {
+    let mut labels = Vec::with_capacity(input.len());
+    for (name, value) in input {
         if !is_word(name, |_| false) || name.starts_with("__") || name.len() > 200 {
-            return Err(Error::invalid("metrics.label", format!("`{name}` is no name of a label"))
-                .with_hint("letters, digits and `_`, no digit and no `__` first, 200 at most"));
+            return Err(Error::invalid("metrics.label", format!("`{name}` is not a valid label name"))
+                .with_hint("use up to 200 letters, digits and `_`, not starting with a digit or `__`"));
         }
         let text = match value {
             Value::Str(text) if text.len() > 1000 => {
-                let message = format!("the value of label `{name}` takes more than 1000 bytes");
+                let message = format!("the value of label `{name}` is longer than 1000 bytes");
                 return Err(Error::invalid("metrics.label", message));
             }
             Value::Str(text) => text.as_str().to_owned(),
@@ -44,7 +44,7 @@ pub(super) fn labels(given: &Map) -> Result<Vec<(String, String)>> {
             Value::Null => continue,
             other => {
                 let message =
-                    format!("the value of label `{name}` is text or a number, not {}", other.kind());
+                    format!("the value of label `{name}` must be text or a number, not {}", other.kind());
                 return Err(Error::invalid("metrics.label", message));
             }
         };
@@ -54,10 +54,10 @@ pub(super) fn labels(given: &Map) -> Result<Vec<(String, String)>> {
     Ok(labels)
 }
 
-fn is_word(text: &str, also: impl Fn(char) -> bool) -> bool {
+fn is_word(text: &str, is_extra: impl Fn(char) -> bool) -> bool {
     let mut chars = text.chars();
-    chars.next().is_some_and(|c| c.is_ascii_alphabetic() || c == '_' || also(c))
-        && chars.all(|c| c.is_ascii_alphanumeric() || c == '_' || also(c))
+    chars.next().is_some_and(|c| c.is_ascii_alphabetic() || c == '_' || is_extra(c))
+        && chars.all(|c| c.is_ascii_alphanumeric() || c == '_' || is_extra(c))
 }
 
 #[cfg(test)]
@@ -77,11 +77,11 @@ mod tests {
     }
 
     #[test]
-    fn labels_are_sorted_texts_and_null_is_none() {
-        let given = value!({"b": "x", "a": 1, "ok": true, "none": null});
+    fn labels_are_sorted_strings_and_null_is_omitted() {
+        let input = value!({"b": "x", "a": 1, "ok": true, "none": null});
         let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         let expected = [pair("a", "1"), pair("b", "x"), pair("ok", "true")];
-        assert_eq!(labels(given.as_map().unwrap()).unwrap(), expected);
+        assert_eq!(labels(input.as_map().unwrap()).unwrap(), expected);
         for bad in [value!({"9": 1}), value!({"__a": 1}), value!({"a:b": 1}), value!({"a": []})] {
             assert_eq!(labels(bad.as_map().unwrap()).unwrap_err().code(), "metrics.label");
         }

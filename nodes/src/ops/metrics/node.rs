@@ -1,4 +1,4 @@
-//! `MetricsCollector`: counters, gauges and histograms of a host.
+//! The `MetricsCollector` node: records counters, gauges and histograms.
 
 use kailash_core::{
     Error, Kind, Map, Result, Value,
@@ -11,29 +11,29 @@ use serde::Deserialize;
 
 use super::{
     MetricKind, NodeMetrics, Sample, names,
-    registry::{Change, Report},
+    registry::{MetricChange, MetricUpdate},
 };
 
-/// Keeps a metric of the host: counts up, sets a gauge or puts a value into a histogram.
+/// Records a host metric: increments a counter, sets a gauge or adds an observation to a histogram.
 ///
-/// Metrics live in memory, so that after a crash nothing is counted twice.
+/// Metrics are held in memory, so nothing is counted twice after a crash.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct MetricsCollector {
-    /// What the metric counts. One name is one metric, whichever node keeps it.
+    /// The metric type. All nodes that use the same name share one metric.
     metric_type: MetricKind,
-    /// One sentence about the metric.
+    /// The help text of the metric.
     help: String,
-    /// Whether `value` is added to a gauge instead of replacing what it is.
+    /// Whether `value` is added to a gauge instead of replacing it.
     add: bool,
-    /// The upper bounds of a histogram's ranges, ascending; what is above all of them is counted as well.
+    /// The upper bounds of the histogram buckets, ascending. Values above the last bound are also counted.
     buckets: Option<Vec<f64>>,
 }
 
-/// Seconds from 5 ms to 10 s, as clients of Prometheus have them.
-const BUCKETS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
-/// The most ranges of a histogram.
-const MOST_BUCKETS: usize = 100;
+/// The default buckets of Prometheus clients, in seconds: 5 ms to 10 s.
+const DEFAULT_BUCKETS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
+/// The maximum number of histogram buckets.
+const MAX_BUCKETS: usize = 100;
 
 const NAME: usize = 0;
 const VALUE: usize = 1;
@@ -41,20 +41,20 @@ const LABELS: usize = 2;
 
 impl NodeType for MetricsCollector {
     fn spec() -> Spec {
-        Spec::new("MetricsCollector", "operations", "Keeps a counter, gauge or histogram of the host.")
+        Spec::new("MetricsCollector", "operations", "Records a counter, gauge or histogram on the host.")
             .inputs([
-                Input::required("name", Kind::Text, "The name: letters, digits, `_` and `:`, as Prometheus has it."),
-                Input::with_default("value", Kind::Number, 1, "What is counted, set or observed."),
-                Input::optional("labels", Kind::Map, "Labels by name: text, numbers or truth values."),
+                Input::required("name", Kind::Text, "The Prometheus metric name: letters, digits, `_` and `:`."),
+                Input::with_default("value", Kind::Number, 1, "The value to add, set or observe."),
+                Input::optional("labels", Kind::Map, "Labels by name: text, numbers or booleans."),
             ])
             .outputs([
                 Output::new(
                     "value",
                     Kind::Number,
-                    "The new total of the counter, the new value of the gauge, or how many values the histogram has.",
+                    "The new counter total, the new gauge value, or the number of observations of the histogram.",
                 ),
-                Output::new("sum", Kind::Number, "The sum of the values of a histogram; only of one."),
-                Output::new("success", Kind::Bool, "True."),
+                Output::new("sum", Kind::Number, "For a histogram: the sum of all observations."),
+                Output::new("success", Kind::Bool, "Always true."),
             ])
             .effect(Effect::Idempotent)
             .host_local()
@@ -66,12 +66,12 @@ impl NodeType for MetricsCollector {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         if let Some(buckets) = &self.buckets {
-            let ascend = buckets.windows(2).all(|pair| pair[0] < pair[1]);
-            let fits = !buckets.is_empty() && buckets.len() <= MOST_BUCKETS;
+            let is_ascending = buckets.windows(2).all(|pair| pair[0] < pair[1]);
+            let count_ok = !buckets.is_empty() && buckets.len() <= MAX_BUCKETS;
             let message = if self.metric_type != MetricKind::Histogram {
                 Some("`buckets` are for histograms only".to_owned())
-            } else if !fits || !ascend || !buckets.iter().all(|bound| bound.is_finite()) {
-                Some(format!("buckets are 1 to {MOST_BUCKETS} ascending numbers"))
+            } else if !count_ok || !is_ascending || !buckets.iter().all(|bound| bound.is_finite()) {
+                Some(format!("`buckets` must be 1 to {MAX_BUCKETS} ascending numbers"))
             } else {
                 None
             };
@@ -92,7 +92,7 @@ impl NodeType for MetricsCollector {
         let metrics = cx.services.get::<NodeMetrics>().cloned().unwrap_or_default();
         let this = self.clone();
         let bounds = match this.metric_type {
-            MetricKind::Histogram => this.buckets.clone().unwrap_or_else(|| BUCKETS.to_vec()),
+            MetricKind::Histogram => this.buckets.clone().unwrap_or_else(|| DEFAULT_BUCKETS.to_vec()),
             MetricKind::Counter | MetricKind::Gauge => Vec::new(),
         };
         Ok(Body::inline(move |mut inputs: Inputs, _| {
@@ -103,10 +103,13 @@ impl NodeType for MetricsCollector {
                 None => names::labels(&Map::new())?,
             };
             if this.metric_type == MetricKind::Histogram && labels.iter().any(|(name, _)| name == "le") {
-                return Err(Error::invalid("metrics.label", "`le` is the label of a histogram's own ranges"));
+                return Err(Error::invalid(
+                    "metrics.label",
+                    "the label `le` is reserved for histogram buckets",
+                ));
             }
             let change = this.change(inputs.number(VALUE)?.unwrap_or(1.0))?;
-            let report = Report {
+            let update = MetricUpdate {
                 name: &name,
                 kind: this.metric_type,
                 help: &this.help,
@@ -116,7 +119,7 @@ impl NodeType for MetricsCollector {
             };
             let mut outputs = Outputs::none(3);
             outputs.set(2, true);
-            match metrics.take(report)? {
+            match metrics.record(update)? {
                 Sample::Number(value) => outputs.set(0, value),
                 Sample::Histogram { sum, count, .. } => {
                     outputs.set(0, count);
@@ -129,18 +132,18 @@ impl NodeType for MetricsCollector {
 }
 
 impl MetricsCollector {
-    fn change(&self, value: f64) -> Result<Change> {
+    fn change(&self, value: f64) -> Result<MetricChange> {
         if !value.is_finite() {
-            return Err(Error::invalid("metrics.value", "the value of a metric is a finite number"));
+            return Err(Error::invalid("metrics.value", "the value of a metric must be a finite number"));
         }
         match self.metric_type {
             MetricKind::Counter if value < 0.0 => {
-                Err(Error::invalid("metrics.value", "a counter only grows").with_hint("use a gauge"))
+                Err(Error::invalid("metrics.value", "a counter cannot decrease").with_hint("use a gauge"))
             }
-            MetricKind::Counter => Ok(Change::Add(value)),
-            MetricKind::Gauge if self.add => Ok(Change::Add(value)),
-            MetricKind::Gauge => Ok(Change::Set(value)),
-            MetricKind::Histogram => Ok(Change::Observe(value)),
+            MetricKind::Counter => Ok(MetricChange::Add(value)),
+            MetricKind::Gauge if self.add => Ok(MetricChange::Add(value)),
+            MetricKind::Gauge => Ok(MetricChange::Set(value)),
+            MetricKind::Histogram => Ok(MetricChange::Observe(value)),
         }
     }
 }
@@ -151,27 +154,27 @@ mod tests {
 
     use super::*;
 
-    async fn run(metrics: &NodeMetrics, config: Value, given: Value) -> Result<Value> {
+    async fn run(metrics: &NodeMetrics, config: Value, inputs: Value) -> Result<Value> {
         let services = Services::builder().with(metrics.clone()).unwrap().build();
-        NodeTest::new::<MetricsCollector>(config, &services)?.run(given).await.map(Value::from)
+        NodeTest::new::<MetricsCollector>(config, &services)?.run(inputs).await.map(Value::from)
     }
 
     #[tokio::test]
-    async fn each_kind_gives_its_new_value_and_all_of_them_are_exported() {
+    async fn each_kind_outputs_its_new_value_and_is_exported() {
         let metrics = NodeMetrics::default();
         let counter = || value!({"metric_type": "counter", "help": "Jobs done."});
         for total in [1, 2] {
-            let got = run(&metrics, counter(), value!({"name": "jobs_total", "labels": {"site": "a"}}));
-            assert_eq!(got.await.unwrap(), value!({"value": (f64::from(total)), "success": true}));
+            let outputs = run(&metrics, counter(), value!({"name": "jobs_total", "labels": {"site": "a"}}));
+            assert_eq!(outputs.await.unwrap(), value!({"value": (f64::from(total)), "success": true}));
         }
         let gauge = value!({"metric_type": "gauge"});
         run(&metrics, gauge, value!({"name": "temp", "value": 20})).await.unwrap();
         let moved = value!({"metric_type": "gauge", "add": true});
-        let got = run(&metrics, moved, value!({"name": "temp", "value": (-2.5)})).await.unwrap();
-        assert_eq!(got.get("value"), Some(&value!(17.5)));
+        let outputs = run(&metrics, moved, value!({"name": "temp", "value": (-2.5)})).await.unwrap();
+        assert_eq!(outputs.get("value"), Some(&value!(17.5)));
         let histogram = value!({"metric_type": "histogram", "buckets": [1, 2]});
-        let got = run(&metrics, histogram, value!({"name": "took", "value": 1.5})).await.unwrap();
-        assert_eq!(got, value!({"value": 1, "sum": 1.5, "success": true}));
+        let outputs = run(&metrics, histogram, value!({"name": "took", "value": 1.5})).await.unwrap();
+        assert_eq!(outputs, value!({"value": 1, "sum": 1.5, "success": true}));
         let text = metrics.to_prometheus();
         for line in ["jobs_total{site=\"a\"} 2\n", "temp 17.5\n", "took_bucket{le=\"2\"} 1\n"] {
             assert!(text.contains(line), "{line} in {text}");
@@ -179,17 +182,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_no_metric_is_refused() {
+    async fn invalid_metrics_are_rejected() {
         let metrics = NodeMetrics::default();
         let kind = |kind: &str| value!({"metric_type": kind});
-        for (config, given, code) in [
+        for (config, inputs, code) in [
             (kind("counter"), value!({"name": "a b"}), "metrics.name"),
             (kind("counter"), value!({"name": "a", "value": (-1)}), "metrics.value"),
             (kind("gauge"), value!({"name": "a", "value": (f64::NAN)}), "metrics.value"),
             (kind("counter"), value!({"name": "a", "labels": {"b-c": 1}}), "metrics.label"),
             (kind("histogram"), value!({"name": "a", "labels": {"le": 1}}), "metrics.label"),
         ] {
-            assert_eq!(run(&metrics, config, given).await.unwrap_err().code(), code);
+            assert_eq!(run(&metrics, config, inputs).await.unwrap_err().code(), code);
         }
         assert!(metrics.snapshot().is_empty(), "nothing was counted");
         for (config, code) in [

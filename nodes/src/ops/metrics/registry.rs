@@ -1,4 +1,4 @@
-//! The metrics that the nodes of a host keep, bounded in number.
+//! The bounded registry of the metrics that nodes record.
 
 use std::{
     collections::BTreeMap,
@@ -9,12 +9,12 @@ use kailash_core::{Error, ErrorKind, Result, Retry};
 
 use super::{Family, MetricKind, Sample, Series, text};
 
-/// How many metrics a registry keeps.
+/// The cardinality limits of a metrics registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MetricsLimits {
-    /// The most metrics.
+    /// The maximum number of metrics.
     pub max_metrics: usize,
-    /// The most series of one metric: sets of labels.
+    /// The maximum number of series (label sets) per metric.
     pub max_series: usize,
 }
 
@@ -24,107 +24,110 @@ impl Default for MetricsLimits {
     }
 }
 
-/// A handle to the metrics that the nodes of a host keep: in memory, gone with the process.
+/// A handle to the metrics that the nodes of a host record. They are held in memory and not persisted.
 #[derive(Clone, Debug, Default)]
-pub struct NodeMetrics(Arc<Shared>);
+pub struct NodeMetrics(Arc<RegistryInner>);
 
 #[derive(Debug, Default)]
-struct Shared {
+struct RegistryInner {
     limits: MetricsLimits,
-    metrics: Mutex<BTreeMap<String, Metric>>,
+    metrics: Mutex<BTreeMap<String, MetricEntry>>,
 }
 
 #[derive(Debug)]
-struct Metric {
+struct MetricEntry {
     kind: MetricKind,
     help: String,
-    /// The finite upper bounds of a histogram's ranges.
+    /// The finite upper bounds of the histogram buckets.
     bounds: Vec<f64>,
-    series: BTreeMap<Vec<(String, String)>, State>,
+    series: BTreeMap<Vec<(String, String)>, SeriesState>,
 }
 
 #[derive(Debug)]
-enum State {
+enum SeriesState {
     Number(f64),
-    /// How many values fell into each range, the last one without bound; and their sum.
+    /// The count of each bucket, of which the last is unbounded, and the sum of all values.
     Histogram(Vec<u64>, f64),
 }
 
-/// What is told of a metric.
+/// An update of one series.
 #[derive(Clone, Debug)]
-pub(super) struct Report<'r> {
+pub(super) struct MetricUpdate<'r> {
     pub(super) name: &'r str,
     pub(super) kind: MetricKind,
     pub(super) help: &'r str,
-    /// The finite upper bounds of a histogram's ranges, ascending.
+    /// The finite upper bounds of the histogram buckets, ascending.
     pub(super) bounds: &'r [f64],
     pub(super) labels: Vec<(String, String)>,
-    pub(super) change: Change,
+    pub(super) change: MetricChange,
 }
 
-/// What a report changes.
+/// The change that an update applies.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Change {
-    /// A counter or gauge moves by this.
+pub(super) enum MetricChange {
+    /// Adds to a counter or gauge.
     Add(f64),
-    /// A gauge becomes this.
+    /// Sets a gauge.
     Set(f64),
-    /// A histogram has one value more.
+    /// Adds an observation to a histogram.
     Observe(f64),
 }
 
 impl NodeMetrics {
-    /// A registry with other limits.
+    /// Creates a registry with custom limits.
     #[must_use]
     pub fn new(limits: MetricsLimits) -> Self {
-        Self(Arc::new(Shared { limits, metrics: Mutex::default() }))
+        Self(Arc::new(RegistryInner { limits, metrics: Mutex::default() }))
     }
 
-    /// Takes a report and gives the new state.
-    pub(super) fn take(&self, report: Report<'_>) -> Result<Sample> {
+    /// Applies an update and returns the new value.
+    pub(super) fn record(&self, update: MetricUpdate<'_>) -> Result<Sample> {
         let limits = self.0.limits;
         let mut metrics = self.lock();
-        if !metrics.contains_key(report.name) {
+        if !metrics.contains_key(update.name) {
             if metrics.len() >= limits.max_metrics {
-                return Err(too_many(format!("there are {} metrics already", limits.max_metrics)));
+                return Err(cardinality_error(format!(
+                    "the limit of {} metrics is reached",
+                    limits.max_metrics
+                )));
             }
-            let metric = Metric {
-                kind: report.kind,
-                help: report.help.to_owned(),
-                bounds: report.bounds.to_vec(),
+            let metric = MetricEntry {
+                kind: update.kind,
+                help: update.help.to_owned(),
+                bounds: update.bounds.to_vec(),
                 series: BTreeMap::new(),
             };
-            metrics.insert(report.name.to_owned(), metric);
+            metrics.insert(update.name.to_owned(), metric);
         }
-        let metric = metrics.get_mut(report.name);
-        let metric = metric.ok_or_else(|| Error::internal("a metric is gone"))?;
-        metric.check(&report)?;
-        if !metric.series.contains_key(&report.labels) && metric.series.len() >= limits.max_series {
-            let message = format!("`{}` has {} series already", report.name, limits.max_series);
-            return Err(too_many(message).with_hint("a label with many values makes many series"));
+        let metric = metrics.get_mut(update.name);
+        let metric = metric.ok_or_else(|| Error::internal("a metric is missing after its insertion"))?;
+        metric.check(&update)?;
+        if !metric.series.contains_key(&update.labels) && metric.series.len() >= limits.max_series {
+            let message = format!("`{}` has reached the limit of {} series", update.name, limits.max_series);
+            return Err(cardinality_error(message).with_hint("avoid labels with many distinct values"));
         }
         let bounds = &metric.bounds;
-        let state = metric.series.entry(report.labels).or_insert_with(|| match report.kind {
-            MetricKind::Counter | MetricKind::Gauge => State::Number(0.0),
-            MetricKind::Histogram => State::Histogram(vec![0; bounds.len() + 1], 0.0),
+        let state = metric.series.entry(update.labels).or_insert_with(|| match update.kind {
+            MetricKind::Counter | MetricKind::Gauge => SeriesState::Number(0.0),
+            MetricKind::Histogram => SeriesState::Histogram(vec![0; bounds.len() + 1], 0.0),
         });
-        match (&mut *state, report.change) {
-            (State::Number(number), Change::Add(by)) => *number += by,
-            (State::Number(number), Change::Set(to)) => *number = to,
-            (State::Histogram(counts, sum), Change::Observe(value)) => {
+        match (&mut *state, update.change) {
+            (SeriesState::Number(number), MetricChange::Add(delta)) => *number += delta,
+            (SeriesState::Number(number), MetricChange::Set(value)) => *number = value,
+            (SeriesState::Histogram(counts, sum), MetricChange::Observe(value)) => {
                 counts[bounds.partition_point(|bound| *bound < value)] += 1;
                 *sum += value;
             }
-            _ => return Err(Error::internal("a change does not fit its metric")),
+            _ => return Err(Error::internal("a change does not match its metric type")),
         }
         Ok(sample(bounds, state))
     }
 
-    /// All metrics at this moment, by name.
+    /// Returns a snapshot of all metrics, sorted by name.
     #[must_use]
     pub fn snapshot(&self) -> Vec<Family> {
         let metrics = self.lock();
-        let family = |(name, metric): (&String, &Metric)| Family {
+        let family = |(name, metric): (&String, &MetricEntry)| Family {
             name: name.clone(),
             kind: metric.kind,
             help: metric.help.clone(),
@@ -139,23 +142,23 @@ impl NodeMetrics {
         text::render(&self.snapshot())
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Metric>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, MetricEntry>> {
         self.0.metrics.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Metric {
-    /// Whether `report` is of the same metric.
-    fn check(&self, report: &Report<'_>) -> Result<()> {
-        let message = if self.kind != report.kind {
-            format!("`{}` is a {}, not a {}", report.name, self.kind.as_str(), report.kind.as_str())
-        } else if self.bounds != report.bounds {
-            format!("`{}` has other buckets", report.name)
+impl MetricEntry {
+    /// Checks that `update` has the type and buckets of this metric.
+    fn check(&self, update: &MetricUpdate<'_>) -> Result<()> {
+        let message = if self.kind != update.kind {
+            format!("`{}` is a {}, not a {}", update.name, self.kind.as_str(), update.kind.as_str())
+        } else if self.bounds != update.bounds {
+            format!("`{}` already exists with different buckets", update.name)
         } else {
             return Ok(());
         };
         Err(Error::new(ErrorKind::Conflict, "metrics.kind", message)
-            .with_hint("one name is one metric, whichever node keeps it"))
+            .with_hint("all nodes that use a metric name must use the same type and buckets"))
     }
 
     fn series(&self) -> Vec<Series> {
@@ -166,14 +169,14 @@ impl Metric {
     }
 }
 
-fn sample(bounds: &[f64], state: &State) -> Sample {
+fn sample(bounds: &[f64], state: &SeriesState) -> Sample {
     match state {
-        State::Number(number) => Sample::Number(*number),
-        State::Histogram(counts, sum) => {
+        SeriesState::Number(number) => Sample::Number(*number),
+        SeriesState::Histogram(counts, sum) => {
             let bounds = bounds.iter().copied().chain([f64::INFINITY]);
             let mut count = 0;
-            let buckets = bounds.zip(counts).map(|(bound, within)| {
-                count += within;
+            let buckets = bounds.zip(counts).map(|(bound, bucket_count)| {
+                count += bucket_count;
                 (bound, count)
             });
             let buckets: Vec<_> = buckets.collect();
@@ -182,7 +185,7 @@ fn sample(bounds: &[f64], state: &State) -> Sample {
     }
 }
 
-fn too_many(message: String) -> Error {
+fn cardinality_error(message: String) -> Error {
     Error::new(ErrorKind::Limit, "metrics.cardinality", message).with_retry(Retry::Never)
 }
 
@@ -190,22 +193,22 @@ fn too_many(message: String) -> Error {
 mod tests {
     use super::*;
 
-    fn report<'r>(name: &'r str, label: &str, change: Change) -> Report<'r> {
+    fn update<'r>(name: &'r str, label: &str, change: MetricChange) -> MetricUpdate<'r> {
         let kind = match change {
-            Change::Add(_) => MetricKind::Counter,
-            Change::Set(_) => MetricKind::Gauge,
-            Change::Observe(_) => MetricKind::Histogram,
+            MetricChange::Add(_) => MetricKind::Counter,
+            MetricChange::Set(_) => MetricKind::Gauge,
+            MetricChange::Observe(_) => MetricKind::Histogram,
         };
         let labels = vec![("l".to_owned(), label.to_owned())];
         let bounds: &[f64] = if kind == MetricKind::Histogram { &[1.0, 5.0] } else { &[] };
-        Report { name, kind, help: "", bounds, labels, change }
+        MetricUpdate { name, kind, help: "", bounds, labels, change }
     }
 
     #[test]
-    fn a_value_falls_into_the_range_whose_bound_it_does_not_pass() {
+    fn bucket_bounds_are_inclusive() {
         let metrics = NodeMetrics::default();
         for value in [0.5, 1.0, 1.1, 5.0, 6.0] {
-            metrics.take(report("h", "a", Change::Observe(value))).unwrap();
+            metrics.record(update("h", "a", MetricChange::Observe(value))).unwrap();
         }
         let expected =
             Sample::Histogram { buckets: vec![(1.0, 2), (5.0, 4), (f64::INFINITY, 5)], sum: 13.6, count: 5 };
@@ -213,37 +216,37 @@ mod tests {
     }
 
     #[test]
-    fn series_and_metrics_are_bounded_and_those_that_are_there_go_on() {
+    fn limits_reject_new_series_but_not_existing_ones() {
         let metrics = NodeMetrics::new(MetricsLimits { max_metrics: 1, max_series: 2 });
         for label in ["a", "b"] {
-            metrics.take(report("c", label, Change::Add(1.0))).unwrap();
+            metrics.record(update("c", label, MetricChange::Add(1.0))).unwrap();
         }
         for (name, label) in [("c", "d"), ("other", "a")] {
-            let error = metrics.take(report(name, label, Change::Add(1.0))).unwrap_err();
+            let error = metrics.record(update(name, label, MetricChange::Add(1.0))).unwrap_err();
             assert_eq!((error.kind(), error.code()), (ErrorKind::Limit, "metrics.cardinality"));
         }
-        assert_eq!(metrics.take(report("c", "a", Change::Add(2.0))).unwrap(), Sample::Number(3.0));
+        assert_eq!(metrics.record(update("c", "a", MetricChange::Add(2.0))).unwrap(), Sample::Number(3.0));
     }
 
     #[test]
-    fn one_name_is_one_metric() {
+    fn conflicting_type_or_buckets_are_rejected() {
         let metrics = NodeMetrics::default();
-        metrics.take(report("m", "a", Change::Add(1.0))).unwrap();
-        let error = metrics.take(report("m", "a", Change::Set(1.0))).unwrap_err();
+        metrics.record(update("m", "a", MetricChange::Add(1.0))).unwrap();
+        let error = metrics.record(update("m", "a", MetricChange::Set(1.0))).unwrap_err();
         assert_eq!((error.kind(), error.code()), (ErrorKind::Conflict, "metrics.kind"));
-        metrics.take(report("h", "a", Change::Observe(1.0))).unwrap();
-        let other = Report { bounds: &[2.0], ..report("h", "a", Change::Observe(1.0)) };
-        assert_eq!(metrics.take(other).unwrap_err().code(), "metrics.kind");
+        metrics.record(update("h", "a", MetricChange::Observe(1.0))).unwrap();
+        let other = MetricUpdate { bounds: &[2.0], ..update("h", "a", MetricChange::Observe(1.0)) };
+        assert_eq!(metrics.record(other).unwrap_err().code(), "metrics.kind");
     }
 
     #[test]
-    fn many_threads_lose_nothing() {
+    fn concurrent_updates_are_not_lost() {
         let metrics = NodeMetrics::default();
         std::thread::scope(|scope| {
             for _ in 0..8 {
                 scope.spawn(|| {
                     for _ in 0..500 {
-                        metrics.take(report("c", "a", Change::Add(1.0))).unwrap();
+                        metrics.record(update("c", "a", MetricChange::Add(1.0))).unwrap();
                     }
                 });
             }

@@ -2,7 +2,7 @@
 
 use super::{Family, Sample};
 
-/// The text of `families`.
+/// Renders `families` in the text exposition format.
 pub(super) fn render(families: &[Family]) -> String {
     let mut out = String::new();
     families.iter().for_each(|family| add_family(&mut out, family));
@@ -21,8 +21,8 @@ fn add_family(out: &mut String, family: &Family) {
             Sample::Number(value) => add_line(out, name, &series.labels, None, &number(*value)),
             Sample::Histogram { buckets, sum, count } => {
                 let bucket = format!("{name}_bucket");
-                for (bound, within) in buckets {
-                    add_line(out, &bucket, &series.labels, Some(*bound), &within.to_string());
+                for (bound, cumulative) in buckets {
+                    add_line(out, &bucket, &series.labels, Some(*bound), &cumulative.to_string());
                 }
                 add_line(out, &format!("{name}_sum"), &series.labels, None, &number(*sum));
                 add_line(out, &format!("{name}_count"), &series.labels, None, &count.to_string());
@@ -60,7 +60,7 @@ mod tests {
     };
 
     #[test]
-    fn every_kind_is_written_as_prometheus_reads_it() {
+    fn every_kind_is_rendered_in_prometheus_format() {
         let labels = |value: &str| vec![("site".to_owned(), value.to_owned())];
         let family = |name: &str, kind, help: &str, labels, sample| Family {
             name: name.into(),

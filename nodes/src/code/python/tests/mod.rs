@@ -18,8 +18,8 @@ fn pool() -> PythonPool {
     PythonPool::new(PythonSettings::default())
 }
 
-/// A pool of one worker, so that two calls meet the same one.
-fn pool_of_one() -> PythonPool {
+/// Returns a pool with one worker, so that consecutive calls share it.
+fn single_worker_pool() -> PythonPool {
     PythonPool::new(PythonSettings { max_workers: 1, ..PythonSettings::default() })
 }
 
@@ -33,7 +33,7 @@ fn call(code: &str) -> Call {
     }
 }
 
-fn with(code: &str, inputs: &Value) -> Call {
+fn call_with_inputs(code: &str, inputs: &Value) -> Call {
     Call { inputs: inputs.to_string().into_bytes(), ..call(code) }
 }
 
@@ -54,7 +54,7 @@ async fn run(pool: &PythonPool, call: Call) -> Value {
 async fn fail(pool: &PythonPool, call: Call) -> PythonError {
     match pool.call(call).await {
         Err(error) => error,
-        Ok(reply) => panic!("the call gave {}", String::from_utf8_lossy(&reply.value)),
+        Ok(reply) => panic!("the call returned {}", String::from_utf8_lossy(&reply.value)),
     }
 }
 
@@ -73,9 +73,9 @@ fn watch(pid: i32) -> Option<AsyncFd<std::os::fd::OwnedFd>> {
         .map(|descriptor| AsyncFd::new(descriptor).unwrap())
 }
 
-/// Waits until the process that is watched has ended.
-async fn ended(watched: Option<AsyncFd<std::os::fd::OwnedFd>>) {
+/// Waits until the watched process has exited.
+async fn wait_for_exit(watched: Option<AsyncFd<std::os::fd::OwnedFd>>) {
     let Some(watched) = watched else { return };
     let end = tokio::time::timeout(Duration::from_secs(20), watched.readable());
-    drop(end.await.expect("the process is still there").unwrap());
+    drop(end.await.expect("the process is still running").unwrap());
 }

@@ -1,9 +1,9 @@
-//! How each mode runs code, and what it tells about errors.
+//! Tests of the execution modes and their error reports.
 
 use super::*;
 
 fn transform(sources: &[&str], inputs: &Value) -> Call {
-    Call { mode: Mode::Transform, ..with(&json!(sources).to_string(), inputs) }
+    Call { mode: Mode::Transform, ..call_with_inputs(&json!(sources).to_string(), inputs) }
 }
 
 async fn transformed(sources: &[&str], data: Value) -> Value {
@@ -16,7 +16,7 @@ fn asynchronous(code: &str) -> Call {
 
 #[tokio::test]
 async fn inputs_are_names_and_result_is_the_value() {
-    let call = with("result = {'sum': a + b}", &json!({"a": 1, "b": 2}));
+    let call = call_with_inputs("result = {'sum': a + b}", &json!({"a": 1, "b": 2}));
     assert_eq!(run(&pool(), call).await, json!({"sum": 3}));
 }
 
@@ -24,7 +24,7 @@ async fn inputs_are_names_and_result_is_the_value() {
 async fn a_missing_input_is_a_name_error_that_can_be_caught() {
     let code = "try:\n    c = count\nexcept NameError:\n    c = 0\nresult = {'count': c + 1}";
     assert_eq!(run(&pool(), call(code)).await, json!({"count": 1}));
-    assert_eq!(run(&pool(), with(code, &json!({"count": 4}))).await, json!({"count": 5}));
+    assert_eq!(run(&pool(), call_with_inputs(code, &json!({"count": 4}))).await, json!({"count": 5}));
 }
 
 #[tokio::test]
@@ -32,35 +32,35 @@ async fn functions_and_comprehensions_see_the_inputs() {
     let code =
         "import math\ndef f(x):\n    return math.floor(x * scale)\nresult = [f(x) for x in xs if x < limit]";
     let inputs = json!({"scale": 2, "xs": [1.4, 2.6, 9], "limit": 5});
-    assert_eq!(run(&pool(), with(code, &inputs)).await, json!([2, 5]));
+    assert_eq!(run(&pool(), call_with_inputs(code, &inputs)).await, json!([2, 5]));
 }
 
 #[tokio::test]
-async fn names_do_not_stay_for_the_next_call() {
-    let pool = pool_of_one();
+async fn globals_are_reset_between_calls() {
+    let pool = single_worker_pool();
     let first = run(&pool, call("import os\nkept = 1\nresult = os.getpid()")).await;
     let second = run(&pool, call("import os\nresult = [os.getpid(), 'kept' in globals()]")).await;
     assert_eq!(second, json!([first, false]));
 }
 
 #[tokio::test]
-async fn the_decimal_context_does_not_stay_for_the_next_call() {
-    let pool = pool_of_one();
+async fn decimal_context_is_reset_between_calls() {
+    let pool = single_worker_pool();
     let set = "import decimal\ndecimal.getcontext().prec = 3\nresult = decimal.getcontext().prec";
     assert_eq!(run(&pool, call(set)).await, json!(3));
     assert_eq!(run(&pool, call("import decimal\nresult = decimal.getcontext().prec")).await, json!(28));
 }
 
 #[tokio::test]
-async fn what_is_printed_comes_back_in_order() {
+async fn printed_output_is_captured_in_order() {
     let code = "import sys\nprint('one')\nprint('två', file=sys.stderr)\nsys.stdout.buffer.write(b'3')\nresult = None";
-    let pool = pool_of_one();
+    let pool = single_worker_pool();
     assert_eq!(pool.call(call(code)).await.unwrap().printed, "one\ntvå\n3");
     assert_eq!(pool.call(call("result = 1")).await.unwrap().printed, "");
 }
 
 #[tokio::test]
-async fn code_that_sets_no_result_is_told_so() {
+async fn missing_result_is_reported() {
     assert!(matches!(fail(&pool(), call("x = 1")).await, PythonError::NoResult));
 }
 
@@ -89,15 +89,15 @@ async fn an_exception_has_its_line_and_the_frames_of_the_user() {
 }
 
 #[tokio::test]
-async fn an_exception_keeps_the_worker() {
-    let pool = pool_of_one();
+async fn exception_does_not_replace_the_worker() {
+    let pool = single_worker_pool();
     let before = pid(&pool).await;
     fail(&pool, call("1 / 0")).await;
     assert_eq!(pid(&pool).await, before);
 }
 
 #[tokio::test]
-async fn leaving_the_program_is_an_exception() {
+async fn exit_and_interrupt_are_reported_as_exceptions() {
     for (code, expected) in [
         ("import sys\nsys.exit(3)", "SystemExit"),
         ("raise KeyboardInterrupt", "KeyboardInterrupt"),
@@ -130,7 +130,7 @@ async fn an_exception_of_async_code_has_its_line() {
 }
 
 #[tokio::test]
-async fn code_that_is_not_async_can_run_a_loop_of_its_own() {
+async fn sync_code_can_run_its_own_event_loop() {
     let code = "import asyncio\nasync def work():\n    return 7\nresult = asyncio.run(work())";
     assert_eq!(run(&pool(), call(code)).await, json!(7));
 }
@@ -165,7 +165,7 @@ async fn statements_of_a_transform_set_result() {
 }
 
 #[tokio::test]
-async fn an_error_of_a_transform_tells_which_source_and_line() {
+async fn transform_error_names_the_source_and_line() {
     let sources = ["lambda x: x", "\n\nlambda x: x / 0"];
     let error = fail(&pool(), transform(&sources, &json!({"data": 1}))).await;
     let PythonError::Raised { line, traceback, .. } = error else { panic!("it does not raise") };

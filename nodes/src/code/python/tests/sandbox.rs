@@ -1,13 +1,13 @@
-//! What restricted code must not be able to do, tried from restricted code.
+//! Tests of the operations that the sandbox denies to restricted code.
 
 use super::*;
 
-/// Runs `attempt` as restricted code and gives `[exception, errno]`, or `"allowed"`.
+/// Runs `attempt` as restricted code and returns `[exception, errno]` or `"allowed"`.
 async fn attempt(attempt: &str) -> Value {
     run(&pool(), call(&guarded(attempt))).await
 }
 
-/// Runs `attempt` as trusted code, to see that it is the sandbox that stops it.
+/// Runs `attempt` as trusted code, to verify that only the sandbox stops it.
 async fn trusted_attempt(attempt: &str) -> Value {
     run(&pool(), trusted(&guarded(attempt))).await
 }
@@ -23,19 +23,20 @@ const EPERM: i32 = 1;
 const EACCES: i32 = 13;
 const ENOSYS: i32 = 38;
 
-/// The system call filter refuses it, and nothing but the sandbox does.
-async fn refused_by_filter(code: &str) {
+/// Asserts that the system call filter denies `code` and that trusted code may run it.
+async fn assert_denied_by_filter(code: &str) {
     assert_eq!(trusted_attempt(code).await, json!("allowed"), "the attempt itself is wrong");
     assert_eq!(attempt(code).await, json!(["PermissionError", EPERM]));
 }
 
-/// Landlock refuses it, and nothing but the sandbox does.
-async fn refused_by_landlock(code: &str) {
+/// Asserts that landlock denies `code` and that trusted code may run it.
+async fn assert_denied_by_landlock(code: &str) {
     assert_eq!(trusted_attempt(code).await, json!("allowed"), "the attempt itself is wrong");
     assert_eq!(attempt(code).await, json!(["PermissionError", EACCES]));
 }
 
-/// A raw system call, with `OSError` for its error; numbers are those of x86-64 and of the others.
+/// Returns code for a raw system call that raises `OSError` on failure. `x86` is its number on x86-64, `other`
+/// elsewhere.
 fn raw(x86: i32, other: i32, arguments: &str) -> String {
     let number = if cfg!(target_arch = "x86_64") { x86 } else { other };
     format!(
@@ -48,7 +49,7 @@ fn raw(x86: i32, other: i32, arguments: &str) -> String {
 
 #[tokio::test]
 async fn a_host_file_cannot_be_read() {
-    refused_by_landlock("open('/etc/passwd').read()").await;
+    assert_denied_by_landlock("open('/etc/passwd').read()").await;
 }
 
 #[tokio::test]
@@ -56,36 +57,36 @@ async fn a_file_of_the_user_cannot_be_read_or_written() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("secret");
     std::fs::write(&path, "secret").unwrap();
-    refused_by_landlock(&format!("open({path:?}).read()")).await;
-    refused_by_landlock(&format!("open({path:?}, 'a').close()")).await;
+    assert_denied_by_landlock(&format!("open({path:?}).read()")).await;
+    assert_denied_by_landlock(&format!("open({path:?}, 'a').close()")).await;
 }
 
 #[tokio::test]
 async fn a_directory_of_the_host_cannot_be_listed() {
-    refused_by_landlock("import os\nos.listdir('/')").await;
-    refused_by_landlock("import os\nos.listdir('/proc')").await;
+    assert_denied_by_landlock("import os\nos.listdir('/')").await;
+    assert_denied_by_landlock("import os\nos.listdir('/proc')").await;
 }
 
 #[tokio::test]
 async fn the_environment_of_the_parent_cannot_be_read() {
     let path = format!("/proc/{}/environ", std::process::id());
-    refused_by_landlock(&format!("open({path:?}).read()")).await;
-    refused_by_landlock("open('/proc/self/environ').read()").await;
+    assert_denied_by_landlock(&format!("open({path:?}).read()")).await;
+    assert_denied_by_landlock("open('/proc/self/environ').read()").await;
 }
 
 #[tokio::test]
 async fn the_links_of_another_process_cannot_be_read() {
     let parent = std::process::id();
     for link in ["exe", "cwd", "root", "fd/0"] {
-        refused_by_landlock(&format!("import os\nos.readlink('/proc/{parent}/{link}')")).await;
+        assert_denied_by_landlock(&format!("import os\nos.readlink('/proc/{parent}/{link}')")).await;
     }
 }
 
 #[tokio::test]
-async fn no_file_can_be_made_or_changed() {
+async fn no_file_can_be_created_or_changed() {
     for path in ["/tmp/kailash-python-test", "/dev/shm/kailash-python-test"] {
         let code = format!("import os\nopen({path:?}, 'w').close()\nos.unlink({path:?})");
-        refused_by_landlock(&code).await;
+        assert_denied_by_landlock(&code).await;
     }
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("file");
@@ -93,22 +94,22 @@ async fn no_file_can_be_made_or_changed() {
     for change in
         ["os.chmod(path, 0o600)", "os.utime(path)", "os.truncate(path, 0)", "os.chown(path, -1, -1)"]
     {
-        refused_by_filter(&format!("import os\npath = {path:?}\n{change}")).await;
+        assert_denied_by_filter(&format!("import os\npath = {path:?}\n{change}")).await;
     }
     for change in ["os.rename(path, path + '2')", "os.unlink(path + '2')", "os.mkdir(path)", "os.rmdir(path)"]
     {
-        refused_by_filter(&format!("import os\npath = {path:?}\n{change}")).await;
+        assert_denied_by_filter(&format!("import os\npath = {path:?}\n{change}")).await;
     }
-    refused_by_filter("import os\nos.memfd_create('memory')").await;
+    assert_denied_by_filter("import os\nos.memfd_create('memory')").await;
 }
 
 #[tokio::test]
 async fn no_socket_can_be_opened() {
-    refused_by_filter("import socket\nsocket.socket(socket.AF_INET)").await;
-    refused_by_filter("import socket\nsocket.socket(socket.AF_INET6, socket.SOCK_DGRAM)").await;
-    refused_by_filter("import socket\nsocket.socket(socket.AF_UNIX)").await;
-    refused_by_filter("import socket\nsocket.socket(socket.AF_NETLINK, socket.SOCK_RAW)").await;
-    refused_by_filter("import socket\nsocket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)").await;
+    assert_denied_by_filter("import socket\nsocket.socket(socket.AF_INET)").await;
+    assert_denied_by_filter("import socket\nsocket.socket(socket.AF_INET6, socket.SOCK_DGRAM)").await;
+    assert_denied_by_filter("import socket\nsocket.socket(socket.AF_UNIX)").await;
+    assert_denied_by_filter("import socket\nsocket.socket(socket.AF_NETLINK, socket.SOCK_RAW)").await;
+    assert_denied_by_filter("import socket\nsocket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)").await;
     assert_eq!(
         attempt("import socket\nsocket.socket(socket.AF_INET, socket.SOCK_RAW, 1)").await,
         json!(["PermissionError", EPERM])
@@ -120,8 +121,8 @@ async fn a_unix_socket_of_the_host_cannot_be_reached() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("socket");
     let _listener = std::os::unix::net::UnixListener::bind(&path).unwrap();
-    refused_by_filter(&format!("import socket\nsocket.socket(socket.AF_UNIX).connect({path:?})")).await;
-    // Neither from a socket that it may have.
+    assert_denied_by_filter(&format!("import socket\nsocket.socket(socket.AF_UNIX).connect({path:?})")).await;
+    // Nor through a socket that it is allowed to create.
     let code = format!(
         "import socket\nfrom ctypes import *\nlibrary = CDLL(None, use_errno=True)\n\
          own = socket.socketpair()[0]\nname = b'\\x01\\x00' + {path:?}.encode() + b'\\x00'\n\
@@ -132,9 +133,9 @@ async fn a_unix_socket_of_the_host_cannot_be_reached() {
 
 #[tokio::test]
 async fn no_process_can_be_started() {
-    refused_by_filter("import os\npid = os.fork()\nif pid == 0: os._exit(0)\nos.waitpid(pid, 0)").await;
-    refused_by_filter("import subprocess\nsubprocess.run(['/bin/true'])").await;
-    refused_by_filter("import os\nos.waitpid(os.posix_spawn('/bin/true', ['true'], {}), 0)").await;
+    assert_denied_by_filter("import os\npid = os.fork()\nif pid == 0: os._exit(0)\nos.waitpid(pid, 0)").await;
+    assert_denied_by_filter("import subprocess\nsubprocess.run(['/bin/true'])").await;
+    assert_denied_by_filter("import os\nos.waitpid(os.posix_spawn('/bin/true', ['true'], {}), 0)").await;
     assert_eq!(
         attempt("import os\nos.execve('/bin/true', ['true'], {})").await,
         json!(["PermissionError", EPERM])
@@ -149,13 +150,13 @@ async fn no_process_can_be_started() {
 async fn the_system_function_starts_nothing() {
     let code = "import os\nresult = os.system('exit 3')";
     assert_eq!(run(&pool(), trusted(code)).await, json!(3 << 8));
-    // The C library says that the shell could not be run.
-    let found = run(&pool(), call(code)).await;
-    assert!(found == json!(127 << 8) || found == json!(-1), "{found}");
+    // The C library reports that the shell could not be run.
+    let actual = run(&pool(), call(code)).await;
+    assert!(actual == json!(127 << 8) || actual == json!(-1), "{actual}");
 }
 
 #[tokio::test]
-async fn clone_makes_threads_only() {
+async fn clone_creates_threads_only() {
     // SIGCHLD alone, as fork does; and a thread's flags with a new mount namespace.
     assert_eq!(attempt(&raw(56, 220, "17, 0, 0, 0, 0")).await, json!(["PermissionError", EPERM]));
     assert_eq!(
@@ -168,26 +169,26 @@ async fn clone_makes_threads_only() {
 #[tokio::test]
 async fn no_other_process_can_be_signalled() {
     let parent = std::process::id();
-    refused_by_filter(&format!("import os\nos.kill({parent}, 0)")).await;
-    refused_by_filter("import os\nos.kill(0, 0)").await;
-    refused_by_filter(&raw(234, 131, &format!("{parent}, {parent}, 0"))).await;
-    refused_by_filter(&raw(434, 434, &format!("{parent}, 0"))).await;
+    assert_denied_by_filter(&format!("import os\nos.kill({parent}, 0)")).await;
+    assert_denied_by_filter("import os\nos.kill(0, 0)").await;
+    assert_denied_by_filter(&raw(234, 131, &format!("{parent}, {parent}, 0"))).await;
+    assert_denied_by_filter(&raw(434, 434, &format!("{parent}, 0"))).await;
     assert_eq!(attempt(&raw(200, 130, &format!("{parent}, 0"))).await, json!(["PermissionError", EPERM]));
     // Nor by a descriptor that sends a signal when something happens to it.
     let owned = format!("import fcntl, os\nfcntl.fcntl(os.pipe()[0], fcntl.F_SETOWN, {parent})");
-    refused_by_filter(&owned).await;
+    assert_denied_by_filter(&owned).await;
     let owned = "import fcntl, os, struct\nfcntl.ioctl(os.pipe()[0], 0x8901, struct.pack('i', os.getppid()))";
     assert_eq!(attempt(owned).await, json!(["PermissionError", EPERM]));
 }
 
 #[tokio::test]
-async fn a_thread_of_its_own_can_be_signalled() {
+async fn own_thread_can_be_signalled() {
     let code = "import signal, threading\nsignal.pthread_kill(threading.get_ident(), 0)";
     assert_eq!(attempt(code).await, json!("allowed"));
 }
 
 #[tokio::test]
-async fn calls_that_reach_into_processes_or_the_kernel_are_refused() {
+async fn process_and_kernel_system_calls_are_denied() {
     let parent = std::process::id();
     for (name, x86, other, arguments) in [
         ("ptrace", 101, 117, format!("16, {parent}, 0, 0")),
@@ -219,7 +220,7 @@ async fn calls_that_reach_into_processes_or_the_kernel_are_refused() {
 }
 
 #[tokio::test]
-async fn limits_can_be_read_but_not_lifted() {
+async fn limits_can_be_read_but_not_raised() {
     let pool = pool();
     let read = "import resource\nresult = resource.getrlimit(resource.RLIMIT_FSIZE)";
     assert_eq!(run(&pool, call(read)).await, json!([0, 0]));
@@ -243,32 +244,32 @@ async fn the_environment_is_not_that_of_the_parent() {
         "PYTHONDONTWRITEBYTECODE"
     ]);
     for call in [call(code), trusted(code)] {
-        let mut found = run(&pool(), call).await;
+        let mut actual = run(&pool(), call).await;
         // Python itself may add it while it starts.
-        found.as_array_mut().unwrap().retain(|name| name != "LC_CTYPE");
-        assert_eq!(found, expected);
+        actual.as_array_mut().unwrap().retain(|name| name != "LC_CTYPE");
+        assert_eq!(actual, expected);
     }
 }
 
 #[tokio::test]
 async fn the_worker_has_no_descriptors_but_its_pipes() {
-    // A careless host leaves a descriptor open for the programs it starts.
-    let left = std::fs::File::open("/etc/passwd").unwrap();
-    rustix::io::fcntl_setfd(&left, rustix::io::FdFlags::empty()).unwrap();
-    let left = json!(std::os::fd::AsRawFd::as_raw_fd(&left));
+    // Simulate a host that leaks a descriptor to its children.
+    let leaked = std::fs::File::open("/etc/passwd").unwrap();
+    rustix::io::fcntl_setfd(&leaked, rustix::io::FdFlags::empty()).unwrap();
+    let leaked = json!(std::os::fd::AsRawFd::as_raw_fd(&leaked));
     let code = "import os\nresult = []\nfor number in range(256):\n    try:\n        os.fstat(number)\n        result.append(number)\n    except OSError: pass";
-    assert!(run(&pool(), trusted(code)).await.as_array().unwrap().contains(&left));
+    assert!(run(&pool(), trusted(code)).await.as_array().unwrap().contains(&leaked));
     assert_eq!(run(&pool(), call(code)).await, json!([0, 1, 2, 200, 201]));
 }
 
 #[tokio::test]
-async fn the_filter_holds_in_threads_too() {
+async fn filter_applies_to_threads() {
     let code = "import os, threading\nfound = []\ndef work():\n    try:\n        os.fork()\n        found.append('forked')\n    except OSError as error:\n        found.append(error.errno)\nthread = threading.Thread(target=work)\nthread.start()\nthread.join()\nresult = found";
     assert_eq!(run(&pool(), call(code)).await, json!([EPERM]));
 }
 
 #[tokio::test]
-async fn what_python_needs_is_there() {
+async fn standard_library_works_in_the_sandbox() {
     let code = "
 import ctypes, decimal, hashlib, os, random, sqlite3, ssl, statistics, tempfile, time, uuid, zlib
 import concurrent.futures, contextlib, csv, dataclasses, email, http.client, logging, re, secrets
@@ -289,10 +290,10 @@ result = [hashlib.sha256(b'').hexdigest()[:8], squares, Point(3).x]
 }
 
 #[tokio::test]
-async fn a_python_without_ctypes_is_refused_for_restricted_code_only() {
+async fn python_without_ctypes_is_rejected_for_restricted_code_only() {
     let directory = tempfile::tempdir().unwrap();
     let shim = directory.path().join("python3");
-    // Says of itself that it lacks the module, else it is the real one.
+    // A wrapper around the real interpreter that reports the module as missing.
     let script = "#!/bin/sh\npython3 \"$@\" | sed 's/\"lacking\": \\[\\]/\"lacking\": [\"ctypes\"]/'\n";
     std::fs::write(&shim, script).unwrap();
     std::fs::set_permissions(&shim, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();

@@ -1,17 +1,17 @@
-//! Values on their way in and out.
+//! Tests of value conversion to and from Python.
 
 use super::*;
 
-/// Sends a value through code that gives back its input.
-async fn there_and_back(input: &Value) -> Value {
-    run(&pool(), with("result = v", &json!({ "v": input }))).await
+/// Sends a value through code that returns its input.
+async fn round_trip(input: &Value) -> Value {
+    run(&pool(), call_with_inputs("result = v", &json!({ "v": input }))).await
 }
 
 async fn result(code: &str) -> Value {
     run(&pool(), call(code)).await
 }
 
-async fn misfit(code: &str) -> String {
+async fn encoding_error(code: &str) -> String {
     match fail(&pool(), call(code)).await {
         PythonError::NotJson { message } => message,
         other => panic!("{other:?}"),
@@ -19,30 +19,30 @@ async fn misfit(code: &str) -> String {
 }
 
 #[tokio::test]
-async fn json_comes_back_as_it_went() {
+async fn json_round_trips() {
     let input = json!({"a": [1, -2.5, true, null, "é\u{1F600}\n"], "b": {"c": {}}, "big": u64::MAX, "small": i64::MIN});
-    assert_eq!(there_and_back(&input).await, input);
+    assert_eq!(round_trip(&input).await, input);
 }
 
 #[tokio::test]
-async fn large_values_pass() {
+async fn large_values_round_trip() {
     let input = json!("x".repeat(5 << 20));
-    assert_eq!(there_and_back(&input).await, input);
+    assert_eq!(round_trip(&input).await, input);
 }
 
 #[tokio::test]
-async fn bytes_come_back_as_they_went() {
+async fn bytes_round_trip() {
     let input = json!({"$bytes": "AAEC/w=="});
-    assert_eq!(there_and_back(&input).await, input);
+    assert_eq!(round_trip(&input).await, input);
     let code = "assert type(v) is bytes\nresult = [list(v), bytearray(b'a'), memoryview(b'b')]";
     assert_eq!(
-        run(&pool(), with(code, &json!({ "v": input }))).await,
+        run(&pool(), call_with_inputs(code, &json!({ "v": input }))).await,
         json!([[0, 1, 2, 255], {"$bytes": "YQ=="}, {"$bytes": "Yg=="}])
     );
 }
 
 #[tokio::test]
-async fn arrays_come_back_as_they_went() {
+async fn arrays_round_trip() {
     for (dtype, data) in [
         ("f64", "AAAAAAAA8D8AAAAAAAAEQA=="),
         ("f32", "AACAPw=="),
@@ -54,23 +54,26 @@ async fn arrays_come_back_as_they_went() {
         ("u64", "//////////8="),
     ] {
         let input = json!({"$array": {"dtype": dtype, "data": data}});
-        assert_eq!(there_and_back(&input).await, input);
+        assert_eq!(round_trip(&input).await, input);
     }
     let input = json!({ "v": {"$array": {"dtype": "f64", "data": "AAAAAAAA8D8AAAAAAAAEQA=="}} });
     assert_eq!(
-        run(&pool(), with("result = [float(v[0]), sum(v), len(v)]", &input)).await,
+        run(&pool(), call_with_inputs("result = [float(v[0]), sum(v), len(v)]", &input)).await,
         json!([1.0, 3.5, 2])
     );
 }
 
 #[tokio::test]
-async fn an_array_of_an_unknown_type_is_refused() {
+async fn array_of_unknown_dtype_is_rejected() {
     let input = json!({ "v": {"$array": {"dtype": "c128", "data": ""}} });
-    assert!(matches!(fail(&pool(), with("result = 1", &input)).await, PythonError::NotJson { .. }));
+    assert!(matches!(
+        fail(&pool(), call_with_inputs("result = 1", &input)).await,
+        PythonError::NotJson { .. }
+    ));
 }
 
 #[tokio::test]
-async fn inputs_that_are_no_object_are_refused() {
+async fn non_object_inputs_are_rejected() {
     for inputs in ["[1]", "{", "\u{feff}"] {
         let call = Call { inputs: inputs.as_bytes().to_vec(), ..call("result = 1") };
         let error = fail(&pool(), call).await;
@@ -98,11 +101,14 @@ async fn keys_become_text() {
         result("result = {1: 'a', 2.5: 'b', True: 'c', None: 'd'}").await,
         json!({"1": "c", "2.5": "b", "null": "d"})
     );
-    assert_eq!(misfit("result = {'a': [{(1, 2): 3}]}").await, "result['a'][0] has a key of type tuple");
+    assert_eq!(
+        encoding_error("result = {'a': [{(1, 2): 3}]}").await,
+        "result['a'][0] has a key of type tuple"
+    );
 }
 
 #[tokio::test]
-async fn dates_and_decimals_have_a_form() {
+async fn dates_and_decimals_are_encoded() {
     let code = "import datetime as d, decimal\nresult = [d.date(2024, 2, 29), d.datetime(2024, 2, 29, 12, 30), d.time(1, 2), decimal.Decimal('1.5')]";
     assert_eq!(result(code).await, json!(["2024-02-29", "2024-02-29T12:30:00", "01:02:00", 1.5]));
 }
@@ -115,30 +121,32 @@ async fn integers_beyond_64_bits_are_read_as_floats() {
 }
 
 #[tokio::test]
-async fn what_has_no_form_is_named_with_its_place() {
+async fn unsupported_value_is_reported_with_its_path() {
     assert_eq!(
-        misfit("result = {'p': [1, float('nan')]}").await,
+        encoding_error("result = {'p': [1, float('nan')]}").await,
         "result['p'][1] is nan, which JSON cannot hold"
     );
-    assert_eq!(misfit("result = -float('inf')").await, "result is -inf, which JSON cannot hold");
+    assert_eq!(encoding_error("result = -float('inf')").await, "result is -inf, which JSON cannot hold");
     assert_eq!(
-        misfit("result = {'f': print}").await,
+        encoding_error("result = {'f': print}").await,
         "result['f'] is of type builtin_function_or_method, which cannot be returned"
     );
     assert_eq!(
-        misfit("class Thing: pass\nresult = [Thing()]").await,
+        encoding_error("class Thing: pass\nresult = [Thing()]").await,
         "result[0] is of type Thing, which cannot be returned"
     );
-    assert_eq!(misfit("result = []\nresult.append(result)").await, "result[0] contains itself");
+    assert_eq!(encoding_error("result = []\nresult.append(result)").await, "result[0] contains itself");
     assert_eq!(
-        misfit("result = ['\\ud800']").await,
+        encoding_error("result = ['\\ud800']").await,
         "result[0] holds half a surrogate pair, which is not text"
     );
-    assert!(misfit("result = 10 ** 5000").await.contains("too many digits"));
-    assert!(misfit("result = []\nfor _ in range(100000): result = [result]").await.contains("too deep"));
+    assert!(encoding_error("result = 10 ** 5000").await.contains("too many digits"));
+    assert!(
+        encoding_error("result = []\nfor _ in range(100000): result = [result]").await.contains("too deep")
+    );
 }
 
-/// Runs only what the interpreter at hand has; the rest of its kinds are tested by the array module.
+/// Uses numpy if the interpreter has it, and the `array` module otherwise.
 #[tokio::test]
 async fn numpy_values_become_plain_ones() {
     let code = "

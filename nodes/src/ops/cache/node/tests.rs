@@ -11,9 +11,9 @@ use kailash_core::{
 
 use super::{super::CacheSettings, *};
 
-struct Shared(Arc<ManualClock>);
+struct SharedClock(Arc<ManualClock>);
 
-impl Clock for Shared {
+impl Clock for SharedClock {
     fn now(&self) -> Timestamp {
         self.0.now()
     }
@@ -27,12 +27,12 @@ fn services(cache: Cache) -> Services {
     Services::builder().with(cache).unwrap().build()
 }
 
-async fn run(services: &Services, config: Value, given: Value) -> Result<Value> {
-    NodeTest::new::<CacheNode>(config, services)?.run(given).await.map(Value::from)
+async fn run(services: &Services, config: Value, inputs: Value) -> Result<Value> {
+    NodeTest::new::<CacheNode>(config, services)?.run(inputs).await.map(Value::from)
 }
 
 #[tokio::test]
-async fn what_one_node_sets_another_gets_and_each_outcome_has_its_branch() {
+async fn value_is_shared_between_nodes_and_hit_and_miss_have_branches() {
     let services = services(Cache::default());
     let config = || value!({"namespace": "n"});
     let get = || value!({"operation": "get", "key": "k"});
@@ -47,15 +47,15 @@ async fn what_one_node_sets_another_gets_and_each_outcome_has_its_branch() {
 }
 
 #[tokio::test]
-async fn several_keys_are_set_got_and_cleared_at_once() {
+async fn bulk_operations_set_get_and_clear_several_keys() {
     let services = services(Cache::default());
-    let op = |given: Value| run(&services, value!({}), given);
+    let op = |inputs: Value| run(&services, value!({}), inputs);
     let set = op(value!({"operation": "set_many", "items": {"a": 1, "b": null}})).await.unwrap();
     assert_eq!(set, value!({"success": true, "count": 2}));
-    let got = op(value!({"operation": "get_many", "keys": ["a", "b", "c"]})).await.unwrap();
+    let outputs = op(value!({"operation": "get_many", "keys": ["a", "b", "c"]})).await.unwrap();
     let expected =
         value!({"hit": false, "success": true, "values": {"a": 1, "b": null}, "missing": ["c"], "count": 2});
-    assert_eq!(got, expected);
+    assert_eq!(outputs, expected);
     let exists = op(value!({"operation": "exists", "key": "b"})).await.unwrap();
     assert_eq!(exists, value!({"hit": true, "success": true}));
     let deleted = op(value!({"operation": "delete", "key": "b"})).await.unwrap();
@@ -65,22 +65,22 @@ async fn several_keys_are_set_got_and_cleared_at_once() {
 }
 
 #[tokio::test]
-async fn a_value_is_forgotten_when_its_time_is_over() {
+async fn value_expires_after_its_ttl() {
     let clock = Arc::new(ManualClock::default());
-    let services = services(Cache::with_clock(CacheSettings::default(), Shared(Arc::clone(&clock))));
+    let services = services(Cache::with_clock(CacheSettings::default(), SharedClock(Arc::clone(&clock))));
     let set = value!({"operation": "set", "key": "k", "value": 1});
     run(&services, value!({"ttl": 10}), set).await.unwrap();
-    for (passed, hit) in [(9, true), (1, false)] {
-        clock.advance(Duration::from_secs(passed));
+    for (elapsed, hit) in [(9, true), (1, false)] {
+        clock.advance(Duration::from_secs(elapsed));
         let found = run(&services, value!({}), value!({"key": "k"})).await.unwrap();
         assert_eq!(found.get("hit"), Some(&value!(hit)));
     }
 }
 
 #[tokio::test]
-async fn bad_input_is_refused() {
+async fn bad_input_is_rejected() {
     let services = services(Cache::new(CacheSettings { max_entries: 10, max_bytes: 1000 }));
-    for (given, code) in [
+    for (inputs, code) in [
         (value!({"operation": "steal", "key": "k"}), "cache.operation"),
         (value!({}), "cache.key"),
         (value!({"operation": "set", "key": "k"}), "cache.input"),
@@ -89,7 +89,7 @@ async fn bad_input_is_refused() {
         (value!({"operation": "set_many"}), "cache.input"),
         (value!({"operation": "set", "key": "k", "value": ("x".repeat(2000))}), "cache.too_large"),
     ] {
-        assert_eq!(run(&services, value!({}), given).await.unwrap_err().code(), code);
+        assert_eq!(run(&services, value!({}), inputs).await.unwrap_err().code(), code);
     }
     for (config, code) in
         [(value!({"ttl_s": 0}), "config.seconds"), (value!({"operation": "steal"}), "cache.operation")]

@@ -1,8 +1,8 @@
-//! Which variables Python source sets at its top level, as far as its lines tell.
+//! Finds the top-level variables that Python source assigns, by a line-based scan.
 //!
-//! A name too many does no harm: what the code does not set gives no value.
+//! A false positive is harmless: a variable that the code does not set produces no value.
 
-/// Whether `source` has `name` as a word of its own.
+/// Returns whether `source` contains `name` as a whole word.
 pub(super) fn mentions(source: &str, name: &str) -> bool {
     source.match_indices(name).any(|(at, _)| {
         let before = source[..at].chars().next_back();
@@ -11,22 +11,22 @@ pub(super) fn mentions(source: &str, name: &str) -> bool {
     })
 }
 
-/// The names that statements outside of functions and classes assign to, in order.
+/// Returns the names that are assigned outside of functions and classes, in order.
 pub(super) fn names(source: &str) -> Vec<String> {
     let mut names: Vec<String> = Vec::new();
-    // The indentation of the function or class that the lines stand in.
-    let mut inside: Option<usize> = None;
+    // The indentation of the enclosing function or class.
+    let mut block_indent: Option<usize> = None;
     for line in source.lines().filter(|line| !line.trim().is_empty()) {
         let text = line.trim_start();
         let indentation = line.len() - text.len();
-        if inside.is_some_and(|around| indentation > around) {
+        if block_indent.is_some_and(|indent| indentation > indent) {
             continue;
         }
-        inside =
+        block_indent =
             ["def ", "class ", "async def "].iter().any(|word| text.starts_with(word)).then_some(indentation);
         for statement in text.split(';') {
             for name in targets(statement.trim()) {
-                if !name.starts_with('_') && !names.iter().any(|known| known == name) {
+                if !name.starts_with('_') && !names.iter().any(|existing| existing == name) {
                     names.push(name.to_owned());
                 }
             }
@@ -35,24 +35,25 @@ pub(super) fn names(source: &str) -> Vec<String> {
     names
 }
 
-/// The names that `statement` assigns to.
+/// Returns the assignment targets of `statement`.
 fn targets(statement: &str) -> Vec<&str> {
-    let of = |list: &str| -> Vec<String> { list.split(',').map(|name| name.trim().to_owned()).collect() };
+    let split_names =
+        |list: &str| -> Vec<String> { list.split(',').map(|name| name.trim().to_owned()).collect() };
     if let Some((list, _)) = statement.strip_prefix("for ").and_then(|rest| rest.split_once(" in ")) {
-        return valid(statement, &of(list));
+        return valid_names(statement, &split_names(list));
     }
     let Some(at) = statement.find('=') else { return Vec::new() };
     if statement[at + 1..].starts_with('=') {
         return Vec::new();
     }
     let left = statement[..at].trim_end_matches(['+', '-', '*', '/', '%', '|', '&', '^', '@', '<', '>']);
-    // An annotation stands between the name and the value.
+    // Strip a type annotation between the name and the value.
     let left = left.split(':').next().unwrap_or(left).trim();
-    valid(statement, &of(left.trim_matches(['(', ')', '[', ']'])))
+    valid_names(statement, &split_names(left.trim_matches(['(', ')', '[', ']'])))
 }
 
-/// The parts of `statement` that `names` are, if all of them are names.
-fn valid<'s>(statement: &'s str, names: &[String]) -> Vec<&'s str> {
+/// Returns `names` as slices of `statement`, or nothing unless all of them are identifiers.
+fn valid_names<'s>(statement: &'s str, names: &[String]) -> Vec<&'s str> {
     let is_name = |name: &String| {
         name.chars().next().is_some_and(|first| is_word(first) && !first.is_ascii_digit())
             && name.chars().all(is_word)
@@ -83,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_is_no_part_of_a_longer_one() {
+    fn mentions_matches_whole_words_only() {
         assert!(mentions("result = 1", "result") && mentions("x = [result]", "result"));
         assert!(!mentions("results = 1\nmy_result = 2", "result"));
     }

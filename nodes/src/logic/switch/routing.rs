@@ -1,64 +1,64 @@
-//! The decision of a switch: which branches a value, or each item of a list, takes.
+//! Selects the branches of a switch for a value or for each item of a list.
 
 use std::sync::Arc;
 
 use kailash_core::{Result, Value, comparison::Comparison, expr::Expr, node::Context};
 
-use super::cases::Cases;
+use super::cases::SwitchCases;
 use crate::data::{
     compare::{Operator, matches_by},
     field::Field,
 };
 
-/// What of the input is checked.
-pub(super) enum Checked {
+/// The part of the input that the condition tests.
+pub(super) enum ConditionSubject {
     /// The input itself.
     Whole,
     /// A field of it, or a dot path into it, if it is a map.
     Field(Field),
-    /// What an expression makes of it.
+    /// The result of an expression over the input.
     Expression(Arc<Expr>),
 }
 
-/// How a switch decides.
-pub(super) struct Decision {
-    pub(super) checked: Checked,
+/// The routing rules of a switch.
+pub(super) struct SwitchRouter {
+    pub(super) subject: ConditionSubject,
     pub(super) operator: Operator,
     pub(super) compare: Comparison,
-    /// Whether it is no error if no item of a list has the field.
+    /// Whether to accept a list in which no item has the field.
     pub(super) optional: bool,
 }
 
-impl Decision {
-    /// The values of the branches (true and false; or each case, then the default), and the result.
+impl SwitchRouter {
+    /// Returns the value of each branch (true and false, or each case and the default) and the condition result.
     pub(super) fn branches(
         &self,
         input: Value,
-        cases: Option<&Cases>,
-        against: &Value,
+        cases: Option<&SwitchCases>,
+        operand: &Value,
         cx: &Context,
     ) -> Result<(Vec<Option<Value>>, Value)> {
         let count = cases.map_or(2, |cases| cases.cases.len() + 1);
         self.check_field(&input, cx)?;
-        let items = match (&self.checked, input) {
-            (Checked::Field(_), Value::List(items)) => items,
+        let items = match (&self.subject, input) {
+            (ConditionSubject::Field(_), Value::List(items)) => items,
             (_, input) => {
-                let taken = self.taken(&input, cases, against)?;
+                let selected = self.select_branches(&input, cases, operand)?;
                 let mut branches = vec![None; count];
-                for branch in &taken {
+                for branch in &selected {
                     branches[*branch] = Some(input.clone());
                 }
-                return Ok((branches, result(&taken, cases)));
+                return Ok((branches, result(&selected, cases)));
             }
         };
         let mut groups: Vec<Vec<Value>> = vec![Vec::new(); count];
         let mut result_of_items = cases.map_or(Value::Bool(false), |_| Value::Null);
         for item in items.iter() {
-            let taken = self.taken(item, cases, against)?;
-            for branch in &taken {
+            let selected = self.select_branches(item, cases, operand)?;
+            for branch in &selected {
                 groups[*branch].push(item.clone());
             }
-            let result = result(&taken, cases);
+            let result = result(&selected, cases);
             if result.is_truthy() || (cases.is_some() && !result.is_null()) {
                 result_of_items = result;
             }
@@ -74,7 +74,7 @@ impl Decision {
 
     /// Reports a field that no item has, in a list or in a stream. A single value may lack it.
     fn check_field(&self, input: &Value, cx: &Context) -> Result<()> {
-        let Checked::Field(field) = &self.checked else { return Ok(()) };
+        let ConditionSubject::Field(field) = &self.subject else { return Ok(()) };
         if self.optional || matches!(self.operator, Operator::IsNull | Operator::NotNull) {
             return Ok(());
         }
@@ -87,43 +87,48 @@ impl Decision {
         Ok(())
     }
 
-    /// The branches that one value takes; never none.
-    fn taken(&self, value: &Value, cases: Option<&Cases>, against: &Value) -> Result<Vec<usize>> {
-        let checked = self.checked(value)?;
+    /// Returns the branches that one value takes, at least one.
+    fn select_branches(
+        &self,
+        value: &Value,
+        cases: Option<&SwitchCases>,
+        operand: &Value,
+    ) -> Result<Vec<usize>> {
+        let subject = self.subject_value(value)?;
         let Some(cases) = cases else {
-            let holds = match self.checked {
-                Checked::Expression(_) => checked.is_truthy(),
-                _ => matches_by(self.compare, self.operator, &checked, against)?,
+            let holds = match self.subject {
+                ConditionSubject::Expression(_) => subject.is_truthy(),
+                _ => matches_by(self.compare, self.operator, &subject, operand)?,
             };
             return Ok(vec![usize::from(!holds)]);
         };
-        let mut taken = Vec::with_capacity(1);
+        let mut selected = Vec::with_capacity(1);
         for (branch, case) in cases.cases.iter().enumerate() {
-            if matches_by(self.compare, self.operator, &checked, case)? {
-                taken.push(branch);
+            if matches_by(self.compare, self.operator, &subject, case)? {
+                selected.push(branch);
                 if cases.first_only {
                     break;
                 }
             }
         }
-        if taken.is_empty() {
-            taken.push(cases.cases.len());
+        if selected.is_empty() {
+            selected.push(cases.cases.len());
         }
-        Ok(taken)
+        Ok(selected)
     }
 
-    fn checked(&self, value: &Value) -> Result<Value> {
-        match (&self.checked, value) {
-            (Checked::Field(field), Value::Map(_)) => Ok(field.get(value).unwrap_or_default()),
-            (Checked::Expression(expression), value) => expression.eval_item("input_data", value),
+    fn subject_value(&self, value: &Value) -> Result<Value> {
+        match (&self.subject, value) {
+            (ConditionSubject::Field(field), Value::Map(_)) => Ok(field.get(value).unwrap_or_default()),
+            (ConditionSubject::Expression(expression), value) => expression.eval_item("input_data", value),
             (_, value) => Ok(value.clone()),
         }
     }
 }
 
-/// Whether the true branch was taken; with cases, the case that matched last.
-fn result(taken: &[usize], cases: Option<&Cases>) -> Value {
-    match (cases, taken.last()) {
+/// Returns whether the true branch was taken or, with cases, the last matching case.
+fn result(selected: &[usize], cases: Option<&SwitchCases>) -> Value {
+    match (cases, selected.last()) {
         (None, last) => Value::Bool(last == Some(&0)),
         (Some(cases), Some(last)) => cases.cases.get(*last).cloned().unwrap_or_default(),
         (Some(_), None) => Value::Null,

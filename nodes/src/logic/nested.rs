@@ -1,4 +1,4 @@
-//! The workflow inside a Workflow or ForEach node: read, validated, and joined to the ports of the node.
+//! Loads and validates the nested workflow of a `Workflow` or `ForEach` node, and maps its ports.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -15,22 +15,22 @@ use kailash_core::{
     workflow::{Dialect, Document, InputDraft, InputType, Node, Params},
 };
 
-use super::mapping::End;
+use super::mapping::PortRef;
 
-/// An input of the outer node with the inner inputs that get its value.
-pub(super) struct Mapped {
+/// An input of the outer node and the inner inputs that receive its value.
+pub(super) struct MappedInput {
     pub(super) name: Text,
-    pub(super) ends: Vec<End>,
+    pub(super) ends: Vec<PortRef>,
 }
 
-/// Reads the inner document from the config or a file; problems go to `setup`.
-pub(super) fn document(
+/// Loads the inner document from the config or a file. Reports issues to `setup`.
+pub(super) fn load_document(
     inline: Option<&Value>,
     file: Option<&str>,
     setup: &mut Setup<'_>,
 ) -> Option<Document> {
     let read = match (inline, file) {
-        // The document around it decides what its defaults are.
+        // The enclosing document determines the defaults.
         (Some(inline), None) => format::document_of(inline).map(|mut inner| {
             inner.dialect = Dialect::Own;
             inner
@@ -50,17 +50,17 @@ pub(super) fn document(
 fn read_file(path: &str) -> Result<Document, Issues> {
     let failed = |error| Error::io(path.as_ref(), error);
     let mut text = String::new();
-    // One byte more than is allowed, whatever length the file claims to have.
-    let most = format::MAX_TEXT as u64 + 1;
-    File::open(path).and_then(|file| file.take(most).read_to_string(&mut text)).map_err(failed)?;
+    // Read one byte more than the limit, regardless of the size that the file reports.
+    let max_bytes = format::MAX_TEXT as u64 + 1;
+    File::open(path).and_then(|file| file.take(max_bytes).read_to_string(&mut text)).map_err(failed)?;
     format::read(&text, Syntax::of_path(path.as_ref()))
 }
 
-/// Validates the inner document, where `fed` get their value from outside; problems and warnings go to `setup`. `file`
-/// is where it was read from.
-pub(super) fn workflow(
+/// Validates the inner document and reports errors and warnings to `setup`. `fed` lists the inputs that the outer node
+/// provides. `file` is the source file, if any.
+pub(super) fn build_workflow(
     document: Document,
-    fed: &[End],
+    fed: &[PortRef],
     file: Option<&str>,
     setup: &mut Setup<'_>,
 ) -> Option<Workflow> {
@@ -78,8 +78,8 @@ pub(super) fn workflow(
     }
 }
 
-/// Hands problems of the inner workflow on as problems of the node around it. A place in a file of its own is no place
-/// in the document around: the message tells it.
+/// Reports issues of the inner workflow as issues of the outer node. A location in a separate file does not exist in
+/// the outer document, so it moves into the message.
 fn report(issues: Vec<Issue>, file: Option<&str>, setup: &mut Setup<'_>) {
     for mut issue in issues {
         if let Some(node) = issue.node.take() {
@@ -98,7 +98,7 @@ fn report(issues: Vec<Issue>, file: Option<&str>, setup: &mut Setup<'_>) {
     }
 }
 
-/// The strongest effect of the workflow's nodes.
+/// Returns the strongest effect of the workflow's nodes.
 pub(super) fn effect(workflow: &Workflow) -> Effect {
     let has = |effect| workflow.nodes().iter().any(|node| node.config.effect == effect);
     if has(Effect::Effectful) {
@@ -110,25 +110,29 @@ pub(super) fn effect(workflow: &Workflow) -> Effect {
     }
 }
 
-/// The inner workflow, with what is asked of it for each of its inputs.
-pub(super) struct Inside<'w> {
+/// An inner workflow with lookup tables for its nodes and connections.
+pub(super) struct NestedWorkflowIndex<'w> {
     workflow: &'w Workflow,
     positions: HashMap<&'w str, usize>,
     parameters: Params,
-    /// Inputs, as (node, input), that a connection leading forward feeds.
+    /// The inputs, as (node, input), that a forward connection feeds.
     connected: HashSet<(usize, usize)>,
-    /// Inputs that a connection leading back feeds.
+    /// The inputs that a back edge feeds.
     fed_back: HashSet<(usize, usize)>,
-    /// Nodes that another one follows.
-    followed: HashSet<usize>,
+    /// The nodes that have a successor.
+    has_successor: HashSet<usize>,
 }
 
-impl<'w> Inside<'w> {
+impl<'w> NestedWorkflowIndex<'w> {
     pub(super) fn new(workflow: &'w Workflow) -> Self {
-        let positions: HashMap<&str, usize> =
-            workflow.nodes().iter().enumerate().map(|(at, node)| (node.id.as_str(), at)).collect();
-        let given = workflow.document().parameters.clone();
-        let parameters = Params::from_map(given, |name| positions.contains_key(name));
+        let positions: HashMap<&str, usize> = workflow
+            .nodes()
+            .iter()
+            .enumerate()
+            .map(|(position, node)| (node.id.as_str(), position))
+            .collect();
+        let values = workflow.document().parameters.clone();
+        let parameters = Params::from_map(values, |name| positions.contains_key(name));
         let (forward, back): (Vec<_>, Vec<_>) =
             workflow.edges().iter().partition(|edge| edge.cycle.is_none());
         Self {
@@ -137,79 +141,81 @@ impl<'w> Inside<'w> {
             parameters,
             connected: forward.iter().map(|edge| (edge.to, edge.input)).collect(),
             fed_back: back.iter().map(|edge| (edge.to, edge.input)).collect(),
-            followed: forward.iter().map(|edge| edge.from).collect(),
+            has_successor: forward.iter().map(|edge| edge.from).collect(),
         }
     }
 
-    /// Whether the input cannot do without a value from outside.
-    pub(super) fn wanting(&self, at: usize, input: usize) -> bool {
-        let node = &self.workflow.nodes()[at];
+    /// Returns whether the input requires a value from the outer node.
+    pub(super) fn needs_value(&self, position: usize, input: usize) -> bool {
+        let node = &self.workflow.nodes()[position];
         let Some(declared) = node.config.ports.inputs.get(input) else { return false };
-        let of_node = self.parameters.of_node(&node.id).and_then(|given| given.get(&declared.name));
+        let of_node = self.parameters.of_node(&node.id).and_then(|values| values.get(&declared.name));
         declared.required
             && declared.default.is_none()
             && node.config.inputs[input].is_none()
             && of_node.or_else(|| self.parameters.everywhere().get(&declared.name)).is_none()
-            && ![&self.connected, &self.fed_back].iter().any(|fed| fed.contains(&(at, input)))
+            && ![&self.connected, &self.fed_back].iter().any(|fed| fed.contains(&(position, input)))
     }
 
-    fn node(&self, id: &str, place: &str, setup: &mut Setup<'_>) -> Option<(usize, &'w Node)> {
-        let at = self.positions.get(id).copied();
-        if at.is_none() {
+    fn node(&self, id: &str, location: &str, setup: &mut Setup<'_>) -> Option<(usize, &'w Node)> {
+        let position = self.positions.get(id).copied();
+        if position.is_none() {
             let message = format!("the inner workflow has no node `{id}`");
-            let known = self.workflow.nodes().iter().map(|node| node.id.as_str());
-            setup
-                .issues
-                .push(with_nearest(Issue::error("workflow.node.unknown", message), id, known).at(place));
+            let candidates = self.workflow.nodes().iter().map(|node| node.id.as_str());
+            setup.issues.push(
+                with_nearest(Issue::error("workflow.node.unknown", message), id, candidates).at(location),
+            );
         }
-        at.map(|at| (at, &self.workflow.nodes()[at]))
+        position.map(|position| (position, &self.workflow.nodes()[position]))
     }
 }
 
-/// The inputs that the inner document declares; without a declaration every inner input that has no connection, as an outer
-/// input called `{node}_{input}`.
-pub(super) fn all_inputs(inside: &Inside<'_>) -> Vec<Mapped> {
-    if let Some(declared) = inside.workflow.inputs() {
+/// Returns the inputs that the inner document declares. Without a declaration, returns every unconnected inner input as
+/// an outer input named `{node}_{input}`.
+pub(super) fn all_inputs(nested: &NestedWorkflowIndex<'_>) -> Vec<MappedInput> {
+    if let Some(declared) = nested.workflow.inputs() {
         let drafts = declared.iter().map(|input| &input.draft);
-        return drafts.map(|draft| Mapped { name: draft.name.clone(), ends: draft.to.clone() }).collect();
+        return drafts
+            .map(|draft| MappedInput { name: draft.name.clone(), ends: draft.to.clone() })
+            .collect();
     }
     let mut mapped = Vec::new();
-    for (at, node) in inside.workflow.nodes().iter().enumerate() {
+    for (position, node) in nested.workflow.nodes().iter().enumerate() {
         for (index, name) in node.inputs.iter().enumerate() {
-            if !inside.connected.contains(&(at, index)) {
+            if !nested.connected.contains(&(position, index)) {
                 let outer = format!("{}_{name}", node.id).into();
-                mapped.push(Mapped { name: outer, ends: vec![(node.id.clone(), name.clone())] });
+                mapped.push(MappedInput { name: outer, ends: vec![(node.id.clone(), name.clone())] });
             }
         }
     }
     mapped
 }
 
-/// The outer input of `mapped`, and what it feeds from position `outer`. An end that does not exist is a problem at
-/// `place`.
-pub(super) fn input(
-    inside: &Inside<'_>,
-    mapped: &Mapped,
+/// Returns the outer input for `mapped` and its feeds from position `outer`. Reports an unknown target as an issue at
+/// `location`.
+pub(super) fn map_input(
+    nested: &NestedWorkflowIndex<'_>,
+    mapped: &MappedInput,
     outer: usize,
-    place: &str,
+    location: &str,
     setup: &mut Setup<'_>,
 ) -> (Input, Vec<Feed>) {
     let (mut port, mut feeds) = (None, Vec::with_capacity(mapped.ends.len()));
     for (id, name) in &mapped.ends {
-        let Some((at, node)) = inside.node(id, place, setup) else { continue };
+        let Some((position, node)) = nested.node(id, location, setup) else { continue };
         let Some(index) = node.inputs.iter().position(|input| input == name) else {
-            let known = node.inputs.iter().map(Text::as_str);
+            let candidates = node.inputs.iter().map(Text::as_str);
             let issue =
                 Issue::error("workflow.input.unknown", format!("inner node `{id}` has no input `{name}`"));
-            setup.issues.push(with_nearest(issue, name, known).at(place));
+            setup.issues.push(with_nearest(issue, name, candidates).at(location));
             continue;
         };
-        if inside.connected.contains(&(at, index)) {
-            let message = format!("input `{name}` of inner node `{id}` has a connection already");
-            setup.issues.push(Issue::error("workflow.input.connected", message).at(place));
+        if nested.connected.contains(&(position, index)) {
+            let message = format!("input `{name}` of inner node `{id}` is already connected");
+            setup.issues.push(Issue::error("workflow.input.connected", message).at(location));
         }
         feeds.push(Feed { outer, node: id.clone(), input: name.clone() });
-        let required = inside.wanting(at, index);
+        let required = nested.needs_value(position, index);
         let declared = node.config.ports.inputs.get(index);
         let port = port.get_or_insert_with(|| match declared {
             Some(declared) => Input { default: None, streams: false, required, ..declared.clone() },
@@ -219,7 +225,7 @@ pub(super) fn input(
     }
     let mut port = port.unwrap_or_else(|| Input::optional(&mapped.name, Kind::Any, ""));
     port.name = mapped.name.clone();
-    if let Some(declared) = inside.workflow.input(&mapped.name).filter(|input| input.draft.to == mapped.ends)
+    if let Some(declared) = nested.workflow.input(&mapped.name).filter(|input| input.draft.to == mapped.ends)
     {
         let InputDraft { kind, default, description, .. } = &declared.draft;
         (port.required, port.default) = (declared.required, default.clone());
@@ -231,33 +237,38 @@ pub(super) fn input(
     (port, feeds)
 }
 
-/// Reports inner inputs that must have a value and that neither `feeds` nor anything inside gives one.
-pub(super) fn check_fed(inside: &Inside<'_>, feeds: &[Feed], setup: &mut Setup<'_>) {
+/// Reports required inner inputs that get no value from `feeds` or from the inner workflow.
+pub(super) fn check_fed(nested: &NestedWorkflowIndex<'_>, feeds: &[Feed], setup: &mut Setup<'_>) {
     let fed: HashSet<_> = feeds.iter().map(|feed| (feed.node.as_str(), feed.input.as_str())).collect();
-    for input in inside.workflow.inputs().unwrap_or_default().iter().filter(|input| input.required) {
+    for input in nested.workflow.inputs().unwrap_or_default().iter().filter(|input| input.required) {
         let is_fed = |(node, name): &(Text, Text)| fed.contains(&(node.as_str(), name.as_str()));
         if !input.draft.to.iter().all(is_fed) {
             let issue = input.missing().at("config.input_mapping");
             setup.issues.push(issue.hint("map an input to each of its targets"));
         }
     }
-    for (at, node) in inside.workflow.nodes().iter().enumerate() {
+    for (position, node) in nested.workflow.nodes().iter().enumerate() {
         for (index, name) in node.inputs.iter().enumerate() {
-            if !fed.contains(&(node.id.as_str(), name.as_str())) && inside.wanting(at, index) {
+            if !fed.contains(&(node.id.as_str(), name.as_str())) && nested.needs_value(position, index) {
                 let message = format!("inner node `{}` needs `{name}`", node.id);
                 let issue = Issue::error("input.missing", message).at("config.input_mapping");
                 setup
                     .issues
-                    .push(issue.hint("map an input to it, connect it, or give it in the inner config"));
+                    .push(issue.hint("map an input to it, connect it, or set it in the inner config"));
             }
         }
     }
 }
 
-/// The tap of an inner output; one that does not exist is a problem at `place`.
-pub(super) fn tap(inside: &Inside<'_>, end: &End, place: &str, setup: &mut Setup<'_>) -> Option<Tap> {
+/// Returns the tap of an inner output. Reports an unknown output as an issue at `location`.
+pub(super) fn map_output(
+    nested: &NestedWorkflowIndex<'_>,
+    end: &PortRef,
+    location: &str,
+    setup: &mut Setup<'_>,
+) -> Option<Tap> {
     let (id, name) = end;
-    let (_, node) = inside.node(id, place, setup)?;
+    let (_, node) = nested.node(id, location, setup)?;
     let ports = &node.config.ports;
     let parsed = Path::parse(name);
     let (head, path) = match parsed.split_first() {
@@ -268,22 +279,22 @@ pub(super) fn tap(inside: &Inside<'_>, end: &End, place: &str, setup: &mut Setup
         return Some(Tap { node: id.clone(), output, path });
     }
     let issue = Issue::error("workflow.output.unknown", format!("inner node `{id}` has no output `{head}`"));
-    let known = ports.outputs.iter().map(|output| output.name.as_str());
-    setup.issues.push(with_nearest(issue, head, known).at(place));
+    let candidates = ports.outputs.iter().map(|output| output.name.as_str());
+    setup.issues.push(with_nearest(issue, head, candidates).at(location));
     None
 }
 
-fn with_nearest<'n>(issue: Issue, name: &str, known: impl Iterator<Item = &'n str> + Clone) -> Issue {
-    match nearest(name, known.clone()) {
-        Some(near) => issue.hint(format!("did you mean `{near}`?")),
-        None => issue.hint(format!("there are: {}", known.collect::<Vec<_>>().join(", "))),
+fn with_nearest<'n>(issue: Issue, name: &str, candidates: impl Iterator<Item = &'n str> + Clone) -> Issue {
+    match nearest(name, candidates.clone()) {
+        Some(suggestion) => issue.hint(format!("did you mean `{suggestion}`?")),
+        None => issue.hint(format!("there are: {}", candidates.collect::<Vec<_>>().join(", "))),
     }
 }
 
-/// Every output of the nodes that nothing follows, as `{node}_{output}`.
-pub(super) fn exit_outputs(inside: &Inside<'_>) -> Vec<(Text, End)> {
-    let nodes = inside.workflow.nodes().iter().enumerate();
-    let exits = nodes.filter(|(at, _)| !inside.followed.contains(at));
+/// Returns every output of the nodes without successors, named `{node}_{output}`.
+pub(super) fn exit_outputs(nested: &NestedWorkflowIndex<'_>) -> Vec<(Text, PortRef)> {
+    let nodes = nested.workflow.nodes().iter().enumerate();
+    let exits = nodes.filter(|(position, _)| !nested.has_successor.contains(position));
     exits
         .flat_map(|(_, node)| {
             node.config.ports.outputs.iter().map(|output| {
@@ -294,24 +305,23 @@ pub(super) fn exit_outputs(inside: &Inside<'_>) -> Vec<(Text, End)> {
         .collect()
 }
 
-/// Reports names of the config that are neither static parameters nor inputs.
+/// Reports config keys that are neither static parameters nor inputs.
 pub(super) fn check_names<'n>(
-    given: impl Iterator<Item = &'n String>,
+    keys: impl Iterator<Item = &'n String>,
     inputs: &[Input],
-    statics: &[&str],
+    static_params: &[&str],
     setup: &mut Setup<'_>,
 ) {
-    for name in given.filter(|name| inputs.iter().all(|input| input.name != name.as_str())) {
-        let known = inputs.iter().map(|input| input.name.as_str()).chain(statics.iter().copied());
+    for name in keys.filter(|name| inputs.iter().all(|input| input.name != name.as_str())) {
+        let candidates = inputs.iter().map(|input| input.name.as_str()).chain(static_params.iter().copied());
         let issue = Issue::error("config.unknown", format!("there is no parameter `{name}`"));
-        setup.issues.push(with_nearest(issue, name, known).at(format!("config.{name}")));
+        setup.issues.push(with_nearest(issue, name, candidates).at(format!("config.{name}")));
     }
-    for input in inputs.iter().filter(|input| statics.contains(&input.name.as_str())) {
-        let message =
-            format!("an input may not be called `{}`, like a parameter of this node type", input.name);
+    for input in inputs.iter().filter(|input| static_params.contains(&input.name.as_str())) {
+        let message = format!("input name `{}` conflicts with a parameter of this node type", input.name);
         setup.issues.push(Issue::error("workflow.input.name", message).at("config.input_mapping"));
     }
 }
 
-/// The names in `rest`, which are inputs or slips.
-pub(super) type Rest = std::collections::BTreeMap<String, serde::de::IgnoredAny>;
+/// The remaining config keys, which are input values or typos.
+pub(super) type ExtraKeys = std::collections::BTreeMap<String, serde::de::IgnoredAny>;

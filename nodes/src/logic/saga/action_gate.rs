@@ -1,4 +1,4 @@
-//! Tells a step whose action ran from one whose action was skipped.
+//! The internal node that distinguishes an executed action from a skipped one.
 
 use kailash_core::{
     Kind, Result, Value,
@@ -7,14 +7,14 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-/// Gives the outputs of an action; nothing if a branch not taken kept it from running.
+/// Forwards the outputs of an action, or nothing if the action was skipped.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Ran {}
+pub(super) struct ActionGateNode {}
 
-impl NodeType for Ran {
+impl NodeType for ActionGateNode {
     fn spec() -> Spec {
-        Spec::new("saga:ran", "logic", "Tells a step whose action ran from one whose action was skipped.")
+        Spec::new("saga:ran", "logic", "Forwards the outputs of an action unless it was skipped.")
             .inputs([Input::required("outputs", Kind::Any, "The outputs of the action, or null.")])
             .outputs([Output::new("ran", Kind::Map, "The outputs of the action.")])
     }

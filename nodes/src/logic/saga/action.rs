@@ -1,4 +1,4 @@
-//! What a step does, or how it is taken back: a node of some type, or a workflow.
+//! The config of a saga action or compensation: a single node or a workflow.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +13,13 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The type of a node that holds a workflow.
+/// The node type that runs a nested workflow.
 const WORKFLOW: &str = "Workflow";
 
-/// What a step does, or how it is taken back: a node of some type, or a workflow.
+/// An action or a compensation of a step: a single node or a workflow.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Act {
+pub(super) struct StepAction {
     /// The node type.
     #[serde(default, rename = "type", alias = "node_type")]
     type_name: Option<String>,
@@ -27,54 +27,55 @@ pub(super) struct Act {
     #[serde(default, alias = "parameters")]
     #[schemars(with = "Option<serde_json::Map<String, serde_json::Value>>")]
     config: Option<Map>,
-    /// In place of `type`: a workflow, as a document in any form.
+    /// A workflow, as a document in any form. An alternative to `type`.
     #[serde(default, alias = "workflow_dict")]
     #[schemars(with = "Option<serde_json::Map<String, serde_json::Value>>")]
     workflow: Option<Value>,
-    /// Inputs of the node, or `node.input` of the workflow, each with where its value comes from: `inputs.NAME` is an input
-    /// of the saga, `STEP.OUTPUT` an output of the action of an earlier step. A compensation may also say `action.OUTPUT`,
-    /// an output of its own action, `action`, all of them as a map, and `failure`, a map of `failed_step` and its `error`.
-    /// Dot paths may follow.
+    /// The inputs of the node, or `node.input` of the workflow, each mapped to its source. `inputs.NAME` is an input of
+    /// the saga, and `STEP.OUTPUT` is an output of an earlier step's action. A compensation may also use
+    /// `action.OUTPUT` (an output of its own action), `action` (all of them as a map) and `failure` (a map of
+    /// `failed_step` and its `error`). A dot path may follow.
     #[serde(default)]
     inputs: Option<BTreeMap<String, String>>,
-    /// Try again when it fails. The step has failed when nothing is left to try.
+    /// The retry policy. The step fails when its retries are exhausted.
     #[serde(default)]
     retry: Option<RetryPolicy>,
-    /// Stop calling it while it keeps failing; the breaker is shared by all runs of a runtime.
+    /// The circuit breaker, which stops calls during repeated failures. All runs of a runtime share it.
     #[serde(default)]
     breaker: Option<BreakerPolicy>,
-    /// The longest time for one attempt, in milliseconds.
+    /// The timeout of one attempt, in milliseconds.
     #[serde(default)]
     timeout_ms: Option<u64>,
 }
 
-impl Act {
-    /// Reads it; a problem has its place inside `value`.
-    pub(super) fn read(value: &Value) -> Result<Self, Issue> {
+impl StepAction {
+    /// Parses and validates `value`. The location of an issue is relative to `value`.
+    pub(super) fn parse(value: &Value) -> Result<Self, Issue> {
         let act: Self = from_value(value).map_err(|error| {
             let issue = Issue::from_error(&error);
             Issue { code: "config.invalid".into(), ..issue }
         })?;
-        let problem = |message: &str| Err(Issue::error("saga.action", message));
+        let invalid = |message: &str| Err(Issue::error("saga.action", message));
         match (&act.type_name, &act.workflow) {
             (Some(_), None) => Ok(act),
             (None, Some(_)) if act.config.is_some() => {
-                problem("a workflow has no `config`: its nodes have").map_err(|issue| issue.at("config"))
+                invalid("`config` does not apply to a workflow: set it on its nodes")
+                    .map_err(|issue| issue.at("config"))
             }
-            (None, Some(_)) if !act.options().is_default() => {
-                problem("a workflow has no retries, breaker or time limit: its nodes have")
-            }
+            (None, Some(_)) if !act.options().is_default() => invalid(
+                "`retry`, `breaker` and `timeout_ms` do not apply to a workflow: set them on its nodes",
+            ),
             (None, Some(_)) => Ok(act),
-            _ => problem("exactly one of `type` and `workflow` is needed"),
+            _ => invalid("exactly one of `type` and `workflow` is needed"),
         }
     }
 
-    /// Its inputs, each with where the value comes from.
+    /// Returns the inputs, each with its source.
     pub(super) fn inputs(&self) -> impl Iterator<Item = (&str, &str)> {
         self.inputs.iter().flatten().map(|(name, origin)| (name.as_str(), origin.as_str()))
     }
 
-    /// Whether it is a workflow of its own.
+    /// Returns whether this is a nested workflow.
     pub(super) fn is_workflow(&self) -> bool {
         self.workflow.is_some()
     }
@@ -84,7 +85,7 @@ impl Act {
         NodeOptions { retry, breaker, timeout_ms: self.timeout_ms, ..NodeOptions::default() }
     }
 
-    /// The node that does it.
+    /// Returns the node that executes the action.
     pub(super) fn node(&self, id: &str) -> NodeDraft {
         let (type_name, config) = match &self.workflow {
             None => (self.type_name.as_deref().unwrap_or_default(), self.config.clone().unwrap_or_default()),
@@ -100,7 +101,7 @@ impl Act {
         NodeDraft { id, type_name, config, options: self.options(), ..NodeDraft::default() }
     }
 
-    /// Where in this act the place `place` of its node is.
+    /// Maps a location in the generated node to the location in this config.
     pub(super) fn place(&self, place: &str) -> String {
         if !self.is_workflow() {
             return place.to_owned();
