@@ -1,44 +1,42 @@
-//! Reading tables: `cargo bench -p kailash-nodes --no-default-features --bench tables`.
+//! Benchmark of table reading: `cargo bench -p kailash-nodes --no-default-features --bench tables`.
 //!
-//! Each line is the best of five passes over a file of 100,000 and one of 1,000,000 rows. `csv` is the plain crate without
-//! making values; `csv and maps` is how `CSVReader` of release 0.1.0 made rows with it.
+//! Each line is the best of five passes over files of 100,000 and 1,000,000 rows. `csv` is the plain crate and builds
+//! no values. `csv and maps` builds rows with that crate as `CSVReader` did in release 0.1.0.
 
-#![expect(
-    clippy::expect_used,
-    clippy::print_stdout,
-    reason = "a bench stops where something it needs is missing"
-)]
+#![expect(clippy::expect_used, clippy::print_stdout, reason = "a benchmark panics if its setup fails")]
 
 use std::{fs::File, io::Write, path::Path, time::Instant};
 
 use kailash_core::{Map, Text, Value};
 use kailash_nodes::data::table::{Inference, Table, TableSettings};
 
-fn write(path: &Path, rows: u64) {
-    let mut file = std::io::BufWriter::new(File::create(path).expect("a file"));
-    writeln!(file, "id,machine,time,temperature,note").expect("a header");
+fn write_csv(path: &Path, rows: u64) {
+    let mut file = std::io::BufWriter::new(File::create(path).expect("create the file"));
+    writeln!(file, "id,machine,time,temperature,note").expect("write the header");
     for id in 0..rows {
         let (hour, note) = (id / 3600 % 24, "some text to carry along");
         writeln!(file, "{id},machine-{},2026-03-02T{hour:02}:00:00Z,{}.5,\"{note}, {id}\"", id % 5, id % 100)
-            .expect("a row");
+            .expect("write a row");
     }
-    file.flush().expect("written");
+    file.flush().expect("flush the file");
 }
 
 fn csv_records(path: &Path) -> usize {
-    let mut reader = csv::ReaderBuilder::new().buffer_capacity(64 << 10).from_path(path).expect("it opens");
+    let mut reader =
+        csv::ReaderBuilder::new().buffer_capacity(64 << 10).from_path(path).expect("open the file");
     let (mut record, mut rows) = (csv::ByteRecord::new(), 0);
-    while reader.read_byte_record(&mut record).expect("a record") {
+    while reader.read_byte_record(&mut record).expect("read a record") {
         rows += 1;
     }
     rows
 }
 
 fn csv_and_maps(path: &Path) -> usize {
-    let mut reader = csv::ReaderBuilder::new().buffer_capacity(64 << 10).from_path(path).expect("it opens");
-    let names: Vec<Text> = reader.headers().expect("a header").iter().map(Text::from).collect();
+    let mut reader =
+        csv::ReaderBuilder::new().buffer_capacity(64 << 10).from_path(path).expect("open the file");
+    let names: Vec<Text> = reader.headers().expect("read the header").iter().map(Text::from).collect();
     let (mut record, mut rows) = (csv::ByteRecord::new(), 0);
-    while reader.read_byte_record(&mut record).expect("a record") {
+    while reader.read_byte_record(&mut record).expect("read a record") {
         let mut map = Map::with_capacity(names.len());
         for (name, field) in names.iter().zip(&record) {
             map.insert(name, std::str::from_utf8(field).expect("text"));
@@ -49,9 +47,9 @@ fn csv_and_maps(path: &Path) -> usize {
 }
 
 fn batches(path: &Path) -> usize {
-    let mut table = Table::open(path, TableSettings::default()).expect("it opens");
+    let mut table = Table::open(path, TableSettings::default()).expect("open the table");
     let mut rows = 0;
-    while let Some(batch) = table.next_batch().expect("a batch") {
+    while let Some(batch) = table.next_batch().expect("read a batch") {
         rows += std::hint::black_box(batch).len();
     }
     rows
@@ -60,11 +58,11 @@ fn batches(path: &Path) -> usize {
 fn rows(path: &Path, inference: Inference) -> usize {
     let mut settings = TableSettings::default();
     settings.inference = inference;
-    let mut table = Table::open(path, settings).expect("it opens");
+    let mut table = Table::open(path, settings).expect("open the table");
     let mut rows = 0;
-    while let Some(batch) = table.next_batch().expect("a batch") {
+    while let Some(batch) = table.next_batch().expect("read a batch") {
         for row in 0..batch.len() {
-            rows += usize::from(!std::hint::black_box(batch.row(row).expect("a row")).is_null());
+            rows += usize::from(!std::hint::black_box(batch.row(row).expect("read a row")).is_null());
         }
     }
     rows
@@ -77,11 +75,11 @@ fn peak_memory() -> u64 {
 }
 
 /// Reads a file and counts its rows.
-type Way = fn(&Path) -> usize;
+type ReadMethod = fn(&Path) -> usize;
 
 fn main() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let ways: [(&str, Way); 5] = [
+    let folder = tempfile::tempdir().expect("create a temporary folder");
+    let methods: [(&str, ReadMethod); 5] = [
         ("csv", csv_records),
         ("csv and maps", csv_and_maps),
         ("Table, batches", batches),
@@ -89,22 +87,22 @@ fn main() {
         ("Table, typed rows", |path| rows(path, Inference::Values)),
     ];
     println!("{:<20}{:>14}{:>16}{:>10}", "", "100,000 rows", "1,000,000 rows", "MB/s");
-    for (name, way) in ways {
+    for (name, method) in methods {
         let mut line = format!("{name:<20}");
         for (count, width) in [(100_000, 11), (1_000_000, 13)] {
             let path = folder.path().join(format!("{count}.csv"));
             if !path.exists() {
-                write(&path, count);
+                write_csv(&path, count);
             }
             let pass = |_| {
-                let begin = Instant::now();
-                assert_eq!(way(&path), count as usize);
-                begin.elapsed().as_secs_f64()
+                let started = Instant::now();
+                assert_eq!(method(&path), count as usize);
+                started.elapsed().as_secs_f64()
             };
             let best = (0..5).map(pass).fold(f64::MAX, f64::min);
             line += &format!("{:>width$.1} ms", best * 1e3);
             if count == 1_000_000 {
-                let size = path.metadata().expect("its size").len() as f64;
+                let size = path.metadata().expect("read the file size").len() as f64;
                 line += &format!("{:>10.0}", size / 1e6 / best);
             }
         }

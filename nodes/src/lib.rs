@@ -21,7 +21,6 @@ pub mod mqtt;
 mod operation;
 pub mod ops;
 pub mod policy;
-mod promised;
 pub mod sdk;
 mod seconds;
 mod secret;
@@ -33,6 +32,7 @@ mod testing;
 pub mod text;
 #[cfg(any(feature = "http", feature = "mqtt"))]
 pub mod tls;
+mod unavailable_types;
 #[cfg(feature = "vision")]
 pub mod vision;
 pub mod wait;
@@ -51,10 +51,10 @@ use kailash_edge::{
     warming::Warming,
 };
 
-/// Adds every type of the catalog, and names those that are promised but not built yet.
+/// Registers every node type of the catalog, and declares the types that this build lacks.
 ///
 /// # Errors
-/// A name that is taken.
+/// Fails if a type name is already registered.
 pub fn register_all(registry: &mut Registry) -> Result<()> {
     data::register(registry)?;
     logic::register(registry)?;
@@ -81,56 +81,57 @@ pub fn register_all(registry: &mut Registry) -> Result<()> {
     sql::register(registry)?;
     #[cfg(feature = "vision")]
     vision::register(registry)?;
-    promised::announce(registry);
+    unavailable_types::declare(registry);
     Ok(())
 }
 
-/// What the services of the catalog are given by whoever runs it.
+/// The environment that the embedding program provides to the catalog's services.
 #[derive(Clone, Default)]
-pub struct Surroundings {
-    /// Where relative paths of files start from; the folder of the process if it is not given.
+pub struct ServiceOptions {
+    /// Base folder for relative file paths. Defaults to the working directory of the process.
     pub folder: Option<PathBuf>,
-    /// What nodes may reach; everything by default. The registry needs it too: [`policy::NodePolicy::guard`].
+    /// The resources that nodes may access; everything by default. The registry also needs it: see
+    /// [`policy::NodePolicy::guard`].
     pub policy: policy::NodePolicy,
-    /// The cluster; one of its own, for as long as the services live, if it is not given.
+    /// The cluster. Defaults to a temporary single-member cluster that lives as long as the services.
     #[cfg(feature = "edge")]
     pub coordination: Option<Coordination>,
-    /// The monitor of the host; one that forgets everything with the services if it is not given.
+    /// The host's monitor. Defaults to a temporary monitor whose data is dropped with the services.
     #[cfg(feature = "edge")]
     pub monitoring: Option<Monitoring>,
-    /// What is known of resources and their costs; nothing, and for as long as the services live, if it is not given.
+    /// Resource usage and cost data. Defaults to an empty store that lives as long as the services.
     #[cfg(feature = "edge")]
     pub allocation: Option<Allocation>,
-    /// What is known of uses, and who warms what is used next; nobody if it is not given.
+    /// Usage history, and the warmer for predicted uses. By default nothing is warmed.
     #[cfg(feature = "edge")]
     pub warming: Option<Warming>,
 }
 
-/// The services that the types of the catalog need, with default settings. Starts nothing. Relative paths of files are
-/// those of the process.
+/// Builds the services that the catalog's node types need, with default settings. Starts nothing. Relative file paths
+/// resolve against the working directory.
 ///
 /// # Errors
 /// None at present.
 pub fn default_services() -> Result<Services> {
-    services(Surroundings::default())
+    services(ServiceOptions::default())
 }
 
-/// [`default_services`], with relative paths of files taken from `folder`.
+/// Like [`default_services`], but resolves relative file paths against `folder`.
 ///
 /// # Errors
 /// None at present.
 pub fn default_services_in(folder: PathBuf) -> Result<Services> {
-    services(Surroundings { folder: Some(folder), ..Surroundings::default() })
+    services(ServiceOptions { folder: Some(folder), ..ServiceOptions::default() })
 }
 
-/// The services that the types of the catalog need, in `surroundings`. Starts nothing.
+/// Builds the services that the catalog's node types need from `options`. Starts nothing.
 ///
 /// # Errors
 /// None at present.
-pub fn services(surroundings: Surroundings) -> Result<Services> {
-    let python = surroundings.policy.python_settings();
+pub fn services(options: ServiceOptions) -> Result<Services> {
+    let python = options.policy.python_settings();
     let services = Services::builder()
-        .with(surroundings.policy)?
+        .with(options.policy)?
         .with(code::python::PythonPool::new(python))?
         .with(ops::AuditLogs::default())?
         .with(ops::Cache::default())?
@@ -139,10 +140,10 @@ pub fn services(surroundings: Surroundings) -> Result<Services> {
     let services = {
         let temporary = || Monitoring::temporary(MonitorSettings::default(), Some(Detectors::default()));
         services
-            .with(surroundings.coordination.unwrap_or_else(Coordination::temporary))?
-            .with(surroundings.monitoring.unwrap_or_else(temporary))?
-            .with(surroundings.allocation.map_or_else(Allocation::temporary, Ok)?)?
-            .with(surroundings.warming.map_or_else(Warming::temporary, Ok)?)?
+            .with(options.coordination.unwrap_or_else(Coordination::temporary))?
+            .with(options.monitoring.unwrap_or_else(temporary))?
+            .with(options.allocation.map_or_else(Allocation::temporary, Ok)?)?
+            .with(options.warming.map_or_else(Warming::temporary, Ok)?)?
     };
     #[cfg(feature = "http")]
     let services = services
@@ -155,7 +156,7 @@ pub fn services(surroundings: Surroundings) -> Result<Services> {
     let services = services.with(mqtt::MqttClients::default())?;
     #[cfg(feature = "sql")]
     let services = services.with(sql::SqlPools::default())?;
-    let services = match surroundings.folder {
+    let services = match options.folder {
         Some(folder) => services.with(data::WorkDir(folder))?,
         None => services,
     };

@@ -1,4 +1,4 @@
-//! References to secrets: what a document or a config carries in place of a secret.
+//! Secret references, which documents and configs contain instead of the secrets themselves.
 
 use std::{fmt, path::PathBuf};
 
@@ -6,19 +6,19 @@ use kailash_core::{Error, Result, node::Context};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Where a secret is found at each run: `env:NAME`, a variable of the environment, or `file:PATH`, a file without the one
-/// line ending that may end it. All else is part of the secret.
+/// The location of a secret, read on each run: `env:NAME` for an environment variable, or `file:PATH` for a file. One
+/// trailing line ending is removed from a file; everything else is part of the secret.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, JsonSchema)]
 #[schemars(with = "String")]
 pub enum SecretRef {
-    /// A variable of the environment.
+    /// An environment variable.
     Env(String),
     /// A file.
     File(PathBuf),
 }
 
 impl SecretRef {
-    /// The reference that `text` is, if it is one.
+    /// Parses a reference. Returns `None` if `text` is not one.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         match text.split_once(':') {
@@ -28,15 +28,16 @@ impl SecretRef {
         }
     }
 
-    /// The secret. Blocks while a file is read.
+    /// Reads the secret. Blocks while it reads a file.
     ///
     /// # Errors
-    /// Kind `Missing` with `code` if there is none or it is empty; a file that cannot be read.
+    /// Kind `Missing` with `code` if the variable is not set or the secret is empty; an I/O error if the file cannot be
+    /// read.
     pub fn read_blocking(&self, code: &'static str) -> Result<String> {
         let text = match self {
             Self::Env(name) => std::env::var(name).map_err(|_| {
-                Error::missing(code, format!("there is no environment variable `{name}`"))
-                    .with_hint("set it where Kailash is started")
+                Error::missing(code, format!("environment variable `{name}` is not set"))
+                    .with_hint("set it in the environment of the Kailash process")
             })?,
             Self::File(path) => {
                 let text = std::fs::read_to_string(path).map_err(|error| Error::io(path, error))?;
@@ -50,7 +51,7 @@ impl SecretRef {
         Ok(text)
     }
 
-    /// The secret, for a node.
+    /// Reads the secret from within a node, without blocking the executor.
     ///
     /// # Errors
     /// As [`SecretRef::read_blocking`].
@@ -76,9 +77,11 @@ impl fmt::Display for SecretRef {
 
 impl<'de> Deserialize<'de> for SecretRef {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        // What stands here may be a secret, so it is not shown.
+        // The input may be a literal secret, so the error must not include it.
         Self::parse(&String::deserialize(deserializer)?).ok_or_else(|| {
-            serde::de::Error::custom("a secret is given as `env:NAME` or `file:PATH`, never by itself")
+            serde::de::Error::custom(
+                "a secret must be a reference (`env:NAME` or `file:PATH`), not a literal value",
+            )
         })
     }
 }
@@ -94,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_gives_its_text_without_one_line_ending() {
+    fn file_secret_drops_one_trailing_line_ending() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let secret = SecretRef::File(file.path().to_owned());
         for (text, expected) in [

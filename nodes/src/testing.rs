@@ -1,4 +1,4 @@
-//! What tests of several families need: contexts for bodies that are driven by hand, certificates.
+//! Test helpers shared by node families: contexts for calling bodies directly, and certificates.
 
 use std::sync::Arc;
 
@@ -9,12 +9,17 @@ use kailash_core::{
     node::{Context, RunScope, UnitKey},
 };
 
-/// The context of one node of run `run`.
+/// Returns a context for a single node of run `run`.
 pub(crate) fn context(run: u128) -> Context {
-    Context::new(Arc::new(Lone { run, clock: SystemClock::default() }), UnitKey::default(), 1, None)
+    Context::new(
+        Arc::new(StandaloneRunScope { run, clock: SystemClock::default() }),
+        UnitKey::default(),
+        1,
+        None,
+    )
 }
 
-/// Makes `NAME.pem` and `NAME.key` as the manuals of devices say, for 127.0.0.1.
+/// Creates the self-signed `NAME.pem` and `NAME.key` for 127.0.0.1, the way device manuals describe.
 #[cfg(any(feature = "http", feature = "mqtt"))]
 pub(crate) fn certificate(folder: &std::path::Path, name: &str) {
     let arguments = format!(
@@ -22,9 +27,9 @@ pub(crate) fn certificate(folder: &std::path::Path, name: &str) {
          -subj /CN=device -addext subjectAltName=IP:127.0.0.1"
     );
     let mut openssl = std::process::Command::new("openssl");
-    let run = openssl.args(arguments.split_whitespace()).current_dir(folder).output();
-    let run = run.expect("`openssl` is needed: install the package openssl");
-    assert!(run.status.success(), "{}", String::from_utf8_lossy(&run.stderr));
+    let output = openssl.args(arguments.split_whitespace()).current_dir(folder).output();
+    let output = output.expect("`openssl` is needed: install the package openssl");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 #[cfg(any(feature = "http", feature = "kafka", feature = "mqtt"))]
@@ -42,12 +47,12 @@ mod flow_output {
     #[derive(Default)]
     pub(crate) struct FlowOutput {
         pub(crate) items: Vec<Value>,
-        /// The failed items, each with the code of its error.
+        /// The failed items, each with its error code.
         pub(crate) failed: Vec<(Value, String)>,
     }
 
     impl FlowOutput {
-        /// Pulls `source` to its end.
+        /// Pulls from `source` until it ends.
         pub(crate) async fn drain(source: &mut dyn Source, cx: &Context) -> (Self, Outputs) {
             let mut out = Self::default();
             while source.pull(cx, &mut out).await.unwrap() == Progress::More {}
@@ -69,12 +74,12 @@ mod flow_output {
     }
 }
 
-struct Lone {
+struct StandaloneRunScope {
     run: u128,
     clock: SystemClock,
 }
 
-impl RunScope for Lone {
+impl RunScope for StandaloneRunScope {
     fn unit_id(&self, _: UnitKey) -> UnitId {
         let path = vec![Step { node: "node".into(), iteration: 0, item: 0 }];
         UnitId { run: RunId::from_u128(self.run), path }

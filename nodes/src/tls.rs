@@ -1,8 +1,8 @@
-//! Which certificates of servers are trusted: those that the platform trusts, and also one that a device made for itself.
+//! TLS client settings: trusts the platform's certificates, and self-signed device certificates.
 //!
-//! `openssl req -x509` marks the certificate that it makes as one of an authority. webpki refuses such a certificate from a
-//! server, also where the user has added it to the trusted ones. Here the server may show exactly a trusted certificate.
-//! Its name, its time and the proof that the server has its key are checked as for any other.
+//! `openssl req -x509` marks its certificate as a CA certificate. webpki rejects such a certificate from a server, even
+//! if the user has added it to the trusted set. This module lets a server present exactly one of the trusted
+//! certificates. The name, the validity period and the proof of key possession are checked as usual.
 
 use std::{
     collections::HashSet,
@@ -28,71 +28,72 @@ use tokio_rustls::rustls::{
 };
 use x509_cert::{Certificate, der::Decode, ext::pkix::BasicConstraints};
 
-/// What a client trusts.
-pub(crate) enum Trust<'p> {
-    /// What the platform trusts, or the files that `SSL_CERT_FILE` and `SSL_CERT_DIR` name.
+/// The certificates that a client trusts.
+pub(crate) enum TrustedRoots<'p> {
+    /// The platform's trust store, or the files that `SSL_CERT_FILE` and `SSL_CERT_DIR` name.
     Platform,
-    /// The certificates of a file in PEM, and no others.
+    /// Only the certificates in this PEM data.
     Only(&'p [u8]),
 }
 
-/// The TLS settings of an HTTP client that trusts what nodes trust: the certificates in `ca_file`, or else those of the
-/// platform. `protocols` are the versions of HTTP as ALPN names them. Reads files.
+/// Builds the TLS config of an HTTP client with the same trust as nodes: the certificates in `ca_file`, or else the
+/// platform's. `protocols` are the ALPN names of the HTTP versions. Reads files.
 ///
 /// # Errors
-/// A file that cannot be read; kind `Invalid`, code `tls.ca_file`, for one without a usable certificate.
+/// An I/O error if the file cannot be read; kind `Invalid`, code `tls.ca_file`, if it has no usable certificate.
 pub fn http_config(ca_file: Option<&Path>, protocols: &[&str]) -> Result<ClientConfig> {
     const CODE: &str = "tls.ca_file";
-    let Some(file) = ca_file else { return optional_config(&Trust::Platform, protocols, CODE) };
+    let Some(file) = ca_file else { return optional_config(&TrustedRoots::Platform, protocols, CODE) };
     let pem = std::fs::read(file).map_err(|error| Error::io(file, error))?;
-    client_config(&Trust::Only(&pem), protocols, CODE).map_err(|error| error.at(file.display().to_string()))
+    client_config(&TrustedRoots::Only(&pem), protocols, CODE)
+        .map_err(|error| error.at(file.display().to_string()))
 }
 
-/// Like [`client_config`], for clients that also connect without TLS. On a platform without trusted certificates only their
-/// TLS connections fail.
+/// Like [`client_config`], for clients that also connect without TLS. On a platform without trusted certificates, only
+/// their TLS connections fail.
 pub(crate) fn optional_config(
-    trust: &Trust<'_>,
+    trust: &TrustedRoots<'_>,
     protocols: &[&str],
     code: &'static str,
 ) -> Result<ClientConfig> {
     match client_config(trust, protocols, code) {
-        Err(error) if error.code() == NO_PLATFORM => {
+        Err(error) if error.code() == PLATFORM_ERROR_CODE => {
             let provider = provider();
-            let refusal = format!("{}; {}", error.message(), error.hint().unwrap_or_default());
+            let reason = format!("{}; {}", error.message(), error.hint().unwrap_or_default());
             let verifier =
-                NoAuthority(provider.signature_verification_algorithms, rustls::Error::General(refusal));
+                RejectAllVerifier(provider.signature_verification_algorithms, rustls::Error::General(reason));
             with_verifier(provider, Arc::new(verifier), protocols)
         }
         config => config,
     }
 }
 
-/// The code of the error for a platform without trusted certificates.
-const NO_PLATFORM: &str = "tls.platform";
+/// The error code for a platform without trusted certificates.
+const PLATFORM_ERROR_CODE: &str = "tls.platform";
 
-/// How clients speak TLS; `protocols` are those within it, as ALPN names them. Reads files.
+/// Builds a TLS client config. `protocols` are the ALPN protocol names. Reads files.
 ///
 /// # Errors
-/// Kind `Invalid`, code `code`, for a file without a usable certificate; kind `Unavailable`, code `tls.platform`, for a platform
-/// that trusts nobody.
+/// Kind `Invalid`, code `code`, for a file without a usable certificate; kind `Unavailable`, code `tls.platform`, for a
+/// platform without trusted certificates.
 pub(crate) fn client_config(
-    trust: &Trust<'_>,
+    trust: &TrustedRoots<'_>,
     protocols: &[&str],
     code: &'static str,
 ) -> Result<ClientConfig> {
     let provider = provider();
     let verifier = match trust {
-        Trust::Platform => {
+        TrustedRoots::Platform => {
             let verifier = Verifier::new(Arc::clone(&provider)).map_err(|error| {
-                let message = "the certificates that this machine trusts cannot be read";
-                Error::new(ErrorKind::Unavailable, NO_PLATFORM, message)
+                let message = "cannot read the trusted certificates of this machine";
+                Error::new(ErrorKind::Unavailable, PLATFORM_ERROR_CODE, message)
                     .with_retry(Retry::Never)
-                    .with_hint("install `ca-certificates`, or name a file in SSL_CERT_FILE")
+                    .with_hint("install `ca-certificates`, or set SSL_CERT_FILE to a certificate file")
                     .with_source(error)
             })?;
             DeviceVerifier { authorities: Arc::new(verifier), trusted: OnceLock::new() }
         }
-        Trust::Only(pem) => of_file(pem, &provider, code)?,
+        TrustedRoots::Only(pem) => verifier_from_pem(pem, &provider, code)?,
     };
     with_verifier(provider, Arc::new(verifier), protocols)
 }
@@ -106,52 +107,58 @@ fn with_verifier(
     verifier: Arc<dyn ServerCertVerifier>,
     protocols: &[&str],
 ) -> Result<ClientConfig> {
-    let failed = |error: rustls::Error| Error::internal(format!("no TLS: {error}"));
+    let internal = |error: rustls::Error| Error::internal(format!("cannot configure TLS: {error}"));
     let config = ClientConfig::builder_with_provider(provider);
-    let config = config.with_safe_default_protocol_versions().map_err(failed)?;
+    let config = config.with_safe_default_protocol_versions().map_err(internal)?;
     let config = config.dangerous().with_custom_certificate_verifier(verifier);
     let mut config = config.with_no_client_auth();
     config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
     Ok(config)
 }
 
-fn of_file(pem: &[u8], provider: &Arc<CryptoProvider>, code: &'static str) -> Result<DeviceVerifier> {
-    let wrong = |message: String| {
-        Error::invalid(code, message).with_hint("`ca_file` is a file with certificates in PEM")
+fn verifier_from_pem(
+    pem: &[u8],
+    provider: &Arc<CryptoProvider>,
+    code: &'static str,
+) -> Result<DeviceVerifier> {
+    let invalid = |message: String| {
+        Error::invalid(code, message).with_hint("`ca_file` must be a file of PEM certificates")
     };
     let certificates = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
-    let certificates = certificates.map_err(|error| wrong(error.to_string()))?;
+    let certificates = certificates.map_err(|error| invalid(error.to_string()))?;
     if certificates.is_empty() {
-        return Err(wrong("the file holds no certificate".to_owned()));
+        return Err(invalid("the file contains no certificate".to_owned()));
     }
     let mut roots = RootCertStore::empty();
     for certificate in certificates.iter().filter(|certificate| is_authority(certificate)) {
-        roots.add(certificate.clone()).map_err(|error| wrong(error.to_string()))?;
+        roots.add(certificate.clone()).map_err(|error| invalid(error.to_string()))?;
     }
     let authorities: Arc<dyn ServerCertVerifier> = if roots.is_empty() {
-        Arc::new(NoAuthority(
+        Arc::new(RejectAllVerifier(
             provider.signature_verification_algorithms,
             CertificateError::UnknownIssuer.into(),
         ))
     } else {
         let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider));
-        verifier.build().map_err(|error| wrong(error.to_string()))?
+        verifier.build().map_err(|error| invalid(error.to_string()))?
     };
     Ok(DeviceVerifier { authorities, trusted: hashes(&certificates).into() })
 }
 
-/// Whether `certificate` may sign others. webpki takes every root for an authority, whatever it says of itself.
+/// Returns whether `certificate` may sign others. webpki treats every root as a CA, regardless of its basic
+/// constraints.
 fn is_authority(certificate: &CertificateDer<'_>) -> bool {
     let parsed = Certificate::from_der(certificate);
     let constraints = parsed.map(|parsed| parsed.tbs_certificate().get_extension::<BasicConstraints>());
     matches!(constraints, Ok(Ok(Some((_, BasicConstraints { ca: true, .. })))))
 }
 
-/// Trusts no authority, and refuses with its error: for files with certificates of devices alone, and platforms without any.
+/// Rejects every certificate with a fixed error. Used for files with only device certificates, and for platforms
+/// without a trust store.
 #[derive(Debug)]
-struct NoAuthority(WebPkiSupportedAlgorithms, rustls::Error);
+struct RejectAllVerifier(WebPkiSupportedAlgorithms, rustls::Error);
 
-impl ServerCertVerifier for NoAuthority {
+impl ServerCertVerifier for RejectAllVerifier {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,
@@ -190,17 +197,17 @@ fn hashes(certificates: &[CertificateDer<'_>]) -> HashSet<Hash> {
     certificates.iter().map(|certificate| blake3::hash(certificate)).collect()
 }
 
-/// Accepts certificates that trusted authorities have signed, and trusted ones that servers show themselves.
+/// Accepts certificates signed by a trusted CA, and self-signed certificates that are themselves trusted.
 #[derive(Debug)]
 struct DeviceVerifier {
     authorities: Arc<dyn ServerCertVerifier>,
-    /// The hashes of all trusted certificates; those of the platform are read when the first server shows one that it made
-    /// itself.
+    /// Hashes of all trusted certificates. The platform's are loaded when a server first presents a self-signed
+    /// certificate.
     trusted: OnceLock<HashSet<Hash>>,
 }
 
 impl DeviceVerifier {
-    /// Whether `certificate` is itself a trusted one, is valid `now`, and names the server.
+    /// Returns whether `certificate` is itself trusted, is valid at `now`, and names the server.
     fn accepts(&self, certificate: &CertificateDer<'_>, name: &ServerName<'_>, now: UnixTime) -> bool {
         let Ok(parsed) = Certificate::from_der(certificate) else { return false };
         let content = parsed.tbs_certificate();
@@ -208,10 +215,10 @@ impl DeviceVerifier {
             return false;
         }
         let trusted = self.trusted.get_or_init(|| hashes(&rustls_native_certs::load_native_certs().certs));
-        let [begin, end] = [content.validity().not_before, content.validity().not_after]
+        let [not_before, not_after] = [content.validity().not_before, content.validity().not_after]
             .map(|time| time.to_unix_duration().as_secs());
         trusted.contains(&blake3::hash(certificate))
-            && (begin..=end).contains(&now.as_secs())
+            && (not_before..=not_after).contains(&now.as_secs())
             && ParsedCertificate::try_from(certificate)
                 .is_ok_and(|parsed| verify_server_name(&parsed, name).is_ok())
     }
@@ -263,11 +270,12 @@ mod tests {
     use crate::testing::certificate;
 
     #[test]
-    fn a_trusted_certificate_counts_for_its_names_and_its_time_alone() {
+    fn trusted_certificate_is_checked_for_name_and_validity() {
         let folder = tempfile::tempdir().unwrap();
         certificate(folder.path(), "device");
         let pem = std::fs::read(folder.path().join("device.pem")).unwrap();
-        let verifier = of_file(&pem, &Arc::new(aws_lc_rs::default_provider()), "test.ca_file").unwrap();
+        let verifier =
+            verifier_from_pem(&pem, &Arc::new(aws_lc_rs::default_provider()), "test.ca_file").unwrap();
         let certificate = CertificateDer::from_pem_slice(&pem).unwrap();
         let check = |name: &'static str, days: u64| {
             let now = UnixTime::now().as_secs() + days * 86_400;
@@ -276,17 +284,18 @@ mod tests {
             verifier.verify_server_cert(&certificate, &[], &name, &[], now).is_ok()
         };
         assert!(check("127.0.0.1", 0) && check("127.0.0.1", 2));
-        assert!(!check("127.0.0.1", 4), "it has expired");
-        assert!(!check("127.0.0.2", 0) && !check("device", 0), "it is for another name");
+        assert!(!check("127.0.0.1", 4), "the certificate has expired");
+        assert!(!check("127.0.0.2", 0) && !check("device", 0), "the certificate is for another name");
     }
 
     #[test]
-    fn the_certificate_of_a_device_vouches_for_no_other() {
+    fn device_certificate_cannot_sign_other_certificates() {
         let folder = tempfile::tempdir().unwrap();
         let openssl = |arguments: &str| {
             let mut openssl = std::process::Command::new("openssl");
-            let run = openssl.args(arguments.split_whitespace()).current_dir(folder.path()).output().unwrap();
-            assert!(run.status.success(), "{}", String::from_utf8_lossy(&run.stderr));
+            let output =
+                openssl.args(arguments.split_whitespace()).current_dir(folder.path()).output().unwrap();
+            assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         };
         let key = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 3 -subj /CN=device";
         let name = "-addext subjectAltName=IP:127.0.0.1";
@@ -306,7 +315,8 @@ mod tests {
             ));
             let read = |file: &str| std::fs::read(folder.path().join(file)).unwrap();
             let provider = Arc::new(aws_lc_rs::default_provider());
-            let verifier = of_file(&read(&format!("{signer}.pem")), &provider, "test.ca_file").unwrap();
+            let verifier =
+                verifier_from_pem(&read(&format!("{signer}.pem")), &provider, "test.ca_file").unwrap();
             let accepts = |file: &str| {
                 let certificate = CertificateDer::from_pem_slice(&read(file)).unwrap();
                 let name = ServerName::try_from("127.0.0.1").unwrap();

@@ -8,7 +8,7 @@ use kailash_core::{
     validate::Issue,
     workflow::{Document, Params},
 };
-use kailash_nodes::{Surroundings, policy::NodePolicy};
+use kailash_nodes::{ServiceOptions, policy::NodePolicy};
 
 use super::{params::ParamArgs, refusal::Refusal, source::Source};
 
@@ -62,7 +62,7 @@ pub(super) fn registry() -> Result<Registry> {
 pub(super) fn confined(policy: NodePolicy) -> Result<(Registry, Services)> {
     let mut registry = registry()?;
     policy.guard(&mut registry, None)?;
-    Ok((registry, kailash_nodes::services(Surroundings { policy, ..Surroundings::default() })?))
+    Ok((registry, kailash_nodes::services(ServiceOptions { policy, ..ServiceOptions::default() })?))
 }
 
 /// Reads the document in the file at `path`, or on stdin for `-`.

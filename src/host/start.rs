@@ -7,7 +7,7 @@ use kailash_edge::{
     coordination::Coordination, lifecycle::Signal, monitor::Monitoring, monitor::collect::usable_memory,
     resources::Allocation, warming::Warming,
 };
-use kailash_nodes::{Surroundings, ops::NodeMetrics, policy::NodePolicy};
+use kailash_nodes::{ServiceOptions, ops::NodeMetrics, policy::NodePolicy};
 use kailash_runtime::Settings;
 
 use super::{
@@ -91,7 +91,7 @@ impl Host {
             &unusable,
         )?);
         let warming = Some(saved::open(&data.join("warming"), Warming::open, Warming::temporary, &unusable)?);
-        let services = Surroundings { folder, policy, coordination, monitoring, allocation, warming };
+        let services = ServiceOptions { folder, policy, coordination, monitoring, allocation, warming };
         Self::of(config, identity, registry, kailash_nodes::services(services)?, cluster, spans, unusable)
             .await
     }

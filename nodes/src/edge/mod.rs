@@ -1,13 +1,13 @@
-//! Nodes of the edge platform.
+//! Edge platform nodes: coordination, replicated state, monitoring, resources and warming.
 
 mod coordination;
 mod events;
 mod monitoring;
+mod outputs;
 mod resources;
 mod sdk_config;
 mod sdk_outputs;
 mod state;
-mod told;
 mod unread_failure;
 mod update;
 mod warming;
@@ -15,15 +15,15 @@ mod warming;
 pub use coordination::EdgeCoordination;
 use kailash_core::{Registry, Result};
 pub use monitoring::EdgeMonitoring;
+pub use outputs::readable;
 pub use resources::{ResourceAnalyzer, ResourceOptimizer, ResourceScaler};
 pub use state::EdgeStateMachine;
-pub use told::readable;
 pub use warming::EdgeWarming;
 
-/// Adds the types of this family.
+/// Registers the node types of this family.
 ///
 /// # Errors
-/// A name that is taken.
+/// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<EdgeCoordination>()?;
     registry.register::<EdgeMonitoring>()?;

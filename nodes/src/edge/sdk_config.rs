@@ -1,9 +1,9 @@
-//! What the Kailash SDK for Python takes for parameters of edge nodes that are not given.
+//! The Kailash SDK for Python's default values for the parameters of edge nodes.
 
 use kailash_core::{Value, import::SdkConfig};
 
-/// Sets what is not given for `operation`.
-fn complete<const N: usize>(config: &mut SdkConfig<'_>, operation: &str, defaults: [(&str, Value); N]) {
+/// Sets the missing parameters to `defaults` if the config selects `operation`.
+fn apply_defaults<const N: usize>(config: &mut SdkConfig<'_>, operation: &str, defaults: [(&str, Value); N]) {
     if config.get("operation").and_then(Value::as_str) != Some(operation) {
         return;
     }
@@ -21,15 +21,15 @@ fn unknown() -> Value {
 pub(super) fn monitoring(config: &mut SdkConfig<'_>) {
     let latency = || Value::from("latency");
     let record = [("edge_node", unknown()), ("metric_type", latency()), ("value", 0.0.into())];
-    complete(config, "record_metric", record);
-    complete(config, "set_threshold", [("metric_type", latency()), ("threshold_value", 1.0.into())]);
+    apply_defaults(config, "record_metric", record);
+    apply_defaults(config, "set_threshold", [("metric_type", latency()), ("threshold_value", 1.0.into())]);
 }
 
 pub(super) fn warming(config: &mut SdkConfig<'_>) {
-    complete(config, "record_usage", [("edge_node", unknown())]);
-    complete(config, "evaluate", [("edge_node", unknown()), ("was_used", false.into())]);
+    apply_defaults(config, "record_usage", [("edge_node", unknown())]);
+    apply_defaults(config, "evaluate", [("edge_node", unknown()), ("was_used", false.into())]);
     if config.get("auto_execute").and_then(Value::as_bool) != Some(true) {
-        complete(config, "warm_nodes", [("nodes_to_warm", Value::list(Vec::new()))]);
+        apply_defaults(config, "warm_nodes", [("nodes_to_warm", Value::list(Vec::new()))]);
     }
 }
 
@@ -40,7 +40,7 @@ pub(super) fn analyzer(config: &mut SdkConfig<'_>) {
         ("used", 0.0.into()),
         ("total", 0.0.into()),
     ];
-    complete(config, "record_metric", record);
+    apply_defaults(config, "record_metric", record);
 }
 
 pub(super) fn optimizer(config: &mut SdkConfig<'_>) {
@@ -50,7 +50,7 @@ pub(super) fn optimizer(config: &mut SdkConfig<'_>) {
         ("cost_per_hour", 0.0.into()),
         ("usage_hours", 0.0.into()),
     ];
-    complete(config, "record_cost", record);
+    apply_defaults(config, "record_cost", record);
 }
 
 pub(super) fn scaler(config: &mut SdkConfig<'_>) {
@@ -60,6 +60,6 @@ pub(super) fn scaler(config: &mut SdkConfig<'_>) {
         ("usage", 0.0.into()),
         ("capacity", 1.0.into()),
     ];
-    complete(config, "record_usage", record);
-    complete(config, "get_forecast", [("edge_node", unknown()), ("resource_type", unknown())]);
+    apply_defaults(config, "record_usage", record);
+    apply_defaults(config, "get_forecast", [("edge_node", unknown()), ("resource_type", unknown())]);
 }

@@ -1,4 +1,4 @@
-//! Failures that a node reports in its outputs, in a flow in which no link carries those outputs.
+//! Turns a failure that a node reports in its outputs into an error if no link of the flow reads those outputs.
 
 use kailash_core::{
     Error, Result, Retry, Value,
@@ -6,9 +6,9 @@ use kailash_core::{
 };
 
 /// The outputs that report a failure.
-const REPORTS: [&str; 4] = ["success", "status", "error", "message"];
+const FAILURE_OUTPUTS: [&str; 4] = ["success", "status", "error", "message"];
 
-/// The outcome of an operation with these `outputs`.
+/// Returns the outcome of an operation that produced `outputs`.
 ///
 /// # Errors
 /// Code `edge.failed` if they report a failure that would be dropped. It is not retried: the operation may have taken effect.
@@ -16,7 +16,7 @@ pub(super) fn outcome(ports: &Ports, outputs: Outputs, cx: &Context) -> Result<O
     let output = |name: &str| outputs.get(ports.output(name)?);
     let has_failed = output("success").and_then(Value::as_bool) == Some(false)
         || output("status").and_then(Value::as_str) == Some("error");
-    if !has_failed || REPORTS.iter().any(|name| output(name).is_some() && !cx.discards(name)) {
+    if !has_failed || FAILURE_OUTPUTS.iter().any(|name| output(name).is_some() && !cx.discards(name)) {
         return Ok(outputs.into());
     }
     let reason = output("error").or_else(|| output("message")).and_then(Value::as_str);

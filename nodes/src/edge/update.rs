@@ -1,4 +1,4 @@
-//! The function of an update: an expression, or Python in a confined worker.
+//! The `update_fn` of a state update: an expression, or Python in a confined worker.
 
 use std::sync::Arc;
 
@@ -11,18 +11,18 @@ use crate::code::{
     script::Script,
 };
 
-/// What an update does to a value.
-pub(super) enum Update {
+/// A function that computes a new value from the current one.
+pub(super) enum UpdateFunction {
     Expression(Expr),
     Python(Script),
 }
 
-impl Update {
-    /// Reads a function: `lambda x: ...`, a `def` with one parameter, or an expression of `value`.
+impl UpdateFunction {
+    /// Parses `lambda x: ...`, a `def` with one parameter, or an expression over `value`.
     ///
     /// # Errors
-    /// A syntax error of an expression; those of Python are found when it is called.
-    pub(super) fn read(source: &str) -> Result<Self> {
+    /// Fails on a syntax error in an expression. Python syntax errors surface only when the function is called.
+    pub(super) fn parse(source: &str) -> Result<Self> {
         let source = source.trim();
         let code = if source.starts_with("lambda") {
             format!("result = ({source})(value)")
@@ -41,18 +41,18 @@ impl Update {
         }))
     }
 
-    /// The new value for `value`.
+    /// Applies the function to `value` and returns the new value.
     ///
     /// # Errors
-    /// What the function fails with; kind `Missing`, code `state.python`, where there are no Python workers.
+    /// The function's own error; kind `Missing`, code `state.python`, if no Python workers are available.
     pub(super) async fn apply(&self, value: Value, pool: Option<&PythonPool>, cx: &Context) -> Result<Value> {
-        let given: Map = [("value".into(), value)].into_iter().collect();
+        let variables: Map = [("value".into(), value)].into_iter().collect();
         match self {
-            Self::Expression(expression) => expression.eval(given).map_err(|error| error.at("update_fn")),
+            Self::Expression(expression) => expression.eval(variables).map_err(|error| error.at("update_fn")),
             Self::Python(script) => {
                 let pool =
-                    pool.ok_or_else(|| Error::missing("state.python", "there are no Python workers here"))?;
-                script.run(pool, &given, cx).await.map_err(|error| error.at("update_fn"))
+                    pool.ok_or_else(|| Error::missing("state.python", "no Python workers are available"))?;
+                script.run(pool, &variables, cx).await.map_err(|error| error.at("update_fn"))
             }
         }
     }

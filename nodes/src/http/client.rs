@@ -13,7 +13,7 @@ use reqwest::{Client, ClientBuilder};
 use super::policy_client::{self, apply_policy};
 use crate::{
     policy::NodePolicy,
-    tls::{Trust, optional_config},
+    tls::{TrustedRoots, optional_config},
 };
 
 /// A handle to the HTTP client of a host. The client is built on the first request, because loading the trusted
@@ -67,7 +67,7 @@ impl HttpClient {
                     |policy| {
                         build_client(
                             apply_policy(Client::builder(), policy)?,
-                            &Trust::Platform,
+                            &TrustedRoots::Platform,
                             ALPN_PROTOCOLS,
                         )
                     },
@@ -87,7 +87,7 @@ impl HttpClient {
         let build = |policy: &NodePolicy| {
             build_client(
                 apply_policy(Client::builder().http1_only(), policy)?,
-                &Trust::Platform,
+                &TrustedRoots::Platform,
                 &ALPN_PROTOCOLS[1..],
             )
         };
@@ -133,7 +133,7 @@ impl HttpClient {
             build_client(
                 policy_client::without_proxy(Client::builder(), policy)
                     .pool_idle_timeout(LOOPBACK_IDLE_TIMEOUT),
-                &Trust::Platform,
+                &TrustedRoots::Platform,
                 ALPN_PROTOCOLS,
             )
         };
@@ -157,7 +157,7 @@ impl ClientCache {
         } else {
             (Client::builder(), ALPN_PROTOCOLS)
         };
-        let client = build_client(apply_policy(builder, policy)?, &Trust::Only(&pem), protocols);
+        let client = build_client(apply_policy(builder, policy)?, &TrustedRoots::Only(&pem), protocols);
         let client = client.map_err(|error| error.at(file.display().to_string()))?;
         if clients.len() >= MAX_CA_FILE_CLIENTS {
             clients.clear();
@@ -170,7 +170,7 @@ impl ClientCache {
 /// The ALPN names of the HTTP versions, in order of preference.
 const ALPN_PROTOCOLS: &[&str] = &["h2", "http/1.1"];
 
-fn build_client(builder: ClientBuilder, trust: &Trust<'_>, protocols: &[&str]) -> Result<Client> {
+fn build_client(builder: ClientBuilder, trust: &TrustedRoots<'_>, protocols: &[&str]) -> Result<Client> {
     // `send` follows redirects itself, because it must remove the secrets from a request.
     let builder = builder
         .tls_backend_preconfigured(optional_config(trust, protocols, "http.ca_file")?)

@@ -1,4 +1,4 @@
-//! `HierarchicalChunker`: documents in chunks of whole sentences.
+//! `HierarchicalChunker`: splits documents into chunks of whole sentences.
 
 use kailash_core::{
     Error, Kind, Result, Value,
@@ -8,7 +8,7 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-/// Cuts documents into chunks of whole sentences.
+/// Splits documents into chunks of whole sentences.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct HierarchicalChunker {
@@ -20,14 +20,14 @@ pub(super) struct HierarchicalChunker {
 
 impl NodeType for HierarchicalChunker {
     fn spec() -> Spec {
-        Spec::new("HierarchicalChunker", "text", "Cuts documents into chunks of whole sentences.")
+        Spec::new("HierarchicalChunker", "text", "Splits documents into chunks of whole sentences.")
             .inputs([
                 Input::required("documents", Kind::List, "Maps of id, title and content."),
                 Input::with_default(
                     "chunk_size",
                     Kind::Int,
                     200_i64,
-                    "The characters after which a chunk ends.",
+                    "The number of characters after which a chunk ends.",
                 ),
             ])
             .outputs([Output::new(
@@ -59,7 +59,7 @@ fn chunk(mut inputs: Inputs, _: &Context) -> Result<Outcome> {
             return Err(Error::invalid("chunker.document", message).at(format!("documents[{index}].content")));
         };
         let name = id.as_str().map_or_else(|| id.to_json().unwrap_or_default(), str::to_owned);
-        for (number, text) in sentences(text, size).into_iter().enumerate() {
+        for (number, text) in split_sentences(text, size).into_iter().enumerate() {
             chunks.push(value!({
                 "chunk_id": (format!("{name}_chunk_{number}")),
                 "document_id": (id.clone()),
@@ -73,9 +73,9 @@ fn chunk(mut inputs: Inputs, _: &Context) -> Result<Outcome> {
     Ok(Outputs::one(Value::list(chunks)).into())
 }
 
-/// The sentences of `text` in chunks that begin anew where the next one would reach `size` characters. Every sentence
-/// gets a full stop, also the last.
-fn sentences(text: &str, size: usize) -> Vec<String> {
+/// Groups the sentences of `text` into chunks. A new chunk starts when the next sentence would bring the length to
+/// `size` characters. Every sentence gets a full stop, including the last.
+fn split_sentences(text: &str, size: usize) -> Vec<String> {
     let mut chunks: Vec<String> = Vec::new();
     let mut chunk = String::new();
     let mut length = 0;
@@ -95,12 +95,12 @@ fn sentences(text: &str, size: usize) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::sentences;
+    use super::split_sentences;
 
     #[test]
-    fn chunks_hold_whole_sentences() {
-        assert_eq!(sentences("One. Two. Three", 100), ["One. Two. Three."]);
-        assert_eq!(sentences("One. Two. Three", 8), ["One.", "Two.", "Three."]);
-        assert_eq!(sentences("One. Two. Three", 9), ["One. Two.", "Three."]);
+    fn chunks_contain_whole_sentences() {
+        assert_eq!(split_sentences("One. Two. Three", 100), ["One. Two. Three."]);
+        assert_eq!(split_sentences("One. Two. Three", 8), ["One.", "Two.", "Three."]);
+        assert_eq!(split_sentences("One. Two. Three", 9), ["One. Two.", "Three."]);
     }
 }

@@ -1,6 +1,7 @@
-//! `ConvergenceReport`: what the ConvergenceCheckerNode of the SDK says of a value, with its metrics.
+//! `ConvergenceReport`: the result and metrics of the SDK's ConvergenceCheckerNode.
 //!
-//! The values of earlier turns travel over a connection from `_cycle_state` back to the input of the same name.
+//! The values of earlier iterations travel over a connection from the output `_cycle_state` to the input of the same
+//! name.
 
 use kailash_core::{
     Error, Kind, Map, Result, Value,
@@ -10,11 +11,11 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How many values are kept, and how many of them the metrics show.
-const KEPT: usize = 100;
-const SHOWN: usize = 10;
+/// The number of values that the state stores, and the number that the metrics report.
+const MAX_HISTORY: usize = 100;
+const MAX_REPORTED_HISTORY: usize = 10;
 
-/// The fields of [`Criterion`]. Each is also an input, which replaces it.
+/// The fields of [`ConvergenceCriterion`]. Each is also an input that overrides the field.
 pub(super) const FIELDS: [&str; 8] = [
     "threshold",
     "mode",
@@ -25,36 +26,36 @@ pub(super) const FIELDS: [&str; 8] = [
     "early_stop_iterations",
     "patience",
 ];
-/// The position of the first of these inputs.
+/// The index of the first of these inputs.
 const FIRST_FIELD: usize = 3;
 
-/// When a value has converged.
+/// The condition under which a value has converged.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Criterion {
+pub(super) struct ConvergenceCriterion {
     /// The value to reach.
     pub(super) threshold: f64,
-    /// What decides: threshold, stability, improvement or combined (threshold and stability).
-    pub(super) mode: Mode,
-    /// How many of the last values must be stable.
+    /// The test to apply: threshold, stability, improvement or combined (threshold and stability).
+    pub(super) mode: ConvergenceMode,
+    /// The number of recent values that must be stable.
     pub(super) stability_window: usize,
-    /// The largest distance between stable values.
+    /// The maximum difference between stable values.
     pub(super) min_variance: f64,
-    /// Over how many of the last values improvement is measured.
+    /// The number of recent values over which improvement is measured.
     pub(super) improvement_window: usize,
-    /// The least improvement of a turn.
+    /// The minimum improvement per iteration.
     pub(super) min_improvement: f64,
-    /// The turn at which a value counts as converged in any case.
+    /// The iteration at which the value counts as converged regardless of the test.
     pub(super) early_stop_iterations: Option<u64>,
-    /// The turns without improvement after which it counts as converged; 0 for never.
+    /// The number of iterations without improvement after which the value counts as converged; 0 disables this.
     pub(super) patience: u64,
 }
 
-impl Default for Criterion {
+impl Default for ConvergenceCriterion {
     fn default() -> Self {
         Self {
             threshold: 0.8,
-            mode: Mode::Threshold,
+            mode: ConvergenceMode::Threshold,
             stability_window: 3,
             min_variance: 0.01,
             improvement_window: 3,
@@ -67,25 +68,25 @@ impl Default for Criterion {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Mode {
+pub(super) enum ConvergenceMode {
     Threshold,
     Stability,
     Improvement,
     Combined,
 }
 
-/// What one turn says.
-pub(super) struct Verdict {
+/// The result of one iteration.
+pub(super) struct ConvergenceVerdict {
     pub(super) converged: bool,
     pub(super) reason: String,
     pub(super) metrics: Map,
     pub(super) state: Map,
 }
 
-/// What is known of earlier turns.
+/// The state carried over from earlier iterations.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct State {
+pub(super) struct ConvergenceState {
     pub(super) values: Vec<f64>,
     pub(super) best_value: Option<f64>,
     pub(super) no_improvement_count: u64,
@@ -94,15 +95,15 @@ pub(super) struct State {
     pub(super) iteration: Option<u64>,
 }
 
-type Part = (bool, String, Vec<(&'static str, Value)>);
+type Decision = (bool, String, Vec<(&'static str, Value)>);
 
-impl Criterion {
-    /// Judges `value` after the turns of `state`.
-    pub(super) fn judge(&self, value: f64, is_bool: bool, state: State) -> Verdict {
+impl ConvergenceCriterion {
+    /// Evaluates `value` against the earlier iterations in `state`.
+    pub(super) fn evaluate(&self, value: f64, is_bool: bool, state: ConvergenceState) -> ConvergenceVerdict {
         let iteration = state.iteration.map_or(0, |last| last + 1);
         let mut values = state.values;
         values.push(value);
-        let values = values.split_off(values.len().saturating_sub(KEPT));
+        let values = values.split_off(values.len().saturating_sub(MAX_HISTORY));
         let is_flag = is_bool
             || (values.len() > 1 && values[values.len() - 2..].iter().all(|v| [0.0, 1.0].contains(v)));
         let mut best = state.best_value.unwrap_or(value);
@@ -112,29 +113,32 @@ impl Criterion {
         if improved && !is_flag {
             best = value;
         }
-        let (converged, reason, more) = self.decide(value, &values, iteration, unimproved, is_flag);
+        let (converged, reason, mode_metrics) = self.decide(value, &values, iteration, unimproved, is_flag);
         let start = converged.then(|| state.convergence_start_iteration.unwrap_or(iteration));
-        let shown: Value =
-            values[values.len().saturating_sub(SHOWN)..].iter().copied().map(Value::from).collect();
+        let reported: Value = values[values.len().saturating_sub(MAX_REPORTED_HISTORY)..]
+            .iter()
+            .copied()
+            .map(Value::from)
+            .collect();
         let mut metrics = Map::new();
         metrics.insert("value", value);
         metrics.insert("best_value", best);
-        metrics.insert("value_history", shown);
+        metrics.insert("value_history", reported);
         metrics.insert("no_improvement_count", unimproved);
         metrics.insert("iteration", iteration);
-        metrics.extend(more.into_iter().map(|(name, value)| (name.into(), value)));
+        metrics.extend(mode_metrics.into_iter().map(|(name, value)| (name.into(), value)));
         metrics.insert("convergence_start_iteration", start);
         let all: Value = values.into_iter().map(Value::from).collect();
         let state = value!({
             "values": all, "best_value": best, "no_improvement_count": unimproved,
             "convergence_start_iteration": start, "last_value": value, "iteration": iteration,
         });
-        Verdict { converged, reason, metrics, state: state.into_map().unwrap_or_default() }
+        ConvergenceVerdict { converged, reason, metrics, state: state.into_map().unwrap_or_default() }
     }
 
-    fn decide(&self, value: f64, values: &[f64], iteration: u64, unimproved: u64, is_flag: bool) -> Part {
-        if let Some(most) = self.early_stop_iterations.filter(|most| *most > 0 && iteration >= *most) {
-            return (true, format!("Early stop: reached {most} iterations"), Vec::new());
+    fn decide(&self, value: f64, values: &[f64], iteration: u64, unimproved: u64, is_flag: bool) -> Decision {
+        if let Some(max) = self.early_stop_iterations.filter(|max| *max > 0 && iteration >= *max) {
+            return (true, format!("Early stop: reached {max} iterations"), Vec::new());
         }
         if self.patience > 0 && unimproved >= self.patience && !is_flag {
             return (
@@ -144,14 +148,14 @@ impl Criterion {
             );
         }
         match self.mode {
-            Mode::Threshold => self.threshold(value),
-            Mode::Stability => self.stability(values),
-            Mode::Improvement => self.improvement(values),
-            Mode::Combined => self.combined(value, values),
+            ConvergenceMode::Threshold => self.threshold(value),
+            ConvergenceMode::Stability => self.stability(values),
+            ConvergenceMode::Improvement => self.improvement(values),
+            ConvergenceMode::Combined => self.combined(value, values),
         }
     }
 
-    fn threshold(&self, value: f64) -> Part {
+    fn threshold(&self, value: f64) -> Decision {
         let threshold = self.threshold;
         let reached = value >= threshold;
         let reason = format!("Value {value:.3} {} threshold {threshold:.3}", if reached { '≥' } else { '<' });
@@ -162,22 +166,22 @@ impl Criterion {
         )
     }
 
-    fn stability(&self, values: &[f64]) -> Part {
+    fn stability(&self, values: &[f64]) -> Decision {
         let window = self.stability_window;
         if values.len() < window {
             let reason = format!("Need {window} values, have {}", values.len());
             return (false, reason, vec![("variance", Value::Null), ("window_size", values.len().into())]);
         }
         let recent = &values[values.len() - window..];
-        let most = recent.iter().copied().fold(f64::NEG_INFINITY, f64::max);
-        let range = most - recent.iter().copied().fold(f64::INFINITY, f64::min);
+        let max = recent.iter().copied().fold(f64::NEG_INFINITY, f64::max);
+        let range = max - recent.iter().copied().fold(f64::INFINITY, f64::min);
         let stable = range <= self.min_variance;
         let reason =
             format!("Variance {range:.4} {} {:.4}", if stable { '≤' } else { '>' }, self.min_variance);
         (stable, reason, with_window(("variance", range), ("min_variance", self.min_variance), recent))
     }
 
-    fn improvement(&self, values: &[f64]) -> Part {
+    fn improvement(&self, values: &[f64]) -> Decision {
         let window = self.improvement_window;
         if values.len() < window {
             let reason = format!("Need {window} values for improvement calculation");
@@ -189,26 +193,26 @@ impl Criterion {
             [first, .., last] => (last - first) / (recent.len() - 1) as f64,
             _ => 0.0,
         };
-        let ceased = rate < self.min_improvement;
-        let sign = if ceased { '<' } else { '≥' };
+        let stalled = rate < self.min_improvement;
+        let sign = if stalled { '<' } else { '≥' };
         let reason = format!("Improvement rate {rate:.4} {sign} {:.4}", self.min_improvement);
         (
-            ceased,
+            stalled,
             reason,
             with_window(("improvement_rate", rate), ("min_improvement", self.min_improvement), recent),
         )
     }
 
-    fn combined(&self, value: f64, values: &[f64]) -> Part {
+    fn combined(&self, value: f64, values: &[f64]) -> Decision {
         let (reached, first, metrics) = self.threshold(value);
-        let (stable, second, more) = self.stability(values);
+        let (stable, second, stability_metrics) = self.stability(values);
         let reason = match (reached, stable) {
             (true, true) => format!("Both conditions met: {first} AND {second}"),
             (true, false) => format!("Threshold met but unstable: {second}"),
             (false, _) => format!("Threshold not met: {first}"),
         };
         let met = [("threshold_met", reached.into()), ("stability_met", stable.into())];
-        (reached && stable, reason, met.into_iter().chain(metrics).chain(more).collect())
+        (reached && stable, reason, met.into_iter().chain(metrics).chain(stability_metrics).collect())
     }
 }
 
@@ -221,13 +225,13 @@ fn with_window(
     vec![(measured.0, measured.1.into()), (limit.0, limit.1.into()), ("window_values", window)]
 }
 
-/// Says whether a value has converged, with the reason and metrics of the SDK.
+/// Reports whether a value has converged, with the SDK's reason and metrics.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ConvergenceReport {
-    /// When the value has converged.
+    /// The condition under which the value has converged.
     #[serde(default)]
-    criterion: Criterion,
+    criterion: ConvergenceCriterion,
 }
 
 impl NodeType for ConvergenceReport {
@@ -235,7 +239,7 @@ impl NodeType for ConvergenceReport {
         Spec::new(
             "ConvergenceReport",
             "logic",
-            "Says whether a value has converged, with the metrics of the SDK.",
+            "Reports whether a value has converged, with the SDK's metrics.",
         )
         .inputs(
             [
@@ -243,24 +247,28 @@ impl NodeType for ConvergenceReport {
                     "value",
                     Kind::Any,
                     0.0,
-                    "The value of this turn: a number, or true or false.",
+                    "The value of this iteration: a number or a boolean.",
                 ),
-                Input::optional("data", Kind::Any, "Anything to pass on."),
-                Input::optional("_cycle_state", Kind::Map, "The output `_cycle_state` of the turn before."),
+                Input::optional("data", Kind::Any, "Any value to pass through."),
+                Input::optional(
+                    "_cycle_state",
+                    Kind::Map,
+                    "The output `_cycle_state` of the previous iteration.",
+                ),
             ]
             .into_iter()
             .chain(
-                FIELDS.map(|name| Input::optional(name, Kind::Any, "Replaces this field of `criterion`.")),
+                FIELDS.map(|name| Input::optional(name, Kind::Any, "Overrides this field of `criterion`.")),
             ),
         )
         .outputs([
             Output::new("converged", Kind::Bool, "Whether the value has converged."),
-            Output::new("reason", Kind::Text, "Why, for people."),
-            Output::new("value", Kind::Any, "The value of this turn."),
-            Output::new("iteration", Kind::Int, "The turn, from 0."),
-            Output::new("convergence_metrics", Kind::Map, "What the decision rests on."),
-            Output::new("data", Kind::Any, "What came in as `data`."),
-            Output::new("_cycle_state", Kind::Map, "What the next turn needs to know."),
+            Output::new("reason", Kind::Text, "A human-readable reason."),
+            Output::new("value", Kind::Any, "The value of this iteration."),
+            Output::new("iteration", Kind::Int, "The iteration, from 0."),
+            Output::new("convergence_metrics", Kind::Map, "The metrics behind the decision."),
+            Output::new("data", Kind::Any, "The input `data`, unchanged."),
+            Output::new("_cycle_state", Kind::Map, "The state for the next iteration."),
         ])
     }
 
@@ -283,27 +291,28 @@ impl NodeType for ConvergenceReport {
     }
 }
 
-/// `criterion` with the fields that inputs replace.
-fn replaced(criterion: &Criterion, inputs: &mut Inputs) -> Result<Criterion> {
-    let given = FIELDS.into_iter().zip(FIRST_FIELD..).filter_map(|(name, at)| {
-        inputs.take(at).filter(|value| !value.is_null()).map(|value| (name.into(), value))
+/// Returns `criterion` with the overrides from `inputs` applied.
+fn with_overrides(criterion: &ConvergenceCriterion, inputs: &mut Inputs) -> Result<ConvergenceCriterion> {
+    let overrides = FIELDS.into_iter().zip(FIRST_FIELD..).filter_map(|(name, index)| {
+        inputs.take(index).filter(|value| !value.is_null()).map(|value| (name.into(), value))
     });
-    let given: Map = given.collect();
-    if given.is_empty() {
+    let overrides: Map = overrides.collect();
+    if overrides.is_empty() {
         return Ok(criterion.clone());
     }
     let mut fields = kailash_core::to_value(criterion)?.into_map().unwrap_or_default();
-    fields.extend(given);
+    fields.extend(overrides);
     kailash_core::from_value(&fields.into())
 }
 
-fn report(criterion: &Criterion, inputs: &mut Inputs) -> Result<Outcome> {
+fn report(criterion: &ConvergenceCriterion, inputs: &mut Inputs) -> Result<Outcome> {
     let value = inputs.take(0).unwrap_or_default();
     let state = match inputs.take(2) {
-        None | Some(Value::Null) => State::default(),
+        None | Some(Value::Null) => ConvergenceState::default(),
         Some(state) => kailash_core::from_value(&state)?,
     };
-    let verdict = replaced(criterion, inputs)?.judge(number(&value)?, value.as_bool().is_some(), state);
+    let verdict =
+        with_overrides(criterion, inputs)?.evaluate(number(&value)?, value.as_bool().is_some(), state);
     let iteration = verdict.metrics.get("iteration").cloned();
     let outputs = [
         Some(verdict.converged.into()),
@@ -317,13 +326,13 @@ fn report(criterion: &Criterion, inputs: &mut Inputs) -> Result<Outcome> {
     Ok(outputs.into_iter().collect::<Outputs>().into())
 }
 
-/// `value` as a number; true is 1.
+/// Converts `value` to a number; true is 1.
 pub(super) fn number(value: &Value) -> Result<f64> {
     let number = value.as_f64().or_else(|| value.as_bool().map(f64::from));
     number.ok_or_else(|| {
         Error::invalid(
             "convergence.value",
-            format!("a value that converges is a number, not {}", value.kind()),
+            format!("the value must be a number or a boolean, not {}", value.kind()),
         )
     })
 }
@@ -335,11 +344,12 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_state_of_a_turn_leads_to_the_next() {
+    async fn state_carries_over_to_the_next_iteration() {
         let config = value!({"criterion": {"mode": "stability", "min_variance": 0.1}});
         let node = NodeTest::new::<ConvergenceReport>(config, &Services::default()).unwrap();
         let mut state: Option<Value> = None;
-        for (turn, value, converged) in [(0, 0.2, false), (1, 0.5, false), (2, 0.55, false), (3, 0.58, true)]
+        for (iteration, value, converged) in
+            [(0, 0.2, false), (1, 0.5, false), (2, 0.55, false), (3, 0.58, true)]
         {
             let mut inputs = Map::new();
             inputs.insert("value", value);
@@ -347,19 +357,23 @@ mod tests {
                 inputs.insert("_cycle_state", state);
             }
             let outputs = node.run(inputs.into()).await.unwrap();
-            assert_eq!(outputs.get("converged"), Some(&value!(converged)), "turn {turn}: {outputs:?}");
-            assert_eq!(outputs.get("iteration"), Some(&value!(turn)));
+            assert_eq!(
+                outputs.get("converged"),
+                Some(&value!(converged)),
+                "iteration {iteration}: {outputs:?}"
+            );
+            assert_eq!(outputs.get("iteration"), Some(&value!(iteration)));
             state = outputs.get("_cycle_state").cloned();
         }
     }
 
     #[test]
-    fn a_value_that_no_longer_improves_has_converged() {
-        let criterion = Criterion { patience: 2, ..Criterion::default() };
-        let first = criterion.judge(0.5, false, State::default());
+    fn value_converges_when_it_stops_improving() {
+        let criterion = ConvergenceCriterion { patience: 2, ..ConvergenceCriterion::default() };
+        let first = criterion.evaluate(0.5, false, ConvergenceState::default());
         assert!(!first.converged);
         let state = kailash_core::from_value(&first.state.into()).unwrap();
-        let second = criterion.judge(0.4, false, state);
+        let second = criterion.evaluate(0.4, false, state);
         assert_eq!(
             (second.converged, second.reason.as_str()),
             (true, "Early stop: no improvement for 2 iterations")

@@ -1,4 +1,4 @@
-//! `DocumentProcessor`: the text of a document with its structure.
+//! `DocumentProcessor`: reads the text and structure of a document.
 
 use std::path::Path;
 
@@ -12,30 +12,30 @@ use serde::Deserialize;
 
 use crate::policy::FileAccess;
 
-/// The largest document that is read, in bytes.
+/// The maximum size of a document, in bytes.
 const MAX_BYTES: u64 = 256 << 20;
 
 /// Reads a text or Markdown document with its structure.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct DocumentProcessor {
-    /// Whether `metadata` has the counts of a plain text.
-    #[serde(default = "yes")]
+    /// Whether `metadata` includes the counts for a plain text document.
+    #[serde(default = "default_true")]
     extract_metadata: bool,
-    /// Whether `sections` has the headings of a Markdown document.
-    #[serde(default = "yes")]
+    /// Whether `sections` lists the headings of a Markdown document.
+    #[serde(default = "default_true")]
     preserve_structure: bool,
     /// Has no effect on text and Markdown, which have no pages.
-    #[serde(default = "yes")]
+    #[serde(default = "default_true")]
     #[expect(dead_code, reason = "the SDK has this parameter")]
     page_numbers: bool,
-    /// Has no effect on text and Markdown, which have no images of their own.
+    /// Has no effect on text and Markdown, which have no embedded images.
     #[serde(default)]
     #[expect(dead_code, reason = "the SDK has this parameter")]
     extract_images: bool,
 }
 
-fn yes() -> bool {
+fn default_true() -> bool {
     true
 }
 
@@ -43,8 +43,13 @@ impl NodeType for DocumentProcessor {
     fn spec() -> Spec {
         Spec::new("DocumentProcessor", "data", "Reads a text or Markdown document with its structure.")
             .inputs([
-                Input::required("file_path", Kind::Text, "The document."),
-                Input::with_default("encoding", Kind::Text, "utf-8", "The text encoding; only utf-8."),
+                Input::required("file_path", Kind::Text, "The path of the document."),
+                Input::with_default(
+                    "encoding",
+                    Kind::Text,
+                    "utf-8",
+                    "The text encoding; only utf-8 is supported.",
+                ),
             ])
             .outputs([
                 Output::new("content", Kind::Text, "The text."),
@@ -53,8 +58,8 @@ impl NodeType for DocumentProcessor {
                     Kind::Map,
                     "Counts of characters, lines and words, the path and the format.",
                 ),
-                Output::new("sections", Kind::List, "The headings of Markdown; a plain text is one section."),
-                Output::new("document_format", Kind::Text, "Text or markdown."),
+                Output::new("sections", Kind::List, "The Markdown headings; plain text is a single section."),
+                Output::new("document_format", Kind::Text, "The format: text or markdown."),
             ])
             .effect(Effect::Idempotent)
     }
@@ -67,16 +72,15 @@ impl NodeType for DocumentProcessor {
             async move {
                 let (file_path, encoding) = (inputs.text(0)?, inputs.text(1)?);
                 if !["utf-8", "utf8"].contains(&encoding.to_lowercase().as_str()) {
-                    let message = format!("documents in `{encoding}` are not read");
-                    return Err(
-                        Error::invalid("document.encoding", message).with_hint("read them with TextReader")
-                    );
+                    let message = format!("unsupported document encoding `{encoding}`");
+                    return Err(Error::invalid("document.encoding", message)
+                        .with_hint("read the file with TextReader"));
                 }
                 let path = dir.readable(&file_path)?;
                 let format = format_of(&path)?;
                 let text = cx.blocking(move || read(&path)).await?;
                 let mut metadata = match format {
-                    "markdown" => counted(&text),
+                    "markdown" => basic_counts(&text),
                     _ if counts => plain_counts(&text, &encoding),
                     _ => Map::new(),
                 };
@@ -103,27 +107,28 @@ impl NodeType for DocumentProcessor {
 fn read(path: &Path) -> Result<String> {
     let fail = |error| Error::io(path, error);
     if std::fs::metadata(path).map_err(fail)?.len() > MAX_BYTES {
-        let message = format!("{} takes more than {MAX_BYTES} bytes", path.display());
+        let message = format!("{} is larger than {MAX_BYTES} bytes", path.display());
         return Err(Error::invalid("file.too_large", message));
     }
-    // Python reads every line end as a line feed.
+    // Python converts every line ending to a line feed.
     std::fs::read_to_string(path).map(|text| text.replace("\r\n", "\n").replace('\r', "\n")).map_err(fail)
 }
 
-/// The format by the name of the file. For PDF, Word, RTF and HTML the SDK gives placeholders or text without its marks.
+/// Detects the format from the file extension. For PDF, Word, RTF and HTML, the SDK returns placeholders or text
+/// without markup.
 fn format_of(path: &Path) -> Result<&'static str> {
     let extension = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
     match extension.as_str() {
         "md" | "markdown" => Ok("markdown"),
         "pdf" | "docx" | "doc" | "rtf" | "html" | "htm" => {
-            let message = format!("documents of the kind `.{extension}` are not read");
+            let message = format!("unsupported document format `.{extension}`");
             Err(Error::invalid("document.format", message).with_hint("convert it to text or Markdown first"))
         }
         _ => Ok("text"),
     }
 }
 
-fn counted(text: &str) -> Map {
+fn basic_counts(text: &str) -> Map {
     let counts = [
         ("character_count", text.chars().count()),
         ("line_count", text.lines().count()),
@@ -133,7 +138,7 @@ fn counted(text: &str) -> Map {
 }
 
 fn plain_counts(text: &str, encoding: &str) -> Map {
-    let mut counts = counted(text);
+    let mut counts = basic_counts(text);
     let longest = text.lines().map(|line| line.chars().count()).max().unwrap_or_default();
     counts.insert("max_line_length", longest);
     counts.insert("blank_lines", text.lines().filter(|line| line.trim().is_empty()).count());
@@ -141,7 +146,7 @@ fn plain_counts(text: &str, encoding: &str) -> Map {
     counts
 }
 
-/// The headings of a Markdown text. Positions count characters.
+/// Returns the headings of a Markdown text. Positions are in characters.
 fn headings(text: &str) -> Vec<Value> {
     let mut headings = Vec::new();
     let mut position = 0;
@@ -181,7 +186,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn markdown_has_its_headings_as_sections() {
+    async fn markdown_headings_become_sections() {
         let outputs = process("a.md", "# Über\n\ntext\n## Two\n#no\n").await.unwrap();
         let sections = outputs.get("sections").and_then(Value::as_list).unwrap();
         assert_eq!(sections.len(), 2);
@@ -194,7 +199,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_format_without_text_is_refused() {
+    async fn unsupported_format_is_rejected() {
         assert_eq!(process("a.pdf", "x").await.unwrap_err().code(), "document.format");
     }
 }

@@ -1,4 +1,4 @@
-//! Node types that only documents of the Kailash SDK for Python have, with its parameters and outputs.
+//! Node types used only by imported documents of the Kailash SDK for Python, with the SDK's parameters and outputs.
 
 mod chunker;
 mod convergence;
@@ -7,7 +7,7 @@ mod multi_criteria;
 
 use kailash_core::{Map, Registry, Result, import::SdkNode};
 
-/// Adds the types of this family.
+/// Registers the node types of this family.
 pub(crate) fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<convergence::ConvergenceReport>()?;
     registry.register::<multi_criteria::MultiCriteriaConvergence>()?;
@@ -15,12 +15,12 @@ pub(crate) fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<chunker::HierarchicalChunker>()
 }
 
-/// ConvergenceCheckerNode: it becomes a ConvergenceReport, unless the document uses what only Kailash's
-/// ConvergenceChecker has.
+/// Imports the SDK's ConvergenceCheckerNode as a ConvergenceReport, unless the document uses features of Kailash's own
+/// ConvergenceChecker.
 pub(crate) fn convergence_checker() -> SdkNode {
     SdkNode::new().rewrite(|config| {
-        let own = config.has_input("history") || config.has_output("history");
-        if own || config.get("history").is_some() || config.get("expression").is_some() {
+        let uses_native = config.has_input("history") || config.has_output("history");
+        if uses_native || config.get("history").is_some() || config.get("expression").is_some() {
             return;
         }
         if config.get("custom_expression").is_some() {

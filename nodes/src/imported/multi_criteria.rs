@@ -1,4 +1,4 @@
-//! `MultiCriteriaConvergence`: whether several values have converged, each by a criterion of its own.
+//! `MultiCriteriaConvergence`: checks several values for convergence, each with its own criterion.
 
 use std::collections::BTreeMap;
 
@@ -11,46 +11,60 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::convergence::{Criterion, State, number};
+use super::convergence::{ConvergenceCriterion, ConvergenceState, number};
 
-/// How many values of each metric are kept.
-const KEPT: usize = 100;
+/// The number of values stored per metric.
+const MAX_HISTORY: usize = 100;
 
-/// Says whether several values have converged.
+/// Reports whether several values have converged.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct MultiCriteriaConvergence {
-    /// When each value has converged, by its name: a map of threshold, mode and so on, as of ConvergenceReport.
+    /// The criterion of each value, by name: a map of threshold, mode and the other fields of ConvergenceReport's
+    /// criterion.
     #[serde(default)]
     #[schemars(with = "serde_json::Map<String, serde_json::Value>")]
     criteria: Map,
     #[serde(skip)]
-    read: Vec<(Text, Criterion)>,
+    parsed: Vec<(Text, ConvergenceCriterion)>,
     /// Whether all criteria must be met; otherwise one is enough.
-    #[serde(default = "yes")]
+    #[serde(default = "default_true")]
     require_all: bool,
 }
 
-fn yes() -> bool {
+fn default_true() -> bool {
     true
 }
 
 impl NodeType for MultiCriteriaConvergence {
     fn spec() -> Spec {
-        Spec::new("MultiCriteriaConvergence", "logic", "Says whether several values have converged.")
+        Spec::new("MultiCriteriaConvergence", "logic", "Reports whether several values have converged.")
             .inputs([
-                Input::with_default("metrics", Kind::Map, Map::new(), "The values of this turn, by name."),
-                Input::optional("_cycle_state", Kind::Map, "The output `_cycle_state` of the turn before."),
+                Input::with_default(
+                    "metrics",
+                    Kind::Map,
+                    Map::new(),
+                    "The values of this iteration, by name.",
+                ),
+                Input::optional(
+                    "_cycle_state",
+                    Kind::Map,
+                    "The output `_cycle_state` of the previous iteration.",
+                ),
             ])
             .outputs([
                 Output::new("converged", Kind::Bool, "Whether the criteria are met."),
-                Output::new("reason", Kind::Text, "Why, for people."),
+                Output::new("reason", Kind::Text, "A human-readable reason."),
                 Output::new("met_criteria", Kind::List, "The names of the values that have converged."),
-                Output::new("failed_criteria", Kind::List, "The names of the others."),
-                Output::new("detailed_results", Kind::Map, "What is said of each value."),
-                Output::new("iteration", Kind::Int, "The turn, from 0."),
-                Output::new("metrics", Kind::Map, "The values of this turn."),
-                Output::new("_cycle_state", Kind::Map, "What the next turn needs to know."),
+                Output::new(
+                    "failed_criteria",
+                    Kind::List,
+                    "The names of the values that have not converged.",
+                ),
+                Output::new("detailed_results", Kind::Map, "The result for each value."),
+                Output::new("iteration", Kind::Int, "The iteration, from 0."),
+                Output::new("metrics", Kind::Map, "The values of this iteration."),
+                Output::new("_cycle_state", Kind::Map, "The state for the next iteration."),
             ])
     }
 
@@ -59,40 +73,46 @@ impl NodeType for MultiCriteriaConvergence {
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
-        let read = |(name, criterion): (&Text, &Value)| {
+        let parse = |(name, criterion): (&Text, &Value)| {
             let criterion = kailash_core::from_value(criterion);
             criterion
                 .map(|criterion| (name.clone(), criterion))
                 .map_err(|error| error.at(format!("criteria.{name}")))
         };
-        self.read = self.criteria.iter().map(read).collect::<Result<_>>()?;
+        self.parsed = self.criteria.iter().map(parse).collect::<Result<_>>()?;
         Ok(())
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        let (criteria, require_all) = (self.read.clone(), self.require_all);
-        Ok(Body::compute(move |mut inputs: Inputs, _: &Context| judge(&criteria, require_all, &mut inputs)))
+        let (criteria, require_all) = (self.parsed.clone(), self.require_all);
+        Ok(Body::compute(move |mut inputs: Inputs, _: &Context| {
+            evaluate(&criteria, require_all, &mut inputs)
+        }))
     }
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct History {
+struct MetricsHistory {
     metrics_history: BTreeMap<String, Vec<f64>>,
     iteration: Option<u64>,
 }
 
-fn judge(criteria: &[(Text, Criterion)], require_all: bool, inputs: &mut Inputs) -> Result<Outcome> {
+fn evaluate(
+    criteria: &[(Text, ConvergenceCriterion)],
+    require_all: bool,
+    inputs: &mut Inputs,
+) -> Result<Outcome> {
     let metrics = inputs.take(0).unwrap_or_default();
-    let mut before: History = match inputs.take(1) {
-        None | Some(Value::Null) => History::default(),
+    let mut previous: MetricsHistory = match inputs.take(1) {
+        None | Some(Value::Null) => MetricsHistory::default(),
         Some(state) => kailash_core::from_value(&state)?,
     };
-    let iteration = before.iteration.map_or(0, |last| last + 1);
+    let iteration = previous.iteration.map_or(0, |last| last + 1);
     for (name, value) in metrics.as_map().into_iter().flatten() {
-        let values = before.metrics_history.entry(name.to_string()).or_default();
+        let values = previous.metrics_history.entry(name.to_string()).or_default();
         values.push(number(value)?);
-        let surplus = values.len().saturating_sub(KEPT);
+        let surplus = values.len().saturating_sub(MAX_HISTORY);
         values.drain(..surplus);
     }
     let (mut met, mut failed, mut details) = (Vec::new(), Vec::new(), Map::new());
@@ -103,10 +123,11 @@ fn judge(criteria: &[(Text, Criterion)], require_all: bool, inputs: &mut Inputs)
             failed.push(name.as_str());
             continue;
         };
-        // The SDK has the value of this turn in the history already.
-        let values = before.metrics_history.get(name.as_str()).cloned().unwrap_or_default();
-        let state = State { values, iteration: iteration.checked_sub(1), ..State::default() };
-        let verdict = criterion.judge(number(value)?, value.as_bool().is_some(), state);
+        // As in the SDK, the history already includes this iteration's value.
+        let values = previous.metrics_history.get(name.as_str()).cloned().unwrap_or_default();
+        let state =
+            ConvergenceState { values, iteration: iteration.checked_sub(1), ..ConvergenceState::default() };
+        let verdict = criterion.evaluate(number(value)?, value.as_bool().is_some(), state);
         let list = if verdict.converged { &mut met } else { &mut failed };
         list.push(name.as_str());
         details.insert(
@@ -122,12 +143,12 @@ fn judge(criteria: &[(Text, Criterion)], require_all: bool, inputs: &mut Inputs)
     let converged = if require_all { failed.is_empty() } else { !met.is_empty() };
     let reason = match (require_all, converged) {
         (true, true) => format!("All {} criteria met", met.len()),
-        (true, false) => format!("{} criteria not met: {}", failed.len(), listed(&failed)),
-        (false, true) => format!("{} criteria met: {}", met.len(), listed(&met)),
+        (true, false) => format!("{} criteria not met: {}", failed.len(), python_list(&failed)),
+        (false, true) => format!("{} criteria met: {}", met.len(), python_list(&met)),
         (false, false) => "No criteria met".to_owned(),
     };
     let names = |names: Vec<&str>| names.into_iter().map(Value::from).collect::<Value>();
-    let history: Map = before
+    let history: Map = previous
         .metrics_history
         .into_iter()
         .map(|(name, values)| (name.into(), values.into_iter().map(Value::from).collect::<Value>()))
@@ -145,8 +166,8 @@ fn judge(criteria: &[(Text, Criterion)], require_all: bool, inputs: &mut Inputs)
     Ok(outputs.into_iter().map(Some).collect::<Outputs>().into())
 }
 
-/// Names as Python prints a list of them.
-fn listed(names: &[&str]) -> String {
+/// Formats names the way Python prints a list.
+fn python_list(names: &[&str]) -> String {
     let quoted: Vec<String> = names.iter().map(|name| format!("'{name}'")).collect();
     format!("[{}]", quoted.join(", "))
 }
@@ -158,7 +179,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn all_criteria_must_be_met_unless_one_is_enough() {
+    async fn require_all_selects_between_all_and_any() {
         let criteria = value!({"a": {"threshold": 0.9}, "b": {"threshold": 0.5}, "c": {}});
         for (require_all, converged, reason) in
             [(true, false, "2 criteria not met: ['a', 'c']"), (false, true, "1 criteria met: ['b']")]

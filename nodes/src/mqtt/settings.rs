@@ -12,7 +12,7 @@ use super::{
 use crate::{
     policy::NodePolicy,
     secret::SecretRef,
-    tls::{Trust, client_config},
+    tls::{TrustedRoots, client_config},
 };
 
 /// How long a broker stores the session of a disconnected client by default.
@@ -115,7 +115,7 @@ fn unique_id() -> String {
 fn tls_config(ca_file: Option<PathBuf>, broker: &str) -> Result<TlsConfiguration> {
     let pem =
         ca_file.map(|file| std::fs::read(&file).map_err(|error| Error::io(&file, error))).transpose()?;
-    let trust = pem.as_deref().map_or(Trust::Platform, Trust::Only);
+    let trust = pem.as_deref().map_or(TrustedRoots::Platform, TrustedRoots::Only);
     client_config(&trust, &[], "mqtt.tls").map(Into::into).map_err(|error| error.at(broker))
 }
 

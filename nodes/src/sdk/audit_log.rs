@@ -1,4 +1,4 @@
-//! `SDKAuditLog`: an entry about an event, written to the host's log.
+//! `SDKAuditLog`: writes an audit entry for an event to the host's log.
 
 use kailash_core::{
     Kind, Map, Result, Value,
@@ -14,11 +14,12 @@ use super::parameter::text;
 pub(super) const KEYS: &[&str] =
     &["event_data", "event_type", "user_id", "message", "log_level", "include_timestamp", "output_format"];
 
-/// The parameters that the SDK's node reads from connections and run parameters only, each with its input here.
-const EVENT: [(&str, usize); 4] = [("event_data", 0), ("event_type", 1), ("user_id", 2), ("message", 3)];
+/// The parameters that the SDK's node reads only from connections and run parameters, each with its input index.
+const EVENT_INPUTS: [(&str, usize); 4] =
+    [("event_data", 0), ("event_type", 1), ("user_id", 2), ("message", 3)];
 
-/// Parts of names whose values are secrets.
-const SECRETS: [&str; 10] = [
+/// Name fragments that mark a value as a secret.
+const SECRET_NAME_PARTS: [&str; 10] = [
     "password",
     "passwd",
     "secret",
@@ -31,12 +32,12 @@ const SECRETS: [&str; 10] = [
     "passphrase",
 ];
 const REDACTED: &str = "[REDACTED]";
-/// The most characters of a text in an entry.
-const LONGEST_DATA: usize = 256;
-const LONGEST_NAME: usize = 128;
-const LONGEST_MESSAGE: usize = 512;
+/// The maximum length of a text in an entry, in characters.
+const MAX_DATA_CHARS: usize = 256;
+const MAX_NAME_CHARS: usize = 128;
+const MAX_MESSAGE_CHARS: usize = 512;
 
-/// Makes an entry about an event and writes it to the host's log.
+/// Creates an audit entry for an event and writes it to the host's log.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SdkAuditLog {
@@ -58,21 +59,17 @@ impl NodeType for SdkAuditLog {
 }
 
 fn spec() -> Spec {
-    Spec::new("SDKAuditLog", "sdk", "Makes an entry about an event and writes it to the host's log.")
+    Spec::new("SDKAuditLog", "sdk", "Creates an audit entry for an event and writes it to the host's log.")
         .inputs([
-            Input::required(
-                "event_data",
-                Kind::Map,
-                "What is known of the event. Values of secrets are not written.",
-            ),
+            Input::required("event_data", Kind::Map, "The details of the event. Secret values are redacted."),
             Input::with_default(
                 "event_type",
                 Kind::Text,
                 "info",
-                "The type of the event; `warning`, `error` and `critical` are levels.",
+                "The type of the event; `warning`, `error` and `critical` also set the log level.",
             ),
-            Input::optional("user_id", Kind::Any, "Who caused it."),
-            Input::with_default("message", Kind::Text, "", "What happened, in a sentence."),
+            Input::optional("user_id", Kind::Any, "The user who caused the event."),
+            Input::with_default("message", Kind::Text, "", "A short description of the event."),
             Input::with_default(
                 "log_level",
                 Kind::Text,
@@ -83,13 +80,13 @@ fn spec() -> Spec {
                 "include_timestamp",
                 Kind::Bool,
                 true,
-                "Whether the entry says when it was made.",
+                "Whether the entry includes a timestamp.",
             ),
             Input::with_default(
                 "output_format",
                 Kind::Text,
                 "json",
-                "How the entry is written: json, or any other name for a line of text.",
+                "The log format: json, or any other name for a line of text.",
             ),
         ])
         .outputs([
@@ -100,16 +97,16 @@ fn spec() -> Spec {
             ),
             Output::new("logged", Kind::Bool, "True."),
             Output::new("log_level", Kind::Text, "The type of the event."),
-            Output::new("timestamp", Kind::Text, "When the entry was made."),
+            Output::new("timestamp", Kind::Text, "The time of the entry."),
         ])
         .effect(Effect::Effectful)
 }
 
-/// Moves the configured fields of the event to `log_fields`. The SDK leaves them out of the outputs, and so does this node;
-/// the log keeps them, because an audit record must not lose its user or message.
+/// Moves the configured event fields to `log_fields`. The SDK omits them from the outputs, and so does this node. The
+/// log still includes them, because an audit record must not lose its user or message.
 pub(super) fn translate(config: &mut SdkConfig<'_>) {
     let mut fields = Map::new();
-    for (key, _) in EVENT {
+    for (key, _) in EVENT_INPUTS {
         let Some(value) = config.take(key).filter(|_| !config.has_input(key)) else { continue };
         if key == "event_data" {
             config.set(key, Map::new());
@@ -129,32 +126,32 @@ pub(super) fn translate(config: &mut SdkConfig<'_>) {
     }
 }
 
-/// An event without secrets and control characters.
-struct Event {
+/// An event with secrets and control characters removed.
+struct SanitizedEvent {
     kind: String,
     message: String,
     user: Option<String>,
     data: Value,
 }
 
-impl Event {
-    fn of(inputs: &Inputs) -> Self {
+impl SanitizedEvent {
+    fn from_inputs(inputs: &Inputs) -> Self {
         Self {
-            kind: clean(&text(inputs, 1).unwrap_or("info".into()), LONGEST_NAME),
-            message: clean(&text(inputs, 3).unwrap_or_default(), LONGEST_MESSAGE),
-            user: text(inputs, 2).map(|user| clean(&user, LONGEST_NAME)),
-            data: redacted(inputs.get(0).cloned().unwrap_or_default()),
+            kind: sanitize(&text(inputs, 1).unwrap_or("info".into()), MAX_NAME_CHARS),
+            message: sanitize(&text(inputs, 3).unwrap_or_default(), MAX_MESSAGE_CHARS),
+            user: text(inputs, 2).map(|user| sanitize(&user, MAX_NAME_CHARS)),
+            data: redact(inputs.get(0).cloned().unwrap_or_default()),
         }
     }
 
-    /// The event for the log: `fields` replace the inputs.
+    /// Builds the event for the log, in which `fields` override the inputs.
     fn for_log(inputs: &mut Inputs, fields: &Map) -> Self {
-        for (key, index) in EVENT {
+        for (key, index) in EVENT_INPUTS {
             if let Some(value) = fields.get(key) {
                 inputs.set(index, value.clone());
             }
         }
-        Self::of(inputs)
+        Self::from_inputs(inputs)
     }
 
     fn entry(&self, time: Option<&str>) -> Value {
@@ -172,21 +169,21 @@ impl Event {
 
 fn run(mut inputs: Inputs, log_fields: &Map, cx: &Context) -> Result<Outputs> {
     let time = inputs.bool(5)?.unwrap_or(true).then(|| cx.clock().now().to_string());
-    let event = Event::of(&inputs);
-    let logged = Event::for_log(&mut inputs, log_fields);
+    let event = SanitizedEvent::from_inputs(&inputs);
+    let logged = SanitizedEvent::for_log(&mut inputs, log_fields);
     let line = if text(&inputs, 6).is_none_or(|format| format == "json") {
         logged.entry(time.as_deref()).to_json()?
     } else {
         let (user, data) = (logged.user.as_deref().unwrap_or("none"), logged.data.to_json()?);
         format!("[{}] {} - User: {user} - Data: {data}", logged.kind, logged.message)
     };
-    write(&logged.kind, &text(&inputs, 4).unwrap_or("INFO".into()), &line);
+    write_log(&logged.kind, &text(&inputs, 4).unwrap_or("INFO".into()), &line);
     let entry = event.entry(time.as_deref());
     Ok([entry, true.into(), event.kind.into(), time.into()].into_iter().map(Some).collect())
 }
 
-/// Writes `line` at the level of `event`, unless that is below `lowest`.
-fn write(event: &str, lowest: &str, line: &str) {
+/// Logs `line` at the level of `event`, unless that level is below `min_level`.
+fn write_log(event: &str, min_level: &str, line: &str) {
     let rank = |level: &str| match level.to_ascii_lowercase().as_str() {
         "critical" | "error" => 3,
         "warning" => 2,
@@ -194,29 +191,30 @@ fn write(event: &str, lowest: &str, line: &str) {
         _ => 1,
     };
     match rank(event) {
-        level if level.max(1) < rank(lowest) => {}
+        level if level.max(1) < rank(min_level) => {}
         3 => tracing::error!(target: "kailash::audit", "{line}"),
         2 => tracing::warn!(target: "kailash::audit", "{line}"),
         _ => tracing::info!(target: "kailash::audit", "{line}"),
     }
 }
 
-/// `text` on one line, up to `longest` characters.
-fn clean(text: &str, longest: usize) -> String {
-    text.chars().map(|sign| if sign.is_control() { ' ' } else { sign }).take(longest).collect()
+/// Returns `text` on one line, truncated to `max_chars` characters.
+fn sanitize(text: &str, max_chars: usize) -> String {
+    text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(max_chars).collect()
 }
 
-/// `value` without secrets, which are known by their names.
-fn redacted(value: Value) -> Value {
+/// Redacts the secrets in `value`, which it recognizes by their field names.
+fn redact(value: Value) -> Value {
     match value {
-        Value::Str(text) => clean(&text, LONGEST_DATA).into(),
-        Value::List(items) => items.iter().cloned().map(redacted).collect(),
+        Value::Str(text) => sanitize(&text, MAX_DATA_CHARS).into(),
+        Value::List(items) => items.iter().cloned().map(redact).collect(),
         Value::Map(fields) => {
             let fields = fields.iter().map(|(name, value)| {
-                let plain: String = name.chars().filter(char::is_ascii_alphanumeric).collect();
-                let plain = plain.to_ascii_lowercase();
-                let is_secret = SECRETS.iter().any(|secret| plain.contains(secret)) && !value.is_null();
-                (name.clone(), if is_secret { REDACTED.into() } else { redacted(value.clone()) })
+                let normalized: String = name.chars().filter(char::is_ascii_alphanumeric).collect();
+                let normalized = normalized.to_ascii_lowercase();
+                let is_secret =
+                    SECRET_NAME_PARTS.iter().any(|secret| normalized.contains(secret)) && !value.is_null();
+                (name.clone(), if is_secret { REDACTED.into() } else { redact(value.clone()) })
             });
             fields.collect::<Map>().into()
         }
@@ -231,10 +229,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_and_line_ends_are_not_written() {
+    fn secrets_and_line_breaks_are_removed() {
         let data = value!({"user": "a\nb", "Api-Key": "k", "list": [{"auth_token": 1}], "secret": null});
         let expected =
             value!({"user": "a b", "Api-Key": REDACTED, "list": [{"auth_token": REDACTED}], "secret": null});
-        assert_eq!(redacted(data), expected);
+        assert_eq!(redact(data), expected);
     }
 }

@@ -8,7 +8,7 @@ use kailash_core::{
     value,
 };
 
-use super::parameter::{number, text, truth};
+use super::parameter::{boolean, number, text};
 use crate::code::{
     SandboxMode,
     environment::ScriptEnvironment,
@@ -36,74 +36,74 @@ pub(super) const KEYS: &[&str] = &[
     "database_config",
 ];
 
-/// Before the code of a document: the names that it may use without importing them.
+/// Prepended to the document's code: the names that it may use without an import.
 const PRELUDE: &str = "from datetime import datetime\n";
-/// What one item is taken to need in memory.
+/// The assumed memory use of one item.
 const ITEM_BYTES: f64 = 1024.0;
 
 pub(super) fn spec() -> Spec {
     Spec::new("SDKBatchProcessor", "sdk", "Runs Python code on a list, batch by batch.")
         .inputs([
             Input::required("data_items", Kind::List, "The items."),
-            Input::with_default("batch_size", Kind::Int, 100, "The most items of a batch."),
+            Input::with_default("batch_size", Kind::Int, 100, "Maximum number of items per batch."),
             Input::optional(
                 "processing_code",
                 Kind::Text,
-                "Python that sets `result` from `batch`; without it a batch is its own result.",
+                "Python code that sets `result` from `batch`. If omitted, each batch is its own result.",
             ),
             Input::with_default(
                 "rate_limit_per_second",
                 Kind::Number,
                 10.0,
-                "How many items begin in a second; 0 for no limit.",
+                "Maximum number of items started per second; 0 for no limit.",
             ),
             Input::with_default(
                 "parallel_workers",
                 Kind::Int,
                 1,
-                "How many batches the batch size is made for; they run one after the other.",
+                "The number of workers assumed when sizing batches. Batches still run sequentially.",
             ),
             Input::with_default(
                 "retry_failed_batches",
                 Kind::Bool,
                 true,
-                "Whether a batch that fails is tried again.",
+                "Whether a failed batch is retried.",
             ),
-            Input::with_default("max_retries", Kind::Int, 3, "How often it is tried again."),
+            Input::with_default("max_retries", Kind::Int, 3, "Maximum number of retries per batch."),
             Input::with_default(
                 "retry_delay",
                 Kind::Number,
                 1.0,
-                "Seconds before the second attempt; doubled for each further one.",
+                "Delay before the first retry, in seconds; doubles with each further retry.",
             ),
             Input::with_default(
                 "adaptive_batch_size",
                 Kind::Bool,
                 true,
-                "Whether batches are smaller where rate or memory ask for it.",
+                "Whether batches shrink to fit the rate and memory limits.",
             ),
             Input::with_default(
                 "memory_limit_mb",
                 Kind::Int,
                 1024,
-                "The memory that a batch may take, with 1 KiB for each item.",
+                "Memory limit per batch, in MiB, assuming 1 KiB per item.",
             ),
         ])
         .outputs([
-            Output::new("success", Kind::Bool, "True: a batch that fails for good fails the node."),
             Output::new(
-                "results",
-                Kind::List,
-                "The results of all batches; those that are lists are joined.",
+                "success",
+                Kind::Bool,
+                "Always true: a batch that exhausts its retries fails the node.",
             ),
-            Output::new("processed_items", Kind::Int, "How many items were processed."),
+            Output::new("results", Kind::List, "The results of all batches; list results are concatenated."),
+            Output::new("processed_items", Kind::Int, "The number of processed items."),
             Output::new("failed_items", Kind::Int, "0."),
-            Output::new("total_batches", Kind::Int, "How many batches there were."),
-            Output::new("successful_batches", Kind::Int, "The same."),
+            Output::new("total_batches", Kind::Int, "The number of batches."),
+            Output::new("successful_batches", Kind::Int, "Equal to `total_batches`."),
             Output::new("failed_batches", Kind::Int, "0."),
-            Output::new("processing_time", Kind::Number, "How long it took, in seconds."),
-            Output::new("processing_rate", Kind::Number, "Items in a second."),
-            Output::new("batch_size_used", Kind::Int, "The most items of a batch."),
+            Output::new("processing_time", Kind::Number, "The duration, in seconds."),
+            Output::new("processing_rate", Kind::Number, "Items per second."),
+            Output::new("batch_size_used", Kind::Int, "The effective batch size."),
             Output::new(
                 "successful_batch_details",
                 Kind::List,
@@ -113,7 +113,7 @@ pub(super) fn spec() -> Spec {
             Output::new(
                 "statistics",
                 Kind::Map,
-                "The counts once more, with start_time and end_time in seconds since the epoch.",
+                "The same counts, with start_time and end_time in seconds since the epoch.",
             ),
         ])
         .requires::<PythonPool>("python")
@@ -128,8 +128,8 @@ pub(super) fn build(cx: &BuildContext<'_>) -> Result<Body> {
     }))
 }
 
-/// How a batch is tried.
-struct Attempts {
+/// The retry settings for a batch.
+struct BatchRetryPolicy {
     retries: u32,
     delay: Duration,
 }
@@ -137,48 +137,50 @@ struct Attempts {
 async fn run(pool: &PythonPool, mut inputs: Inputs, cx: &Context) -> Result<Outputs> {
     let items = inputs.list(0)?;
     if items.is_empty() {
-        return Err(Error::invalid("batch.items", "there are no items").at("data_items"));
+        return Err(Error::invalid("batch.items", "`data_items` is empty").at("data_items"));
     }
     let size = batch_size(&inputs, items.len())?;
     let rate = number(&inputs, 3, 10.0);
     let pause = if rate > 0.0 { seconds(size as f64 / rate) } else { Duration::ZERO };
-    let retries = if truth(&inputs, 5, true) { inputs.int(6)?.unwrap_or(3) } else { 0 };
-    let attempts =
-        Attempts { retries: u32::try_from(retries).unwrap_or(0), delay: seconds(number(&inputs, 7, 1.0)) };
+    let retries = if boolean(&inputs, 5, true) { inputs.int(6)?.unwrap_or(3) } else { 0 };
+    let retry_policy = BatchRetryPolicy {
+        retries: u32::try_from(retries).unwrap_or(0),
+        delay: seconds(number(&inputs, 7, 1.0)),
+    };
     let code = text(&inputs, 2).filter(|code| !code.trim().is_empty());
     let code = code.map(|code| Arc::<str>::from(format!("{PRELUDE}{code}")));
-    let (start, began) = (epoch(cx), cx.clock().monotonic());
+    let (start, started) = (unix_seconds(cx), cx.clock().monotonic());
     let (mut results, mut details) = (Vec::new(), Vec::new());
     for (index, batch) in items.chunks(size).enumerate() {
         cx.check()?;
         if index > 0 && !pause.is_zero() {
             tokio::time::sleep(pause).await;
         }
-        let since = cx.clock().monotonic();
-        let given = Value::list(batch.to_vec());
+        let batch_started = cx.clock().monotonic();
+        let input = Value::list(batch.to_vec());
         let result = match &code {
-            Some(code) => attempts
-                .run(pool, code, given, cx)
+            Some(code) => retry_policy
+                .run(pool, code, input, cx)
                 .await
                 .map_err(|error| error.at(format!("batch {index}")))?,
-            None => given,
+            None => input,
         };
         match result.as_list() {
             Some(items) => results.extend(items.iter().cloned()),
             None => results.push(result.clone()),
         }
-        let took = cx.clock().monotonic().saturating_since(since).as_secs_f64();
+        let elapsed = cx.clock().monotonic().saturating_since(batch_started).as_secs_f64();
         details.push(value!({
             "batch_index": index, "success": true, "result": result, "processed_count": (batch.len()),
-            "processing_time": took, "items_per_second": (per_second(batch.len(), took))
+            "processing_time": elapsed, "items_per_second": (per_second(batch.len(), elapsed))
         }));
     }
-    let took = cx.clock().monotonic().saturating_since(began).as_secs_f64();
-    let (count, batches, rate) = (items.len(), details.len(), per_second(items.len(), took));
+    let elapsed = cx.clock().monotonic().saturating_since(started).as_secs_f64();
+    let (count, batches, rate) = (items.len(), details.len(), per_second(items.len(), elapsed));
     let counts = value!({
         "total_items": count, "processed_items": count, "failed_items": 0, "total_batches": batches,
         "successful_batches": batches, "failed_batches": 0, "processing_rate": rate, "start_time": start,
-        "end_time": (start + took)
+        "end_time": (start + elapsed)
     });
     let outputs = [
         true.into(),
@@ -188,7 +190,7 @@ async fn run(pool: &PythonPool, mut inputs: Inputs, cx: &Context) -> Result<Outp
         batches.into(),
         batches.into(),
         0.into(),
-        took.into(),
+        elapsed.into(),
         rate.into(),
         size.into(),
         details.into(),
@@ -198,8 +200,8 @@ async fn run(pool: &PythonPool, mut inputs: Inputs, cx: &Context) -> Result<Outp
     Ok(outputs.into_iter().map(Some).collect())
 }
 
-impl Attempts {
-    /// The result of `code` for `batch`.
+impl BatchRetryPolicy {
+    /// Runs `code` on `batch`, and retries failures with exponential backoff.
     async fn run(&self, pool: &PythonPool, code: &Arc<str>, batch: Value, cx: &Context) -> Result<Value> {
         let (mode, sandbox) = (Mode::Exec, SandboxMode::Restricted);
         let script = Script {
@@ -209,10 +211,10 @@ impl Attempts {
             timeout: None,
             environment: ScriptEnvironment::default(),
         };
-        let given = Map::from_iter([(Text::from("batch"), batch)]);
+        let variables = Map::from_iter([(Text::from("batch"), batch)]);
         let mut attempt = 0;
         loop {
-            match script.run(pool, &given, cx).await {
+            match script.run(pool, &variables, cx).await {
                 Err(_) if attempt < self.retries => {
                     cx.check()?;
                     tokio::time::sleep(self.delay.saturating_mul(1 << attempt.min(16))).await;
@@ -224,27 +226,27 @@ impl Attempts {
     }
 }
 
-/// How many items a batch has: no more than are processed in the time that a batch should take, which is a minute's
-/// share of the rate and between 1 and 10 seconds.
+/// Returns the batch size, capped at the number of items that the rate allows in the target batch duration. That
+/// duration is 60 divided by the rate, clamped to between 1 and 10 seconds.
 fn batch_size(inputs: &Inputs, count: usize) -> Result<usize> {
-    let whole = |at: usize, default: i64| inputs.int(at).map(|number| number.unwrap_or(default));
-    let size = whole(1, 100)?;
+    let integer = |index: usize, default: i64| inputs.int(index).map(|number| number.unwrap_or(default));
+    let size = integer(1, 100)?;
     let size = usize::try_from(size).ok().filter(|size| *size > 0).ok_or_else(|| {
-        Error::invalid("batch.size", format!("a batch has at least 1 item, not {size}")).at("batch_size")
+        Error::invalid("batch.size", format!("`batch_size` must be at least 1, not {size}")).at("batch_size")
     })?;
-    if !truth(inputs, 8, true) {
+    if !boolean(inputs, 8, true) {
         return Ok(size);
     }
-    let rate = number(inputs, 3, 10.0) * whole(4, 1)?.max(1) as f64;
-    let by_memory = whole(9, 1024)? as f64 * 1024.0 * 1024.0 / ITEM_BYTES;
+    let rate = number(inputs, 3, 10.0) * integer(4, 1)?.max(1) as f64;
+    let by_memory = integer(9, 1024)? as f64 * 1024.0 * 1024.0 / ITEM_BYTES;
     let by_rate = if rate > 0.0 { (rate * (60.0 / rate).clamp(1.0, 10.0)).floor() } else { f64::MAX };
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
-        reason = "it is between 1 and a count"
+        reason = "the value is clamped to between 1 and `count`"
     )]
-    let fitting = by_memory.min(by_rate).clamp(1.0, count as f64) as usize;
-    Ok(size.min(fitting))
+    let max_size = by_memory.min(by_rate).clamp(1.0, count as f64) as usize;
+    Ok(size.min(max_size))
 }
 
 fn seconds(seconds: f64) -> Duration {
@@ -255,7 +257,7 @@ fn per_second(count: usize, seconds: f64) -> f64 {
     if seconds > 0.0 { count as f64 / seconds } else { 0.0 }
 }
 
-fn epoch(cx: &Context) -> f64 {
+fn unix_seconds(cx: &Context) -> f64 {
     cx.clock().now().unix_micros() as f64 / 1e6
 }
 
@@ -263,13 +265,13 @@ fn epoch(cx: &Context) -> f64 {
 mod tests {
     use super::*;
 
-    fn size(rate: f64, wanted: i64, count: usize) -> usize {
-        let inputs = [None, Some(wanted.into()), None, Some(rate.into())];
+    fn size(rate: f64, requested: i64, count: usize) -> usize {
+        let inputs = [None, Some(requested.into()), None, Some(rate.into())];
         batch_size(&inputs.into_iter().collect(), count).unwrap()
     }
 
     #[test]
-    fn batches_are_no_larger_than_a_minute_of_the_rate_allows() {
+    fn batch_size_is_capped_by_the_rate_limit() {
         assert_eq!(size(10.0, 100, 1000), 60);
         assert_eq!(size(1.0, 100, 1000), 10);
         assert_eq!(size(1000.0, 7, 30), 7);

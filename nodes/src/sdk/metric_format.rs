@@ -1,13 +1,13 @@
-//! Figures as text of Prometheus, StatsD and OpenTelemetry, with numbers as Python writes them.
+//! Formats metrics as Prometheus, StatsD or OpenTelemetry text, with numbers as Python prints them.
 
 use kailash_core::{Error, Result, Value, value};
 use serde::Serialize;
 use serde_json::ser::Formatter;
 
-/// `metrics` in the format called `name`.
+/// Formats `metrics` in the format called `name`.
 ///
 /// # Errors
-/// Kind `Invalid`, code `metrics.format`, for a name that is not known.
+/// Kind `Invalid`, code `metrics.format`, for an unknown format.
 pub(super) fn format(name: &str, metrics: Vec<Value>) -> Result<Value> {
     let lines =
         |line: fn(&Value) -> String| Value::from(metrics.iter().map(line).collect::<Vec<_>>().join("\n"));
@@ -26,10 +26,10 @@ fn field<'m>(metric: &'m Value, name: &str) -> &'m str {
     metric.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// The labels, each written by `one`.
-fn labels(metric: &Value, one: fn(&str, &str) -> String) -> Vec<String> {
+/// Formats each label with `format_label`.
+fn labels(metric: &Value, format_label: fn(&str, &str) -> String) -> Vec<String> {
     let labels = metric.get("labels").and_then(Value::as_map);
-    labels.into_iter().flatten().map(|(name, value)| one(name, &shown(value))).collect()
+    labels.into_iter().flatten().map(|(name, value)| format_label(name, &python_str(value))).collect()
 }
 
 fn prometheus(metric: &Value) -> String {
@@ -40,7 +40,7 @@ fn prometheus(metric: &Value) -> String {
         format!("{name}=\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
     });
     let labels = if labels.is_empty() { String::new() } else { format!("{{{}}}", labels.join(",")) };
-    format!("{head}{name}{labels} {}", shown(metric.get("value").unwrap_or(&Value::Null)))
+    format!("{head}{name}{labels} {}", python_str(metric.get("value").unwrap_or(&Value::Null)))
 }
 
 fn statsd(metric: &Value) -> String {
@@ -51,7 +51,7 @@ fn statsd(metric: &Value) -> String {
     };
     let tags = labels(metric, |name, value| format!("{name}:{value}"));
     let tags = if tags.is_empty() { String::new() } else { format!("|#{}", tags.join(",")) };
-    let value = shown(metric.get("value").unwrap_or(&Value::Null));
+    let value = python_str(metric.get("value").unwrap_or(&Value::Null));
     format!("{}:{value}|{kind}{tags}", field(metric, "name"))
 }
 
@@ -59,7 +59,7 @@ fn opentelemetry(metrics: &[Value]) -> Result<Value> {
     let metrics = metrics.iter().map(|metric| {
         let name = field(metric, "name");
         let time = metric.get("timestamp").and_then(Value::as_f64).unwrap_or_default() * 1e9;
-        #[expect(clippy::cast_possible_truncation, reason = "no metric is from the year 2262")]
+        #[expect(clippy::cast_possible_truncation, reason = "nanosecond timestamps fit until the year 2262")]
         let time = time as i64;
         let attributes = metric.get("labels").cloned().unwrap_or_else(|| value!({}));
         let value = metric.get("value").cloned().unwrap_or_default();
@@ -72,11 +72,11 @@ fn opentelemetry(metrics: &[Value]) -> Result<Value> {
         value!({"name": name, "description": (format!("{name} metric")), "unit": "1", "data": data})
     });
     let metrics: Value = metrics.collect();
-    spaced(&value!({"resource_metrics": [{"scope_metrics": [{"metrics": metrics}]}]})).map(Value::from)
+    python_json(&value!({"resource_metrics": [{"scope_metrics": [{"metrics": metrics}]}]})).map(Value::from)
 }
 
-/// A number or a text as Python prints it.
-fn shown(value: &Value) -> String {
+/// Formats a value the way Python prints it.
+fn python_str(value: &Value) -> String {
     match value {
         Value::Str(text) => text.to_string(),
         Value::Bool(true) => "True".into(),
@@ -86,17 +86,20 @@ fn shown(value: &Value) -> String {
     }
 }
 
-/// `value` as JSON with a space behind each comma and colon, as Python writes it.
-fn spaced(value: &Value) -> Result<String> {
+/// Encodes `value` as JSON with a space after each comma and colon, as Python does.
+fn python_json(value: &Value) -> Result<String> {
     let mut bytes = Vec::new();
-    let mut writer = serde_json::Serializer::with_formatter(&mut bytes, Spaced);
-    value.serialize(&mut writer).map_err(|error| Error::internal(format!("metrics as JSON: {error}")))?;
-    String::from_utf8(bytes).map_err(|error| Error::internal(format!("metrics as JSON: {error}")))
+    let mut writer = serde_json::Serializer::with_formatter(&mut bytes, PythonJsonFormatter);
+    value
+        .serialize(&mut writer)
+        .map_err(|error| Error::internal(format!("cannot encode metrics as JSON: {error}")))?;
+    String::from_utf8(bytes)
+        .map_err(|error| Error::internal(format!("cannot encode metrics as JSON: {error}")))
 }
 
-struct Spaced;
+struct PythonJsonFormatter;
 
-impl Formatter for Spaced {
+impl Formatter for PythonJsonFormatter {
     fn begin_array_value<W: ?Sized + std::io::Write>(
         &mut self,
         writer: &mut W,
@@ -130,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_are_written_in_three_formats() {
+    fn metrics_are_written_in_three_formats() {
         assert_eq!(text("prometheus"), "# TYPE orders counter\norders{app=\"shop\"} 5.0");
         assert_eq!(text("statsd"), "orders:5.0|c|#app:shop");
         let expected = "{\"name\": \"orders\", \"description\": \"orders metric\", \"unit\": \"1\", \"data\": \

@@ -1,4 +1,4 @@
-//! `SDKMetricsCollector`: figures of the machine, of processes and of a document, in one of several formats.
+//! `SDKMetricsCollector`: collects system, process and custom metrics in one of several formats.
 
 use kailash_core::{
     Error, Kind, Map, Result, Text, Value,
@@ -7,9 +7,9 @@ use kailash_core::{
 };
 
 use super::{
-    machine::{self, metric},
     metric_format::format,
-    parameter::{text, truth},
+    parameter::{boolean, text},
+    system_metrics::{self, metric},
 };
 
 /// The SDK's parameters.
@@ -26,22 +26,22 @@ pub(super) const KEYS: &[&str] = &[
 
 pub(super) fn spec() -> Spec {
     let types = Value::list(vec!["system.cpu".into(), "system.memory".into()]);
-    Spec::new("SDKMetricsCollector", "sdk", "Collects figures of the machine, of processes and of a document.")
+    Spec::new("SDKMetricsCollector", "sdk", "Collects system, process and custom metrics.")
         .inputs([
-            Input::with_default("metric_types", Kind::List, types, "What is read of the machine: system.cpu, system.memory, system.disk and system.network."),
-            Input::optional("custom_metrics", Kind::List, "Figures to add: maps of name, value, type (counter, gauge, histogram or summary), labels and timestamp."),
-            Input::with_default("format", Kind::Text, "json", "What `metrics` becomes: json (a list), prometheus, opentelemetry or statsd (text)."),
-            Input::optional("labels", Kind::Map, "Labels for all figures."),
-            Input::with_default("include_process", Kind::Bool, true, "Whether this process is looked at."),
-            Input::optional("process_ids", Kind::List, "Other processes to look at."),
-            Input::with_default("aggregate", Kind::Bool, false, "Whether figures of one name and the same labels become one: the mean of gauges, the last of counters."),
+            Input::with_default("metric_types", Kind::List, types, "The system metrics to read: system.cpu, system.memory, system.disk and system.network."),
+            Input::optional("custom_metrics", Kind::List, "Additional metrics: maps of name, value, type (counter, gauge, histogram or summary), labels and timestamp."),
+            Input::with_default("format", Kind::Text, "json", "The format of `metrics`: json (a list), or prometheus, opentelemetry or statsd (text)."),
+            Input::optional("labels", Kind::Map, "Labels to add to all metrics."),
+            Input::with_default("include_process", Kind::Bool, true, "Whether to include the metrics of this process."),
+            Input::optional("process_ids", Kind::List, "The ids of other processes to include."),
+            Input::with_default("aggregate", Kind::Bool, false, "Whether to merge metrics with the same name and labels: the mean of gauges, the last value of counters."),
             Input::optional("interval", Kind::Number, "Has no effect: a node aggregates what it collects in one run."),
         ])
         .outputs([
-            Output::new("metrics", Kind::Any, "The figures, in `format`."),
-            Output::new("metric_count", Kind::Int, "How many there are."),
-            Output::new("collection_time", Kind::Number, "How long it took, in seconds."),
-            Output::new("timestamp", Kind::Text, "When it was done (RFC 3339)."),
+            Output::new("metrics", Kind::Any, "The metrics, in `format`."),
+            Output::new("metric_count", Kind::Int, "The number of metrics."),
+            Output::new("collection_time", Kind::Number, "The duration, in seconds."),
+            Output::new("timestamp", Kind::Text, "The completion time (RFC 3339)."),
             Output::new("format", Kind::Text, "The format."),
         ])
         .effect(Effect::Idempotent)
@@ -53,102 +53,107 @@ pub(super) fn body() -> Body {
 }
 
 async fn run(mut inputs: Inputs, cx: &Context) -> Result<Outputs> {
-    let began = cx.clock().monotonic();
+    let started = cx.clock().monotonic();
     let time = cx.clock().now().unix_micros() as f64 / 1e6;
     let name = text(&inputs, 2).unwrap_or("json".into());
     let types: Vec<Text> = list(&mut inputs, 0).iter().filter_map(Value::as_str).map(Text::from).collect();
-    let own = truth(&inputs, 4, true).then(std::process::id);
+    let own_pid = boolean(&inputs, 4, true).then(std::process::id);
     let others = list(&mut inputs, 5);
     let others = others.iter().filter_map(|id| id.as_u64().and_then(|id| u32::try_from(id).ok()));
-    let processes: Vec<u32> = own.into_iter().chain(others).collect();
-    let before = Before::read(&types, &processes)?;
-    if before.needs_time() {
-        tokio::time::sleep(machine::SAMPLE).await;
+    let processes: Vec<u32> = own_pid.into_iter().chain(others).collect();
+    let baseline = CpuBaseline::read(&types, &processes)?;
+    if baseline.needs_sampling() {
+        tokio::time::sleep(system_metrics::CPU_SAMPLE_WINDOW).await;
     }
-    let figures = cx.blocking(move || read_machine(&types, &before)).await?;
-    let mut metrics: Vec<Value> = figures.into_iter().map(|figure| metric(figure, time)).collect();
+    let samples = cx.blocking(move || read_system_metrics(&types, &baseline)).await?;
+    let mut metrics: Vec<Value> = samples.into_iter().map(|sample| metric(sample, time)).collect();
     for (index, custom) in list(&mut inputs, 1).iter().enumerate() {
         metrics
             .push(custom_metric(custom, time).map_err(|error| error.at(format!("custom_metrics[{index}]")))?);
     }
     if let Some(common) = inputs.get(3).and_then(Value::as_map).filter(|common| !common.is_empty()) {
-        metrics = metrics.into_iter().map(|metric| labelled(metric, common)).collect();
+        metrics = metrics.into_iter().map(|metric| with_labels(metric, common)).collect();
     }
-    if truth(&inputs, 6, false) {
-        metrics = aggregated(&metrics, time);
+    if boolean(&inputs, 6, false) {
+        metrics = aggregate(&metrics, time);
     }
     let (count, metrics) = (metrics.len(), format(&name, metrics)?);
-    let took = cx.clock().monotonic().saturating_since(began).as_secs_f64();
-    let outputs = [metrics, count.into(), took.into(), cx.clock().now().to_string().into(), name.into()];
+    let elapsed = cx.clock().monotonic().saturating_since(started).as_secs_f64();
+    let outputs = [metrics, count.into(), elapsed.into(), cx.clock().now().to_string().into(), name.into()];
     Ok(outputs.into_iter().map(Some).collect())
 }
 
-fn list(inputs: &mut Inputs, at: usize) -> Vec<Value> {
-    inputs.take(at).and_then(|list| list.into_list().ok()).map(|list| list.to_vec()).unwrap_or_default()
+fn list(inputs: &mut Inputs, index: usize) -> Vec<Value> {
+    inputs.take(index).and_then(|list| list.into_list().ok()).map(|list| list.to_vec()).unwrap_or_default()
 }
 
-/// How long processors and processes had run at first: their use is the difference.
-struct Before {
+/// The initial CPU times of cores and processes. Usage is the difference from these.
+struct CpuBaseline {
     processors: Option<Vec<(u64, u64)>>,
     processes: Vec<(u32, u64)>,
 }
 
-impl Before {
+impl CpuBaseline {
     fn read(types: &[Text], processes: &[u32]) -> Result<Self> {
-        let wants = types.iter().any(|name| ["system.cpu", "system.cpu.percent"].contains(&name.as_str()));
-        let processors = wants.then(machine::processor_times).transpose()?;
-        let processes = processes.iter().filter_map(|id| Some((*id, machine::process_time(*id)?))).collect();
+        let wants_cpu =
+            types.iter().any(|name| ["system.cpu", "system.cpu.percent"].contains(&name.as_str()));
+        let processors = wants_cpu.then(system_metrics::cpu_times).transpose()?;
+        let processes =
+            processes.iter().filter_map(|id| Some((*id, system_metrics::process_time(*id)?))).collect();
         Ok(Self { processors, processes })
     }
 
-    fn needs_time(&self) -> bool {
+    fn needs_sampling(&self) -> bool {
         self.processors.is_some() || !self.processes.is_empty()
     }
 }
 
-/// Blocks.
-fn read_machine(types: &[Text], before: &Before) -> Result<Vec<machine::Figure>> {
-    let wants = |wanted: &str| types.iter().any(|name| name.as_str() == wanted);
-    let mut figures = Vec::new();
-    if let Some(before) = &before.processors {
-        figures.extend(machine::processors(before)?);
+/// Reads the requested system and process metrics. Blocks.
+fn read_system_metrics(types: &[Text], baseline: &CpuBaseline) -> Result<Vec<system_metrics::MetricSample>> {
+    let is_requested = |requested: &str| types.iter().any(|name| name.as_str() == requested);
+    let mut samples = Vec::new();
+    if let Some(times) = &baseline.processors {
+        samples.extend(system_metrics::cpu_usage(times)?);
     }
-    if wants("system.memory") {
-        figures.extend(machine::memory()?);
+    if is_requested("system.memory") {
+        samples.extend(system_metrics::memory()?);
     }
-    if wants("system.disk") {
-        figures.extend(machine::disks()?);
+    if is_requested("system.disk") {
+        samples.extend(system_metrics::disks()?);
     }
-    if wants("system.network") {
-        figures.extend(machine::network()?);
+    if is_requested("system.network") {
+        samples.extend(system_metrics::network()?);
     }
-    let processes = before.processes.iter().filter_map(|(id, time)| machine::process(*id, *time));
-    figures.extend(processes.flatten());
-    Ok(figures)
+    let processes = baseline.processes.iter().filter_map(|(id, time)| system_metrics::process(*id, *time));
+    samples.extend(processes.flatten());
+    Ok(samples)
 }
 
-/// A figure of the document.
-fn custom_metric(given: &Value, time: f64) -> Result<Value> {
-    let name = given.get("name").and_then(Value::as_str);
+/// Parses an entry of `custom_metrics`.
+fn custom_metric(definition: &Value, time: f64) -> Result<Value> {
+    let name = definition.get("name").and_then(Value::as_str);
     let name = name.ok_or_else(|| Error::missing("metrics.name", "a metric needs a `name`"))?;
-    let number = match given.get("value") {
+    let number = match definition.get("value") {
         Some(Value::Str(text)) => text.trim().parse::<f64>().ok(),
-        Some(Value::Bool(truth)) => Some(f64::from(u8::from(*truth))),
+        Some(Value::Bool(flag)) => Some(f64::from(u8::from(*flag))),
         other => other.and_then(Value::as_f64),
     };
-    let number = number.ok_or_else(|| {
-        Error::invalid("metrics.value", format!("metric `{name}` needs a `value` that is a number"))
-    })?;
-    let kind = given.get("type").and_then(Value::as_str).unwrap_or("gauge");
+    let number = number
+        .ok_or_else(|| Error::invalid("metrics.value", format!("metric `{name}` needs a numeric `value`")))?;
+    let kind = definition.get("type").and_then(Value::as_str).unwrap_or("gauge");
     let kind = if ["counter", "histogram", "summary"].contains(&kind) { kind } else { "gauge" };
-    let time = given.get("timestamp").filter(|time| !time.is_null()).cloned().unwrap_or_else(|| time.into());
-    let labels =
-        given.get("labels").filter(|labels| !labels.is_null()).cloned().unwrap_or_else(|| Map::new().into());
+    let time =
+        definition.get("timestamp").filter(|time| !time.is_null()).cloned().unwrap_or_else(|| time.into());
+    let labels = definition
+        .get("labels")
+        .filter(|labels| !labels.is_null())
+        .cloned()
+        .unwrap_or_else(|| Map::new().into());
     Ok(value!({"name": name, "type": kind, "value": number, "timestamp": time, "labels": labels}))
 }
 
-/// `metric` with `common` labels beside its own, which count where both have one.
-fn labelled(metric: Value, common: &Map) -> Value {
+/// Adds the `common` labels to `metric`. The metric's own labels take precedence.
+fn with_labels(metric: Value, common: &Map) -> Value {
     let mut metric = metric.into_map().unwrap_or_default();
     let mut labels = common.clone();
     for (name, value) in metric.get("labels").and_then(Value::as_map).into_iter().flatten() {
@@ -158,8 +163,8 @@ fn labelled(metric: Value, common: &Map) -> Value {
     metric.into()
 }
 
-/// Figures of one name with the same labels as one.
-fn aggregated(metrics: &[Value], time: f64) -> Vec<Value> {
+/// Merges metrics that have the same name and labels.
+fn aggregate(metrics: &[Value], time: f64) -> Vec<Value> {
     let mut groups: Vec<(Value, Vec<Value>)> = Vec::new();
     for metric in metrics {
         let field = |name: &str| metric.get(name).cloned().unwrap_or_default();
@@ -167,13 +172,13 @@ fn aggregated(metrics: &[Value], time: f64) -> Vec<Value> {
         let id = value!({"name": (field("name")), "type": (field("type")), "labels": labels});
         match groups
             .iter_mut()
-            .find(|(known, _)| known.get("name") == id.get("name") && known.get("labels") == id.get("labels"))
+            .find(|(group, _)| group.get("name") == id.get("name") && group.get("labels") == id.get("labels"))
         {
             Some((_, values)) => values.push(field("value")),
             None => groups.push((id, vec![field("value")])),
         }
     }
-    let one = |(id, values): (Value, Vec<Value>)| {
+    let merge = |(id, values): (Value, Vec<Value>)| {
         let count = values.len();
         let value = match id.get("type").and_then(Value::as_str) {
             Some("counter") => values.last().cloned().unwrap_or_default(),
@@ -188,7 +193,7 @@ fn aggregated(metrics: &[Value], time: f64) -> Vec<Value> {
         metric.insert("sample_count", count);
         Value::from(metric)
     };
-    groups.into_iter().map(one).collect()
+    groups.into_iter().map(merge).collect()
 }
 
 #[cfg(test)]
@@ -196,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_of_one_name_become_one() {
+    fn metrics_with_the_same_name_are_merged() {
         let custom = |name: &str, kind: &str, value: i64| {
             custom_metric(&value!({"name": name, "type": kind, "value": value}), 1.0).unwrap()
         };
@@ -206,13 +211,13 @@ mod tests {
             custom("b", "counter", 3),
             custom("b", "counter", 4),
         ];
-        let found = aggregated(&metrics, 1.0);
-        let values: Vec<_> = found.iter().map(|metric| metric.get("value").cloned().unwrap()).collect();
+        let merged = aggregate(&metrics, 1.0);
+        let values: Vec<_> = merged.iter().map(|metric| metric.get("value").cloned().unwrap()).collect();
         assert_eq!(values, [value!(1.5), value!(4.0)]);
     }
 
     #[test]
-    fn a_metric_without_a_number_is_refused() {
+    fn metric_without_a_name_or_value_is_rejected() {
         assert_eq!(custom_metric(&value!({"name": "a"}), 1.0).unwrap_err().code(), "metrics.value");
         assert_eq!(custom_metric(&value!({"value": 1}), 1.0).unwrap_err().code(), "metrics.name");
     }

@@ -1,21 +1,21 @@
-//! The option that says which names and shapes the outputs of a node have.
+//! The option that selects the names and shapes of a node's outputs.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Which names and shapes the outputs of a node have.
+/// The names and shapes of a node's outputs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OutputForm {
-    /// Those that `kailash nodes NAME` lists.
+    /// The outputs that `kailash nodes NAME` lists.
     #[default]
     Own,
-    /// Those that the Kailash SDK for Python gives.
+    /// The outputs of the Kailash SDK for Python.
     Sdk,
 }
 
 impl OutputForm {
-    /// Whether it is that of the SDK.
+    /// Returns whether this is the SDK's form.
     #[cfg(any(feature = "edge", feature = "http", feature = "sql"))]
     pub(crate) fn is_sdk(self) -> bool {
         self == Self::Sdk

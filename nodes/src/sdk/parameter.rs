@@ -1,8 +1,8 @@
-//! Parameters of the SDK's nodes, which convert what they are given.
+//! Lenient input conversions, as the SDK's nodes apply them.
 
 use kailash_core::{Text, Value, node::Inputs};
 
-/// The input at `index` as text; none if it is absent or null.
+/// Returns the input at `index` as text, or `None` if it is absent or null.
 pub(super) fn text(inputs: &Inputs, index: usize) -> Option<Text> {
     match inputs.get(index) {
         None | Some(Value::Null) => None,
@@ -11,12 +11,12 @@ pub(super) fn text(inputs: &Inputs, index: usize) -> Option<Text> {
     }
 }
 
-/// The input at `index` as a number, or `default`.
+/// Returns the input at `index` as a number, or `default`.
 pub(super) fn number(inputs: &Inputs, index: usize, default: f64) -> f64 {
     inputs.get(index).and_then(Value::as_f64).unwrap_or(default)
 }
 
-/// The input at `index` as a truth value, or `default`.
-pub(super) fn truth(inputs: &Inputs, index: usize, default: bool) -> bool {
+/// Returns the input at `index` as a boolean, or `default`.
+pub(super) fn boolean(inputs: &Inputs, index: usize, default: bool) -> bool {
     inputs.get(index).and_then(Value::as_bool).unwrap_or(default)
 }

@@ -1,6 +1,7 @@
-//! `SDKSagaCoordinator`: the operations on a saga that one node of the SDK can carry out.
+//! `SDKSagaCoordinator`: the saga operations that a single SDK node can execute.
 //!
-//! There a saga lives in the node that creates it. No other node sees it, so that in a document it never has a step.
+//! In the SDK, a saga lives in the node that creates it. No other node can see it, so a saga in a document never has
+//! steps.
 
 use kailash_core::{
     Error, Kind, Map, Result, Text, Value,
@@ -29,33 +30,33 @@ pub(super) const KEYS: &[&str] = &[
 const OPERATIONS: &str =
     "create_saga execute_saga get_status get_history list_sagas load_saga cancel compensate resume";
 
-/// The names of the outputs.
+/// The name, kind and description of each output.
 const OUTPUTS: [(&str, Kind, &str); 20] = [
-    ("status", Kind::Text, "How the operation ended, such as `success` or `error`."),
+    ("status", Kind::Text, "The result of the operation, such as `success` or `error`."),
     ("saga_id", Kind::Text, "The id of the saga."),
     ("saga_name", Kind::Text, "The name of the saga."),
     ("state", Kind::Text, "The state of the saga."),
-    ("message", Kind::Text, "What was done, in a sentence."),
-    ("error", Kind::Text, "Why it was not done."),
+    ("message", Kind::Text, "A short description of the result."),
+    ("error", Kind::Text, "The reason for a failure."),
     ("operation", Kind::Text, "The operation that failed."),
-    ("current_step_index", Kind::Int, "The step that runs; -1 before the first."),
-    ("total_steps", Kind::Int, "How many steps there are."),
+    ("current_step_index", Kind::Int, "The index of the current step; -1 before the first."),
+    ("total_steps", Kind::Int, "The number of steps."),
     ("steps", Kind::List, "The steps."),
-    ("context", Kind::Map, "What the steps share."),
-    ("history", Kind::List, "What happened to the saga."),
-    ("total_events", Kind::Int, "How many events these are."),
+    ("context", Kind::Map, "The data that the steps share."),
+    ("history", Kind::List, "The events of the saga."),
+    ("total_events", Kind::Int, "The number of events."),
     ("saga_ids", Kind::List, "The ids of all sagas."),
-    ("count", Kind::Int, "How many sagas there are."),
-    ("filter", Kind::Map, "What sagas were looked for."),
-    ("compensated_steps", Kind::List, "The steps that were taken back."),
-    ("compensation_errors", Kind::List, "The steps that could not be taken back."),
-    ("duration", Kind::Number, "How long it took, in seconds."),
-    ("steps_completed", Kind::Int, "How many steps were done."),
+    ("count", Kind::Int, "The number of sagas."),
+    ("filter", Kind::Map, "The filter applied to the list of sagas."),
+    ("compensated_steps", Kind::List, "The steps that were compensated."),
+    ("compensation_errors", Kind::List, "The steps whose compensation failed."),
+    ("duration", Kind::Number, "The duration, in seconds."),
+    ("steps_completed", Kind::Int, "The number of completed steps."),
 ];
 
 pub(super) fn spec() -> Spec {
     let outputs = OUTPUTS.map(|(name, kind, doc)| Output::new(name, kind, doc));
-    Spec::new("SDKSagaCoordinator", "sdk", "Creates a saga without steps and tells its state.")
+    Spec::new("SDKSagaCoordinator", "sdk", "Creates a saga without steps and reports its state.")
         .inputs([
             Input::with_default(
                 "operation",
@@ -64,9 +65,9 @@ pub(super) fn spec() -> Spec {
                 "The operation, such as create_saga or get_status.",
             ),
             Input::with_default("saga_name", Kind::Text, "distributed_transaction", "The name of the saga."),
-            Input::optional("saga_id", Kind::Text, "The id of the saga; a new one if it is absent."),
+            Input::optional("saga_id", Kind::Text, "The id of the saga; generated if omitted."),
             Input::optional("timeout", Kind::Number, "Has no effect: a saga without steps takes no time."),
-            Input::optional("context", Kind::Map, "What the steps would share."),
+            Input::optional("context", Kind::Map, "The data that the steps would share."),
             Input::optional("parameters", Kind::Map, "Has no effect: there are no steps."),
             Input::optional("compensation_parameters", Kind::Map, "Has no effect: there are no steps."),
             Input::optional("retry_policy", Kind::Map, "Has no effect: there are no steps."),
@@ -83,24 +84,24 @@ pub(super) fn body() -> Body {
 
 fn run(inputs: &Inputs, cx: &Context) -> Result<Outputs> {
     let name = text(inputs, 0).unwrap_or("execute_saga".into());
-    // An id that is the same when the node runs again.
-    let own_id = || {
+    // The id is stable when the node runs again.
+    let default_id = || {
         let key = cx.idempotency_key();
         let part = |from: usize, to: usize| key.get(from..to).unwrap_or_default().to_owned();
         Text::from([part(0, 8), part(8, 12), part(12, 16), part(16, 20), part(20, 32)].join("-"))
     };
-    let id = text(inputs, 2).unwrap_or_else(own_id);
-    let told = answer(&name, &id, inputs)?;
+    let id = text(inputs, 2).unwrap_or_else(default_id);
+    let response = execute(&name, &id, inputs)?;
     let mut outputs = Outputs::none(OUTPUTS.len());
-    for (at, (name, ..)) in OUTPUTS.iter().enumerate() {
-        if let Some(value) = told.get(name) {
-            outputs.set(at, value.clone());
+    for (index, (name, ..)) in OUTPUTS.iter().enumerate() {
+        if let Some(value) = response.get(name) {
+            outputs.set(index, value.clone());
         }
     }
     Ok(outputs)
 }
 
-fn answer(name: &str, id: &Text, inputs: &Inputs) -> Result<Value> {
+fn execute(name: &str, id: &Text, inputs: &Inputs) -> Result<Value> {
     let saga = text(inputs, 1).unwrap_or_default();
     let context = inputs.get(4).and_then(Value::as_map).cloned().unwrap_or_else(Map::new);
     let failed =
@@ -128,9 +129,12 @@ fn answer(name: &str, id: &Text, inputs: &Inputs) -> Result<Value> {
             "duration": 0
         }),
         "add_step" => {
-            return Err(Error::invalid("saga.step", "a step belongs to the node that runs the saga")
-                .with_hint("use SagaCoordinator with `steps`, which runs them and takes them back"));
+            return Err(Error::invalid(
+                "saga.step",
+                "`add_step` is not supported: steps belong to the node that runs the saga",
+            )
+            .with_hint("use SagaCoordinator with `steps`, which runs and compensates them"));
         }
-        other => return Err(operation::unknown("saga.operation", other, OPERATIONS)),
+        other => return Err(operation::unknown_operation("saga.operation", other, OPERATIONS)),
     })
 }

@@ -1,4 +1,4 @@
-//! Documents of the Kailash SDK for Python as they are read here, and nodes that do what its nodes do.
+//! Tests of importing documents of the Kailash SDK for Python, and of the compatibility nodes.
 
 use kailash_core::{
     Map, Registry, Result, Value, WorkflowBuilder,
@@ -26,8 +26,8 @@ fn build(type_name: &str, config: Value) -> Result<Workflow, Issues> {
 }
 
 #[test]
-fn nodes_that_do_another_job_there_become_other_types() {
-    for (theirs, config, ours) in [
+fn sdk_nodes_with_different_semantics_import_as_sdk_types() {
+    for (sdk_type, config, imported_type) in [
         ("AuditLogNode", value!({"event_data": {}, "user_id": "u", "log_level": "INFO"}), "SDKAuditLog"),
         ("BatchProcessorNode", value!({"data_items": [1], "operation": "process_data"}), "SDKBatchProcessor"),
         (
@@ -39,16 +39,16 @@ fn nodes_that_do_another_job_there_become_other_types() {
         ("MetricsCollectorNode", value!({"format": "statsd"}), "SDKMetricsCollector"),
         ("SagaCoordinatorNode", value!({"operation": "create_saga", "node_id": null}), "SDKSagaCoordinator"),
     ] {
-        let source = document(theirs, config.clone());
+        let source = document(sdk_type, config.clone());
         let text = write(&source, Dialect::Builder).unwrap();
-        let workflow = build(theirs, config).unwrap_or_else(|issues| panic!("{theirs}: {issues}"));
-        assert_eq!(workflow.document().nodes[0].type_name, ours);
-        assert_eq!(write(workflow.document(), Dialect::Builder).unwrap(), text, "{theirs}");
+        let workflow = build(sdk_type, config).unwrap_or_else(|issues| panic!("{sdk_type}: {issues}"));
+        assert_eq!(workflow.document().nodes[0].type_name, imported_type);
+        assert_eq!(write(workflow.document(), Dialect::Builder).unwrap(), text, "{sdk_type}");
     }
 }
 
 #[test]
-fn nodes_of_our_own_stay_what_they_are() {
+fn native_nodes_keep_their_type() {
     for (name, config) in [
         ("Cache", value!({"operation": "get", "key": "k"})),
         ("CacheNode", value!({"operation": "get", "key": "k", "ttl_s": 5})),
@@ -59,7 +59,7 @@ fn nodes_of_our_own_stay_what_they_are() {
 }
 
 #[test]
-fn what_has_no_counterpart_is_refused_with_its_reason() {
+fn unsupported_options_are_rejected_with_their_path() {
     for (name, config, key) in [
         ("CacheNode", value!({"operation": "get", "key": "k", "backend": "redis"}), "backend"),
         (
@@ -69,8 +69,8 @@ fn what_has_no_counterpart_is_refused_with_its_reason() {
         ),
     ] {
         let issues = build(name, config).unwrap_err();
-        let places: Vec<_> = issues.errors().filter_map(|issue| issue.place.clone()).collect();
-        assert_eq!(places, [format!("nodes[0].config.{key}")], "{issues}");
+        let paths: Vec<_> = issues.errors().filter_map(|issue| issue.place.clone()).collect();
+        assert_eq!(paths, [format!("nodes[0].config.{key}")], "{issues}");
     }
 }
 
@@ -91,27 +91,27 @@ fn requests_get_explicit_options() {
     assert_eq!(source.nodes[0].config.get("pagination"), Some(&expected));
 }
 
-/// Runs a node of this family alone.
-async fn run(name: &str, given: Value) -> Result<Map> {
+/// Runs a single node of this family.
+async fn run(name: &str, inputs: Value) -> Result<Map> {
     let services = crate::default_services()?;
-    NodeTest::from_registry(&registry(), name, value!({}), &services, &[])?.run(given).await
+    NodeTest::from_registry(&registry(), name, value!({}), &services, &[])?.run(inputs).await
 }
 
 #[tokio::test]
-async fn a_batch_that_fails_for_good_fails_the_node() {
-    let given = |code: &str| {
+async fn batch_that_exhausts_its_retries_fails_the_node() {
+    let inputs = |code: &str| {
         value!({"data_items": [1, 2, 3], "batch_size": 2, "processing_code": code, "rate_limit_per_second": 1000,
                 "retry_delay": 0.001})
     };
-    let outputs = run("SDKBatchProcessor", given("result = [v * 2 for v in batch]")).await.unwrap();
+    let outputs = run("SDKBatchProcessor", inputs("result = [v * 2 for v in batch]")).await.unwrap();
     assert_eq!(outputs.get("results"), Some(&value!([2, 4, 6])));
     assert_eq!(outputs.get("total_batches"), Some(&value!(2)));
-    let error = run("SDKBatchProcessor", given("result = 1 / 0")).await.unwrap_err();
+    let error = run("SDKBatchProcessor", inputs("result = 1 / 0")).await.unwrap_err();
     assert!(error.message().contains("ZeroDivisionError"), "{error}");
 }
 
 #[tokio::test]
-async fn a_cache_of_the_sdk_is_that_of_its_node_and_run() {
+async fn sdk_cache_is_scoped_to_its_node_and_run() {
     let services = crate::default_services().unwrap();
     let node =
         NodeTest::from_registry(&registry(), "SDKCache", value!({"namespace": "n"}), &services, &[]).unwrap();

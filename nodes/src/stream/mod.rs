@@ -1,4 +1,4 @@
-//! What flows have that runs have not: ticks of a clock, streams that belong together, files that grow.
+//! Stream nodes for flows: a timer, time-based joins of streams, and rotating log files.
 
 mod fuse;
 mod lines_log;
@@ -9,10 +9,10 @@ use kailash_core::{Registry, Result};
 pub use lines_log::JsonLinesLog;
 pub use timer::Timer;
 
-/// Adds the types of this family.
+/// Registers the node types of this family.
 ///
 /// # Errors
-/// A name that is taken.
+/// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<Timer>()?;
     registry.register::<Fuse>()?;

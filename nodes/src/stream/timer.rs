@@ -1,4 +1,4 @@
-//! `Timer`: an item at every tick of a clock.
+//! `Timer`: emits an item at a fixed interval.
 
 use std::time::Duration;
 
@@ -18,23 +18,23 @@ use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
 use crate::seconds::{check_seconds, seconds};
 
-/// Gives an item at every tick.
+/// Emits an item at a fixed interval.
 #[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Timer {
-    /// The seconds from one tick to the next. Ticks are counted from the first one, so that they do not drift.
+    /// The interval between ticks, in seconds. Ticks are scheduled from the first one, so they do not drift.
     every: f64,
-    /// How many ticks there are; without it they have no end.
+    /// The number of ticks; unlimited if omitted.
     #[serde(default)]
     count: Option<u64>,
 }
 
 impl NodeType for Timer {
     fn spec() -> Spec {
-        Spec::new("Timer", "stream", "Gives an item at every tick of a clock.").outputs([Output::new(
+        Spec::new("Timer", "stream", "Emits an item at a fixed interval.").outputs([Output::new(
             "ticks",
             Kind::List,
-            "Maps of `tick`, from 1, and `at`, the time (RFC 3339). Ticks that nobody could take in time are passed over.",
+            "Maps of `tick`, from 1, and `at`, the time (RFC 3339). Ticks that cannot be delivered in time are skipped.",
         )
         .streaming()])
     }
@@ -45,45 +45,46 @@ impl NodeType for Timer {
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        let (every, count) = (seconds(self.every)?, self.count);
+        let (period, count) = (seconds(self.every)?, self.count);
         Ok(Body::source(move |_: Inputs, _: &Context| {
-            Ok(Box::new(Ticks { every, count, clock: None, state: StageState::default() }) as Box<dyn Source>)
+            Ok(Box::new(TimerSource { period, count, ticker: None, state: StageState::default() })
+                as Box<dyn Source>)
         }))
     }
 }
 
-/// How long a pull waits at most.
-const PAUSE: Duration = Duration::from_millis(500);
+/// The maximum time that one pull waits.
+const MAX_PULL_WAIT: Duration = Duration::from_millis(500);
 
-/// The key of how many ticks there were.
-const TICKS: &str = "ticks";
+/// The state key for the number of ticks so far.
+const TICKS_KEY: &str = "ticks";
 
-struct Ticks {
-    every: Duration,
+struct TimerSource {
+    period: Duration,
     count: Option<u64>,
-    /// Running since the first pull.
-    clock: Option<Interval>,
+    /// Started by the first pull.
+    ticker: Option<Interval>,
     state: StageState,
 }
 
 #[async_trait]
-impl Source for Ticks {
+impl Source for TimerSource {
     async fn pull(&mut self, _: &Context, out: &mut dyn Emit) -> Result<Progress> {
-        let tick = self.state.get(TICKS).and_then(Value::as_u64).unwrap_or(0) + 1;
+        let tick = self.state.get(TICKS_KEY).and_then(Value::as_u64).unwrap_or(0) + 1;
         if self.count.is_some_and(|count| tick > count) {
             return Ok(Progress::End);
         }
-        let every = self.every;
-        let clock = self.clock.get_or_insert_with(|| {
-            let mut clock = interval(every);
-            clock.set_missed_tick_behavior(MissedTickBehavior::Skip);
-            clock
+        let period = self.period;
+        let ticker = self.ticker.get_or_insert_with(|| {
+            let mut ticker = interval(period);
+            ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
+            ticker
         });
-        // Whoever stops the flow does not wait for the next tick.
-        if timeout(PAUSE, clock.tick()).await.is_err() {
+        // Return periodically, so that stopping the flow does not wait for the next tick.
+        if timeout(MAX_PULL_WAIT, ticker.tick()).await.is_err() {
             return Ok(Progress::More);
         }
-        self.state.set(TICKS, tick);
+        self.state.set(TICKS_KEY, tick);
         let at = SystemClock::default().now().to_string();
         out.emit(0, vec![Item::from(value!({"tick": tick, "at": at}))]).await?;
         Ok(Progress::More)
@@ -107,14 +108,14 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn ticks_come_in_time_until_there_are_enough() {
+    async fn timer_emits_count_ticks_at_the_interval() {
         let node = NodeTest::new::<Timer>(value!({"every": 0.02, "count": 5}), &Services::default()).unwrap();
-        let began = Instant::now();
+        let started = Instant::now();
         let streamed = node.stream(value!({}), vec![]).await.unwrap();
-        assert!(began.elapsed() >= Duration::from_millis(80), "four times 20 ms lie between five ticks");
+        assert!(started.elapsed() >= Duration::from_millis(80), "five ticks span four intervals of 20 ms");
         let ticks = streamed.items[0].iter().map(|item| item.get("tick").and_then(Value::as_u64));
         assert_eq!(ticks.collect::<Vec<_>>(), (1..=5).map(Some).collect::<Vec<_>>());
-        let wrong = NodeTest::new::<Timer>(value!({"every": 0}), &Services::default());
-        assert!(wrong.err().unwrap().message().contains("every"));
+        let invalid = NodeTest::new::<Timer>(value!({"every": 0}), &Services::default());
+        assert!(invalid.err().unwrap().message().contains("every"));
     }
 }

@@ -1,4 +1,4 @@
-//! Nodes that make and cut text.
+//! Nodes that render and split text.
 
 mod split;
 mod template;
@@ -8,10 +8,10 @@ use kailash_core::{Registry, Result};
 pub use template::Template;
 pub use text_splitter::TextSplitter;
 
-/// Adds the types of this family.
+/// Registers the node types of this family.
 ///
 /// # Errors
-/// A name that is taken.
+/// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<Template>()?;
     registry.register::<TextSplitter>()

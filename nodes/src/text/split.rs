@@ -1,40 +1,40 @@
-//! Cuts text into chunks of at most a number of characters, at the best place there is.
+//! Splits text into chunks of a maximum number of characters, at the best available separator.
 //!
 //! ```text
 //! text     |.......................................|
 //! chunk 0  |..............|
-//! chunk 1            |.............|      each chunk begins up to `overlap` before the end of the one before it
+//! chunk 1            |.............|      each chunk starts up to `overlap` before the end of the previous one
 //! chunk 2                       |..........|
 //! ```
-//! Separators are tried in order, as recursive character splitters do: a chunk ends behind the last paragraph break that
-//! fits, else behind the last line break, and so on; where none fits it ends after exactly `size` characters.
+//! Separators are tried in order, as in recursive character splitters. A chunk ends after the last paragraph break that
+//! fits, otherwise after the last line break, and so on. If no separator fits, it ends after exactly `size` characters.
 
 use std::ops::Range;
 
-/// How text is cut.
+/// The parameters of a split.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Cut<'s> {
-    /// The most characters of a chunk, at least 1.
+pub(super) struct SplitOptions<'s> {
+    /// The maximum number of characters in a chunk; at least 1.
     pub(super) size: usize,
-    /// The most characters a chunk repeats of the one before it, less than `size`.
+    /// The maximum number of characters that a chunk shares with the previous one; less than `size`.
     pub(super) overlap: usize,
-    /// Where to cut, the best first. The empty separator is between any two characters.
+    /// The separators, in order of preference. The empty separator matches between any two characters.
     pub(super) separators: &'s [&'s str],
 }
 
-/// A text whose characters (Unicode scalars) can be found by number.
-pub(super) struct Characters<'t> {
+/// A text that can be indexed by character (Unicode scalar value).
+pub(super) struct IndexedText<'t> {
     text: &'t str,
-    /// The byte at which each character begins, and the length of the text; empty where all characters are ASCII.
+    /// The byte offset of each character, followed by the length of the text. Empty if the text is ASCII.
     starts: Vec<usize>,
 }
 
-impl<'t> Characters<'t> {
+impl<'t> IndexedText<'t> {
     pub(super) fn new(text: &'t str) -> Self {
         let starts = if text.is_ascii() {
             Vec::new()
         } else {
-            text.char_indices().map(|(at, _)| at).chain([text.len()]).collect()
+            text.char_indices().map(|(offset, _)| offset).chain([text.len()]).collect()
         };
         Self { text, starts }
     }
@@ -55,52 +55,55 @@ impl<'t> Characters<'t> {
         &self.text[self.byte(characters.start)..self.byte(characters.end)]
     }
 
-    /// The end of the last `separator` that ends within `(from, to]`.
+    /// Returns the end of the last `separator` that ends within `(from, to]`.
     fn last_end(&self, separator: &str, from: usize, to: usize) -> Option<usize> {
         if separator.is_empty() {
             return Some(to);
         }
-        // A separator may begin before `from`, as long as it ends behind it.
+        // A separator may start before `from`, as long as it ends after it.
         let window = from.saturating_sub(separator.chars().count() - 1)..to;
-        let at = self.slice(&window).rfind(separator)?;
-        let end = self.character(self.byte(window.start) + at + separator.len());
+        let offset = self.slice(&window).rfind(separator)?;
+        let end = self.character(self.byte(window.start) + offset + separator.len());
         (end > from).then_some(end)
     }
 
-    /// The end of the first `separator` that ends within `[from, to)`.
+    /// Returns the end of the first `separator` that ends within `[from, to)`.
     fn first_end(&self, separator: &str, from: usize, to: usize) -> Option<usize> {
         if separator.is_empty() {
             return Some(from);
         }
         let window = from.saturating_sub(separator.chars().count())..to;
         let slice = self.slice(&window);
-        let ends = slice.match_indices(separator).map(|(at, _)| at + separator.len());
+        let ends = slice.match_indices(separator).map(|(offset, _)| offset + separator.len());
         ends.map(|end| self.character(self.byte(window.start) + end)).find(|end| (from..to).contains(end))
     }
 }
 
-/// The chunks of `text`, in characters. Laid side by side without what they repeat, they are the whole text.
-pub(super) fn chunks(text: &Characters<'_>, cut: Cut<'_>) -> impl Iterator<Item = Range<usize>> {
+/// Returns the chunks of `text` as character ranges. Concatenated without their overlaps, they form the whole text.
+pub(super) fn chunks(
+    text: &IndexedText<'_>,
+    options: SplitOptions<'_>,
+) -> impl Iterator<Item = Range<usize>> {
     let (mut start, mut covered) = (0, 0);
     std::iter::from_fn(move || {
         if covered >= text.len() {
             return None;
         }
-        let furthest = start + cut.size;
-        let (end, whole) = if furthest >= text.len() {
+        let furthest = start + options.size;
+        let (end, at_boundary) = if furthest >= text.len() {
             (text.len(), true)
         } else {
-            let mut ends = cut.separators.iter().filter_map(|separator| {
+            let mut ends = options.separators.iter().filter_map(|separator| {
                 text.last_end(separator, covered, furthest).map(|end| (end, !separator.is_empty()))
             });
             ends.next().unwrap_or((furthest, false))
         };
         let chunk = start..end;
         covered = end;
-        // What is repeated may not reach back to the beginning of the chunk: the next one must begin later.
-        let earliest = end.saturating_sub(cut.overlap).max(start + 1);
-        // Where the end is the end of a word or more, so is the start of what is repeated.
-        let separators = cut.separators.iter().filter(|separator| !(whole && separator.is_empty()));
+        // The overlap must not reach back to the start of the chunk, so that the next chunk starts later.
+        let earliest = end.saturating_sub(options.overlap).max(start + 1);
+        // If the chunk ends at a word boundary or a stronger one, the overlap also starts at one.
+        let separators = options.separators.iter().filter(|separator| !(at_boundary && separator.is_empty()));
         let mut starts = separators.filter_map(|separator| text.first_end(separator, earliest, end));
         start = starts.next().unwrap_or(end);
         Some(chunk)
@@ -115,48 +118,48 @@ mod tests {
 
     const SEPARATORS: [&str; 5] = ["\n\n", "\n", ". ", " ", ""];
 
-    fn cut(text: &str, size: usize, overlap: usize) -> Vec<&str> {
-        let text = Characters::new(text);
-        let chunks: Vec<_> = chunks(&text, Cut { size, overlap, separators: &SEPARATORS }).collect();
+    fn split(text: &str, size: usize, overlap: usize) -> Vec<&str> {
+        let text = IndexedText::new(text);
+        let chunks: Vec<_> = chunks(&text, SplitOptions { size, overlap, separators: &SEPARATORS }).collect();
         chunks.iter().map(|chunk| text.slice(chunk)).collect()
     }
 
     #[test]
-    fn a_short_text_is_one_chunk_and_an_empty_one_none() {
-        assert_eq!(cut("short", 10, 2), ["short"]);
-        assert!(cut("", 10, 2).is_empty());
+    fn short_text_is_one_chunk_and_empty_text_is_none() {
+        assert_eq!(split("short", 10, 2), ["short"]);
+        assert!(split("", 10, 2).is_empty());
     }
 
     #[test]
-    fn paragraphs_are_kept_whole_where_they_fit() {
-        assert_eq!(cut("one two\n\nthree four\n\nfive", 14, 0), ["one two\n\n", "three four\n\n", "five"]);
+    fn paragraphs_that_fit_are_not_split() {
+        assert_eq!(split("one two\n\nthree four\n\nfive", 14, 0), ["one two\n\n", "three four\n\n", "five"]);
     }
 
     #[test]
-    fn words_are_cut_only_where_nothing_else_fits() {
-        assert_eq!(cut("aa bb cc dddddddddd", 6, 0), ["aa bb ", "cc ", "dddddd", "dddd"]);
+    fn words_are_split_only_as_a_last_resort() {
+        assert_eq!(split("aa bb cc dddddddddd", 6, 0), ["aa bb ", "cc ", "dddddd", "dddd"]);
     }
 
     #[test]
-    fn a_chunk_repeats_whole_words_of_the_one_before_it() {
-        assert_eq!(cut("one two three four", 10, 5), ["one two ", "two three ", "four"]);
+    fn overlap_consists_of_whole_words() {
+        assert_eq!(split("one two three four", 10, 5), ["one two ", "two three ", "four"]);
     }
 
     #[test]
     fn characters_are_counted_not_bytes() {
-        assert_eq!(cut("äöüßäöüß", 3, 1), ["äöü", "üßä", "äöü", "üß"]);
+        assert_eq!(split("äöüßäöüß", 3, 1), ["äöü", "üßä", "äöü", "üß"]);
     }
 
     proptest! {
         #[test]
-        fn chunks_fit_and_side_by_side_are_the_text(
+        fn chunks_fit_the_size_and_cover_the_text(
             text in "([a-cä€😀]| |\\. |\n|\n\n){0,120}",
             size in 1_usize..30,
             overlap in 0_usize..30,
         ) {
             let overlap = overlap.min(size - 1);
-            let text = Characters::new(&text);
-            let chunks: Vec<_> = chunks(&text, Cut { size, overlap, separators: &SEPARATORS }).collect();
+            let text = IndexedText::new(&text);
+            let chunks: Vec<_> = chunks(&text, SplitOptions { size, overlap, separators: &SEPARATORS }).collect();
             let (mut covered, mut last_start) = (0, None);
             let mut restored = String::new();
             for chunk in &chunks {

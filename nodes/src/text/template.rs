@@ -1,4 +1,4 @@
-//! Fills a Jinja2 template with the node's inputs.
+//! `Template`: renders a Jinja2 template with the node's inputs.
 
 use std::sync::Arc;
 
@@ -11,12 +11,12 @@ use serde::Deserialize;
 
 use crate::logic::variables;
 
-/// Fills a Jinja2 template with the node's inputs.
+/// Renders a Jinja2 template with the node's inputs.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Template {
-    /// The template, in Jinja2 syntax: `{{ name }}`, `{% for row in rows %}`. Every input is a variable of its name; one
-    /// that is absent is an error. Nothing is escaped.
+    /// The template, in Jinja2 syntax: `{{ name }}`, `{% for row in rows %}`. Each input is a variable of the same
+    /// name. An undefined variable is an error. Nothing is escaped.
     template: String,
     #[serde(skip)]
     compiled: Option<Arc<expr::Template>>,
@@ -30,12 +30,12 @@ impl Template {
 
 impl NodeType for Template {
     fn spec() -> Spec {
-        Spec::new("Template", "text", "Fills a Jinja2 template with the values of its inputs.")
+        Spec::new("Template", "text", "Renders a Jinja2 template with the values of its inputs.")
             .inputs([
-                Input::optional("item", Kind::Any, "The value that the template sees as `item`.").streaming()
+                Input::optional("item", Kind::Any, "The value of the template variable `item`.").streaming()
             ])
             .open_inputs()
-            .outputs([Output::new("text", Kind::Text, "The filled template.").streaming()])
+            .outputs([Output::new("text", Kind::Text, "The rendered text.").streaming()])
     }
 
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
@@ -62,53 +62,53 @@ mod tests {
 
     use super::*;
 
-    async fn fill(template: &str, given: Value) -> Result<Value> {
+    async fn render(template: &str, inputs: Value) -> Result<Value> {
         let mut registry = Registry::new();
         registry.register::<Template>()?;
-        let names: Vec<String> = given.as_map().unwrap().keys().map(ToString::to_string).collect();
+        let names: Vec<String> = inputs.as_map().unwrap().keys().map(ToString::to_string).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let config = value!({"template": template});
         let node = NodeTest::from_registry(&registry, "Template", config, &Services::default(), &names)?;
-        Ok(node.run(given).await?.remove("text").unwrap())
+        Ok(node.run(inputs).await?.remove("text").unwrap())
     }
 
     #[tokio::test]
     async fn inputs_are_variables_and_nothing_is_escaped() {
         let template = "{{ user.name }}:{% for x in xs %} {{ x }}{% endfor %}";
-        let text = fill(template, value!({"user": {"name": "<a&b>"}, "xs": [1, 2.5]})).await;
+        let text = render(template, value!({"user": {"name": "<a&b>"}, "xs": [1, 2.5]})).await;
         assert_eq!(text.unwrap(), value!("<a&b>: 1 2.5"));
     }
 
     #[tokio::test]
-    async fn an_absent_name_is_an_error_with_its_line() {
-        let error = fill("a\n{{ nothing }}", value!({})).await.unwrap_err();
+    async fn undefined_variable_is_an_error_with_its_line() {
+        let error = render("a\n{{ nothing }}", value!({})).await.unwrap_err();
         assert_eq!((error.code(), error.place()), ("template.eval", Some("template line 2")));
         assert_eq!(error.message(), "there is no `nothing`");
-        let error = fill("{{ pirce * 2 }}", value!({"price": 1})).await.unwrap_err();
+        let error = render("{{ pirce * 2 }}", value!({"price": 1})).await.unwrap_err();
         assert_eq!(error.hint(), Some("did you mean `price`?"));
-        assert_eq!(fill("{{ nothing|default('-') }}", value!({})).await.unwrap(), value!("-"));
+        assert_eq!(render("{{ nothing|default('-') }}", value!({})).await.unwrap(), value!("-"));
     }
 
     #[tokio::test]
-    async fn numbers_in_text_count_as_numbers() {
+    async fn numeric_text_is_treated_as_a_number() {
         let rows = value!([{"n": "rope", "qty": "100"}, {"n": "saw", "qty": "9"}]);
         let template = "{% for r in rows|sort(attribute='qty') if r.qty < 50 or r.qty > 90 %}{{ r.n }} {{ r.qty * 2 }}\n{% endfor %}";
-        assert_eq!(fill(template, value!({"rows": rows})).await.unwrap(), value!("saw 18\nrope 200\n"));
+        assert_eq!(render(template, value!({"rows": rows})).await.unwrap(), value!("saw 18\nrope 200\n"));
         let message = "{\"text\": {{ msg|tojson }}}";
-        let text = fill(message, value!({"msg": "say \"hi\"\n"})).await.unwrap();
+        let text = render(message, value!({"msg": "say \"hi\"\n"})).await.unwrap();
         assert_eq!(Value::from_json(text.as_str().unwrap()).unwrap(), value!({"text": "say \"hi\"\n"}));
     }
 
     #[tokio::test]
-    async fn a_wrong_template_is_found_before_any_run() {
-        let error = fill("{% if %}", value!({})).await.unwrap_err();
+    async fn syntax_error_is_reported_at_build_time() {
+        let error = render("{% if %}", value!({})).await.unwrap_err();
         assert!(error.message().contains("template.syntax"), "{error}");
     }
 
     #[tokio::test]
-    async fn endless_work_runs_out_of_fuel() {
+    async fn long_loop_runs_out_of_fuel() {
         let template = "{% for a in range(9999) %}{% for b in range(9999) %}{% endfor %}{% endfor %}";
-        let error = fill(template, value!({})).await.unwrap_err();
+        let error = render(template, value!({})).await.unwrap_err();
         assert_eq!((error.kind(), error.code()), (ErrorKind::Limit, "template.fuel"));
     }
 }

@@ -1,4 +1,4 @@
-//! Splits a text into chunks that overlap, for models and indices with a limited window.
+//! `TextSplitter`: splits a text into overlapping chunks, for models and indexes with a limited window.
 
 use kailash_core::{
     Error, Kind, Map, Result, Value,
@@ -7,14 +7,14 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::split::{Characters, Cut, chunks};
+use super::split::{IndexedText, SplitOptions, chunks};
 
 const SEPARATORS: [&str; 5] = ["\n\n", "\n", ". ", " ", ""];
 
-/// The memory of a chunk without its text: a map of four entries.
-const CHUNK_BYTES: u64 = 336;
+/// The memory that a chunk uses without its text: a map of four entries.
+const CHUNK_OVERHEAD_BYTES: u64 = 336;
 
-/// Splits a text into chunks of at most a number of characters, at paragraphs, lines, sentences or words.
+/// Splits a text into chunks of a maximum number of characters, at paragraphs, lines, sentences or words.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TextSplitter {}
@@ -25,24 +25,24 @@ impl NodeType for TextSplitter {
         Spec::new("TextSplitter", "text", "Splits a text into chunks of limited length that may overlap.")
             .inputs([
                 Input::required("text", Kind::Text, "The text to split."),
-                Input::with_default("chunk_size", Kind::Int, 1000_i64, "the most characters of a chunk"),
+                Input::with_default("chunk_size", Kind::Int, 1000_i64, "Maximum number of characters per chunk."),
                 Input::with_default(
                     "chunk_overlap",
                     Kind::Int,
                     200_i64,
-                    "the most characters that a chunk repeats of the one before it; less than chunk_size",
+                    "Maximum number of characters shared with the previous chunk; less than chunk_size.",
                 ),
                 Input::with_default(
                     "separators",
                     Kind::List,
                     separators,
-                    "texts to cut behind, the best first; the empty text is between any two characters",
+                    "The texts to split after, in order of preference. The empty text matches between any two characters.",
                 ),
             ])
             .outputs([Output::new(
                 "chunks",
                 Kind::List,
-                "Maps of `index`, `text`, and `start` and `end` in characters of the text.",
+                "Maps of `index`, `text`, and the character offsets `start` and `end`.",
             )])
     }
 
@@ -67,16 +67,16 @@ fn split(mut inputs: Inputs, cx: &Context) -> Result<Outcome> {
         })
     });
     let separators = separators.collect::<Result<Vec<_>>>()?;
-    let text = Characters::new(&text);
-    let (mut cut, mut bytes) = (Vec::new(), 0_u64);
-    for span in chunks(&text, Cut { size, overlap, separators: &separators }) {
-        // With a large overlap, each character stands in many chunks.
-        bytes += CHUNK_BYTES + text.slice(&span).len() as u64;
+    let text = IndexedText::new(&text);
+    let (mut spans, mut bytes) = (Vec::new(), 0_u64);
+    for span in chunks(&text, SplitOptions { size, overlap, separators: &separators }) {
+        // With a large overlap, each character appears in many chunks.
+        bytes += CHUNK_OVERHEAD_BYTES + text.slice(&span).len() as u64;
         cx.check_value_bytes("the chunks", bytes)?;
         cx.check()?;
-        cut.push(span);
+        spans.push(span);
     }
-    let chunks: Value = cut
+    let chunks: Value = spans
         .iter()
         .enumerate()
         .map(|(index, span)| {
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn chunks_tell_where_they_are() {
+    async fn chunks_include_their_offsets() {
         let config = value!({"text": "ä b. c d", "chunk_size": 5, "chunk_overlap": 0});
         let outputs = run(config).await.unwrap();
         let expected = value!([
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_overlap_as_long_as_a_chunk_is_refused() {
+    async fn overlap_equal_to_chunk_size_is_rejected() {
         let error = run(value!({"text": "a", "chunk_size": 5, "chunk_overlap": 5})).await.unwrap_err();
         assert_eq!(error.code(), "text.chunk_size");
     }

@@ -1,13 +1,12 @@
-//! Reads the frames of a Motion JPEG AVI file one by one, and holds no more than one.
+//! Reads the frames of a Motion JPEG AVI file, with only one frame in memory at a time.
 //!
 //! ```text
-//! RIFF 'AVI ' ┬ LIST 'hdrl' ── avih (the time from frame to frame), ...
-//!             ├ LIST 'movi' ┬ 00dc  01wb  00dc ...        a frame, sound, a frame
+//! RIFF 'AVI ' ┬ LIST 'hdrl' ── avih (the frame interval), ...
+//!             ├ LIST 'movi' ┬ 00dc  01wb  00dc ...        a frame, audio, a frame
 //!             │             └ LIST 'rec ' ── 00dc  01wb ...
 //!             └ idx1
 //! ```
-//! Lists are entered wherever they stand, and how long they say they are does not matter: that is wrong where a recording
-//! broke off.
+//! The reader descends into every list and ignores its declared length, which is wrong in an interrupted recording.
 
 use std::{fs::File, io, os::unix::fs::FileExt, path::PathBuf, time::Duration};
 
@@ -16,165 +15,167 @@ use kailash_core::{Error, ErrorKind, Result, Retry};
 use super::picture::is_jpeg;
 use crate::data::fingerprint::Fingerprint;
 
-/// The most bytes that a frame may have: 64 MiB.
-const MAX_FRAME: u32 = 64 << 20;
+/// The maximum size of a frame: 64 MiB.
+const MAX_FRAME_BYTES: u32 = 64 << 20;
 /// `RIFF`, a length, `AVI `.
-const SIGNATURE: usize = 12;
+const SIGNATURE_BYTES: usize = 12;
 
-/// An open AVI file. All that reads it blocks.
-pub(super) struct Avi {
+/// An open AVI file. All reads block.
+pub(super) struct AviReader {
     file: File,
     path: PathBuf,
     length: u64,
-    /// Where the next chunk begins.
-    at: u64,
-    /// Where the first chunk after the header begins.
+    /// The offset of the next chunk.
+    offset: u64,
+    /// The offset of the first chunk after the header.
     start: u64,
     frame_time: Duration,
 }
 
-/// A chunk of which the id and the size are read.
-struct Chunk {
+/// The id and size of a chunk.
+struct ChunkHeader {
     id: [u8; 4],
     size: u32,
-    /// Where the next chunk begins: always after an even number of bytes.
+    /// The offset of the next chunk. Chunks are padded to an even length.
     next: u64,
 }
 
-impl Chunk {
-    /// Whether it is a picture of a stream: `00dc`, `01db`.
+impl ChunkHeader {
+    /// Returns whether the chunk is a video frame, such as `00dc` or `01db`.
     fn is_frame(&self) -> bool {
         self.id[..2].iter().all(u8::is_ascii_digit) && matches!(&self.id[2..], b"dc" | b"db")
     }
 }
 
-impl Avi {
-    /// Opens the file at `path` to go on at byte `at`, where it was before; 0 is the beginning.
+impl AviReader {
+    /// Opens the file at `path` and resumes at byte `offset`; 0 is the start.
     ///
     /// # Errors
-    /// Kind `Invalid`, code `video.format`, if it is no AVI file.
-    pub(super) fn open(path: PathBuf, at: u64) -> Result<Self> {
+    /// Kind `Invalid`, code `video.format`, if it is not an AVI file.
+    pub(super) fn open(path: PathBuf, offset: u64) -> Result<Self> {
         let failed = |error| Error::io(&path, error);
         let file = File::open(&path).map_err(failed)?;
         let length = file.metadata().map_err(failed)?.len();
-        let mut avi = Self { file, path, length, at: 0, start: 0, frame_time: Duration::ZERO };
-        let signature = if length < SIGNATURE as u64 { [0; SIGNATURE] } else { avi.read()? };
+        let mut avi = Self { file, path, length, offset: 0, start: 0, frame_time: Duration::ZERO };
+        let signature = if length < SIGNATURE_BYTES as u64 { [0; SIGNATURE_BYTES] } else { avi.read()? };
         if !(signature.starts_with(b"RIFF") && signature.ends_with(b"AVI ")) {
-            return Err(avi.wrong("not an AVI file"));
+            return Err(avi.format_error("not an AVI file"));
         }
-        while let Some(chunk) = avi.chunk()? {
+        while let Some(chunk) = avi.next_chunk()? {
             if chunk.id == *b"avih" {
                 let microseconds = u32::from_le_bytes(avi.read()?);
                 avi.frame_time = Duration::from_micros(microseconds.into());
                 avi.start = chunk.next;
-                avi.at = at.max(avi.start);
+                avi.offset = offset.max(avi.start);
                 return Ok(avi);
             }
-            avi.at = chunk.next;
+            avi.offset = chunk.next;
         }
-        Err(avi.wrong("an AVI file without a header"))
+        Err(avi.format_error("the AVI file has no header"))
     }
 
-    /// The time from one frame to the next; zero if the file does not say it.
+    /// Returns the frame interval, or zero if the file does not specify it.
     pub(super) fn frame_time(&self) -> Duration {
         self.frame_time
     }
 
-    /// The byte at which it goes on.
-    pub(super) fn at(&self) -> u64 {
-        self.at
+    /// Returns the byte offset at which reading continues.
+    pub(super) fn offset(&self) -> u64 {
+        self.offset
     }
 
-    /// What the file is recognised by, up to the next chunk.
+    /// Returns the fingerprint of the file up to the next chunk.
     pub(super) fn fingerprint(&self) -> Result<Fingerprint> {
-        Fingerprint::from_file(&self.file, self.at).map_err(|error| Error::io(&self.path, error))
+        Fingerprint::from_file(&self.file, self.offset).map_err(|error| Error::io(&self.path, error))
     }
 
-    /// Whether this is the file that `fingerprint` was computed from.
+    /// Returns whether `fingerprint` was computed from this file.
     pub(super) fn matches(&self, fingerprint: &Fingerprint) -> Result<bool> {
         fingerprint.matches(&self.file).map_err(|error| Error::io(&self.path, error))
     }
 
-    /// Goes back to the first frame.
+    /// Seeks back to the first frame.
     pub(super) fn rewind(&mut self) {
-        self.at = self.start;
+        self.offset = self.start;
     }
 
-    /// The next frame, a JPEG file; `None` after the last one. Of a file that is cut off the whole frames come first.
+    /// Returns the next frame as a JPEG file, or `None` after the last one. A truncated file yields its complete frames
+    /// before the error.
     ///
     /// # Errors
-    /// Kind `Invalid`: code `video.damaged` where the file is cut off, code `video.format` for a frame that is no JPEG. Kind
-    /// `Limit`, code `video.frame_size`, for one over 64 MiB.
-    pub(super) fn frame(&mut self) -> Result<Option<Vec<u8>>> {
-        while let Some(chunk) = self.chunk()? {
-            // One without content says that the picture stays as it is.
+    /// Kind `Invalid`: code `video.damaged` if the file is truncated, code `video.format` for a frame that is not JPEG.
+    /// Kind `Limit`, code `video.frame_size`, for a frame over 64 MiB.
+    pub(super) fn next_frame(&mut self) -> Result<Option<Vec<u8>>> {
+        while let Some(chunk) = self.next_chunk()? {
+            // An empty frame chunk means that the picture is unchanged.
             if !chunk.is_frame() || chunk.size == 0 {
-                self.at = chunk.next;
+                self.offset = chunk.next;
                 continue;
             }
-            if chunk.size > MAX_FRAME {
-                let message = format!("a frame takes more than {MAX_FRAME} bytes");
+            if chunk.size > MAX_FRAME_BYTES {
+                let message = format!("a frame is larger than {MAX_FRAME_BYTES} bytes");
                 let error = Error::new(ErrorKind::Limit, "video.frame_size", message);
-                return Err(error.with_retry(Retry::Never).at(self.place()));
+                return Err(error.with_retry(Retry::Never).at(self.location()));
             }
             let mut frame = vec![0; chunk.size as usize];
-            self.fill(&mut frame)?;
+            self.read_exact(&mut frame)?;
             if !is_jpeg(&frame) {
-                return Err(self.wrong("not Motion JPEG"));
+                return Err(self.format_error("not Motion JPEG"));
             }
-            self.at = chunk.next;
+            self.offset = chunk.next;
             return Ok(Some(frame));
         }
         Ok(None)
     }
 
-    /// The next chunk that is no list; its content comes next. `None` at the end of the file.
-    fn chunk(&mut self) -> Result<Option<Chunk>> {
-        while self.at < self.length {
+    /// Reads the header of the next chunk that is not a list, and stops at its content. Returns `None` at the end of
+    /// the file.
+    fn next_chunk(&mut self) -> Result<Option<ChunkHeader>> {
+        while self.offset < self.length {
             let id: [u8; 4] = self.read()?;
             let size = u32::from_le_bytes(self.read()?);
             if matches!(&id, b"RIFF" | b"LIST") {
-                // What it is a list of.
-                self.at += 4;
+                // Skip the list type.
+                self.offset += 4;
                 continue;
             }
-            let end = self.at + u64::from(size);
-            let is_named = id.iter().all(|byte| matches!(byte, b' '..=b'~'));
-            if end > self.length || !is_named {
-                return Err(self.damaged());
+            let end = self.offset + u64::from(size);
+            let has_valid_id = id.iter().all(|byte| matches!(byte, b' '..=b'~'));
+            if end > self.length || !has_valid_id {
+                return Err(self.damaged_error());
             }
-            return Ok(Some(Chunk { id, size, next: end + u64::from(size % 2) }));
+            return Ok(Some(ChunkHeader { id, size, next: end + u64::from(size % 2) }));
         }
         Ok(None)
     }
 
     fn read<const N: usize>(&mut self) -> Result<[u8; N]> {
         let mut bytes = [0; N];
-        self.fill(&mut bytes)?;
+        self.read_exact(&mut bytes)?;
         Ok(bytes)
     }
 
-    fn fill(&mut self, bytes: &mut [u8]) -> Result<()> {
-        self.file.read_exact_at(bytes, self.at).map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => self.damaged(),
+    fn read_exact(&mut self, bytes: &mut [u8]) -> Result<()> {
+        self.file.read_exact_at(bytes, self.offset).map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => self.damaged_error(),
             _ => Error::io(&self.path, error),
         })?;
-        self.at += bytes.len() as u64;
+        self.offset += bytes.len() as u64;
         Ok(())
     }
 
-    fn wrong(&self, what: &str) -> Error {
-        Error::invalid("video.format", what)
+    fn format_error(&self, message: &str) -> Error {
+        Error::invalid("video.format", message)
             .at(self.path.display().to_string())
-            .with_hint("make one of it: ffmpeg -i IN -c:v mjpeg -q:v 3 -an OUT.avi")
+            .with_hint("convert it with: ffmpeg -i IN -c:v mjpeg -q:v 3 -an OUT.avi")
     }
 
-    fn damaged(&self) -> Error {
-        Error::invalid("video.damaged", "the file is cut off or damaged here").at(self.place())
+    fn damaged_error(&self) -> Error {
+        Error::invalid("video.damaged", "the file is truncated or corrupt").at(self.location())
     }
 
-    fn place(&self) -> String {
-        format!("{} byte {}", self.path.display(), self.at)
+    fn location(&self) -> String {
+        format!("{} byte {}", self.path.display(), self.offset)
     }
 }
 
@@ -192,14 +193,14 @@ mod tests {
         chunk
     }
 
-    /// The frames of a file, and the error that it ends with.
+    /// Returns the frames of a file, and the error that ended reading, if any.
     fn frames(content: &[u8]) -> (Vec<Vec<u8>>, Option<Error>) {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(file.path(), content).unwrap();
         let mut frames = Vec::new();
         let mut read = || -> Result<()> {
-            let mut avi = Avi::open(file.path().into(), 0)?;
-            while let Some(frame) = avi.frame()? {
+            let mut avi = AviReader::open(file.path().into(), 0)?;
+            while let Some(frame) = avi.next_frame()? {
                 frames.push(frame);
             }
             Ok(())
@@ -222,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_cut_off_gives_its_whole_frames_and_then_an_error() {
+    fn truncated_file_yields_complete_frames_then_an_error() {
         let clip = fs::read(example("bunny_320x180_mjpeg.avi")).unwrap();
         let (all, error) = frames(&clip);
         assert_eq!((all.len(), error.is_none()), (63, true), "{error:?}");
@@ -232,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_motion_jpeg_is_refused_with_the_way_to_make_it() {
+    fn other_formats_are_rejected_with_a_conversion_hint() {
         let header = chunk(b"avih", &[0; 4]);
         let other = chunk(b"RIFF", &[&b"AVI "[..], &header, &chunk(b"00dc", b"\0\0\x01\xb6")].concat());
         for content in [&b""[..], b"\0\0\0\x20ftypisom", &other] {

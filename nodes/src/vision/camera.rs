@@ -1,8 +1,8 @@
-//! `MJPEGCamera`: the pictures of a camera, or of another gateway, as they come over HTTP.
+//! `MJPEGCamera`: receives frames over HTTP from a camera or another gateway.
 //!
 //! ```text
-//! camera ──pieces──> Parts ──JPEG files──> emit
-//!    └ hangs up, or sends no picture in time: an error that passes, so that a flow connects again
+//! camera ──chunks──> MultipartParser ──JPEG files──> emit
+//!    └ disconnects, or sends no frame in time: a retryable error, so that the flow reconnects
 //! ```
 
 use std::time::Duration;
@@ -20,17 +20,17 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio::time::{Instant, timeout};
 
-use super::{multipart::Parts, picture::is_jpeg};
+use super::{multipart::MultipartParser, picture::is_jpeg};
 use crate::{
     http::{HttpClient, error, parts::parse_url},
     seconds::{check_seconds, seconds},
 };
 
-/// Gives the pictures of a camera.
+/// Emits the frames of a camera.
 #[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct MjpegCamera {
-    /// The seconds without a picture after which the camera counts as gone.
+    /// Time without a frame after which the camera counts as unreachable, in seconds.
     #[serde(alias = "timeout")]
     timeout_s: f64,
 }
@@ -43,16 +43,16 @@ impl Default for MjpegCamera {
 
 impl NodeType for MjpegCamera {
     fn spec() -> Spec {
-        Spec::new("MJPEGCamera", "vision", "Gives the pictures of a camera that sends Motion JPEG over HTTP.")
+        Spec::new("MJPEGCamera", "vision", "Emits the frames of a camera that streams Motion JPEG over HTTP.")
             .inputs([Input::required(
                 "url",
                 Kind::Text,
-                "The address that answers with `multipart/x-mixed-replace`, http or https.",
+                "The http or https URL of the `multipart/x-mixed-replace` stream.",
             )])
             .outputs([Output::new(
                 "frames",
                 Kind::List,
-                "JPEG files as bytes; of each the number `frame` is known, from 0 on each connection.",
+                "JPEG files as bytes. The metadata `frame` numbers them from 0 on each connection.",
             )
             .streaming()])
             .effect(Effect::Idempotent)
@@ -68,54 +68,56 @@ impl NodeType for MjpegCamera {
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let client = HttpClient::from_services(cx.services);
-        let patience = seconds(self.timeout_s)?;
+        let idle_timeout = seconds(self.timeout_s)?;
         Ok(Body::source(move |mut inputs: Inputs, _: &Context| {
-            let camera = Camera { client: client.clone(), url: parse_url(&inputs.text(0)?)?, patience };
-            Ok(Box::new(Watching { camera, connection: None }) as Box<dyn Source>)
+            let camera =
+                CameraClient { client: client.clone(), url: parse_url(&inputs.text(0)?)?, idle_timeout };
+            Ok(Box::new(CameraSource { camera, connection: None }) as Box<dyn Source>)
         }))
     }
 }
 
-/// How long a pull waits for a piece at most.
-const PAUSE: Duration = Duration::from_millis(500);
+/// The maximum time that one pull waits for a chunk.
+const MAX_PULL_WAIT: Duration = Duration::from_millis(500);
 
-struct Camera {
+struct CameraClient {
     client: HttpClient,
     url: Url,
-    /// How long it may send no picture.
-    patience: Duration,
+    /// The maximum time without a frame.
+    idle_timeout: Duration,
 }
 
-struct Connection {
+struct CameraConnection {
     response: Response,
-    parts: Parts,
-    /// How many pictures came.
+    parts: MultipartParser,
+    /// The number of frames received.
     frames: u64,
-    /// When the last one came.
-    seen: Instant,
+    /// The time of the last frame.
+    last_frame_at: Instant,
 }
 
-struct Watching {
-    camera: Camera,
-    connection: Option<Connection>,
+struct CameraSource {
+    camera: CameraClient,
+    connection: Option<CameraConnection>,
 }
 
-impl Camera {
-    async fn connect(&self, cx: &Context) -> Result<Connection> {
+impl CameraClient {
+    async fn connect(&self, cx: &Context) -> Result<CameraConnection> {
         let request = self.client.get(cx).await?.request(reqwest::Method::GET, &self.url)?;
-        let answered = timeout(self.patience, request.send()).await;
-        let answered = answered.map_err(|_| error::timeout(&self.url, Some(self.patience), true))?;
-        let response = answered.map_err(|error| error::from_reqwest(error, &self.url, true))?;
+        let result = timeout(self.idle_timeout, request.send()).await;
+        let result = result.map_err(|_| error::timeout(&self.url, Some(self.idle_timeout), true))?;
+        let response = result.map_err(|error| error::from_reqwest(error, &self.url, true))?;
         if !response.status().is_success() {
             return Err(error::status(response.status(), response.headers(), &self.url, None, true, false));
         }
         let media = response.headers().get(CONTENT_TYPE).and_then(|media| media.to_str().ok());
-        let parts = media.and_then(Parts::of).ok_or_else(|| {
-            let message = format!("no series of pictures, but {}", media.unwrap_or("something unnamed"));
+        let parts = media.and_then(MultipartParser::from_content_type).ok_or_else(|| {
+            let message =
+                format!("expected a Motion JPEG stream, got {}", media.unwrap_or("no content type"));
             self.failure(ErrorKind::Invalid, "camera.media", &message)
-                .with_hint("is that the address of the camera's video, not of its page?")
+                .with_hint("use the URL of the camera's video stream, not of its web page")
         })?;
-        Ok(Connection { response, parts, frames: 0, seen: Instant::now() })
+        Ok(CameraConnection { response, parts, frames: 0, last_frame_at: Instant::now() })
     }
 
     fn failure(&self, kind: ErrorKind, code: &'static str, message: &str) -> Error {
@@ -123,13 +125,13 @@ impl Camera {
     }
 }
 
-impl Connection {
-    /// The pictures of which the last byte is in `piece`.
-    fn pictures(&mut self, piece: &[u8]) -> Result<Vec<Item>> {
-        self.parts.push(piece);
+impl CameraConnection {
+    /// Returns the frames that `chunk` completes.
+    fn pictures(&mut self, chunk: &[u8]) -> Result<Vec<Item>> {
+        self.parts.push(chunk);
         let mut pictures = Vec::new();
         while let Some(part) = self.parts.next_part()? {
-            // Some cameras send empty parts, or texts, between the pictures.
+            // Some cameras send empty parts or text between frames.
             if is_jpeg(&part) {
                 pictures.push(Item::from(part).with_meta("frame", self.frames));
                 self.frames += 1;
@@ -140,30 +142,34 @@ impl Connection {
 }
 
 #[async_trait]
-impl Source for Watching {
+impl Source for CameraSource {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
         let camera = &self.camera;
         let Some(connection) = &mut self.connection else {
             self.connection = Some(camera.connect(cx).await?);
             return Ok(Progress::More);
         };
-        let left = camera.patience.saturating_sub(connection.seen.elapsed());
-        let piece = match timeout(left.min(PAUSE), connection.response.chunk()).await {
-            Ok(piece) => piece.map_err(|error| error::from_reqwest(error, &camera.url, true))?,
-            Err(_) if left > PAUSE => return Ok(Progress::More),
+        let remaining = camera.idle_timeout.saturating_sub(connection.last_frame_at.elapsed());
+        let chunk = match timeout(remaining.min(MAX_PULL_WAIT), connection.response.chunk()).await {
+            Ok(chunk) => chunk.map_err(|error| error::from_reqwest(error, &camera.url, true))?,
+            Err(_) if remaining > MAX_PULL_WAIT => return Ok(Progress::More),
             Err(_) => {
-                let message = format!("no picture came for {:?}", camera.patience);
+                let message = format!("no frame received for {:?}", camera.idle_timeout);
                 return Err(camera.failure(ErrorKind::Timeout, "camera.silent", &message));
             }
         };
-        let Some(piece) = piece else {
-            return Err(camera.failure(ErrorKind::Unavailable, "camera.closed", "the camera hung up"));
+        let Some(chunk) = chunk else {
+            return Err(camera.failure(
+                ErrorKind::Unavailable,
+                "camera.closed",
+                "the camera closed the connection",
+            ));
         };
         let pictures =
-            connection.pictures(&piece).map_err(|error| error.at(error::redacted_url(&camera.url)))?;
+            connection.pictures(&chunk).map_err(|error| error.at(error::redacted_url(&camera.url)))?;
         if !pictures.is_empty() {
             out.emit(0, pictures).await?;
-            connection.seen = Instant::now();
+            connection.last_frame_at = Instant::now();
         }
         Ok(Progress::More)
     }
@@ -183,30 +189,31 @@ mod tests {
 
     use super::{super::testing::pull, *};
 
-    const ANSWER: &[u8] =
+    const RESPONSE: &[u8] =
         b"HTTP/1.1 200 OK\r\nContent-Type: multipart/x-mixed-replace; boundary=frame\r\n\r\n\
         --frame\r\nContent-Length: 4\r\n\r\n\xff\xd8\xff\xd9\r\n--frame\r\nContent-Length: 0\r\n\r\n\r\n\
         --frame\r\nContent-Length: 4\r\n\r\n\xff\xd8\xff\xda\r\n";
 
-    /// Watches a camera that sends two pictures, and then hangs up or only stays.
-    async fn watching(stays: bool) -> Watching {
+    /// Returns a source for a mock camera that sends two frames and then disconnects or stays idle.
+    async fn mock_camera(stays_open: bool) -> CameraSource {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = parse_url(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
         tokio::spawn(async move {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut request = [0; 4096];
             assert!(stream.read(&mut request).await.unwrap() > 0);
-            stream.write_all(ANSWER).await.unwrap();
-            while stays && stream.read(&mut request).await.is_ok_and(|count| count > 0) {}
+            stream.write_all(RESPONSE).await.unwrap();
+            while stays_open && stream.read(&mut request).await.is_ok_and(|count| count > 0) {}
         });
-        let camera = Camera { client: HttpClient::default(), url, patience: Duration::from_millis(600) };
-        Watching { camera, connection: None }
+        let camera =
+            CameraClient { client: HttpClient::default(), url, idle_timeout: Duration::from_millis(600) };
+        CameraSource { camera, connection: None }
     }
 
     #[tokio::test]
-    async fn pictures_come_until_the_camera_is_gone_and_then_an_error_that_passes() {
-        for (stays, code) in [(true, "camera.silent"), (false, "camera.closed")] {
-            let mut source = watching(stays).await;
+    async fn camera_emits_frames_then_a_retryable_error() {
+        for (stays_open, code) in [(true, "camera.silent"), (false, "camera.closed")] {
+            let mut source = mock_camera(stays_open).await;
             let pictures = pull(&mut source, 2).await.unwrap();
             let expected = [&b"\xff\xd8\xff\xd9"[..], b"\xff\xd8\xff\xda"];
             assert!(pictures.iter().filter_map(|item| item.value.as_bytes()).eq(expected));

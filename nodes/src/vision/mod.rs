@@ -1,4 +1,4 @@
-//! Nodes that see: the frames of videos and cameras, and the faces in them.
+//! Vision nodes: frames from video files and cameras, and face detection.
 
 mod avi;
 mod camera;
@@ -16,10 +16,10 @@ pub use detector::FaceDetector;
 use kailash_core::{Registry, Result};
 pub use reader::VideoReader;
 
-/// Adds the types of this family.
+/// Registers the node types of this family.
 ///
 /// # Errors
-/// A name that is taken.
+/// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<VideoReader>()?;
     registry.register::<MjpegCamera>()?;

@@ -1,4 +1,4 @@
-//! Puts the parts of a `multipart/x-mixed-replace` answer together from the pieces in which it arrives (RFC 2046, 5.1).
+//! Reassembles the parts of a `multipart/x-mixed-replace` response from the chunks in which it arrives (RFC 2046, 5.1).
 //!
 //! ```text
 //! --frame                      the delimiter
@@ -11,110 +11,110 @@
 use bytes::{Bytes, BytesMut};
 use kailash_core::{Error, ErrorKind, Result, Retry};
 
-/// The most bytes that a part may have: 16 MiB.
-const MAX_PART: usize = 16 << 20;
-/// The most bytes that may come before the content of a part: 8 KiB.
-const MAX_HEAD: usize = 8 << 10;
-/// What stands between the head of a part and its content.
-const HEAD_END: &[u8] = b"\r\n\r\n";
+/// The maximum size of a part: 16 MiB.
+const MAX_PART_BYTES: usize = 16 << 20;
+/// The maximum number of bytes before the content of a part: 8 KiB.
+const MAX_HEADER_BYTES: usize = 8 << 10;
+/// The separator between the header of a part and its content.
+const HEADER_END: &[u8] = b"\r\n\r\n";
 
-/// The parts of one answer.
-pub(super) struct Parts {
+/// An incremental parser for one response.
+pub(super) struct MultipartParser {
     delimiter: Vec<u8>,
-    /// What arrived and was not given yet.
+    /// Received bytes that have not been returned yet.
     buffer: BytesMut,
-    next: Next,
+    state: ParseState,
 }
 
-/// What the buffer begins with.
+/// The element that the parser expects at the start of the buffer.
 #[derive(Clone, Copy)]
-enum Next {
-    /// What comes before the content of a part.
-    Head,
-    /// Content of so many bytes.
+enum ParseState {
+    /// The delimiter and header of a part.
+    Header,
+    /// Content of a known length.
     Sized(usize),
-    /// Content up to a delimiter that does not begin in the first `searched` bytes.
+    /// Content up to a delimiter, which does not start in the first `searched` bytes.
     Delimited { searched: usize },
 }
 
-impl Parts {
-    /// The parts of an answer of the media type `media`, if it is one that has parts.
-    pub(super) fn of(media: &str) -> Option<Self> {
-        let (kind, parameters) = media.split_once(';')?;
+impl MultipartParser {
+    /// Creates a parser for `content_type`, or returns `None` if it is not `multipart/x-mixed-replace` with a boundary.
+    pub(super) fn from_content_type(content_type: &str) -> Option<Self> {
+        let (kind, parameters) = content_type.split_once(';')?;
         let boundary = parameters.split(';').find_map(|parameter| {
             let (name, value) = parameter.split_once('=')?;
             name.trim().eq_ignore_ascii_case("boundary").then(|| value.trim().trim_matches('"'))
         });
         let boundary = boundary.filter(|boundary| !boundary.is_empty())?;
-        // Some cameras count the dashes of the delimiter as part of the boundary.
+        // Some cameras include the dashes of the delimiter in the boundary.
         let dashes = if boundary.starts_with("--") { "" } else { "--" };
         let delimiter = format!("{dashes}{boundary}").into_bytes();
         kind.trim().eq_ignore_ascii_case("multipart/x-mixed-replace").then(|| Self {
             delimiter,
             buffer: BytesMut::new(),
-            next: Next::Head,
+            state: ParseState::Header,
         })
     }
 
-    /// Takes the next piece of the answer.
-    pub(super) fn push(&mut self, piece: &[u8]) {
-        self.buffer.extend_from_slice(piece);
+    /// Appends the next chunk of the response.
+    pub(super) fn push(&mut self, chunk: &[u8]) {
+        self.buffer.extend_from_slice(chunk);
     }
 
-    /// The content of the next part, if all of it arrived.
+    /// Returns the content of the next part, if it is complete.
     ///
     /// # Errors
     /// Kind `Limit`, code `multipart.size`.
     pub(super) fn next_part(&mut self) -> Result<Option<Bytes>> {
-        if let Next::Head = self.next {
-            self.read_head()?;
+        if let ParseState::Header = self.state {
+            self.read_header()?;
         }
-        let length = match self.next {
-            Next::Head => None,
-            Next::Sized(length) => (length <= self.buffer.len()).then_some(length),
-            Next::Delimited { searched } => self.delimited(searched),
+        let length = match self.state {
+            ParseState::Header => None,
+            ParseState::Sized(length) => (length <= self.buffer.len()).then_some(length),
+            ParseState::Delimited { searched } => self.delimited_length(searched),
         };
         if let Some(length) = length {
-            self.next = Next::Head;
+            self.state = ParseState::Header;
             return Ok(Some(self.buffer.split_to(length).freeze()));
         }
-        if self.buffer.len() > MAX_PART { Err(too_large("a part", MAX_PART)) } else { Ok(None) }
+        if self.buffer.len() > MAX_PART_BYTES { Err(too_large("a part", MAX_PART_BYTES)) } else { Ok(None) }
     }
 
-    /// Takes what comes before the content of a part out of the buffer, if all of it arrived.
-    fn read_head(&mut self) -> Result<()> {
-        let Some(end) = self.head_end() else {
-            let is_long = self.buffer.len() > MAX_HEAD;
-            return if is_long { Err(too_large("the head of a part", MAX_HEAD)) } else { Ok(()) };
+    /// Consumes the header of a part, if it is complete.
+    fn read_header(&mut self) -> Result<()> {
+        let Some(end) = self.header_end() else {
+            let is_long = self.buffer.len() > MAX_HEADER_BYTES;
+            return if is_long { Err(too_large("the header of a part", MAX_HEADER_BYTES)) } else { Ok(()) };
         };
-        self.next = match content_length(&self.buffer.split_to(end)) {
-            Some(length) if length > MAX_PART => return Err(too_large("a part", MAX_PART)),
-            Some(length) => Next::Sized(length),
-            None => Next::Delimited { searched: 0 },
+        self.state = match content_length(&self.buffer.split_to(end)) {
+            Some(length) if length > MAX_PART_BYTES => return Err(too_large("a part", MAX_PART_BYTES)),
+            Some(length) => ParseState::Sized(length),
+            None => ParseState::Delimited { searched: 0 },
         };
         Ok(())
     }
 
-    fn head_end(&self) -> Option<usize> {
-        let begin = find(&self.buffer, &self.delimiter)?;
-        Some(begin + find(&self.buffer[begin..], HEAD_END)? + HEAD_END.len())
+    fn header_end(&self) -> Option<usize> {
+        let start = find(&self.buffer, &self.delimiter)?;
+        Some(start + find(&self.buffer[start..], HEADER_END)? + HEADER_END.len())
     }
 
-    /// The length of the content that the next delimiter ends, if that arrived.
-    fn delimited(&mut self, searched: usize) -> Option<usize> {
-        let Some(at) = find(&self.buffer[searched..], &self.delimiter) else {
-            // The beginning of a delimiter may have arrived.
+    /// Returns the length of the content before the next delimiter, if that delimiter has arrived.
+    fn delimited_length(&mut self, searched: usize) -> Option<usize> {
+        let Some(offset) = find(&self.buffer[searched..], &self.delimiter) else {
+            // The buffer may end with the start of a delimiter.
             let searched = (self.buffer.len() + 1).saturating_sub(self.delimiter.len());
-            self.next = Next::Delimited { searched };
+            self.state = ParseState::Delimited { searched };
             return None;
         };
-        let content = &self.buffer[..searched + at];
+        let content = &self.buffer[..searched + offset];
         Some(content.strip_suffix(b"\r\n").unwrap_or(content).len())
     }
 }
 
-fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
-    bytes.windows(wanted.len()).position(|window| window == wanted)
+fn find(bytes: &[u8], needle: &[u8]) -> Option<usize> {
+    bytes.windows(needle.len()).position(|window| window == needle)
 }
 
 fn content_length(head: &[u8]) -> Option<usize> {
@@ -124,8 +124,8 @@ fn content_length(head: &[u8]) -> Option<usize> {
     })
 }
 
-fn too_large(what: &str, most: usize) -> Error {
-    let message = format!("{what} takes more than {most} bytes");
+fn too_large(subject: &str, max: usize) -> Error {
+    let message = format!("{subject} is larger than {max} bytes");
     Error::new(ErrorKind::Limit, "multipart.size", message).with_retry(Retry::Never)
 }
 
@@ -136,14 +136,14 @@ mod tests {
     use super::*;
 
     const MEDIA: &str = "Multipart/X-Mixed-Replace; charset=x; Boundary=\"frame\"";
-    const ANSWER: &[u8] = b"before\r\n--frame\r\nContent-Type: image/jpeg\r\ncontent-length: 9\r\n\r\n1\r\n\r\n--fr\r\n\
+    const BODY: &[u8] = b"before\r\n--frame\r\nContent-Type: image/jpeg\r\ncontent-length: 9\r\n\r\n1\r\n\r\n--fr\r\n\
         --frame\r\n\r\n2\r\n--fram\r\n\r\n--frame\r\nContent-Length: 0\r\n\r\n\r\n--frame\r\nContent-Length: 1\r\n\r\n4";
 
-    fn parts(pieces: impl IntoIterator<Item = &'static [u8]>) -> Vec<Bytes> {
-        let mut parts = Parts::of(MEDIA).unwrap();
+    fn parts(chunks: impl IntoIterator<Item = &'static [u8]>) -> Vec<Bytes> {
+        let mut parts = MultipartParser::from_content_type(MEDIA).unwrap();
         let mut all = Vec::new();
-        for piece in pieces {
-            parts.push(piece);
+        for chunk in chunks {
+            parts.push(chunk);
             while let Some(part) = parts.next_part().unwrap() {
                 all.push(part);
             }
@@ -153,34 +153,35 @@ mod tests {
 
     proptest! {
         #[test]
-        fn parts_are_the_same_wherever_the_answer_is_cut(cuts in prop::collection::btree_set(0..ANSWER.len(), 0..20)) {
-            let ends = cuts.iter().copied().chain([ANSWER.len()]);
-            let pieces = cuts.iter().copied().zip(ends.skip(1)).map(|(from, to)| &ANSWER[from..to]);
-            let first = &ANSWER[..cuts.first().copied().unwrap_or(ANSWER.len())];
+        fn parts_do_not_depend_on_chunk_boundaries(cuts in prop::collection::btree_set(0..BODY.len(), 0..20)) {
+            let ends = cuts.iter().copied().chain([BODY.len()]);
+            let chunks = cuts.iter().copied().zip(ends.skip(1)).map(|(from, to)| &BODY[from..to]);
+            let first = &BODY[..cuts.first().copied().unwrap_or(BODY.len())];
             let expected: [&[u8]; 4] = [b"1\r\n\r\n--fr", b"2\r\n--fram\r\n", b"", b"4"];
-            prop_assert_eq!(parts([first].into_iter().chain(pieces)), expected);
+            prop_assert_eq!(parts([first].into_iter().chain(chunks)), expected);
         }
     }
 
     #[test]
-    fn only_an_answer_with_a_boundary_has_parts() {
+    fn content_type_needs_a_multipart_boundary() {
         let empty = "multipart/x-mixed-replace; boundary=";
-        for media in ["image/jpeg", "multipart/x-mixed-replace", empty, "a; boundary=b"] {
-            assert!(Parts::of(media).is_none(), "{media}");
+        for content_type in ["image/jpeg", "multipart/x-mixed-replace", empty, "a; boundary=b"] {
+            assert!(MultipartParser::from_content_type(content_type).is_none(), "{content_type}");
         }
-        let careless = Parts::of("multipart/x-mixed-replace;boundary=--frame").unwrap();
-        assert_eq!(careless.delimiter, b"--frame");
+        let with_dashes =
+            MultipartParser::from_content_type("multipart/x-mixed-replace;boundary=--frame").unwrap();
+        assert_eq!(with_dashes.delimiter, b"--frame");
     }
 
     #[test]
-    fn what_has_no_end_is_refused() {
-        let mut parts = Parts::of(MEDIA).unwrap();
-        parts.push(&vec![b'x'; MAX_HEAD + 1]);
+    fn oversized_header_or_part_is_rejected() {
+        let mut parts = MultipartParser::from_content_type(MEDIA).unwrap();
+        parts.push(&vec![b'x'; MAX_HEADER_BYTES + 1]);
         assert_eq!(parts.next_part().unwrap_err().code(), "multipart.size");
         for head in ["--frame\r\nContent-Length: 99999999\r\n\r\n", "--frame\r\n\r\n"] {
-            let mut parts = Parts::of(MEDIA).unwrap();
+            let mut parts = MultipartParser::from_content_type(MEDIA).unwrap();
             parts.push(head.as_bytes());
-            parts.push(&vec![b'x'; MAX_PART + 1]);
+            parts.push(&vec![b'x'; MAX_PART_BYTES + 1]);
             assert_eq!(parts.next_part().unwrap_err().code(), "multipart.size");
         }
     }

@@ -1,10 +1,11 @@
-//! `VideoReader`: the frames of a video file, each when its time has come.
+//! `VideoReader`: emits the frames of a video file at its frame rate.
 //!
 //! ```text
 //! first frame ── + 1/fps ── + 2/fps ── + 3/fps ──>     wait for that time, read a frame, emit it
 //! ```
-//! The times are counted from the first frame, so that they do not drift. Whoever comes too late for some of them gets the next
-//! frame at once and the one after it at the next time: nothing is left out, and nothing comes in a burst.
+//! Frame times are scheduled from the first frame, so they do not drift. After missed times, a slow consumer gets the
+//! next frame at once and the following one at the next scheduled time. No frame is skipped, and frames do not arrive
+//! in bursts.
 
 use std::{
     path::{Path, PathBuf},
@@ -24,7 +25,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
-use super::avi::Avi;
+use super::avi::AviReader;
 use crate::data::fingerprint::Fingerprint;
 use crate::policy::FileAccess;
 use crate::seconds::seconds;
@@ -33,9 +34,9 @@ use crate::seconds::seconds;
 #[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct VideoReader {
-    /// How many frames there are in a second, at most 1000; 0 for as many as are taken. Without it, as many as the file says.
+    /// Frames per second, at most 1000; 0 for as fast as the consumer accepts them. Defaults to the rate of the file.
     fps: Option<f64>,
-    /// How often the file is played; 0 for without end.
+    /// The number of times to play the file; 0 loops forever.
     repeat: u64,
 }
 
@@ -47,23 +48,24 @@ impl Default for VideoReader {
 
 impl NodeType for VideoReader {
     fn spec() -> Spec {
-        Spec::new("VideoReader", "vision", "Reads the frames of a video file at the speed of the video.")
+        Spec::new("VideoReader", "vision", "Reads the frames of a video file at its frame rate.")
             .inputs([Input::required("file_path", Kind::Text, "The file to read: Motion JPEG in AVI.")])
             .outputs([
                 Output::new(
                     "frames",
                     Kind::List,
-                    "JPEG files as bytes; of each the number `frame` is known, from 0 on.",
+                    "JPEG files as bytes. The metadata `frame` numbers them from 0.",
                 )
                 .streaming(),
-                Output::new("frames_read", Kind::Int, "How many frames there were."),
+                Output::new("frames_read", Kind::Int, "The number of frames read."),
             ])
             .effect(Effect::Idempotent)
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         if let Some(fps) = self.fps.filter(|fps| !(0.0..=1000.0).contains(fps)) {
-            let issue = Issue::error("config.fps", format!("fps is {fps}, no number from 0 to 1000"));
+            let issue =
+                Issue::error("config.fps", format!("`fps` must be a number from 0 to 1000, not {fps}"));
             setup.issues.push(issue.at("config.fps"));
         }
         Ok(())
@@ -78,70 +80,71 @@ impl NodeType for VideoReader {
         };
         Ok(Body::source(move |mut inputs: Inputs, _: &Context| {
             let file = inputs.text(0)?;
-            Ok(Box::new(Film::new(dir.readable(&file)?, file, frame_time, repeat)) as Box<dyn Source>)
+            Ok(Box::new(VideoSource::new(dir.readable(&file)?, file, frame_time, repeat)) as Box<dyn Source>)
         }))
     }
 }
 
-/// How long a pull waits at most.
-const PAUSE: Duration = Duration::from_millis(500);
+/// The maximum time that one pull waits.
+const MAX_PULL_WAIT: Duration = Duration::from_millis(500);
 
-/// What is kept: the file, how many frames it gave, how often it was played to its end, and the byte at which it goes on.
-const FILE: &str = "file";
-const KEYS: [&str; 3] = ["frames", "plays", "byte"];
+/// The keys of the stage state: the file, the number of emitted frames, the number of completed plays, and the byte
+/// offset to resume at.
+const FILE_KEY: &str = "file";
+const POSITION_KEYS: [&str; 3] = ["frames", "plays", "byte"];
 
-struct Film {
+struct VideoSource {
     path: PathBuf,
-    /// The path as it was given.
+    /// The path as the input names it.
     file: Text,
-    /// The time from one frame to the next, where the file does not decide it.
+    /// The frame interval, if the config overrides the file's.
     frame_time: Option<Duration>,
     repeat: u64,
-    /// At work on another thread now and then.
-    avi: Option<Avi>,
-    /// Running since the first frame.
-    clock: Option<Interval>,
+    /// `None` until the file is opened, and while a blocking task uses it.
+    avi: Option<AviReader>,
+    /// Started by the first frame.
+    ticker: Option<Interval>,
     state: StageState,
 }
 
-impl Film {
+impl VideoSource {
     fn new(path: PathBuf, file: Text, frame_time: Option<Duration>, repeat: u64) -> Self {
-        Self { path, file, frame_time, repeat, avi: None, clock: None, state: StageState::default() }
+        Self { path, file, frame_time, repeat, avi: None, ticker: None, state: StageState::default() }
     }
 
-    fn kept(&self) -> [u64; 3] {
-        KEYS.map(|key| self.state.get(key).and_then(Value::as_u64).unwrap_or(0))
+    fn stored_position(&self) -> [u64; 3] {
+        POSITION_KEYS.map(|key| self.state.get(key).and_then(Value::as_u64).unwrap_or(0))
     }
 
-    /// Waits for the time of the next frame; false if that takes long.
+    /// Waits until the next frame is due. Returns false if that takes longer than one pull may wait.
     async fn is_due(&mut self, frame_time: Duration) -> bool {
         if frame_time.is_zero() {
             return true;
         }
-        let clock = self.clock.get_or_insert_with(|| {
-            let mut clock = interval(frame_time);
-            clock.set_missed_tick_behavior(MissedTickBehavior::Skip);
-            clock
+        let ticker = self.ticker.get_or_insert_with(|| {
+            let mut ticker = interval(frame_time);
+            ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
+            ticker
         });
-        timeout(PAUSE, clock.tick()).await.is_ok()
+        timeout(MAX_PULL_WAIT, ticker.tick()).await.is_ok()
     }
 }
 
-/// Opens the file at `byte`, or at its beginning if it is not the one that `fingerprint` was computed from.
-fn resume(path: &Path, byte: u64, fingerprint: Option<Fingerprint>) -> Result<Avi> {
-    let mut avi = Avi::open(path.to_owned(), byte)?;
+/// Opens the file at `byte`, or at its first frame if it does not match `fingerprint`.
+fn resume(path: &Path, byte: u64, fingerprint: Option<Fingerprint>) -> Result<AviReader> {
+    let mut avi = AviReader::open(path.to_owned(), byte)?;
     if let Some(fingerprint) = fingerprint
         && !avi.matches(&fingerprint)?
     {
-        tracing::warn!(path = %path.display(), "the video was replaced, and is read from its first frame");
+        tracing::warn!(path = %path.display(), "video file was replaced; restarting from its first frame");
         avi.rewind();
     }
     Ok(avi)
 }
 
-/// The next frame: the first one after the last one, until `avi` was played `repeat` times.
-fn play(avi: &mut Avi, plays: &mut u64, repeat: u64) -> Result<Option<Vec<u8>>> {
-    if let Some(frame) = avi.frame()? {
+/// Returns the next frame. Rewinds after the last one until `avi` has been played `repeat` times.
+fn read_frame(avi: &mut AviReader, plays: &mut u64, repeat: u64) -> Result<Option<Vec<u8>>> {
+    if let Some(frame) = avi.next_frame()? {
         return Ok(Some(frame));
     }
     *plays += 1;
@@ -149,18 +152,18 @@ fn play(avi: &mut Avi, plays: &mut u64, repeat: u64) -> Result<Option<Vec<u8>>> 
         return Ok(None);
     }
     avi.rewind();
-    avi.frame()
+    avi.next_frame()
 }
 
 #[async_trait]
-impl Source for Film {
+impl Source for VideoSource {
     async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
-        if self.state.get(FILE).and_then(Value::as_str) != Some(&*self.file) {
-            KEYS.into_iter().for_each(|key| drop(self.state.remove(key)));
+        if self.state.get(FILE_KEY).and_then(Value::as_str) != Some(&*self.file) {
+            POSITION_KEYS.into_iter().for_each(|key| drop(self.state.remove(key)));
             Fingerprint::clear(&mut self.state);
-            self.state.set(FILE, self.file.clone());
+            self.state.set(FILE_KEY, self.file.clone());
         }
-        let [number, mut plays, byte] = self.kept();
+        let [number, mut plays, byte] = self.stored_position();
         let mut avi = match self.avi.take() {
             Some(avi) => avi,
             None => {
@@ -173,14 +176,14 @@ impl Source for Film {
             return Ok(Progress::More);
         }
         let repeat = self.repeat;
-        let played = cx.blocking(move || {
-            let frame = play(&mut avi, &mut plays, repeat)?;
+        let result = cx.blocking(move || {
+            let frame = read_frame(&mut avi, &mut plays, repeat)?;
             Ok((avi.fingerprint()?, avi, plays, frame))
         });
-        let (fingerprint, avi, plays, frame) = played.await?;
+        let (fingerprint, avi, plays, frame) = result.await?;
         let Some(frame) = frame else { return Ok(Progress::End) };
-        let now = [number + 1, plays, avi.at()];
-        KEYS.into_iter().zip(now).for_each(|(key, value)| self.state.set(key, value));
+        let position = [number + 1, plays, avi.offset()];
+        POSITION_KEYS.into_iter().zip(position).for_each(|(key, value)| self.state.set(key, value));
         fingerprint.store(&mut self.state);
         self.avi = Some(avi);
         out.emit(0, vec![Item::from(Value::bytes(frame)).with_meta("frame", number)]).await?;
@@ -188,7 +191,7 @@ impl Source for Film {
     }
 
     async fn finish(&mut self, _: &Context) -> Result<Outputs> {
-        let [frames, ..] = self.kept();
+        let [frames, ..] = self.stored_position();
         let mut outputs = Outputs::none(2);
         outputs.set(1, frames);
         Ok(outputs)
@@ -210,45 +213,45 @@ mod tests {
         *,
     };
 
-    fn film(frame_time: Duration) -> Film {
+    fn source(frame_time: Duration) -> VideoSource {
         let clip = example("bunny_320x180_mjpeg.avi");
-        Film::new(clip.as_str().into(), clip.as_str().into(), Some(frame_time), 1)
+        VideoSource::new(clip.as_str().into(), clip.as_str().into(), Some(frame_time), 1)
     }
 
     #[tokio::test]
-    async fn the_frames_of_a_clip_arrive_whole_and_as_often_as_it_is_played() {
+    async fn frames_are_complete_and_repeat_as_configured() {
         let config = value!({"file_path": (example("bunny_320x180_mjpeg.avi")), "fps": 0, "repeat": 2});
         let node = NodeTest::new::<VideoReader>(config, &Services::default()).unwrap();
         let streamed = node.stream(value!({}), vec![]).await.unwrap();
         let (first, second) = streamed.items[0].split_at(63);
         assert_eq!((first, streamed.outputs.get("frames_read")), (second, Some(&value!(126))));
         let frames = first.iter().filter_map(Value::as_bytes);
-        let whole = frames.filter(|frame| frame.starts_with(b"\xff\xd8") && frame.ends_with(b"\xff\xd9"));
-        assert_eq!(whole.count(), 63);
+        let complete = frames.filter(|frame| frame.starts_with(b"\xff\xd8") && frame.ends_with(b"\xff\xd9"));
+        assert_eq!(complete.count(), 63);
     }
 
     #[tokio::test]
-    async fn frames_come_in_their_time() {
-        let began = Instant::now();
-        let frames = pull(&mut film(Duration::from_millis(20)), 5).await.unwrap();
+    async fn frames_are_paced_by_the_frame_interval() {
+        let started = Instant::now();
+        let frames = pull(&mut source(Duration::from_millis(20)), 5).await.unwrap();
         assert_eq!(frames.len(), 5);
-        assert!(began.elapsed() >= Duration::from_millis(80), "four times 20 ms lie between five frames");
+        assert!(started.elapsed() >= Duration::from_millis(80), "five frames span four intervals of 20 ms");
     }
 
     #[tokio::test]
-    async fn another_reader_goes_on_with_the_frame_after_the_last_one() {
-        let all = pull(&mut film(Duration::ZERO), 63).await.unwrap();
+    async fn reader_resumes_after_the_last_frame() {
+        let all = pull(&mut source(Duration::ZERO), 63).await.unwrap();
         let numbers = all.iter().map(|frame| frame.meta.as_ref()?.get("frame")?.as_u64());
         assert!(numbers.eq((0..63).map(Some)));
-        let (mut first, mut second) = (film(Duration::ZERO), film(Duration::ZERO));
+        let (mut first, mut second) = (source(Duration::ZERO), source(Duration::ZERO));
         assert_eq!(pull(&mut first, 40).await.unwrap(), all[..40]);
         second.state = first.state;
         assert_eq!(pull(&mut second, 63).await.unwrap(), all[40..]);
     }
 
     #[tokio::test]
-    async fn a_video_that_was_replaced_is_read_from_its_first_frame() {
-        let mut first = film(Duration::ZERO);
+    async fn replaced_video_restarts_from_its_first_frame() {
+        let mut first = source(Duration::ZERO);
         let frames = pull(&mut first, 40).await.unwrap();
         // The same frames at another rate.
         let (mut content, other) =
@@ -256,7 +259,8 @@ mod tests {
         let header = content.windows(4).position(|id| id == b"avih").unwrap();
         content[header + 8] ^= 1;
         std::fs::write(other.path(), content).unwrap();
-        let mut second = Film { path: other.path().into(), state: first.state, ..film(Duration::ZERO) };
+        let mut second =
+            VideoSource { path: other.path().into(), state: first.state, ..source(Duration::ZERO) };
         assert_eq!(pull(&mut second, 1).await.unwrap()[0].value, frames[0].value);
     }
 }

@@ -1,4 +1,4 @@
-//! What the tests of this family share: the files of the examples, and a source pulled by hand.
+//! Test helpers for vision nodes: example files, and pulling from a source directly.
 
 use async_trait::async_trait;
 use kailash_core::{
@@ -8,22 +8,22 @@ use kailash_core::{
 
 use crate::testing::context;
 
-/// The path of a file of `examples/data/vision`.
+/// Returns the path of a file in `examples/data/vision`.
 pub(super) fn example(name: &str) -> String {
     concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/data/vision/").to_owned() + name
 }
 
-/// Pulls `source` until it has given `count` items or ends.
+/// Pulls from `source` until it has emitted `count` items or ends.
 pub(super) async fn pull(source: &mut dyn Source, count: usize) -> Result<Vec<Item>> {
-    let (cx, mut kept) = (context(1), Kept(Vec::new()));
-    while kept.0.len() < count && source.pull(&cx, &mut kept).await? == Progress::More {}
-    Ok(kept.0)
+    let (cx, mut collector) = (context(1), ItemCollector(Vec::new()));
+    while collector.0.len() < count && source.pull(&cx, &mut collector).await? == Progress::More {}
+    Ok(collector.0)
 }
 
-struct Kept(Vec<Item>);
+struct ItemCollector(Vec<Item>);
 
 #[async_trait]
-impl Emit for Kept {
+impl Emit for ItemCollector {
     async fn emit(&mut self, _: usize, items: Vec<Item>) -> Result<()> {
         self.0.extend(items);
         Ok(())

@@ -1,4 +1,4 @@
-//! Waits for a time.
+//! `Delay`: suspends a branch of a run for a number of seconds.
 
 use std::time::Duration;
 
@@ -9,28 +9,28 @@ use kailash_core::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-/// The longest wait: a hundred years.
+/// The maximum wait: a hundred years.
 const MAX_SECONDS: f64 = 100.0 * 366.0 * 86_400.0;
 
-/// Waits for some seconds and then gives on what it was given. Under a host the run costs nothing meanwhile, and the wait
-/// goes on through restarts: it ends so many seconds after it began, wherever the time went.
+/// Waits for a number of seconds, then passes its input through. On a host, the waiting run uses no resources and
+/// survives restarts. The delay is measured from its start and includes any downtime.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Delay {}
 
 impl NodeType for Delay {
     fn spec() -> Spec {
-        Spec::new("Delay", "operations", "Waits for some seconds and gives on what it was given.")
+        Spec::new("Delay", "operations", "Waits for a number of seconds, then passes its input through.")
             .inputs([
-                Input::required("seconds", Kind::Number, "How long, in seconds."),
-                Input::optional("data", Kind::Any, "What is given on."),
+                Input::required("seconds", Kind::Number, "The delay, in seconds."),
+                Input::optional("data", Kind::Any, "The value to pass through."),
             ])
-            .outputs([Output::new("data", Kind::Any, "What was given; null if nothing was.")])
+            .outputs([Output::new("data", Kind::Any, "The input `data`, or null if it was omitted.")])
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         match setup.config.get("seconds").and_then(Value::as_f64) {
-            Some(given) => seconds(given).map(drop).map_err(|error| error.at("seconds")),
+            Some(value) => seconds(value).map(drop).map_err(|error| error.at("seconds")),
             None => Ok(()),
         }
     }
@@ -47,13 +47,15 @@ impl NodeType for Delay {
     }
 }
 
-/// A number of seconds that can be waited for.
-pub(super) fn seconds(given: f64) -> Result<Duration> {
-    if !(0.0..=MAX_SECONDS).contains(&given) {
-        let message = format!("{given} is no number of seconds that can be waited for");
-        return Err(Error::invalid("wait.seconds", message).with_hint("from 0 to a hundred years"));
+/// Validates a wait time in seconds and converts it to a duration.
+pub(super) fn seconds(value: f64) -> Result<Duration> {
+    if !(0.0..=MAX_SECONDS).contains(&value) {
+        let message = format!("cannot wait for {value} seconds");
+        return Err(
+            Error::invalid("wait.seconds", message).with_hint("use a duration from 0 to a hundred years")
+        );
     }
-    Ok(Duration::from_secs_f64(given))
+    Ok(Duration::from_secs_f64(value))
 }
 
 #[cfg(test)]
@@ -63,19 +65,21 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn it_waits_before_it_gives() {
+    async fn delay_suspends_then_passes_its_input_through() {
         let node = NodeTest::new::<Delay>(value!({"seconds": 60}), &Services::default()).unwrap();
-        let waits = node.outcome(value!({"data": 7}), None).await.unwrap();
-        let Outcome::Suspend(Wake::At(_)) = waits else { panic!("it waits for a time: {waits:?}") };
-        let given = node.outcome(value!({"data": 7}), Some(Woken::Time)).await.unwrap();
-        assert_eq!(given, Outputs::one(7).into());
+        let suspended = node.outcome(value!({"data": 7}), None).await.unwrap();
+        let Outcome::Suspend(Wake::At(_)) = suspended else {
+            panic!("expected a timed suspension: {suspended:?}")
+        };
+        let outcome = node.outcome(value!({"data": 7}), Some(Woken::Time)).await.unwrap();
+        assert_eq!(outcome, Outputs::one(7).into());
     }
 
     #[test]
-    fn what_is_no_time_is_refused() {
-        for wrong in [-1.0, 1e300, f64::INFINITY] {
-            let refused = NodeTest::new::<Delay>(value!({"seconds": wrong}), &Services::default());
-            assert!(refused.err().unwrap().to_string().contains("seconds"), "{wrong}");
+    fn delay_rejects_an_invalid_duration() {
+        for invalid in [-1.0, 1e300, f64::INFINITY] {
+            let result = NodeTest::new::<Delay>(value!({"seconds": invalid}), &Services::default());
+            assert!(result.err().unwrap().to_string().contains("seconds"), "{invalid}");
         }
         assert_eq!(seconds(f64::NAN).unwrap_err().code(), "wait.seconds");
     }

@@ -1,4 +1,4 @@
-//! Nodes that wait without costing anything: the run may be put aside meanwhile, and survives the process.
+//! Nodes that wait without using resources: the run can be suspended meanwhile and survives a restart.
 
 mod delay;
 mod signal_wait;
@@ -7,10 +7,10 @@ pub use delay::Delay;
 use kailash_core::{Registry, Result};
 pub use signal_wait::SignalWait;
 
-/// Adds the types of this family.
+/// Registers the node types of this family.
 ///
 /// # Errors
-/// A name that is taken.
+/// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<Delay>()?;
     registry.register::<SignalWait>()

@@ -1,4 +1,4 @@
-//! Waits for a signal.
+//! `SignalWait`: suspends a branch of a run until a signal arrives.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,48 +16,48 @@ const DATA: usize = 0;
 const RECEIVED: usize = 1;
 const TIMED_OUT: usize = 2;
 
-/// Waits until a signal by its name is sent to the run: `POST /runs/{run}/signal {"name", "value"}`, or
-/// `RunControl::signal`. A signal that comes before the node waits is kept for it. Under a host the run costs nothing
-/// meanwhile and survives restarts.
+/// Waits until the named signal is sent to the run, with `POST /runs/{run}/signal {"name", "value"}` or
+/// `RunControl::signal`. A signal that arrives before the node waits is stored for it. On a host, the waiting run uses
+/// no resources and survives restarts.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SignalWait {
     /// The signal's name, 1 to 255 bytes.
     signal_name: String,
-    /// How many seconds it is waited for; without it, as long as it takes.
+    /// The timeout, in seconds. If omitted, the node waits indefinitely.
     #[serde(default, alias = "timeout")]
     timeout_s: Option<f64>,
-    /// What happens when the time is over.
+    /// The behavior on timeout.
     #[serde(default)]
     on_timeout: OnTimeout,
 }
 
-/// What happens when the time is over.
+/// The behavior on timeout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum OnTimeout {
     /// The node fails with code `signal.timeout`.
     #[default]
     Fail,
-    /// The branch `timed_out` is taken, and no other.
+    /// Only the branch `timed_out` is taken.
     Branch,
-    /// The outputs say it, as in the Kailash SDK for Python: `timed_out` is true or false, and `signal_name` and
-    /// `input_data`, which is `data`, have a value in either case.
+    /// The outputs report the timeout, as in the Kailash SDK for Python. `timed_out` is true or false. `signal_name`
+    /// and `input_data` (the input `data`) have a value in either case.
     Outputs,
 }
 
 impl NodeType for SignalWait {
     fn spec() -> Spec {
         Spec::new("SignalWait", "operations", "Waits for a signal that is sent to the run.")
-            .inputs([Input::optional("data", Kind::Any, "Given on by `timed_out`; what it waits behind.")])
+            .inputs([Input::optional(
+                "data",
+                Kind::Any,
+                "Passed through by `timed_out`. Connect it to start the wait after another node.",
+            )])
             .outputs([
-                Output::new("signal_data", Kind::Any, "The value that the signal brought."),
-                Output::new("received", Kind::Bool, "True when the signal came."),
-                Output::new(
-                    "timed_out",
-                    Kind::Any,
-                    "A branch: `data`, or null, when the time was over before.",
-                ),
+                Output::new("signal_data", Kind::Any, "The value of the signal."),
+                Output::new("received", Kind::Bool, "True if the signal arrived."),
+                Output::new("timed_out", Kind::Any, "A branch taken on timeout, with `data` or null."),
             ])
     }
 
@@ -68,19 +68,15 @@ impl NodeType for SignalWait {
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         if self.on_timeout == OnTimeout::Outputs {
             setup.ports.outputs = Arc::new([
-                Output::new(
-                    "signal_data",
-                    Kind::Any,
-                    "The value that the signal brought, null if none came.",
-                ),
+                Output::new("signal_data", Kind::Any, "The value of the signal, or null if none arrived."),
                 Output::new("signal_name", Kind::Text, "The signal's name."),
                 Output::new("input_data", Kind::Any, "The input `data`."),
-                Output::new("timed_out", Kind::Bool, "Whether the time was over before the signal came."),
+                Output::new("timed_out", Kind::Bool, "Whether the wait timed out before the signal arrived."),
             ]);
         }
         if self.signal_name.is_empty() || self.signal_name.len() > 255 {
             return Err(
-                Error::invalid("signal.name", "a signal has a name of 1 to 255 bytes").at("signal_name")
+                Error::invalid("signal.name", "a signal name must have 1 to 255 bytes").at("signal_name")
             );
         }
         self.timeout_s.map(seconds).transpose().map(drop).map_err(|error| error.at("timeout_s"))
@@ -117,14 +113,14 @@ impl NodeType for SignalWait {
                 outputs.set(TIMED_OUT, inputs.take(0).unwrap_or_default());
                 Ok(outputs.into())
             }
-            Some(Woken::Time) => Err(too_late(&name, timeout.unwrap_or_default())),
+            Some(Woken::Time) => Err(timeout_error(&name, timeout.unwrap_or_default())),
         });
         Ok(body.suspending())
     }
 }
 
-fn too_late(name: &str, timeout: Duration) -> Error {
-    let message = format!("the signal `{name}` did not come within {} s", timeout.as_secs_f64());
+fn timeout_error(name: &str, timeout: Duration) -> Error {
+    let message = format!("signal `{name}` did not arrive within {} s", timeout.as_secs_f64());
     Error::new(ErrorKind::Timeout, "signal.timeout", message).with_retry(Retry::Never)
 }
 
@@ -139,46 +135,51 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_waits_for_its_signal_and_gives_what_that_brought() {
+    async fn signal_wait_suspends_then_returns_the_signal_value() {
         let config = value!({"signal_name": "approved"});
-        let waits = outcome(config.clone(), None).await.unwrap();
-        assert_eq!(waits, Outcome::Suspend(Wake::Signal("approved".into())));
-        let given = outcome(config, Some(Woken::Signal(7.into()))).await.unwrap();
-        let Outcome::Done(mut given) = given else { panic!("it is done: {given:?}") };
-        assert_eq!((given.take(0), given.take(1), given.take(2)), (Some(7.into()), Some(true.into()), None));
+        let suspended = outcome(config.clone(), None).await.unwrap();
+        assert_eq!(suspended, Outcome::Suspend(Wake::Signal("approved".into())));
+        let result = outcome(config, Some(Woken::Signal(7.into()))).await.unwrap();
+        let Outcome::Done(mut outputs) = result else { panic!("expected outputs: {result:?}") };
+        assert_eq!(
+            (outputs.take(0), outputs.take(1), outputs.take(2)),
+            (Some(7.into()), Some(true.into()), None)
+        );
     }
 
     #[tokio::test]
-    async fn when_the_time_is_over_it_fails_or_takes_a_branch() {
-        let late = |more: Value| {
+    async fn timeout_fails_or_takes_a_branch() {
+        let time_out = |overrides: Value| {
             let mut config = value!({"signal_name": "x", "timeout_s": 0.5}).into_map().unwrap();
-            config.extend(more.into_map().unwrap());
+            config.extend(overrides.into_map().unwrap());
             outcome(config.into(), Some(Woken::Time))
         };
-        let error = late(value!({})).await.unwrap_err();
+        let error = time_out(value!({})).await.unwrap_err();
         assert_eq!(
             (error.kind(), error.code(), error.retry()),
             (ErrorKind::Timeout, "signal.timeout", Retry::Never)
         );
-        let Outcome::Done(mut given) = late(value!({"on_timeout": "branch"})).await.unwrap() else {
+        let Outcome::Done(mut outputs) = time_out(value!({"on_timeout": "branch"})).await.unwrap() else {
             panic!()
         };
-        assert_eq!((given.take(0), given.take(1), given.take(2)), (None, None, Some(1.into())));
-        let Outcome::Done(given) = late(value!({"on_timeout": "outputs"})).await.unwrap() else { panic!() };
+        assert_eq!((outputs.take(0), outputs.take(1), outputs.take(2)), (None, None, Some(1.into())));
+        let Outcome::Done(outputs) = time_out(value!({"on_timeout": "outputs"})).await.unwrap() else {
+            panic!()
+        };
         let expected = [Value::Null, "x".into(), 1.into(), true.into()];
-        assert_eq!(given, expected.into_iter().map(Some).collect());
-        let waits = outcome(value!({"signal_name": "x", "timeout": 5}), None).await.unwrap();
-        assert!(matches!(waits, Outcome::Suspend(Wake::Either { .. })), "{waits:?}");
+        assert_eq!(outputs, expected.into_iter().map(Some).collect());
+        let suspended = outcome(value!({"signal_name": "x", "timeout": 5}), None).await.unwrap();
+        assert!(matches!(suspended, Outcome::Suspend(Wake::Either { .. })), "{suspended:?}");
     }
 
     #[tokio::test]
-    async fn names_and_times_that_cannot_be_are_refused() {
-        for (config, told) in [
+    async fn invalid_name_or_timeout_is_rejected() {
+        for (config, expected) in [
             (value!({"signal_name": ""}), "1 to 255 bytes"),
-            (value!({"signal_name": "x", "timeout_s": (-1)}), "no number of seconds"),
+            (value!({"signal_name": "x", "timeout_s": (-1)}), "cannot wait for -1 seconds"),
         ] {
             let error = outcome(config, None).await.unwrap_err();
-            assert!(error.to_string().contains(told), "{error}");
+            assert!(error.to_string().contains(expected), "{error}");
         }
     }
 }

@@ -1,9 +1,9 @@
-//! What edges measure, how they are, and what people should know of.
+//! The `EdgeMonitoring` node: metrics, health and alerts of edges.
 
-mod given;
 mod node;
+mod operation_inputs;
+mod operations;
 #[cfg(test)]
 mod tests;
-mod work;
 
 pub use node::EdgeMonitoring;

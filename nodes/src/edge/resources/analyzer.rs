@@ -1,4 +1,4 @@
-//! `ResourceAnalyzer`: what stands out in how resources are used.
+//! `ResourceAnalyzer`: finds patterns, bottlenecks and anomalies in resource usage.
 
 use kailash_core::{
     Kind, Map, Result, Value,
@@ -13,34 +13,34 @@ use kailash_edge::resources::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{given::Given, work};
+use super::{operation_inputs::OperationInputs, operations};
 use crate::{
     edge::{
+        outputs::{OperationOutputs, format_timestamp, readable},
         sdk_outputs,
-        told::{Told, readable, time},
     },
     sdk::OutputForm,
 };
 
 const OPERATIONS: &str = "record_metric analyze get_trends get_recommendations start_analyzer stop_analyzer";
 
-/// Records how much of its resources an edge uses, and finds patterns, shortages, anomalies and trends.
+/// Records the resource usage of edges, and finds patterns, bottlenecks, anomalies and trends.
 ///
-/// All nodes of a host share its analyzer: what one workflow records, the next one sees.
+/// All nodes of a host share its analyzer, so one workflow sees what another has recorded.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ResourceAnalyzer {
-    /// Which form the outputs have: `own`, or `sdk` as the Kailash SDK for Python gives them.
+    /// Output format: `own`, or `sdk` to match the Kailash SDK for Python.
     outputs: OutputForm,
 }
 
 impl NodeType for ResourceAnalyzer {
     fn spec() -> Spec {
-        let told = |name: &'static str, kind, doc: &'static str| Output::new(name, kind, doc);
-        let wants = |name, doc| Input::with_default(name, Kind::Bool, true, doc);
+        let output = |name: &'static str, kind, doc: &'static str| Output::new(name, kind, doc);
+        let flag = |name, doc| Input::with_default(name, Kind::Bool, true, doc);
         let number = |name, default: Value, doc| Input::with_default(name, Kind::Number, default, doc);
-        let whole = |name, default: i64, doc| Input::with_default(name, Kind::Int, default, doc);
-        Spec::new("ResourceAnalyzer", "edge", "Records how resources of edges are used and finds what stands out.")
+        let integer = |name, default: i64, doc| Input::with_default(name, Kind::Int, default, doc);
+        Spec::new("ResourceAnalyzer", "edge", "Records resource usage of edges and finds patterns, bottlenecks and anomalies.")
             .inputs([
                 Input::required(
                     "operation",
@@ -50,65 +50,65 @@ impl NodeType for ResourceAnalyzer {
                 Input::optional(
                     "edge_node",
                     Kind::Text,
-                    "The edge; `local` for record_metric if it is not named, all for the others.",
+                    "The edge. If omitted, record_metric uses `local`, and the others cover all edges.",
                 ),
                 Input::optional(
                     "resource_type",
                     Kind::Text,
-                    "The resource, such as cpu or memory; record_metric needs it, the others tell of all without it.",
+                    "The resource, such as cpu or memory. Required by record_metric; the others default to all resources.",
                 ),
-                Input::optional("used", Kind::Number, "How much is in use, in any unit; for record_metric."),
-                Input::optional("available", Kind::Number, "How much is free; what is not used if it is not given."),
-                Input::optional("total", Kind::Number, "How much there is; what is used and free if it is not given."),
+                Input::optional("used", Kind::Number, "The amount in use, in any unit; for record_metric."),
+                Input::optional("available", Kind::Number, "The free amount. Defaults to `total` minus `used`."),
+                Input::optional("total", Kind::Number, "The total amount. Defaults to `used` plus `available`."),
                 Input::with_default(
                     "metadata",
                     Kind::Map,
                     Map::new(),
-                    "Anything about the record. `requested` is the most that one task asked for at once: then free parts that are \
-                     too small for it are found.",
+                    "Arbitrary data about the record. `requested` is the largest amount that one task requested at once; it \
+                     enables detection of free fragments that are too small.",
                 ),
-                wants("include_patterns", "Whether analyze tells patterns."),
-                wants("include_bottlenecks", "Whether analyze tells what is short, alone, together or unevenly."),
-                wants("include_anomalies", "Whether analyze tells anomalies."),
-                whole("duration_minutes", 60, "How far back to look, in minutes, at most the history window."),
-                whole(
+                flag("include_patterns", "Whether analyze reports patterns."),
+                flag("include_bottlenecks", "Whether analyze reports bottlenecks, contention, fragmentation and imbalance."),
+                flag("include_anomalies", "Whether analyze reports anomalies."),
+                integer("duration_minutes", 60, "The analysis window, in minutes; at most the history window."),
+                integer(
                     "history_window",
                     3600,
-                    "How long the host keeps records, in seconds, as means of 240 parts; for start_analyzer, for all nodes.",
+                    "Retention of records, in seconds, stored as 240 bucket means; for start_analyzer. Applies to all nodes.",
                 ),
-                number("analysis_interval", 60.into(), "How often the host analyses by itself, in seconds; for start_analyzer."),
+                number("analysis_interval", 60.into(), "Interval between background analyses, in seconds; for start_analyzer."),
                 number(
                     "anomaly_threshold",
                     2.5.into(),
-                    "From how many deviations from the median a value is an anomaly. The deviation is a robust one.",
+                    "Distance from the median, in robust deviations, at which a value is an anomaly.",
                 ),
-                number("pattern_confidence_threshold", 0.7.into(), "How sure a pattern must be to be told, from 0 to 1."),
+                number("pattern_confidence_threshold", 0.7.into(), "Minimum confidence of a reported pattern, from 0 to 1."),
             ])
             .open_inputs()
             .outputs([
-                told("status", Kind::Text, "`success`, or `error` if the host cannot do it now."),
-                told("metric_recorded", Kind::Bool, "True; for record_metric."),
-                told(
+                output("status", Kind::Text, "`success`, or `error` if the operation is currently not possible."),
+                output("metric_recorded", Kind::Bool, "True; for record_metric."),
+                output(
                     "metric",
                     Kind::Map,
-                    "What was recorded: timestamp, edge_node, resource_type, used, available, total, utilization (percent), metadata.",
+                    "The record: timestamp, edge_node, resource_type, used, available, total, utilization (percent), metadata.",
                 ),
-                told("patterns", Kind::List, "Periodic, bursty, steady or growing use, each with confidence and reason."),
-                told("bottlenecks", Kind::List, "What is short, the worst first: utilization (of 1), severity and reason."),
-                told("contention", Kind::List, "What is short together on one edge, or on several edges at once."),
-                told("fragmentation", Kind::List, "What is free in parts that are too small for what was asked for."),
-                told("imbalance", Kind::List, "What is busy on one edge and idle on another."),
-                told("anomalies", Kind::List, "Values far from the usual, five of each resource at most."),
-                told("analysis_summary", Kind::Map, "How many resources there are and are short, and their mean utilization."),
-                told("trends", Kind::List, "Change of utilization in an hour, and when a resource is full if it goes on."),
-                told("trend_count", Kind::Int, "How many trends these are."),
-                told("recommendations", Kind::List, "What to do, the most urgent first: action, target, urgency, reason."),
-                told("recommendation_count", Kind::Int, "How many recommendations these are."),
-                told("analyzer_active", Kind::Bool, "Whether the host analyses by itself; for start_analyzer and stop_analyzer."),
-                told("latest", Kind::Map, "What the host found by itself last, as analyze tells it; for stop_analyzer."),
-                told("error", Kind::Text, "Why it could not be done."),
+                output("patterns", Kind::List, "Periodic, bursty, steady or growing usage, each with confidence and reason."),
+                output("bottlenecks", Kind::List, "Scarce resources, worst first: utilization (as a fraction), severity and reason."),
+                output("contention", Kind::List, "Resources that are scarce together on one edge, or on several edges at once."),
+                output("fragmentation", Kind::List, "Free capacity in fragments that are too small for the requested amount."),
+                output("imbalance", Kind::List, "Resources that are busy on one edge and idle on another."),
+                output("anomalies", Kind::List, "Outliers, at most five per resource."),
+                output("analysis_summary", Kind::Map, "The number of resources and of scarce ones, and their mean utilization."),
+                output("trends", Kind::List, "Change in utilization per hour, and the projected time until a resource is full."),
+                output("trend_count", Kind::Int, "The number of trends."),
+                output("recommendations", Kind::List, "Recommended actions, most urgent first: action, target, urgency, reason."),
+                output("recommendation_count", Kind::Int, "The number of recommendations."),
+                output("analyzer_active", Kind::Bool, "Whether background analysis is running; for start_analyzer and stop_analyzer."),
+                output("latest", Kind::Map, "The last background result, in the format of analyze; for stop_analyzer."),
+                output("error", Kind::Text, "The reason for a failure."),
             ])
-            // A record that is there twice after a crash changes a mean a little at most.
+            // A record that is stored twice after a crash shifts a mean only slightly.
             .effect(Effect::Idempotent)
             .requires::<Allocation>("allocation")
             .host_local()
@@ -119,60 +119,63 @@ impl NodeType for ResourceAnalyzer {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        work::check(setup, OPERATIONS)
+        operations::validate_config(setup, OPERATIONS)
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        work::body(Self::spec().ports, self.outputs, cx, OPERATIONS, run)
+        operations::body(Self::spec().ports, self.outputs, cx, OPERATIONS, run)
     }
 }
 
-fn run(allocation: &Allocation, given: &Given) -> Result<Told> {
-    match given.operation.as_str() {
-        "record_metric" => record(allocation, given),
-        "analyze" => analyze(allocation, given),
+fn run(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOutputs> {
+    match inputs.operation.as_str() {
+        "record_metric" => record(allocation, inputs),
+        "analyze" => analyze(allocation, inputs),
         "get_trends" => {
-            let (analyzer, now, minutes) = asked(allocation, given)?;
+            let (analyzer, now, minutes) = snapshot(allocation, inputs)?;
             let trends = analyzer.trends(now, minutes);
-            let told = match given.form {
+            let value = match inputs.form {
                 OutputForm::Own => readable(&trends)?,
                 OutputForm::Sdk => sdk_outputs::trends(&trends),
             };
-            Ok(vec![("trends", told), ("trend_count", trends.len().into())])
+            Ok(vec![("trends", value), ("trend_count", trends.len().into())])
         }
         "get_recommendations" => {
-            let (analyzer, now, minutes) = asked(allocation, given)?;
-            let advice = analyzer.recommendations(now, minutes);
-            Ok(vec![("recommendations", readable(&advice)?), ("recommendation_count", advice.len().into())])
+            let (analyzer, now, minutes) = snapshot(allocation, inputs)?;
+            let recommendations = analyzer.recommendations(now, minutes);
+            Ok(vec![
+                ("recommendations", readable(&recommendations)?),
+                ("recommendation_count", recommendations.len().into()),
+            ])
         }
         "start_analyzer" => {
-            let history_window = given.whole("history_window")?;
+            let history_window = inputs.required_integer("history_window")?;
             allocation.analyzer(|analyzer, _| {
                 analyzer.set_settings(AnalyzerSettings { history_window, ..analyzer.settings().clone() })
             })?;
-            work::start(allocation, given, Routine::Analysis, "analysis_interval", analyze)?;
+            operations::start(allocation, inputs, Routine::Analysis, "analysis_interval", analyze)?;
             Ok(vec![("analyzer_active", true.into())])
         }
-        _ => Ok(work::stop(allocation, Routine::Analysis, "analyzer_active")),
+        _ => Ok(operations::stop(allocation, Routine::Analysis, "analyzer_active")),
     }
 }
 
-fn record(allocation: &Allocation, given: &Given) -> Result<Told> {
-    let (key, used) = (given.key()?, given.needed("used")?);
-    let (available, total) = match (given.number("available")?, given.number("total")?) {
+fn record(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOutputs> {
+    let (key, used) = (inputs.key()?, inputs.required_number("used")?);
+    let (available, total) = match (inputs.number("available")?, inputs.number("total")?) {
         (Some(available), Some(total)) => (available, total),
         (Some(available), None) => (available, used + available),
         (None, Some(total)) => ((total - used).max(0.0), total),
-        (None, None) => return Err(given.lacks("total", "give how much there is, or how much is free")),
+        (None, None) => return Err(inputs.missing_input("total", "set `total` or `available`")),
     };
-    let metadata = given.get("metadata").cloned().unwrap_or_else(|| Map::new().into());
+    let metadata = inputs.get("metadata").cloned().unwrap_or_else(|| Map::new().into());
     let requested = metadata.get("requested").and_then(Value::as_f64).unwrap_or_default();
     let amounts = Amounts { used, available, total, requested };
     let (now, utilization) = allocation.analyzer(|analyzer, now| {
         analyzer.record_metric(&key, now, amounts).map(|utilization| (now, utilization))
     })?;
     let metric = value!({
-        "timestamp": (time(now)),
+        "timestamp": (format_timestamp(now)),
         "edge_node": (key.edge_node()),
         "resource_type": (key.resource_type()),
         "used": (used),
@@ -184,40 +187,40 @@ fn record(allocation: &Allocation, given: &Given) -> Result<Told> {
     Ok(vec![("metric_recorded", true.into()), ("metric", metric)])
 }
 
-/// A copy of the analyzer with the resources and thresholds of this question, the time, and how many minutes to look back.
-/// Others can record meanwhile.
-fn asked(allocation: &Allocation, given: &Given) -> Result<(Analyzer, i64, u32)> {
+/// Returns a copy of the analyzer with this request's resources and thresholds, the current time, and the window in
+/// minutes. Working on a copy lets other nodes record meanwhile.
+fn snapshot(allocation: &Allocation, inputs: &OperationInputs) -> Result<(Analyzer, i64, u32)> {
     let (mut analyzer, now) = allocation.analyzer(|analyzer, now| (analyzer.clone(), now));
-    analyzer.retain(|key| given.includes(key));
+    analyzer.retain(|key| inputs.includes(key));
     analyzer.set_settings(AnalyzerSettings {
-        anomaly_threshold: given.needed("anomaly_threshold")?,
-        pattern_confidence_threshold: given.needed("pattern_confidence_threshold")?,
+        anomaly_threshold: inputs.required_number("anomaly_threshold")?,
+        pattern_confidence_threshold: inputs.required_number("pattern_confidence_threshold")?,
         ..analyzer.settings().clone()
     })?;
-    Ok((analyzer, now, given.whole("duration_minutes")?))
+    Ok((analyzer, now, inputs.required_integer("duration_minutes")?))
 }
 
-fn analyze(allocation: &Allocation, given: &Given) -> Result<Told> {
-    let (analyzer, now, minutes) = asked(allocation, given)?;
-    let found = analyzer.analyze(now, minutes);
-    let summary = match given.form {
-        OutputForm::Own => readable(&found.analysis_summary)?,
-        OutputForm::Sdk => sdk_outputs::analysis_summary(&found),
+fn analyze(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOutputs> {
+    let (analyzer, now, minutes) = snapshot(allocation, inputs)?;
+    let analysis = analyzer.analyze(now, minutes);
+    let summary = match inputs.form {
+        OutputForm::Own => readable(&analysis.analysis_summary)?,
+        OutputForm::Sdk => sdk_outputs::analysis_summary(&analysis),
     };
-    let mut told = vec![("analysis_summary", summary)];
-    if given.wants("include_patterns") {
-        told.push(("patterns", readable(&found.patterns)?));
+    let mut outputs = vec![("analysis_summary", summary)];
+    if inputs.is_enabled("include_patterns") {
+        outputs.push(("patterns", readable(&analysis.patterns)?));
     }
-    if given.wants("include_bottlenecks") {
-        told.push(("bottlenecks", readable(&found.bottlenecks)?));
+    if inputs.is_enabled("include_bottlenecks") {
+        outputs.push(("bottlenecks", readable(&analysis.bottlenecks)?));
     }
-    if given.wants("include_bottlenecks") && given.form == OutputForm::Own {
-        told.push(("contention", readable(&found.contention)?));
-        told.push(("fragmentation", readable(&found.fragmentation)?));
-        told.push(("imbalance", readable(&found.imbalance)?));
+    if inputs.is_enabled("include_bottlenecks") && inputs.form == OutputForm::Own {
+        outputs.push(("contention", readable(&analysis.contention)?));
+        outputs.push(("fragmentation", readable(&analysis.fragmentation)?));
+        outputs.push(("imbalance", readable(&analysis.imbalance)?));
     }
-    if given.wants("include_anomalies") {
-        told.push(("anomalies", readable(&found.anomalies)?));
+    if inputs.is_enabled("include_anomalies") {
+        outputs.push(("anomalies", readable(&analysis.anomalies)?));
     }
-    Ok(told)
+    Ok(outputs)
 }

@@ -1,17 +1,17 @@
-//! What edges use, what they will need, and what it costs.
+//! Nodes that analyze resource usage, forecast demand and optimize costs.
 //!
 //! ```text
-//! inputs ──Given──> analyzer | scaler | optimizer ──Told──> outputs
-//!                       └── Allocation of the host ──┘
+//! inputs ──OperationInputs──> analyzer | scaler | optimizer ──OperationOutputs──> outputs
+//!                                 └── the host's Allocation ──┘
 //! ```
 
 mod analyzer;
-mod given;
+mod operation_inputs;
+mod operations;
 mod optimizer;
 mod scaler;
 #[cfg(test)]
 mod tests;
-mod work;
 
 pub use analyzer::ResourceAnalyzer;
 pub use optimizer::ResourceOptimizer;

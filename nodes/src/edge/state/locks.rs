@@ -1,4 +1,4 @@
-//! Locks: leases of the cluster, held by runs.
+//! The `lock` and `unlock` operations: cluster leases held by runs.
 
 use std::time::Duration;
 
@@ -9,49 +9,57 @@ use kailash_edge::coordination::{
 };
 
 use super::{
-    told::{done, failed},
-    work::{Work, other},
+    operations::{StateOperations, unexpected_response},
+    outputs::{failure, success},
 };
-use crate::edge::told::Told;
+use crate::edge::outputs::OperationOutputs;
 
-/// How long until a lock that is held is tried again.
-const AGAIN: Duration = Duration::from_millis(50);
+/// The delay between attempts to acquire a held lock.
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-impl Work<'_> {
-    /// Takes a lock, waiting for it.
-    pub(super) async fn lock(&self, state_id: &str, name: Text, timeout: u64, lease_ms: u64) -> Result<Told> {
+impl StateOperations<'_> {
+    /// Acquires a lock, waiting up to `timeout` milliseconds.
+    pub(super) async fn lock(
+        &self,
+        state_id: &str,
+        name: Text,
+        timeout: u64,
+        lease_ms: u64,
+    ) -> Result<OperationOutputs> {
         let (lease, holder) = (lock_lease(state_id, &name), self.holder());
         let clock = self.cx.clock();
-        let until = clock.monotonic().after(Duration::from_millis(timeout));
-        let asked = [("lock_name", Value::from(name)), ("timeout_ms", timeout.into())];
+        let deadline = clock.monotonic().after(Duration::from_millis(timeout));
+        let request = [("lock_name", Value::from(name)), ("timeout_ms", timeout.into())];
         loop {
             self.cx.check()?;
             let command = Command::Acquire { lease: lease.clone(), holder: holder.clone(), ttl: lease_ms };
             match self.coordinator.propose(command).await {
-                Ok(carried) => {
-                    let CommandResponse::Held(granted) = carried.answer else { return Err(other()) };
-                    let held = [("holder", granted.holder.into()), ("token", granted.token.0.into())];
-                    return Ok(done(asked.into_iter().chain(held)));
+                Ok(applied) => {
+                    let CommandResponse::Held(granted) = applied.answer else {
+                        return Err(unexpected_response());
+                    };
+                    let grant = [("holder", granted.holder.into()), ("token", granted.token.0.into())];
+                    return Ok(success(request.into_iter().chain(grant)));
                 }
                 Err(error) if error.code() == "lease.held" => {
-                    if clock.monotonic() >= until {
+                    if clock.monotonic() >= deadline {
                         let message = Value::from(error.message());
-                        return Ok(failed(asked.into_iter().chain([("message", message)])));
+                        return Ok(failure(request.into_iter().chain([("message", message)])));
                     }
-                    tokio::time::sleep(AGAIN).await;
+                    tokio::time::sleep(LOCK_RETRY_DELAY).await;
                 }
                 Err(error) => return Err(error),
             }
         }
     }
 
-    /// Gives a lock back, if this run holds it.
-    pub(super) async fn unlock(&self, state_id: &str, name: Text) -> Result<Told> {
+    /// Releases a lock if this run holds it.
+    pub(super) async fn unlock(&self, state_id: &str, name: Text) -> Result<OperationOutputs> {
         let lease = lock_lease(state_id, &name);
-        let held = self.coordinator.holder(&lease, Consistency::Linearizable).await?.value;
-        let token = held.filter(|held| held.holder == self.holder()).map(|held| held.token);
+        let current = self.coordinator.holder(&lease, Consistency::Linearizable).await?.value;
+        let token = current.filter(|current| current.holder == self.holder()).map(|current| current.token);
         let released = self.release(lease, token).await?;
-        Ok(done([("lock_name", name.into()), ("released", released.into())]))
+        Ok(success([("lock_name", name.into()), ("released", released.into())]))
     }
 
     async fn release(&self, lease: Text, token: Option<Token>) -> Result<bool> {
@@ -59,12 +67,12 @@ impl Work<'_> {
         let CommandResponse::Released { held } =
             self.coordinator.propose(Command::Release { lease, token }).await?.answer
         else {
-            return Err(other());
+            return Err(unexpected_response());
         };
         Ok(held)
     }
 
-    /// The run, which holds the locks that its nodes take.
+    /// Returns the id of the run, which holds the locks that its nodes acquire.
     fn holder(&self) -> Text {
         self.cx.unit().run.to_string().into()
     }

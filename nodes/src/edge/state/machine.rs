@@ -1,4 +1,4 @@
-//! `EdgeStateMachine`: state with one owner for each id, kept by the whole cluster.
+//! `EdgeStateMachine`: replicated state with one owning host per id.
 
 use kailash_core::{
     Kind, Result, Value,
@@ -8,19 +8,19 @@ use kailash_edge::coordination::Coordination;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{super::update::Update, work::Work};
+use super::{super::update::UpdateFunction, operations::StateOperations};
 use crate::{code::python::PythonPool, edge::unread_failure, operation};
 
-/// Keeps state in the cluster of the host: values by key under an id, with versions, locks and a lifecycle.
+/// Stores state in the host's cluster: versioned key-value entries, locks and a lifecycle under one id.
 ///
-/// One host owns an id and carries out its operations; another host passes them on, and the result says who served them. The
-/// state is on the disks of a majority of the cluster's members before an operation succeeds.
+/// One host owns an id and executes its operations. Other hosts forward operations to the owner, and the result names
+/// the host that served them. An operation succeeds only after a majority of the members has the state on disk.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct EdgeStateMachine {
-    /// Taken for compatibility: state is always kept on disks.
+    /// Accepted for compatibility and ignored: state is always persisted.
     enable_persistence: bool,
-    /// Taken for compatibility: state is always kept by a majority of the members.
+    /// Accepted for compatibility and ignored: state is always replicated to a majority of the members.
     enable_replication: bool,
 }
 
@@ -32,8 +32,8 @@ impl Default for EdgeStateMachine {
 
 impl NodeType for EdgeStateMachine {
     fn spec() -> Spec {
-        let told = |name: &'static str, kind, doc: &'static str| Output::new(name, kind, doc);
-        Spec::new("EdgeStateMachine", "edge", "Keeps values, locks and a lifecycle under an id, in the whole cluster.")
+        let output = |name: &'static str, kind, doc: &'static str| Output::new(name, kind, doc);
+        Spec::new("EdgeStateMachine", "edge", "Stores values, locks and a lifecycle under an id, replicated across the cluster.")
             .inputs([
                 Input::required("state_id", Kind::Text, "The id of the state."),
                 Input::with_default(
@@ -42,48 +42,48 @@ impl NodeType for EdgeStateMachine {
                     "get",
                     "One of get, set, update, delete, increment, append, lock, unlock and transition.",
                 ),
-                Input::optional("key", Kind::Text, "The value's key; get without one gives the whole state."),
+                Input::optional("key", Kind::Text, "The key of the value. Without a key, get returns the whole state."),
                 Input::optional("value", Kind::Any, "The value; for set and append."),
                 Input::optional(
                     "update_fn",
                     Kind::Text,
-                    "What becomes of the value, for update: an expression of `value`, or Python (`lambda x: ...` or a `def` with \
+                    "The function that update applies: an expression of `value`, or Python (`lambda x: ...` or a `def` with \
                      one parameter), which runs confined.",
                 ),
-                Input::with_default("increment", Kind::Any, 1, "The number that is added; for increment."),
-                Input::optional("lock_name", Kind::Text, "The lock; for lock and unlock."),
-                Input::with_default("timeout_ms", Kind::Int, 30_000, "How long lock waits for it, in milliseconds."),
+                Input::with_default("increment", Kind::Any, 1, "The number to add; for increment."),
+                Input::optional("lock_name", Kind::Text, "The name of the lock; for lock and unlock."),
+                Input::with_default("timeout_ms", Kind::Int, 30_000, "Maximum time that lock waits, in milliseconds."),
                 Input::with_default(
                     "lease_duration_ms",
                     Kind::Int,
                     30_000,
-                    "How long a lock lasts that is not unlocked, in milliseconds.",
+                    "Time after which a lock expires unless it is released, in milliseconds.",
                 ),
-                Input::optional("signal", Kind::Text, "What the lifecycle is told, for transition: warm, ready, drain, drained or fail."),
+                Input::optional("signal", Kind::Text, "The lifecycle signal, for transition: warm, ready, drain, drained or fail."),
             ])
             .open_inputs()
             .outputs([
-                told("success", Kind::Bool, "Whether it was done."),
-                told("key", Kind::Text, "The key."),
-                told("value", Kind::Any, "The value, null if there is none; for get and set."),
-                told("exists", Kind::Bool, "Whether the key has a value; for get."),
-                told("metadata", Kind::Map, "Version of the entry and log indices of its first and last change; for get."),
-                told("state", Kind::Any, "All values by key, for get without a key; where the lifecycle stands, for transition."),
-                told("old_value", Kind::Any, "The value before; for set, update and increment."),
-                told("new_value", Kind::Any, "The value now; for set, update and increment."),
-                told("version", Kind::Int, "How often the value was changed; for what changes it."),
-                told("deleted", Kind::Bool, "Whether there was a value; for delete."),
-                told("list_size", Kind::Int, "How long the list is now; for append."),
-                told("appended_value", Kind::Any, "What was added; for append."),
-                told("lock_name", Kind::Text, "The lock; for lock and unlock."),
-                told("timeout_ms", Kind::Int, "How long it was waited for at most; for lock."),
-                told("holder", Kind::Text, "The run that holds the lock; for lock."),
-                told("token", Kind::Int, "The fencing token of the lock, larger than all before it; for lock."),
-                told("released", Kind::Bool, "Whether the run held the lock; for unlock."),
-                told("served_by", Kind::Text, "The host that owns the state and has carried it out."),
-                told("redirect", Kind::Bool, "True if the owner cannot be reached."),
-                told("primary_edge", Kind::Text, "The host that owns the state, where it cannot be reached."),
-                told("message", Kind::Text, "Why it was not done."),
+                output("success", Kind::Bool, "Whether the operation succeeded."),
+                output("key", Kind::Text, "The key."),
+                output("value", Kind::Any, "The value, null if there is none; for get and set."),
+                output("exists", Kind::Bool, "Whether the key has a value; for get."),
+                output("metadata", Kind::Map, "Version of the entry and log indices of its first and last change; for get."),
+                output("state", Kind::Any, "All values by key, for get without a key; the lifecycle state, for transition."),
+                output("old_value", Kind::Any, "The previous value; for set, update and increment."),
+                output("new_value", Kind::Any, "The new value; for set, update and increment."),
+                output("version", Kind::Int, "The number of changes to the value; for operations that change it."),
+                output("deleted", Kind::Bool, "Whether the key had a value; for delete."),
+                output("list_size", Kind::Int, "The new length of the list; for append."),
+                output("appended_value", Kind::Any, "The appended value; for append."),
+                output("lock_name", Kind::Text, "The name of the lock; for lock and unlock."),
+                output("timeout_ms", Kind::Int, "The maximum wait, in milliseconds; for lock."),
+                output("holder", Kind::Text, "The run that holds the lock; for lock."),
+                output("token", Kind::Int, "The fencing token of the lock, larger than all earlier ones; for lock."),
+                output("released", Kind::Bool, "Whether the run held the lock; for unlock."),
+                output("served_by", Kind::Text, "The host that owns the state and executed the operation."),
+                output("redirect", Kind::Bool, "True if the owner cannot be reached."),
+                output("primary_edge", Kind::Text, "The host that owns the state, if it cannot be reached."),
+                output("message", Kind::Text, "The reason for a failure."),
             ])
             .effect(Effect::Effectful)
             .requires::<Coordination>("coordination")
@@ -92,12 +92,12 @@ impl NodeType for EdgeStateMachine {
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
         let text = |name: &str| setup.config.get(name).and_then(Value::as_str);
-        operation::check_configured(setup, check_operation)?;
-        // What only looks or overwrites may be done again.
+        operation::validate_configured(setup, validate_operation)?;
+        // Operations that only read or overwrite are safe to repeat.
         if matches!(text("operation"), Some("get" | "set" | "delete")) {
             setup.effect = Effect::Idempotent;
         }
-        text("update_fn").map_or(Ok(()), |source| Update::read(source).map(drop))
+        text("update_fn").map_or(Ok(()), |source| UpdateFunction::parse(source).map(drop))
     }
 
     fn code_inputs() -> &'static [&'static str] {
@@ -112,17 +112,17 @@ impl NodeType for EdgeStateMachine {
             let (coordination, pool, ports) = (coordination.clone(), pool.clone(), ports.clone());
             async move {
                 let coordinator = &coordination.coordinator().await?.on_behalf_of(&cx);
-                let work = Work { coordinator, pool: pool.as_ref(), cx: &cx };
-                unread_failure::outcome(&ports, work.run(&ports, inputs).await?, &cx)
+                let operations = StateOperations { coordinator, pool: pool.as_ref(), cx: &cx };
+                unread_failure::outcome(&ports, operations.run(&ports, inputs).await?, &cx)
             }
         }))
     }
 }
 
-/// The names of the operations.
+/// The supported operations, separated by spaces.
 const OPERATIONS: &str = "get set update delete increment append lock unlock transition";
 
-/// Refuses what is no operation.
-pub(super) fn check_operation(name: &str) -> Result<()> {
-    operation::check("state.operation", name, OPERATIONS)
+/// Rejects an unknown operation.
+pub(super) fn validate_operation(name: &str) -> Result<()> {
+    operation::validate("state.operation", name, OPERATIONS)
 }

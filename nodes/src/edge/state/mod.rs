@@ -1,11 +1,11 @@
-//! State that the whole cluster keeps.
+//! The `EdgeStateMachine` node: state that is replicated across the cluster.
 
 mod lifecycle;
 mod locks;
 mod machine;
+mod operations;
+mod outputs;
 #[cfg(test)]
 mod tests;
-mod told;
-mod work;
 
 pub use machine::EdgeStateMachine;

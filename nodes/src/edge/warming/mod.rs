@@ -1,9 +1,9 @@
-//! What will be used soon, made ready before it is.
+//! The `EdgeWarming` node: predicts upcoming uses and warms their targets in advance.
 
-mod given;
 mod node;
+mod operation_inputs;
+mod operations;
 #[cfg(test)]
 mod tests;
-mod work;
 
 pub use node::EdgeWarming;

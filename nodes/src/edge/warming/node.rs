@@ -1,4 +1,4 @@
-//! `EdgeWarming`: predicts what is used soon, and has the host make it ready.
+//! `EdgeWarming`: spec and config of the node that predicts uses and triggers warming.
 
 use kailash_core::{
     Kind, Map, Result,
@@ -10,27 +10,27 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{
-    given::{Given, check_operation},
-    work,
+    operation_inputs::{OperationInputs, validate_operation},
+    operations,
 };
 use crate::{edge::unread_failure, operation, sdk::OutputForm};
 
-/// Records uses of edges, predicts the next ones, and has the host make ready what will be used.
+/// Records uses of edges, predicts upcoming uses, and makes the host warm their targets.
 ///
-/// All nodes of a host share what it knows: what one workflow records, the next one predicts from. Runs of registered workflows are
-/// recorded by the host itself, under the name of the workflow.
+/// All nodes of a host share its usage history, so one workflow predicts from what another has recorded. The host
+/// itself records runs of registered workflows, under the workflow's name.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct EdgeWarming {
-    /// Which form the outputs have: `own`, or `sdk` as the Kailash SDK for Python gives them.
+    /// Output format: `own`, or `sdk` to match the Kailash SDK for Python.
     outputs: OutputForm,
 }
 
 impl NodeType for EdgeWarming {
     fn spec() -> Spec {
-        let told = |name: &'static str, kind, doc: &'static str| Output::new(name, kind, doc);
+        let output = |name: &'static str, kind, doc: &'static str| Output::new(name, kind, doc);
         let number = |name, default: f64, doc| Input::with_default(name, Kind::Number, default, doc);
-        Spec::new("EdgeWarming", "edge", "Predicts which edges are used soon, and makes them ready.")
+        Spec::new("EdgeWarming", "edge", "Predicts which edges will be used soon, and warms them.")
             .inputs([
                 Input::required(
                     "operation",
@@ -40,83 +40,83 @@ impl NodeType for EdgeWarming {
                 Input::optional(
                     "edge_node",
                     Kind::Text,
-                    "The edge: for what is to be warmed, the name of a workflow of the host. For record_usage and evaluate.",
+                    "The edge; to be warmed, it must be the name of a workflow on the host. For record_usage and evaluate.",
                 ),
-                Input::optional("user_id", Kind::Text, "Who uses it; for record_usage, and for predict to ask for one user."),
+                Input::optional("user_id", Kind::Text, "The user; for record_usage, and as a filter for predict."),
                 Input::optional(
                     "location",
                     Kind::List,
-                    "Where it is used from: latitude and longitude in degrees; for record_usage, and for predict to ask for near by.",
+                    "The origin of the use: latitude and longitude in degrees; for record_usage, and for predict to find nearby uses.",
                 ),
-                Input::with_default("workload_type", Kind::Text, "general", "What kind of work it is; for record_usage and predict."),
-                number("response_time", 0.0, "How long the use took, in seconds; 0 if it was not measured."),
+                Input::with_default("workload_type", Kind::Text, "general", "The type of workload; for record_usage and predict."),
+                number("response_time", 0.0, "The duration of the use, in seconds; 0 if it was not measured."),
                 Input::with_default(
                     "resource_usage",
                     Kind::Map,
                     Map::new(),
-                    "What the use took, as numbers by the name of the resource; for record_usage.",
+                    "The amounts consumed, by resource name; for record_usage.",
                 ),
                 Input::with_default(
                     "strategy",
                     Kind::Text,
                     "hybrid",
-                    "What predict goes by: time_series, geographic, user_behavior, workload, or hybrid for all by how good they were.",
+                    "The strategy of predict: time_series, geographic, user_behavior, workload, or hybrid (all, weighted by accuracy).",
                 ),
-                Input::optional("max_nodes", Kind::Int, "How many predictions to give at most; max_prewarmed_nodes if not given."),
+                Input::optional("max_nodes", Kind::Int, "Maximum number of predictions. Defaults to max_prewarmed_nodes."),
                 Input::with_default(
                     "auto_execute",
                     Kind::Bool,
                     false,
-                    "Whether predict also warms what it predicts, and warm_nodes does so where no `nodes_to_warm` are given.",
+                    "Whether predict also warms its predictions. Without `nodes_to_warm`, warm_nodes then does the same.",
                 ),
-                Input::optional("nodes_to_warm", Kind::List, "The names of what to warm; for warm_nodes."),
+                Input::optional("nodes_to_warm", Kind::List, "The names of the targets to warm; for warm_nodes."),
                 Input::optional("was_used", Kind::Bool, "Whether the edge was used as predicted; for evaluate."),
-                number("history_window", 604_800.0, "How far back uses count, in seconds; for predict and start_auto."),
-                number("prediction_horizon", 300.0, "How far ahead to look, in seconds, a day at most; for predict and start_auto."),
+                number("history_window", 604_800.0, "The length of the usage history to consider, in seconds; for predict and start_auto."),
+                number("prediction_horizon", 300.0, "The prediction horizon, in seconds, at most a day; for predict and start_auto."),
                 number(
                     "confidence_threshold",
                     0.7,
-                    "How likely a use must be to be predicted, from 0 to 1; for predict and start_auto.",
+                    "Minimum probability of a predicted use, from 0 to 1; for predict and start_auto.",
                 ),
                 Input::with_default(
                     "max_prewarmed_nodes",
                     Kind::Int,
                     10,
-                    "How many are warmed at a time; for predict and start_auto.",
+                    "Maximum number of targets warmed at a time; for predict and start_auto.",
                 ),
             ])
             .open_inputs()
             .outputs([
-                told("status", Kind::Text, "`success`, or `error` if nothing could be done."),
-                told("pattern_recorded", Kind::Bool, "True; for record_usage."),
-                told("patterns_total", Kind::Int, "How many uses the host has recorded so far."),
-                told(
+                output("status", Kind::Text, "`success`, or `error` if the operation failed entirely."),
+                output("pattern_recorded", Kind::Bool, "True; for record_usage."),
+                output("patterns_total", Kind::Int, "The number of uses that the host has recorded so far."),
+                output(
                     "predictions",
                     Kind::List,
-                    "What is used soon, the likeliest first: edge_node, confidence (a probability), predicted_time, \
+                    "The predicted uses, most likely first: edge_node, confidence (a probability), predicted_time, \
                      resources_needed, strategy and reasoning.",
                 ),
-                told("prediction_count", Kind::Int, "How many predictions these are."),
-                told("warmed_nodes", Kind::List, "The names of what was made ready."),
-                told("warmed_count", Kind::Int, "How many these are."),
-                told(
+                output("prediction_count", Kind::Int, "The number of predictions."),
+                output("warmed_nodes", Kind::List, "The names of the warmed targets."),
+                output("warmed_count", Kind::Int, "The number of warmed targets."),
+                output(
                     "warming",
                     Kind::List,
-                    "What came of each name: edge_node, warmed, and what was done and took_seconds, or error.",
+                    "The result for each name: edge_node, warmed, and either `what` and took_seconds, or error.",
                 ),
-                told("edge_node", Kind::Text, "The edge that was evaluated."),
-                told("was_used", Kind::Bool, "Whether it was used."),
-                told("evaluation_recorded", Kind::Bool, "Whether a prediction was open that this was counted for; for evaluate."),
-                told("confidence", Kind::Number, "The confidence of that prediction."),
-                told(
+                output("edge_node", Kind::Text, "The edge that was evaluated."),
+                output("was_used", Kind::Bool, "Whether the edge was used."),
+                output("evaluation_recorded", Kind::Bool, "Whether the evaluation was matched to a pending prediction; for evaluate."),
+                output("confidence", Kind::Number, "The confidence of that prediction."),
+                output(
                     "metrics",
                     Kind::Map,
-                    "What was warmed and what that saved, and how good each strategy was; for get_metrics.",
+                    "Warming activity, the savings from it, and the accuracy of each strategy; for get_metrics.",
                 ),
-                told("auto_warming_active", Kind::Bool, "Whether the host warms by itself; for start_auto and stop_auto."),
-                told("error", Kind::Text, "Why nothing could be done."),
+                output("auto_warming_active", Kind::Bool, "Whether automatic warming is running; for start_auto and stop_auto."),
+                output("error", Kind::Text, "The reason for a failure."),
             ])
-            // A use that is there twice after a crash changes a habit little.
+            // A use that is recorded twice after a crash barely changes a usage pattern.
             .effect(Effect::Idempotent)
             .requires::<Warming>("warming")
             .host_local()
@@ -127,7 +127,7 @@ impl NodeType for EdgeWarming {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        operation::check_configured(setup, check_operation)
+        operation::validate_configured(setup, validate_operation)
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
@@ -136,8 +136,12 @@ impl NodeType for EdgeWarming {
         Ok(Body::future(move |inputs, cx| {
             let (warming, ports) = (warming.clone(), ports.clone());
             async move {
-                let given = Given::read(&ports, inputs)?;
-                unread_failure::outcome(&ports, work::run(&warming, &given, &ports, form).await?, &cx)
+                let operation_inputs = OperationInputs::parse(&ports, inputs)?;
+                unread_failure::outcome(
+                    &ports,
+                    operations::run(&warming, &operation_inputs, &ports, form).await?,
+                    &cx,
+                )
             }
         }))
     }

@@ -1,26 +1,26 @@
-//! Nodes that share what a host knows of uses.
+//! Tests of `EdgeWarming` nodes that share one host's usage history.
 
 use kailash_core::{ErrorKind, Result, Services, Value, testing::NodeTest, value};
 use kailash_edge::warming::Warming;
 
 use super::EdgeWarming;
 
-struct Bench(Services);
+struct WarmingFixture(Services);
 
-impl Bench {
+impl WarmingFixture {
     fn new() -> Self {
         Self(Services::builder().with(Warming::temporary().unwrap()).unwrap().build())
     }
 
-    /// What a node of its own answers, as in another workflow.
-    async fn ask(&self, given: Value) -> Result<Value> {
-        NodeTest::new::<EdgeWarming>(value!({}), &self.0).unwrap().run(given).await.map(Value::from)
+    /// Runs a separate node, as another workflow would.
+    async fn run(&self, inputs: Value) -> Result<Value> {
+        NodeTest::new::<EdgeWarming>(value!({}), &self.0).unwrap().run(inputs).await.map(Value::from)
     }
 
-    async fn told<const N: usize>(&self, given: Value, names: [&str; N]) -> [Value; N] {
-        let told = self.ask(given.clone()).await.unwrap_or_else(|error| panic!("{given:?}: {error}"));
-        assert_eq!(told.get("status"), Some(&value!("success")), "{told:?}");
-        names.map(|name| told.get(name).unwrap_or_else(|| panic!("no {name} in {told:?}")).clone())
+    async fn expect_outputs<const N: usize>(&self, inputs: Value, names: [&str; N]) -> [Value; N] {
+        let outputs = self.run(inputs.clone()).await.unwrap_or_else(|error| panic!("{inputs:?}: {error}"));
+        assert_eq!(outputs.get("status"), Some(&value!("success")), "{outputs:?}");
+        names.map(|name| outputs.get(name).unwrap_or_else(|| panic!("no {name} in {outputs:?}")).clone())
     }
 }
 
@@ -32,68 +32,78 @@ fn usage() -> Value {
 }
 
 #[tokio::test]
-async fn what_one_node_records_another_predicts_from() {
-    let bench = Bench::new();
-    let recorded = bench.told(usage(), ["pattern_recorded", "patterns_total"]).await;
+async fn predictions_use_records_from_other_nodes() {
+    let fixture = WarmingFixture::new();
+    let recorded = fixture.expect_outputs(usage(), ["pattern_recorded", "patterns_total"]).await;
     assert_eq!(recorded, [value!(true), value!(1)]);
-    let ask = value!({"operation": "predict", "confidence_threshold": 0, "location": [52.4, 13.1]});
-    let [found, count] = bench.told(ask, ["predictions", "prediction_count"]).await;
+    let request = value!({"operation": "predict", "confidence_threshold": 0, "location": [52.4, 13.1]});
+    let [predictions, count] = fixture.expect_outputs(request, ["predictions", "prediction_count"]).await;
     assert_eq!(count, value!(1));
-    let found = &found.as_list().unwrap()[0];
+    let prediction = &predictions.as_list().unwrap()[0];
     for (name, expected) in [("edge_node", value!("report")), ("strategy", value!("hybrid"))] {
-        assert_eq!(found.get(name), Some(&expected), "{found:?}");
+        assert_eq!(prediction.get(name), Some(&expected), "{prediction:?}");
     }
-    assert!(found.get("confidence").and_then(Value::as_f64).unwrap() < 0.1, "one use is no habit");
-    assert_eq!(found.get("resources_needed").and_then(|needed| needed.get("memory")), Some(&value!(2.0)));
+    assert!(
+        prediction.get("confidence").and_then(Value::as_f64).unwrap() < 0.1,
+        "a single use is not a pattern"
+    );
+    assert_eq!(
+        prediction.get("resources_needed").and_then(|needed| needed.get("memory")),
+        Some(&value!(2.0))
+    );
     let general = value!({"operation": "predict", "confidence_threshold": 0});
-    assert_eq!(bench.told(general, ["prediction_count"]).await, [value!(1)]);
+    assert_eq!(fixture.expect_outputs(general, ["prediction_count"]).await, [value!(1)]);
     let evaluate = || value!({"operation": "evaluate", "edge_node": "report", "was_used": false});
     let [edge, used, counted] =
-        bench.told(evaluate(), ["edge_node", "was_used", "evaluation_recorded"]).await;
+        fixture.expect_outputs(evaluate(), ["edge_node", "was_used", "evaluation_recorded"]).await;
     assert_eq!((edge, used, counted), (value!("report"), value!(false), value!(true)));
-    assert_eq!(bench.told(evaluate(), ["evaluation_recorded"]).await, [value!(false)], "it counts once");
-    let [metrics] = bench.told(value!({"operation": "get_metrics"}), ["metrics"]).await;
+    assert_eq!(
+        fixture.expect_outputs(evaluate(), ["evaluation_recorded"]).await,
+        [value!(false)],
+        "a prediction is evaluated once"
+    );
+    let [metrics] = fixture.expect_outputs(value!({"operation": "get_metrics"}), ["metrics"]).await;
     assert_eq!(metrics.get("patterns_total"), Some(&value!(1)));
 }
 
 #[tokio::test]
-async fn the_quick_start_starts_and_stops() {
-    let bench = Bench::new();
+async fn automatic_warming_starts_and_stops() {
+    let fixture = WarmingFixture::new();
     let start = value!({"operation": "start_auto", "confidence_threshold": 0.7, "max_prewarmed_nodes": 10});
-    assert_eq!(bench.told(start, ["auto_warming_active"]).await, [value!(true)]);
-    assert!(bench.0.get::<Warming>().unwrap().is_auto());
+    assert_eq!(fixture.expect_outputs(start, ["auto_warming_active"]).await, [value!(true)]);
+    assert!(fixture.0.get::<Warming>().unwrap().is_auto());
     assert_eq!(
-        bench.told(value!({"operation": "stop_auto"}), ["auto_warming_active"]).await,
+        fixture.expect_outputs(value!({"operation": "stop_auto"}), ["auto_warming_active"]).await,
         [value!(false)]
     );
 }
 
 #[tokio::test]
-async fn without_a_host_nothing_is_said_to_be_warm() {
-    let bench = Bench::new();
-    bench.ask(usage()).await.unwrap();
-    let asks = [
+async fn warming_without_a_host_reports_an_error() {
+    let fixture = WarmingFixture::new();
+    fixture.run(usage()).await.unwrap();
+    let requests = [
         value!({"operation": "warm_nodes", "nodes_to_warm": ["report"]}),
         value!({"operation": "predict", "auto_execute": true, "confidence_threshold": 0}),
         value!({"operation": "warm_nodes", "auto_execute": true, "confidence_threshold": 0}),
     ];
-    for ask in asks {
-        let told = bench.ask(ask).await.unwrap();
+    for request in requests {
+        let outputs = fixture.run(request).await.unwrap();
         assert_eq!(
-            (told.get("status"), told.get("warmed_count")),
+            (outputs.get("status"), outputs.get("warmed_count")),
             (Some(&value!("error")), Some(&value!(0)))
         );
-        assert!(told.get("error").and_then(Value::as_str).unwrap().contains("not a host"), "{told:?}");
+        assert!(outputs.get("error").and_then(Value::as_str).unwrap().contains("not a host"), "{outputs:?}");
     }
 }
 
 #[tokio::test]
-async fn bad_input_is_refused_with_a_hint() {
-    let bench = Bench::new();
-    let used = |name: &str, wrong: Value| {
-        let mut given = usage().into_map().unwrap();
-        given.insert(name, wrong);
-        Value::from(given)
+async fn invalid_input_is_rejected_with_a_hint() {
+    let fixture = WarmingFixture::new();
+    let usage_with = |name: &str, value: Value| {
+        let mut inputs = usage().into_map().unwrap();
+        inputs.insert(name, value);
+        Value::from(inputs)
     };
     let cases = [
         (value!({"operation": "steal"}), "warming.operation"),
@@ -105,15 +115,15 @@ async fn bad_input_is_refused_with_a_hint() {
         (value!({"operation": "predict", "max_nodes": (-1)}), "warming.count"),
         (value!({"operation": "start_auto", "confidence_threshold": 1.5}), "warming.confidence"),
         (value!({"operation": "start_auto", "prediction_horizon": 0}), "config.seconds"),
-        (used("edge_node", value!("")), "warming.name"),
-        (used("location", value!([1])), "warming.location"),
-        (used("location", value!([91, 0])), "warming.location"),
-        (used("response_time", value!(f64::NAN)), "warming.response_time"),
-        (used("resource_usage", value!({"cpu": "much"})), "warming.amount"),
+        (usage_with("edge_node", value!("")), "warming.name"),
+        (usage_with("location", value!([1])), "warming.location"),
+        (usage_with("location", value!([91, 0])), "warming.location"),
+        (usage_with("response_time", value!(f64::NAN)), "warming.response_time"),
+        (usage_with("resource_usage", value!({"cpu": "much"})), "warming.amount"),
     ];
-    for (given, code) in cases {
-        let error = bench.ask(given.clone()).await.unwrap_err();
-        assert_eq!((error.kind(), error.code()), (ErrorKind::Invalid, code), "{given:?}");
-        assert!(error.hint().is_some(), "{given:?}");
+    for (inputs, code) in cases {
+        let error = fixture.run(inputs.clone()).await.unwrap_err();
+        assert_eq!((error.kind(), error.code()), (ErrorKind::Invalid, code), "{inputs:?}");
+        assert!(error.hint().is_some(), "{inputs:?}");
     }
 }

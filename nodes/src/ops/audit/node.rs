@@ -115,7 +115,7 @@ impl NodeType for AuditLog {
     }
 
     fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        operation::check_configured(setup, AuditOperation::parse)
+        operation::validate_configured(setup, AuditOperation::parse)
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {

@@ -68,7 +68,7 @@ impl CacheOperation {
             "clear" => Self::Clear,
             "get_many" => Self::GetMany,
             "set_many" => Self::SetMany,
-            other => return Err(operation::unknown("cache.operation", other, OPERATIONS)),
+            other => return Err(operation::unknown_operation("cache.operation", other, OPERATIONS)),
         })
     }
 }
@@ -120,7 +120,7 @@ impl NodeType for CacheNode {
             );
             setup.issues.push(issue.at("config.ttl_s"));
         }
-        operation::check_configured(setup, CacheOperation::parse)
+        operation::validate_configured(setup, CacheOperation::parse)
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
@@ -217,8 +217,9 @@ impl CacheBody {
             CacheOperation::Get => self.get(&key(&mut inputs)?),
             CacheOperation::Set => {
                 let key = key(&mut inputs)?;
-                let value =
-                    inputs.take(VALUE).ok_or_else(|| operation::needs("cache.input", "set", "value"))?;
+                let value = inputs
+                    .take(VALUE)
+                    .ok_or_else(|| operation::missing_input("cache.input", "set", "value"))?;
                 self.set(&key, &value)?;
                 CacheOutputs { value: Some(value), count: Some(1), ..CacheOutputs::default() }
             }
@@ -249,8 +250,9 @@ impl CacheBody {
             }
             CacheOperation::SetMany => {
                 let items = required_input(&mut inputs, ITEMS, "items", "set_many")?;
-                let items =
-                    items.as_map().ok_or_else(|| operation::needs("cache.input", "set_many", "items"))?;
+                let items = items
+                    .as_map()
+                    .ok_or_else(|| operation::missing_input("cache.input", "set_many", "items"))?;
                 items.iter().try_for_each(|(key, value)| self.set(key, value))?;
                 CacheOutputs { count: Some(items.len()), ..CacheOutputs::default() }
             }
@@ -279,7 +281,8 @@ impl CacheBody {
     }
 
     fn get_many(&self, keys: Value) -> Result<CacheOutputs> {
-        let keys = keys.into_list().map_err(|_| operation::needs("cache.input", "get_many", "keys"))?;
+        let keys =
+            keys.into_list().map_err(|_| operation::missing_input("cache.input", "get_many", "keys"))?;
         let (mut values, mut missing) = (Map::with_capacity(keys.len()), Vec::new());
         let (mut entries, now) = self.cache.lock();
         for key in keys {
@@ -323,7 +326,7 @@ fn required_input(inputs: &mut Inputs, index: usize, name: &str, operation: &str
     inputs
         .take(index)
         .filter(|value| !value.is_null())
-        .ok_or_else(|| operation::needs("cache.input", operation, name))
+        .ok_or_else(|| operation::missing_input("cache.input", operation, name))
 }
 
 #[cfg(test)]

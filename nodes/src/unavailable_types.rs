@@ -1,8 +1,8 @@
-//! The types that documents may carry and that a build may lack: those of features, and those that are yet to come.
+//! Node types that a document may use but a build may lack: feature-gated types and planned types.
 
 use kailash_core::Registry;
 
-/// The types of each feature.
+/// The node types of each Cargo feature.
 const BY_FEATURE: &[(&str, &[&str])] = &[
     (
         "edge",
@@ -25,24 +25,24 @@ const BY_FEATURE: &[(&str, &[&str])] = &[
     ("vision", &["VideoReader", "MJPEGCamera", "FaceDetector"]),
 ];
 
-/// The types of each family that is yet to come.
-const PROMISED: &[(&str, &[&str])] = &[
+/// The node types of each family that is not implemented yet.
+const PLANNED: &[(&str, &[&str])] = &[
     ("coordination", &["EdgeData", "EdgeAffinity"]),
     ("edge", &["EdgeMigration"]),
     ("resources", &["Kubernetes", "Docker", "Cloud", "Platform"]),
     ("llm", &["LLMAgent", "Embedding"]),
 ];
 
-/// Names every type that may be lacking, and says what it is part of.
-pub(crate) fn announce(registry: &mut Registry) {
+/// Declares every type that may be missing, with a hint that names its feature or family.
+pub(crate) fn declare(registry: &mut Registry) {
     for (feature, names) in BY_FEATURE {
         for name in *names {
             registry.announce(name, format!("build with the feature `{feature}`"));
         }
     }
-    for (family, names) in PROMISED {
+    for (family, names) in PLANNED {
         for name in *names {
-            registry.announce(name, format!("the family `{family}` is yet to come"));
+            registry.announce(name, format!("the family `{family}` is not implemented yet"));
         }
     }
 }
@@ -52,7 +52,7 @@ mod tests {
     use kailash_core::Registry;
 
     #[test]
-    fn every_type_is_there_or_said_not_to_be() {
+    fn types_are_registered_or_reported_as_not_built() {
         let mut registry = Registry::new();
         crate::register_all(&mut registry).unwrap();
         for name in [
@@ -67,8 +67,8 @@ mod tests {
         }
         let error = registry.get("EdgeDataNode").err().unwrap();
         assert_eq!(error.code(), "node.type.not_built");
-        assert_eq!(error.hint(), Some("the family `coordination` is yet to come"));
-        for (_, names) in super::PROMISED {
+        assert_eq!(error.hint(), Some("the family `coordination` is not implemented yet"));
+        for (_, names) in super::PLANNED {
             for name in *names {
                 assert_eq!(registry.get(name).err().unwrap().code(), "node.type.not_built", "{name}");
             }
@@ -76,9 +76,9 @@ mod tests {
     }
 
     #[test]
-    fn a_type_of_a_feature_is_there_with_it_and_named_with_it() {
+    fn feature_gated_types_need_their_feature_and_name_it() {
         let mut registry = Registry::new();
-        super::announce(&mut registry);
+        super::declare(&mut registry);
         for (feature, names) in super::BY_FEATURE {
             for name in *names {
                 let error = registry.get(name).err().unwrap();
@@ -88,7 +88,7 @@ mod tests {
         let mut registry = Registry::new();
         crate::register_all(&mut registry).unwrap();
         for (feature, names) in super::BY_FEATURE {
-            let built = match *feature {
+            let enabled = match *feature {
                 "edge" => cfg!(feature = "edge"),
                 "gateway" => cfg!(feature = "gateway"),
                 "gateway,http" => cfg!(all(feature = "gateway", feature = "http")),
@@ -99,12 +99,12 @@ mod tests {
                 "vision" => cfg!(feature = "vision"),
                 other => panic!("{other}"),
             };
-            assert!(names.iter().all(|name| registry.get(name).is_ok() == built), "{feature}");
+            assert!(names.iter().all(|name| registry.get(name).is_ok() == enabled), "{feature}");
         }
     }
 
     #[test]
-    fn every_type_has_a_schema_whose_parameters_are_described() {
+    fn every_config_parameter_has_a_description() {
         let mut registry = Registry::new();
         crate::register_all(&mut registry).unwrap();
         for registered in registry.types() {
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_services_are_enough_for_python() {
+    fn default_services_include_the_python_pool() {
         let services = crate::default_services().unwrap();
         assert!(services.get::<crate::code::python::PythonPool>().is_some());
     }
