@@ -56,7 +56,7 @@ pub(crate) fn measure(folder: &Path) -> BenchResult {
         let after = resident_mb(std::process::id())?;
         println!("\n{suspended} suspended runs: {after:.0} MB resident in all, {before:.0} MB before them");
         println!("started and suspended at {:.0} runs/s", suspended as f64 / elapsed);
-        host.rest().await;
+        host.shutdown().await;
         host.stop().await;
         drop(host);
         let started = Instant::now();

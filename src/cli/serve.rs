@@ -186,7 +186,7 @@ async fn serve(mut config: Config) -> Result<ExitCode> {
     // Runs are brought to rest also if nobody reads what is said.
     drop(say(format, "stopping: runs end or are put aside"));
     let resting = async {
-        host.rest().await;
+        host.shutdown().await;
         stop.cancel();
         let served = serving.await;
         // Also if an answer that is stuck still has the host.

@@ -1,4 +1,4 @@
-//! What a caller sends for the inputs of a run, checked against what the caller may set.
+//! Checks the run inputs that a caller sends against the caller's rights.
 
 use kailash_core::{
     ErrorKind, Map, Text, Value, Workflow,
@@ -6,141 +6,144 @@ use kailash_core::{
     workflow::{Closed, OpenInputs, Params},
 };
 
-/// Which inputs a caller may set of a workflow that does not declare them.
+/// The inputs that a caller may set in a workflow that declares no inputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InputRights {
-    /// All of them: whoever may change the document gains nothing by overriding it.
+    /// All inputs. A caller that may change the document gains nothing by overriding it.
     All,
-    /// All but those that are run as code.
+    /// All inputs except those that are run as code.
     AllButCode,
-    /// Those that the document neither connects nor configures, and that are not run as code.
+    /// Inputs that the document neither connects nor configures, and that are not run as code.
     Open,
 }
 
-/// The run parameters that `given` stands for: `{node: {input: value}}`, or `{name: value}` for every node that has the input.
+/// Converts `inputs` to run parameters. The forms are `{node: {input: value}}`, and `{name: value}` for every node that
+/// has the input.
 ///
 /// # Errors
-/// Kind `Denied`, code `param.closed`, for each input that the caller may not set; where the document declares its inputs,
-/// also code `param.unknown` for names that it does not know.
-pub(crate) fn params(workflow: &Workflow, given: Map, rights: InputRights) -> Result<Params, Issues> {
+/// Kind `Denied`, code `param.closed`, for each input that the caller may not set. If the document declares its inputs,
+/// also code `param.unknown` for undeclared names.
+pub(crate) fn params(workflow: &Workflow, inputs: Map, rights: InputRights) -> Result<Params, Issues> {
     if rights != InputRights::All {
         check_connected_code(workflow)?;
     }
     if workflow.inputs().is_some() {
-        let params = workflow.declared_params(given)?;
-        return if rights == InputRights::All { Ok(params) } else { without_code(workflow, params) };
+        let params = workflow.declared_params(inputs)?;
+        return if rights == InputRights::All { Ok(params) } else { reject_code_inputs(workflow, params) };
     }
-    let params = workflow.params(given);
+    let params = workflow.params(inputs);
     if rights == InputRights::All || params.is_empty() {
         return Ok(params);
     }
     // The run translates the SDK's names of inputs, so the check must see them as the run will.
     let params = workflow.translate_params(&params);
     if rights == InputRights::AllButCode {
-        return without_code(workflow, params.into_owned());
+        return reject_code_inputs(workflow, params.into_owned());
     }
-    let mut check = Check { workflow, open: OpenInputs::of(workflow), issues: Vec::new() };
+    let mut checker = InputChecker { workflow, open: OpenInputs::of(workflow), issues: Vec::new() };
     for (id, inputs) in params.nodes() {
         // A node or an input that does not exist is reported with all other problems when the run is prepared.
         let Some(node) = workflow.position(id) else { continue };
         for name in inputs.keys() {
-            if let Some(closed) = check.open.closed(node, name) {
-                check.refuse(node, name, &closed, WAY_OUT);
+            if let Some(closed) = checker.open.closed(node, name) {
+                checker.reject(node, name, &closed, CLOSED_INPUT_HINT);
             }
         }
     }
     let mut allowed = Params::new();
     for (name, value) in params.everywhere() {
-        check.everywhere(name, value, &mut allowed);
+        checker.add_to_all_nodes(name, value, &mut allowed);
     }
     for (id, inputs) in params.nodes() {
         for (name, value) in inputs {
             allowed.set(id.clone(), name.clone(), value.clone());
         }
     }
-    if check.issues.is_empty() { Ok(allowed) } else { Err(Issues(check.issues)) }
+    if checker.issues.is_empty() { Ok(allowed) } else { Err(Issues(checker.issues)) }
 }
 
-/// Refuses a workflow in which the data of a caller could become code.
+/// Rejects a workflow in which a caller's data could become code.
 ///
 /// # Errors
 /// Kind `Denied`, code `param.closed`.
 pub(crate) fn check_connected_code(workflow: &Workflow) -> Result<(), Issues> {
     let Some(input) = workflow.connected_code() else { return Ok(()) };
     let message = format!(
-        "this API key cannot give data to this workflow: `{input}` is code and arrives over a connection"
+        "this API key cannot send data to this workflow: `{input}` is code and arrives over a connection"
     );
-    Err(Issues(vec![closed_issue(message).hint(CODE_WAY_OUT)]))
+    Err(Issues(vec![closed_issue(message).hint(CODE_INPUT_HINT)]))
 }
 
-/// `params`, unless one of them is run as code.
-fn without_code(workflow: &Workflow, params: Params) -> Result<Params, Issues> {
+/// Returns `params`, or an issue for each parameter that is run as code.
+fn reject_code_inputs(workflow: &Workflow, params: Params) -> Result<Params, Issues> {
     let mut issues = Vec::new();
-    for (at, node) in workflow.nodes().iter().enumerate() {
+    for (position, node) in workflow.nodes().iter().enumerate() {
         for (index, name) in node.inputs.iter().enumerate().filter(|(_, name)| node.runs_as_code(name)) {
-            let sets = |given: &Text| {
-                workflow.input(given).map_or(given == name, |input| input.ends.contains(&(at, index)))
+            let sets = |param: &Text| {
+                workflow.input(param).map_or(param == name, |input| input.ends.contains(&(position, index)))
             };
             if params.everywhere().keys().any(sets)
-                || params.of_node(&node.id).is_some_and(|given| given.contains_key(name))
+                || params.of_node(&node.id).is_some_and(|inputs| inputs.contains_key(name))
             {
-                issues.push(refusal(name, &Closed::Code, CODE_WAY_OUT).in_node(&node.id, "inputs"));
+                issues.push(rejection(name, &Closed::Code, CODE_INPUT_HINT).in_node(&node.id, "inputs"));
             }
         }
     }
     if issues.is_empty() { Ok(params) } else { Err(Issues(issues)) }
 }
 
-/// What a caller can do about an input that is run as code.
-const CODE_WAY_OUT: &str = "write the code in the config of its node, or use a key with the scope `manage`";
+/// The hint for an input that is run as code.
+const CODE_INPUT_HINT: &str =
+    "write the code in the config of its node, or use a key with the scope `manage`";
 
-/// What a caller can do about a closed input.
-const WAY_OUT: &str = "leave it out, or use a key with the scope `manage`; the author of the document can open it under \
+/// The hint for a closed input.
+const CLOSED_INPUT_HINT: &str = "leave it out, or use a key with the scope `manage`; the author of the document can open it under \
                        `inputs`";
 
-struct Check<'w> {
+struct InputChecker<'w> {
     workflow: &'w Workflow,
     open: OpenInputs<'w>,
     issues: Vec<Issue>,
 }
 
-impl Check<'_> {
-    /// Adds a value for every node that has the input. Connected inputs are left out: their value comes from the connection.
-    fn everywhere(&mut self, name: &Text, value: &Value, allowed: &mut Params) {
+impl InputChecker<'_> {
+    /// Adds a value for every node that has the input. Skips connected inputs, whose value comes from the connection.
+    fn add_to_all_nodes(&mut self, name: &Text, value: &Value, allowed: &mut Params) {
         let nodes = self.workflow.nodes().iter().enumerate().filter(|(_, node)| node.takes(name));
-        let reached: Vec<_> = nodes.map(|(at, _)| (at, self.open.closed(at, name))).collect();
+        let targets: Vec<_> =
+            nodes.map(|(position, _)| (position, self.open.closed(position, name))).collect();
         let is_connected = |closed: &Option<Closed>| *closed == Some(Closed::Connected);
-        let only_connected = reached.iter().all(|(_, closed)| is_connected(closed));
-        let open = reached.iter().find(|(_, closed)| closed.is_none());
+        let only_connected = targets.iter().all(|(_, closed)| is_connected(closed));
+        let open = targets.iter().find(|(_, closed)| closed.is_none());
         let hint = match open {
-            Some((at, _)) => {
-                let id = &self.workflow.nodes()[*at].id;
+            Some((position, _)) => {
+                let id = &self.workflow.nodes()[*position].id;
                 format!(
                     "send `{{\"{id}\": {{\"{name}\": ...}}}}` to set it only where the document leaves it open"
                 )
             }
-            None => WAY_OUT.to_owned(),
+            None => CLOSED_INPUT_HINT.to_owned(),
         };
-        for (at, closed) in &reached {
+        for (position, closed) in &targets {
             match closed {
                 Some(Closed::Connected) if !only_connected => {}
-                Some(closed) => self.refuse(*at, name, closed, &hint),
-                None => allowed.set(self.workflow.nodes()[*at].id.clone(), name.clone(), value.clone()),
+                Some(closed) => self.reject(*position, name, closed, &hint),
+                None => allowed.set(self.workflow.nodes()[*position].id.clone(), name.clone(), value.clone()),
             }
         }
-        if reached.is_empty() {
+        if targets.is_empty() {
             allowed.set_everywhere(name.clone(), value.clone());
         }
     }
 
-    fn refuse(&mut self, node: usize, name: &str, closed: &Closed, hint: &str) {
+    fn reject(&mut self, node: usize, name: &str, closed: &Closed, hint: &str) {
         let id = &self.workflow.nodes()[node].id;
-        let hint = if *closed == Closed::Code { CODE_WAY_OUT } else { hint };
-        self.issues.push(refusal(name, closed, hint).in_node(id, "inputs"));
+        let hint = if *closed == Closed::Code { CODE_INPUT_HINT } else { hint };
+        self.issues.push(rejection(name, closed, hint).in_node(id, "inputs"));
     }
 }
 
-fn refusal(name: &str, closed: &Closed, hint: &str) -> Issue {
+fn rejection(name: &str, closed: &Closed, hint: &str) -> Issue {
     let reason = match closed {
         Closed::Connected => "a connection feeds it".to_owned(),
         Closed::ConfiguredInside { input } => format!("the workflow inside sets `{input}` in its config"),

@@ -1,4 +1,6 @@
-//! The length of the cluster's token. Guesses can be tried offline against one recorded handshake.
+//! Checks the length of the cluster token.
+//!
+//! An attacker can test guesses offline against one recorded handshake.
 
 use kailash_core::{Error, Result};
 
@@ -6,12 +8,13 @@ use super::{config::Config, exposure::Finding};
 
 /// A new cluster with a shorter token is rejected.
 const MIN_LENGTH: usize = 12;
-/// A shorter token is a warning.
+/// A shorter token causes a warning.
 const ADVISED_LENGTH: usize = 32;
 
 const HINT: &str = "use the output of `openssl rand -hex 32`, the same on all members";
 
-/// Rejects a short token if this host would found a cluster with it. An existing cluster keeps working, and takes new members.
+/// Rejects a short token if this host would create a cluster with it. An existing cluster keeps working and accepts new
+/// members.
 ///
 /// # Errors
 /// Kind `Invalid`, code `cluster.token_length`.
@@ -20,7 +23,7 @@ pub fn check_cluster_token(config: &Config) -> Result<()> {
     match length(config) {
         Some(length) if is_new && length < MIN_LENGTH => {
             let message =
-                format!("the token has {length} characters, a new cluster needs {MIN_LENGTH} at least");
+                format!("the token has {length} characters, and a new cluster needs at least {MIN_LENGTH}");
             Err(Error::invalid("cluster.token_length", message).at("identity.cluster_token").with_hint(HINT))
         }
         _ => Ok(()),
@@ -32,7 +35,7 @@ pub(super) fn warning(config: &Config) -> Option<Finding> {
     (length(config)? < ADVISED_LENGTH).then(|| Finding::warning("cluster.token_length", message, HINT))
 }
 
-/// None without a token, and for one that cannot be read: the start of the host reports that.
+/// Returns the length of the token, or `None` if it is not set or unreadable. Host startup reports an unreadable token.
 fn length(config: &Config) -> Option<usize> {
     Some(config.identity.cluster_token.as_ref()?.read_blocking("config.secret").ok()?.chars().count())
 }

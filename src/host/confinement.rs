@@ -1,4 +1,4 @@
-//! The section `[nodes]` of a host: the policy that it stands for, and what it leaves open.
+//! Builds the node policy from the `[nodes]` config section, and reports the access that it still allows.
 
 use std::{fmt::Display, path::PathBuf};
 
@@ -12,7 +12,8 @@ use super::{
 };
 
 impl Config {
-    /// The policy of the section `[nodes]`, for `Surroundings::policy`; one that allows everything without it. Blocks.
+    /// Returns the policy of the `[nodes]` section, for `Surroundings::policy`. Without the section, the policy allows
+    /// everything. Blocks.
     ///
     /// # Errors
     /// As [`NodePolicy::new`].
@@ -22,7 +23,7 @@ impl Config {
     }
 }
 
-/// Refuses services that would ignore the section `[nodes]`.
+/// Rejects services that would ignore the `[nodes]` section.
 pub(super) fn check_services(config: &Config, services: &Services) -> Result<()> {
     if config.nodes.is_none() || config.node_policy()?.settings() == NodePolicy::of(services).settings() {
         return Ok(());
@@ -32,57 +33,60 @@ pub(super) fn check_services(config: &Config, services: &Services) -> Result<()>
         .at("nodes"))
 }
 
-/// What nodes may reach.
+/// Returns findings about the resources that nodes may access.
 pub(super) fn findings(config: &Config) -> Vec<Finding> {
     let Some(nodes) = &config.nodes else {
         let message = "nodes are not confined: the scope `manage` equals a shell as the host's user, with the data \
                        folder, the environment and the network";
         return vec![Finding::open("nodes.unconfined", message, "add a section `[nodes]` to the config")];
     };
-    let mut findings = listed(nodes);
-    let mut note = |is_open: bool, finding: Finding| findings.extend(is_open.then_some(finding));
+    let mut findings = allowlist_findings(nodes);
+    let mut add_if = |is_open: bool, finding: Finding| findings.extend(is_open.then_some(finding));
     let message = "trusted Python is not confined: the scope `manage` equals a shell as the host's user";
-    note(
+    add_if(
         nodes.trusted_python,
         Finding::warning("nodes.trusted_python", message, "remove `nodes.trusted_python`"),
     );
     let connects = !nodes.hosts.is_empty();
     let message = "the listed hosts may have private addresses, those of this machine included";
-    note(
+    add_if(
         connects && nodes.private_addresses,
         Finding::open("nodes.private_addresses", message, "remove `nodes.private_addresses`"),
     );
     let message = "the listed hosts may have link-local addresses, where clouds serve credentials";
-    note(
+    add_if(
         connects && nodes.link_local_addresses,
         Finding::warning("nodes.link_local_addresses", message, "remove `nodes.link_local_addresses`"),
     );
     let message = "the proxy resolves the names of HTTP requests: this host cannot check their addresses";
-    note(
+    add_if(
         nodes.proxy.is_some(),
-        Finding::open("nodes.proxy", message, "refuse private and link-local addresses at the proxy"),
+        Finding::open("nodes.proxy", message, "block private and link-local addresses at the proxy"),
     );
     let message = "documents may use every node type";
-    note(
+    add_if(
         nodes.types.is_none(),
         Finding::open("nodes.types", message, "list the allowed ones in `nodes.types`"),
     );
-    let message = "workers run the nodes of this host, and `[nodes]` does not reach them";
+    let message = "workers run the nodes of this host, and `[nodes]` does not apply to them";
     let is_distributed = config.runs.runtime == RuntimeName::Distributed;
-    note(
+    add_if(
         is_distributed,
         Finding::warning("nodes.workers", message, "start each with `kailash worker --config FILE`"),
     );
     let part = config.flows.part.as_slice();
-    let is_own_program =
+    let is_custom_program =
         !part.is_empty() && !matches!(part, [.., flow, part] if flow == "flow" && part == "part");
     let message = "the program in `flows.part` is confined only if it applies the policy that it is passed";
-    note(is_own_program, Finding::warning("nodes.flow_part", message, "use `NodePolicy::inherited` there"));
+    add_if(
+        is_custom_program,
+        Finding::warning("nodes.flow_part", message, "use `NodePolicy::inherited` there"),
+    );
     findings
 }
 
-/// One finding for each list that opens something.
-fn listed(nodes: &PolicySettings) -> Vec<Finding> {
+/// Returns one finding for each allowlist that is not empty.
+fn allowlist_findings(nodes: &PolicySettings) -> Vec<Finding> {
     fn texts<T: Display>(entries: impl IntoIterator<Item = T>) -> Vec<String> {
         entries.into_iter().map(|entry| format!("`{entry}`")).collect()
     }
@@ -103,8 +107,8 @@ fn listed(nodes: &PolicySettings) -> Vec<Finding> {
     .collect()
 }
 
-/// The registered workflows that hold a secret or take code over a connection, by their newest versions.
-pub(super) fn of_workflows(workflows: &Workflows) -> Vec<Finding> {
+/// Returns findings for registered workflows whose newest version holds a secret or receives code over a connection.
+pub(super) fn workflow_findings(workflows: &Workflows) -> Vec<Finding> {
     let mut findings = Vec::new();
     for version in workflows.names().iter().filter_map(|name| workflows.newest(name).ok()) {
         for issue in version.workflow.warnings() {

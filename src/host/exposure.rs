@@ -1,4 +1,4 @@
-//! What a host leaves open, for `serve --check`, the log, `GET /security` and the page.
+//! Security findings about a host, for `serve --check`, the log, `GET /security` and the web UI.
 
 use std::net::IpAddr;
 
@@ -7,17 +7,17 @@ use serde::Serialize;
 
 use super::{Host, Tls, cluster_token, config::Config, confinement, keys::Keys, workflows::Workflows};
 
-/// Something that is open or at risk.
+/// An exposure or a risk of a host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Finding {
-    /// Stable, for programs.
+    /// A stable code for programs.
     pub code: &'static str,
-    /// Whether it calls for action, and is logged when the host starts. Other findings may well be intended.
+    /// Whether the finding needs action and is logged at startup. Other findings may be intentional.
     pub warning: bool,
-    /// What is open.
+    /// A description of the exposure.
     pub message: String,
-    /// How to close it.
+    /// How to fix it.
     pub hint: String,
 }
 
@@ -35,13 +35,13 @@ impl Finding {
     }
 }
 
-/// What a host with this config leaves open, the warnings first. Blocks.
+/// Returns the findings for a host with this config, warnings first. Blocks.
 ///
 /// # Errors
 /// None at present.
 pub fn findings(config: &Config, keys: &Keys, tls: Option<&Tls>) -> Result<Vec<Finding>> {
-    let mut findings = callers(config, keys);
-    findings.extend(transport(config));
+    let mut findings = authentication_findings(config, keys);
+    findings.extend(transport_findings(config));
     findings.extend(tls.into_iter().flat_map(Tls::warnings));
     findings.extend(cluster_token::warning(config));
     findings.extend(confinement::findings(config));
@@ -57,28 +57,29 @@ pub fn findings(config: &Config, keys: &Keys, tls: Option<&Tls>) -> Result<Vec<F
 }
 
 impl Host {
-    /// What this host leaves open now, after its quarantined runs, its unusable files and the risks of its workflows. Blocks.
+    /// Returns the current findings: quarantined runs, unusable files and workflow risks first, then the exposures of
+    /// the config. Blocks.
     ///
     /// # Errors
     /// As [`findings`].
     pub fn findings(&self) -> Result<Vec<Finding>> {
         let quarantined = self.runs.quarantined().into_iter().map(|run| {
             let message =
-                format!("run {run} is quarantined: it was running at several crashes of the host in a row");
+                format!("run {run} is quarantined: it was running during several consecutive host crashes");
             let hint = format!("`kailash runs resume {run}` or `kailash runs cancel {run}`");
             Finding::warning("run.quarantined", message, hint)
         });
         Ok(quarantined
             .chain(self.unusable.findings())
-            .chain(of_schedules(&self.config, &self.workflows))
-            .chain(confinement::of_workflows(&self.workflows))
+            .chain(schedule_findings(&self.config, &self.workflows))
+            .chain(confinement::workflow_findings(&self.workflows))
             .chain(findings(&self.config, &self.keys, self.identity.tls.as_ref())?)
             .collect())
     }
 }
 
-/// The schedules whose workflow is not registered, for example because its document was left out.
-pub(super) fn of_schedules(config: &Config, workflows: &Workflows) -> Vec<Finding> {
+/// Returns a finding for each schedule whose workflow is not registered, for example because its document was skipped.
+pub(super) fn schedule_findings(config: &Config, workflows: &Workflows) -> Vec<Finding> {
     let idle = config.schedules.iter().filter(|(_, schedule)| workflows.newest(&schedule.workflow).is_err());
     idle.map(|(name, schedule)| {
         let message =
@@ -88,7 +89,7 @@ pub(super) fn of_schedules(config: &Config, workflows: &Workflows) -> Vec<Findin
     .collect()
 }
 
-fn callers(config: &Config, keys: &Keys) -> Vec<Finding> {
+fn authentication_findings(config: &Config, keys: &Keys) -> Vec<Finding> {
     let (http, mut findings) = (&config.http, Vec::new());
     if http.listen.ip().is_loopback() && !http.require_key {
         let message = "every user of this machine has all scopes without an API key";
@@ -97,13 +98,13 @@ fn callers(config: &Config, keys: &Keys) -> Vec<Finding> {
         } else if keys.is_legacy_folder() {
             let message =
                 format!("{message}, even once there are keys: the data folder is from an earlier release");
-            let hint = "set `http.require_key = true`, or `http.trust_loopback = true` to keep it so";
+            let hint = "set `http.require_key = true`, or `http.trust_loopback = true` to keep this behavior";
             findings.push(Finding::warning("keys.loopback", message, hint));
         } else if keys.were_issued().is_ok_and(|were_issued| !were_issued) {
             findings.push(Finding::open(
                 "keys.loopback",
                 message,
-                "make the first key: `kailash keys add NAME`",
+                "create the first key: `kailash keys add NAME`",
             ));
         }
     }
@@ -114,16 +115,16 @@ fn callers(config: &Config, keys: &Keys) -> Vec<Finding> {
     findings
 }
 
-fn transport(config: &Config) -> Vec<Finding> {
+fn transport_findings(config: &Config) -> Vec<Finding> {
     let mut findings = Vec::new();
     if !config.http.listen.ip().is_loopback() && config.identity.tls.certificates.is_none() {
-        let message = format!("API keys travel to {} without TLS", config.http.listen);
+        let message = format!("API keys are sent to {} without TLS", config.http.listen);
         let hint = "set `identity.tls`, or listen on 127.0.0.1 behind a proxy with TLS";
         findings.push(Finding::warning("http.plain", message, hint));
     }
     let peers = config.cluster.listen.filter(|address| !address.ip().is_loopback());
     if let (Some(address), None) = (peers, &config.cluster.tls.authority) {
-        let message = format!("the cluster's data travels to {address} without TLS");
+        let message = format!("cluster data is sent to {address} without TLS");
         findings.push(Finding::warning(
             "cluster.plain",
             message,
@@ -132,13 +133,13 @@ fn transport(config: &Config) -> Vec<Finding> {
     }
     let webhook = config.monitor.webhook.as_ref().filter(|_| config.monitor.webhook_token.is_some());
     if webhook.and_then(|url| url.as_str().parse().ok()).is_some_and(|url| is_plain_and_remote(&url)) {
-        let message = "the webhook's token travels to another machine without TLS";
-        findings.push(Finding::warning("webhook.plain", message, "give `monitor.webhook` an https:// URL"));
+        let message = "the webhook's token is sent to another machine without TLS";
+        findings.push(Finding::warning("webhook.plain", message, "use an https:// URL in `monitor.webhook`"));
     }
     findings
 }
 
-/// Whether `url` names this machine.
+/// Returns whether `url` names this machine.
 #[must_use]
 pub fn is_loopback(url: &reqwest::Url) -> bool {
     let name = url.host_str().unwrap_or_default();
@@ -146,7 +147,7 @@ pub fn is_loopback(url: &reqwest::Url) -> bool {
     name == "localhost" || address.is_ok_and(|address| address.is_loopback())
 }
 
-/// Whether what is sent to `url` leaves this machine without TLS.
+/// Returns whether requests to `url` leave this machine without TLS.
 #[must_use]
 pub fn is_plain_and_remote(url: &reqwest::Url) -> bool {
     url.scheme() == "http" && !is_loopback(url)

@@ -1,31 +1,32 @@
-//! Small things that hosts keep: files that appear whole or not at all, and what nobody can guess.
+//! Helpers for the data folder: atomic file writes and random identifiers.
 
 use std::{fmt::Write as _, io::Write as _, path::Path};
 
 use kailash_core::{Error, Result};
 use kailash_nodes::AtomicFile;
 
-/// Writes a file for its owner alone, whole or not at all. Blocks.
-pub(crate) fn whole_file(path: &Path, content: &[u8]) -> Result<()> {
+/// Writes a file atomically, accessible only to its owner. Blocks.
+pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
     let mut file = AtomicFile::private(path)?;
     file.write_all(content).map_err(|error| Error::io(path, error))?;
     file.commit()
 }
 
-/// Removes what [`whole_file`] left in the data folder when a process was killed. Blocks.
+/// Removes the temporary files that [`write_atomically`] left in the data folder when a process was killed. Blocks.
 pub(super) fn remove_abandoned_files(data: &Path) {
     AtomicFile::remove_abandoned(data);
     let folders = ["workflows", "flows"].into_iter().flat_map(|name| std::fs::read_dir(data.join(name)));
     folders.flatten().flatten().for_each(|folder| AtomicFile::remove_abandoned(&folder.path()));
 }
 
-/// `N` random bytes of the system's generator, in hex.
+/// Returns `N` bytes from the system's random number generator, in hex.
 ///
 /// # Errors
-/// A system without randomness.
+/// The system provides no random numbers.
 pub fn random_hex<const N: usize>() -> Result<String> {
     let mut bytes = [0; N];
-    getrandom::fill(&mut bytes).map_err(|error| Error::internal(format!("no randomness: {error}")))?;
+    getrandom::fill(&mut bytes)
+        .map_err(|error| Error::internal(format!("cannot get random bytes: {error}")))?;
     let mut hex = String::with_capacity(2 * N);
     for byte in bytes {
         write!(hex, "{byte:02x}").map_err(|error| Error::internal(error.to_string()))?;
@@ -40,12 +41,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn abandoned_files_are_removed_wherever_a_host_writes_whole_files() {
+    fn abandoned_files_are_removed_from_all_folders_with_atomic_writes() {
         let data = tempfile::tempdir().unwrap();
         let folders = ["", "workflows/a", "flows/b"].map(|folder| data.path().join(folder));
         for folder in &folders {
             fs::create_dir_all(folder).unwrap();
-            whole_file(&folder.join("kept.json"), b"{}").unwrap();
+            write_atomically(&folder.join("kept.json"), b"{}").unwrap();
             fs::write(folder.join(".kailash-Ab12Cd34Ef56Gh78Ij90.tmp"), "{").unwrap();
         }
         remove_abandoned_files(data.path());

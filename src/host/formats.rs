@@ -1,13 +1,13 @@
-//! The format numbers of those files in a data folder that have no place for one.
+//! Format versions of the files in a data folder that have no version field.
 //!
-//! A release that changes such a file so that earlier ones would misread it notes the new number in `formats.json`, such as
-//! `{"keys": "2.0"}`. A format that is not named there has major 1, so this release writes no such file.
+//! A release that changes such a file incompatibly records the new version in `formats.json`, such as `{"keys":
+//! "2.0"}`. A format that is not listed there has major version 1, so this release does not write the file.
 
 use std::{collections::BTreeMap, io, path::Path};
 
 use kailash_core::{Error, FormatVersion, Result};
 
-use super::unusable::open_regular;
+use super::unusable_files::open_regular;
 
 const FILE: &str = "formats.json";
 
@@ -40,8 +40,8 @@ const FORMATS: [(&str, FormatVersion); 12] = [
     ("warming", WARMING),
 ];
 
-/// Checks that this release can read the data folder. Formats that it does not know are those of files that it never opens.
-/// Blocks.
+/// Checks that this release can read the data folder. Ignores unknown formats, because this release never opens their
+/// files. Blocks.
 ///
 /// # Errors
 /// Code `format.newer`.
@@ -53,15 +53,15 @@ pub(super) fn check(data: &Path) -> Result<()> {
         Err(error) => {
             // One damaged file must not stop a host.
             if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) {
-                tracing::warn!(file = %path.display(), %error, "the format numbers cannot be read; major 1 is assumed");
+                tracing::warn!(file = %path.display(), %error, "cannot read the format versions; assuming major version 1");
             }
             return Ok(());
         }
     };
-    for (name, own) in FORMATS {
-        if let Some(written) = stored.get(name).filter(|written| own.check(**written).is_err()) {
+    for (name, supported) in FORMATS {
+        if let Some(written) = stored.get(name).filter(|written| supported.check(**written).is_err()) {
             let message =
-                format!("`{name}` is stored in format {written}, and this release reads up to {own}");
+                format!("`{name}` is stored in format {written}, and this release reads up to {supported}");
             return Err(Error::invalid("format.newer", message)
                 .at(path.display().to_string())
                 .with_hint("use the newer Kailash that wrote this data folder, or restore a backup"));
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_newer_major_of_a_known_format_is_refused() {
+    fn only_a_newer_major_of_a_known_format_is_rejected() {
         let data = tempfile::tempdir().unwrap();
         check(data.path()).unwrap();
         let checked = |text: &str| {

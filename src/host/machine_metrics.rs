@@ -1,4 +1,4 @@
-//! What the monitor knows of this machine, among the metrics of the host: the table in guides/operating.md.
+//! Exports the monitor's machine readings as host metrics (see the table in guides/operating.md).
 
 use std::fmt;
 
@@ -9,70 +9,78 @@ use prometheus_client::{
     metrics::{MetricType, gauge::ConstGauge},
 };
 
-/// The most disks, interfaces, sensors and batteries that are told, of each.
-const MOST: usize = 32;
+/// The maximum number of disks, interfaces, sensors or batteries that are exported.
+const MAX_SERIES_PER_GAUGE: usize = 32;
 
-/// A value of the machine: its name, what it is, and where it stands among the series.
-struct Gauge(&'static str, &'static str, Series);
+/// A machine gauge: its name, its help text and its series in the monitor.
+struct MachineGauge(&'static str, &'static str, SeriesSelector);
 
-/// The series of a value.
-struct Series {
+/// Selects the series of a gauge in the monitor.
+struct SeriesSelector {
     metric: &'static str,
-    /// The resource, where one metric tells of several.
+    /// The `resource` tag, if one metric covers several resources.
     resource: Option<&'static str>,
-    /// What tells several apart: disks, interfaces.
+    /// The label that distinguishes instances, such as disks or interfaces.
     label: Option<&'static str>,
 }
 
-const fn resource(name: &'static str, label: Option<&'static str>) -> Series {
-    Series { metric: "resource_usage", resource: Some(name), label }
+const fn resource(name: &'static str, label: Option<&'static str>) -> SeriesSelector {
+    SeriesSelector { metric: "resource_usage", resource: Some(name), label }
 }
 
-const fn metric(metric: &'static str, label: Option<&'static str>) -> Series {
-    Series { metric, resource: None, label }
+const fn metric(metric: &'static str, label: Option<&'static str>) -> SeriesSelector {
+    SeriesSelector { metric, resource: None, label }
 }
 
-static GAUGES: [Gauge; 9] = [
-    Gauge("host_cpu_usage", "The share of the processors that is in use", resource("cpu", None)),
-    Gauge("host_memory_usage", "The share of the memory that is in use", resource("memory", None)),
-    Gauge("host_disk_usage", "The share of a disk that is in use", resource("disk", Some("mount"))),
-    Gauge("host_swap_usage", "The share of the swap that is in use", metric("swap_usage", None)),
-    Gauge("host_load_average", "The load over a minute", metric("load_average", None)),
-    Gauge(
+static GAUGES: [MachineGauge; 9] = [
+    MachineGauge("host_cpu_usage", "Fraction of CPU capacity in use", resource("cpu", None)),
+    MachineGauge("host_memory_usage", "Fraction of memory in use", resource("memory", None)),
+    MachineGauge("host_disk_usage", "Fraction of a disk in use", resource("disk", Some("mount"))),
+    MachineGauge("host_swap_usage", "Fraction of swap space in use", metric("swap_usage", None)),
+    MachineGauge("host_load_average", "One-minute load average", metric("load_average", None)),
+    MachineGauge(
         "host_network_receive_bytes_per_second",
-        "What comes in",
+        "Bytes received per second on an interface",
         metric("network_receive", Some("interface")),
     ),
-    Gauge(
+    MachineGauge(
         "host_network_transmit_bytes_per_second",
-        "What goes out",
+        "Bytes transmitted per second on an interface",
         metric("network_transmit", Some("interface")),
     ),
-    Gauge("host_temperature_celsius", "The temperature at a sensor", metric("temperature", Some("sensor"))),
-    Gauge("host_battery_charge", "How full a battery is, 0 to 1", metric("battery_charge", Some("battery"))),
+    MachineGauge(
+        "host_temperature_celsius",
+        "Temperature at a sensor",
+        metric("temperature", Some("sensor")),
+    ),
+    MachineGauge(
+        "host_battery_charge",
+        "Charge of a battery, from 0 to 1",
+        metric("battery_charge", Some("battery")),
+    ),
 ];
 
-/// What the monitor knows of the machine, looked up when it is asked for.
+/// Collects the machine readings from the monitor at each scrape.
 pub(super) struct MachineMetrics {
     monitoring: Monitoring,
-    /// How old a value may be, in microseconds.
-    fresh: i64,
+    /// Older values are not exported.
+    max_age_micros: i64,
 }
 
-/// The values of one gauge, each with that of its label.
-type Values = Vec<(String, f64)>;
+/// The values of one gauge, each with its label value.
+type GaugeValues = Vec<(String, f64)>;
 
 impl MachineMetrics {
-    /// Of the machine that `monitoring` watches; values are told for `fresh` microseconds.
-    pub(super) fn new(monitoring: Monitoring, fresh: i64) -> Self {
-        Self { monitoring, fresh }
+    /// Creates a collector for the machine that `monitoring` watches.
+    pub(super) fn new(monitoring: Monitoring, max_age_micros: i64) -> Self {
+        Self { monitoring, max_age_micros }
     }
 
-    fn latest(&self, monitor: &Monitor, now: i64, series: &Series) -> Values {
+    fn latest(&self, monitor: &Monitor, now: i64, series: &SeriesSelector) -> GaugeValues {
         let resource = series.resource.map(|resource| ("resource", resource));
         let selector = Selector { metric: Some(series.metric), edge: Some(LOCAL), tags: resource.as_slice() };
-        let (store, since) = (monitor.store(), now.saturating_sub(self.fresh));
-        // With more tags it is of a node that measures here, too.
+        let (store, since) = (monitor.store(), now.saturating_sub(self.max_age_micros));
+        // A series with more tags comes from a node that also measures this machine.
         let count = usize::from(resource.is_some()) + usize::from(series.label.is_some());
         let values = store.select(&selector).into_iter().filter_map(|id| {
             let key = store.key(id).filter(|key| key.tags().count() == count)?;
@@ -83,7 +91,7 @@ impl MachineMetrics {
             };
             Some((label, value))
         });
-        values.take(MOST).collect()
+        values.take(MAX_SERIES_PER_GAUGE).collect()
     }
 }
 
@@ -95,14 +103,15 @@ impl fmt::Debug for MachineMetrics {
 
 impl Collector for MachineMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let (told, kept, alerts) = self.monitoring.with(|monitor, now| {
-            let told = GAUGES.each_ref().map(|Gauge(.., series)| self.latest(monitor, now, series));
+        let (readings, series_count, alerts) = self.monitoring.with(|monitor, now| {
+            let readings =
+                GAUGES.each_ref().map(|MachineGauge(.., series)| self.latest(monitor, now, series));
             let active = monitor.get_alerts(&AlertFilter { active_only: true, ..AlertFilter::default() });
             let count = |severity: Severity| active.iter().filter(|alert| alert.severity == severity).count();
             let alerts = Severity::ALL.map(|severity| (severity.name(), count(severity)));
-            (told, monitor.store().status().series, alerts)
+            (readings, monitor.store().status().series, alerts)
         });
-        for (Gauge(name, help, series), values) in GAUGES.iter().zip(&told) {
+        for (MachineGauge(name, help, series), values) in GAUGES.iter().zip(&readings) {
             let Some((_, first)) = values.first() else { continue };
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             let Some(label) = series.label else {
@@ -113,10 +122,10 @@ impl Collector for MachineMetrics {
                 ConstGauge::new(*value).encode(family.encode_family(&[(label, name.as_str())])?)?;
             }
         }
-        let help = "Series that the monitor keeps";
+        let help = "Time series that the monitor stores";
         let series = encoder.encode_descriptor("monitor_series", help, None, MetricType::Gauge)?;
-        ConstGauge::new(kept).encode(series)?;
-        let help = "Alerts that hold, by severity";
+        ConstGauge::new(series_count).encode(series)?;
+        let help = "Active alerts, by severity";
         let mut family = encoder.encode_descriptor("alerts_active", help, None, MetricType::Gauge)?;
         for (severity, count) in alerts {
             ConstGauge::new(count).encode(family.encode_family(&[("severity", severity)])?)?;
@@ -133,13 +142,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nodes_measure_of_the_processors_is_not_taken_for_all_of_them() {
+    fn per_core_series_of_nodes_are_not_exported_as_total_cpu_usage() {
         let monitoring = Monitoring::temporary(MonitorSettings::default(), None);
         for (tags, value) in
             [(&[("resource", "cpu")][..], 0.25), (&[("resource", "cpu"), ("core", "3")][..], 0.5)]
         {
-            let measured = Measurement { edge_node: LOCAL, metric: "resource_usage", tags, value, at: None };
-            monitoring.with(|monitor, now| monitor.record_metric(now, &measured)).unwrap();
+            let measurement =
+                Measurement { edge_node: LOCAL, metric: "resource_usage", tags, value, at: None };
+            monitoring.with(|monitor, now| monitor.record_metric(now, &measurement)).unwrap();
         }
         let mut registry = Registry::default();
         registry.register_collector(Box::new(MachineMetrics::new(monitoring, 60_000_000)));

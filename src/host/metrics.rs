@@ -1,4 +1,4 @@
-//! What a host counts, under names that stay: the table in guides/operating.md.
+//! The Prometheus metrics of a host. Their names are stable (see the table in guides/operating.md).
 
 use std::sync::Arc;
 
@@ -16,27 +16,28 @@ use prometheus_client::{
 };
 
 use super::{
-    cluster::{Figures, Standing as ClusterStanding},
+    cluster::{ClusterCounters, ClusterGauges},
     flows::{FlowMetrics, Flows},
     machine_metrics::MachineMetrics,
-    node_metrics::NodeFamilies,
-    runs::{Ended, WeakRuns},
+    node_metrics::NodeMetricsCollector,
+    runs::{RunOutcome, WeakRuns},
 };
 
-/// The bounds of durations, in seconds.
-const SECONDS: [f64; 12] = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.25, 1.0, 5.0, 30.0, 300.0];
+/// The bucket bounds of duration histograms, in seconds.
+const DURATION_BUCKETS: [f64; 12] =
+    [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.25, 1.0, 5.0, 30.0, 300.0];
 
-/// What a host counts. Cloning shares it.
+/// The metrics of a host. Clones share them.
 #[derive(Clone)]
 pub struct Metrics(Arc<Inner>);
 
 struct Inner {
     registry: std::sync::Mutex<Registry>,
-    /// What stands in Redis, if workers run the nodes.
+    /// The queue metrics from Redis, if workers run the nodes.
     #[cfg(feature = "redis")]
-    queues: std::sync::OnceLock<super::queues::Queues>,
-    /// What nodes count, under names of their own.
-    nodes_own: std::sync::Mutex<Registry>,
+    queues: std::sync::OnceLock<super::queue_metrics::QueueMetrics>,
+    /// The metrics that nodes define, without the prefix `kailash`.
+    node_registry: std::sync::Mutex<Registry>,
     runs: Family<RunLabels, Counter>,
     run_seconds: Family<WorkflowLabel, Histogram>,
     nodes: Family<NodeLabels, Counter>,
@@ -48,25 +49,25 @@ struct Inner {
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct RunLabels {
-    workflow: Name,
+    workflow: LabelText,
     status: &'static str,
 }
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct WorkflowLabel {
-    workflow: Name,
+    workflow: LabelText,
 }
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct ScheduleLabel {
-    schedule: Name,
+    schedule: LabelText,
 }
 
-/// A name that is shared, not copied.
+/// A label value that is cheap to clone.
 #[derive(Clone, Debug, Default, Hash, PartialEq, Eq)]
-struct Name(Text);
+struct LabelText(Text);
 
-impl EncodeLabelValue for Name {
+impl EncodeLabelValue for LabelText {
     fn encode(&self, encoder: &mut LabelValueEncoder<'_>) -> std::fmt::Result {
         EncodeLabelValue::encode(&self.0.as_str(), encoder)
     }
@@ -86,12 +87,12 @@ struct RequestLabels {
 
 impl Default for Metrics {
     fn default() -> Self {
-        let seconds = || Histogram::new(SECONDS);
+        let seconds = || Histogram::new(DURATION_BUCKETS);
         let inner = Inner {
             registry: std::sync::Mutex::default(),
             #[cfg(feature = "redis")]
             queues: std::sync::OnceLock::new(),
-            nodes_own: std::sync::Mutex::default(),
+            node_registry: std::sync::Mutex::default(),
             runs: Family::default(),
             run_seconds: Family::new_with_constructor(seconds),
             nodes: Family::default(),
@@ -101,21 +102,26 @@ impl Default for Metrics {
             schedule_skips: Family::default(),
         };
         let mut registry = Registry::with_prefix("kailash");
-        registry.register("runs", "Runs that ended or were put aside", inner.runs.clone());
+        registry.register("runs", "Runs that ended or were suspended", inner.runs.clone());
         let family = inner.run_seconds.clone();
-        registry.register_with_unit("run_duration", "Time from begin to end of a run", Unit::Seconds, family);
-        registry.register("nodes", "Attempts at nodes by what became of them", inner.nodes.clone());
-        let histogram = inner.node_seconds.clone();
         registry.register_with_unit(
-            "node_duration",
-            "Time of an attempt at a node",
+            "run_duration",
+            "Time from the start to the end of a run",
+            Unit::Seconds,
+            family,
+        );
+        registry.register("nodes", "Node attempts, by outcome", inner.nodes.clone());
+        let histogram = inner.node_seconds.clone();
+        registry.register_with_unit("node_duration", "Duration of a node attempt", Unit::Seconds, histogram);
+        registry.register("http_requests", "HTTP requests handled", inner.requests.clone());
+        let histogram = inner.request_seconds.clone();
+        registry.register_with_unit(
+            "http_request_duration",
+            "Time to respond to an HTTP request",
             Unit::Seconds,
             histogram,
         );
-        registry.register("http_requests", "Requests that were answered", inner.requests.clone());
-        let histogram = inner.request_seconds.clone();
-        registry.register_with_unit("http_request_duration", "Time to answer", Unit::Seconds, histogram);
-        let help = "Times of a schedule that were skipped because its previous run had not ended";
+        let help = "Scheduled runs that were skipped because the previous run had not ended";
         registry.register("schedule_skipped", help, inner.schedule_skips.clone());
         *lock(&inner.registry) = registry;
         Self(Arc::new(inner))
@@ -127,7 +133,7 @@ fn lock(registry: &std::sync::Mutex<Registry>) -> std::sync::MutexGuard<'_, Regi
 }
 
 impl Metrics {
-    /// What a runtime calls with each event.
+    /// Returns the runtime hook that counts node events.
     pub(super) fn hook(&self) -> Hook {
         let this = self.clone();
         let count = |outcome| this.0.nodes.get_or_create_owned(&NodeLabels { outcome });
@@ -146,91 +152,92 @@ impl Metrics {
         })
     }
 
-    /// Counts a run that ended or was put aside.
-    pub(super) fn run_ended(&self, ended: &Ended) {
-        // Documents that came with a request have any name; only registered ones are told apart.
-        let workflow = if ended.version > 0 { Name(ended.workflow.clone()) } else { Name::default() };
-        let labels = RunLabels { workflow: workflow.clone(), status: ended.status.as_str() };
+    /// Counts a run that ended or was suspended.
+    pub(super) fn record_run(&self, outcome: &RunOutcome) {
+        // Inline documents can have any name, so only registered workflows get a label value.
+        let workflow =
+            if outcome.version > 0 { LabelText(outcome.workflow.clone()) } else { LabelText::default() };
+        let labels = RunLabels { workflow: workflow.clone(), status: outcome.status.as_str() };
         self.0.runs.get_or_create(&labels).inc();
-        if ended.status.is_end() {
-            let took = ended.at.saturating_since(ended.began).as_secs_f64();
-            self.0.run_seconds.get_or_create(&WorkflowLabel { workflow }).observe(took);
+        if outcome.status.is_end() {
+            let seconds = outcome.at.saturating_since(outcome.began).as_secs_f64();
+            self.0.run_seconds.get_or_create(&WorkflowLabel { workflow }).observe(seconds);
         }
     }
 
-    /// The counter of the times that the schedule `name` skipped.
+    /// Returns the counter of skipped runs for the schedule `name`.
     pub(super) fn schedule_skips(&self, name: &str) -> Counter {
-        self.0.schedule_skips.get_or_create_owned(&ScheduleLabel { schedule: Name(name.into()) })
+        self.0.schedule_skips.get_or_create_owned(&ScheduleLabel { schedule: LabelText(name.into()) })
     }
 
-    /// Counts a request that was answered.
-    pub(crate) fn request(&self, method: &'static str, route: &str, status: u16, seconds: f64) {
+    /// Counts a completed HTTP request.
+    pub(crate) fn record_request(&self, method: &'static str, route: &str, status: u16, seconds: f64) {
         let labels = RequestLabels { method, route: route.to_owned(), status };
         self.0.requests.get_or_create(&labels).inc();
         self.0.request_seconds.observe(seconds);
     }
 
-    /// Adds what is looked up when it is asked for.
-    pub(super) fn watch(&self, runs: WeakRuns) {
-        lock(&self.0.registry).register_collector(Box::new(Standing(runs)));
+    /// Adds the run gauges, which are read at each scrape.
+    pub(super) fn add_runs(&self, runs: WeakRuns) {
+        lock(&self.0.registry).register_collector(Box::new(RunGauges(runs)));
     }
 
-    /// Adds the losses of the audit log, and when certificates expire.
+    /// Adds the count of lost audit entries and the expiry times of certificates.
     pub(super) fn add_security(&self, audit: &super::audit::AuditLog, tls: Option<super::Tls>) {
         let mut registry = lock(&self.0.registry);
-        registry.register("audit_lost", "Audit entries that could not be written", audit.lost());
+        registry.register("audit_lost", "Audit entries that could not be written", audit.lost_entries());
         if let Some(tls) = tls {
             registry.register_collector(Box::new(tls));
         }
     }
 
-    /// Adds how many files the host could not use.
-    pub(super) fn add_unusable_files(&self, files: &super::unusable::UnusableFiles) {
+    /// Adds the count of unusable files.
+    pub(super) fn add_unusable_files(&self, files: &super::unusable_files::UnusableFiles) {
         lock(&self.0.registry).register_collector(Box::new(files.clone()));
     }
 
-    /// Adds what nodes count.
-    pub(super) fn tell_of_nodes(&self, metrics: NodeMetrics) {
-        lock(&self.0.nodes_own).register_collector(Box::new(NodeFamilies(metrics)));
+    /// Adds the metrics that nodes define.
+    pub(super) fn add_nodes(&self, metrics: NodeMetrics) {
+        lock(&self.0.node_registry).register_collector(Box::new(NodeMetricsCollector(metrics)));
     }
 
-    /// Adds what is known of the cluster.
-    pub(super) fn tell_of_cluster(&self, figures: &Figures, standing: ClusterStanding) {
+    /// Adds the cluster metrics.
+    pub(super) fn add_cluster(&self, counters: &ClusterCounters, gauges: ClusterGauges) {
         let mut registry = lock(&self.0.registry);
-        figures.register(&mut registry);
-        registry.register_collector(Box::new(standing));
+        counters.register(&mut registry);
+        registry.register_collector(Box::new(gauges));
     }
 
-    /// Adds what is known of the machine.
-    pub(super) fn tell_of_machine(&self, machine: MachineMetrics) {
+    /// Adds the machine metrics.
+    pub(super) fn add_machine(&self, machine: MachineMetrics) {
         lock(&self.0.registry).register_collector(Box::new(machine));
     }
 
-    /// Adds how the flows stand.
-    pub(super) fn tell_of_flows(&self, flows: &Flows) {
-        lock(&self.0.registry).register_collector(Box::new(FlowMetrics::of(flows)));
+    /// Adds the flow metrics.
+    pub(super) fn add_flows(&self, flows: &Flows) {
+        lock(&self.0.registry).register_collector(Box::new(FlowMetrics::new(flows)));
     }
 
-    /// Adds what stands in Redis for drivers and workers.
+    /// Adds the queue and worker metrics from Redis.
     #[cfg(feature = "redis")]
-    pub(super) fn tell_of_queues(&self, fleet: kailash_runtime::Fleet) {
-        let queues = self.0.queues.get_or_init(|| super::queues::Queues::new(fleet));
+    pub(super) fn add_queues(&self, fleet: kailash_runtime::Fleet) {
+        let queues = self.0.queues.get_or_init(|| super::queue_metrics::QueueMetrics::new(fleet));
         lock(&self.0.registry).register_collector(Box::new(queues.clone()));
     }
 
-    /// Everything in the text form of OpenMetrics. What has to be asked from elsewhere is waited for a few seconds at most.
+    /// Encodes all metrics in the OpenMetrics text format. Waits at most a few seconds for values from Redis.
     ///
     /// # Errors
     /// Never in practice.
     pub async fn text(&self) -> Result<String> {
         #[cfg(feature = "redis")]
         if let Some(queues) = self.0.queues.get() {
-            queues.look().await;
+            queues.refresh().await;
         }
         let mut text = String::new();
         let mut encode = || {
             encode_registry(&mut text, &lock(&self.0.registry))?;
-            encode_registry(&mut text, &lock(&self.0.nodes_own))?;
+            encode_registry(&mut text, &lock(&self.0.node_registry))?;
             encode_eof(&mut text)
         };
         encode().map_err(|error| Error::internal(error.to_string()))?;
@@ -238,21 +245,21 @@ impl Metrics {
     }
 }
 
-/// How many runs stand how.
-struct Standing(WeakRuns);
+/// Collects the number of runs in each status.
+struct RunGauges(WeakRuns);
 
-impl std::fmt::Debug for Standing {
+impl std::fmt::Debug for RunGauges {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Standing")
+        f.write_str("RunGauges")
     }
 }
 
-impl Collector for Standing {
+impl Collector for RunGauges {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
         let Some(runs) = self.0.upgrade() else { return Ok(()) };
         for (name, help, status) in [
-            ("runs_pending", "Runs that wait for their turn", RunStatus::Pending),
-            ("runs_running", "Runs under way", RunStatus::Running),
+            ("runs_pending", "Runs that wait for a permit to start", RunStatus::Pending),
+            ("runs_running", "Runs that are running", RunStatus::Running),
             ("runs_suspended", "Runs that wait for a time or a signal", RunStatus::Suspended),
         ] {
             let gauge = ConstGauge::new(i64::try_from(runs.count(status)).unwrap_or(i64::MAX));
@@ -262,8 +269,9 @@ impl Collector for Standing {
         let (name, help) =
             ("runs_quarantined", "Runs that are not resumed after repeated crashes of the host");
         quarantined.encode(encoder.encode_descriptor(name, help, None, quarantined.metric_type())?)?;
-        let waits = ConstGauge::new(i64::from(runs.wait_for_journal()));
-        let (name, help) = ("journal_waits_for_room", "Whether runs wait because the journal takes nothing");
-        waits.encode(encoder.encode_descriptor(name, help, None, waits.metric_type())?)
+        let blocked = ConstGauge::new(i64::from(runs.is_blocked_on_journal()));
+        let (name, help) =
+            ("journal_waits_for_room", "Whether runs are blocked because the journal accepts no writes");
+        blocked.encode(encoder.encode_descriptor(name, help, None, blocked.metric_type())?)
     }
 }

@@ -1,64 +1,65 @@
-//! A host: workflows and runs behind one config, and the tasks that keep them going.
+//! The long-running host process: it serves workflows, runs and flows from one config, and supervises their background
+//! tasks.
 //!
 //! ```text
-//! Config ──> Identity ──> journal ──> Workflows ──> Runs ──> listeners       (built)
-//!                                                     listeners ──> Runs     (stopped)
+//! Config ──> Identity ──> journal ──> Workflows ──> Runs ──> listeners       (startup order)
+//!                                                     listeners ──> Runs     (shutdown order)
 //! ```
 
 pub mod audit;
-mod availability;
 pub(crate) mod caller_params;
-mod check;
-mod client;
 mod clock;
 mod cluster;
 mod cluster_token;
 pub mod config;
 mod confinement;
-mod events;
+mod event_bus;
 pub mod exposure;
 mod files;
 pub mod flows;
 mod formats;
+mod http_client;
 mod identity;
 pub mod keys;
-mod latencies;
+mod lifecycle;
 mod machine_metrics;
 mod metrics;
 mod monitor;
+mod monitor_json;
 mod node_metrics;
 #[cfg(feature = "otlp")]
 mod otlp;
+mod peer_availability;
+mod persistence;
+mod preflight;
 pub mod prices;
 #[cfg(feature = "redis")]
-mod queues;
-mod readable;
+mod queue_metrics;
+mod run_usage;
 pub mod runs;
 mod runtime;
-mod saved;
 mod schedules;
-mod start;
-mod supervise;
+mod supervisor;
 mod tls;
 pub mod trace;
-mod unusable;
+mod unusable_files;
 mod warming;
 mod webhook;
 #[cfg(feature = "redis")]
-mod worker;
+mod worker_metrics;
 pub mod workflows;
 
-pub use check::check_files;
-pub use client::client_builder;
 pub use cluster::{Cluster, ClusterEvent};
 pub use cluster_token::check_cluster_token;
-pub use events::Bus;
+pub use event_bus::Bus;
 pub use files::random_hex;
-pub(crate) use files::whole_file;
+pub(crate) use files::write_atomically;
+pub use http_client::client_builder;
 pub use identity::Identity;
+pub use lifecycle::{Host, private_folder};
 pub use metrics::Metrics;
-pub(crate) use readable::readable;
-pub use start::{Host, private_folder};
+pub(crate) use monitor_json::to_monitor_json;
+pub use preflight::check_files;
 pub use tls::{PeerTls, Tls};
 #[cfg(feature = "redis")]
-pub(crate) use worker::WorkerMetrics;
+pub(crate) use worker_metrics::WorkerMetrics;

@@ -1,10 +1,10 @@
-//! The monitor of a host: opened with its past, fed by the machine, runs and flows, written down when the host stops.
+//! Runs the monitor of a host: loads its history, feeds it with samples, and saves it at shutdown.
 //!
 //! ```text
 //! the machine ──every_s──┐
 //! runs that ended ───────┤
 //! flows ──every 15 s─────┼──> Monitoring ──> `monitor/` in the data folder
-//! nodes ─────────────────┘        └─ notices ──> Webhook
+//! nodes ─────────────────┘        └─ notifications ──> Webhook
 //! ```
 
 use std::time::Duration;
@@ -19,25 +19,26 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     config::{Config, MonitorSection},
-    flows::{FlowWatch, Flows},
-    supervise::{Policy, Supervisor},
-    unusable::UnusableFiles,
+    flows::{FlowSampler, Flows},
+    supervisor::{FailurePolicy, Supervisor},
+    unusable_files::UnusableFiles,
     webhook::Webhook,
 };
 
-/// How often everything is checked and written down, whether or not somebody watches the machine.
-const EVERY: Duration = Duration::from_secs(15);
+/// How often the monitor evaluates its checks and saves its history, even if the machine is not sampled.
+const TICK_INTERVAL: Duration = Duration::from_secs(15);
 
-/// How long the folder may be held by a host that ended in this process only just, and how often is looked.
-const HELD: Duration = Duration::from_secs(1);
-const AGAIN: Duration = Duration::from_millis(10);
+/// How long to wait for the folder lock, which a host that just stopped in this process may still hold, and the retry
+/// delay.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(10);
 
-/// Opens the monitor with what it knew when the host stopped. Blocks while that is read. What was damaged is forgotten.
+/// Opens the monitor with its saved history, and discards damaged parts. Blocks while it reads.
 ///
 /// # Errors
-/// A folder that another process has.
+/// Another process has locked the folder.
 pub(super) async fn open(config: &Config, unusable: &UnusableFiles) -> Result<Monitoring> {
-    let (folder, until) = (config.host.data.join("monitor"), Instant::now() + HELD);
+    let (folder, deadline) = (config.host.data.join("monitor"), Instant::now() + LOCK_TIMEOUT);
     let detectors = || Some(Detectors::with_deep(config.monitor.deep.clone()));
     loop {
         match Monitoring::open(&folder, config.monitor.settings(), detectors()) {
@@ -47,42 +48,44 @@ pub(super) async fn open(config: &Config, unusable: &UnusableFiles) -> Result<Mo
                 }
                 return Ok(monitoring);
             }
-            Err(error) if error.code() == "log.locked" && Instant::now() < until => {}
+            Err(error) if error.code() == "log.locked" && Instant::now() < deadline => {}
             Err(error) if error.code() == "log.locked" => return Err(error),
             Err(error) => {
                 unusable.report(&folder, "the monitor keeps its history in memory only", error);
                 return Ok(Monitoring::temporary(config.monitor.settings(), detectors()));
             }
         }
-        sleep(AGAIN).await;
+        sleep(LOCK_RETRY_DELAY).await;
     }
 }
 
-/// Watches machine and flows, looks after the monitor, and lets the webhook hear of alerts, until the supervisor stops.
-pub(super) fn begin(
+/// Starts sampling the machine and the flows, and delivers alerts to the webhook, until the supervisor stops.
+pub(super) fn spawn(
     monitoring: &Monitoring,
     flows: &Flows,
     section: &MonitorSection,
     webhook: Option<Webhook>,
     supervisor: &mut Supervisor,
 ) {
-    let (kept, flows) = (monitoring.clone(), flows.clone());
-    supervisor.start("monitor", Policy::Restart, move |stop| keep(kept.clone(), flows.clone(), stop));
+    let (handle, flows) = (monitoring.clone(), flows.clone());
+    supervisor.start("monitor", FailurePolicy::Restart, move |stop| {
+        tick_until(handle.clone(), flows.clone(), stop)
+    });
     if let Some(webhook) = webhook {
-        supervisor.start("webhook", Policy::Restart, move |stop| webhook.clone().deliver(stop));
+        supervisor.start("webhook", FailurePolicy::Restart, move |stop| webhook.clone().deliver(stop));
     }
     if section.every_s > 0
         && let Err(error) = monitoring.watch_always(LOCAL, Duration::from_secs(section.every_s))
     {
-        tracing::warn!(%error, "this machine is not watched");
+        tracing::warn!(%error, "cannot monitor this machine");
     }
 }
 
-/// Looks at the flows, checks everything and writes it down, until `stop`.
-async fn keep(monitoring: Monitoring, flows: Flows, stop: CancellationToken) -> Result<()> {
-    let mut watch = FlowWatch::new();
-    while stop.run_until_cancelled(sleep(EVERY)).await.is_some() {
-        watch.look(&flows, &monitoring);
+/// Periodically samples the flows, evaluates the checks and saves the history, until `stop`.
+async fn tick_until(monitoring: Monitoring, flows: Flows, stop: CancellationToken) -> Result<()> {
+    let mut sampler = FlowSampler::new();
+    while stop.run_until_cancelled(sleep(TICK_INTERVAL)).await.is_some() {
+        sampler.sample(&flows, &monitoring);
         monitoring.with(|monitor, now| monitor.tick(now));
         if let Some(Err(error)) = stop.run_until_cancelled(monitoring.write()).await {
             tracing::warn!(%error, "cannot save the monitor's history");
@@ -91,12 +94,12 @@ async fn keep(monitoring: Monitoring, flows: Flows, stop: CancellationToken) -> 
     Ok(())
 }
 
-/// Watches the machine no longer, and writes down what is new, with `patience`.
-pub(super) async fn end(monitoring: &Monitoring, patience: Duration) {
-    let watched = monitoring.clone();
-    // A disk that does not answer may hold it up for a second.
-    spawn_blocking(move || watched.end()).await.ok();
-    match timeout(patience, monitoring.write()).await {
+/// Stops sampling the machine, and saves new samples within `save_timeout`.
+pub(super) async fn shutdown(monitoring: &Monitoring, save_timeout: Duration) {
+    let handle = monitoring.clone();
+    // An unresponsive disk can block this for a second.
+    spawn_blocking(move || handle.end()).await.ok();
+    match timeout(save_timeout, monitoring.write()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::warn!(%error, "cannot save the monitor's history at shutdown"),
         Err(_) => tracing::warn!("saving the monitor's history timed out at shutdown"),

@@ -1,4 +1,4 @@
-//! The metrics that nodes keep, among those of the host.
+//! Exports the metrics that nodes define together with the host's metrics.
 
 use kailash_nodes::ops::{Family, MetricKind, NodeMetrics, Sample};
 use prometheus_client::{
@@ -7,11 +7,11 @@ use prometheus_client::{
     metrics::MetricType,
 };
 
-/// Tells what `MetricsCollector` nodes counted, under the names that their documents give.
+/// Collects the values of `MetricsCollector` nodes, under the names in their documents.
 #[derive(Debug)]
-pub(super) struct NodeFamilies(pub(super) NodeMetrics);
+pub(super) struct NodeMetricsCollector(pub(super) NodeMetrics);
 
-impl Collector for NodeFamilies {
+impl Collector for NodeMetricsCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
         let families = self.0.snapshot();
         for family in &families {
@@ -20,9 +20,9 @@ impl Collector for NodeFamilies {
                 MetricKind::Gauge => MetricType::Gauge,
                 MetricKind::Histogram => MetricType::Histogram,
             };
-            let help = if family.help.is_empty() { "Kept by nodes" } else { &family.help };
-            let name = name_of(family, &families);
-            let mut metric = encoder.encode_descriptor(name, &escaped(help), None, kind)?;
+            let help = if family.help.is_empty() { "Recorded by nodes" } else { &family.help };
+            let name = family_name(family, &families);
+            let mut metric = encoder.encode_descriptor(name, &escape_help(help), None, kind)?;
             for series in &family.series {
                 match series.labels.as_slice() {
                     [] => encode(&mut metric, family.kind, &series.sample)?,
@@ -34,13 +34,14 @@ impl Collector for NodeFamilies {
     }
 }
 
-/// A help text as OpenMetrics has it. `prometheus_client` writes it as it is, and a line break would end the whole answer.
-fn escaped(help: &str) -> String {
+/// Escapes a help text for OpenMetrics. `prometheus_client` writes it unescaped, and a line break would corrupt the
+/// response.
+fn escape_help(help: &str) -> String {
     help.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n")
 }
 
-/// The name of the family: that of a counter is without the `_total` that its samples have, unless another has it.
-fn name_of<'f>(family: &'f Family, all: &[Family]) -> &'f str {
+/// Returns the name of a family. A counter loses its `_total` suffix, unless another family has the resulting name.
+fn family_name<'f>(family: &'f Family, all: &[Family]) -> &'f str {
     match family.name.strip_suffix("_total") {
         Some(name) if family.kind == MetricKind::Counter && all.iter().all(|other| other.name != name) => {
             name
@@ -56,11 +57,11 @@ fn encode(metric: &mut MetricEncoder<'_>, kind: MetricKind, sample: &Sample) -> 
         }
         Sample::Number(number) => metric.encode_gauge(number),
         Sample::Histogram { buckets, sum, count } => {
-            let mut below = 0;
-            let each = buckets
-                .iter()
-                .map(|(bound, within)| (*bound, within - std::mem::replace(&mut below, *within)));
-            metric.encode_histogram::<NoLabelSet>(*sum, *count, &each.collect::<Vec<_>>(), None)
+            let mut previous = 0;
+            let counts = buckets.iter().map(|(bound, cumulative)| {
+                (*bound, cumulative - std::mem::replace(&mut previous, *cumulative))
+            });
+            metric.encode_histogram::<NoLabelSet>(*sum, *count, &counts.collect::<Vec<_>>(), None)
         }
     }
 }

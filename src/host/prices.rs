@@ -1,4 +1,4 @@
-//! Price tables in TOML, or as a table of rows such as CSV.
+//! Loads the price table for resource costs from TOML or from a tabular file such as CSV.
 
 use std::path::Path;
 
@@ -6,25 +6,26 @@ use kailash_core::{Error, Result, Value};
 use kailash_edge::resources::cost::PriceTable;
 use kailash_nodes::data::table::{Inference, Table, TableSettings};
 
-use super::unusable::UnusableFiles;
+use super::unusable_files::UnusableFiles;
 
-/// The price table at `path`, or the example's. Blocks.
+/// Loads the price table at `path`, or the example table. Blocks.
 ///
-/// A table of rows has the fields of `[[prices]]` as its columns. Its version is the file's name; its date and source are in
-/// the columns `date` and `source` of the first row.
+/// A tabular file has the fields of `[[prices]]` as its columns. Its version is the file name. Its date and source are
+/// in the columns `date` and `source` of the first row.
 ///
 /// # Errors
-/// A file that cannot be read; code `resources.prices` for what is no price table.
+/// A file that cannot be read; code `resources.prices` for an invalid price table.
 pub fn open(path: Option<&Path>) -> Result<PriceTable> {
     match path {
         Some(table) if !table.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml")) => {
-            rows(table)
+            read_rows(table)
         }
         _ => PriceTable::open(path),
     }
 }
 
-/// [`open`] for a host: an empty table in place of an unusable one, because the example's prices would give wrong savings.
+/// Like [`open`], but replaces an unusable table with an empty one, because the example prices would yield wrong
+/// savings.
 pub(super) fn open_or_empty(path: Option<&Path>, unusable: &UnusableFiles) -> Result<PriceTable> {
     match (open(path), path) {
         (Err(error), Some(path)) => {
@@ -37,7 +38,7 @@ pub(super) fn open_or_empty(path: Option<&Path>, unusable: &UnusableFiles) -> Re
     }
 }
 
-fn rows(path: &Path) -> Result<PriceTable> {
+fn read_rows(path: &Path) -> Result<PriceTable> {
     let mut settings = TableSettings::default();
     settings.inference = Inference::Values;
     let mut table = Table::open(path, settings)?;
@@ -49,7 +50,8 @@ fn rows(path: &Path) -> Result<PriceTable> {
             let Value::Map(cells) = batch.row(row)? else { continue };
             let mut price = toml::Table::new();
             for (column, value) in cells.iter().filter(|(_, value)| !value.is_null()) {
-                let value = toml::Value::try_from(value).map_err(|error| refused(path, error.to_string()))?;
+                let value =
+                    toml::Value::try_from(value).map_err(|error| invalid_table(path, error.to_string()))?;
                 match column.as_str() {
                     "date" | "source" => _ = document.entry(column.as_str()).or_insert(value),
                     column => _ = price.insert(column.to_owned(), value),
@@ -63,7 +65,7 @@ fn rows(path: &Path) -> Result<PriceTable> {
         .map_err(|error| Error::from(error).at(path.display().to_string()))
 }
 
-fn refused(path: &Path, message: String) -> Error {
+fn invalid_table(path: &Path, message: String) -> Error {
     Error::invalid("resources.prices", message).at(path.display().to_string())
 }
 

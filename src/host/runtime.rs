@@ -1,18 +1,21 @@
-//! The runtime of a host.
+//! Builds the runtime that the host config selects.
 
 use std::sync::Arc;
 
 use kailash_core::{Result, Services};
 use kailash_runtime::{Runtime, Settings, runtime_by_name};
 
-use super::{Metrics, config::Config, supervise::Supervisor};
+use super::{Metrics, config::Config, supervisor::Supervisor};
 
-/// Makes the runtime that the config names. One that sends nodes away lets its workers know when the host stops.
+/// Builds the configured runtime. The distributed runtime notifies its workers when the host stops.
 ///
 /// # Errors
-/// Settings that cannot work, a missing address, a broker that cannot be reached.
-#[cfg_attr(not(feature = "redis"), expect(unused_variables, reason = "nobody is to be told"))]
-pub(super) async fn make(
+/// Invalid settings, a missing Redis URL, or an unreachable broker.
+#[cfg_attr(
+    not(feature = "redis"),
+    expect(unused_variables, reason = "only the distributed runtime needs them")
+)]
+pub(super) async fn build(
     config: &Config,
     services: Services,
     settings: Settings,
@@ -26,9 +29,9 @@ pub(super) async fn make(
         let route = kailash_runtime::Route { prefix: section.prefix.clone(), queue: section.queue.clone() };
         let runtime =
             kailash_runtime::DistributedRuntime::with_settings(&url, &route, services, settings).await?;
-        metrics.tell_of_queues(runtime.fleet());
+        metrics.add_queues(runtime.fleet());
         let driver = runtime.clone();
-        supervisor.start("driver", super::supervise::Policy::Restart, move |stop| {
+        supervisor.start("driver", super::supervisor::FailurePolicy::Restart, move |stop| {
             let driver = driver.clone();
             async move {
                 stop.cancelled().await;

@@ -1,9 +1,8 @@
-//! Warming of registered workflows: what the first run of one has to do before its first node and in its nodes, done ahead
-//! and kept.
+//! Warms registered workflows: prepares and caches their plans, connections and processes before the first run.
 //!
 //! ```text
-//! name ──> newest version ──> its plan, with the bodies of its nodes ──> kept by the runtime
-//!                                               └──> connections, processes ──> kept by their pools
+//! name ──> newest version ──> its plan, with the bodies of its nodes ──> cached by the runtime
+//!                                               └──> connections, processes ──> held by their pools
 //! ```
 
 use std::sync::{Arc, Weak};
@@ -16,36 +15,36 @@ use tokio::time::Instant;
 
 use super::workflows::Workflows;
 
-/// Warms the workflows of a host. It keeps no runtime alive.
-pub(super) struct Warmer {
+/// Warms the workflows of a host. Holds only a weak reference to the runtime.
+pub(super) struct WorkflowWarmer {
     workflows: Workflows,
     runtime: Weak<dyn Runtime>,
 }
 
-impl Warmer {
-    /// For `workflows`, which `runtime` runs.
+impl WorkflowWarmer {
+    /// Creates a warmer for `workflows`, which `runtime` runs.
     pub(super) fn new(workflows: Workflows, runtime: &Arc<dyn Runtime>) -> Self {
         Self { workflows, runtime: Arc::downgrade(runtime) }
     }
 }
 
 #[async_trait]
-impl Warm for Warmer {
+impl Warm for WorkflowWarmer {
     async fn warm(&self, name: &str) -> Result<WarmReport> {
-        let begun = Instant::now();
+        let started = Instant::now();
         let version = self.workflows.newest(name)?;
-        let gone = || Error::new(ErrorKind::Unavailable, "warming.stopped", "the host has stopped");
-        let runtime = self.runtime.upgrade().ok_or_else(gone)?;
-        let all = runtime.warm(&version.workflow).await?;
-        let mut what =
+        let stopped = || Error::new(ErrorKind::Unavailable, "warming.stopped", "the host has stopped");
+        let runtime = self.runtime.upgrade().ok_or_else(stopped)?;
+        let reports = runtime.warm(&version.workflow).await?;
+        let mut description =
             format!("version {}: plan of {} nodes", version.number, version.workflow.nodes().len());
-        for one in all {
-            match one.outcome {
-                Ok(()) => what += &format!(", {}", one.what),
-                Err(error) => what += &format!(", without {} ({error})", one.what),
+        for report in reports {
+            match report.outcome {
+                Ok(()) => description += &format!(", {}", report.what),
+                Err(error) => description += &format!(", without {} ({error})", report.what),
             }
         }
-        Ok(WarmReport { what, took: begun.elapsed() })
+        Ok(WarmReport { what: description, took: started.elapsed() })
     }
 
     fn knows(&self, name: &str) -> bool {

@@ -1,7 +1,7 @@
-//! Lets a webhook hear of alerts: each notice as JSON, in order, one at a time, until it was taken.
+//! Delivers alert notifications to a webhook as JSON: in order, one at a time, with retries.
 //!
-//! A notice stays in the monitor until the webhook has taken or refused it, also over a new start of the host. So one may come
-//! twice; host and number tell that.
+//! A notification stays in the monitor until the webhook accepts or rejects it, even across a restart. Delivery is
+//! therefore at least once; the host id and the sequence number identify duplicates.
 
 use std::time::Duration;
 
@@ -20,17 +20,17 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    client::{cause, client, client_builder},
     config::MonitorSection,
-    readable,
-    unusable::UnusableFiles,
+    http_client::{client, client_builder, describe_error},
+    to_monitor_json,
+    unusable_files::UnusableFiles,
 };
 
-/// How often is looked for notices.
-const LOOK: Duration = Duration::from_millis(500);
+/// How often the outbox is polled for notifications.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The waits before a notice is sent again. It is never given up for being late.
-const AGAIN: RetryPolicy = RetryPolicy {
+/// The delays between delivery attempts. Notifications never expire.
+const RETRY_POLICY: RetryPolicy = RetryPolicy {
     max_attempts: u32::MAX,
     delay_ms: 500,
     max_delay_ms: 300_000,
@@ -38,7 +38,7 @@ const AGAIN: RetryPolicy = RetryPolicy {
     jitter: Jitter::None,
 };
 
-/// Where alerts are posted to.
+/// The client that posts alerts to the webhook.
 #[derive(Clone)]
 pub(super) struct Webhook {
     client: Client,
@@ -48,36 +48,36 @@ pub(super) struct Webhook {
     host: String,
 }
 
-/// What is posted.
+/// The request body.
 #[derive(Serialize)]
-struct Sent<'n> {
-    /// The host, as each counts its own notices.
+struct WebhookPayload<'n> {
+    /// The host id. Each host has its own sequence numbers.
     host: &'n str,
     #[serde(flatten)]
     notice: &'n Notification,
 }
 
 impl Webhook {
-    /// The webhook that `section` names, if it does, for the alerts of `host`. Blocks while the secret is read.
+    /// Builds the webhook of `section`, if it has one, for the alerts of `host`. Blocks while it reads the secret.
     ///
     /// # Errors
-    /// A missing variable, or one that holds no token. Unusable files are reported instead.
-    pub(super) fn of(
+    /// A missing environment variable, or one without a valid token. Unusable files are reported instead.
+    pub(super) fn from_config(
         section: &MonitorSection,
         monitoring: &Monitoring,
         host: &str,
         unusable: &UnusableFiles,
     ) -> Result<Option<Self>> {
         let Some(webhook) = &section.webhook else { return Ok(None) };
-        let wrong = |message: String| Error::invalid("config.webhook", message);
+        let invalid = |message: String| Error::invalid("config.webhook", message);
         let url = webhook.as_str().parse::<Url>();
-        let url = url.map_err(|error| wrong(format!("that is no URL: {error}")).at("monitor.webhook"))?;
+        let url = url.map_err(|error| invalid(format!("invalid URL: {error}")).at("monitor.webhook"))?;
         let token = section.webhook_token.clone();
         if let Some(secret) = &token
-            && let Err(error) = bearer(secret)
+            && let Err(error) = bearer_header(secret)
         {
             let SecretRef::File(file) = secret else { return Err(error) };
-            // The token is read again for each notice.
+            // The token is read again for each notification.
             unusable.report(file, "alerts wait until the webhook's token can be read", error);
         }
         let ca_file = section.webhook_ca_file.as_deref();
@@ -91,7 +91,7 @@ impl Webhook {
         Ok(Some(Self { client, url, token, monitoring: monitoring.clone(), host: host.to_owned() }))
     }
 
-    /// Sends notices until `stop`.
+    /// Sends notifications until `stop`.
     pub(super) async fn deliver(self, stop: CancellationToken) -> Result<()> {
         stop.run_until_cancelled(self.deliver_all()).await;
         Ok(())
@@ -101,71 +101,74 @@ impl Webhook {
         loop {
             let next =
                 self.monitoring.with(|monitor, _| monitor.alert_store().outbox().waiting().next().cloned());
-            let Some(notice) = next else {
-                sleep(LOOK).await;
+            let Some(notification) = next else {
+                sleep(POLL_INTERVAL).await;
                 continue;
             };
-            self.deliver_one(&notice).await;
-            self.monitoring.with(|monitor, _| monitor.alert_store_mut().delivered(notice.sequence));
+            self.deliver_one(&notification).await;
+            self.monitoring.with(|monitor, _| monitor.alert_store_mut().delivered(notification.sequence));
         }
     }
 
-    /// Sends a notice until it is taken or refused.
-    async fn deliver_one(&self, notice: &Notification) {
+    /// Sends a notification until the webhook accepts it or rejects it permanently.
+    async fn deliver_one(&self, notification: &Notification) {
         for attempt in 1.. {
-            let Err(error) = self.send(notice).await else {
+            let Err(error) = self.send(notification).await else {
                 if attempt > 1 {
-                    tracing::info!(attempt, "the webhook takes alerts again");
+                    tracing::info!(attempt, "the webhook accepts alerts again");
                 }
                 return;
             };
-            let Some(wait) = AGAIN.next_delay(attempt, &error, 0.0) else {
-                let alert = notice.alert.alert_id;
-                return tracing::warn!(alert, %error, "the webhook refuses a notice, which is dropped");
+            let Some(delay) = RETRY_POLICY.next_delay(attempt, &error, 0.0) else {
+                let alert = notification.alert.alert_id;
+                return tracing::warn!(alert, %error, "the webhook rejected a notification; dropping it");
             };
             if attempt == 1 {
-                tracing::warn!(%error, "the webhook takes no alerts, which wait");
+                tracing::warn!(%error, "cannot deliver alerts to the webhook; retrying");
             }
-            sleep(wait).await;
+            sleep(delay).await;
         }
     }
 
-    /// Sends a notice once. The error says whether the webhook may take it later.
-    async fn send(&self, notice: &Notification) -> Result<()> {
-        let content = readable(&Sent { host: &self.host, notice })?;
-        let mut request = self.client.post(self.url.clone()).json(&content);
+    /// Sends a notification once. The error's retry advice shows whether a later attempt can succeed.
+    async fn send(&self, notification: &Notification) -> Result<()> {
+        let body = to_monitor_json(&WebhookPayload { host: &self.host, notice: notification })?;
+        let mut request = self.client.post(self.url.clone()).json(&body);
         let failed = |message: String| Error::new(ErrorKind::Unavailable, "monitor.webhook", message);
         if let Some(secret) = self.token.clone() {
-            // Anew each time, as tokens are replaced while the host runs.
-            let token = tokio::task::spawn_blocking(move || bearer(&secret)).await;
+            // Read for each request, because tokens are rotated while the host runs.
+            let token = tokio::task::spawn_blocking(move || bearer_header(&secret)).await;
             let token = token.unwrap_or_else(|error| Err(Error::internal(error.to_string())));
             let token = token.map_err(|error| {
-                failed(format!("its token: {error}")).with_retry(Retry::After(Duration::ZERO))
+                failed(format!("cannot read the webhook's token: {error}"))
+                    .with_retry(Retry::After(Duration::ZERO))
             })?;
             request = request.header(AUTHORIZATION, token);
         }
-        let response = request.send().await.map_err(|error| failed(cause(&error)))?;
+        let response = request.send().await.map_err(|error| failed(describe_error(&error)))?;
         let status = response.status();
         if status.is_success() {
             return Ok(());
         }
-        // A token that is refused may be one that is just being replaced.
-        let passes = matches!(
+        // A rejected token may be in the middle of a rotation.
+        let is_transient = matches!(
             status,
             StatusCode::UNAUTHORIZED
                 | StatusCode::FORBIDDEN
                 | StatusCode::REQUEST_TIMEOUT
                 | StatusCode::TOO_MANY_REQUESTS
         );
-        let retry = if status.is_client_error() && !passes {
+        let retry = if status.is_client_error() && !is_transient {
             Retry::Never
         } else {
-            let asked =
-                response.headers().get(RETRY_AFTER).and_then(|wait| wait.to_str().ok()?.parse::<u64>().ok());
-            let longest = Duration::from_millis(AGAIN.max_delay_ms);
-            Retry::After(asked.map_or(Duration::ZERO, Duration::from_secs).min(longest))
+            let retry_after = response
+                .headers()
+                .get(RETRY_AFTER)
+                .and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
+            let max_delay = Duration::from_millis(RETRY_POLICY.max_delay_ms);
+            Retry::After(retry_after.map_or(Duration::ZERO, Duration::from_secs).min(max_delay))
         };
-        Err(failed(format!("it answers {status}")).with_retry(retry))
+        Err(failed(format!("the webhook responded with {status}")).with_retry(retry))
     }
 }
 
@@ -175,16 +178,16 @@ pub(super) fn check(section: &MonitorSection) -> Result<()> {
         return Ok(());
     }
     if let Some(secret @ SecretRef::File(_)) = &section.webhook_token {
-        bearer(secret)?;
+        bearer_header(secret)?;
     }
     section.webhook_ca_file.as_deref().map_or(Ok(()), |file| client_builder(Some(file), false).map(drop))
 }
 
-/// The header that shows a token. Blocks while the secret is read.
-fn bearer(secret: &SecretRef) -> Result<HeaderValue> {
+/// Builds the `Authorization` header value. Blocks while it reads the secret.
+fn bearer_header(secret: &SecretRef) -> Result<HeaderValue> {
     let token = secret.read_blocking("config.secret")?;
     let mut header = HeaderValue::try_from(format!("Bearer {token}"))
-        .map_err(|_| Error::invalid("config.webhook", format!("what is at {secret} is no token")))?;
+        .map_err(|_| Error::invalid("config.webhook", format!("{secret} does not hold a valid token")))?;
     header.set_sensitive(true);
     Ok(header)
 }

@@ -18,7 +18,7 @@ use serde::{Serialize, Serializer};
 use serde_json::{Value as Json, json};
 
 use super::{caller::Caller, problem::Problem};
-use crate::host::runs::{Ended, Head, RunOrigin};
+use crate::host::runs::{RunOrigin, RunOutcome, RunSummary};
 
 /// Stands for a message that the caller's key may not read.
 pub(super) const HIDDEN: &str = "hidden from this API key";
@@ -74,7 +74,7 @@ impl<'r, I: Iterator<Item = (&'r Text, &'r Value)>> Serialize for Named<I> {
 
 impl<'a> Told<'a> {
     /// A run that has ended or was put aside.
-    pub(super) fn ended(ended: &'a Ended) -> Self {
+    pub(super) fn ended(ended: &'a RunOutcome) -> Self {
         let over = ended.status.is_end();
         let results = ended.results.as_ref().filter(|_| over);
         let too_large = results.and_then(|results| results.check_written_size().err());
@@ -102,12 +102,12 @@ impl<'a> Told<'a> {
     }
 
     /// A run that was put aside.
-    pub(super) fn waiting(run: RunId, head: &'a Head, wait: Option<&'a ResumeCondition>) -> Self {
+    pub(super) fn waiting(run: RunId, head: &'a RunSummary, wait: Option<&'a ResumeCondition>) -> Self {
         Self { waits: wait, ..Self::head(run, head) }
     }
 
     /// A run at a glance.
-    pub(super) fn head(run: RunId, head: &'a Head) -> Self {
+    pub(super) fn head(run: RunId, head: &'a RunSummary) -> Self {
         Self {
             run_id: run,
             execution_id: run,
@@ -161,7 +161,7 @@ fn errors(nodes: &[NodeError], own: Option<&Error>) -> Vec<Json> {
 }
 
 /// What whoever waited for the end of a run is answered.
-pub(super) fn outcome(ended: &Ended) -> Result<Response, Problem> {
+pub(super) fn outcome(ended: &RunOutcome) -> Result<Response, Problem> {
     match ended.status {
         RunStatus::Completed => json_answer(StatusCode::OK, &Told::ended(ended)),
         RunStatus::Suspended => {

@@ -51,7 +51,7 @@ impl Caller {
 
     pub(super) fn sees_run(&self, app: &App, run: RunId) -> bool {
         !self.has_workflow_list()
-            || app.0.host.runs.head(run).is_ok_and(|head| self.sees_workflow(&head.workflow))
+            || app.0.host.runs.summary(run).is_ok_and(|head| self.sees_workflow(&head.workflow))
     }
 
     /// Whether the caller reads outputs, and error messages, which may quote values.

@@ -31,7 +31,7 @@ use super::{
     streams::StreamPermit,
     workflows::query,
 };
-use crate::host::runs::Submitted;
+use crate::host::runs::SubmittedRun;
 
 /// How often a stream without events shows that it is alive.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
@@ -113,11 +113,11 @@ pub(super) async fn of_run(
     let (run, permit) = (asked_run(&app, &run).await?, StreamPermit::take(&app, &caller)?);
     // Watched first, so that an end between both is not missed.
     let events = Subscription::new(&app, &caller, Some(run));
-    let head = app.0.host.runs.head(run)?;
+    let head = app.0.host.runs.summary(run)?;
     if head.status.is_end() {
         return Ok(event_stream(permit, stream::empty::<Result<Sent, Infallible>>()));
     }
-    Ok(event_stream(permit, watching(events, Some(app.0.host.runs.over(run)))))
+    Ok(event_stream(permit, watching(events, Some(app.0.host.runs.wait_until_done(run)))))
 }
 
 /// The events of a run that was just submitted, and how it ended.
@@ -125,7 +125,7 @@ pub(super) fn of_submitted(
     app: &App,
     permit: StreamPermit,
     caller: &Caller,
-    mut submitted: Submitted,
+    mut submitted: SubmittedRun,
 ) -> Response {
     let events: Sending = match submitted.events.take() {
         Some(events) => Box::pin(stream::unfold(events, |mut events| async {
@@ -135,7 +135,7 @@ pub(super) fn of_submitted(
         // An earlier request began it: what happened before is not told again.
         None if submitted.is_live() => watching(
             Subscription::new(app, caller, Some(submitted.run)),
-            Some(app.0.host.runs.over(submitted.run)),
+            Some(app.0.host.runs.wait_until_done(submitted.run)),
         ),
         None => Box::pin(stream::empty()),
     };

@@ -24,7 +24,7 @@ use super::{
 use crate::host::{
     caller_params,
     keys::Scope,
-    runs::{Executed, Request, SubmitKey, Submitted, Submitter},
+    runs::{ExecutedRun, Request, SubmitKey, SubmittedRun, Submitter},
     trace::TraceParent,
 };
 
@@ -174,7 +174,7 @@ async fn execute(
     let runs = &app.0.host.runs;
     let (mut response, again) = match asked.mode {
         Mode::Sync => {
-            let Executed { ended, repeated } = runs.execute_as(request, submitter).await?;
+            let ExecutedRun { ended, repeated } = runs.execute_as(request, submitter).await?;
             (outcome(&ended).unwrap_or_else(IntoResponse::into_response), repeated)
         }
         Mode::Async => {
@@ -196,10 +196,10 @@ async fn execute(
     Ok(response)
 }
 
-async fn pending(app: &App, submitted: Submitted) -> Result<Response, Problem> {
+async fn pending(app: &App, submitted: SubmittedRun) -> Result<Response, Problem> {
     submitted.recorded().await?;
     let run = submitted.run;
-    let head = app.0.host.runs.head(run)?;
+    let head = app.0.host.runs.summary(run)?;
     Ok(at_status(run, json_answer(StatusCode::ACCEPTED, &Told::head(run, &head))?))
 }
 

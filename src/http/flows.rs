@@ -25,7 +25,7 @@ use super::{
     problem::Problem,
 };
 use crate::{
-    host::flows::{Elsewhere, FlowState, Isolate, PROTOCOL, Places, SECRET},
+    host::flows::{FlowState, Isolate, NodePlacement, PROTOCOL, RemoteNodes, SECRET_HEADER},
     json::Lenient,
 };
 
@@ -60,7 +60,7 @@ pub(super) async fn one(
     State(app): State<App>,
     Path(name): Path<String>,
 ) -> Result<Response, Problem> {
-    shown(&visible(app.0.host.flows.one(&name)?, &caller))
+    shown(&visible(app.0.host.flows.get(&name)?, &caller))
 }
 
 /// `PUT /flows/{name}`
@@ -71,7 +71,7 @@ pub(super) async fn deploy(
     content: Content,
 ) -> Result<Response, Problem> {
     let Wanted { version, parameters, hosts, secret, isolate } = content.json()?;
-    let places = Places { elsewhere: Elsewhere { hosts, secret }, isolate };
+    let places = NodePlacement { elsewhere: RemoteNodes { hosts, secret }, isolate };
     shown(&app.0.host.flows.deploy(&name, version, parameters, places).await?)
 }
 
@@ -111,7 +111,7 @@ pub(super) async fn links(
     mut request: Request,
 ) -> Result<Response, Problem> {
     let header = |name: &str| request.headers().get(name).and_then(|value| value.to_str().ok());
-    let links = app.0.host.flows.links(&name, header(SECRET).unwrap_or_default())?;
+    let links = app.0.host.flows.links(&name, header(SECRET_HEADER).unwrap_or_default())?;
     if !header("upgrade").is_some_and(|protocol| protocol.eq_ignore_ascii_case(PROTOCOL)) {
         let message = format!("this is for other hosts, which ask for the protocol `{PROTOCOL}`");
         return Err(Error::invalid("http.upgrade", message).into());

@@ -198,7 +198,7 @@ pub(super) async fn guard(State(app): State<App>, request: Request, next: Next) 
     let response = admit(&app, route, request, next).await.unwrap_or_else(IntoResponse::into_response);
     let (status, seconds) = (response.status().as_u16(), began.elapsed().as_secs_f64());
     tracing::trace!(method, route, status, seconds, "request answered");
-    app.0.host.metrics.request(method, route, status, seconds);
+    app.0.host.metrics.record_request(method, route, status, seconds);
     response
 }
 

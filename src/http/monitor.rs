@@ -22,7 +22,7 @@ use super::{
     problem::Problem,
     workflows::query,
 };
-use crate::host::readable;
+use crate::host::to_monitor_json;
 
 /// How far back a question may go, in minutes: a year.
 pub(super) const MINUTES: u64 = 366 * 24 * 60;
@@ -82,7 +82,7 @@ async fn ask<T: Serialize + Send + 'static>(
     work: impl FnOnce(&Monitoring) -> T + Send + 'static,
 ) -> Result<Response, Problem> {
     let monitoring = app.0.host.monitoring.clone();
-    let told = tokio::task::spawn_blocking(move || readable(&work(&monitoring))).await;
+    let told = tokio::task::spawn_blocking(move || to_monitor_json(&work(&monitoring))).await;
     let told = told.unwrap_or_else(|error| Err(Error::internal(format!("the monitor: {error}"))))?;
     json_answer(StatusCode::OK, &told)
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::host::runs::Refused;
+use crate::host::runs::SubmitError;
 use axum::{
     http::{HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
@@ -84,11 +84,11 @@ impl From<Issues> for Problem {
     }
 }
 
-impl From<Refused> for Problem {
-    fn from(refused: Refused) -> Self {
+impl From<SubmitError> for Problem {
+    fn from(refused: SubmitError) -> Self {
         match refused {
-            Refused::Run(error) => error.into(),
-            Refused::Host(error) => error.into(),
+            SubmitError::Run(error) => error.into(),
+            SubmitError::Host(error) => error.into(),
         }
     }
 }

@@ -42,7 +42,7 @@ pub(super) fn run_id(text: &str) -> Result<RunId, Problem> {
 /// The run that a path names, which another host may have begun just now.
 pub(super) async fn asked_run(app: &App, text: &str) -> Result<RunId, Problem> {
     let run = run_id(text)?;
-    app.0.host.runs.learn(run).await?;
+    app.0.host.runs.discover(run).await?;
     Ok(run)
 }
 
@@ -55,7 +55,7 @@ pub(super) async fn list(
     let asked = query(asked)?;
     let limit = page_of(asked.limit, PAGE.0)?;
     let filter = Filter { workflow: asked.workflow, status: asked.status, before: asked.before };
-    let runs = app.0.host.runs.list_of(&filter, limit, |workflow| caller.sees_workflow(workflow));
+    let runs = app.0.host.runs.list_for_workflows(&filter, limit, |workflow| caller.sees_workflow(workflow));
     let next = runs.last().filter(|_| runs.len() == limit).map(|(run, _)| *run);
     let told: Vec<Told<'_>> = runs
         .iter()
@@ -80,7 +80,7 @@ pub(super) async fn status_of(
     Path((name, run)): Path<(String, String)>,
 ) -> Result<Response, Problem> {
     let run = asked_run(&app, &run).await?;
-    if *app.0.host.runs.head(run)?.workflow != *name {
+    if *app.0.host.runs.summary(run)?.workflow != *name {
         let message = format!("workflow `{name}` has no run {run}");
         return Err(Error::missing("run.unknown", message).into());
     }
@@ -89,10 +89,10 @@ pub(super) async fn status_of(
 
 async fn shown(app: &App, caller: &Caller, run: RunId) -> Result<Response, Problem> {
     let runs = &app.0.host.runs;
-    let (head, origin) = (runs.head(run)?, runs.origin(run).await);
+    let (head, origin) = (runs.summary(run)?, runs.origin(run).await);
     let respond = |told: Told<'_>| json_answer(StatusCode::OK, &told.started_by(origin).visible_to(caller));
     match head.status {
-        status if status.is_end() => respond(Told::ended(&*runs.recall(run).await?)),
+        status if status.is_end() => respond(Told::ended(&*runs.load_outcome(run).await?)),
         RunStatus::Suspended => {
             let wait = runs.waits_for(run).await?;
             respond(Told::waiting(run, &head, wait.as_ref()).quarantined(runs.is_quarantined(run)))
@@ -159,7 +159,7 @@ pub(super) async fn resume(
 ) -> Result<Response, Problem> {
     let (runs, run) = (&app.0.host.runs, asked_run(&app, &run).await?);
     runs.resume_quarantined(run).await?;
-    json_answer(StatusCode::ACCEPTED, &Told::head(run, &runs.head(run)?))
+    json_answer(StatusCode::ACCEPTED, &Told::head(run, &runs.summary(run)?))
 }
 
 /// A signal.
@@ -198,6 +198,6 @@ pub(super) async fn forget(
     State(app): State<App>,
     Path(run): Path<String>,
 ) -> Result<Response, Problem> {
-    app.0.host.runs.forget(asked_run(&app, &run).await?).await?;
+    app.0.host.runs.delete(asked_run(&app, &run).await?).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

@@ -18,7 +18,7 @@ pub(super) async fn health() -> Result<Response, Problem> {
 /// `GET /ready`: for anybody.
 pub(super) async fn ready(State(app): State<App>) -> Result<Response, Problem> {
     let runs = &app.0.host.runs;
-    let (status, ready) = readiness(runs.is_draining(), runs.wait_for_journal());
+    let (status, ready) = readiness(runs.is_draining(), runs.is_blocked_on_journal());
     let count = |status| runs.count(status);
     let mut told = json!({
         "status": ready, "running": count(RunStatus::Running), "pending": count(RunStatus::Pending),

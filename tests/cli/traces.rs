@@ -13,7 +13,7 @@ use crate::{
 #[path = "../../src/host/trace/tests/collector.rs"]
 mod collector;
 
-use self::collector::{Received, Span, collector};
+use self::collector::{ExportRequest, ExportedSpan, collector};
 
 /// The span that asks for the runs. Each of them has a trace of its own.
 const PARENT: u64 = 0xdef;
@@ -22,7 +22,7 @@ const PARENT: u64 = 0xdef;
 const RUNS: u128 = 5;
 
 /// The spans of one trace, by service and name.
-type Trace = BTreeMap<(String, String), Span>;
+type Trace = BTreeMap<(String, String), ExportedSpan>;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_worker_does_is_in_the_trace_of_whoever_asked_the_host_for_the_run() {
@@ -45,7 +45,7 @@ async fn what_a_worker_does_is_in_the_trace_of_whoever_asked_the_host_for_the_ru
     assert_eq!(worker.stop().code, 0);
 
     let (mut traces, mut counted): (BTreeMap<Vec<u8>, Trace>, _) = (BTreeMap::new(), false);
-    for Received { path, media, resource, spans, metrics } in received.try_iter() {
+    for ExportRequest { path, content_type: media, resource, spans, metrics } in received.try_iter() {
         let expected = if metrics.is_empty() { "/v1/traces" } else { "/v1/metrics" };
         assert_eq!((path.as_str(), media.as_str()), (expected, "application/x-protobuf"));
         counted |= metrics.iter().any(|metric| metric.text(1) == "kailash_runs_total");
@@ -64,13 +64,13 @@ async fn what_a_worker_does_is_in_the_trace_of_whoever_asked_the_host_for_the_ru
 
 /// Checks a trace, and says whether the second node came to the worker with the first.
 fn travelled_together(trace: &Trace) -> bool {
-    let span = |service: &str, name: &str| -> &Span {
+    let span = |service: &str, name: &str| -> &ExportedSpan {
         let found = trace.get(&(service.to_owned(), name.to_owned()));
         found.unwrap_or_else(|| panic!("{service} {name}: {trace:#?}"))
     };
-    let inside = |inner: &Span, outer: &Span| {
+    let inside = |inner: &ExportedSpan, outer: &ExportedSpan| {
         assert_eq!(inner.parent, outer.id, "{inner:?} in {outer:?}");
-        assert!(outer.began <= inner.began && inner.ended <= outer.ended, "{inner:?} in {outer:?}");
+        assert!(outer.started <= inner.started && inner.ended <= outer.ended, "{inner:?} in {outer:?}");
     };
     let run = span("near", "share");
     assert_eq!(run.parent, PARENT.to_be_bytes());

@@ -87,7 +87,7 @@ async fn every_end_that_a_run_can_have_has_its_status() {
     let (status, told) = served.post("/workflows/wait/execute", &body).await;
     assert_eq!((status, &told["status"]), (StatusCode::ACCEPTED, &json!("suspended")), "{told}");
 
-    served.host.rest().await;
+    served.host.shutdown().await;
     let (status, told) = served.post("/workflows/count/execute", &inputs(1)).await;
     assert_eq!((status, &told["code"]), (StatusCode::SERVICE_UNAVAILABLE, &json!("host.stopping")), "{told}");
     let ready = served.request(Method::GET, "/ready").send().await.unwrap();

@@ -129,7 +129,7 @@ async fn a_host_that_is_stopped_under_load_ends_or_puts_aside_every_run_it_took(
     };
     let stopping = async {
         until(|| taken.lock().unwrap().len() > 100).await;
-        served.host.rest().await;
+        served.host.shutdown().await;
     };
     // Nodes that hold when the host stops are let go while it winds down.
     let opening = async {

@@ -210,7 +210,7 @@ impl Served {
 
     /// [`Self::restarted`], with this version of the node type `Aging`.
     pub(crate) async fn restarted_with_version<const VERSION: u32>(self, settings: &[&str]) -> Self {
-        self.host.rest().await;
+        self.host.shutdown().await;
         self.stop.cancel();
         until(|| Arc::strong_count(&self.host) == 1).await;
         self.host.stop().await;

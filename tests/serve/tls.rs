@@ -62,12 +62,12 @@ async fn the_api_speaks_tls_and_takes_a_renewed_certificate() {
     assert!(!answer.starts_with(b"HTTP"), "plain HTTP is not answered");
 
     let tls = host.identity.tls.as_ref().unwrap();
-    assert!(!tls.read_again().unwrap(), "nothing changed");
+    assert!(!tls.reload().unwrap(), "nothing changed");
     fs::write(folder.path().join("host.pem"), "half a file").unwrap();
-    assert_eq!(tls.read_again().unwrap_err().code(), "tls.files");
+    assert_eq!(tls.reload().unwrap_err().code(), "tls.files");
     assert!(first.get(&url).send().await.unwrap().status().is_success(), "the old one stays");
     certificate(folder.path(), "second");
-    assert!(tls.read_again().unwrap());
+    assert!(tls.reload().unwrap());
     assert!(client(folder.path(), "second").get(&url).send().await.unwrap().status().is_success());
     // A client of its own: the other one may go on with the session it has.
     let error = client(folder.path(), "first").get(&url).send().await.unwrap_err();
@@ -117,6 +117,6 @@ async fn an_expired_certificate_is_a_warning_and_a_metric_until_it_is_renewed() 
     };
     assert_eq!(state().await, (-1, true));
     certificates::certificate(folder.path(), "first", "host", "IP:127.0.0.1", 100);
-    assert!(host.identity.tls.as_ref().unwrap().read_again().unwrap());
+    assert!(host.identity.tls.as_ref().unwrap().reload().unwrap());
     assert_eq!(state().await, (100, false));
 }

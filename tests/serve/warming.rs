@@ -47,14 +47,14 @@ async fn a_host_that_warms_by_itself_does_so_after_a_restart() {
     register(&host, "auto", "EdgeWarming", value!({"operation": "start_auto"})).await;
     register(&host, "gains", "EdgeWarming", value!({"operation": "get_metrics"})).await;
     assert_eq!(run(&host, "auto").await.get("auto_warming_active"), Some(&value!(true)));
-    host.rest().await;
+    host.shutdown().await;
     host.stop().await;
     drop(host);
     let host = start(data.path()).await;
     let told = run(&host, "gains").await;
     let active = told.get("metrics").and_then(|metrics| metrics.get("auto_warming_active"));
     assert_eq!(active, Some(&value!(true)), "{told:?}");
-    host.rest().await;
+    host.shutdown().await;
     host.stop().await;
 }
 
@@ -93,6 +93,6 @@ async fn the_next_run_of_a_warmed_workflow_is_measured() {
         }
         assert_eq!(uses, &value!(0));
     }
-    host.rest().await;
+    host.shutdown().await;
     host.stop().await;
 }

@@ -21,11 +21,11 @@ pub enum Series {
     Activity,
 }
 
-/// Who did what.
+/// An audit log entry: a caller, an action and its target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AuditEntry<'a> {
-    /// When.
+    /// The time of the action.
     pub at: Timestamp,
     /// The id of the caller's key; none for a caller without a key, a schedule or a command.
     pub key: Option<Cow<'a, str>>,
@@ -33,7 +33,7 @@ pub struct AuditEntry<'a> {
     pub address: Option<IpAddr>,
     /// Method and route, such as `PUT /workflows/{name}`, or `schedule NAME`, `keys add`, `library`.
     pub route: Cow<'a, str>,
-    /// What it was done to: the path of the request, the workflow of a run, or a key.
+    /// The target of the action: the path of the request, the workflow of a run, or a key.
     pub target: Cow<'a, str>,
     /// The run that was started or acted on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -44,7 +44,7 @@ pub struct AuditEntry<'a> {
 }
 
 impl<'a> AuditEntry<'a> {
-    /// An entry of this moment, without a caller.
+    /// Creates an entry with the current time and no caller.
     pub fn new(route: impl Into<Cow<'a, str>>, target: impl Into<Cow<'a, str>>) -> Self {
         Self::at(SystemClock::default().now(), route.into(), target.into())
     }
@@ -53,7 +53,7 @@ impl<'a> AuditEntry<'a> {
         Self { at, key: None, address: None, route, target, run: None, status: None }
     }
 
-    /// Appends the entry as serde would. Every run has one, so only the texts go through the escaping.
+    /// Appends the entry in the same form as serde. Every run writes one, so only the strings go through JSON escaping.
     pub(super) fn write_line(&self, buffer: &mut Vec<u8>) {
         let mut write = || -> io::Result<()> {
             write!(buffer, r#"{{"at":"{}","key":"#, self.at)?;
@@ -68,7 +68,7 @@ impl<'a> AuditEntry<'a> {
             self.status.map_or(Ok(()), |status| write!(buffer, r#","status":{status}"#))?;
             buffer.write_all(b"}\n")
         };
-        // A vector takes every write.
+        // Writing to a vector cannot fail.
         write().unwrap_or_default();
     }
 }
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_what_serde_writes() {
+    fn write_line_matches_serde() {
         let bare = AuditEntry::new("keys add", "a \"name\"\n");
         let (key, address) = (Some("0123".into()), "::1".parse().ok());
         let full =

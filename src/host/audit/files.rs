@@ -1,4 +1,4 @@
-//! The files of the audit log: for each series the current one, and the one before its last rotation.
+//! Appends to, rotates and reads the audit log files. Each series has a current file and one rotated file.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -11,7 +11,7 @@ use kailash_core::{Error, Result};
 use super::{AuditEntry, Series};
 use crate::host::private_folder;
 
-/// The older and the current file of a series.
+/// Returns the paths of the older and the current file of a series.
 fn paths(data: &Path, series: Series) -> [PathBuf; 2] {
     let name = match series {
         Series::Changes => "changes",
@@ -40,7 +40,7 @@ pub(super) fn append(data: &Path, series: Series, lines: &[u8], max_bytes: u64) 
     write().map_err(|error| Error::io(&current, error))
 }
 
-/// Whether a power loss or a full disk cut off the last line.
+/// Returns whether a power loss or a full disk truncated the last line.
 fn has_torn_end(file: &mut File) -> io::Result<bool> {
     if file.metadata()?.len() == 0 {
         return Ok(false);
@@ -51,8 +51,8 @@ fn has_torn_end(file: &mut File) -> io::Result<bool> {
     Ok(last != *b"\n")
 }
 
-/// The entries of `series` in the data folder, merged by time. A line that cannot be read is an error in their midst, with
-/// code `audit.line`. Blocks.
+/// Reads the entries of `series` in the data folder, merged by time. An unreadable line yields an error with code
+/// `audit.line`, and reading continues. Blocks.
 ///
 /// # Errors
 /// A file that cannot be opened.
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_torn_line_is_reported_and_spoils_no_other() {
+    fn a_torn_line_is_reported_and_affects_no_other_line() {
         let data = tempfile::tempdir().unwrap();
         add(data.path(), Series::Changes, "before", u64::MAX);
         append(data.path(), Series::Changes, b"{\"at\":\"20", u64::MAX).unwrap();

@@ -4,7 +4,7 @@
 //! workflows, flows, members, keys ──synced before the response──> audit/changes.jsonl
 //! runs, signals, entries, rejected requests ──buffered──────────> audit/activity.jsonl
 //! ```
-//! Each file is rotated by itself, so that a busy or hostile client cannot push the changes out of the log.
+//! Each file is rotated separately, so that a busy or hostile client cannot push the changes out of the log.
 
 mod entry;
 mod files;
@@ -28,9 +28,9 @@ use super::config::{AuditSection, Config};
 
 /// How long entries are collected for one write.
 const FLUSH_DELAY: Duration = Duration::from_millis(100);
-/// The most bytes of a series that wait for a slow disk.
+/// The maximum bytes that a series buffers for a slow disk.
 const MAX_BUFFER_BYTES: usize = 8 << 20;
-/// The least size of a file that follows from `journal.max_bytes`.
+/// The minimum file size that is derived from `journal.max_bytes`.
 const MIN_FILE_BYTES: u64 = 16 << 10;
 
 /// A handle to the audit log of a data folder.
@@ -40,12 +40,12 @@ pub struct AuditLog(Arc<Inner>);
 struct Inner {
     data: PathBuf,
     section: AuditSection,
-    /// The size at which the file of the activity is rotated.
+    /// The size at which the activity file is rotated.
     activity_file_bytes: u64,
     changes: SeriesWriter,
     activity: SeriesWriter,
     has_entries: Notify,
-    lost: Counter,
+    lost_entries: Counter,
 }
 
 #[derive(Default)]
@@ -75,11 +75,11 @@ impl AuditLog {
             changes: SeriesWriter::default(),
             activity: SeriesWriter::default(),
             has_entries: Notify::new(),
-            lost: Counter::default(),
+            lost_entries: Counter::default(),
         }))
     }
 
-    /// Appends a change from outside the host, such as a new key. Blocks until it is on the disk.
+    /// Appends a change made outside the host, such as a new key. Blocks until it is on disk.
     ///
     /// # Errors
     /// A file that cannot be written.
@@ -102,7 +102,7 @@ impl AuditLog {
         if buffer.len() < MAX_BUFFER_BYTES {
             entry.write_line(&mut buffer);
         } else {
-            self.0.lost.inc();
+            self.0.lost_entries.inc();
         }
     }
 
@@ -130,9 +130,9 @@ impl AuditLog {
         }
     }
 
-    /// Counts the entries that could not be written.
-    pub(super) fn lost(&self) -> Counter {
-        self.0.lost.clone()
+    /// Returns the counter of entries that could not be written.
+    pub(super) fn lost_entries(&self) -> Counter {
+        self.0.lost_entries.clone()
     }
 
     fn writer(&self, series: Series) -> &SeriesWriter {
@@ -155,7 +155,7 @@ impl AuditLog {
         };
         let written = files::append(&self.0.data, series, &lines, max_bytes);
         if let Err(error) = &written {
-            self.0.lost.inc_by(lines.split_inclusive(|byte| *byte == b'\n').count() as u64);
+            self.0.lost_entries.inc_by(lines.split_inclusive(|byte| *byte == b'\n').count() as u64);
             if !*is_failing {
                 tracing::error!(%error, "cannot write the audit log, entries are lost");
             }

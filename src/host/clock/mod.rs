@@ -1,5 +1,7 @@
-//! The clock of a host's waits and of its retention: it follows the cluster where the cluster keeps the journals, and else
-//! the host's own monotonic clock. `local` holds the rules, and `clock.json` in the data folder links one start to the next.
+//! The clock for timers and retention, which tolerates jumps of the wall clock.
+//!
+//! It follows the cluster time if the cluster stores the journals, and otherwise the host's monotonic clock. `local`
+//! implements the rules, and `clock.json` in the data folder carries the time across restarts.
 
 mod local;
 
@@ -18,19 +20,19 @@ use kailash_edge::coordination::{Coordination, Coordinator};
 use kailash_runtime::{ClockReading, ResumeCondition, TimerClock};
 use tokio_util::sync::CancellationToken;
 
-use self::local::{Checkpoint, LocalTime, uptime};
-pub(super) use self::local::{Retention, is_set};
+use self::local::{ClockCheckpoint, LocalTime, uptime};
+pub(super) use self::local::{RetentionCutoff, is_set};
 use super::{
-    config::{Config, JournalPlace},
-    whole_file,
+    config::{Config, JournalStorage},
+    write_atomically,
 };
 
 const FILE: &str = "clock.json";
 
 /// How often the wall clock is checked for jumps.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How often the checkpoint is saved without a jump. A restart with an unset clock prolongs waits by this much at most,
-/// beside the downtime.
+/// How often the checkpoint is saved without a jump. A restart with an unset clock prolongs waits by at most this much
+/// plus the downtime.
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a run waits for the cluster time before it starts with this host's estimate.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(6);
@@ -43,9 +45,9 @@ pub(super) struct HostClock(Arc<Inner>);
 struct Inner {
     system: SystemClock,
     local: Mutex<LocalTime>,
-    /// None without a journal: no wait survives a restart then.
+    /// `None` without a journal, because no wait survives a restart then.
     file: Option<PathBuf>,
-    /// The cluster, if it keeps the journals.
+    /// The cluster, if it stores the journals.
     cluster: OnceLock<Coordinator>,
 }
 
@@ -57,25 +59,25 @@ impl HostClock {
         let checkpoint = file.as_deref().and_then(load).unwrap_or_else(|| {
             // Release 0.1.0 stored deadlines in wall-clock time, and its last write is the latest time known to have passed.
             let written = if is_set(system.now()) { None } else { last_write(data) };
-            Checkpoint::without_skew(written.unwrap_or_else(|| system.now()))
+            ClockCheckpoint::without_skew(written.unwrap_or_else(|| system.now()))
         });
         let local = Mutex::new(LocalTime::resume(checkpoint, &system));
         Self(Arc::new(Inner { system, local, file, cluster: OnceLock::new() }))
     }
 
-    /// Follows the cluster time from now on, if the cluster keeps the journals.
-    pub(super) fn follow(&self, config: &Config, coordination: &Coordination) {
-        let is_shared = config.journal.enabled && config.journal.place == JournalPlace::Cluster;
+    /// Follows the cluster time from now on, if the cluster stores the journals.
+    pub(super) fn follow_cluster(&self, config: &Config, coordination: &Coordination) {
+        let is_shared = config.journal.enabled && config.journal.place == JournalStorage::Cluster;
         if let Some(coordinator) = coordination.if_started().filter(|_| is_shared) {
             self.0.cluster.get_or_init(|| coordinator.clone());
         }
     }
 
-    /// Lets the steady time equal the wall-clock time again. Only for a start at which no run is open. Blocks.
+    /// Resets the steady time to the wall-clock time. Call it only at a startup without open runs. Blocks.
     pub(super) fn reset(&self) {
         let Some(file) = &self.0.file else { return };
         let Some(checkpoint) = self.local().checkpoint(&self.0.system).reset() else { return };
-        // The file first: deadlines on the new time must not meet the old checkpoint after a crash.
+        // Write the file first: after a crash, deadlines in the new time must not be compared with the old checkpoint.
         match save(file, checkpoint) {
             Ok(()) => *self.local() = LocalTime::resume(checkpoint, &self.0.system),
             Err(error) => tracing::warn!(%error, "cannot save the clock's checkpoint"),
@@ -90,18 +92,18 @@ impl HostClock {
         self.0.cluster.get().is_some_and(|coordinator| coordinator.time().is_none())
     }
 
-    /// How far the steady time is ahead of the wall clock.
+    /// Returns how far the steady time is ahead of the wall clock.
     pub(super) fn skew_micros(&self) -> i64 {
         self.read().skew_micros()
     }
 
-    /// The wall-clock time of this host, for records.
+    /// Returns the wall-clock time of this host, for records.
     pub(super) fn wall(&self) -> Timestamp {
         self.0.system.now()
     }
 
-    /// The time that the timers of suspended runs are compared with. Until the cluster time is known it starts in 1970, so
-    /// that no deadline of a journal is due by a wrong clock.
+    /// Returns the time for the timers of suspended runs. Until the cluster time is known, it counts from 1970, so that
+    /// a wrong clock makes no deadline due.
     pub(super) fn timer_now(&self) -> Timestamp {
         if self.lacks_cluster_time() {
             return Timestamp::from_unix_millis(0).after(uptime(&self.0.system));
@@ -110,34 +112,34 @@ impl HostClock {
     }
 
     /// Waits until the cluster time is known, which takes a moment after the first contact with a leader.
-    pub(super) async fn synchronized(&self) {
+    pub(super) async fn wait_for_sync(&self) {
         if !self.lacks_cluster_time() {
             return;
         }
-        let began = Instant::now();
-        while self.lacks_cluster_time() && began.elapsed() < SYNC_TIMEOUT {
+        let started = Instant::now();
+        while self.lacks_cluster_time() && started.elapsed() < SYNC_TIMEOUT {
             // Boxed, because the future of every request would grow otherwise.
             Box::pin(tokio::time::sleep(SYNC_POLL_INTERVAL)).await;
         }
     }
 
-    /// `wait` with its deadline in wall-clock time, for display.
-    pub(super) fn shown(&self, wait: Option<ResumeCondition>) -> Option<ResumeCondition> {
+    /// Converts the deadline of `wait` to wall-clock time, for display.
+    pub(super) fn to_wall_clock(&self, wait: Option<ResumeCondition>) -> Option<ResumeCondition> {
         wait.map(|wait| ResumeCondition { until: wait.until.map(|until| self.read().to_wall(until)), ..wait })
     }
 
-    /// Which ended runs are older than `keep`.
-    pub(super) fn retention(&self, keep: Duration) -> Retention {
-        let retention = self.local().retention(keep, &self.0.system);
+    /// Returns the rule that selects ended runs older than `max_age`.
+    pub(super) fn retention(&self, max_age: Duration) -> RetentionCutoff {
+        let retention = self.local().retention(max_age, &self.0.system);
         match self.0.cluster.get().map(Coordinator::time) {
             None => retention,
-            Some(time) => retention.not_after(time.map(|time| time.wall), keep),
+            Some(time) => retention.not_after(time.map(|time| time.wall), max_age),
         }
     }
 
     /// Saves the checkpoint after each jump of the wall clock, periodically, and at `stop`.
     pub(super) async fn save_until(self, stop: CancellationToken) -> Result<()> {
-        let mut saved: Option<(Instant, Checkpoint)> = None;
+        let mut saved: Option<(Instant, ClockCheckpoint)> = None;
         loop {
             let is_last = stop.is_cancelled();
             let checkpoint = self.checkpoint();
@@ -157,7 +159,7 @@ impl HostClock {
         }
     }
 
-    fn checkpoint(&self) -> Checkpoint {
+    fn checkpoint(&self) -> ClockCheckpoint {
         let mut local = self.local();
         if let Some(time) = self.0.cluster.get().and_then(Coordinator::time) {
             local.set(time.steady, &self.0.system);
@@ -180,7 +182,7 @@ impl TimerClock for HostClock {
     }
 }
 
-fn load(file: &Path) -> Option<Checkpoint> {
+fn load(file: &Path) -> Option<ClockCheckpoint> {
     let read = fs::read(file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
     match read {
         Ok(checkpoint) => Some(checkpoint),
@@ -192,12 +194,12 @@ fn load(file: &Path) -> Option<Checkpoint> {
     }
 }
 
-fn save(file: &Path, checkpoint: Checkpoint) -> Result<()> {
+fn save(file: &Path, checkpoint: ClockCheckpoint) -> Result<()> {
     let text = serde_json::to_vec(&checkpoint).map_err(|error| Error::internal(error.to_string()))?;
-    whole_file(file, &text)
+    write_atomically(file, &text)
 }
 
-/// When a journal in the data folder was last written.
+/// Returns the time of the last write to a journal in the data folder.
 fn last_write(data: &Path) -> Option<Timestamp> {
     let files =
         ["journal/log", "cluster"].into_iter().filter_map(|folder| fs::read_dir(data.join(folder)).ok());

@@ -1,4 +1,4 @@
-//! What a host counts of its cluster: the table in guides/operating.md.
+//! The cluster metrics of a host (see the table in guides/operating.md).
 
 use kailash_core::exec::{Clock, SystemClock};
 use kailash_edge::coordination::{Coordination, GroupEvent, Role, Status};
@@ -9,11 +9,12 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 
-/// The bounds of times of disks and networks, in seconds.
-const SECONDS: [f64; 12] = [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.25, 1.0, 5.0];
+/// The bucket bounds of disk and network latencies, in seconds.
+const LATENCY_BUCKETS: [f64; 12] =
+    [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.25, 1.0, 5.0];
 
-/// What is counted as it happens.
-pub(in crate::host) struct Figures {
+/// The counters and histograms that cluster events update.
+pub(in crate::host) struct ClusterCounters {
     pub(super) commit: Histogram,
     pub(super) sync: Histogram,
     events: Family<EventLabel, Counter>,
@@ -25,50 +26,50 @@ struct EventLabel {
     r#type: &'static str,
 }
 
-impl Default for Figures {
+impl Default for ClusterCounters {
     fn default() -> Self {
         Self {
-            commit: Histogram::new(SECONDS),
-            sync: Histogram::new(SECONDS),
+            commit: Histogram::new(LATENCY_BUCKETS),
+            sync: Histogram::new(LATENCY_BUCKETS),
             events: Family::default(),
             elections: Counter::default(),
         }
     }
 }
 
-impl Figures {
-    pub(super) fn count(&self, happened: &GroupEvent) {
-        self.events.get_or_create(&EventLabel { r#type: happened.kind() }).inc();
-        if matches!(happened, GroupEvent::LeaderChanged { leader: Some(_), .. }) {
+impl ClusterCounters {
+    pub(super) fn record_event(&self, event: &GroupEvent) {
+        self.events.get_or_create(&EventLabel { r#type: event.kind() }).inc();
+        if matches!(event, GroupEvent::LeaderChanged { leader: Some(_), .. }) {
             self.elections.inc();
         }
     }
 
-    /// Adds them to what is told.
+    /// Adds the metrics to `registry`.
     pub(in crate::host) fn register(&self, registry: &mut Registry) {
-        let commit = "Time from a proposal of this host to its answer";
+        let commit = "Time from a proposal of this host to its response";
         registry.register_with_unit("cluster_commit_duration", commit, Unit::Seconds, self.commit.clone());
-        let sync = "Time until what the disk took would survive the power going off";
+        let sync = "Time to sync the log to disk";
         registry.register_with_unit("cluster_sync_duration", sync, Unit::Seconds, self.sync.clone());
-        registry.register("cluster_events", "What happened to the group, by type", self.events.clone());
+        registry.register("cluster_events", "Cluster events, by type", self.events.clone());
         registry.register(
             "cluster_elections",
-            "Leaders that this host has seen begin",
+            "Leader elections that this host has observed",
             self.elections.clone(),
         );
     }
 }
 
-/// How the group stands, looked up when it is asked for.
-pub(in crate::host) struct Standing(pub(super) Coordination);
+/// Collects the status of the Raft group at each scrape.
+pub(in crate::host) struct ClusterGauges(pub(super) Coordination);
 
-impl std::fmt::Debug for Standing {
+impl std::fmt::Debug for ClusterGauges {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Standing")
+        f.write_str("ClusterGauges")
     }
 }
 
-impl Collector for Standing {
+impl Collector for ClusterGauges {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
         let Some(coordinator) = self.0.if_started() else { return Ok(()) };
         let status = coordinator.status();
@@ -80,7 +81,7 @@ impl Collector for Standing {
         let lags: Vec<_> = lags.collect();
         if let Some((_, first)) = lags.first() {
             let metric_type = ConstGauge::new(i64::try_from(*first).unwrap_or(i64::MAX)).metric_type();
-            let help = "Entries of the leader's log that a member lacks, told by the leader";
+            let help = "Entries by which a member lags behind the leader's log, as the leader reports";
             let mut family = encoder.encode_descriptor("cluster_lag_entries", help, None, metric_type)?;
             for (host, lag) in lags {
                 let gauge = ConstGauge::new(i64::try_from(lag).unwrap_or(i64::MAX));
@@ -94,25 +95,25 @@ impl Collector for Standing {
 fn gauges(status: &Status) -> Vec<(&'static str, &'static str, u64)> {
     let votes = |voter| status.members.iter().filter(|member| member.voter == voter).count() as u64;
     let mut gauges = vec![
-        ("cluster_term", "The term", status.term),
-        ("cluster_leading", "Whether this host leads", u64::from(status.role == Role::Leader)),
-        ("cluster_quorum", "Whether a majority is known to be there", u64::from(status.quorum)),
-        ("cluster_voters", "Members that vote", votes(true)),
-        ("cluster_learners", "Members that only learn", votes(false)),
-        ("cluster_disk_full", "Whether the log waits for room on the disk", u64::from(status.disk_full)),
-        ("cluster_log_bytes", "The length of the log on the disk", status.log_bytes),
+        ("cluster_term", "Current Raft term", status.term),
+        ("cluster_leading", "Whether this host is the leader", u64::from(status.role == Role::Leader)),
+        ("cluster_quorum", "Whether a majority of the members is reachable", u64::from(status.quorum)),
+        ("cluster_voters", "Voting members", votes(true)),
+        ("cluster_learners", "Non-voting members (learners)", votes(false)),
+        ("cluster_disk_full", "Whether the log waits for free disk space", u64::from(status.disk_full)),
+        ("cluster_log_bytes", "Size of the log on disk", status.log_bytes),
     ];
     let indexes = [
-        ("cluster_last_log_index", "The last entry of the log", status.last_log),
-        ("cluster_committed_index", "The last entry that a majority is known to have", status.committed),
-        ("cluster_applied_index", "The last entry that was carried out", status.applied),
+        ("cluster_last_log_index", "Index of the last log entry", status.last_log),
+        ("cluster_committed_index", "Index of the last entry known to be committed", status.committed),
+        ("cluster_applied_index", "Index of the last applied entry", status.applied),
     ];
     gauges.extend(indexes.into_iter().filter_map(|(name, help, index)| Some((name, help, index?))));
     if let Some(snapshot) = status.snapshot {
         let now = u64::try_from(SystemClock::default().now().unix_millis()).unwrap_or_default();
         let age = now.saturating_sub(snapshot.at) / 1000;
-        gauges.push(("cluster_snapshot_bytes", "The length of the last snapshot", snapshot.bytes));
-        gauges.push(("cluster_snapshot_age_seconds", "The age of the state in the last snapshot", age));
+        gauges.push(("cluster_snapshot_bytes", "Size of the last snapshot", snapshot.bytes));
+        gauges.push(("cluster_snapshot_age_seconds", "Age of the state in the last snapshot", age));
     }
     gauges
 }

@@ -1,11 +1,11 @@
-//! The cluster that a host takes part in: one of its own until it is told of another.
+//! The cluster membership of a host. Without a `[cluster]` section, the host forms a single-member cluster.
 //!
-//! What it keeps lies in `cluster/` of the data folder. It begins with the host where the config tells of it, else when the
-//! first node needs it.
+//! The state is stored in `cluster/` in the data folder. A configured cluster starts with the host; otherwise it starts
+//! when the first node needs it.
 
-mod listen;
+mod listener;
 mod metrics;
-mod told;
+mod observer;
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,11 +21,11 @@ use kailash_edge::{
 use tokio::sync::{broadcast, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-pub(super) use self::metrics::{Figures, Standing};
-pub use self::told::ClusterEvent;
+pub(super) use self::metrics::{ClusterCounters, ClusterGauges};
+pub use self::observer::ClusterEvent;
 use self::{
-    listen::{bind, listen},
-    told::Telling,
+    listener::{bind, listen},
+    observer::ClusterObserver,
 };
 use super::{
     Identity, Metrics, PeerTls, Tls,
@@ -33,97 +33,106 @@ use super::{
     trace::Spans,
 };
 
-/// How long until a cluster that could not be joined is tried again.
-const AGAIN: Duration = Duration::from_secs(1);
+/// The delay before the next attempt to join the cluster.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The cluster of a host.
 pub struct Cluster {
     coordination: Coordination,
     stop: CancellationToken,
     tasks: TaskTracker,
-    told: bool,
-    telling: Arc<Telling>,
+    is_configured: bool,
+    observer: Arc<ClusterObserver>,
     lifecycle: watch::Sender<Lifecycle>,
 }
 
 impl Cluster {
-    /// Prepares what `config` says for the host that `identity` names; nothing begins. What peers ask for on behalf of
-    /// traced nodes becomes `spans`.
+    /// Prepares the cluster of `config` for the host `identity`, without starting it. Traced requests of peers are
+    /// recorded in `spans`.
     pub(super) fn prepare(config: &Config, identity: &Identity, spans: Spans) -> Self {
         let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
-        let telling = Arc::new(Telling::new(spans));
-        let observing = SharedObserver(telling.clone());
-        let (lifecycle, told) = (watch::Sender::default(), config.cluster != ClusterSection::default());
-        let begin = Begin {
+        let observer = Arc::new(ClusterObserver::new(spans));
+        let observing = SharedObserver(observer.clone());
+        let (lifecycle, is_configured) =
+            (watch::Sender::default(), config.cluster != ClusterSection::default());
+        let starter = ClusterStarter {
             config: config.clone(),
             identity: identity.clone(),
             stop: stop.clone(),
             tasks: tasks.clone(),
             observing,
-            // A host that was told of no others has nobody to tell.
-            lifecycle: told.then(|| lifecycle.subscribe()),
+            // A host without a configured cluster has no peers to notify.
+            lifecycle: is_configured.then(|| lifecycle.subscribe()),
         };
-        let begin = Arc::new(begin);
-        let coordination = Coordination::lazy(move || Arc::clone(&begin).begin());
-        Self { coordination, stop, tasks, told, telling, lifecycle }
+        let starter = Arc::new(starter);
+        let coordination = Coordination::lazy(move || Arc::clone(&starter).start());
+        Self { coordination, stop, tasks, is_configured, observer, lifecycle }
     }
 
-    /// The cluster that the nodes of an embedder's host act in, which the embedder begins and ends.
+    /// Wraps the coordination service of an embedding program, which starts and stops it.
     ///
     /// # Errors
-    /// Kind `Conflict`, code `cluster.twice`, if `config` tells of another.
-    pub(super) fn around(coordination: Coordination, config: &Config) -> Result<Self> {
+    /// Kind `Conflict`, code `cluster.twice`, if `config` also configures a cluster.
+    pub(super) fn with_coordination(coordination: Coordination, config: &Config) -> Result<Self> {
         if config.cluster != ClusterSection::default() {
-            let message = "the host was given coordination, and its config tells of a cluster";
+            let message =
+                "a coordination service was passed in, and the config has a `[cluster]` section too";
             let error = Error::new(ErrorKind::Conflict, "cluster.twice", message);
-            return Err(error.with_hint("leave out one of both").with_retry(Retry::Never));
+            return Err(error.with_hint("remove one of them").with_retry(Retry::Never));
         }
         let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
-        let telling = Arc::new(Telling::new(Spans::default()));
-        Ok(Self { coordination, stop, tasks, told: false, telling, lifecycle: watch::Sender::default() })
+        let observer = Arc::new(ClusterObserver::new(Spans::default()));
+        Ok(Self {
+            coordination,
+            stop,
+            tasks,
+            is_configured: false,
+            observer,
+            lifecycle: watch::Sender::default(),
+        })
     }
 
-    /// Moves this host on in its life, which the others are told as soon as they can be.
+    /// Advances the lifecycle state of this host. Peers are notified as soon as possible.
     pub(super) fn signal(&self, signal: Signal) {
-        // What comes twice or too late leads nowhere.
+        // Duplicate and late signals are ignored.
         self.lifecycle.send_if_modified(|lifecycle| lifecycle.signal(signal).is_ok());
     }
 
-    /// Where this host stands in its life.
+    /// Returns the lifecycle state of this host.
     #[must_use]
     pub fn lifecycle(&self) -> State {
         self.lifecycle.borrow().state()
     }
 
-    /// The events of the group from now on.
+    /// Subscribes to future cluster events.
     #[must_use]
     pub fn events(&self) -> broadcast::Receiver<Arc<ClusterEvent>> {
-        self.telling.watch()
+        self.observer.subscribe()
     }
 
-    /// Lets `metrics` tell of it.
-    pub(super) fn tell(&self, metrics: &Metrics) {
-        metrics.tell_of_cluster(&self.telling.figures, Standing(self.coordination.clone()));
+    /// Adds the cluster metrics to `metrics`.
+    pub(super) fn register_metrics(&self, metrics: &Metrics) {
+        metrics.add_cluster(&self.observer.counters, ClusterGauges(self.coordination.clone()));
     }
 
-    /// The handle for nodes and services.
+    /// Returns the handle for nodes and services.
     #[must_use]
     pub fn coordination(&self) -> &Coordination {
         &self.coordination
     }
 
-    /// Begins, where the config tells of a cluster.
+    /// Starts the cluster if the config has one.
     ///
     /// # Errors
-    /// A folder that cannot be used or is damaged, an address that is taken.
-    pub(super) async fn begin_if_told(&self) -> Result<()> {
-        if self.told {
+    /// An unusable or damaged folder, or an address that is in use.
+    pub(super) async fn start_if_configured(&self) -> Result<()> {
+        if self.is_configured {
             self.coordination.coordinator().await?;
         }
         Ok(())
     }
 
-    /// Takes part no longer.
+    /// Stops this member and waits for its tasks.
     pub(super) async fn stop(&self) {
         self.stop.cancel();
         self.tasks.close();
@@ -137,7 +146,7 @@ impl Drop for Cluster {
     }
 }
 
-struct Begin {
+struct ClusterStarter {
     config: Config,
     identity: Identity,
     stop: CancellationToken,
@@ -146,16 +155,16 @@ struct Begin {
     lifecycle: Option<watch::Receiver<Lifecycle>>,
 }
 
-impl Begin {
-    async fn begin(self: Arc<Self>) -> Result<Coordinator> {
+impl ClusterStarter {
+    async fn start(self: Arc<Self>) -> Result<Coordinator> {
         let (Config { cluster, host, .. }, identity) = (&self.config, &self.identity);
         let listener = match cluster.listen {
             Some(address) => Some(bind(address).await?),
             None => None,
         };
-        let own = listener.as_ref().map(|(_, address)| address.to_string());
+        let bound_address = listener.as_ref().map(|(_, address)| address.to_string());
         let settings = Settings {
-            address: cluster.advertise.clone().or(own).unwrap_or_default().into(),
+            address: cluster.advertise.clone().or(bound_address).unwrap_or_default().into(),
             token: identity.cluster_token.clone().unwrap_or_default(),
             observing: self.observing.clone(),
             lifecycle: self.lifecycle.clone(),
@@ -168,17 +177,18 @@ impl Begin {
         let dial = tls.as_ref().map_or_else(plain_dial, PeerTls::dial);
         let opened = Coordinator::open(disk, settings, dial, Arc::new(SystemClock::default())).await;
         let (coordinator, service) = opened?;
-        // Peers are heard until this member has handed over what it leads.
-        let unheard = CancellationToken::new();
-        let (stop, gone) = (self.stop.clone(), unheard.clone());
+        // Keep serving peers until this member has transferred its leadership.
+        let stop_listening = CancellationToken::new();
+        let (stop, service_stopped) = (self.stop.clone(), stop_listening.clone());
         self.tasks.spawn(async move {
             service.run(stop).await;
-            gone.cancel();
+            service_stopped.cancel();
         });
         if let Some((listener, address)) = listener {
             tracing::info!(%address, member = coordinator.member(), "listening for the cluster's peers");
-            let listening = listen(listener, tls, coordinator.clone(), self.tasks.clone(), unheard.clone());
-            self.tasks.spawn(unheard.run_until_cancelled_owned(listening));
+            let listening =
+                listen(listener, tls, coordinator.clone(), self.tasks.clone(), stop_listening.clone());
+            self.tasks.spawn(stop_listening.run_until_cancelled_owned(listening));
         }
         let seeds: Vec<Text> = cluster.join.iter().map(Text::from).collect();
         if seeds.is_empty() && cluster.listen.is_some() {
@@ -203,10 +213,10 @@ async fn join(coordinator: Coordinator, seeds: Vec<Text>, voter: bool) {
         match joined {
             Ok(()) => return,
             Err(error) if error.retry() == Retry::Never => {
-                return tracing::error!(%error, "this host does not belong to the cluster that it was told of");
+                return tracing::error!(%error, "this host does not belong to the cluster that it is configured to join");
             }
-            Err(error) => tracing::warn!(%error, "the cluster cannot be reached yet"),
+            Err(error) => tracing::warn!(%error, "cannot reach the cluster yet"),
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }

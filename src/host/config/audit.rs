@@ -1,16 +1,16 @@
-//! The section on the audit log.
+//! The `[audit]` config section.
 
 use serde::{Deserialize, Serialize};
 
-/// The log of who changed and ran what.
+/// Settings of the audit log, which records who changed and ran what.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct AuditSection {
-    /// Whether the host writes it.
+    /// Whether the host writes the audit log.
     pub enabled: bool,
-    /// The most bytes of its files: half for changes, half for runs and other activity. The oldest entries are deleted.
-    /// At the default, the activity also takes no more than a quarter of `journal.max_bytes`.
+    /// Maximum size of the audit log in bytes: half for changes, half for runs and other activity. The oldest entries
+    /// are deleted. At the default value, the activity also takes at most a quarter of `journal.max_bytes`.
     pub max_bytes: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The section of the cluster: what other hosts a host acts with, and what it asks of them.
+//! The `[cluster]` config section: peer addresses, voting, heartbeats and TLS between members.
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
@@ -7,34 +7,38 @@ use serde::{Deserialize, Serialize};
 
 use super::IdentitySection;
 
-/// What other hosts it acts with. Without any of it a host is a cluster by itself.
+/// Cluster settings. Without any of them, a host forms a single-member cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClusterSection {
-    /// The address for peers. Any other than a loopback address needs `identity.cluster_token`.
+    /// Address on which the host listens for cluster peers. A non-loopback address requires `identity.cluster_token`.
     pub listen: Option<SocketAddr>,
-    /// Where peers reach this host, as `host:port`, if that is not what it listens on.
+    /// Address at which peers reach this host, as `host:port`, if it differs from `cluster.listen`.
     pub advertise: Option<String>,
-    /// Where a member of the cluster can be reached, as `host:port`; of several one that answers is enough.
+    /// Addresses of existing members through which the host joins a cluster, as `host:port`. One reachable member is
+    /// enough.
     pub join: Vec<String>,
-    /// Whether the host counts in majorities; one that does not only learns.
+    /// Whether the host votes and counts towards the majority. Otherwise it is a learner, which only replicates the
+    /// log.
     pub voter: bool,
-    /// How often a leader lets the others hear from it, in milliseconds, from 50 to 400: about as long as the slowest round
-    /// trip between members. One that is silent three to five times as long is followed by another. The same for all.
+    /// Interval between the leader's heartbeats in milliseconds, from 50 to 400. Set it to about the slowest round trip
+    /// between members, and to the same value on all members. A leader that is silent for three to five intervals is
+    /// replaced.
     pub heartbeat_ms: u64,
-    /// How long a host with `listen`, without `join` and with an empty folder waits before it founds a cluster, in milliseconds.
-    /// If members of an existing cluster reach it in that time, it joins them. By default 20 heartbeats, and 2 s at least.
+    /// Time in milliseconds that a host with `listen`, without `join` and with an empty folder waits before it creates
+    /// a cluster. If members of an existing cluster contact it in that time, it joins them. The default is 20
+    /// heartbeats, and at least 2 s.
     pub bootstrap_wait_ms: Option<u64>,
-    /// TLS between the members: all have it, or none.
+    /// TLS between the cluster members. Enable it on all members or on none.
     pub tls: ClusterTlsSection,
 }
 
-/// TLS between the members of a cluster. The host's own certificate and key are those of `identity.tls`.
+/// TLS between the members of a cluster. The host uses the certificate and key in `identity.tls`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClusterTlsSection {
-    /// The authority that signs the certificates of all members, in PEM; several while one takes the place of another.
-    /// With it peers are spoken to over TLS only. The file is read again when it changes.
+    /// PEM file of the certificate authority that signs the certificates of all members; it may hold several during a
+    /// rotation. If set, all peer connections use TLS. The host reloads the file when it changes.
     #[serde(default, with = "kailash_core::path_text::optional")]
     pub authority: Option<PathBuf>,
 }
@@ -54,48 +58,50 @@ impl Default for ClusterSection {
 }
 
 impl ClusterSection {
-    /// How long a host waits for an existing cluster before it founds one. The default covers an election and a lost SYN.
+    /// Returns how long a host waits for an existing cluster before it creates one. The default covers an election and
+    /// a lost SYN.
     pub(in crate::host) fn bootstrap_wait(&self) -> Duration {
         Duration::from_millis(self.bootstrap_wait_ms.unwrap_or(20 * self.heartbeat_ms.max(100)))
     }
 
-    /// Checks that strangers get nothing, and that peers find this host.
+    /// Checks that peers must authenticate and that they can reach this host.
     pub(super) fn validate(&self, identity: &IdentitySection) -> Result<()> {
-        let is_open = self.listen.is_some_and(|address| !address.ip().is_loopback());
-        if is_open && identity.cluster_token.is_none() {
+        let is_public = self.listen.is_some_and(|address| !address.ip().is_loopback());
+        if is_public && identity.cluster_token.is_none() {
             let error = Error::new(
                 ErrorKind::Denied,
                 "cluster.open",
-                "peers could come from anywhere, and there is no token",
+                "`cluster.listen` is not a loopback address, and no cluster token is set",
             );
             return Err(error
                 .at("cluster.listen")
-                .with_hint("give `identity.cluster_token`, or listen on 127.0.0.1"));
+                .with_hint("set `identity.cluster_token`, or listen on 127.0.0.1"));
         }
         if !self.join.is_empty() && self.listen.is_none() {
             let error = Error::invalid(
                 "cluster.listen",
-                "a host that joins a cluster must be reached by its members",
+                "a host that joins a cluster must be reachable by its members",
             );
-            return Err(error.at("cluster.join").with_hint("give `cluster.listen` too"));
+            return Err(error.at("cluster.join").with_hint("set `cluster.listen` too"));
         }
-        // Slower ones would not fit the times after which a host is taken for gone.
+        // Slower heartbeats would not fit the timeouts after which a host is declared dead.
         if !(50..=400).contains(&self.heartbeat_ms) {
-            let error = Error::invalid("config.bounds", "a heartbeat is from 50 to 400 ms");
+            let error = Error::invalid("config.bounds", "the heartbeat interval must be from 50 to 400 ms");
             return Err(error.at("cluster.heartbeat_ms"));
         }
-        let is_any = self.listen.is_some_and(|address| address.ip().is_unspecified());
-        if is_any && self.advertise.is_none() {
-            let error = Error::invalid("cluster.advertise", "peers cannot be told an address that means any");
+        let is_wildcard = self.listen.is_some_and(|address| address.ip().is_unspecified());
+        if is_wildcard && self.advertise.is_none() {
+            let error =
+                Error::invalid("cluster.advertise", "a wildcard address cannot be advertised to peers");
             return Err(error
                 .at("cluster.listen")
-                .with_hint("give `cluster.advertise`: where peers reach this host"));
+                .with_hint("set `cluster.advertise` to the address at which peers reach this host"));
         }
         if self.tls.authority.is_some() && identity.tls.certificates.is_none() {
-            let error = Error::invalid("config.tls", "this host has no certificate to show to its peers");
+            let error = Error::invalid("config.tls", "this host has no certificate to present to its peers");
             return Err(error
                 .at("cluster.tls.authority")
-                .with_hint("give `identity.tls.certificates` and `identity.tls.key` too"));
+                .with_hint("set `identity.tls.certificates` and `identity.tls.key` too"));
         }
         Ok(())
     }

@@ -26,7 +26,7 @@ pub(super) fn parse(pattern: &str) -> Result<Cron, CronError> {
     pattern.parse().or_else(|error| rewrite_lenient(&pattern).and_then(|old| old.parse().ok()).ok_or(error))
 }
 
-/// The pattern that has the times which croner 4 found for `pattern`.
+/// Rewrites `pattern` so that it matches the same times as in croner 4.
 fn rewrite_lenient(pattern: &str) -> Option<String> {
     let numeric =
         NAMES.iter().fold(pattern.to_uppercase(), |text, (name, number)| text.replace(name, number));
@@ -41,8 +41,8 @@ fn rewrite_lenient(pattern: &str) -> Option<String> {
     if needs_both_days {
         fields[WEEKDAY].remove(0);
     }
-    for (place, field) in fields.iter_mut().enumerate() {
-        let entries = field.split(',').filter(|entry| !entry.is_empty() && (place, *entry) != (WEEKDAY, "L"));
+    for (index, field) in fields.iter_mut().enumerate() {
+        let entries = field.split(',').filter(|entry| !entry.is_empty() && (index, *entry) != (WEEKDAY, "L"));
         let entries = entries.map(|entry| match entry.find('W') {
             Some(at) if !entry.contains(['/', '-']) => &entry[..=at],
             _ => entry,
@@ -50,10 +50,10 @@ fn rewrite_lenient(pattern: &str) -> Option<String> {
         *field = entries.collect::<Vec<_>>().join(",");
     }
     // An empty field matches nothing. Of the two fields for days, one that is restricted can still match by itself.
-    let is_restricted = |place: usize| !needs_both_days && !matches!(&*fields[place], "" | "*" | "?");
-    let never_matches = fields.iter().enumerate().any(|(place, field)| {
+    let is_restricted = |index: usize| !needs_both_days && !matches!(&*fields[index], "" | "*" | "?");
+    let never_matches = fields.iter().enumerate().any(|(index, field)| {
         field.is_empty()
-            && !(place == DAY && is_restricted(WEEKDAY) || place == WEEKDAY && is_restricted(DAY))
+            && !(index == DAY && is_restricted(WEEKDAY) || index == WEEKDAY && is_restricted(DAY))
     });
     fields.iter_mut().filter(|field| field.is_empty()).for_each(|field| field.push('*'));
     if needs_both_days {

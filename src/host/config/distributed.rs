@@ -1,4 +1,4 @@
-//! The section on runs whose nodes workers run.
+//! The `[distributed]` config section: the Redis through which workers run the nodes.
 
 use kailash_core::{Error, Result, exec::check_queue};
 use kailash_nodes::SecretRef;
@@ -6,19 +6,20 @@ use serde::{Deserialize, Serialize};
 
 use super::RuntimeName;
 
-/// Where a host with `runs.runtime = "distributed"` sends nodes, and the Redis over which flows reach hosts that cannot be reached
-/// directly.
+/// The Redis to which a host with `runs.runtime = "distributed"` sends nodes. Flows also use it for hosts that are not
+/// directly reachable.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct DistributedSection {
-    /// Where the address of Redis is kept, which may hold a password: `env:NAME` or `file:PATH`.
+    /// Secret that holds the Redis URL, which may contain a password: `env:NAME` or `file:PATH`.
     pub redis: SecretRef,
-    /// The same for another server, over which the links of flows carry their items. Without it they go over `redis` too.
+    /// Secret that holds the URL of a second Redis, which carries the items of flow links. Without it, they use
+    /// `distributed.redis`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub payload: Option<SecretRef>,
-    /// What everything begins with there: drivers and workers of one prefix work together.
+    /// Prefix of all keys in Redis. Drivers and workers need the same one to work together.
     pub prefix: String,
-    /// The queue of nodes that ask for none.
+    /// Queue for nodes that name no queue.
     pub queue: String,
 }
 
@@ -30,10 +31,10 @@ impl Default for DistributedSection {
 }
 
 impl DistributedSection {
-    /// Refuses what this build cannot do, and names that are none.
+    /// Rejects a runtime that this build does not support, and an invalid queue name.
     pub(super) fn validate(&self, runtime: RuntimeName) -> Result<()> {
         if runtime == RuntimeName::Distributed && !cfg!(feature = "redis") {
-            return Err(Error::invalid("config.redis", "this build knows no workers")
+            return Err(Error::invalid("config.redis", "this build has no support for distributed runs")
                 .at("runs.runtime")
                 .with_hint("build Kailash with the feature `redis`"));
         }

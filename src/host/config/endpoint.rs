@@ -1,4 +1,4 @@
-//! Where something is sent to: a URL without secrets.
+//! The [`Endpoint`] type: a validated URL without credentials.
 
 use std::{fmt, str::FromStr};
 
@@ -10,13 +10,13 @@ use serde::{Deserialize, Serialize};
 pub struct Endpoint(String);
 
 impl Endpoint {
-    /// The URL as it was given.
+    /// Returns the URL as configured.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// The URL that spans are posted to: `/v1/traces` below this one, unless its path ends in `/traces`.
+    /// Returns the URL for spans: this URL with `/v1/traces` appended, unless its path ends in `/traces`.
     #[must_use]
     pub fn traces(&self) -> String {
         match self.without_traces() {
@@ -25,7 +25,7 @@ impl Endpoint {
         }
     }
 
-    /// The URL that metrics are posted to: beside that of spans.
+    /// Returns the URL for metrics, a sibling of the URL for spans.
     #[must_use]
     pub fn metrics(&self) -> String {
         match self.without_traces() {
@@ -44,14 +44,14 @@ impl FromStr for Endpoint {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, &'static str> {
-        let uri: axum::http::Uri = text.parse().map_err(|_| "an endpoint is a URL")?;
-        // Who posts there is stricter, such as about ports.
-        text.parse::<reqwest::Url>().map_err(|_| "an endpoint is a URL")?;
+        let uri: axum::http::Uri = text.parse().map_err(|_| "the endpoint is not a valid URL")?;
+        // The HTTP client parses more strictly, for example ports.
+        text.parse::<reqwest::Url>().map_err(|_| "the endpoint is not a valid URL")?;
         if !matches!(uri.scheme_str(), Some("http" | "https")) {
-            return Err("the URL of an endpoint begins with http:// or https://");
+            return Err("the endpoint URL must start with http:// or https://");
         }
         if uri.authority().is_none_or(|authority| authority.as_str().contains('@')) || uri.query().is_some() {
-            return Err("the URL of an endpoint has a host, and neither user, password nor query");
+            return Err("the endpoint URL must have a host, and no user, password or query");
         }
         Ok(Self(text.to_owned()))
     }
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn the_path_of_each_signal_is_added_to_a_base_address() {
-        let asked = |text: &str| {
+        let urls = |text: &str| {
             let endpoint = text.parse::<Endpoint>().unwrap();
             (endpoint.traces(), endpoint.metrics())
         };
@@ -96,12 +96,12 @@ mod tests {
             ("https://c/otlp/", "https://c/otlp/v1/traces", "https://c/otlp/v1/metrics"),
             ("http://traces", "http://traces/v1/traces", "http://traces/v1/metrics"),
         ] {
-            assert_eq!(asked(text), (traces.to_owned(), metrics.to_owned()), "{text}");
+            assert_eq!(urls(text), (traces.to_owned(), metrics.to_owned()), "{text}");
         }
     }
 
     #[test]
-    fn an_endpoint_that_is_no_url_or_holds_a_secret_is_refused_and_not_shown() {
+    fn an_invalid_endpoint_or_one_with_a_secret_is_rejected_and_not_shown() {
         for text in
             ["collector:4318", "ftp://collector", "http://ada:hunter2@collector", "http://c/?token=hunter2"]
         {

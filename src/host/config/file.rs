@@ -1,5 +1,7 @@
-//! The config as it is written. It differs from [`Config`] in one key: `overlap` is in a schedule's table, but
-//! [`ScheduleSection`] cannot get another field without breaking programs that build one.
+//! The serialized form of the config.
+//!
+//! It differs from [`Config`] in one key. `overlap` is in a schedule's table, but a new field in [`ScheduleSection`]
+//! would break programs that construct one.
 
 use std::collections::{BTreeMap, BTreeSet};
 

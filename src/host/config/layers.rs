@@ -1,4 +1,4 @@
-//! The layers that a config is made of. Each is checked by itself, so that a wrong key is told with where it stands.
+//! Merges the config layers. Each layer is validated separately, so that an error names the location of the wrong key.
 
 use std::path::Path;
 
@@ -8,18 +8,18 @@ use toml::{Table, Value};
 
 use super::{Config, telemetry::standard_endpoint};
 
-/// What variables of the environment that belong to the config begin with; sections and keys are joined by `__`.
+/// The prefix of config variables in the environment. `__` separates sections and keys.
 const PREFIX: &str = "KAILASH_";
 
-/// The most bytes of a config file.
+/// The maximum size of a config file.
 const MAX_BYTES: u64 = 1 << 20;
 
-/// Layers of a config, later ones on top.
+/// The layers of a config. Later layers override earlier ones.
 #[derive(Debug, Default)]
 pub struct Layers(Table);
 
 impl Layers {
-    /// Nothing but defaults.
+    /// Creates layers that hold only the defaults.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -28,17 +28,17 @@ impl Layers {
     /// Adds the TOML file at `path`. Blocks while it is read.
     ///
     /// # Errors
-    /// A file that cannot be read, with line and column what is no TOML, and keys that do not exist.
+    /// A file that cannot be read; invalid TOML and unknown keys, with line and column.
     pub fn file(self, path: &Path) -> Result<Self> {
         let io = |error| Error::io(path, error);
         if std::fs::metadata(path).map_err(io)?.len() > MAX_BYTES {
-            return Err(Error::invalid("config.size", "a config file may have 1 MiB at most"));
+            return Err(Error::invalid("config.size", "the config file is larger than 1 MiB"));
         }
         let text = std::fs::read_to_string(path).map_err(io)?;
         self.text(&text).map_err(|error| match error.place() {
-            Some(place) => {
-                let place = format!("{}, {place}", path.display());
-                error.at(place)
+            Some(location) => {
+                let location = format!("{}, {location}", path.display());
+                error.at(location)
             }
             None => error.at(path.display().to_string()),
         })
@@ -47,22 +47,24 @@ impl Layers {
     /// Adds TOML text.
     ///
     /// # Errors
-    /// With line and column, what is no TOML, and keys that do not exist.
+    /// Invalid TOML and unknown keys, with line and column.
     pub fn text(mut self, text: &str) -> Result<Self> {
         if let Err(error) = toml::from_str::<Config>(text) {
-            let place = error.span().map(|span| line_and_column(text, span.start));
+            let location = error.span().map(|span| line_and_column(text, span.start));
             let error = Error::invalid("config.invalid", error.message().to_owned());
-            return Err(place.into_iter().fold(error, Error::at));
+            return Err(location.into_iter().fold(error, Error::at));
         }
-        let table = text.parse().map_err(|error: toml::de::Error| wrong(error.message(), "config"))?;
-        lay(&mut self.0, table);
+        let table =
+            text.parse().map_err(|error: toml::de::Error| invalid_config(error.message(), "config"))?;
+        merge(&mut self.0, table);
         Ok(self)
     }
 
-    /// Adds variables like `KAILASH_HTTP__LISTEN`. `OTEL_EXPORTER_OTLP_ENDPOINT` goes below all layers; others are not looked at.
+    /// Adds variables such as `KAILASH_HTTP__LISTEN`. `OTEL_EXPORTER_OTLP_ENDPOINT` ranks below all layers. Other
+    /// variables are ignored.
     ///
     /// # Errors
-    /// Keys that do not exist and values of a wrong kind, with the variable.
+    /// Unknown keys and values of the wrong type, with the name of the variable.
     pub fn variables(mut self, variables: impl IntoIterator<Item = (String, String)>) -> Result<Self> {
         let variables: Vec<_> = variables.into_iter().collect();
         if let Some(endpoint) = standard_endpoint(&variables) {
@@ -72,7 +74,7 @@ impl Layers {
                 endpoint.as_str(),
                 "OTEL_EXPORTER_OTLP_ENDPOINT",
             )?;
-            lay(&mut self.0, layers);
+            merge(&mut self.0, layers);
         }
         for (name, value) in variables {
             let Some(key) = name.strip_prefix(PREFIX).filter(|key| key.contains("__")) else { continue };
@@ -85,56 +87,57 @@ impl Layers {
     /// Adds settings of the form `section.key=value`.
     ///
     /// # Errors
-    /// What is not of that form, keys that do not exist and values of a wrong kind.
+    /// Settings of another form, unknown keys and values of the wrong type.
     pub fn settings<'s>(mut self, settings: impl IntoIterator<Item = &'s str>) -> Result<Self> {
         for setting in settings {
             let Some((key, value)) = setting.split_once('=') else {
-                return Err(wrong("a setting is `section.key=value`", setting));
+                return Err(invalid_config("a setting must have the form `section.key=value`", setting));
             };
-            // The value stays out of errors: it may be a secret in the wrong place.
+            // Errors omit the value, because it may be a misplaced secret.
             let path: Vec<String> = key.split('.').map(|part| part.trim().to_owned()).collect();
             self.add(&path, value.trim(), key.trim())?;
         }
         Ok(self)
     }
 
-    /// Adds one value: as TOML where it is that, else as text.
-    fn add(&mut self, path: &[String], value: &str, place: &str) -> Result<()> {
+    /// Adds one value, parsed as TOML if possible and otherwise as a string.
+    fn add(&mut self, path: &[String], value: &str, location: &str) -> Result<()> {
         let text = || Value::String(value.to_owned());
-        let read = format!("value = {value}").parse::<Table>().ok();
-        let value = read.and_then(|mut table| table.remove("value")).unwrap_or_else(text);
-        let one = path.iter().rev().fold(value, |value, key| {
+        let parsed = format!("value = {value}").parse::<Table>().ok();
+        let value = parsed.and_then(|mut table| table.remove("value")).unwrap_or_else(text);
+        let layer = path.iter().rev().fold(value, |value, key| {
             let mut table = Table::new();
             table.insert(key.clone(), value);
             Value::Table(table)
         });
-        let Value::Table(one) = one else { return Err(wrong("a key is missing", place)) };
-        Config::deserialize(one.clone()).map_err(|error| wrong(error.message(), place))?;
-        lay(&mut self.0, one);
+        let Value::Table(layer) = layer else { return Err(invalid_config("a key is missing", location)) };
+        Config::deserialize(layer.clone()).map_err(|error| invalid_config(error.message(), location))?;
+        merge(&mut self.0, layer);
         Ok(())
     }
 
-    /// The config.
+    /// Returns the merged and validated config.
     ///
     /// # Errors
-    /// Limits that allow nothing.
+    /// As [`Config::validate`].
     pub fn config(self) -> Result<Config> {
-        let config = Config::deserialize(self.0).map_err(|error| wrong(error.message(), "config"))?;
+        let config =
+            Config::deserialize(self.0).map_err(|error| invalid_config(error.message(), "config"))?;
         config.validate()?;
         Ok(config)
     }
 }
 
-fn wrong(message: &str, place: &str) -> Error {
-    Error::invalid("config.invalid", message.to_owned()).at(place.to_owned())
+fn invalid_config(message: &str, location: &str) -> Error {
+    Error::invalid("config.invalid", message.to_owned()).at(location.to_owned())
 }
 
-/// Lays `over` on top of `under`.
-fn lay(under: &mut Table, over: Table) {
-    for (key, value) in over {
-        match (under.get_mut(&key), value) {
-            (Some(Value::Table(under)), Value::Table(over)) => lay(under, over),
-            (_, value) => drop(under.insert(key, value)),
+/// Merges `overlay` into `base`. The values of `overlay` win.
+fn merge(base: &mut Table, overlay: Table) {
+    for (key, value) in overlay {
+        match (base.get_mut(&key), value) {
+            (Some(Value::Table(base)), Value::Table(overlay)) => merge(base, overlay),
+            (_, value) => drop(base.insert(key, value)),
         }
     }
 }
@@ -152,7 +155,7 @@ mod tests {
     use kailash_nodes::SecretRef;
 
     #[test]
-    fn later_layers_go_before_earlier_ones_and_leave_the_rest() {
+    fn later_layers_override_only_the_keys_that_they_set() {
         let file = "[http]\nlisten = \"127.0.0.1:1\"\nmax_requests = 7\n[runs]\nmax_running = 3";
         let variables = [("KAILASH_HTTP__LISTEN", "127.0.0.1:2"), ("KAILASH_JOURNAL", "elsewhere")];
         let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
@@ -165,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_keys_are_told_with_where_they_stand() {
+    fn unknown_keys_are_reported_with_their_location() {
         let error = Layers::new().text("[http]\nport = 80").unwrap_err();
         assert_eq!(error.place(), Some("line 2 column 1"));
         assert!(error.message().contains("port"), "{error}");
@@ -188,22 +191,22 @@ mod tests {
     }
 
     #[test]
-    fn limits_that_no_host_could_keep_are_refused() {
-        for beyond in [
+    fn out_of_range_limits_are_rejected() {
+        for setting in [
             "runs.max_running=9223372036854775807",
             "http.max_connections=9223372036854775807",
             "host.drain_s=9223372036854775807",
             "http.head_timeout_s=9223372036854775807",
         ] {
-            let error = Layers::new().settings([beyond]).unwrap().config().unwrap_err();
-            assert_eq!((error.code(), error.place()), ("config.bounds", beyond.split('=').next()));
+            let error = Layers::new().settings([setting]).unwrap().config().unwrap_err();
+            assert_eq!((error.code(), error.place()), ("config.bounds", setting.split('=').next()));
         }
         let half = Layers::new().settings(["identity.tls.key=host.key"]).unwrap().config().unwrap_err();
         assert_eq!(half.code(), "config.tls");
     }
 
     #[test]
-    fn limits_that_allow_nothing_are_all_told() {
+    fn all_zero_limits_are_reported() {
         let zeros = ["http.max_requests=0", "runs.max_running=0"];
         let error = Layers::new().settings(zeros).unwrap().config().unwrap_err();
         assert_eq!(error.code(), "config.zero");

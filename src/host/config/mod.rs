@@ -1,4 +1,4 @@
-//! What a host is told: one tree, made of layers. Defaults < file < environment < flags.
+//! The host config, merged from layers in this order: defaults, file, environment, flags. Later layers win.
 //!
 //! ```text
 //! host.toml     [http] listen = "0.0.0.0:8470"
@@ -27,7 +27,7 @@ pub use layers::Layers;
 pub use monitor::MonitorSection;
 pub use schedules::ScheduleSection;
 pub use sections::{
-    Config, FlowsSection, HostSection, HttpSection, IdentitySection, JournalPlace, JournalSection,
+    Config, FlowsSection, HostSection, HttpSection, IdentitySection, JournalSection, JournalStorage,
     ResourcesSection, RunsSection, RuntimeName, TlsSection, WorkflowsSection,
 };
 pub use telemetry::{LogFormat, TelemetrySection};

@@ -1,22 +1,23 @@
-//! Workflows that are run by the clock.
+//! The `[schedules]` config section: workflows that run on a cron schedule.
 
 use croner::Cron;
 use kailash_core::{Error, Map, Result};
 use serde::{Deserialize, Serialize};
 
-/// A workflow that is run by the clock. Its key `overlap` is in
+/// A workflow that runs on a cron schedule. Its key `overlap` is in
 /// [`Config::overlapping_schedules`](super::Config::overlapping_schedules).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ScheduleSection {
-    /// The registered workflow; its newest version is run.
+    /// Name of the registered workflow. The schedule runs its newest version.
     pub workflow: String,
-    /// When: minute, hour, day of the month, month, day of the week, as in cron; with seconds before them if there are six.
+    /// Cron pattern: minute, hour, day of the month, month and day of the week. With six fields, the first is the
+    /// second.
     pub cron: String,
-    /// The time zone that this is meant in, by its name in the IANA database.
+    /// IANA name of the time zone of the cron pattern.
     #[serde(default = "utc")]
     pub timezone: String,
-    /// Values for inputs: `{name: value}` or `{node: {name: value}}`.
+    /// Input values for the runs: `{name: value}` or `{node: {name: value}}`.
     #[serde(default)]
     pub parameters: Map,
 }
@@ -26,7 +27,7 @@ pub(super) fn utc() -> String {
 }
 
 impl ScheduleSection {
-    /// The pattern and the time zone.
+    /// Parses the cron pattern and the time zone.
     ///
     /// # Errors
     /// Kind `Invalid`, codes `schedule.cron` and `schedule.timezone`.

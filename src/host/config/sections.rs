@@ -1,4 +1,4 @@
-//! The sections of the config with their defaults. Units stand in the names.
+//! The [`Config`] type and its main sections, with their defaults. Key names include the unit.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,168 +15,173 @@ use super::{
     file::ConfigFile,
 };
 
-/// Everything that a host is told.
+/// The complete config of a host.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "ConfigFile", into = "ConfigFile")]
 pub struct Config {
-    /// The process and its data.
+    /// The data folder, the working folder and the shutdown.
     pub host: HostSection,
     /// The HTTP API.
     pub http: HttpSection,
-    /// What runs leave behind.
+    /// The storage and the retention of run journals.
     pub journal: JournalSection,
-    /// The log of who changed and ran what.
+    /// The audit log.
     pub audit: AuditSection,
-    /// How runs are run.
+    /// The runtime and the limits of runs.
     pub runs: RunsSection,
-    /// What nodes may reach; everything that the process may if it is left out.
+    /// The resources that nodes may access. Without this section, nodes have the same access as the process.
     pub nodes: Option<PolicySettings>,
-    /// Where nodes are sent, if workers run them.
+    /// The Redis through which workers run the nodes.
     pub distributed: DistributedSection,
-    /// How flows are run.
+    /// The execution of flows.
     pub flows: FlowsSection,
-    /// Where workflows come from.
+    /// The workflows that are registered at startup.
     pub workflows: WorkflowsSection,
-    /// Who the host is among others.
+    /// The id and the credentials of the host.
     pub identity: IdentitySection,
-    /// What other hosts it acts with.
+    /// The cluster membership.
     pub cluster: ClusterSection,
-    /// What it watches, and who is told.
+    /// Monitoring and alert notifications.
     pub monitor: MonitorSection,
-    /// What it knows of resources.
+    /// The prices of resources.
     pub resources: ResourcesSection,
-    /// What is logged, and where traces go.
+    /// Logs, traces and metrics export.
     pub telemetry: TelemetrySection,
-    /// Workflows that are run by the clock, by a name of their own. Hosts of a cluster that have the same ones begin each run once.
+    /// Cron schedules, by name. If several hosts of a cluster have the same schedule, each run starts only once.
     pub schedules: BTreeMap<String, ScheduleSection>,
-    /// The names of the schedules with `overlap = true`: they start a run while an earlier one has not ended. Others skip that time.
+    /// The names of the schedules with `overlap = true`, which start a run even if an earlier one has not ended. Other
+    /// schedules skip that occurrence.
     pub overlapping_schedules: BTreeSet<String>,
 }
 
-/// How flows are run.
+/// Settings for the execution of flows.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct FlowsSection {
-    /// The program that does the work of one node, with its arguments, for flows whose nodes get processes of their own:
-    /// `kailash flow part`, or one that begins with [`FlowPart::work`](kailash_runtime::FlowPart::work). `kailash serve` begins itself if it
-    /// is not given; any other host has no such flows then.
+    /// Command and arguments that run one node of a flow with process isolation: `kailash flow part`, or a program that
+    /// calls [`FlowPart::work`](kailash_runtime::FlowPart::work) at its start. `kailash serve` defaults to its own
+    /// executable; other hosts cannot run such flows without this key.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub part: Vec<String>,
 }
 
-/// What the host knows of resources, beside what nodes record.
+/// Resource data in addition to the usage that nodes record.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ResourcesSection {
-    /// The price table that savings are found by, in TOML or as a table such as CSV; an example for hardware of one's own if it is not given.
+    /// Price table for the calculation of savings, in TOML or a tabular format such as CSV. The default is an example
+    /// table for on-premises hardware.
     #[serde(with = "path_text::optional")]
     pub prices: Option<PathBuf>,
 }
 
-/// The process and its data.
+/// Settings of the host process.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct HostSection {
-    /// The folder of everything that the host keeps: journal, workflows, keys, its id.
+    /// Data folder of the host, which stores the journal, workflows, keys and the host id.
     #[serde(with = "path_text")]
     pub data: PathBuf,
-    /// The folder that relative paths of nodes start from; the process's own if it is not given.
+    /// Base folder for relative paths in nodes. The default is the working directory of the process.
     #[serde(with = "path_text::optional")]
     pub folder: Option<PathBuf>,
-    /// How long runs and requests may take to come to their end when the host stops, in seconds.
+    /// Time in seconds that runs and requests get to finish when the host stops.
     pub drain_s: u64,
 }
 
-/// The HTTP API.
+/// Settings of the HTTP API.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct HttpSection {
-    /// The address. Any other than a loopback address needs an API key.
+    /// Address on which the HTTP API listens. A non-loopback address requires an API key.
     pub listen: SocketAddr,
-    /// Whether requests need an API key on a loopback address even before the first key is made.
+    /// Whether requests on a loopback address need an API key even before the first key is created.
     pub require_key: bool,
     /// Whether requests on a loopback address need no API key even if there are keys.
     pub trust_loopback: bool,
-    /// Names by which clients may call this host beside its addresses and `localhost`; others are refused, so that a
-    /// web page elsewhere cannot reach a host on loopback under a name of its own.
+    /// Host names that clients may use in addition to the host's addresses and `localhost`. Other names are rejected,
+    /// which protects a host on loopback from DNS rebinding by web pages.
     pub names: Vec<String>,
-    /// The most bytes of a request's content.
+    /// Maximum size of a request body in bytes.
     pub max_body_bytes: usize,
-    /// The most connections with a request or a stream at a time, half of them streams; further requests get 429. Idle
-    /// connections are closed to make room.
+    /// Maximum number of connections with an active request or stream; at most half of them may be streams. Further
+    /// requests get 429. Idle connections are closed to free capacity.
     pub max_connections: usize,
-    /// The most open event streams of one key, and of one address.
+    /// Maximum number of open event streams per key and per address.
     pub max_streams_per_client: usize,
-    /// The most connections of one key, and of one address, that stay open after a second without a request.
+    /// Maximum number of connections per key and per address that stay open after one second without a request.
     pub max_idle_per_client: usize,
-    /// The most requests under way at a time; further ones are answered with 429.
+    /// Maximum number of concurrent requests. Further requests get 429.
     pub max_requests: usize,
-    /// The longest time for a client to send the head of a request, in seconds.
+    /// Time in seconds within which a client must send the request headers.
     pub head_timeout_s: u64,
-    /// The longest time for a client to send the content of a request, in seconds.
+    /// Time in seconds within which a client must send the request body.
     pub body_timeout_s: u64,
-    /// The most requests a second of one key, or of one address without a key; 0 sets no limit.
+    /// Maximum requests per second for each key, or for each address without a key. 0 means no limit.
     pub rate_per_s: u32,
-    /// Whether keys with the scope `execute` may also set inputs that a document connects or configures. With it, such a key
-    /// can replace a query, a path or a URL of every registered workflow.
+    /// Whether keys with the scope `execute` may also set inputs that a document connects or configures. If enabled,
+    /// such a key can replace a query, a path or a URL in every registered workflow.
     pub execute_overrides_config: bool,
 }
 
-/// What runs leave behind.
+/// Settings for the storage and the retention of run journals.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct JournalSection {
-    /// Whether runs are journalled, so that they survive the process.
+    /// Whether runs are journaled, so that they survive a restart.
     pub enabled: bool,
-    /// Where: with journals in the cluster any host goes on with the runs of one that is gone.
-    pub place: JournalPlace,
-    /// How many bytes the journals of all hosts may take in the cluster, where every member keeps them.
+    /// Where journals are stored: `host` or `cluster`. With `cluster`, any host can resume the runs of a failed host.
+    pub place: JournalStorage,
+    /// Maximum size in bytes of the journals of all hosts in the cluster. Every member stores all of them.
     pub cluster_bytes: u64,
-    /// How long runs that ended are kept, in days.
+    /// Retention of ended runs in days.
     pub keep_days: u32,
-    /// How many runs are kept.
+    /// Maximum number of retained runs.
     pub keep_runs: usize,
-    /// How many bytes the journal may take on disk, large values included. Runs that ended are forgotten, the oldest first.
+    /// Maximum size of the journal on disk in bytes, including large values. Ended runs are deleted to stay below it,
+    /// the oldest first.
     pub max_bytes: u64,
-    /// Whether the host salvages a damaged journal at its start. Otherwise it refuses to start.
+    /// Whether the host salvages a damaged journal at startup. Otherwise it does not start.
     pub salvage: bool,
 }
 
-/// Where the journals of runs are kept.
+/// The storage location of run journals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum JournalPlace {
+pub enum JournalStorage {
     /// In the data folder of the host that drives the run.
     #[default]
     Host,
-    /// On a majority of the members of its cluster.
+    /// On a majority of the cluster members.
     Cluster,
 }
 
-/// How runs are run.
+/// The runtime and the limits of runs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RunsSection {
-    /// The runtime.
+    /// Runtime that executes the runs: `local`, `parallel` or `distributed`.
     pub runtime: RuntimeName,
-    /// The most runs under way at a time; further ones wait.
+    /// Maximum number of concurrent runs. Further runs wait.
     pub max_running: usize,
-    /// The most runs that wait; further ones are refused with 429.
+    /// Maximum number of runs that wait to start. Further runs are rejected with 429.
     pub max_waiting: usize,
-    /// The most runs that wait for a time or a signal. At the limit, new runs of workflows with such runs get 429.
+    /// Maximum number of runs that wait for a time or a signal. At the limit, new runs of workflows that have suspended
+    /// runs get 429.
     pub max_suspended: usize,
-    /// A run that was running at this many crashes of the host in a row is quarantined instead of resumed; 0 sets no limit.
+    /// Number of consecutive host crashes during a run after which the run is quarantined instead of resumed. 0 means
+    /// no limit.
     pub max_crashes: u32,
-    /// The most async nodes of one run under way at a time.
+    /// Maximum number of async nodes that run concurrently in one run.
     pub max_concurrency: usize,
-    /// The memory that the values of one run may take, in bytes. Without it: half of the memory that the host may use, and
-    /// 16 GiB at most.
+    /// Maximum memory for the values of one run in bytes. The default is half of the memory that the host may use, and
+    /// at most 16 GiB.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_value_bytes: Option<u64>,
-    /// The longest time for one run, in seconds; 0 sets no limit.
+    /// Timeout for one run in seconds. 0 means no limit.
     pub timeout_s: u64,
-    /// How long it takes, in seconds, until runs that stood still when the host began have all the places that they may have,
-    /// which is half of `max_running`; one goes on at first.
+    /// Ramp-up time in seconds for the backlog of interrupted and overdue runs at startup. The backlog starts with one
+    /// run at a time and reaches half of `runs.max_running` after this time.
     pub slow_start_s: u64,
 }
 
@@ -184,17 +189,17 @@ pub struct RunsSection {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RuntimeName {
-    /// One thread for each run.
+    /// Executes each run on one thread.
     Local,
-    /// All cores.
+    /// Executes nodes on all cores.
     #[default]
     Parallel,
-    /// Workers elsewhere, as the section `distributed` says.
+    /// Sends nodes to workers, as the `[distributed]` section configures.
     Distributed,
 }
 
 impl RuntimeName {
-    /// The name as in documents.
+    /// Returns the name that documents use.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -205,35 +210,35 @@ impl RuntimeName {
     }
 }
 
-/// Where workflows come from.
+/// The source of the workflows that are registered at startup.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct WorkflowsSection {
-    /// A folder of documents that are registered when the host starts.
+    /// Folder of workflow documents that the host registers at startup.
     #[serde(with = "path_text::optional")]
     pub folder: Option<PathBuf>,
 }
 
-/// Who the host is among others.
+/// The id and the credentials of the host.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct IdentitySection {
-    /// The host's id; one is made and kept in the data folder if it is not given.
+    /// Id of the host. By default, the host generates one and stores it in the data folder.
     pub id: Option<String>,
-    /// The secret that the hosts of a cluster share.
+    /// Shared secret with which the hosts of a cluster authenticate each other.
     pub cluster_token: Option<SecretRef>,
-    /// The files by which the host proves who it is; with them the HTTP API speaks TLS.
+    /// Certificate and key of the host. If set, the HTTP API uses TLS.
     pub tls: TlsSection,
 }
 
-/// The files by which a host proves who it is, in PEM; both or none. They are read again when they change.
+/// The PEM files of the host's certificate and key. Set both or neither. The host reloads them when they change.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TlsSection {
-    /// The host's certificate, then those that lead to its authority.
+    /// PEM file with the host's certificate, followed by the intermediate certificates of its chain.
     #[serde(with = "path_text::optional")]
     pub certificates: Option<PathBuf>,
-    /// The private key of the host's certificate.
+    /// PEM file with the private key of the host's certificate.
     #[serde(with = "path_text::optional")]
     pub key: Option<PathBuf>,
 }
@@ -268,7 +273,7 @@ impl Default for JournalSection {
     fn default() -> Self {
         Self {
             enabled: true,
-            place: JournalPlace::default(),
+            place: JournalStorage::default(),
             cluster_bytes: 256 << 20,
             keep_days: 30,
             keep_runs: 100_000,

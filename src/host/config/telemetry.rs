@@ -1,4 +1,4 @@
-//! The section on logs, traces and metrics.
+//! The `[telemetry]` config section: logs, and the export of traces and metrics.
 
 use std::path::PathBuf;
 
@@ -7,43 +7,43 @@ use serde::{Deserialize, Serialize};
 
 use super::Endpoint;
 
-/// What is logged, and where traces and metrics go.
+/// Settings for logs, and for the export of traces and metrics.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TelemetrySection {
-    /// What is logged on stderr: a level such as `info`, or levels for parts such as `warn,kailash=debug`. `-v` and the
-    /// variable RUST_LOG go before it.
+    /// Filter for the log on stderr: a level such as `info`, or levels per target such as `warn,kailash=debug`. `-v`
+    /// and the variable RUST_LOG override it.
     pub log: String,
-    /// The form of the log.
+    /// Format of the log: `text` or `json`.
     pub log_format: LogFormat,
-    /// Where spans of runs and nodes are sent, and the metrics of a host: an OTLP collector that takes protobuf over HTTP,
-    /// such as `http://127.0.0.1:4318`. `/v1/traces` and `/v1/metrics` are added to it. The variable
-    /// OTEL_EXPORTER_OTLP_ENDPOINT is its default. Headers, which may be secret, come from OTEL_EXPORTER_OTLP_HEADERS.
+    /// Base URL of an OTLP collector (protobuf over HTTP) for spans and metrics, such as `http://127.0.0.1:4318`. The
+    /// host appends `/v1/traces` and `/v1/metrics`. The default is the variable OTEL_EXPORTER_OTLP_ENDPOINT. Headers,
+    /// which may be secret, come from OTEL_EXPORTER_OTLP_HEADERS.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub otlp_endpoint: Option<Endpoint>,
-    /// A PEM file with the certificate of the collector, or of its authority. No other server is trusted then.
+    /// PEM file with the certificate of the collector or of its authority. If set, no other server is trusted.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default, with = "kailash_core::path_text::optional")]
     pub otlp_ca_file: Option<PathBuf>,
-    /// What this host is called in traces and metrics.
+    /// Service name of this host in traces and metrics.
     pub service_name: String,
 }
 
-/// The form of a log.
+/// The format of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LogFormat {
-    /// Lines for people.
+    /// Human-readable lines.
     #[default]
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
 impl Default for TelemetrySection {
     fn default() -> Self {
         Self {
-            // What the Raft library warns of is told by the cluster itself.
+            // The cluster logs its own events for the conditions that openraft warns about.
             log: "info,openraft=error".to_owned(),
             log_format: LogFormat::default(),
             otlp_endpoint: None,
@@ -54,22 +54,22 @@ impl Default for TelemetrySection {
 }
 
 impl TelemetrySection {
-    /// Refuses what this build cannot do.
+    /// Rejects an endpoint if this build cannot export.
     pub(super) fn validate(&self) -> Result<()> {
         if cfg!(feature = "otlp") || self.otlp_endpoint.is_none() {
             return Ok(());
         }
-        Err(Error::invalid("config.otlp", "this build sends neither traces nor metrics")
+        Err(Error::invalid("config.otlp", "this build cannot export traces or metrics")
             .at("telemetry.otlp_endpoint")
-            .with_hint("build Kailash with the feature `otlp`, or leave the endpoint out"))
+            .with_hint("build Kailash with the feature `otlp`, or remove the endpoint"))
     }
 }
 
-/// The endpoint that OpenTelemetry's standard `variables` name, if this build can send to it. Any other is no error: a platform may
-/// set the variables for all of its programs.
+/// Returns the endpoint in the standard OpenTelemetry `variables`, if this build can export to it. Any other endpoint
+/// is ignored, because a platform may set the variables for all of its programs.
 pub(super) fn standard_endpoint(variables: &[(String, String)]) -> Option<Endpoint> {
-    let get = |wanted: &str| {
-        let value = variables.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.trim());
+    let get = |variable: &str| {
+        let value = variables.iter().find(|(name, _)| name == variable).map(|(_, value)| value.trim());
         value.filter(|value| !value.is_empty())
     };
     let is_disabled = get("OTEL_SDK_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true"));
@@ -94,8 +94,8 @@ mod tests {
         let (standard, is_built) =
             (("OTEL_EXPORTER_OTLP_ENDPOINT", "http://standard"), cfg!(feature = "otlp"));
         assert_eq!(endpoint("", &[standard]).unwrap(), if is_built { "http://standard" } else { "" });
-        let own = "[telemetry]\notlp_endpoint = 'http://own'";
-        assert_eq!(endpoint(own, &[standard]).as_deref(), is_built.then_some("http://own"));
+        let explicit = "[telemetry]\notlp_endpoint = 'http://own'";
+        assert_eq!(endpoint(explicit, &[standard]).as_deref(), is_built.then_some("http://own"));
         for other in [("OTEL_SDK_DISABLED", "TRUE"), ("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")] {
             assert_eq!(endpoint("", &[standard, other]).unwrap(), "");
         }
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_build_without_export_refuses_an_endpoint_and_says_what_to_do() {
+    fn a_build_without_export_rejects_an_endpoint_with_a_hint() {
         let layers = Layers::new().settings(["telemetry.otlp_endpoint=http://127.0.0.1:4318"]).unwrap();
         match (layers.config(), cfg!(feature = "otlp")) {
             (Ok(config), true) => assert!(config.telemetry.otlp_endpoint.is_some()),

@@ -1,4 +1,4 @@
-//! The checks of a whole config, after its layers are merged.
+//! Validates the complete config after its layers are merged.
 
 use std::time::Duration;
 
@@ -6,15 +6,15 @@ use kailash_core::{Error, Result};
 
 use super::Config;
 
-/// The most of anything at a time, and the longest time in seconds.
+/// The upper bounds of counts and of durations in seconds.
 const MAX_COUNT: usize = 1 << 24;
 const MAX_SECONDS: u64 = 366 * 24 * 60 * 60;
 
 impl Config {
-    /// Checks the numbers, and that this build can do what is asked for.
+    /// Checks the ranges of the numbers, and that this build supports the settings.
     ///
     /// # Errors
-    /// Kind `Invalid` with every limit that allows nothing; what this build cannot do.
+    /// Kind `Invalid`, with every limit that is 0, or with a setting that this build does not support.
     pub fn validate(&self) -> Result<()> {
         let zeros = [
             ("http.max_body_bytes", self.http.max_body_bytes),
@@ -46,7 +46,7 @@ impl Config {
         let tls = &self.identity.tls;
         if tls.certificates.is_some() != tls.key.is_some() {
             let error = Error::invalid("config.tls", "TLS needs both a certificate and its key");
-            return Err(error.at("identity.tls").with_hint("give `certificates` and `key`, or neither"));
+            return Err(error.at("identity.tls").with_hint("set both `certificates` and `key`, or neither"));
         }
         self.distributed.validate(self.runs.runtime)?;
         self.cluster.validate(&self.identity)?;
@@ -57,7 +57,7 @@ impl Config {
         self.telemetry.validate()
     }
 
-    /// Checks what no host could do.
+    /// Rejects counts and durations above their upper bounds.
     fn check_bounds(&self) -> Result<()> {
         let counts = [
             ("http.max_connections", self.http.max_connections),
@@ -75,15 +75,15 @@ impl Config {
         ];
         let counts = counts.iter().filter(|(_, count)| *count > MAX_COUNT).map(|(key, _)| *key);
         let seconds = seconds.iter().filter(|(_, seconds)| *seconds > MAX_SECONDS).map(|(key, _)| *key);
-        let beyond: Vec<&str> = counts.chain(seconds).collect();
-        if beyond.is_empty() {
+        let out_of_range: Vec<&str> = counts.chain(seconds).collect();
+        if out_of_range.is_empty() {
             return Ok(());
         }
-        let message = format!("a number is at most {MAX_COUNT}, a time at most {MAX_SECONDS} s");
-        Err(Error::invalid("config.bounds", message).at(beyond.join(", ")))
+        let message = format!("a count must be at most {MAX_COUNT}, and a duration at most {MAX_SECONDS} s");
+        Err(Error::invalid("config.bounds", message).at(out_of_range.join(", ")))
     }
 
-    /// How long runs and requests may take when the host stops.
+    /// Returns the time that runs and requests get to finish when the host stops.
     #[must_use]
     pub fn drain(&self) -> Duration {
         Duration::from_secs(self.host.drain_s)

@@ -1,20 +1,20 @@
-//! The flows of a host: registered workflows that it keeps running, whoever asked for that.
+//! The flows of a host: registered workflows that it deploys as streams and keeps running.
 //!
 //! ```text
-//! deploy ──> flow.json ──> attend: start ──> wait ──> ended
-//!                             ^               └─ failed ──> after a while ─┐
-//!                             └───────────────────────────────────────────┘
+//! deploy ──> flow.json ──> supervisor: start ──> wait ──> ended
+//!                                        ^         └─ failed ──> backoff ─┐
+//!                                        └────────────────────────────────┘
 //! ```
 
-mod attend;
+mod launcher;
 mod metrics;
-#[cfg(feature = "redis")]
-mod over_redis;
 mod peers;
-mod starter;
+#[cfg(feature = "redis")]
+mod redis_links;
+mod sampler;
 mod state;
 mod store;
-mod watch;
+mod supervisor;
 
 use std::{
     collections::BTreeMap,
@@ -27,38 +27,38 @@ use kailash_core::{Error, ErrorKind, Map, Result, Retry, Services, Text, nearest
 use kailash_runtime::{FlowControl, FlowRuntime};
 
 pub(super) use self::metrics::FlowMetrics;
-pub(crate) use self::peers::{PROTOCOL, SECRET};
-pub(super) use self::watch::FlowWatch;
+pub(crate) use self::peers::{PROTOCOL, SECRET_HEADER};
+pub(super) use self::sampler::FlowSampler;
 use self::{
-    attend::{Attended, What},
+    launcher::{FlowLauncher, IsolationConfig},
     peers::HostPeers,
-    starter::{Parts, Starter},
-    store::{Order, Store, Wanted},
+    store::{Deployment, DesiredState, FlowStore},
+    supervisor::{FlowDefinition, SupervisedFlow},
 };
 pub use self::{
-    peers::Elsewhere,
-    state::{FlowState, Noted, Standing},
+    peers::RemoteNodes,
+    state::{FlowLogEntry, FlowState, FlowStatus},
     store::Isolate,
 };
 use super::{
     caller_params::{self, InputRights},
     config::{Config, DistributedSection},
-    unusable::UnusableFiles,
+    unusable_files::UnusableFiles,
     workflows::{Version, Workflows},
 };
 
-/// How many flows a host has at most.
+/// The maximum number of flows on a host.
 const MAX_FLOWS: usize = 1000;
 
-/// How long a flow has to stop before what is under way is given up.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a flow may take to stop before its work in flight is cancelled.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Where the nodes of a flow work, if not all of them in the process of one host.
+/// The placement of the nodes of a flow on other hosts or in separate processes.
 #[derive(Debug, Default)]
-pub struct Places {
-    /// Those that work at other hosts.
-    pub elsewhere: Elsewhere,
-    /// How they are kept apart, if they are.
+pub struct NodePlacement {
+    /// The nodes that run on other hosts.
+    pub elsewhere: RemoteNodes,
+    /// The isolation of the nodes, if any.
     pub isolate: Option<Isolate>,
 }
 
@@ -66,60 +66,62 @@ pub struct Places {
 #[derive(Clone)]
 pub struct Flows(Arc<Inner>);
 
-/// What starts a flow, and its way to other hosts if it has nodes there.
-type Starting = (Starter, Option<Arc<HostPeers>>);
+/// The launcher of a flow, and the connector to its other hosts if it has remote nodes.
+type LauncherWithPeers = (FlowLauncher, Option<Arc<HostPeers>>);
 
 struct Inner {
     workflows: Workflows,
     services: Services,
-    store: Arc<Store>,
-    /// Where flows reach hosts that cannot be reached by themselves.
+    store: Arc<FlowStore>,
+    /// The Redis for links to hosts that are not directly reachable.
     redis: DistributedSection,
-    /// What does the work of nodes that have processes of their own.
-    parts: Parts,
-    flows: Mutex<BTreeMap<Text, Arc<Attended>>>,
-    /// One change at a time; none any more once it is true.
-    changing: tokio::sync::Mutex<bool>,
+    /// The settings for nodes that run in separate processes.
+    isolation: IsolationConfig,
+    flows: Mutex<BTreeMap<Text, Arc<SupervisedFlow>>>,
+    /// Locked during each change, which serializes them. Once it is true, changes are rejected.
+    is_shut_down: tokio::sync::Mutex<bool>,
 }
 
 impl Flows {
-    /// The flows of a host, those that should run started. Blocks.
+    /// Loads the flows of a host, and starts those that should run. Blocks.
     pub(super) fn open(
         workflows: Workflows,
         services: Services,
         config: &Config,
         unusable: &UnusableFiles,
     ) -> Self {
-        let (flows, changing) = (Mutex::default(), tokio::sync::Mutex::default());
-        let store = Arc::new(Store::new(&config.host.data));
+        let (flows, is_shut_down) = (Mutex::default(), tokio::sync::Mutex::default());
+        let store = Arc::new(FlowStore::new(&config.host.data));
         let (command, folder) = (config.flows.part.clone().into(), config.host.folder.clone());
         let policy = kailash_nodes::policy::NodePolicy::of(&services);
-        let (redis, parts) = (config.distributed.clone(), Parts { command, folder, policy });
-        let this = Self(Arc::new(Inner { workflows, services, store, redis, parts, flows, changing }));
-        for (name, order) in this.0.store.all(unusable) {
-            let version = this.version(&name, Some(order.version));
-            let begun = version.and_then(|version| this.begin(&name, &order, &version));
-            if let Err(error) = begun {
+        let (redis, isolation) = (config.distributed.clone(), IsolationConfig { command, folder, policy });
+        let this =
+            Self(Arc::new(Inner { workflows, services, store, redis, isolation, flows, is_shut_down }));
+        for (name, deployment) in this.0.store.load_all(unusable) {
+            let version = this.version(&name, Some(deployment.version));
+            let started = version.and_then(|version| this.supervise(&name, &deployment, &version));
+            if let Err(error) = started {
                 unusable.report(&this.0.store.file(&name), "the flow cannot start", error.clone());
-                this.lock().insert(name.clone(), Attended::lost(name, order, &error));
+                this.lock().insert(name.clone(), SupervisedFlow::failed(name, deployment, &error));
             }
         }
         this
     }
 
-    /// Keeps the newest version of workflow `name` running, or version `number`, as `wanted`. One that runs already goes on as that says,
-    /// if it has the same links, and is stopped first otherwise; what its durable links hold stays. A part that has ended of a flow over several
-    /// hosts stays so until it is [removed](Self::remove).
+    /// Deploys the newest version of workflow `name` as a flow, or version `number`.
+    ///
+    /// A running flow is reloaded in place if its links are unchanged, and is restarted otherwise. Its durable links
+    /// keep their items. An ended part of a multi-host flow stays ended until it is [removed](Self::remove).
     ///
     /// # Errors
-    /// Kind `Missing` for an unknown workflow; code `flow.unfit` for what keeps it from being a flow; kind `Limit` for too many; kind
-    /// `Unavailable` while the host stops; failing storage.
+    /// Kind `Missing` for an unknown workflow; code `flow.unfit` if it cannot run as a flow; kind `Limit` for too many
+    /// flows; kind `Unavailable` while the host stops; a storage failure.
     pub async fn deploy(
         &self,
         name: &str,
         number: Option<u32>,
         parameters: Map,
-        places: Places,
+        placement: NodePlacement,
     ) -> Result<FlowState> {
         self.change(name, move |this, name| async move {
             let version = this.version(&name, number)?;
@@ -128,47 +130,48 @@ impl Flows {
                 return Err(Error::new(ErrorKind::Limit, "flow.limit", message).with_retry(Retry::Never));
             }
             let nodes: Vec<_> = version.workflow.nodes().iter().map(|node| &node.id).collect();
-            let Places { elsewhere, isolate } = places;
+            let NodePlacement { elsewhere, isolate } = placement;
             elsewhere.check(&nodes)?;
-            let (version_number, wanted) = (version.number, Wanted::Running);
-            let mut order = Order { version: version_number, parameters, elsewhere, isolate, wanted };
-            if let Ok(before) = this.order(&name).await
-                && before.wanted == Wanted::Ended
-                && before.is_shared()
-                && order.does_the_same(&before)
+            let (version_number, desired) = (version.number, DesiredState::Running);
+            let mut deployment =
+                Deployment { version: version_number, parameters, remote: elsewhere, isolate, desired };
+            if let Ok(previous) = this.load_deployment(&name).await
+                && previous.desired == DesiredState::Ended
+                && previous.is_multi_host()
+                && deployment.is_equivalent(&previous)
             {
-                // Its other parts are not at their end, and would get everything again.
-                order.wanted = Wanted::Ended;
+                // The other parts have not ended, and would receive all items again.
+                deployment.desired = DesiredState::Ended;
             }
-            let before = this.lock().get(&name).cloned();
-            if let Some(flow) = before {
-                let (starter, _) = this.fit(&name, &version, &order)?;
-                // First of all: the flow may end, and note that, as soon as it goes on.
-                this.keep(&name, &order).await?;
-                if flow.renew(&starter, what_of(&version, order.clone())?).await {
+            let previous = this.lock().get(&name).cloned();
+            if let Some(flow) = previous {
+                let (launcher, _) = this.validate(&name, &version, &deployment)?;
+                // Save first: after the reload, the flow may end and store that at any time.
+                this.save_deployment(&name, &deployment).await?;
+                if flow.reload(&launcher, definition_of(&version, deployment.clone())?).await {
                     return Ok(flow.state());
                 }
             }
-            this.replace(name, order, version).await
+            this.replace(name, deployment, version).await
         })
         .await
     }
 
-    /// Stops a flow until somebody starts it again.
+    /// Stops a flow until it is restarted or deployed again.
     ///
     /// # Errors
-    /// Kind `Missing`, code `flow.unknown`; kind `Unavailable` while the host stops; failing storage.
+    /// Kind `Missing`, code `flow.unknown`; kind `Unavailable` while the host stops; a storage failure.
     pub async fn stop(&self, name: &str) -> Result<FlowState> {
         self.change(name, move |this, name| async move {
             let flow = this.find(&name)?;
-            let order = this.order(&name).await?;
-            if order.wanted == Wanted::Ended && order.is_shared() {
-                // Other hosts may still want what it gave.
+            let deployment = this.load_deployment(&name).await?;
+            if deployment.desired == DesiredState::Ended && deployment.is_multi_host() {
+                // Other hosts may still need its output.
                 return Ok(flow.state());
             }
-            let order = Order { wanted: Wanted::Stopped, ..order };
-            this.keep(&name, &order).await?;
-            flow.stop(PATIENCE).await;
+            let deployment = Deployment { desired: DesiredState::Stopped, ..deployment };
+            this.save_deployment(&name, &deployment).await?;
+            flow.stop(STOP_TIMEOUT).await;
             Ok(flow.state())
         })
         .await
@@ -181,75 +184,76 @@ impl Flows {
     pub async fn restart(&self, name: &str) -> Result<FlowState> {
         self.change(name, move |this, name| async move {
             this.find(&name)?;
-            let order = this.order(&name).await?;
-            if order.wanted == Wanted::Ended && order.is_shared() {
-                let message = "the part of the flow that works here has ended, and the others would not begin anew with it";
+            let deployment = this.load_deployment(&name).await?;
+            if deployment.desired == DesiredState::Ended && deployment.is_multi_host() {
+                let message =
+                    "this host's part of the flow has ended, and the other parts would not restart with it";
                 let error = Error::new(ErrorKind::Conflict, "flow.ended", message).with_retry(Retry::Never);
-                return Err(error.with_hint("`kailash flow deploy` begins it anew at all its engines"));
+                return Err(error.with_hint("`kailash flow deploy` restarts it on all its engines"));
             }
-            let order = Order { wanted: Wanted::Running, ..order };
-            let version = this.version(&name, Some(order.version))?;
-            this.replace(name, order, version).await
+            let deployment = Deployment { desired: DesiredState::Running, ..deployment };
+            let version = this.version(&name, Some(deployment.version))?;
+            this.replace(name, deployment, version).await
         })
         .await
     }
 
-    /// Stops a flow and forgets it, with all that its durable links hold.
+    /// Stops a flow and deletes it, with all items in its durable links.
     ///
     /// # Errors
     /// As [`Flows::stop`].
     pub async fn remove(&self, name: &str) -> Result<()> {
         self.change(name, move |this, name| async move {
-            this.find(&name)?.stop(PATIENCE).await;
+            this.find(&name)?.stop(STOP_TIMEOUT).await;
             this.lock().remove(&name);
             this.blocking(move |store| store.remove(&name)).await
         })
         .await
     }
 
-    /// Starts a flow in the place of the one that was there, unless it is known before that it could not run.
-    async fn replace(&self, name: Text, order: Order, version: Version) -> Result<FlowState> {
-        self.fit(&name, &version, &order)?;
-        self.keep(&name, &order).await?;
-        let before = self.lock().get(&name).cloned();
-        if let Some(flow) = before {
-            flow.stop(PATIENCE).await;
-            // It may have noted meanwhile that it had ended.
-            self.keep(&name, &order).await?;
+    /// Replaces a flow with a new deployment. If the validation fails, the previous flow is unaffected.
+    async fn replace(&self, name: Text, deployment: Deployment, version: Version) -> Result<FlowState> {
+        self.validate(&name, &version, &deployment)?;
+        self.save_deployment(&name, &deployment).await?;
+        let previous = self.lock().get(&name).cloned();
+        if let Some(flow) = previous {
+            flow.stop(STOP_TIMEOUT).await;
+            // The previous flow may have stored its end in the meantime.
+            self.save_deployment(&name, &deployment).await?;
         }
-        let flow = self.begin(&name, &order, &version)?;
-        flow.settled().await;
+        let flow = self.supervise(&name, &deployment, &version)?;
+        flow.wait_for_start().await;
         Ok(flow.state())
     }
 
-    /// What starts a flow that can be started as far as is known.
-    fn fit(&self, name: &str, version: &Version, order: &Order) -> Result<Starting> {
-        let (starter, peers) = self.starter(name, version, order)?;
-        let checked = starter.check(&version.workflow, &params_of(version, order)?);
-        checked.map_err(|issues| unfit(&issues.into()))?;
-        Ok((starter, peers))
+    /// Validates a deployment without starting it, and returns its launcher.
+    fn validate(&self, name: &str, version: &Version, deployment: &Deployment) -> Result<LauncherWithPeers> {
+        let (launcher, peers) = self.build_launcher(name, version, deployment)?;
+        let checked = launcher.check(&version.workflow, &params_of(version, deployment)?);
+        checked.map_err(|issues| invalid_flow(&issues.into()))?;
+        Ok((launcher, peers))
     }
 
-    async fn order(&self, name: &Text) -> Result<Order> {
+    async fn load_deployment(&self, name: &Text) -> Result<Deployment> {
         let name = name.clone();
-        self.blocking(move |store| store.order(&name)).await
+        self.blocking(move |store| store.load(&name)).await
     }
 
-    async fn keep(&self, name: &Text, order: &Order) -> Result<()> {
-        let (name, order) = (name.clone(), order.clone());
-        self.blocking(move |store| store.keep(&name, &order)).await
+    async fn save_deployment(&self, name: &Text, deployment: &Deployment) -> Result<()> {
+        let (name, deployment) = (name.clone(), deployment.clone());
+        self.blocking(move |store| store.save(&name, &deployment)).await
     }
 
     async fn blocking<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Store) -> Result<T> + Send + 'static,
+        operation: impl FnOnce(&FlowStore) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let store = Arc::clone(&self.0.store);
-        let done = tokio::task::spawn_blocking(move || work(&store)).await;
-        done.unwrap_or_else(|error| Err(Error::internal(format!("what is kept of flows: {error}"))))
+        let result = tokio::task::spawn_blocking(move || operation(&store)).await;
+        result.unwrap_or_else(|error| Err(Error::internal(format!("cannot access the flow store: {error}"))))
     }
 
-    /// Does a change to its end, also if whoever asked for it goes away.
+    /// Runs a change to completion, even if the caller is cancelled.
     async fn change<T, Fut>(
         &self,
         name: &str,
@@ -261,74 +265,96 @@ impl Flows {
     {
         let (this, name) = (self.clone(), Text::from(name));
         let changed = tokio::spawn(async move {
-            let resting = this.0.changing.lock().await;
-            if *resting {
-                return Err(Error::new(ErrorKind::Unavailable, "host.stopping", "the host stops"));
+            let is_shut_down = this.0.is_shut_down.lock().await;
+            if *is_shut_down {
+                return Err(Error::new(ErrorKind::Unavailable, "host.stopping", "the host is stopping"));
             }
             change(this.clone(), name).await
         });
-        changed.await.unwrap_or_else(|error| Err(Error::internal(format!("changing a flow: {error}"))))
+        changed.await.unwrap_or_else(|error| Err(Error::internal(format!("cannot change a flow: {error}"))))
     }
 
-    /// How every flow stands, by name.
+    /// Returns the state of every flow, ordered by name.
     #[must_use]
     pub fn all(&self) -> Vec<FlowState> {
         self.lock().values().map(|flow| flow.state()).collect()
     }
 
-    /// How flow `name` stands.
+    /// Returns the state of flow `name`.
     ///
     /// # Errors
     /// Kind `Missing`, code `flow.unknown`.
-    pub fn one(&self, name: &str) -> Result<FlowState> {
+    pub fn get(&self, name: &str) -> Result<FlowState> {
         Ok(self.find(name)?.state())
     }
 
-    /// Stops every flow; they go on with the next start of the host. What has not stopped after `patience` is given up.
-    pub(super) async fn rest(&self, patience: Duration) {
-        *self.0.changing.lock().await = true;
+    /// Stops every flow, and cancels those that take longer than `stop_timeout`. They resume at the next start of the
+    /// host.
+    pub(super) async fn shutdown(&self, stop_timeout: Duration) {
+        *self.0.is_shut_down.lock().await = true;
         let flows: Vec<_> = self.lock().values().cloned().collect();
-        futures_util::future::join_all(flows.iter().map(|flow| flow.stop(patience))).await;
+        futures_util::future::join_all(flows.iter().map(|flow| flow.stop(stop_timeout))).await;
     }
 
-    /// What the links of a flow from here to other hosts hold, for whoever knows its secret.
+    /// Returns the control that serves the outgoing links of a flow, if `secret` is the flow's secret.
     ///
     /// # Errors
-    /// Kind `Missing`, code `flow.secret`, for everybody else; kind `Unavailable` while it does not run.
+    /// Kind `Missing`, code `flow.secret`, for a wrong name or secret; kind `Unavailable` while the flow is not
+    /// running.
     pub(crate) fn links(&self, name: &str, secret: &str) -> Result<FlowControl> {
-        let flow = self.lock().get(name).filter(|flow| flow.admits(secret)).cloned();
+        let flow = self.lock().get(name).filter(|flow| flow.verify_secret(secret)).cloned();
         let unknown = || Error::missing("flow.secret", "no flow with this name has this secret");
         flow.ok_or_else(unknown)?.links()
     }
 
-    /// Has a flow attended to.
-    fn begin(&self, name: &Text, order: &Order, version: &Version) -> Result<Arc<Attended>> {
-        let starter = self.starter(name, version, order)?;
-        let what = what_of(version, order.clone())?;
-        let flow = Attended::begin(name.clone(), starter, what, Arc::clone(&self.0.store));
+    /// Puts a flow under supervision.
+    fn supervise(
+        &self,
+        name: &Text,
+        deployment: &Deployment,
+        version: &Version,
+    ) -> Result<Arc<SupervisedFlow>> {
+        let launcher = self.build_launcher(name, version, deployment)?;
+        let definition = definition_of(version, deployment.clone())?;
+        let flow = SupervisedFlow::spawn(name.clone(), launcher, definition, Arc::clone(&self.0.store));
         self.lock().insert(name.clone(), Arc::clone(&flow));
         Ok(flow)
     }
 
-    /// What starts a flow, and its way to other hosts if it has nodes there.
-    fn starter(&self, name: &str, version: &Version, order: &Order) -> Result<Starting> {
+    /// Builds the launcher of a flow, and the connector to its other hosts if it has remote nodes.
+    fn build_launcher(
+        &self,
+        name: &str,
+        version: &Version,
+        deployment: &Deployment,
+    ) -> Result<LauncherWithPeers> {
         let runtime =
             FlowRuntime::new(self.0.services.clone()).in_folder(self.0.store.links(name)).retain_ledgers();
-        match (order.is_shared(), order.isolate) {
-            (false, None) => return Ok((Starter::here(runtime), None)),
-            (false, Some(Isolate::Process)) => return Ok((Starter::apart(runtime, &self.0.parts)?, None)),
+        match (deployment.is_multi_host(), deployment.isolate) {
+            (false, None) => return Ok((FlowLauncher::in_process(runtime), None)),
+            (false, Some(Isolate::Process)) => {
+                return Ok((FlowLauncher::isolated(runtime, &self.0.isolation)?, None));
+            }
             (true, None) => {}
             (true, Some(_)) => {
-                let message = "the nodes of a flow over several hosts have no processes of their own";
+                let message = "a flow that spans several hosts cannot use process isolation";
                 return Err(Error::new(ErrorKind::Conflict, "flow.isolate", message).with_retry(Retry::Never));
             }
         }
-        let runtime = if order.wanted == Wanted::Ended { runtime.already_ended() } else { runtime };
+        let runtime =
+            if deployment.desired == DesiredState::Ended { runtime.already_ended() } else { runtime };
         let nodes = version.workflow.nodes().iter().map(|node| node.id.clone());
-        let here = nodes.filter(|node| !order.elsewhere.hosts.contains_key(node));
-        let peers =
-            Arc::new(HostPeers::new(name, &order.elsewhere, self.0.parts.policy.clone(), &self.0.redis)?);
-        Ok((Starter::here(runtime.only(here, Arc::clone(&peers) as _).standalone()), Some(peers)))
+        let local_nodes = nodes.filter(|node| !deployment.remote.hosts.contains_key(node));
+        let peers = Arc::new(HostPeers::new(
+            name,
+            &deployment.remote,
+            self.0.isolation.policy.clone(),
+            &self.0.redis,
+        )?);
+        Ok((
+            FlowLauncher::in_process(runtime.only(local_nodes, Arc::clone(&peers) as _).standalone()),
+            Some(peers),
+        ))
     }
 
     fn version(&self, name: &str, number: Option<u32>) -> Result<Version> {
@@ -338,48 +364,48 @@ impl Flows {
         }
     }
 
-    fn find(&self, name: &str) -> Result<Arc<Attended>> {
+    fn find(&self, name: &str) -> Result<Arc<SupervisedFlow>> {
         let flows = self.lock();
         flows.get(name).cloned().ok_or_else(|| {
             let error = Error::missing("flow.unknown", format!("there is no flow `{name}`"));
             match nearest(name, flows.keys().map(Text::as_str)) {
-                Some(near) => error.with_hint(format!("did you mean `{near}`?")),
+                Some(similar) => error.with_hint(format!("did you mean `{similar}`?")),
                 None => error.with_hint("`kailash flow list` shows them"),
             }
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Text, Arc<Attended>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Text, Arc<SupervisedFlow>>> {
         self.0.flows.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The version of workflow `name` that is deployed as a flow in the data folder, running or not. Blocks.
+/// Returns the version of workflow `name` that is deployed as a flow in the data folder, running or not. Blocks.
 pub(super) fn deployed_version(data: &Path, name: &str) -> Option<u32> {
-    Store::new(data).order(name).ok().map(|order| order.version)
+    FlowStore::new(data).load(name).ok().map(|deployment| deployment.version)
 }
 
 /// Reports the flows in the data folder that cannot be read. Blocks.
 pub(super) fn check(data: &Path, unusable: &UnusableFiles) {
-    Store::new(data).read_all(unusable);
+    FlowStore::new(data).read_all(unusable);
 }
 
-/// A workflow that is sound, but not as a flow with these parameters.
-fn unfit(error: &Error) -> Error {
-    let unfit = Error::new(ErrorKind::Conflict, "flow.unfit", error.message()).with_retry(Retry::Never);
+/// Builds the error for a valid workflow that cannot run as a flow with these parameters.
+fn invalid_flow(error: &Error) -> Error {
+    let conflict = Error::new(ErrorKind::Conflict, "flow.unfit", error.message()).with_retry(Retry::Never);
     match error.hint() {
-        Some(hint) => unfit.with_hint(hint),
-        None => unfit,
+        Some(hint) => conflict.with_hint(hint),
+        None => conflict,
     }
 }
 
-/// What a flow does that runs `version` as ordered.
-fn what_of(version: &Version, order: Order) -> Result<What> {
-    let params = params_of(version, &order)?;
-    Ok(What { order, workflow: Some((version.workflow.clone(), params)) })
+/// Builds the definition of a flow that runs `version` with `deployment`.
+fn definition_of(version: &Version, deployment: Deployment) -> Result<FlowDefinition> {
+    let params = params_of(version, &deployment)?;
+    Ok(FlowDefinition { deployment, workflow: Some((version.workflow.clone(), params)) })
 }
 
-fn params_of(version: &Version, order: &Order) -> Result<Params> {
-    let params = caller_params::params(&version.workflow, order.parameters.clone(), InputRights::All);
-    params.map_err(|issues| unfit(&issues.into()))
+fn params_of(version: &Version, deployment: &Deployment) -> Result<Params> {
+    let params = caller_params::params(&version.workflow, deployment.parameters.clone(), InputRights::All);
+    params.map_err(|issues| invalid_flow(&issues.into()))
 }

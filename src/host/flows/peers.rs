@@ -1,10 +1,10 @@
-//! The other hosts of a flow whose nodes are spread over several.
+//! Connects the hosts of a flow whose nodes run on several hosts.
 //!
 //! ```text
 //! detect ──GET http://edge-1:8470/flows/NAME/links, Upgrade: kailash-flow──> camera
 //! ```
-//! Whoever knows the secret of a flow gets what its links hold, and nothing else of a host. Where hosts cannot reach each other, the same goes
-//! over a Redis that they have in common.
+//! The secret of a flow grants access to its links, and to nothing else on a host. Hosts that cannot reach each other
+//! use the same protocol over a shared Redis.
 
 #[cfg(feature = "redis")]
 use std::sync::Arc;
@@ -23,85 +23,85 @@ use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
 #[cfg(feature = "redis")]
-use super::over_redis::OverRedis;
+use super::redis_links::RedisPeers;
 use crate::host::config::DistributedSection;
 
-/// The protocol of a link, as requests name it.
+/// The name of the link protocol in the `Upgrade` header.
 pub(crate) const PROTOCOL: &str = "kailash-flow";
 
 /// The header with the secret of a flow.
-pub(crate) const SECRET: &str = "kailash-flow-secret";
+pub(crate) const SECRET_HEADER: &str = "kailash-flow-secret";
 
-/// What stands in place of a URL for a host that is reached over Redis.
+/// The value that replaces the URL of a host that is reached over Redis.
 const REDIS: &str = "redis";
 
-/// The shortest secret, in characters.
-const SHORTEST: usize = 32;
+/// The minimum length of a secret, in characters.
+const MIN_SECRET_LENGTH: usize = 32;
 
-/// How long a connection to another host may take.
-const CONNECT: Duration = Duration::from_secs(5);
+/// The timeout for connecting to another host.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Which nodes of a flow work at other hosts.
+/// The nodes of a flow that run on other hosts.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub struct Elsewhere {
-    /// For each such node, the URL of its host, or `redis`.
+pub struct RemoteNodes {
+    /// For each remote node, the URL of its host, or `redis`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub hosts: BTreeMap<Text, String>,
-    /// What all hosts of the flow know, and nobody else.
+    /// The secret that only the hosts of this flow share.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub secret: String,
 }
 
-impl fmt::Debug for Elsewhere {
+impl fmt::Debug for RemoteNodes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Elsewhere").field(&self.hosts).finish()
+        f.debug_tuple("RemoteNodes").field(&self.hosts).finish()
     }
 }
 
-impl Elsewhere {
-    /// Checks it for a flow with these nodes.
+impl RemoteNodes {
+    /// Validates the placement for a flow with `nodes`.
     ///
     /// # Errors
-    /// Kind `Conflict`, code `flow.hosts`: an unknown node, none left here, what is no URL, a short secret.
+    /// Kind `Conflict`, code `flow.hosts`, for an unknown node, no local node, an invalid URL or a short secret.
     pub(super) fn check(&self, nodes: &[&Text]) -> Result<()> {
-        let refuse = |message: String| {
+        let reject = |message: String| {
             Err(Error::new(ErrorKind::Conflict, "flow.hosts", message).with_retry(Retry::Never))
         };
         if self.hosts.is_empty() {
             return Ok(());
         }
         if let Some(node) = self.hosts.keys().find(|node| !nodes.contains(node)) {
-            return refuse(format!("there is no node `{node}` to work elsewhere"));
+            return reject(format!("there is no node `{node}` to run on another host"));
         }
         if nodes.len() == self.hosts.len() {
-            return refuse("no node is left for this host".into());
+            return reject("no node is left for this host".into());
         }
-        if self.secret.len() < SHORTEST || HeaderValue::from_str(&self.secret).is_err() {
-            return refuse(format!(
-                "the secret of a flow over several hosts has {SHORTEST} visible characters"
+        if self.secret.len() < MIN_SECRET_LENGTH || HeaderValue::from_str(&self.secret).is_err() {
+            return reject(format!(
+                "the secret of a multi-host flow needs at least {MIN_SECRET_LENGTH} visible characters"
             ));
         }
-        if self.goes_over_redis() && !cfg!(feature = "redis") {
-            return refuse("this build knows no Redis".into());
+        if self.uses_redis() && !cfg!(feature = "redis") {
+            return reject("this build has no support for Redis".into());
         }
-        match self.hosts.values().find(|url| *url != REDIS && host(url).is_none()) {
-            Some(url) => refuse(format!("`{url}` is no URL of a host, such as http://10.0.0.2:8470")),
+        match self.hosts.values().find(|url| *url != REDIS && parse_host_url(url).is_none()) {
+            Some(url) => reject(format!("`{url}` is not a host URL such as http://10.0.0.2:8470")),
             None => Ok(()),
         }
     }
 
-    fn goes_over_redis(&self) -> bool {
+    fn uses_redis(&self) -> bool {
         self.hosts.values().any(|url| url == REDIS)
     }
 
-    /// Whether `secret` is that of the flow.
-    pub(super) fn admits(&self, secret: &str) -> bool {
-        // Hashes are compared in a time that tells nothing.
+    /// Returns whether `secret` is the flow's secret.
+    pub(super) fn verify_secret(&self, secret: &str) -> bool {
+        // Hashes are compared in constant time.
         !self.secret.is_empty() && blake3::hash(secret.as_bytes()) == blake3::hash(self.secret.as_bytes())
     }
 }
 
-fn host(url: &str) -> Option<Url> {
+fn parse_host_url(url: &str) -> Option<Url> {
     let url: Url = url.parse().ok()?;
     let is_host =
         matches!(url.scheme(), "http" | "https") && url.username().is_empty() && url.password().is_none();
@@ -112,27 +112,27 @@ fn endpoint(url: &Url) -> (&str, u16) {
     (url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or_default())
 }
 
-/// Reaches the other hosts of a flow.
+/// Connects to the other hosts of a flow.
 pub(super) struct HostPeers {
     client: Client,
-    /// For each node elsewhere, where its links are.
+    /// For each remote node, the URL of its links.
     links: BTreeMap<Text, Url>,
     secret: HeaderValue,
-    /// The hosts of a flow are named by its author, so the rules for nodes apply to them.
+    /// The author of a flow names its hosts, so the node policy applies to them.
     policy: NodePolicy,
-    /// The way to the others.
+    /// The connector for hosts that are reached over Redis.
     #[cfg(feature = "redis")]
-    redis: Option<Arc<OverRedis>>,
+    redis: Option<Arc<RedisPeers>>,
 }
 
 impl HostPeers {
-    /// The other hosts of the flow `name`.
+    /// Builds the connector for the flow `name`.
     ///
     /// # Errors
-    /// What [`Elsewhere::check`] finds; a host that `policy` does not allow.
+    /// A placement that [`RemoteNodes::check`] rejects; a host that `policy` does not allow.
     pub(super) fn new(
         name: &str,
-        elsewhere: &Elsewhere,
+        remote: &RemoteNodes,
         policy: NodePolicy,
         #[cfg_attr(
             not(feature = "redis"),
@@ -140,34 +140,38 @@ impl HostPeers {
         )]
         server: &DistributedSection,
     ) -> Result<Self> {
-        let wrong = || Error::internal("a flow with wrong hosts was kept");
-        let links = elsewhere.hosts.iter().filter(|(_, url)| *url != REDIS).map(|(node, url)| {
-            let mut url = host(url).ok_or_else(wrong)?;
+        let invalid = || Error::internal("a stored flow has invalid hosts");
+        let links = remote.hosts.iter().filter(|(_, url)| *url != REDIS).map(|(node, url)| {
+            let mut url = parse_host_url(url).ok_or_else(invalid)?;
             let (host, port) = endpoint(&url);
             policy.check_host(host, port)?;
-            url.path_segments_mut().map_err(|()| wrong())?.pop_if_empty().extend(["flows", name, "links"]);
+            url.path_segments_mut().map_err(|()| invalid())?.pop_if_empty().extend(["flows", name, "links"]);
             Ok((node.clone(), url))
         });
         let links = links.collect::<Result<_>>()?;
-        let mut secret = HeaderValue::from_str(&elsewhere.secret).map_err(|_| wrong())?;
+        let mut secret = HeaderValue::from_str(&remote.secret).map_err(|_| invalid())?;
         secret.set_sensitive(true);
-        // Hosts reach each other without help: a proxy would have to know the protocol.
-        let client =
-            crate::host::client_builder(None, true)?.connect_timeout(CONNECT).no_proxy().tcp_nodelay(true);
-        // A secret is for the host that was named.
+        // Hosts connect directly, because a proxy would have to support the protocol.
+        let client = crate::host::client_builder(None, true)?
+            .connect_timeout(CONNECT_TIMEOUT)
+            .no_proxy()
+            .tcp_nodelay(true);
+        // The secret must reach only the named host.
         let client = client.redirect(Policy::none());
-        let client = client.build().map_err(|error| Error::internal(format!("no HTTP client: {error}")))?;
+        let client = client
+            .build()
+            .map_err(|error| Error::internal(format!("cannot build the HTTP client: {error}")))?;
         Ok(Self {
             client,
             links,
             secret,
             policy,
             #[cfg(feature = "redis")]
-            redis: elsewhere.goes_over_redis().then(|| Arc::new(OverRedis::new(server, &elsewhere.secret))),
+            redis: remote.uses_redis().then(|| Arc::new(RedisPeers::new(server, &remote.secret))),
         })
     }
 
-    /// Gives other hosts what is on the links from these nodes, where they do not ask for it over HTTP, until this is dropped.
+    /// Serves the outgoing links of the local nodes over Redis, if the flow uses it, until the result is dropped.
     #[cfg_attr(
         not(feature = "redis"),
         expect(unused_variables, clippy::unused_self, reason = "only links over Redis need it")
@@ -198,9 +202,9 @@ impl PeerConnector for HostPeers {
             self.policy.resolve(host, port).await.map_err(io::Error::other)?;
         }
         let request = self.client.get(url.clone()).header(CONNECTION, "upgrade").header(UPGRADE, PROTOCOL);
-        let response = request.header(SECRET, &self.secret).send().await.map_err(io::Error::other)?;
+        let response = request.header(SECRET_HEADER, &self.secret).send().await.map_err(io::Error::other)?;
         if response.status() != reqwest::StatusCode::SWITCHING_PROTOCOLS {
-            return Err(io::Error::other(format!("{url} answers {}", response.status())));
+            return Err(io::Error::other(format!("{url} responded with {}", response.status())));
         }
         Ok(Box::new(response.upgrade().await.map_err(io::Error::other)?))
     }
@@ -211,25 +215,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_that_cannot_work_are_refused_and_the_secret_is_never_shown() {
+    fn invalid_hosts_are_rejected_and_the_secret_is_never_shown() {
         let [camera, detect] = [Text::from("camera"), Text::from("detect")];
         let (nodes, secret) = ([&camera, &detect], "s".repeat(32));
-        let at = |node: &Text, url: &str, secret: &str| Elsewhere {
+        let remote = |node: &Text, url: &str, secret: &str| RemoteNodes {
             hosts: [(node.clone(), url.to_owned())].into(),
             secret: secret.to_owned(),
         };
-        let good = at(&camera, "https://edge-1:8470", &secret);
-        good.check(&nodes).unwrap();
-        assert!(good.admits(&secret) && !good.admits("") && !Elsewhere::default().admits(""));
-        assert!(!format!("{good:?}").contains(&secret));
-        for wrong in [
-            at(&"none".into(), "http://edge-1", &secret),
-            at(&camera, "edge-1:8470", &secret),
-            at(&camera, "http://ada:hunter2@edge-1", &secret),
-            at(&camera, "http://edge-1", "short"),
+        let valid = remote(&camera, "https://edge-1:8470", &secret);
+        valid.check(&nodes).unwrap();
+        assert!(
+            valid.verify_secret(&secret)
+                && !valid.verify_secret("")
+                && !RemoteNodes::default().verify_secret("")
+        );
+        assert!(!format!("{valid:?}").contains(&secret));
+        for invalid in [
+            remote(&"none".into(), "http://edge-1", &secret),
+            remote(&camera, "edge-1:8470", &secret),
+            remote(&camera, "http://ada:hunter2@edge-1", &secret),
+            remote(&camera, "http://edge-1", "short"),
         ] {
-            assert_eq!(wrong.check(&nodes).unwrap_err().code(), "flow.hosts");
+            assert_eq!(invalid.check(&nodes).unwrap_err().code(), "flow.hosts");
         }
-        assert!(good.check(&[&camera]).is_err(), "nothing would work here");
+        assert!(valid.check(&[&camera]).is_err(), "no node is left for this host");
     }
 }

@@ -1,25 +1,25 @@
-//! What is told of a flow.
+//! The reported state of a flow: its status, node statistics and log.
 
 use std::collections::BTreeMap;
 
 use kailash_core::{Map, Text, exec::Timestamp};
 use kailash_runtime::NodeStats;
 
-/// How a flow stands.
+/// The status of a flow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
-    /// It runs.
+pub enum FlowStatus {
+    /// The flow is running.
     Running,
-    /// Its sources gave all that they had.
+    /// The sources have emitted all their items.
     Ended,
-    /// Somebody stopped it.
+    /// The flow was stopped on request.
     Stopped,
-    /// It failed, and is started again after a while unless that cannot help.
+    /// The flow failed. It restarts after a delay, unless the error is permanent.
     Failed,
 }
 
-impl Standing {
-    /// The name as in answers.
+impl FlowStatus {
+    /// Returns the name that API responses use.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -31,34 +31,34 @@ impl Standing {
     }
 }
 
-/// Something that happened to a flow.
+/// An entry in the log of a flow.
 #[derive(Clone, Debug)]
-pub struct Noted {
-    /// When.
+pub struct FlowLogEntry {
+    /// The time of the entry.
     pub at: Timestamp,
-    /// What, for people.
+    /// The human-readable message.
     pub what: String,
 }
 
-/// What is known of a flow.
+/// A snapshot of the state of a flow.
 #[derive(Clone, Debug)]
 pub struct FlowState {
-    /// Its name: that of its workflow.
+    /// The name of the flow, which is that of its workflow.
     pub name: Text,
     /// The version of its workflow.
     pub version: u32,
-    /// Its nodes that work at other hosts, each with the URL of its host.
+    /// The nodes that run on other hosts, each with the URL of its host.
     pub hosts: BTreeMap<Text, String>,
-    /// How it stands.
-    pub standing: Standing,
-    /// When it came to stand so.
+    /// The status.
+    pub standing: FlowStatus,
+    /// The time of the last status change.
     pub since: Timestamp,
-    /// How often it was started again after a failure.
+    /// The number of restarts after a failure.
     pub restarts: u32,
-    /// What it gave, if it has ended.
+    /// The results, if the flow has ended.
     pub results: Map,
-    /// How its nodes stand, or stood last.
+    /// The current or last statistics of the nodes.
     pub nodes: Vec<NodeStats>,
-    /// What happened to it, the oldest first.
-    pub notes: Vec<Noted>,
+    /// The log, oldest entry first.
+    pub notes: Vec<FlowLogEntry>,
 }

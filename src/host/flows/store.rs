@@ -1,4 +1,4 @@
-//! Flows on disk: `NAME/flow.json` says what should run, `NAME/links/` is what its durable links hold.
+//! Stores flows on disk: the deployment in `NAME/flow.json`, and the durable links in `NAME/links/`.
 
 use std::{
     fs, io,
@@ -8,124 +8,130 @@ use std::{
 use kailash_core::{Error, Map, Result, Text};
 use serde::{Deserialize, Serialize};
 
-use super::peers::Elsewhere;
-use crate::host::{unusable::UnusableFiles, whole_file};
+use super::peers::RemoteNodes;
+use crate::host::{unusable_files::UnusableFiles, write_atomically};
 
-/// What becomes of a flow when the host starts.
+/// The state to which the host restores a flow at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Wanted {
-    /// It runs.
+pub(super) enum DesiredState {
+    /// The flow should run.
     Running,
-    /// Somebody stopped it.
+    /// The flow was stopped on request.
     Stopped,
-    /// Its sources gave all that they had: it would do everything again.
+    /// The sources have emitted all their items, so a restart would repeat all work.
     Ended,
 }
 
-/// How the nodes of a flow are kept apart.
+/// The isolation between the nodes of a flow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Isolate {
-    /// Each has a process of its own.
+    /// Each node runs in a separate process.
     Process,
 }
 
-/// What somebody wants of a flow.
+/// The stored deployment of a flow.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Order {
+pub(super) struct Deployment {
     /// The version of its workflow.
     pub(super) version: u32,
     #[serde(default)]
     pub(super) parameters: Map,
-    /// Its nodes at other hosts.
+    /// The nodes that run on other hosts.
     #[serde(default)]
-    pub(super) elsewhere: Elsewhere,
-    /// How its nodes are kept apart, if they are.
+    #[serde(rename = "elsewhere")]
+    pub(super) remote: RemoteNodes,
+    /// The isolation of the nodes, if any.
     #[serde(default)]
     pub(super) isolate: Option<Isolate>,
-    pub(super) wanted: Wanted,
+    #[serde(rename = "wanted")]
+    pub(super) desired: DesiredState,
 }
 
-impl Order {
-    /// Whether the same nodes would do the same here.
-    pub(super) fn does_the_same(&self, other: &Self) -> bool {
+impl Deployment {
+    /// Returns whether both deployments run the same local nodes with the same version and parameters.
+    pub(super) fn is_equivalent(&self, other: &Self) -> bool {
         (self.version, &self.parameters) == (other.version, &other.parameters)
-            && self.elsewhere.hosts.keys().eq(other.elsewhere.hosts.keys())
+            && self.remote.hosts.keys().eq(other.remote.hosts.keys())
     }
 
-    /// Whether its nodes work at the same places, all of them in this process.
-    pub(super) fn is_kept_as(&self, other: &Self) -> bool {
-        ![self, other].iter().any(|order| order.is_shared() || order.isolate.is_some())
+    /// Returns whether both deployments run all nodes in this process, which a reload requires.
+    pub(super) fn can_reload_from(&self, other: &Self) -> bool {
+        ![self, other].iter().any(|deployment| deployment.is_multi_host() || deployment.isolate.is_some())
     }
 
-    /// Whether other hosts have a part of it.
-    pub(super) fn is_shared(&self) -> bool {
-        !self.elsewhere.hosts.is_empty()
+    /// Returns whether other hosts run a part of the flow.
+    pub(super) fn is_multi_host(&self) -> bool {
+        !self.remote.hosts.is_empty()
     }
 }
 
-/// A folder of flows. Their names are those of registered workflows. Everything blocks.
-pub(super) struct Store(PathBuf);
+/// A folder of flows, named after their registered workflows. All methods block.
+pub(super) struct FlowStore(PathBuf);
 
-impl Store {
-    /// The flows in the data folder of a host.
+impl FlowStore {
+    /// Returns the store in the data folder of a host.
     pub(super) fn new(data: &Path) -> Self {
         Self(data.join("flows"))
     }
 
-    /// Every flow that can be read.
-    pub(super) fn all(&self, unusable: &UnusableFiles) -> Vec<(Text, Order)> {
-        let all = self.read_all(unusable);
-        for (name, _) in all.iter().filter(|(_, order)| order.wanted == Wanted::Ended && !order.is_shared()) {
-            self.forget(name).unwrap_or_else(|error| tracing::warn!(flow = %name, %error, "not forgotten"));
+    /// Loads every readable deployment, and deletes the leftover links of ended single-host flows.
+    pub(super) fn load_all(&self, unusable: &UnusableFiles) -> Vec<(Text, Deployment)> {
+        let deployments = self.read_all(unusable);
+        for (name, _) in deployments.iter().filter(|(_, deployment)| {
+            deployment.desired == DesiredState::Ended && !deployment.is_multi_host()
+        }) {
+            self.remove_links(name).unwrap_or_else(
+                |error| tracing::warn!(flow = %name, %error, "cannot delete the links of an ended flow"),
+            );
         }
-        all
+        deployments
     }
 
-    /// [`Store::all`] that changes nothing.
-    pub(super) fn read_all(&self, unusable: &UnusableFiles) -> Vec<(Text, Order)> {
+    /// Like [`FlowStore::load_all`], but changes nothing.
+    pub(super) fn read_all(&self, unusable: &UnusableFiles) -> Vec<(Text, Deployment)> {
         let entries = fs::read_dir(&self.0).map_err(|error| {
             if error.kind() != io::ErrorKind::NotFound {
-                unusable.report(&self.0, "the flows in it are left out", Error::io(&self.0, error));
+                unusable.report(&self.0, "the flows in it are skipped", Error::io(&self.0, error));
             }
         });
         let folders = entries.into_iter().flatten().flatten().filter(|entry| !entry.path().is_file());
-        let mut all = Vec::new();
+        let mut deployments = Vec::new();
         for name in folders.filter_map(|entry| entry.file_name().into_string().ok()) {
-            match self.order(&name) {
-                Ok(order) => all.push((name.into(), order)),
+            match self.load(&name) {
+                Ok(deployment) => deployments.push((name.into(), deployment)),
                 Err(error) => {
-                    unusable.report(&self.file(&name), "the flow is left out; its links stay", error);
+                    unusable.report(&self.file(&name), "the flow is skipped; its links are kept", error);
                 }
             }
         }
-        all
+        deployments
     }
 
-    pub(super) fn order(&self, name: &str) -> Result<Order> {
+    pub(super) fn load(&self, name: &str) -> Result<Deployment> {
         let path = self.file(name);
         let text = fs::read(&path).map_err(|error| Error::io(&path, error))?;
-        let wrong = |error: serde_json::Error| Error::invalid("flow.damaged", error.to_string());
-        serde_json::from_slice(&text).map_err(|error| wrong(error).at(path.display().to_string()))
+        let damaged = |error: serde_json::Error| Error::invalid("flow.damaged", error.to_string());
+        serde_json::from_slice(&text).map_err(|error| damaged(error).at(path.display().to_string()))
     }
 
-    pub(super) fn keep(&self, name: &str, order: &Order) -> Result<()> {
+    pub(super) fn save(&self, name: &str, deployment: &Deployment) -> Result<()> {
         let folder = self.0.join(name);
         fs::create_dir_all(&folder).map_err(|error| Error::io(&folder, error))?;
-        let text = serde_json::to_vec(order).map_err(|error| Error::internal(error.to_string()))?;
-        whole_file(&self.file(name), &text)
+        let text = serde_json::to_vec(deployment).map_err(|error| Error::internal(error.to_string()))?;
+        write_atomically(&self.file(name), &text)
     }
 
-    /// Notes that a flow has ended, and forgets what its durable links held unless other hosts may still want it.
-    pub(super) fn end(&self, name: &str, order: Order) -> Result<()> {
-        let is_shared = order.is_shared();
-        self.keep(name, &Order { wanted: Wanted::Ended, ..order })?;
-        if is_shared { Ok(()) } else { self.forget(name) }
+    /// Stores that a flow has ended, and deletes its durable links unless other hosts may still need them.
+    pub(super) fn mark_ended(&self, name: &str, deployment: Deployment) -> Result<()> {
+        let is_multi_host = deployment.is_multi_host();
+        self.save(name, &Deployment { desired: DesiredState::Ended, ..deployment })?;
+        if is_multi_host { Ok(()) } else { self.remove_links(name) }
     }
 
-    /// Forgets what the durable links of a flow held that had ended.
-    fn forget(&self, name: &str) -> Result<()> {
+    /// Deletes the durable links of an ended flow.
+    fn remove_links(&self, name: &str) -> Result<()> {
         let links = self.links(name);
         match fs::remove_dir_all(&links) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::io(&links, error)),
@@ -134,13 +140,13 @@ impl Store {
     }
 
     pub(super) fn remove(&self, name: &str) -> Result<()> {
-        // First what says that it should run: the rest means nothing without it.
+        // Delete the deployment first: the other files have no effect without it.
         let (file, folder) = (self.file(name), self.0.join(name));
         fs::remove_file(&file).map_err(|error| Error::io(&file, error))?;
         fs::remove_dir_all(&folder).map_err(|error| Error::io(&folder, error))
     }
 
-    /// Where its durable links lie.
+    /// Returns the folder of a flow's durable links.
     pub(super) fn links(&self, name: &str) -> PathBuf {
         self.0.join(name).join("links")
     }

@@ -1,4 +1,4 @@
-//! The hashes of secrets in `keys.json`.
+//! Hashes and verifies the secrets of API keys.
 //!
 //! A secret has 256 random bits, so a slow password hash adds nothing to BLAKE3. Release 0.1.0 stored Argon2id, which is still
 //! verified. The hash of a restricted key has a prefix, so that the key is rejected if its restrictions are lost.
@@ -13,27 +13,27 @@ use super::{Key, Restrictions};
 const RESTRICTED: &str = "restricted:";
 const BLAKE3: &str = "blake3:";
 
-/// The digest of `secret`. Digests compare in constant time.
+/// Returns the digest of `secret`. Digests compare in constant time.
 pub(super) fn digest(secret: &str) -> blake3::Hash {
     blake3::hash(secret.as_bytes())
 }
 
-/// What is stored of `secret`.
+/// Returns the stored form of `secret`.
 pub(super) fn encode(secret: &str, restrictions: &Restrictions) -> String {
     format!("{}{BLAKE3}{}", prefix(restrictions), digest(secret).to_hex())
 }
 
-/// The stored digest of `key`; none if it has another kind of hash.
+/// Returns the stored digest of `key`, or `None` if it has another kind of hash.
 pub(super) fn stored_digest(key: &Key) -> Option<blake3::Hash> {
     blake3::Hash::from_hex(without_prefix(key)?.strip_prefix(BLAKE3)?).ok()
 }
 
-/// Whether `key` has the hash of release 0.1.0.
+/// Returns whether `key` has the hash of release 0.1.0.
 pub(super) fn is_argon2(key: &Key) -> bool {
     without_prefix(key).is_some_and(|hash| hash.starts_with("$argon2"))
 }
 
-/// Whether `secret` matches the Argon2 hash of `key`. Takes 19 MiB and tens of milliseconds.
+/// Returns whether `secret` matches the Argon2 hash of `key`. Takes 19 MiB and tens of milliseconds.
 pub(super) fn verify_argon2(secret: &str, key: &Key) -> bool {
     let parsed = without_prefix(key).and_then(|hash| PasswordHash::new(hash).ok());
     parsed.is_some_and(|parsed| Argon2::default().verify_password(secret.as_bytes(), &parsed).is_ok())

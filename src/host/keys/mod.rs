@@ -1,4 +1,4 @@
-//! API keys: who may do what. Only hashes are kept.
+//! API keys and their scopes. The host stores only hashes of the secrets.
 
 mod file;
 mod hash;
@@ -26,22 +26,22 @@ pub use self::{
 };
 use super::files::random_hex;
 
-/// What every key begins with.
+/// The prefix of every token.
 const PREFIX: &str = "kls_";
 
-/// A key as it is kept.
+/// A stored API key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Key {
-    /// Its id, the part of the token that is no secret.
+    /// The id, which is the non-secret part of the token.
     pub id: String,
-    /// What people call it.
+    /// The human-readable name.
     pub name: String,
-    /// What it allows.
+    /// The granted scopes.
     pub scopes: Scopes,
-    /// When it was made.
+    /// The creation time.
     pub created: Timestamp,
-    /// What narrows it beyond its scopes.
+    /// The restrictions in addition to the scopes.
     #[serde(skip)]
     pub restrictions: Restrictions,
     /// The hash of the secret.
@@ -54,14 +54,14 @@ impl Key {
             Some(expires) if self.restrictions.is_expired(SystemClock::default().now()) => {
                 let error =
                     Error::new(ErrorKind::Denied, "key.expired", format!("the API key expired at {expires}"));
-                Err(error.with_hint("`kailash keys add` makes a new one"))
+                Err(error.with_hint("create a new key with `kailash keys add`"))
             }
             _ => Ok(()),
         }
     }
 }
 
-/// A handle to the keys in a data folder. What another process adds or revokes is seen at the next request.
+/// A handle to the keys in a data folder. Changes by another process take effect at the next request.
 #[derive(Clone)]
 pub struct Keys(Arc<Inner>);
 
@@ -73,7 +73,7 @@ struct Inner {
 
 #[derive(Default)]
 struct State {
-    stored: file::Stored,
+    stored: file::StoredKeys,
     /// The revision of the files that `stored` comes from.
     revision: Option<file::Revision>,
     /// When the revision was last compared with that of the file.
@@ -83,7 +83,7 @@ struct State {
 }
 
 impl State {
-    fn new(stored: file::Stored, revision: Option<file::Revision>) -> Self {
+    fn new(stored: file::StoredKeys, revision: Option<file::Revision>) -> Self {
         let entry = |key: &Arc<Key>| Some((key.id.clone(), (hash::stored_digest(key)?, Arc::clone(key))));
         Self { digests: stored.keys.iter().filter_map(entry).collect(), stored, revision, checked: None }
     }
@@ -94,7 +94,7 @@ impl State {
 }
 
 impl Keys {
-    /// The keys in `data`. Blocks.
+    /// Opens the keys in `data`. Blocks.
     ///
     /// # Errors
     /// A file that cannot be read.
@@ -104,36 +104,36 @@ impl Keys {
         keys.file_error().map_or(Ok(keys), Err)
     }
 
-    /// [`Keys::open`] for a host, which starts although a file cannot be read. The keys that depend on that file are rejected
-    /// until it is repaired. Blocks.
+    /// Like [`Keys::open`], but succeeds even if a file cannot be read, so that a host can start. The keys that depend
+    /// on that file are rejected until it is repaired. Blocks.
     #[must_use]
     pub fn open_unchecked(data: &Path) -> Self {
         let (path, is_legacy_folder) = (data.join("keys.json"), loopback::is_legacy_folder(data));
         Self(Arc::new(Inner { path, is_legacy_folder, state: Mutex::default() }))
     }
 
-    /// Why the keys or their restrictions cannot be read now.
+    /// Returns the error that currently prevents reading the keys or their restrictions.
     pub(super) fn file_error(&self) -> Option<Error> {
-        self.fresh().map_or_else(Some, |state| state.stored.restrictions_error.clone())
+        self.refreshed_state().map_or_else(Some, |state| state.stored.restrictions_error.clone())
     }
 
-    /// The data folder that they are kept in.
+    /// Returns the data folder that stores the keys.
     #[must_use]
     pub fn folder(&self) -> &Path {
         self.0.path.parent().unwrap_or(&self.0.path)
     }
 
-    /// Every key, in the order in which they were made.
+    /// Returns every key, in creation order.
     ///
     /// # Errors
     /// A file that cannot be read.
     pub fn list(&self) -> Result<Vec<Key>> {
-        let stored = &self.fresh()?.stored;
+        let stored = &self.refreshed_state()?.stored;
         stored.restrictions_error.clone().map_or(Ok(()), Err)?;
         Ok(stored.keys.iter().map(|key| Key::clone(key)).collect())
     }
 
-    /// Makes a key. The token is returned this once and kept nowhere. Blocks.
+    /// Creates a key. The token is returned only once and is not stored. Blocks.
     ///
     /// # Errors
     /// Kind `Invalid` for a name that is empty or too long; a file that cannot be written.
@@ -141,7 +141,7 @@ impl Keys {
         self.add_restricted(name, scopes, Restrictions::default())
     }
 
-    /// [`Keys::add`] for a key with restrictions.
+    /// Like [`Keys::add`], for a key with restrictions.
     ///
     /// # Errors
     /// As [`Keys::add`]; code `key.restriction` for an expiry in the past, and for workflows or hidden data with `manage`.
@@ -152,7 +152,7 @@ impl Keys {
         restrictions: Restrictions,
     ) -> Result<(Key, String)> {
         if name.trim().is_empty() || name.len() > 100 || name.chars().any(char::is_control) {
-            return Err(Error::invalid("key.name", "a key has a name of 1 to 100 printable signs"));
+            return Err(Error::invalid("key.name", "a key name must have 1 to 100 printable characters"));
         }
         let created = SystemClock::default().now();
         restrictions.check(&scopes, created)?;
@@ -174,28 +174,30 @@ impl Keys {
         Ok((key, token))
     }
 
-    /// Revokes the key called `name`, or with this id. Blocks.
+    /// Revokes the key with the name or id `name`. Blocks.
     ///
     /// # Errors
     /// Kind `Missing`, code `key.unknown`; kind `Conflict`, code `key.ambiguous`, if several have the name.
     pub fn revoke(&self, name: &str) -> Result<Key> {
         self.change(|keys| {
-            let found: Vec<usize> =
-                (0..keys.len()).filter(|at| keys[*at].id == name || keys[*at].name == name).collect();
-            match found.as_slice() {
-                [one] => Ok(Arc::unwrap_or_clone(keys.remove(*one))),
+            let matches: Vec<usize> = (0..keys.len())
+                .filter(|index| keys[*index].id == name || keys[*index].name == name)
+                .collect();
+            match matches.as_slice() {
+                [index] => Ok(Arc::unwrap_or_clone(keys.remove(*index))),
                 [] => Err(Error::missing("key.unknown", format!("there is no key `{name}`"))),
                 _ => {
                     let message = format!("several keys are called `{name}`");
-                    Err(Error::new(ErrorKind::Conflict, "key.ambiguous", message).with_hint("give the id"))
+                    Err(Error::new(ErrorKind::Conflict, "key.ambiguous", message)
+                        .with_hint("use the id of the key"))
                 }
             }
         })
     }
 
-    /// Changes the keys as the file has them, under its lock. Requests are answered meanwhile. Blocks.
+    /// Applies `change` to the keys in the file, under the file lock. Does not block concurrent requests. Blocks.
     fn change<T>(&self, change: impl FnOnce(&mut Vec<Arc<Key>>) -> Result<T>) -> Result<T> {
-        let _alone = file::lock(&self.0.path)?;
+        let _lock = file::lock(&self.0.path)?;
         let before = file::read(&self.0.path)?;
         let mut keys = before.keys.clone();
         let changed = change(&mut keys)?;
@@ -204,56 +206,61 @@ impl Keys {
         Ok(changed)
     }
 
-    /// Whether there is any key.
+    /// Returns whether any key exists.
     ///
     /// # Errors
     /// A file that cannot be read.
     pub fn any(&self) -> Result<bool> {
-        Ok(!self.fresh()?.stored.keys.is_empty())
+        Ok(!self.refreshed_state()?.stored.keys.is_empty())
     }
 
-    /// Whether a key was ever made here. Revoking the last one does not undo that, or it would open the host.
+    /// Returns whether a key was ever created in this folder. Revoking the last key does not reset this, because that
+    /// would open the host.
     ///
     /// # Errors
     /// A file that cannot be read.
     pub fn were_issued(&self) -> Result<bool> {
-        Ok(self.fresh()?.revision.is_some())
+        Ok(self.refreshed_state()?.revision.is_some())
     }
 
-    /// Whether release 0.1.0 made the data folder. Callers on a loopback address need no key there, even if there are keys.
+    /// Returns whether release 0.1.0 created the data folder. In that case, callers on a loopback address need no key,
+    /// even if keys exist.
     #[must_use]
     pub fn is_legacy_folder(&self) -> bool {
         self.0.is_legacy_folder
     }
 
-    /// Whether `key` is neither revoked nor expired.
+    /// Returns whether `key` is neither revoked nor expired.
     pub(crate) fn is_valid(&self, key: &Key) -> bool {
         key.check_expiry().is_ok()
             && self
-                .fresh()
+                .refreshed_state()
                 .is_ok_and(|state| state.digests.contains_key(&key.id) || state.argon2_key(&key.id).is_some())
     }
 
-    /// The key of `token`, unless the token is wrong or needs the slow first check of a key of release 0.1.0. Quick.
+    /// Returns the key of `token` without slow hashing. Returns `None` if the token is wrong, or needs the slow first
+    /// check of a key of release 0.1.0.
     ///
     /// # Errors
     /// A file that cannot be read; kind `Denied`, code `key.expired`.
-    pub fn remembered(&self, token: &str) -> Result<Option<Key>> {
+    pub fn check_cached(&self, token: &str) -> Result<Option<Key>> {
         match self.check_quickly(token) {
             Err(error) if error.code() == "key.wrong" => Ok(None),
             checked => Ok(checked?.map(Arc::unwrap_or_clone)),
         }
     }
 
-    /// [`Keys::check`], or none if that would need Argon2.
+    /// Like [`Keys::check`], but returns `None` if the check would need Argon2.
     pub(crate) fn check_quickly(&self, token: &str) -> Result<Option<Arc<Key>>> {
-        let (id, secret) = split(token)?;
+        let (id, secret) = split_token(token)?;
         let digest = hash::digest(secret);
-        let state = self.fresh().map_err(unreadable)?;
+        let state = self.refreshed_state().map_err(unreadable)?;
         match state.digests.get(id) {
-            Some((known, key)) if *known == digest => key.check_expiry().map(|()| Some(Arc::clone(key))),
+            Some((expected, key)) if *expected == digest => {
+                key.check_expiry().map(|()| Some(Arc::clone(key)))
+            }
             None if state.argon2_key(id).is_some() => Ok(None),
-            _ => Err(wrong()),
+            _ => Err(wrong_key()),
         }
     }
 
@@ -263,19 +270,20 @@ impl Keys {
     /// # Errors
     /// Kind `Denied`, code `key.wrong` or `key.expired`; kind `Unavailable`, code `key.file`.
     pub fn check(&self, token: &str) -> Result<Key> {
-        let (id, secret) = split(token)?;
+        let (id, secret) = split_token(token)?;
         let old = {
-            let state = self.fresh().map_err(unreadable)?;
+            let state = self.refreshed_state().map_err(unreadable)?;
             state.argon2_key(id).filter(|_| !state.digests.contains_key(id)).cloned()
         };
         if let Some(old) = old.filter(|old| hash::verify_argon2(secret, old)) {
             self.upgrade(&old, secret)?;
         }
         // The key may have been revoked meanwhile.
-        self.check_quickly(token)?.map(Arc::unwrap_or_clone).ok_or_else(wrong)
+        self.check_quickly(token)?.map(Arc::unwrap_or_clone).ok_or_else(wrong_key)
     }
 
-    /// Replaces the Argon2 hash of `old`, if the file still has that key; in memory alone if the file cannot be written.
+    /// Replaces the Argon2 hash of `old`, if the file still has that key. If the file cannot be written, caches the new
+    /// hash in memory.
     fn upgrade(&self, old: &Key, secret: &str) -> Result<()> {
         let is_same = |key: &Key| key.id == old.id && key.hash == old.hash && hash::is_argon2(key);
         let stored = self.change(|keys| {
@@ -287,7 +295,7 @@ impl Keys {
         });
         if let Err(error) = stored {
             tracing::warn!(key = old.id, %error, "cannot store the new hash of an API key");
-            let mut state = self.fresh().map_err(unreadable)?;
+            let mut state = self.refreshed_state().map_err(unreadable)?;
             if let Some(key) = state.argon2_key(&old.id).filter(|key| is_same(key)).cloned() {
                 state.digests.insert(key.id.clone(), (hash::digest(secret), key));
             }
@@ -295,8 +303,8 @@ impl Keys {
         Ok(())
     }
 
-    /// The keys as the file has them now.
-    fn fresh(&self) -> Result<MutexGuard<'_, State>> {
+    /// Locks the state, and reloads it if the files have changed.
+    fn refreshed_state(&self) -> Result<MutexGuard<'_, State>> {
         let mut state = self.0.state.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         if state.checked.is_some_and(|checked| now - checked < file::CHECK_INTERVAL) {
@@ -311,16 +319,16 @@ impl Keys {
     }
 }
 
-/// The id and the secret in a token.
-fn split(token: &str) -> Result<(&str, &str)> {
-    token.strip_prefix(PREFIX).and_then(|rest| rest.split_once('_')).ok_or_else(wrong)
+/// Splits a token into its id and its secret.
+fn split_token(token: &str) -> Result<(&str, &str)> {
+    token.strip_prefix(PREFIX).and_then(|rest| rest.split_once('_')).ok_or_else(wrong_key)
 }
 
-fn wrong() -> Error {
-    Error::new(ErrorKind::Denied, "key.wrong", "the API key is not known here")
+fn wrong_key() -> Error {
+    Error::new(ErrorKind::Denied, "key.wrong", "unknown API key")
 }
 
-/// The message names no file, because the caller is not authenticated.
+/// Builds the error for unreadable key files. The message names no file, because the caller is not authenticated.
 fn unreadable(cause: Error) -> Error {
     Error::new(ErrorKind::Unavailable, "key.file", "the host cannot read its API keys")
         .with_hint("`kailash keys list` on the host shows the reason")

@@ -1,4 +1,4 @@
-//! What narrows a key beyond its scopes: an expiry, a list of workflows, hidden data, limits of its own.
+//! Restrictions of an API key beyond its scopes: an expiry, allowed workflows, hidden data and per-key limits.
 
 use std::num::{NonZeroU32, NonZeroUsize};
 
@@ -17,20 +17,20 @@ pub struct Restrictions {
     pub expires: Option<Timestamp>,
     /// The only workflows that the key sees and runs. A name that ends in `*` is a prefix.
     pub workflows: Option<Vec<String>>,
-    /// Whether outputs and error messages of runs and flows are left out of what the key reads.
+    /// Whether responses to the key omit the outputs and error messages of runs and flows.
     pub hide_outputs: bool,
     /// Whether the key is denied reading entries and leases of the cluster.
     pub hide_entries: bool,
-    /// The most requests a second, in place of `http.rate_per_s`.
+    /// The maximum requests per second. Overrides `http.rate_per_s`.
     pub rate_per_s: Option<NonZeroU32>,
-    /// The most runs of the key that have not ended, suspended ones included.
+    /// The maximum number of the key's runs that have not ended, including suspended runs.
     pub max_runs: Option<NonZeroUsize>,
-    /// The most open event streams, in place of `http.max_streams_per_client`.
+    /// The maximum number of open event streams. Overrides `http.max_streams_per_client`.
     pub max_streams: Option<NonZeroUsize>,
 }
 
 impl Restrictions {
-    /// Whether the key may see and run the workflow called `name`.
+    /// Returns whether the key may see and run the workflow `name`.
     #[must_use]
     pub fn allow_workflow(&self, name: &str) -> bool {
         let matches = |pattern: &String| match pattern.strip_suffix('*') {
@@ -40,32 +40,37 @@ impl Restrictions {
         self.workflows.as_ref().is_none_or(|patterns| patterns.iter().any(matches))
     }
 
-    /// Whether the key has expired at `now`.
+    /// Returns whether the key has expired at `now`.
     #[must_use]
     pub fn is_expired(&self, now: Timestamp) -> bool {
         self.expires.is_some_and(|expires| expires <= now)
     }
 
-    /// Rejects restrictions that would not hold, or would allow nothing.
+    /// Rejects restrictions that cannot be enforced or that would allow nothing.
     pub(super) fn check(&self, scopes: &Scopes, now: Timestamp) -> Result<()> {
         let invalid = |message: String| Error::invalid("key.restriction", message);
         if let Some(expires) = self.expires.filter(|_| self.is_expired(now)) {
             return Err(invalid(format!("the expiry {expires} is in the past")));
         }
-        let is_bad = |pattern: &&String| {
+        let is_invalid = |pattern: &&String| {
             let name = pattern.strip_suffix('*').unwrap_or(pattern);
             pattern.is_empty()
-                || !name.chars().all(|sign| sign.is_ascii_alphanumeric() || "._-".contains(sign))
+                || !name
+                    .chars()
+                    .all(|character| character.is_ascii_alphanumeric() || "._-".contains(character))
         };
-        if let Some(pattern) = self.workflows.iter().flatten().find(is_bad) {
+        if let Some(pattern) = self.workflows.iter().flatten().find(is_invalid) {
             let error = invalid(format!("`{pattern}` is not the name of a workflow"));
-            return Err(error.with_hint("give a name, or a prefix such as `billing-*`"));
+            return Err(error.with_hint("use a name, or a prefix such as `billing-*`"));
         }
         if scopes.allow(Scope::Manage) && (self.workflows.is_some() || self.hide_outputs || self.hide_entries)
         {
-            let error =
-                invalid("a key with the scope `manage` cannot be kept from workflows or data".to_owned());
-            return Err(error.with_hint("it could store a workflow that reads them: leave `manage` out"));
+            let error = invalid(
+                "a key with the scope `manage` cannot have restricted workflows or hidden data".to_owned(),
+            );
+            return Err(error.with_hint(
+                "remove the scope `manage`: such a key could register a workflow that reads them",
+            ));
         }
         Ok(())
     }

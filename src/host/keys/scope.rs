@@ -1,27 +1,27 @@
-//! What a key allows.
+//! The scopes of API keys: `read`, `execute` and `manage`.
 
 use std::{fmt, str::FromStr};
 
 use kailash_core::{Error, Result};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// One thing that a key may allow.
+/// A permission that a key can grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Scope {
-    /// Looking: workflows, runs and what they gave, events, metrics.
+    /// Reading workflows, runs and their outputs, events and metrics.
     Read,
     /// Executing registered workflows with the inputs that their documents leave open, sending signals, cancelling, changing
     /// entries and leases of the cluster.
     Execute,
-    /// Registering, changing and deleting workflows, executing documents that come with the request, forgetting runs,
-    /// saying who takes part in the cluster.
+    /// Registering, changing and deleting workflows, executing inline documents, deleting runs, changing the cluster
+    /// membership.
     Manage,
 }
 
 const ALL: [Scope; 3] = [Scope::Read, Scope::Execute, Scope::Manage];
 
 impl Scope {
-    /// The name as in files and messages.
+    /// Returns the name that files and messages use.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -43,12 +43,12 @@ impl FromStr for Scope {
     }
 }
 
-/// Everything that a key allows.
+/// The set of scopes of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scopes(Vec<Scope>);
 
 impl Scopes {
-    /// These scopes, each once.
+    /// Creates a set from `scopes`, without duplicates.
     #[must_use]
     pub fn new(scopes: impl IntoIterator<Item = Scope>) -> Self {
         let mut scopes: Vec<Scope> = scopes.into_iter().collect();
@@ -57,13 +57,13 @@ impl Scopes {
         Self(scopes)
     }
 
-    /// Every scope.
+    /// Returns the set of all scopes.
     #[must_use]
     pub fn all() -> Self {
         Self::new(ALL)
     }
 
-    /// Whether `scope` is among them.
+    /// Returns whether the set contains `scope`.
     #[must_use]
     pub fn allow(&self, scope: Scope) -> bool {
         self.0.contains(&scope)

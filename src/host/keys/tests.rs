@@ -1,4 +1,4 @@
-//! Keys with the Argon2 hash of release 0.1.0, and the hash that replaces it.
+//! Tests of the upgrade from the Argon2 hashes of release 0.1.0.
 
 use std::fs;
 
@@ -10,7 +10,7 @@ use super::*;
 
 const TOKEN: &str = "kls_old_secret";
 
-/// A data folder with the key of [`TOKEN`], hashed with the cheapest parameters of Argon2id.
+/// Creates a data folder with the key of [`TOKEN`], hashed with the cheapest Argon2id parameters.
 fn with_old_key(restrictions: Option<Json>) -> (TempDir, Keys) {
     let data = tempfile::tempdir().unwrap();
     let hash = Argon2::from(Params::new(8, 1, 1, None).unwrap()).hash_password(b"secret").unwrap();
@@ -35,14 +35,14 @@ fn an_old_key_gets_the_new_hash_at_its_first_use_and_keeps_everything_else() {
         let (data, keys) = with_old_key(restrictions.clone());
         let mut expected = stored(&data);
         assert_eq!(keys.check("kls_old_guess").unwrap_err().code(), "key.wrong");
-        assert!(keys.remembered(TOKEN).unwrap().is_none());
+        assert!(keys.check_cached(TOKEN).unwrap().is_none());
         assert_eq!(stored(&data), expected);
 
         keys.check(TOKEN).unwrap();
         expected[0]["hash"] = format!("{prefix}blake3:{}", blake3::hash(b"secret")).into();
         assert_eq!(stored(&data), expected);
         let reopened = Keys::open(data.path()).unwrap();
-        let key = reopened.remembered(TOKEN).unwrap().unwrap();
+        let key = reopened.check_cached(TOKEN).unwrap().unwrap();
         assert_eq!(key.restrictions.hide_outputs, restrictions.is_some());
         assert_eq!(reopened.check_quickly("kls_old_guess").unwrap_err().code(), "key.wrong");
     }
@@ -55,7 +55,7 @@ fn an_old_key_works_if_its_new_hash_cannot_be_stored() {
     // Permissions would not stop root.
     fs::create_dir(data.path().join("keys.lock")).unwrap();
     keys.check(TOKEN).unwrap();
-    assert!(keys.remembered(TOKEN).unwrap().is_some(), "Argon2 runs once");
+    assert!(keys.check_cached(TOKEN).unwrap().is_some(), "Argon2 runs once");
     assert_eq!(keys.check("kls_old_guess").unwrap_err().code(), "key.wrong");
     assert_eq!(stored(&data), before);
 }
@@ -74,10 +74,10 @@ fn the_new_hash_undoes_no_change_of_another_process() {
 }
 
 #[test]
-fn damaged_restrictions_are_never_overwritten_and_hold_again_once_repaired() {
+fn damaged_restrictions_are_never_overwritten_and_apply_again_once_repaired() {
     let (data, keys) = with_old_key(Some(json!({"hide_outputs": true})));
     let path = data.path().join("key-restrictions.json");
-    let sound = fs::read(&path).unwrap();
+    let intact = fs::read(&path).unwrap();
     fs::write(&path, "{").unwrap();
     let (_, plain) = keys.add("plain", Scopes::all()).unwrap();
     keys.check(&plain).unwrap();
@@ -86,7 +86,7 @@ fn damaged_restrictions_are_never_overwritten_and_hold_again_once_repaired() {
     assert_eq!(keys.add_restricted("limited", Scopes::all(), limited).unwrap_err().code(), "key.file");
     assert_eq!(fs::read(&path).unwrap(), b"{");
 
-    fs::write(&path, sound).unwrap();
+    fs::write(&path, intact).unwrap();
     keys.0.state.lock().unwrap().checked = None;
     assert!(keys.check(TOKEN).unwrap().restrictions.hide_outputs);
 }

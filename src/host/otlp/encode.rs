@@ -1,5 +1,7 @@
-//! Families of OpenMetrics as OTLP has them (`opentelemetry/proto/metrics/v1/metrics.proto`), under the names that they have at
-//! `/metrics`: "Prometheus and OpenMetrics Compatibility" of the specification of OpenTelemetry.
+//! Encodes OpenMetrics families as OTLP protobuf (`opentelemetry/proto/metrics/v1/metrics.proto`).
+//!
+//! Metrics keep their names from `/metrics`. See "Prometheus and OpenMetrics Compatibility" in the OpenTelemetry
+//! specification.
 
 use opentelemetry::KeyValue;
 use opentelemetry_proto::tonic::{
@@ -14,48 +16,49 @@ use opentelemetry_proto::tonic::{
 };
 use prost::Message;
 
-use super::parse::{Family, Sample, families};
+use super::parse::{Family, Sample, parse_families};
 
-/// Sums and counts go on from when the host began.
+/// Sums and counts accumulate from the start of the host.
 const CUMULATIVE: i32 = AggregationTemporality::Cumulative as i32;
 
-/// When counting began and when it was looked, in nanoseconds since the Unix epoch.
+/// The start of counting and the time of collection, in nanoseconds since the Unix epoch.
 #[derive(Clone, Copy)]
-struct Times {
-    began: u64,
+struct CollectionPeriod {
+    start: u64,
     now: u64,
 }
 
-/// The request that tells a collector of everything in `text`, which `resource` has counted from `began` until `now`, both in
-/// microseconds since the Unix epoch.
-pub(super) fn encode(text: &str, resource: &opentelemetry_sdk::Resource, began: i64, now: i64) -> Vec<u8> {
+/// Encodes the export request for the metrics in `text`, which `resource` counted from `start` until `now`. Both times
+/// are in microseconds since the Unix epoch.
+pub(super) fn encode(text: &str, resource: &opentelemetry_sdk::Resource, start: i64, now: i64) -> Vec<u8> {
     let nanos = |micros: i64| u64::try_from(micros).unwrap_or_default().saturating_mul(1000);
-    let times = Times { began: nanos(began), now: nanos(now) };
+    let period = CollectionPeriod { start: nanos(start), now: nanos(now) };
     let attributes = resource.iter().map(|(key, value)| KeyValue::new(key.clone(), value.clone()));
     let resource = Resource { attributes: Attributes::from(attributes).0, ..Resource::default() };
-    // Prometheus refuses everything that comes with a metric without points: its issue 19338.
-    let families = families(text).into_iter().filter(|family| !family.samples.is_empty());
-    let metrics = families.map(|family| metric(&family, times)).collect();
-    let told = ResourceMetrics {
+    // Prometheus rejects the whole request if one metric has no points (Prometheus issue 19338).
+    let families = parse_families(text).into_iter().filter(|family| !family.samples.is_empty());
+    let metrics = families.map(|family| metric(&family, period)).collect();
+    let resource_metrics = ResourceMetrics {
         resource: Some(resource),
         scope_metrics: vec![ScopeMetrics { metrics, ..ScopeMetrics::default() }],
         ..ResourceMetrics::default()
     };
-    ExportMetricsServiceRequest { resource_metrics: vec![told] }.encode_to_vec()
+    ExportMetricsServiceRequest { resource_metrics: vec![resource_metrics] }.encode_to_vec()
 }
 
-fn metric(family: &Family<'_>, times: Times) -> Metric {
+fn metric(family: &Family<'_>, period: CollectionPeriod) -> Metric {
     let aggregation_temporality = CUMULATIVE;
     let data = match family.kind {
         "counter" => Data::Sum(Sum {
-            data_points: numbers(family, times),
+            data_points: number_points(family, period),
             aggregation_temporality,
             is_monotonic: true,
         }),
-        "histogram" => {
-            Data::Histogram(Histogram { data_points: histograms(family, times), aggregation_temporality })
-        }
-        _ => Data::Gauge(Gauge { data_points: numbers(family, times) }),
+        "histogram" => Data::Histogram(Histogram {
+            data_points: histogram_points(family, period),
+            aggregation_temporality,
+        }),
+        _ => Data::Gauge(Gauge { data_points: number_points(family, period) }),
     };
     let suffix = if family.kind == "counter" { "_total" } else { "" };
     let unit = if family.unit == "seconds" { "s" } else { family.unit };
@@ -68,41 +71,41 @@ fn metric(family: &Family<'_>, times: Times) -> Metric {
     }
 }
 
-/// A point for each sample.
-fn numbers(family: &Family<'_>, times: Times) -> Vec<NumberDataPoint> {
+/// Returns one point for each sample.
+fn number_points(family: &Family<'_>, period: CollectionPeriod) -> Vec<NumberDataPoint> {
     let point = |sample: &Sample<'_>| NumberDataPoint {
         attributes: attributes(sample),
-        start_time_unix_nano: times.began,
-        time_unix_nano: times.now,
-        value: number(sample.value),
+        start_time_unix_nano: period.start,
+        time_unix_nano: period.now,
+        value: parse_number(sample.value),
         ..NumberDataPoint::default()
     };
     family.samples.iter().map(point).collect()
 }
 
-fn number(text: &str) -> Option<Value> {
-    let whole = text.parse::<i64>().map(Value::AsInt);
-    whole.ok().or_else(|| text.parse::<f64>().map(Value::AsDouble).ok())
+fn parse_number(text: &str) -> Option<Value> {
+    let integer = text.parse::<i64>().map(Value::AsInt);
+    integer.ok().or_else(|| text.parse::<f64>().map(Value::AsDouble).ok())
 }
 
-/// A point for each series, whose samples begin with its sum. The last bucket has no bound.
-fn histograms(family: &Family<'_>, times: Times) -> Vec<HistogramDataPoint> {
+/// Returns one point for each series, whose samples start with its sum. The last bucket has no bound.
+fn histogram_points(family: &Family<'_>, period: CollectionPeriod) -> Vec<HistogramDataPoint> {
     let mut points: Vec<HistogramDataPoint> = Vec::new();
     for sample in &family.samples {
         match (sample.suffix, points.last_mut()) {
             ("_sum", _) => points.push(HistogramDataPoint {
                 attributes: attributes(sample),
-                start_time_unix_nano: times.began,
-                time_unix_nano: times.now,
+                start_time_unix_nano: period.start,
+                time_unix_nano: period.now,
                 sum: sample.value.parse().ok(),
                 ..HistogramDataPoint::default()
             }),
             ("_count", Some(point)) => point.count = sample.value.parse().unwrap_or_default(),
             ("_bucket", Some(point)) => {
-                // Each sample counts those below it too.
-                let below: u64 = point.bucket_counts.iter().sum();
-                let within = sample.value.parse::<u64>().unwrap_or_default();
-                point.bucket_counts.push(within.saturating_sub(below));
+                // Bucket samples are cumulative.
+                let previous: u64 = point.bucket_counts.iter().sum();
+                let cumulative = sample.value.parse::<u64>().unwrap_or_default();
+                point.bucket_counts.push(cumulative.saturating_sub(previous));
                 let bound = sample.labels.iter().find(|(name, _)| *name == "le");
                 let bound = bound.and_then(|(_, bound)| bound.parse::<f64>().ok());
                 point.explicit_bounds.extend(bound.filter(|bound| bound.is_finite()));
@@ -123,14 +126,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_metric_without_points_is_left_out_as_all_others_would_be_refused_with_it() {
+    fn a_metric_without_points_is_omitted() {
         let text = "# HELP idle Nothing\n# TYPE idle gauge\n\
                     # HELP parts Parts\\nmade\n# TYPE parts counter\nparts_total 3\n# EOF\n";
         let resource = opentelemetry_sdk::Resource::builder_empty().build();
         let sent = encode(text, &resource, 1, 2);
         let sent = ExportMetricsServiceRequest::decode(sent.as_slice()).unwrap();
         let metrics = &sent.resource_metrics[0].scope_metrics[0].metrics;
-        let told: Vec<_> = metrics.iter().map(|metric| (&*metric.name, &*metric.description)).collect();
-        assert_eq!(told, [("parts_total", "Parts\nmade")]);
+        let decoded: Vec<_> = metrics.iter().map(|metric| (&*metric.name, &*metric.description)).collect();
+        assert_eq!(decoded, [("parts_total", "Parts\nmade")]);
     }
 }

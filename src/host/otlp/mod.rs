@@ -1,14 +1,15 @@
-//! The metrics of a host on their way to an OTLP collector.
+//! Exports the metrics of a host to an OTLP collector.
 //!
 //! ```text
 //! Metrics ──text──> parse ──families──> encode ──protobuf──> send ──HTTP──> collector
 //! ```
 //!
-//! They begin as the text of `/metrics`, because `prometheus_client` shows what it holds in no other form that needs no `protoc`,
-//! and the SDK of OpenTelemetry has no instrument for histograms that are kept elsewhere. So both ways tell the same.
+//! The export starts from the text of `/metrics`. `prometheus_client` has no other output format that works without
+//! `protoc`, and the OpenTelemetry SDK has no instrument for externally aggregated histograms. As a result, both
+//! interfaces report the same values.
 
 mod encode;
 mod parse;
 mod send;
 
-pub(super) use send::begin;
+pub(super) use send::spawn;

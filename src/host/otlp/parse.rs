@@ -1,7 +1,8 @@
-//! Reads the text of OpenMetrics as `prometheus_client` writes it: names, kinds and samples, without exemplars and times.
+//! Parses the OpenMetrics text that `prometheus_client` writes: names, types and samples, without exemplars and
+//! timestamps.
 //!
 //! ```text
-//! # HELP kailash_runs Runs that ended or were put aside.
+//! # HELP kailash_runs Runs that ended or were suspended.
 //! # TYPE kailash_runs counter
 //! kailash_runs_total{workflow="ingest",status="completed"} 7
 //! ```
@@ -9,15 +10,15 @@
 /// A metric with its samples.
 #[derive(Debug, Default)]
 pub(super) struct Family<'t> {
-    /// Its name, without what follows it in samples.
+    /// The name, without the suffixes of the samples.
     pub(super) name: &'t str,
-    /// What it is about.
+    /// The help text.
     pub(super) help: String,
     /// `counter`, `gauge`, `histogram`, `info` or `unknown`.
     pub(super) kind: &'t str,
-    /// In full, such as `seconds`; may be empty.
+    /// The unabbreviated unit, such as `seconds`. May be empty.
     pub(super) unit: &'t str,
-    /// In their order; those of a histogram are several for each series: its sum, its count, then its buckets.
+    /// The samples in order. A histogram has several per series: the sum, the count, then the buckets.
     pub(super) samples: Vec<Sample<'t>>,
 }
 
@@ -27,48 +28,48 @@ type Labels<'t> = Vec<(&'t str, String)>;
 /// A line with a value.
 #[derive(Debug, PartialEq)]
 pub(super) struct Sample<'t> {
-    /// What follows the name of the family, such as `_total`.
+    /// The suffix after the family name, such as `_total`.
     pub(super) suffix: &'t str,
-    /// What tells it from others of the family.
+    /// The labels that distinguish the sample within its family.
     pub(super) labels: Labels<'t>,
-    /// The number as it was written: it tells whole ones from others.
+    /// The number as written, so that integers stay distinct from floats.
     pub(super) value: &'t str,
 }
 
-/// The families in `text`. A line that is none of theirs is left out.
-pub(super) fn families(text: &str) -> Vec<Family<'_>> {
+/// Parses the families in `text`. Skips lines that belong to no family.
+pub(super) fn parse_families(text: &str) -> Vec<Family<'_>> {
     let mut families: Vec<Family<'_>> = Vec::new();
     for line in text.lines() {
-        let Some(told) = line.strip_prefix("# ") else {
+        let Some(comment) = line.strip_prefix("# ") else {
             if let Some(family) = families.last_mut() {
-                family.samples.extend(sample(line, family.name));
+                family.samples.extend(parse_sample(line, family.name));
             }
             continue;
         };
-        let mut words = told.splitn(3, ' ');
-        let (Some(what), Some(name), Some(told)) = (words.next(), words.next(), words.next()) else {
+        let mut words = comment.splitn(3, ' ');
+        let (Some(keyword), Some(name), Some(text_value)) = (words.next(), words.next(), words.next()) else {
             continue;
         };
-        match (what, families.last_mut()) {
-            ("HELP", _) => families.push(Family { name, help: unescaped(told).0, ..Family::default() }),
-            ("TYPE", Some(family)) => family.kind = told,
-            ("UNIT", Some(family)) => family.unit = told,
+        match (keyword, families.last_mut()) {
+            ("HELP", _) => families.push(Family { name, help: unescape(text_value).0, ..Family::default() }),
+            ("TYPE", Some(family)) => family.kind = text_value,
+            ("UNIT", Some(family)) => family.unit = text_value,
             _ => {}
         }
     }
     families
 }
 
-/// The sample in `line`, if it is one of the family `name`.
-fn sample<'t>(line: &'t str, name: &str) -> Option<Sample<'t>> {
-    let told = line.strip_prefix(name)?;
-    let (suffix, told) = told.split_at(told.find(['{', ' '])?);
-    let (labels, told) = labels(told)?;
-    Some(Sample { suffix, labels, value: told.split_whitespace().next()? })
+/// Parses the sample in `line`, if it belongs to the family `name`.
+fn parse_sample<'t>(line: &'t str, name: &str) -> Option<Sample<'t>> {
+    let rest = line.strip_prefix(name)?;
+    let (suffix, rest) = rest.split_at(rest.find(['{', ' '])?);
+    let (labels, rest) = parse_labels(rest)?;
+    Some(Sample { suffix, labels, value: rest.split_whitespace().next()? })
 }
 
-/// The labels that `text` begins with, if it does with any, and what follows them.
-fn labels(text: &str) -> Option<(Labels<'_>, &str)> {
+/// Parses the labels at the start of `text`, if any. Returns them and the remaining text.
+fn parse_labels(text: &str) -> Option<(Labels<'_>, &str)> {
     let mut labels = Vec::new();
     let Some(mut text) = text.strip_prefix('{') else { return Some((labels, text)) };
     loop {
@@ -76,20 +77,22 @@ fn labels(text: &str) -> Option<(Labels<'_>, &str)> {
             return Some((labels, rest));
         }
         let (name, quoted) = text.strip_prefix(',').unwrap_or(text).split_once("=\"")?;
-        let (value, rest) = unescaped(quoted);
+        let (value, rest) = unescape(quoted);
         labels.push((name, value));
         text = rest?;
     }
 }
 
-/// What stands before the closing quote, if there is one, without its escapes, and what follows that quote.
-fn unescaped(text: &str) -> (String, Option<&str>) {
-    let (mut value, mut signs) = (String::new(), text.chars());
-    while let Some(sign) = signs.next() {
-        match sign {
-            '"' => return (value, Some(signs.as_str())),
-            '\\' => value.extend(signs.next().map(|sign| if sign == 'n' { '\n' } else { sign })),
-            sign => value.push(sign),
+/// Unescapes `text` up to the closing quote. Also returns the text after that quote, if there is one.
+fn unescape(text: &str) -> (String, Option<&str>) {
+    let (mut value, mut chars) = (String::new(), text.chars());
+    while let Some(character) = chars.next() {
+        match character {
+            '"' => return (value, Some(chars.as_str())),
+            '\\' => {
+                value.extend(chars.next().map(|character| if character == 'n' { '\n' } else { character }))
+            }
+            character => value.push(character),
         }
     }
     (value, None)
@@ -105,41 +108,41 @@ mod tests {
 
     use super::*;
 
-    fn told<'f>(family: &'f Family<'_>) -> (&'f str, &'f str, &'f str, &'f str) {
+    fn descriptor<'f>(family: &'f Family<'_>) -> (&'f str, &'f str, &'f str, &'f str) {
         (family.name, &family.help, family.kind, family.unit)
     }
 
     #[test]
-    fn what_is_written_is_read_whatever_signs_the_labels_have() {
+    fn labels_with_special_characters_round_trip() {
         let mut registry = Registry::with_prefix("kailash");
-        let (asked, waiting) = (Labelled::<Vec<(String, String)>, Counter>::default(), <Gauge>::default());
-        registry.register("asked", "What was asked", asked.clone());
+        let (requests, waiting) = (Labelled::<Vec<(String, String)>, Counter>::default(), <Gauge>::default());
+        registry.register("asked", "What was asked", requests.clone());
         registry.register("waiting", "What waits", waiting.clone());
         let label = |name: &str, value: &str| (name.to_owned(), value.to_owned());
-        let strange = "\"} 7\\n\n# TYPE ö,b=\"";
-        asked.get_or_create(&vec![label("a", strange), label("b", "")]).inc_by(3);
+        let special = "\"} 7\\n\n# TYPE ö,b=\"";
+        requests.get_or_create(&vec![label("a", special), label("b", "")]).inc_by(3);
         waiting.set(-2);
         let mut text = String::new();
         encode(&mut text, &registry).unwrap();
-        let read = families(&text);
-        let [asked, waiting] = read.as_slice() else { panic!("{read:?}") };
-        assert_eq!(told(asked), ("kailash_asked", "What was asked.", "counter", ""));
-        let labels = vec![("a", strange.to_owned()), ("b", String::new())];
-        assert_eq!(asked.samples, [Sample { suffix: "_total", labels, value: "3" }]);
-        assert_eq!(told(waiting), ("kailash_waiting", "What waits.", "gauge", ""));
+        let parsed = parse_families(&text);
+        let [requests, waiting] = parsed.as_slice() else { panic!("{parsed:?}") };
+        assert_eq!(descriptor(requests), ("kailash_asked", "What was asked.", "counter", ""));
+        let labels = vec![("a", special.to_owned()), ("b", String::new())];
+        assert_eq!(requests.samples, [Sample { suffix: "_total", labels, value: "3" }]);
+        assert_eq!(descriptor(waiting), ("kailash_waiting", "What waits.", "gauge", ""));
         assert_eq!(waiting.samples, [Sample { suffix: "", labels: Vec::new(), value: "-2" }]);
     }
 
     #[test]
-    fn a_histogram_tells_its_sum_and_count_before_its_buckets() {
-        let (mut registry, took) = (Registry::default(), Histogram::new([0.5]));
-        registry.register_with_unit("took", "Time", Unit::Seconds, took.clone());
-        [0.25, 0.25, 2.0].into_iter().for_each(|seconds| took.observe(seconds));
+    fn a_histogram_lists_its_sum_and_count_before_its_buckets() {
+        let (mut registry, duration) = (Registry::default(), Histogram::new([0.5]));
+        registry.register_with_unit("took", "Time", Unit::Seconds, duration.clone());
+        [0.25, 0.25, 2.0].into_iter().for_each(|seconds| duration.observe(seconds));
         let mut text = String::new();
         encode(&mut text, &registry).unwrap();
-        let read = families(&text);
-        let [family] = read.as_slice() else { panic!("{read:?}") };
-        assert_eq!(told(family), ("took_seconds", "Time.", "histogram", "seconds"));
+        let parsed = parse_families(&text);
+        let [family] = parsed.as_slice() else { panic!("{parsed:?}") };
+        assert_eq!(descriptor(family), ("took_seconds", "Time.", "histogram", "seconds"));
         let sample = |suffix, bound: Option<&str>, value| {
             let labels = bound.map(|bound| ("le", bound.to_owned())).into_iter().collect();
             Sample { suffix, labels, value }

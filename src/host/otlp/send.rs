@@ -1,6 +1,6 @@
-//! Sends everything that a host counts to an OTLP collector, now and then and when the host stops.
+//! Sends the metrics of a host to an OTLP collector, periodically and at shutdown.
 //!
-//! Sums and counts go on from when the host began: what the collector missed is in what it takes next, so nothing waits here.
+//! Sums and counts are cumulative, so the next export includes the values of a failed one. Nothing is buffered.
 
 use std::{env, time::Duration};
 
@@ -26,40 +26,40 @@ use tokio_util::sync::CancellationToken;
 use super::encode::encode;
 use crate::host::{
     Metrics,
-    client::{cause, client},
     config::TelemetrySection,
-    supervise::{Policy, Supervisor},
+    http_client::{client, describe_error},
+    supervisor::{FailurePolicy, Supervisor},
     trace::{resource, signal_url},
-    unusable::UnusableFiles,
+    unusable_files::UnusableFiles,
 };
 
-/// The standard variable that says whither metrics go; `none` for nowhere.
-const EXPORTER: &str = "OTEL_METRICS_EXPORTER";
+/// The standard variable that selects the metrics exporter. `none` disables the export.
+const EXPORTER_VARIABLE: &str = "OTEL_METRICS_EXPORTER";
 
-/// The standard variable that says how many milliseconds are between two sends.
-const INTERVAL: &str = "OTEL_METRIC_EXPORT_INTERVAL";
+/// The standard variable for the export interval, in milliseconds.
+const INTERVAL_VARIABLE: &str = "OTEL_METRIC_EXPORT_INTERVAL";
 
-/// How long the last send may take: less than a task of the host has to stop.
-const LAST: Duration = Duration::from_secs(4);
+/// The timeout of the export at shutdown. It is shorter than the stop timeout of a host task.
+const FINAL_EXPORT_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Who sends what to whom.
+/// The exporter of a host's metrics.
 #[derive(Clone)]
-struct Sender {
+struct MetricsExporter {
     client: Client,
     url: Url,
     headers: HeaderMap,
     resource: Resource,
     metrics: Metrics,
-    /// When the host began, in microseconds since the Unix epoch.
-    began: i64,
-    every: Duration,
+    /// The start of the host, in microseconds since the Unix epoch.
+    start_micros: i64,
+    interval: Duration,
 }
 
-/// Sends what `metrics` tell of the host `id` to the collector that `section` names, if it does, until the supervisor stops.
+/// Exports the `metrics` of the host `id` until the supervisor stops, if `section` names a collector.
 ///
 /// # Errors
-/// Kind `Invalid`, code `config.otlp`, for an endpoint that cannot be asked; no HTTP client.
-pub(in crate::host) fn begin(
+/// Kind `Invalid`, code `config.otlp`, for an invalid endpoint; an HTTP client that cannot be built.
+pub(in crate::host) fn spawn(
     section: &TelemetrySection,
     id: &str,
     metrics: &Metrics,
@@ -67,15 +67,16 @@ pub(in crate::host) fn begin(
     unusable: &UnusableFiles,
 ) -> Result<()> {
     let Some(endpoint) = &section.otlp_endpoint else { return Ok(()) };
-    // Some collectors take spans alone.
-    if env::var(EXPORTER).is_ok_and(|exporter| exporter == "none") {
+    // Some collectors accept only spans.
+    if env::var(EXPORTER_VARIABLE).is_ok_and(|exporter| exporter == "none") {
         return Ok(());
     }
     let url = signal_url(OTEL_EXPORTER_OTLP_METRICS_ENDPOINT).unwrap_or_else(|| endpoint.metrics());
     let url = url.parse::<Url>().map_err(|error| {
-        Error::invalid("config.otlp", format!("that is no URL: {error}")).at("telemetry.otlp_endpoint")
+        Error::invalid("config.otlp", format!("invalid URL: {error}")).at("telemetry.otlp_endpoint")
     })?;
-    let told = env::var(OTEL_EXPORTER_OTLP_METRICS_HEADERS).or_else(|_| env::var(OTEL_EXPORTER_OTLP_HEADERS));
+    let header_list =
+        env::var(OTEL_EXPORTER_OTLP_METRICS_HEADERS).or_else(|_| env::var(OTEL_EXPORTER_OTLP_HEADERS));
     let ca_file = section.otlp_ca_file.as_deref();
     let client = match (client(&url, ca_file), ca_file) {
         (Err(error), Some(file)) => {
@@ -84,36 +85,38 @@ pub(in crate::host) fn begin(
         }
         (client, _) => client?,
     };
-    let sender = Sender {
+    let exporter = MetricsExporter {
         client,
         url,
-        headers: headers(&told.unwrap_or_default()),
+        headers: parse_headers(&header_list.unwrap_or_default()),
         resource: resource(section)
             .with_attribute(KeyValue::new("service.instance.id", id.to_owned()))
             .build(),
         metrics: metrics.clone(),
-        began: now(),
-        every: interval(&env::var(INTERVAL).unwrap_or_default()),
+        start_micros: now(),
+        interval: parse_interval(&env::var(INTERVAL_VARIABLE).unwrap_or_default()),
     };
-    supervisor.start("metrics", Policy::Restart, move |stop| sender.clone().send_all(stop));
+    supervisor.start("metrics", FailurePolicy::Restart, move |stop| exporter.clone().export_until(stop));
     Ok(())
 }
 
-impl Sender {
-    /// Sends everything now and then until `stop`, and once more then.
-    async fn send_all(self, stop: CancellationToken) -> Result<()> {
-        let mut away = false;
-        while stop.run_until_cancelled(sleep(self.every)).await.is_some() {
+impl MetricsExporter {
+    /// Exports periodically until `stop`, and then one last time.
+    async fn export_until(self, stop: CancellationToken) -> Result<()> {
+        let mut is_failing = false;
+        while stop.run_until_cancelled(sleep(self.interval)).await.is_some() {
             let Some(sent) = stop.run_until_cancelled(self.send()).await else { break };
             match &sent {
-                Ok(()) if away => tracing::info!("the collector takes metrics again"),
+                Ok(()) if is_failing => tracing::info!("the collector accepts metrics again"),
                 Ok(()) => {}
-                Err(error) if away => tracing::debug!(%error, "the collector still takes no metrics"),
-                Err(error) => tracing::warn!(%error, "the collector takes no metrics"),
+                Err(error) if is_failing => {
+                    tracing::debug!(%error, "still cannot export metrics to the collector")
+                }
+                Err(error) => tracing::warn!(%error, "cannot export metrics to the collector"),
             }
-            away = sent.is_err();
+            is_failing = sent.is_err();
         }
-        match timeout(LAST, self.send()).await {
+        match timeout(FINAL_EXPORT_TIMEOUT, self.send()).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!(%error, "the last metrics did not reach the collector"),
             Err(_) => tracing::warn!("the last metrics did not reach the collector in time"),
@@ -121,32 +124,32 @@ impl Sender {
         Ok(())
     }
 
-    /// Sends everything once.
+    /// Exports all metrics once.
     async fn send(&self) -> Result<()> {
         let text = self.metrics.text().await?;
         let request = self.client.post(self.url.clone()).header(CONTENT_TYPE, "application/x-protobuf");
         let request = request.headers(self.headers.clone());
-        let request = request.body(encode(&text, &self.resource, self.began, now()));
+        let request = request.body(encode(&text, &self.resource, self.start_micros, now()));
         let failed = |message: String| Error::new(ErrorKind::Unavailable, "otlp.metrics", message);
-        let mut response = request.send().await.map_err(|error| failed(cause(&error)))?;
+        let mut response = request.send().await.map_err(|error| failed(describe_error(&error)))?;
         if !response.status().is_success() {
-            return Err(failed(format!("it answers {}", response.status())));
+            return Err(failed(format!("the collector responded with {}", response.status())));
         }
-        // Some bytes at most say what was refused; whatever is longer is not read.
-        let answer = response.chunk().await.ok().flatten().unwrap_or_default();
-        let answer = ExportMetricsServiceResponse::decode(answer).unwrap_or_default();
-        match answer.partial_success {
+        // The report of rejected points is short, so only the first chunk is read.
+        let body = response.chunk().await.ok().flatten().unwrap_or_default();
+        let body = ExportMetricsServiceResponse::decode(body).unwrap_or_default();
+        match body.partial_success {
             Some(partial) if partial.rejected_data_points > 0 => {
-                let (count, why) = (partial.rejected_data_points, partial.error_message);
-                Err(failed(format!("it refuses {count} points: {why}")))
+                let (count, reason) = (partial.rejected_data_points, partial.error_message);
+                Err(failed(format!("the collector rejected {count} points: {reason}")))
             }
             _ => Ok(()),
         }
     }
 }
 
-/// The headers in `text`, as those of spans are told: `name=value`, with commas between them and values percent-encoded.
-fn headers(text: &str) -> HeaderMap {
+/// Parses headers in the same format as for spans: comma-separated `name=value` pairs with percent-encoded values.
+fn parse_headers(text: &str) -> HeaderMap {
     let header = |pair: &str| {
         let (name, value) = pair.split_once('=')?;
         let value = percent_decode_str(value.trim()).decode_utf8().ok()?;
@@ -157,13 +160,13 @@ fn headers(text: &str) -> HeaderMap {
     text.split(',').filter_map(header).collect()
 }
 
-/// How long to wait between two sends if `text` says so many milliseconds: a second to an hour, a minute if it says none.
-fn interval(text: &str) -> Duration {
+/// Parses the export interval from milliseconds. Clamps it to between a second and an hour; the default is a minute.
+fn parse_interval(text: &str) -> Duration {
     let millis = text.trim().parse::<u64>().unwrap_or(60_000);
     Duration::from_millis(millis.clamp(1_000, 3_600_000))
 }
 
-/// Microseconds since the Unix epoch.
+/// Returns the current time in microseconds since the Unix epoch.
 fn now() -> i64 {
     SystemClock::default().now().unix_micros()
 }
@@ -173,17 +176,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_are_read_as_those_of_spans_are_and_never_shown() {
-        let read = headers("Authorization=Basic%20aHVudGVyMg==, x-scope = edge ,nothing,b d=1");
-        assert_eq!(read.len(), 2, "{read:?}");
-        assert_eq!(read["authorization"], "Basic aHVudGVyMg==");
-        assert_eq!(read["x-scope"], "edge");
-        assert!(!format!("{read:?}").contains("aHVud"), "{read:?}");
+    fn headers_are_parsed_as_for_spans_and_never_shown() {
+        let parsed = parse_headers("Authorization=Basic%20aHVudGVyMg==, x-scope = edge ,nothing,b d=1");
+        assert_eq!(parsed.len(), 2, "{parsed:?}");
+        assert_eq!(parsed["authorization"], "Basic aHVudGVyMg==");
+        assert_eq!(parsed["x-scope"], "edge");
+        assert!(!format!("{parsed:?}").contains("aHVud"), "{parsed:?}");
     }
 
     #[test]
-    fn metrics_are_sent_every_minute_or_as_the_variable_says_within_reason() {
-        let seconds = ["", "soon", "15000", "0", "99999999999"].map(|text| interval(text).as_secs());
+    fn the_interval_defaults_to_a_minute_and_is_clamped() {
+        let seconds = ["", "soon", "15000", "0", "99999999999"].map(|text| parse_interval(text).as_secs());
         assert_eq!(seconds, [60, 60, 15, 1, 3600]);
     }
 }

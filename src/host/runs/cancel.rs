@@ -1,4 +1,4 @@
-//! Ending runs on request, also those that cannot go on.
+//! Cancels runs, including suspended runs that cannot be resumed.
 
 use std::sync::Arc;
 
@@ -6,99 +6,104 @@ use kailash_core::{Error, Result, Retry, RunId, RunStatus, node::BoxFuture};
 use kailash_edge::coordination::RunRequest;
 
 use super::{
-    Ended, Runs, follow, table::Claim, taking::unreached, unknown, wake::whatever_becomes_of_the_caller,
+    RunOutcome, Runs, completion, ownership::owner_unreachable, resume::run_detached, table::ResumeClaim,
+    unknown,
 };
 
 impl Runs {
-    /// Asks a run to stop, wherever it is driven, and waits until it has; one that is suspended goes on to be cancelled, or is
-    /// ended as it lies if this release cannot let it go on.
+    /// Cancels a run on the host that drives it, and waits until it has stopped.
+    ///
+    /// A suspended run is resumed and then cancelled. If this release cannot resume it, it is cancelled directly in its
+    /// journal.
     ///
     /// # Errors
-    /// Kind `Missing` for an unknown run; kind `Conflict`, code `run.ended`, for one that has ended; kind `Unavailable`, code
-    /// `run.unreached`, if the host that drives it does not answer.
-    pub async fn cancel(&self, run: RunId) -> Result<Arc<Ended>> {
+    /// Kind `Missing` for an unknown run; kind `Conflict`, code `run.ended`, for an ended run; kind `Unavailable`, code
+    /// `run.unreached`, if the host that drives it does not respond.
+    pub async fn cancel(&self, run: RunId) -> Result<Arc<RunOutcome>> {
         let runs = self.clone();
-        let here = move || -> BoxFuture<'static, Result<Arc<Ended>>> {
+        let local = move || -> BoxFuture<'static, Result<Arc<RunOutcome>>> {
             let runs = runs.clone();
-            Box::pin(async move { runs.cancel_here(run).await })
+            Box::pin(async move { runs.cancel_locally(run).await })
         };
-        if let Some(ended) = self.where_driven(run, RunRequest::Cancel, here).await? {
-            return Ok(ended);
+        if let Some(outcome) = self.run_on_owner(run, RunRequest::Cancel, local).await? {
+            return Ok(outcome);
         }
-        self.over(run).await;
-        self.recall(run).await
+        self.wait_until_done(run).await;
+        self.load_outcome(run).await
     }
 
-    pub(super) async fn cancel_here(&self, run: RunId) -> Result<Arc<Ended>> {
+    pub(super) async fn cancel_locally(&self, run: RunId) -> Result<Arc<RunOutcome>> {
         loop {
-            let live = match self.reach(run).await {
-                Ok(live) => live,
-                Err(refused) => return self.end_as_it_lies(run, refused).await,
+            let active = match self.get_or_resume(run).await {
+                Ok(active) => active,
+                Err(resume_error) => return self.cancel_in_journal(run, resume_error).await,
             };
-            live.control.cancel();
-            let ended = follow::end(live.ended).await?;
-            // It may have been put aside just before.
-            if ended.status.is_end() {
-                return Ok(ended);
+            active.control.cancel();
+            let outcome = completion::wait_for_outcome(active.outcome).await?;
+            // The run may have been suspended just before the cancellation.
+            if outcome.status.is_end() {
+                return Ok(outcome);
             }
-            // Its end may have reached the journal: another attempt would be refused because of this one.
+            // The cancellation may have reached the journal, and a second attempt would then be rejected.
             if self.is_lost(run)? {
-                return Err(unreached(format!("this host lost run {run}; it may still be cancelled")));
+                return Err(owner_unreachable(format!(
+                    "this host lost run {run}; it may still be cancelled"
+                )));
             }
         }
     }
 
-    /// Ends a suspended run in its journal alone, also if whoever asked goes away meanwhile.
+    /// Cancels a suspended run directly in its journal, even if the caller is cancelled meanwhile.
     ///
     /// # Errors
-    /// `refused`, which kept it from going on, if that passes or the run is not suspended; failing storage.
-    async fn end_as_it_lies(&self, run: RunId, refused: Error) -> Result<Arc<Ended>> {
-        if self.0.kept.is_none() || refused.retry() != Retry::Never {
-            return Err(refused);
+    /// `resume_error`, if it is temporary or the run is not suspended; a storage failure.
+    async fn cancel_in_journal(&self, run: RunId, resume_error: Error) -> Result<Arc<RunOutcome>> {
+        if self.0.storage.is_none() || resume_error.retry() != Retry::Never {
+            return Err(resume_error);
         }
         let (claim, token) = {
             let mut state = self.lock();
-            match (self.enter(&state), state.table.claim(run)) {
+            match (self.drain_guard(&state), state.table.claim(run)) {
                 (Some(token), Some(claim)) => (claim, token),
-                _ => return Err(refused),
+                _ => return Err(resume_error),
             }
         };
         let runs = self.clone();
-        whatever_becomes_of_the_caller(async move {
-            let ended = runs.end_claimed(run, claim).await;
+        run_detached(async move {
+            let outcome = runs.cancel_claimed(run, claim).await;
             drop(token);
-            ended
+            outcome
         })
         .await
     }
 
-    async fn end_claimed(&self, run: RunId, claim: Claim) -> Result<Arc<Ended>> {
-        let head = self.head(run)?;
-        let end = match (&self.0.kept, self.take_over(run).await) {
+    async fn cancel_claimed(&self, run: RunId, claim: ResumeClaim) -> Result<Arc<RunOutcome>> {
+        let summary = self.summary(run)?;
+        let end = match (&self.0.storage, self.take_over(run).await) {
             (_, Err(error)) => Err(error),
-            (Some(kept), Ok(())) => kept.journal.cancel(run, self.now()).await,
+            (Some(storage), Ok(())) => storage.journal.cancel(run, self.now()).await,
             (None, Ok(())) => Err(unknown(run)),
         };
         match &end {
             Ok(end) => self.lock().table.set(run, end.status, Some(end.at), None),
             Err(_) => self.lock().table.set(run, RunStatus::Suspended, None, claim.until),
         }
-        self.left(run);
+        self.request_refresh(run);
         self.0.changed.notify_waiters();
         let end = end?;
-        let ended = Ended {
+        let outcome = RunOutcome {
             run,
-            workflow: head.workflow,
-            version: head.version,
+            workflow: summary.workflow,
+            version: summary.version,
             status: end.status,
-            began: head.began,
+            began: summary.began,
             at: end.at,
             results: None,
             error: end.error,
             errors: Vec::new(),
             wait: None,
         };
-        self.0.metrics.run_ended(&ended);
-        Ok(Arc::new(ended))
+        self.0.metrics.record_run(&outcome);
+        Ok(Arc::new(outcome))
     }
 }

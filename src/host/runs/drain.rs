@@ -1,4 +1,4 @@
-//! Coming to rest: every run ends or is put aside.
+//! Drains the runs at shutdown: every run ends or is suspended.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -8,49 +8,51 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Runs;
 
-/// How long runs have to finish the nodes that are under way, after the time in which they could end.
-const WIND_DOWN: Duration = Duration::from_secs(5);
+/// The time that runs get after the drain timeout to finish their nodes in flight.
+const SUSPEND_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Runs {
-    /// Takes no more runs, lets those under way end within `patience`, and puts the others aside. A run without a journal
-    /// is cancelled. What acts on the world and does not come to its end in time is in doubt when its run goes on.
-    pub(in crate::host) async fn drain(&self, patience: Duration) {
+    /// Rejects new runs, lets active runs finish within `drain_timeout`, and suspends the rest.
+    ///
+    /// A run without a journal is cancelled. A node with side effects that does not finish in time is in doubt when its
+    /// run resumes.
+    pub(in crate::host) async fn drain(&self, drain_timeout: Duration) {
         {
             let _state = self.lock();
             self.0.draining.store(true, Ordering::Release);
         }
-        let until = Instant::now() + patience;
-        self.put_all_aside(|status| status == RunStatus::Pending);
-        if timeout_at(until, self.at_rest()).await.is_err() {
-            self.put_all_aside(|_| true);
-            if timeout_at(until + WIND_DOWN, self.at_rest()).await.is_err() {
-                tracing::warn!(runs = self.0.tasks.len(), "runs did not come to rest in time");
-                if let Some(kept) = &self.0.kept {
-                    let running: Vec<_> = self.lock().live.keys().copied().collect();
-                    running.into_iter().for_each(|run| kept.crashes.stopped(run));
+        let deadline = Instant::now() + drain_timeout;
+        self.suspend_matching(|status| status == RunStatus::Pending);
+        if timeout_at(deadline, self.wait_until_idle()).await.is_err() {
+            self.suspend_matching(|_| true);
+            if timeout_at(deadline + SUSPEND_TIMEOUT, self.wait_until_idle()).await.is_err() {
+                tracing::warn!(count = self.0.tasks.len(), "runs did not stop in time");
+                if let Some(storage) = &self.0.storage {
+                    let running: Vec<_> = self.lock().active.keys().copied().collect();
+                    running.into_iter().for_each(|run| storage.crashes.record_clean_stop(run));
                 }
             }
         }
     }
 
-    fn put_all_aside(&self, which: impl Fn(RunStatus) -> bool) {
+    fn suspend_matching(&self, predicate: impl Fn(RunStatus) -> bool) {
         let state = self.lock();
-        for (run, live) in &state.live {
-            let status = state.table.get(*run).map_or(RunStatus::Running, |head| head.status);
-            if which(status) {
-                put_aside(&live.control);
+        for (run, active) in &state.active {
+            let status = state.table.get(*run).map_or(RunStatus::Running, |summary| summary.status);
+            if predicate(status) {
+                suspend_or_cancel(&active.control);
             }
         }
     }
 
-    async fn at_rest(&self) {
+    async fn wait_until_idle(&self) {
         self.0.tasks.close();
         self.0.tasks.wait().await;
     }
 }
 
-/// Puts a run aside; one without a journal is cancelled.
-pub(super) fn put_aside(run: &RunControl) {
+/// Suspends a run, or cancels it if it has no journal.
+pub(super) fn suspend_or_cancel(run: &RunControl) {
     if run.suspend().is_err() {
         run.cancel();
     }

@@ -1,4 +1,4 @@
-//! The journal in the host's own folder: opened, salvaged if it is damaged, and measured against `journal.max_bytes`.
+//! The journal in the host's data folder: opens it, salvages damage, and measures it against `journal.max_bytes`.
 //!
 //! ```text
 //! 0 ────────────── 5/8 ───────── 3/4 ──────────── 7/8 ────────────── max_bytes
@@ -21,10 +21,11 @@ use kailash_runtime::{Journal, SalvageOutcome};
 
 use crate::host::{
     config::JournalSection,
-    unusable::{UnusableFiles, rename_damaged},
+    unusable_files::{UnusableFiles, rename_damaged},
 };
 
-/// The smallest segment. Space is freed by whole segments, so one is a sixteenth of `journal.max_bytes` at most.
+/// The minimum segment size. Space is freed in whole segments, so a segment is at most a sixteenth of
+/// `journal.max_bytes`.
 const MIN_SEGMENT_BYTES: u64 = 4 << 10;
 
 /// The log and the blobs of a host's runs.
@@ -39,33 +40,33 @@ impl LocalJournal {
     /// Opens the journal in `folder`. Blocks.
     ///
     /// # Errors
-    /// A folder that cannot be used; damage that may not or cannot be salvaged.
+    /// An unusable folder; damage that cannot be salvaged, or that the config forbids to salvage.
     pub(super) async fn open(
         folder: &Path,
         section: &JournalSection,
         unusable: &UnusableFiles,
     ) -> Result<Self> {
-        let usual = LogSettings::default();
-        let segment_bytes = (section.max_bytes / 16).clamp(MIN_SEGMENT_BYTES, usual.segment_bytes);
+        let defaults = LogSettings::default();
+        let segment_bytes = (section.max_bytes / 16).clamp(MIN_SEGMENT_BYTES, defaults.segment_bytes);
         let open = |path: &Path| {
-            SegmentRunLog::open(Folder::open(path)?, LogSettings { segment_bytes, ..usual.clone() })
+            SegmentRunLog::open(Folder::open(path)?, LogSettings { segment_bytes, ..defaults.clone() })
         };
         let (path, copy) = (folder.join("log"), folder.join("log.salvaged"));
         if copy.exists() && !path.exists() {
-            // A crash came between the two renames below.
+            // The process crashed between the two renames below.
             rename_durably(&copy, &path)?;
         }
         let blobs = Arc::new(FolderBlobStore::open(folder.join("blobs"))?);
         let log = match open(&path) {
             Err(damage) if section.salvage && matches!(damage.code(), "log.damaged" | "log.io") => {
-                let (cut, lost) = salvage(&path, &copy, open, &blobs).await.map_err(|error| {
+                let (truncated, lost) = salvage(&path, &copy, open, &blobs).await.map_err(|error| {
                     tracing::error!(%error, "cannot salvage the journal");
                     damage.clone()
                 })?;
                 let original = rename_damaged(&path)?;
                 rename_durably(&copy, &path)?;
                 let consequence = format!(
-                    "it was salvaged; {cut} runs are marked as failed, at least {lost} are lost, and the original is `{}`",
+                    "it was salvaged; {truncated} runs are marked as failed, at least {lost} are lost, and the original is `{}`",
                     original.display()
                 );
                 unusable.report(
@@ -82,9 +83,9 @@ impl LocalJournal {
         let has_original = folder.join("log.damaged").exists();
         match if has_original { Ok(0) } else { blobs.keep_only(runs.iter().map(String::as_str)) } {
             Ok(0) => {}
-            Ok(freed) => tracing::info!(runs = freed, "large values of runs that are forgotten were freed"),
+            Ok(freed) => tracing::info!(runs = freed, "freed the large values of deleted runs"),
             Err(error) => {
-                unusable.report(&folder.join("blobs"), "values of forgotten runs are not freed", error);
+                unusable.report(&folder.join("blobs"), "the values of deleted runs are not freed", error);
             }
         }
         Ok(Self { log: Arc::new(log), blobs, eighth: section.max_bytes / 8 })
@@ -94,27 +95,27 @@ impl LocalJournal {
         Journal::new(Arc::clone(&self.log) as _, Arc::clone(&self.blobs) as _)
     }
 
-    /// Why it accepts nothing until it is opened again.
-    pub(super) fn broken(&self) -> Option<Error> {
+    /// Returns the error that prevents writes until the journal is reopened, if any.
+    pub(super) fn fatal_error(&self) -> Option<Error> {
         self.log.broken()
     }
 
-    /// Whether the journal needs trimming.
+    /// Returns whether the journal needs trimming.
     pub(super) fn is_nearly_full(&self) -> bool {
         self.log.size().0 + self.blob_bytes() > 7 * self.eighth
     }
 
-    /// How many bytes of runs to forget when trimming.
+    /// Returns how many bytes of runs a trim must delete.
     pub(super) fn excess(&self) -> u64 {
         (self.log.live_bytes() + self.blob_bytes()).saturating_sub(5 * self.eighth)
     }
 
-    /// The most that forgetting `run` frees.
+    /// Returns an upper bound of the bytes that deleting `run` frees.
     pub(super) fn bytes_of(&self, run: RunId) -> u64 {
         self.log.bytes_of(run) + self.blobs.size_of(&run.to_string())
     }
 
-    /// Gives the space of forgotten runs back to the file system.
+    /// Returns the space of deleted runs to the file system.
     pub(super) async fn compact(&self) -> Result<()> {
         self.log.shrink_to((6 * self.eighth).saturating_sub(self.blob_bytes())).await
     }
@@ -125,7 +126,8 @@ impl LocalJournal {
     }
 }
 
-/// Copies what can be trusted of the log in `damaged` into a new one in `copy`. Returns how many runs are cut, and how many lost.
+/// Copies the intact records of the log in `damaged` to a new log in `copy`. Returns the numbers of truncated and of
+/// lost runs.
 async fn salvage(
     damaged: &Path,
     copy: &Path,
@@ -134,14 +136,14 @@ async fn salvage(
 ) -> Result<(usize, usize)> {
     // Its lock keeps other processes out until the copy is complete.
     let folder = ReadOnlyFolder::open(damaged)?;
-    let found = Salvage::of(&folder)?;
+    let scan = Salvage::of(&folder)?;
     match fs::remove_dir_all(copy) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(Error::io(copy, error)),
         _ => {}
     }
     let journal = Journal::new(Arc::new(open(copy)?), Arc::clone(blobs) as _);
-    let runs = journal.salvage(&found, &**blobs, SystemClock::default().now()).await?;
-    let count = |fate| runs.iter().filter(|run| run.fate == fate).count();
+    let runs = journal.salvage(&scan, &**blobs, SystemClock::default().now()).await?;
+    let count = |outcome| runs.iter().filter(|run| run.fate == outcome).count();
     Ok((count(SalvageOutcome::Cut), count(SalvageOutcome::Lost)))
 }
 

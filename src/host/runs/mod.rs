@@ -1,34 +1,35 @@
-//! The runs of a host: submitted, followed, put aside, woken, recalled, forgotten. Where the cluster keeps the journals, those of
-//! the other hosts are known too, and taken over.
+//! The runs of a host: submission, suspension, resumption, recovery and retention.
+//!
+//! If the cluster stores the journals, the host also tracks the runs of other hosts and can take them over.
 //!
 //! ```text
-//! submit ──admission──> live ──ends──> ended (journal, table)
+//! submit ──admission──> active ──ends──> ended (journal, table)
 //!   │ waits              │ ^
 //!   │                    v │ timer, signal
 //!   └─ same key       suspended (journal, table)
 //! ```
 
+mod backlog;
 mod cancel;
-mod catch_up;
+mod completion;
 mod drain;
-mod ended;
-mod follow;
-mod forget;
-mod kept;
+mod key_reservation;
 mod local_journal;
 mod origin;
-mod others;
-mod places;
+mod outcome;
+mod ownership;
 mod quarantine;
-mod recall;
-mod recover;
-mod reserve;
-mod scheduled;
+mod recovery;
+mod remote_runs;
+mod replay;
+mod resume;
+mod retention;
+mod run_limiter;
+mod run_storage;
+mod scheduled_runs;
 mod signal;
 mod submit;
 mod table;
-mod taking;
-mod wake;
 
 use std::{
     collections::{HashMap, HashSet},
@@ -47,16 +48,16 @@ use tokio::sync::{Notify, watch};
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
 pub(crate) use self::origin::Submitter;
-pub(super) use self::{catch_up::Ramp, kept::Kept};
+pub(super) use self::{backlog::BacklogRamp, run_storage::RunStorage};
 pub use self::{
-    ended::Ended,
     origin::RunOrigin,
-    submit::{Executed, Refused, Request, Submitted},
-    table::{Filter, Head, SubmitKey},
+    outcome::RunOutcome,
+    submit::{ExecutedRun, Request, SubmitError, SubmittedRun},
+    table::{Filter, RunSummary, SubmitKey},
 };
-use self::{places::Places, table::Table};
+use self::{run_limiter::RunLimiter, table::RunTable};
 use super::{
-    audit::AuditLog, clock::HostClock, config::RunsSection, latencies::Latencies, metrics::Metrics,
+    audit::AuditLog, clock::HostClock, config::RunsSection, metrics::Metrics, run_usage::RunUsageRecorder,
     trace::Spans, workflows::Workflows,
 };
 
@@ -64,7 +65,7 @@ use super::{
 #[derive(Clone)]
 pub struct Runs(Arc<Inner>);
 
-/// A handle that keeps nothing alive.
+/// A weak handle to the runs of a host.
 pub(super) struct WeakRuns(Weak<Inner>);
 
 impl WeakRuns {
@@ -75,77 +76,78 @@ impl WeakRuns {
 
 struct Inner {
     runtime: Arc<dyn Runtime>,
-    kept: Option<Kept>,
+    storage: Option<RunStorage>,
     workflows: Workflows,
     metrics: Metrics,
     spans: Spans,
-    latencies: Latencies,
+    usage: RunUsageRecorder,
     audit: AuditLog,
     clock: HostClock,
-    state: Mutex<State>,
-    /// Told when a run begins, ends or is put aside.
+    state: Mutex<RunsState>,
+    /// Notified when a run starts, ends or is suspended.
     changed: Notify,
-    /// Told when there is a new timer.
+    /// Notified when a timer is added.
     timer: Notify,
-    /// One for each run that may be under way.
-    places: Places,
+    /// Limits the number of concurrent runs.
+    limiter: RunLimiter,
     max_waiting: usize,
     max_suspended: usize,
     waiting: AtomicUsize,
-    /// Whether no more runs are taken. Set under the lock of the state.
+    /// Whether new runs are rejected. Set under the state lock.
     draining: AtomicBool,
-    /// Everything that is on its way to begin a run, or drives one.
+    /// Tracks every task that is starting or driving a run.
     tasks: TaskTracker,
 }
 
 #[derive(Default)]
-struct State {
-    table: Table,
-    live: HashMap<RunId, Live>,
-    /// The runs that other hosts drive now, and which.
-    elsewhere: HashMap<RunId, Text>,
-    /// The runs of the cluster that cannot go on here, but perhaps at another host, and how many records each had.
-    unfit: HashMap<RunId, u64>,
-    /// The runs for which the key of a request is being taken.
+struct RunsState {
+    table: RunTable,
+    active: HashMap<RunId, ActiveRun>,
+    /// The owner of each run that another host is driving.
+    remote_owner: HashMap<RunId, Text>,
+    /// The clustered runs that this host cannot resume but another host might, each with its record count at the failed
+    /// attempt.
+    incompatible: HashMap<RunId, u64>,
+    /// The runs whose idempotency key is being reserved.
     reserving: HashSet<RunId>,
     /// The runs that count against the limit of each key. Some may have ended since.
     runs_by_key: HashMap<Text, HashSet<RunId>>,
     /// The open runs of each schedule. Some may have ended since.
     runs_by_schedule: HashMap<Text, HashSet<RunId>>,
-    /// The last runs that ended, where no journal keeps them.
-    remembered: std::collections::VecDeque<Arc<Ended>>,
+    /// The outcomes of the most recent runs, if there is no journal.
+    recent_outcomes: std::collections::VecDeque<Arc<RunOutcome>>,
 }
 
-/// A run under way.
+/// A run that this host is driving.
 #[derive(Clone)]
-struct Live {
+struct ActiveRun {
     control: RunControl,
-    ended: watch::Receiver<Option<Arc<Ended>>>,
+    outcome: watch::Receiver<Option<Arc<RunOutcome>>>,
 }
 
 impl Runs {
-    /// No runs yet.
+    /// Creates an empty set of runs.
     pub(super) fn new(
         runtime: Arc<dyn Runtime>,
-        kept: Option<Kept>,
+        storage: Option<RunStorage>,
         workflows: Workflows,
-        (metrics, spans, latencies, audit): (Metrics, Spans, Latencies, AuditLog),
+        (metrics, spans, usage, audit): (Metrics, Spans, RunUsageRecorder, AuditLog),
         limits: &RunsSection,
         clock: HostClock,
     ) -> Self {
         Self(Arc::new(Inner {
             runtime,
-            kept,
+            storage,
             workflows,
             metrics,
             spans,
-            latencies,
+            usage,
             audit,
             clock,
             state: Mutex::default(),
             changed: Notify::new(),
             timer: Notify::new(),
-            places: Places::new(limits.max_running),
+            limiter: RunLimiter::new(limits.max_running),
             max_waiting: limits.max_waiting,
             max_suspended: limits.max_suspended,
             waiting: AtomicUsize::new(0),
@@ -158,96 +160,96 @@ impl Runs {
         WeakRuns(Arc::downgrade(&self.0))
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, RunsState> {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The run at a glance.
+    /// Returns the summary of a run.
     ///
     /// # Errors
     /// Kind `Missing`, code `run.unknown`.
-    pub fn head(&self, run: RunId) -> Result<Head> {
+    pub fn summary(&self, run: RunId) -> Result<RunSummary> {
         self.lock().table.get(run).cloned().ok_or_else(|| unknown(run))
     }
 
-    /// The runs that `filter` names, the newest first, at most `limit`.
+    /// Returns at most `limit` runs that match `filter`, newest first.
     #[must_use]
-    pub fn list(&self, filter: &Filter, limit: usize) -> Vec<(RunId, Head)> {
-        self.list_of(filter, limit, |_| true)
+    pub fn list(&self, filter: &Filter, limit: usize) -> Vec<(RunId, RunSummary)> {
+        self.list_for_workflows(filter, limit, |_| true)
     }
 
-    /// [`Runs::list`] among the runs of some workflows.
-    pub(crate) fn list_of(
+    /// Like [`Runs::list`], but only for the workflows that `workflows` accepts.
+    pub(crate) fn list_for_workflows(
         &self,
         filter: &Filter,
         limit: usize,
         workflows: impl Fn(&str) -> bool,
-    ) -> Vec<(RunId, Head)> {
+    ) -> Vec<(RunId, RunSummary)> {
         let state = self.lock();
-        let wanted = state.table.list(filter).filter(|(_, head)| workflows(&head.workflow));
-        wanted.take(limit).map(|(run, head)| (run, head.clone())).collect()
+        let matching = state.table.list(filter).filter(|(_, summary)| workflows(&summary.workflow));
+        matching.take(limit).map(|(run, summary)| (run, summary.clone())).collect()
     }
 
-    /// How many runs stand as `status`; of those that run, only this host's.
+    /// Returns the number of runs with `status`. For running runs, counts only those of this host.
     #[must_use]
     pub fn count(&self, status: RunStatus) -> usize {
         let state = self.lock();
-        let elsewhere = if status == RunStatus::Running { state.elsewhere.len() } else { 0 };
-        state.table.count(status).saturating_sub(elsewhere)
+        let remote = if status == RunStatus::Running { state.remote_owner.len() } else { 0 };
+        state.table.count(status).saturating_sub(remote)
     }
 
-    /// What a suspended run waits for.
+    /// Returns the resume condition of a suspended run.
     ///
     /// # Errors
-    /// Kind `Missing` for an unknown run; damage in storage.
+    /// Kind `Missing` for an unknown run; damaged storage.
     pub async fn waits_for(&self, run: RunId) -> Result<Option<ResumeCondition>> {
-        match &self.0.kept {
-            Some(kept) => Ok(self.0.clock.shown(kept.journal.summary(run).await?.wait)),
+        match &self.0.storage {
+            Some(storage) => Ok(self.0.clock.to_wall_clock(storage.journal.summary(run).await?.wait)),
             None => Ok(None),
         }
     }
 
-    /// What happened in a run, from position `from` of its journal on, at most `limit`; nothing without a journal.
+    /// Returns at most `limit` history entries of a run, starting at journal position `from`. Empty without a journal.
     ///
     /// # Errors
-    /// Kind `Missing` for an unknown run; damage in storage.
+    /// Kind `Missing` for an unknown run; damaged storage.
     pub async fn history(&self, run: RunId, from: u64, limit: usize) -> Result<Vec<HistoryEntry>> {
-        self.head(run)?;
-        match &self.0.kept {
-            Some(kept) => kept.journal.history_page(run, from, limit).await,
+        self.summary(run)?;
+        match &self.0.storage {
+            Some(storage) => storage.journal.history_page(run, from, limit).await,
             None => Ok(Vec::new()),
         }
     }
 
-    /// Whether runs wait because the journal takes nothing for now, most often because its disk is full.
+    /// Returns whether runs are blocked because the journal accepts no writes, usually because its disk is full.
     #[must_use]
-    pub fn wait_for_journal(&self) -> bool {
-        self.0.kept.as_ref().is_some_and(|kept| kept.journal.is_blocked())
+    pub fn is_blocked_on_journal(&self) -> bool {
+        self.0.storage.as_ref().is_some_and(|storage| storage.journal.is_blocked())
     }
 
-    /// Whether no more runs are taken, because the host stops.
+    /// Returns whether the host is stopping and rejects new runs.
     #[must_use]
     pub fn is_draining(&self) -> bool {
         self.0.draining.load(Ordering::Acquire)
     }
 
-    /// What keeps the host from coming to rest while a run begins; none once it takes no more. Called under the lock of
-    /// the state.
-    fn enter(&self, _locked: &State) -> Option<TaskTrackerToken> {
+    /// Returns a token that delays the shutdown while a run starts, or `None` if the host is draining. Requires the
+    /// state lock.
+    fn drain_guard(&self, _locked: &RunsState) -> Option<TaskTrackerToken> {
         (!self.is_draining()).then(|| self.0.tasks.token())
     }
 
-    /// How urgent a run is.
+    /// Returns the priority of a run.
     fn priority(&self, run: RunId) -> Priority {
-        self.lock().table.get(run).map(|head| head.priority).unwrap_or_default()
+        self.lock().table.get(run).map(|summary| summary.priority).unwrap_or_default()
     }
 
-    /// The wall-clock time, for records.
+    /// Returns the wall-clock time, for records.
     fn now(&self) -> Timestamp {
         self.0.clock.wall()
     }
 
-    /// The time of timers: [`Head::until`] is compared with it.
+    /// Returns the time that [`RunSummary::until`] is compared with.
     fn timer_now(&self) -> Timestamp {
         self.0.clock.timer_now()
     }

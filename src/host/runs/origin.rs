@@ -1,4 +1,4 @@
-//! Who started a run: kept in its journal, written to the audit log, and counted against the limit of the key.
+//! Records who started a run: in its journal, in the audit log and in the run count of the API key.
 
 use std::{borrow::Cow, net::IpAddr, sync::Arc};
 
@@ -6,7 +6,7 @@ use kailash_core::{Error, ErrorKind, Map, Result, Retry, RunId, Text, exec::Time
 use kailash_runtime::Summary;
 use serde::Serialize;
 
-use super::{Runs, State};
+use super::{Runs, RunsState};
 use crate::host::{
     audit::{AuditEntry, Series},
     keys::Key,
@@ -17,7 +17,7 @@ const KEY: &str = "api_key";
 const ADDRESS: &str = "address";
 const ROUTE: &str = "route";
 
-/// Who submits a run.
+/// The caller that submits a run.
 pub(crate) struct Submitter {
     pub(crate) key: Option<Arc<Key>>,
     pub(crate) address: Option<IpAddr>,
@@ -25,7 +25,7 @@ pub(crate) struct Submitter {
 }
 
 impl Submitter {
-    /// A part of this process, such as a schedule.
+    /// Returns a submitter inside this process, such as a schedule.
     pub(crate) fn internal(route: impl Into<Cow<'static, str>>) -> Self {
         Self { key: None, address: None, route: route.into() }
     }
@@ -41,7 +41,7 @@ impl Submitter {
     }
 }
 
-/// Who started a run, as its journal has it.
+/// The caller that started a run, as recorded in its journal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct RunOrigin {
@@ -54,7 +54,8 @@ pub struct RunOrigin {
 }
 
 impl RunOrigin {
-    /// The origin in the labels of a journal; none for a run that no host started, or a host of release 0.1.0.
+    /// Reads the origin from the labels of a journal. Returns `None` if no host started the run, or a host of release
+    /// 0.1.0 did.
     #[must_use]
     pub fn from_labels(labels: &Map) -> Option<Self> {
         let text = |name: &str| labels.get(name)?.as_str().map(Text::from);
@@ -62,13 +63,13 @@ impl RunOrigin {
     }
 }
 
-impl State {
-    /// Counts a run that is known from its journal against the limit of its key.
-    pub(super) fn count_journalled(&mut self, summary: &Summary) {
-        self.note_scheduled(summary);
+impl RunsState {
+    /// Counts a run that was loaded from its journal against the limit of its key.
+    pub(super) fn track_journaled(&mut self, summary: &Summary) {
+        self.track_scheduled(summary);
         let key = summary.labels.get(KEY).and_then(|key| key.as_str()).filter(|_| summary.end.is_none());
         let Some(runs) = key.map(|key| self.runs_by_key.entry(key.into()).or_default()) else { return };
-        // Before the set grows: keys without a limit are cleaned nowhere else.
+        // Prune before the set grows: the sets of keys without a limit are pruned nowhere else.
         if runs.len() == runs.capacity() {
             runs.retain(|run| self.table.is_open(*run));
             runs.reserve(runs.len());
@@ -102,9 +103,9 @@ impl State {
 }
 
 impl Runs {
-    /// Who started a run; none if the journal does not have that, or not yet.
+    /// Returns who started a run, or `None` if the journal has not recorded it.
     pub async fn origin(&self, run: RunId) -> Option<RunOrigin> {
-        RunOrigin::from_labels(&self.0.kept.as_ref()?.journal.summary(run).await.ok()?.labels)
+        RunOrigin::from_labels(&self.0.storage.as_ref()?.journal.summary(run).await.ok()?.labels)
     }
 
     pub(super) fn audit_start(&self, run: RunId, workflow: &str, at: Timestamp, submitter: &Submitter) {

@@ -1,4 +1,4 @@
-//! Stops resuming a run that was running at several crashes in a row: it may be their cause.
+//! Quarantines a run that was running during several consecutive crashes, because it may be their cause.
 //!
 //! ```text
 //! resume ──> file `resumed/RUN` with the crashes so far ──run ends or is suspended──> file removed
@@ -19,10 +19,10 @@ use kailash_core::{Error, ErrorKind, Result, Retry, RunId, RunStatus};
 use super::Runs;
 use crate::host::private_folder;
 
-/// The content of the file of a run that was still running when the host stopped in good order.
+/// The file content for a run that was still running at a clean shutdown.
 const STOPPED: &str = "stopped";
 
-/// How many crashes in a row each run was running at.
+/// For each run, the number of consecutive crashes during which it was running.
 pub(super) struct CrashCounts {
     folder: PathBuf,
     /// 0 sets no limit.
@@ -31,7 +31,7 @@ pub(super) struct CrashCounts {
 }
 
 impl CrashCounts {
-    /// Reads what the last process left in `data`. Blocks.
+    /// Loads the counts that the previous process left in `data`. Blocks.
     pub(super) fn open(data: &Path, limit: u32) -> Self {
         let folder = data.join("resumed");
         let files = match fs::read_dir(&folder) {
@@ -60,14 +60,14 @@ impl CrashCounts {
     ///
     /// # Errors
     /// Kind `Conflict`, code `run.quarantined`, at the limit.
-    pub(super) fn begin(&self, run: RunId, was_interrupted: bool) -> Result<()> {
+    pub(super) fn record_resume(&self, run: RunId, was_interrupted: bool) -> Result<()> {
         if self.limit == 0 {
             return Ok(());
         }
         let crashes = *self.lock().entry(run).or_insert(u32::from(was_interrupted));
         if crashes >= self.limit {
             let message =
-                format!("run {run} is quarantined: it was running at {crashes} crashes of the host in a row");
+                format!("run {run} is quarantined: it was running during {crashes} consecutive host crashes");
             return Err(Error::new(ErrorKind::Conflict, "run.quarantined", message)
                 .with_retry(Retry::Never)
                 .with_hint(format!("`kailash runs resume {run}` or `kailash runs cancel {run}`")));
@@ -76,8 +76,8 @@ impl CrashCounts {
         Ok(())
     }
 
-    /// Records that the host stops in good order although the run has not come to rest.
-    pub(super) fn stopped(&self, run: RunId) {
+    /// Records a clean shutdown during which the run did not stop in time.
+    pub(super) fn record_clean_stop(&self, run: RunId) {
         self.lock().insert(run, 0);
         self.write(run, STOPPED);
     }
@@ -91,14 +91,14 @@ impl CrashCounts {
         }
     }
 
-    /// Takes back [`CrashCounts::begin`] for a run that could not be resumed after all.
+    /// Undoes [`CrashCounts::record_resume`] for a run that could not be resumed.
     pub(super) fn abandon(&self, run: RunId) {
         if !self.is_at_limit(run) {
             self.clear(run);
         }
     }
 
-    /// Forgets the crashes of a run that ended or was suspended.
+    /// Clears the crash count of a run that ended or was suspended.
     pub(super) fn clear(&self, run: RunId) {
         if self.lock().remove(&run).is_some()
             && let Err(error) = fs::remove_file(self.folder.join(run.to_string()))
@@ -118,17 +118,18 @@ impl CrashCounts {
 }
 
 impl Runs {
-    /// Whether the host no longer resumes this run by itself, because it was running at `runs.max_crashes` crashes in a row.
+    /// Returns whether the host no longer resumes this run automatically, because it was running during
+    /// `runs.max_crashes` consecutive crashes.
     #[must_use]
     pub fn is_quarantined(&self, run: RunId) -> bool {
-        self.0.kept.as_ref().is_some_and(|kept| kept.crashes.is_at_limit(run))
-            && self.lock().table.get(run).is_some_and(|head| head.status == RunStatus::Suspended)
+        self.0.storage.as_ref().is_some_and(|storage| storage.crashes.is_at_limit(run))
+            && self.lock().table.get(run).is_some_and(|summary| summary.status == RunStatus::Suspended)
     }
 
-    /// The quarantined runs, the oldest first.
+    /// Returns the quarantined runs, oldest first.
     #[must_use]
     pub fn quarantined(&self) -> Vec<RunId> {
-        let mut runs = self.0.kept.as_ref().map(|kept| kept.crashes.runs()).unwrap_or_default();
+        let mut runs = self.0.storage.as_ref().map(|storage| storage.crashes.runs()).unwrap_or_default();
         runs.retain(|run| self.is_quarantined(*run));
         runs.sort_unstable();
         runs
@@ -137,31 +138,31 @@ impl Runs {
     /// Resumes a quarantined run. The next crash quarantines it again.
     ///
     /// # Errors
-    /// Kind `Missing` for an unknown run; kind `Conflict`, code `run.not_quarantined`, for any other run; what keeps it from
-    /// resuming.
+    /// Kind `Missing` for an unknown run; kind `Conflict`, code `run.not_quarantined`, for a run that is not
+    /// quarantined; any error from resuming it.
     pub async fn resume_quarantined(&self, run: RunId) -> Result<()> {
-        let status = self.head(run)?.status;
-        let Some(kept) = self.0.kept.as_ref().filter(|_| self.is_quarantined(run)) else {
+        let status = self.summary(run)?.status;
+        let Some(storage) = self.0.storage.as_ref().filter(|_| self.is_quarantined(run)) else {
             let message = format!("run {run} is not quarantined: it is {}", status.as_str());
             return Err(Error::new(ErrorKind::Conflict, "run.not_quarantined", message));
         };
-        kept.crashes.lock().insert(run, kept.crashes.limit - 1);
-        let resumed = self.reach(run).await;
+        storage.crashes.lock().insert(run, storage.crashes.limit - 1);
+        let resumed = self.get_or_resume(run).await;
         if resumed.is_err() {
             // It stays quarantined, so that the command can be repeated.
-            kept.crashes.lock().insert(run, kept.crashes.limit);
-            kept.crashes.write(run, &(kept.crashes.limit - 1).to_string());
+            storage.crashes.lock().insert(run, storage.crashes.limit);
+            storage.crashes.write(run, &(storage.crashes.limit - 1).to_string());
         }
         resumed.map(drop)
     }
 
-    /// Forgets the crashes of runs that ended without this process: just before a crash, or on another host.
+    /// Clears the crash counts of runs that ended outside this process: just before a crash, or on another host.
     pub(super) fn clear_stale_crashes(&self) {
-        let Some(kept) = &self.0.kept else { return };
-        for run in kept.crashes.runs() {
-            // The runs of a cluster become known one by one.
-            if self.head(run).map_or(!self.is_in_cluster(), |head| head.status.is_end()) {
-                kept.crashes.clear(run);
+        let Some(storage) = &self.0.storage else { return };
+        for run in storage.crashes.runs() {
+            // The runs of a cluster are loaded one by one, so an unknown run may still exist.
+            if self.summary(run).map_or(!self.is_in_cluster(), |summary| summary.status.is_end()) {
+                storage.crashes.clear(run);
             }
         }
     }
@@ -174,28 +175,28 @@ mod tests {
     const RUN: RunId = RunId::from_u128(1);
 
     #[test]
-    fn only_crashes_in_a_row_count_and_only_while_the_run_is_running() {
+    fn only_consecutive_crashes_of_a_running_run_count() {
         let data = tempfile::tempdir().unwrap();
         let start = || CrashCounts::open(data.path(), 2);
-        // Woken by its timer, it crashes the host before the journal knows.
-        start().begin(RUN, false).unwrap();
+        // Its timer resumes the run, which crashes the host before the journal records anything.
+        start().record_resume(RUN, false).unwrap();
         // The host crashes while the run waits in the backlog.
         drop(start());
         let host = start();
-        host.begin(RUN, false).unwrap();
+        host.record_resume(RUN, false).unwrap();
         host.clear(RUN);
-        start().begin(RUN, true).unwrap();
-        assert_eq!(start().begin(RUN, true).unwrap_err().code(), "run.quarantined");
-        CrashCounts::open(data.path(), 0).begin(RUN, true).unwrap();
+        start().record_resume(RUN, true).unwrap();
+        assert_eq!(start().record_resume(RUN, true).unwrap_err().code(), "run.quarantined");
+        CrashCounts::open(data.path(), 0).record_resume(RUN, true).unwrap();
     }
 
     #[test]
-    fn a_stop_that_does_not_wait_for_the_run_is_no_crash() {
+    fn a_shutdown_that_does_not_wait_for_the_run_is_not_a_crash() {
         let data = tempfile::tempdir().unwrap();
         let start = || CrashCounts::open(data.path(), 2);
-        start().stopped(RUN);
-        start().begin(RUN, true).unwrap();
-        start().begin(RUN, true).unwrap();
-        assert!(start().begin(RUN, true).is_err());
+        start().record_clean_stop(RUN);
+        start().record_resume(RUN, true).unwrap();
+        start().record_resume(RUN, true).unwrap();
+        assert!(start().record_resume(RUN, true).is_err());
     }
 }

@@ -1,10 +1,10 @@
-//! Sending signals to runs.
+//! Delivers signals to active, suspended and remote runs.
 //!
 //! ```text
-//! under way ───────────────────────> the run takes it
-//! put aside, waits for it ─────────> goes on with it
-//! put aside, waits for something else: the journal keeps it, and the run stays where it is
-//! under way at another host ───────> that host is asked
+//! active ──────────────────────────────> the run receives the signal
+//! suspended, waits for this signal ────> the run resumes with it
+//! suspended, waits for something else ─> the journal buffers it, and the run stays suspended
+//! active on another host ──────────────> the signal is forwarded to that host
 //! ```
 
 use std::pin::pin;
@@ -14,75 +14,77 @@ use kailash_edge::coordination::{RunRequest, state::Encoded};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
-    Live, Runs, follow,
-    table::Claim,
-    taking::unreached,
-    wake::{Found, whatever_becomes_of_the_caller},
+    ActiveRun, Runs, completion,
+    ownership::owner_unreachable,
+    resume::{RunLookup, run_detached},
+    table::ResumeClaim,
 };
 
 impl Runs {
-    /// Sends a signal to a run, wherever it is driven. When this returns the journal has it.
+    /// Sends a signal to a run on the host that drives it. The signal is in the journal when this returns.
     ///
     /// # Errors
-    /// Kind `Missing` for an unknown run; kind `Conflict`, code `run.ended`, for one that has ended; kind `Limit` for too
+    /// Kind `Missing` for an unknown run; kind `Conflict`, code `run.ended`, for an ended run; kind `Limit` for too
     /// many signals; kind `Unavailable`, code `run.unreached`, if the host that drives it does not confirm the signal.
     pub async fn signal(&self, run: RunId, name: Text, value: Value) -> Result<()> {
-        let ask = RunRequest::Signal { name: name.clone(), value: Encoded::of(&value)? };
+        let request = RunRequest::Signal { name: name.clone(), value: Encoded::of(&value)? };
         let runs = self.clone();
-        let here = move || -> BoxFuture<'static, Result<()>> {
+        let local = move || -> BoxFuture<'static, Result<()>> {
             let (runs, name, value) = (runs.clone(), name.clone(), value.clone());
-            Box::pin(async move { runs.signal_here(run, name, value).await })
+            Box::pin(async move { runs.signal_locally(run, name, value).await })
         };
-        self.where_driven(run, ask, here).await.map(drop)
+        self.run_on_owner(run, request, local).await.map(drop)
     }
 
-    /// The workflow of a run that has not ended. Without a journal only registered workflows are known.
+    /// Returns the workflow of a run that has not ended. Without a journal, only registered workflows are available.
     pub(crate) async fn unfinished_workflow(&self, run: RunId) -> Result<Option<Workflow>> {
-        let head = self.head(run)?;
-        if head.ended.is_some() {
+        let summary = self.summary(run)?;
+        if summary.ended.is_some() {
             return Ok(None);
         }
-        match (self.0.workflows.version(&head.workflow, head.version), &self.0.kept) {
+        match (self.0.workflows.version(&summary.workflow, summary.version), &self.0.storage) {
             (Ok(registered), _) => Ok(Some(registered.workflow)),
-            (Err(_), Some(kept)) => self.workflow_of(&kept.journal.load(run).await?, head.version).map(Some),
+            (Err(_), Some(storage)) => {
+                self.workflow_of(&storage.journal.load(run).await?, summary.version).map(Some)
+            }
             (Err(_), None) => Ok(None),
         }
     }
 
-    pub(super) async fn signal_here(&self, run: RunId, name: Text, value: Value) -> Result<()> {
+    pub(super) async fn signal_locally(&self, run: RunId, name: Text, value: Value) -> Result<()> {
         loop {
             let mut changed = pin!(self.0.changed.notified());
             changed.as_mut().enable();
             let signal = (name.clone(), value.clone());
-            let (live, sent) = match self.find(run)? {
-                Found::Live(live) => {
-                    let sent = live.control.signal(signal.0, signal.1).await;
-                    (live, sent)
+            let (active, sent) = match self.lookup_or_claim(run)? {
+                RunLookup::Active(active) => {
+                    let sent = active.control.signal(signal.0, signal.1).await;
+                    (active, sent)
                 }
-                Found::Claimed(claim, token) => {
+                RunLookup::Claimed(claim, token) => {
                     let runs = self.clone();
                     let delivered = async move { runs.deliver(run, claim, signal, token).await };
-                    match whatever_becomes_of_the_caller(delivered).await? {
-                        Some(live) => {
-                            let sent = live.control.recorded().await;
-                            (live, sent)
+                    match run_detached(delivered).await? {
+                        Some(active) => {
+                            let sent = active.control.recorded().await;
+                            (active, sent)
                         }
                         None => return Ok(()),
                     }
                 }
-                Found::Waking => {
+                RunLookup::Resuming => {
                     changed.await;
                     continue;
                 }
             };
             match sent {
-                // It is being put aside, or ends: what becomes of it is looked at again.
+                // The run is being suspended or is ending. Wait for its outcome, then try again.
                 Err(error) if error.code() == "run.over" => {
-                    drop(follow::end(live.ended).await);
-                    // An unanswered append may have reached the journal: sending the signal again could deliver it twice.
+                    drop(completion::wait_for_outcome(active.outcome).await);
+                    // An unacknowledged append may have reached the journal, so a retry could deliver the signal twice.
                     if self.is_lost(run)? {
                         let message = format!("this host lost run {run}; the signal may still be delivered");
-                        return Err(unreached(message));
+                        return Err(owner_unreachable(message));
                     }
                 }
                 other => return other,
@@ -90,24 +92,24 @@ impl Runs {
         }
     }
 
-    /// Brings a signal to a run that was claimed: the run, if it goes on because of it.
+    /// Delivers a signal to a claimed run. Returns the run if the signal resumed it.
     async fn deliver(
         &self,
         run: RunId,
-        claim: Claim,
+        claim: ResumeClaim,
         signal: (Text, Value),
         token: TaskTrackerToken,
-    ) -> Result<Option<Live>> {
-        let kept = match (&self.0.kept, self.take_over(run).await) {
+    ) -> Result<Option<ActiveRun>> {
+        let buffered = match (&self.0.storage, self.take_over(run).await) {
             (_, Err(error)) => Err(error),
-            (Some(kept), Ok(())) => kept.journal.buffer_signal(run, &signal.0, &signal.1).await,
+            (Some(storage), Ok(())) => storage.journal.buffer_signal(run, &signal.0, &signal.1).await,
             (None, Ok(())) => Ok(false),
         };
-        if let Ok(false) = kept {
+        if let Ok(false) = buffered {
             return self.resume(run, claim, Some(signal), self.admission(run), token).await.map(Some);
         }
-        self.lay_back(run, claim.until);
-        self.left(run);
-        kept.map(|_| None)
+        self.return_to_suspended(run, claim.until);
+        self.request_refresh(run);
+        buffered.map(|_| None)
     }
 }

@@ -1,4 +1,4 @@
-//! Submitting: limits, idempotency keys, and the beginning of a run.
+//! Submits runs: checks limits and idempotency keys, and starts the run.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -8,14 +8,14 @@ use kailash_core::{
 use kailash_runtime::{Events, Permit, RunError, StartOptions};
 
 use super::{
-    Ended, Head, Live, Runs, SubmitKey, Submitter,
-    follow::{self, Driving},
+    ActiveRun, RunOutcome, RunSummary, Runs, SubmitKey, Submitter,
+    completion::{self, RunFuture},
+    resume::run_detached,
     stopping,
-    wake::whatever_becomes_of_the_caller,
 };
 use crate::host::trace::TraceParent;
 
-/// The labels under which a journal notes what the table needs again.
+/// The journal labels from which the run table is rebuilt.
 pub(super) mod label {
     pub(in super::super) const VERSION: &str = "version";
     pub(in super::super) const SCOPE: &str = "key_scope";
@@ -25,46 +25,46 @@ pub(super) mod label {
 /// The route of runs that an embedding program submits.
 const LIBRARY: &str = "library";
 
-/// What is to be run.
+/// A request to run a workflow.
 pub struct Request {
     /// The workflow.
     pub workflow: Workflow,
-    /// Its registered version; 0 for a document that came with the request.
+    /// The registered version; 0 for an inline document.
     pub version: u32,
-    /// Values for inputs.
+    /// The input values.
     pub params: Params,
-    /// How urgent it is among runs that wait for a place, and its nodes among those that wait for workers.
+    /// The priority of the run among waiting runs, and of its nodes in worker queues.
     pub priority: Priority,
-    /// What makes a repeated request the same.
+    /// The idempotency key.
     pub key: Option<SubmitKey>,
-    /// Whether the run's events are listened to from its beginning.
+    /// Whether the caller subscribes to the run's events from its start.
     pub listened: bool,
-    /// The span elsewhere that the run's own belongs to.
+    /// The remote parent of the run's span.
     pub parent: Option<TraceParent>,
 }
 
-/// Why a run did not begin.
+/// The reason why a run did not start.
 #[derive(Debug)]
-pub enum Refused {
-    /// Its workflow or parameters are wrong.
+pub enum SubmitError {
+    /// The workflow or the parameters are invalid.
     Run(RunError),
-    /// The host does not take it: it stops, too many wait, or the key was used for something else.
+    /// The host rejects the run: it is stopping, too many runs wait, or the key was used for a different request.
     Host(Error),
 }
 
-impl From<RunError> for Refused {
+impl From<RunError> for SubmitError {
     fn from(error: RunError) -> Self {
         Self::Run(error)
     }
 }
 
-impl From<Error> for Refused {
+impl From<Error> for SubmitError {
     fn from(error: Error) -> Self {
         Self::Host(error)
     }
 }
 
-impl std::fmt::Display for Refused {
+impl std::fmt::Display for SubmitError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Run(error) => error.fmt(f),
@@ -73,48 +73,48 @@ impl std::fmt::Display for Refused {
     }
 }
 
-impl std::error::Error for Refused {}
+impl std::error::Error for SubmitError {}
 
-/// A run that was submitted.
-pub struct Submitted {
-    /// The run.
+/// A handle to a submitted run.
+pub struct SubmittedRun {
+    /// The run id.
     pub run: RunId,
-    /// Whether an earlier request with the same key began it.
+    /// Whether an earlier request with the same key started the run.
     pub repeated: bool,
-    /// Its events, if they were asked for and the run is new.
+    /// The run's events, if the request subscribed to them and the run is new.
     pub events: Option<Events>,
-    live: Option<Live>,
+    active: Option<ActiveRun>,
     runs: Runs,
 }
 
-/// A run that was executed.
-pub struct Executed {
-    /// How it ended or stands.
-    pub ended: Arc<Ended>,
-    /// Whether an earlier request with the same key began it.
+/// The result of [`Runs::execute`].
+pub struct ExecutedRun {
+    /// The outcome of the run.
+    pub ended: Arc<RunOutcome>,
+    /// Whether an earlier request with the same key started the run.
     pub repeated: bool,
 }
 
-impl Submitted {
-    /// Whether the run is under way.
+impl SubmittedRun {
+    /// Returns whether the run was active when the request was submitted.
     #[must_use]
     pub fn is_live(&self) -> bool {
-        self.live.is_some()
+        self.active.is_some()
     }
 
-    /// Waits until the journal has the run: from then on it survives.
+    /// Waits until the run is in the journal. From then on, it survives a crash.
     ///
     /// # Errors
-    /// A journal that takes nothing more.
+    /// The journal no longer accepts writes.
     pub async fn recorded(&self) -> Result<()> {
-        if self.runs.is_elsewhere(self.run) {
+        if self.runs.is_remote(self.run) {
             return Ok(());
         }
-        match self.live().await? {
-            Some(live) => match live.control.recorded().await {
-                // The end of the run says why.
+        match self.active_run().await? {
+            Some(active) => match active.control.recorded().await {
+                // The outcome of the run has the cause.
                 Err(error) if error.code() == "journal.broken" => {
-                    Err(follow::end(live.ended).await?.error.clone().unwrap_or(error))
+                    Err(completion::wait_for_outcome(active.outcome).await?.error.clone().unwrap_or(error))
                 }
                 recorded => recorded,
             },
@@ -122,33 +122,34 @@ impl Submitted {
         }
     }
 
-    /// The run, if it is under way. That of an earlier request may be about to begin or to go on.
-    async fn live(&self) -> Result<Option<Live>> {
-        match &self.live {
-            Some(live) => Ok(Some(live.clone())),
-            None => self.runs.settled(self.run).await,
+    /// Returns the run if it is active. The run of an earlier request may be about to start or resume.
+    async fn active_run(&self) -> Result<Option<ActiveRun>> {
+        match &self.active {
+            Some(active) => Ok(Some(active.clone())),
+            None => self.runs.wait_until_started(self.run).await,
         }
     }
 
-    /// Waits for the end of the run, or until it is put aside.
+    /// Waits until the run ends or is suspended.
     ///
     /// # Errors
-    /// Damage in storage, where the run ended before.
-    pub async fn ended(self) -> Result<Arc<Ended>> {
-        match self.live().await? {
-            Some(live) => follow::end(live.ended).await,
-            None => self.runs.recall(self.run).await,
+    /// Damaged storage, if the run had already ended.
+    pub async fn ended(self) -> Result<Arc<RunOutcome>> {
+        match self.active_run().await? {
+            Some(active) => completion::wait_for_outcome(active.outcome).await,
+            None => self.runs.load_outcome(self.run).await,
         }
     }
 }
 
 impl Runs {
-    /// Begins a run, or finds the one that an earlier request with the same key began.
+    /// Starts a run, or returns the run that an earlier request with the same key started.
     ///
     /// # Errors
-    /// What keeps the run from beginning; kind `Conflict`, code `submit.key`, for another request with the same key;
-    /// kind `Limit`, code `runs.waiting` or `runs.suspended`, if too many wait; kind `Unavailable` while the host stops.
-    pub async fn submit(&self, request: Request) -> Result<Submitted, Refused> {
+    /// An invalid workflow or parameters; kind `Conflict`, code `submit.key`, for a different request with the same
+    /// key; kind `Limit`, code `runs.waiting` or `runs.suspended`, if too many runs wait; kind `Unavailable` while the
+    /// host stops.
+    pub async fn submit(&self, request: Request) -> Result<SubmittedRun, SubmitError> {
         self.submit_as(request, Submitter::internal(LIBRARY)).await
     }
 
@@ -156,18 +157,20 @@ impl Runs {
         &self,
         request: Request,
         submitter: Submitter,
-    ) -> Result<Submitted, Refused> {
-        let (submitted, driving) = self.begin(request, submitter).await?;
-        driving.into_iter().for_each(Driving::spawn);
+    ) -> Result<SubmittedRun, SubmitError> {
+        let (submitted, future) = self.start(request, submitter).await?;
+        future.into_iter().for_each(RunFuture::spawn);
         Ok(submitted)
     }
 
-    /// [`Runs::submit`], and waits for the end of the run, or until it is put aside. The run is driven by whoever awaits
-    /// this, which saves the way to another task; it goes on if that one goes away.
+    /// Like [`Runs::submit`], but waits until the run ends or is suspended.
+    ///
+    /// The calling task drives the run, which avoids a task switch. If the caller is cancelled, the run continues on a
+    /// new task.
     ///
     /// # Errors
-    /// As [`Runs::submit`] and [`Submitted::ended`].
-    pub async fn execute(&self, request: Request) -> Result<Executed, Refused> {
+    /// As [`Runs::submit`] and [`SubmittedRun::ended`].
+    pub async fn execute(&self, request: Request) -> Result<ExecutedRun, SubmitError> {
         self.execute_as(request, Submitter::internal(LIBRARY)).await
     }
 
@@ -175,61 +178,61 @@ impl Runs {
         &self,
         request: Request,
         submitter: Submitter,
-    ) -> Result<Executed, Refused> {
-        let (submitted, driving) = self.begin(request, submitter).await?;
+    ) -> Result<ExecutedRun, SubmitError> {
+        let (submitted, future) = self.start(request, submitter).await?;
         let repeated = submitted.repeated;
-        let ended = match driving {
-            Some(driving) => driving.await,
-            // Boxed, because few requests come here: a future is as large as its largest branch.
+        let ended = match future {
+            Some(future) => future.await,
+            // Boxed, because few requests take this branch, and a future is as large as its largest branch.
             None => Box::pin(submitted.ended()).await?,
         };
-        Ok(Executed { ended, repeated })
+        Ok(ExecutedRun { ended, repeated })
     }
 
-    async fn begin(
+    async fn start(
         &self,
         request: Request,
         submitter: Submitter,
-    ) -> Result<(Submitted, Option<Driving>), Refused> {
+    ) -> Result<(SubmittedRun, Option<RunFuture>), SubmitError> {
         let run = RunId::generate();
-        if let Some(kept) = &self.0.kept {
-            kept.check_new().await?;
-            self.0.clock.synchronized().await;
+        if let Some(storage) = &self.0.storage {
+            storage.check_writable().await?;
+            self.0.clock.wait_for_sync().await;
         }
         let Some(key) = request.key.filter(|_| self.is_in_cluster()) else {
-            return self.begin_as(run, request, &submitter);
+            return self.start_with_id(run, request, &submitter);
         };
         let runs = self.clone();
-        // Boxed, because few requests come here.
-        whatever_becomes_of_the_caller(Box::pin(async move {
+        // Boxed, because few requests take this branch.
+        run_detached(Box::pin(async move {
             runs.lock().reserving.insert(run);
-            let begun = match runs.reserve(run, key).await {
-                Ok(None) => runs.begin_as(run, request, &submitter),
+            let result = match runs.reserve_key(run, key).await {
+                Ok(None) => runs.start_with_id(run, request, &submitter),
                 Ok(Some(first)) => {
-                    let live = runs.lock().live.get(&first).cloned();
+                    let active = runs.lock().active.get(&first).cloned();
                     let first =
-                        Submitted { run: first, repeated: true, events: None, live, runs: runs.clone() };
+                        SubmittedRun { run: first, repeated: true, events: None, active, runs: runs.clone() };
                     Ok((first, None))
                 }
                 Err(error) => Err(error.into()),
             };
             runs.lock().reserving.remove(&run);
-            if !begun.as_ref().is_ok_and(|(submitted, _)| submitted.run == run) {
-                runs.free_key(run);
+            if !result.as_ref().is_ok_and(|(submitted, _)| submitted.run == run) {
+                runs.release_key(run);
             }
-            begun
+            result
         }))
         .await
     }
 
-    fn begin_as(
+    fn start_with_id(
         &self,
         run: RunId,
         request: Request,
         submitter: &Submitter,
-    ) -> Result<(Submitted, Option<Driving>), Refused> {
+    ) -> Result<(SubmittedRun, Option<RunFuture>), SubmitError> {
         let began = self.now();
-        let head = Head {
+        let summary = RunSummary {
             workflow: request.workflow.name().clone(),
             version: request.version,
             priority: request.priority,
@@ -240,66 +243,67 @@ impl Runs {
             key: request.key,
         };
         let token = {
-            // The key is taken before the run begins, so that of two requests at the same time one begins it.
+            // Register the key before the run starts, so that only one of two concurrent requests starts it.
             let mut state = self.lock();
-            let token = self.enter(&state).ok_or_else(stopping)?;
+            let token = self.drain_guard(&state).ok_or_else(stopping)?;
             if let Some(key) = request.key
-                && let Some(first) = state.table.submitted(key)?
+                && let Some(first) = state.table.run_for_key(key)?
             {
-                let live = state.live.get(&first).cloned();
-                let first = Submitted { run: first, repeated: true, events: None, live, runs: self.clone() };
+                let active = state.active.get(&first).cloned();
+                let first =
+                    SubmittedRun { run: first, repeated: true, events: None, active, runs: self.clone() };
                 return Ok((first, None));
             }
-            state.table.check_suspended(&head, self.0.max_suspended)?;
+            state.table.check_suspended(&summary, self.0.max_suspended)?;
             state.count_for_key(run, submitter)?;
-            state.table.insert(run, head);
+            state.table.insert(run, summary);
             token
         };
         if let Some(parent) = request.parent {
-            self.0.spans.asked_for(run, parent);
+            self.0.spans.set_parent(run, parent);
         }
-        let labels = if self.0.kept.is_some() { labels(&request, submitter) } else { Map::new() };
+        let labels = if self.0.storage.is_some() { journal_labels(&request, submitter) } else { Map::new() };
         let Request { workflow, version, params, priority, listened, .. } = request;
-        let begun = self.admission(run).map_err(Refused::from).and_then(|admission| {
+        let result = self.admission(run).map_err(SubmitError::from).and_then(|admission| {
             let start = StartOptions { id: Some(run), labels, priority, listened, admission, signal: None };
             Ok(self.0.runtime.prepare(&workflow, params, start)?)
         });
-        match begun {
+        match result {
             Ok(mut prepared) => {
                 self.audit_start(run, workflow.name(), began, submitter);
                 let events = prepared.events();
-                let (live, driving) = self.follow(prepared, version, false, token);
+                let (active, future) = self.track(prepared, version, false, token);
                 let submitted =
-                    Submitted { run, repeated: false, events, live: Some(live), runs: self.clone() };
-                Ok((submitted, Some(driving)))
+                    SubmittedRun { run, repeated: false, events, active: Some(active), runs: self.clone() };
+                Ok((submitted, Some(future)))
             }
-            Err(refused) => {
+            Err(error) => {
                 self.lock().table.remove(run);
                 self.0.changed.notify_waiters();
-                self.0.spans.refused(run);
-                Err(refused)
+                self.0.spans.clear_parent(run);
+                Err(error)
             }
         }
     }
 
-    /// Waits until a run is under way, suspended or over, and gives it if it is under way.
+    /// Waits until a run is active, suspended or ended. Returns it if it is active.
     ///
     /// # Errors
-    /// Kind `Unavailable`, code `submit.refused`, if the run did not begin.
-    async fn settled(&self, run: RunId) -> Result<Option<Live>> {
+    /// Kind `Unavailable`, code `submit.refused`, if the run did not start.
+    async fn wait_until_started(&self, run: RunId) -> Result<Option<ActiveRun>> {
         loop {
             let mut changed = std::pin::pin!(self.0.changed.notified());
             changed.as_mut().enable();
             {
                 let state = self.lock();
-                if let Some(live) = state.live.get(&run) {
-                    return Ok(Some(live.clone()));
+                if let Some(active) = state.active.get(&run) {
+                    return Ok(Some(active.clone()));
                 }
-                match state.table.get(run).map(|head| head.status) {
+                match state.table.get(run).map(|summary| summary.status) {
                     Some(RunStatus::Pending | RunStatus::Running) => {}
                     Some(_) => return Ok(None),
                     None => {
-                        let message = "the first request with this idempotency key was refused";
+                        let message = "the first request with this idempotency key was rejected";
                         let error = Error::new(ErrorKind::Unavailable, "submit.refused", message);
                         return Err(error.with_retry(Retry::Now));
                     }
@@ -309,46 +313,46 @@ impl Runs {
         }
     }
 
-    /// A place among the runs under way: at once, or when there is one.
+    /// Returns a future of the run's permit. It is ready at once if a permit is free.
     pub(super) fn admission(
         &self,
         run: RunId,
     ) -> Result<Option<kailash_core::node::BoxFuture<'static, Permit>>> {
-        if let Some(place) = self.0.places.free() {
+        if let Some(permit) = self.0.limiter.try_acquire() {
             self.lock().table.set(run, RunStatus::Running, None, None);
-            return Ok(Some(Box::pin(std::future::ready(Box::new(place) as Permit))));
+            return Ok(Some(Box::pin(std::future::ready(Box::new(permit) as Permit))));
         }
-        let (turn, priority) = (Turn::take(self)?, self.priority(run));
+        let (slot, priority) = (WaitingSlot::acquire(self)?, self.priority(run));
         Ok(Some(Box::pin(async move {
-            let place = turn.0.0.places.next(priority).await;
-            turn.0.lock().table.set(run, RunStatus::Running, None, None);
-            Box::new(place) as Permit
+            let permit = slot.0.0.limiter.acquire(priority).await;
+            slot.0.lock().table.set(run, RunStatus::Running, None, None);
+            Box::new(permit) as Permit
         })))
     }
 }
 
-/// A place among those who wait; given back when it is dropped.
-struct Turn(Runs);
+/// A slot among the `runs.max_waiting` waiting runs. Dropping it releases it.
+struct WaitingSlot(Runs);
 
-impl Turn {
-    fn take(runs: &Runs) -> Result<Self> {
+impl WaitingSlot {
+    fn acquire(runs: &Runs) -> Result<Self> {
         if runs.0.waiting.fetch_add(1, Ordering::AcqRel) < runs.0.max_waiting {
             return Ok(Self(runs.clone()));
         }
         runs.0.waiting.fetch_sub(1, Ordering::AcqRel);
-        let message = format!("{} runs wait for their turn already", runs.0.max_waiting);
+        let message = format!("{} runs are already waiting to start", runs.0.max_waiting);
         Err(Error::new(ErrorKind::Limit, "runs.waiting", message)
             .with_retry(Retry::After(std::time::Duration::from_secs(1))))
     }
 }
 
-impl Drop for Turn {
+impl Drop for WaitingSlot {
     fn drop(&mut self) {
         self.0.0.waiting.fetch_sub(1, Ordering::AcqRel);
     }
 }
 
-fn labels(request: &Request, submitter: &Submitter) -> Map {
+fn journal_labels(request: &Request, submitter: &Submitter) -> Map {
     let mut labels = Map::with_capacity(6);
     submitter.add_labels(&mut labels);
     labels.insert(label::VERSION, i64::from(request.version));

@@ -1,4 +1,4 @@
-//! What a host knows of its runs at a glance, for lists, keys and timers. Pure, and all in memory: about 150 bytes a run.
+//! The in-memory index of a host's runs, for lists, idempotency keys and timers. It takes about 150 bytes per run.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -10,39 +10,39 @@ use kailash_core::{
     exec::{Priority, Timestamp},
 };
 
-/// A run at a glance.
+/// The summary of a run.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Head {
+pub struct RunSummary {
     /// The workflow's name.
     pub workflow: Text,
-    /// The version of the workflow that was registered; 0 for a document that came with the request.
+    /// The registered version of the workflow; 0 for an inline document.
     pub version: u32,
-    /// How urgent it is.
+    /// The priority.
     pub priority: Priority,
-    /// How it stands.
+    /// The status.
     pub status: RunStatus,
-    /// When it began.
+    /// The start time.
     pub began: Timestamp,
-    /// When it ended.
+    /// The end time.
     pub ended: Option<Timestamp>,
-    /// When it resumes at the latest, if it is suspended. This is steady time, which differs from the wall clock by that one's
-    /// jumps; [`Runs::waits_for`](super::Runs::waits_for) has the wall-clock time.
+    /// The latest time at which a suspended run resumes. This is steady time, which ignores jumps of the wall clock;
+    /// [`Runs::waits_for`](super::Runs::waits_for) returns the wall-clock time.
     pub until: Option<Timestamp>,
-    /// The key that it was submitted with.
+    /// The idempotency key of the submission.
     pub key: Option<SubmitKey>,
 }
 
-/// What makes a repeated request the same request.
+/// An idempotency key, which identifies a repeated request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SubmitKey {
-    /// The hash of workflow and key.
+    /// The hash of the workflow name and the key.
     pub scope: u128,
-    /// The hash of what was asked for.
+    /// The hash of the request payload.
     pub payload: u128,
 }
 
 impl SubmitKey {
-    /// The key `key` of requests to `workflow`, for a request whose content is `payload`.
+    /// Hashes `key` for a request to `workflow` with the content `payload`.
     #[must_use]
     pub fn new(workflow: &str, key: &str, payload: &[u8]) -> Self {
         let mut scope = blake3::Hasher::new();
@@ -58,108 +58,111 @@ fn first_bits(hash: blake3::Hash) -> u128 {
     hash.as_bytes().first_chunk().map_or(0, |bytes| u128::from_be_bytes(*bytes))
 }
 
-/// Which runs a list has.
+/// A filter for lists of runs.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
-    /// Only those of this workflow.
+    /// Only runs of this workflow.
     pub workflow: Option<String>,
-    /// Only those that stand so.
+    /// Only runs with this status.
     pub status: Option<RunStatus>,
-    /// Only those that began before this one.
+    /// Only runs that started before this run.
     pub before: Option<RunId>,
 }
 
-/// A suspended run that somebody lets go on.
+/// The exclusive right to resume a suspended run.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Claim {
-    /// When it would have gone on by itself.
+pub(super) struct ResumeClaim {
+    /// The deadline of the run's timer before the claim.
     pub(super) until: Option<Timestamp>,
 }
 
-/// The runs of a host.
+/// The index of a host's runs.
 #[derive(Default)]
-pub(super) struct Table {
-    heads: BTreeMap<RunId, Head>,
+pub(super) struct RunTable {
+    summaries: BTreeMap<RunId, RunSummary>,
     keys: HashMap<u128, RunId>,
     timers: BTreeSet<(Timestamp, RunId)>,
-    /// Runs whose time had come when the host began.
+    /// The runs that were already due at startup.
     backlog: BTreeSet<(Priority, Timestamp, RunId)>,
-    counts: Counts,
+    counts: RunCounts,
 }
 
 #[derive(Default)]
-struct Counts {
-    by_status: [usize; STATUSES],
+struct RunCounts {
+    by_status: [usize; STATUS_COUNT],
     suspended_by_workflow: HashMap<Text, usize>,
 }
 
-impl Counts {
-    fn add(&mut self, head: &Head) {
-        self.by_status[head.status as usize] += 1;
-        if head.status == RunStatus::Suspended {
-            *self.suspended_by_workflow.entry(head.workflow.clone()).or_default() += 1;
+impl RunCounts {
+    fn add(&mut self, summary: &RunSummary) {
+        self.by_status[summary.status as usize] += 1;
+        if summary.status == RunStatus::Suspended {
+            *self.suspended_by_workflow.entry(summary.workflow.clone()).or_default() += 1;
         }
     }
 
-    fn subtract(&mut self, head: &Head) {
-        self.by_status[head.status as usize] -= 1;
-        if head.status == RunStatus::Suspended
-            && let Some((workflow, count @ 2..)) = self.suspended_by_workflow.remove_entry(&head.workflow)
+    fn subtract(&mut self, summary: &RunSummary) {
+        self.by_status[summary.status as usize] -= 1;
+        if summary.status == RunStatus::Suspended
+            && let Some((workflow, count @ 2..)) = self.suspended_by_workflow.remove_entry(&summary.workflow)
         {
             self.suspended_by_workflow.insert(workflow, count - 1);
         }
     }
 }
 
-/// The key of a request was used for another one.
-pub(super) fn other_request(first: RunId) -> Error {
+/// Builds the error for an idempotency key that was used for a different request.
+pub(super) fn key_conflict(first: RunId) -> Error {
     let message = format!("this idempotency key was used for another request, that of run {first}");
     Error::new(ErrorKind::Conflict, "submit.key", message).with_hint("use a new key for a new request")
 }
 
-const STATUSES: usize = RunStatus::Cancelled as usize + 1;
+const STATUS_COUNT: usize = RunStatus::Cancelled as usize + 1;
 
-impl Table {
+impl RunTable {
     pub(super) fn len(&self) -> usize {
-        self.heads.len()
+        self.summaries.len()
     }
 
-    pub(super) fn get(&self, run: RunId) -> Option<&Head> {
-        self.heads.get(&run)
+    pub(super) fn get(&self, run: RunId) -> Option<&RunSummary> {
+        self.summaries.get(&run)
     }
 
-    /// Whether the run is known and has not ended.
+    /// Returns whether the run exists and has not ended.
     pub(super) fn is_open(&self, run: RunId) -> bool {
-        self.get(run).is_some_and(|head| !head.status.is_end())
+        self.get(run).is_some_and(|summary| !summary.status.is_end())
     }
 
     /// Adds a run.
-    pub(super) fn insert(&mut self, run: RunId, head: Head) {
-        if let Some(key) = head.key {
+    pub(super) fn insert(&mut self, run: RunId, summary: RunSummary) {
+        if let Some(key) = summary.key {
             self.keys.insert(key.scope, run);
         }
-        self.timers.extend(head.until.map(|until| (until, run)));
-        self.counts.add(&head);
-        if let Some(before) = self.heads.insert(run, head) {
+        self.timers.extend(summary.until.map(|until| (until, run)));
+        self.counts.add(&summary);
+        if let Some(before) = self.summaries.insert(run, summary) {
             self.counts.subtract(&before);
         }
     }
 
-    /// The run that was submitted with `key`.
+    /// Returns the run that was submitted with `key`.
     ///
     /// # Errors
-    /// Kind `Conflict`, code `submit.key`, if it was asked for something else.
-    pub(super) fn submitted(&self, key: SubmitKey) -> Result<Option<RunId>> {
+    /// Kind `Conflict`, code `submit.key`, if the key was used for a different request.
+    pub(super) fn run_for_key(&self, key: SubmitKey) -> Result<Option<RunId>> {
         let Some(run) = self.keys.get(&key.scope) else { return Ok(None) };
-        let same =
-            self.heads.get(run).and_then(|head| head.key).is_some_and(|first| first.payload == key.payload);
+        let same = self
+            .summaries
+            .get(run)
+            .and_then(|summary| summary.key)
+            .is_some_and(|first| first.payload == key.payload);
         if same {
             return Ok(Some(*run));
         }
-        Err(other_request(*run))
+        Err(key_conflict(*run))
     }
 
-    /// Notes how a run stands; one that stands still may have a time at which it goes on.
+    /// Updates the status of a run. `until` is the timer of a suspended run.
     pub(super) fn set(
         &mut self,
         run: RunId,
@@ -167,101 +170,101 @@ impl Table {
         ended: Option<Timestamp>,
         until: Option<Timestamp>,
     ) {
-        let Some(head) = self.heads.get_mut(&run) else { return };
-        let (priority, before) = (head.priority, head.until.take());
-        self.counts.subtract(head);
-        (head.status, head.ended, head.until) = (status, ended, until);
-        self.counts.add(head);
-        self.strike_out(run, priority, before);
+        let Some(summary) = self.summaries.get_mut(&run) else { return };
+        let (priority, before) = (summary.priority, summary.until.take());
+        self.counts.subtract(summary);
+        (summary.status, summary.ended, summary.until) = (status, ended, until);
+        self.counts.add(summary);
+        self.remove_timer(run, priority, before);
         self.timers.extend(until.map(|until| (until, run)));
     }
 
-    /// Adds a run that the journal knew when the host began, which was `now`.
-    pub(super) fn recover(&mut self, run: RunId, head: Head, now: Timestamp) {
-        let (priority, late) = (head.priority, head.until.filter(|until| *until <= now));
-        self.insert(run, head);
-        if let Some(until) = late {
+    /// Adds a run from the journal at startup. If it is due at `now`, it joins the backlog.
+    pub(super) fn recover(&mut self, run: RunId, summary: RunSummary, now: Timestamp) {
+        let (priority, overdue) = (summary.priority, summary.until.filter(|until| *until <= now));
+        self.insert(run, summary);
+        if let Some(until) = overdue {
             self.timers.remove(&(until, run));
             self.backlog.insert((priority, until, run));
         }
     }
 
-    /// Forgets when a run goes on.
-    fn strike_out(&mut self, run: RunId, priority: Priority, until: Option<Timestamp>) {
+    /// Removes a run from the timers and the backlog.
+    fn remove_timer(&mut self, run: RunId, priority: Priority, until: Option<Timestamp>) {
         if let Some(until) = until {
             self.timers.remove(&(until, run));
             self.backlog.remove(&(priority, until, run));
         }
     }
 
-    /// Notes when a run began, if that is known.
-    pub(super) fn began(&mut self, run: RunId, began: Option<Timestamp>) {
-        if let (Some(head), Some(began)) = (self.heads.get_mut(&run), began) {
-            head.began = began;
+    /// Sets the start time of a run, if it is known.
+    pub(super) fn set_start_time(&mut self, run: RunId, began: Option<Timestamp>) {
+        if let (Some(summary), Some(began)) = (self.summaries.get_mut(&run), began) {
+            summary.began = began;
         }
     }
 
-    /// Takes a suspended run, to let it go on: nobody else gets it then.
-    pub(super) fn claim(&mut self, run: RunId) -> Option<Claim> {
-        let until = self.get(run).filter(|head| head.status == RunStatus::Suspended)?.until;
+    /// Claims a suspended run for resumption. Only one caller gets the claim.
+    pub(super) fn claim(&mut self, run: RunId) -> Option<ResumeClaim> {
+        let until = self.get(run).filter(|summary| summary.status == RunStatus::Suspended)?.until;
         self.set(run, RunStatus::Pending, None, None);
-        Some(Claim { until })
+        Some(ResumeClaim { until })
     }
 
-    /// Forgets a run.
+    /// Removes a run.
     pub(super) fn remove(&mut self, run: RunId) {
-        let Some(head) = self.heads.remove(&run) else { return };
-        self.counts.subtract(&head);
-        self.strike_out(run, head.priority, head.until);
-        if let Some(key) = head.key
+        let Some(summary) = self.summaries.remove(&run) else { return };
+        self.counts.subtract(&summary);
+        self.remove_timer(run, summary.priority, summary.until);
+        if let Some(key) = summary.key
             && self.keys.get(&key.scope) == Some(&run)
         {
             self.keys.remove(&key.scope);
         }
     }
 
-    /// The run that goes on next by itself, and when.
+    /// Returns the earliest timer and its run.
     pub(super) fn next_timer(&self) -> Option<(Timestamp, RunId)> {
         self.timers.first().copied()
     }
 
-    /// The run that goes on next of those that stood still when the host began: the most urgent, then the first whose time
-    /// had come.
-    pub(super) fn first_of_backlog(&self) -> Option<RunId> {
+    /// Returns the next run of the backlog, by priority and then by deadline.
+    pub(super) fn next_in_backlog(&self) -> Option<RunId> {
         self.backlog.first().map(|(.., run)| *run)
     }
 
-    /// The runs that `filter` names, the newest first.
-    pub(super) fn list(&self, filter: &Filter) -> impl Iterator<Item = (RunId, &Head)> {
+    /// Returns the runs that match `filter`, newest first.
+    pub(super) fn list(&self, filter: &Filter) -> impl Iterator<Item = (RunId, &RunSummary)> {
         let newest_first = match filter.before {
-            Some(before) => self.heads.range(..before).rev(),
-            None => self.heads.range(..).rev(),
+            Some(before) => self.summaries.range(..before).rev(),
+            None => self.summaries.range(..).rev(),
         };
-        let wanted = newest_first.filter(|(_, head)| {
-            filter.workflow.as_ref().is_none_or(|name| *head.workflow == **name)
-                && filter.status.is_none_or(|status| head.status == status)
+        let matching = newest_first.filter(|(_, summary)| {
+            filter.workflow.as_ref().is_none_or(|name| *summary.workflow == **name)
+                && filter.status.is_none_or(|status| summary.status == status)
         });
-        wanted.map(|(run, head)| (*run, head))
+        matching.map(|(run, summary)| (*run, summary))
     }
 
-    /// The runs that have ended, the oldest first.
+    /// Returns the ended runs, oldest first.
     pub(super) fn ended(&self) -> impl Iterator<Item = (RunId, Timestamp)> {
-        self.heads.iter().filter_map(|(run, head)| Some((*run, head.ended?)))
+        self.summaries.iter().filter_map(|(run, summary)| Some((*run, summary.ended?)))
     }
 
-    /// Every run.
+    /// Returns the ids of all runs.
     pub(super) fn runs(&self) -> Vec<RunId> {
-        self.heads.keys().copied().collect()
+        self.summaries.keys().copied().collect()
     }
 
-    /// How many runs stand as each status.
+    /// Returns the number of runs with `status`.
     pub(super) fn count(&self, status: RunStatus) -> usize {
         self.counts.by_status[status as usize]
     }
 
-    /// Rejects a new run that would probably be suspended, if `limit` runs are. Workflows that never wait keep working.
-    pub(super) fn check_suspended(&self, new: &Head, limit: usize) -> Result<()> {
-        // A document that comes with its request can have any name.
+    /// Rejects a new run that is likely to suspend, if `limit` runs are suspended. Workflows that never wait are not
+    /// affected.
+    pub(super) fn check_suspended(&self, new: &RunSummary, limit: usize) -> Result<()> {
+        // An inline document can have any name.
         let may_wait = || new.version == 0 || self.counts.suspended_by_workflow.contains_key(&new.workflow);
         if self.count(RunStatus::Suspended) < limit || !may_wait() {
             return Ok(());
@@ -282,10 +285,19 @@ mod tests {
         Timestamp::from_unix_millis(millis)
     }
 
-    fn head(status: RunStatus) -> Head {
+    fn summary(status: RunStatus) -> RunSummary {
         let key = Some(SubmitKey::new("flow", "k", b"1"));
         let (priority, began) = (Priority::Normal, at(0));
-        Head { workflow: "flow".into(), version: 1, priority, status, began, ended: None, until: None, key }
+        RunSummary {
+            workflow: "flow".into(),
+            version: 1,
+            priority,
+            status,
+            began,
+            ended: None,
+            until: None,
+            key,
+        }
     }
 
     const A: RunId = RunId::from_u128(1);
@@ -293,23 +305,23 @@ mod tests {
 
     #[test]
     fn a_key_names_its_run_and_conflicts_with_another_payload() {
-        let mut table = Table::default();
+        let mut table = RunTable::default();
         let key = |payload: &[u8]| SubmitKey::new("flow", "k", payload);
-        assert_eq!(table.submitted(key(b"1")).unwrap(), None);
-        table.insert(A, head(RunStatus::Running));
-        assert_eq!(table.submitted(key(b"1")).unwrap(), Some(A));
-        let refused = table.submitted(key(b"2")).unwrap_err();
-        assert_eq!((refused.kind(), refused.code()), (ErrorKind::Conflict, "submit.key"));
-        assert_eq!(table.submitted(SubmitKey::new("other", "k", b"2")).unwrap(), None);
+        assert_eq!(table.run_for_key(key(b"1")).unwrap(), None);
+        table.insert(A, summary(RunStatus::Running));
+        assert_eq!(table.run_for_key(key(b"1")).unwrap(), Some(A));
+        let error = table.run_for_key(key(b"2")).unwrap_err();
+        assert_eq!((error.kind(), error.code()), (ErrorKind::Conflict, "submit.key"));
+        assert_eq!(table.run_for_key(SubmitKey::new("other", "k", b"2")).unwrap(), None);
         table.remove(A);
-        assert_eq!(table.submitted(key(b"1")).unwrap(), None, "a run that is forgotten frees its key");
+        assert_eq!(table.run_for_key(key(b"1")).unwrap(), None, "removing a run frees its key");
     }
 
     #[test]
-    fn a_suspended_run_is_claimed_once_and_its_timer_goes() {
-        let mut table = Table::default();
-        table.insert(A, head(RunStatus::Running));
-        assert!(table.claim(A).is_none(), "it runs");
+    fn a_suspended_run_is_claimed_once_and_loses_its_timer() {
+        let mut table = RunTable::default();
+        table.insert(A, summary(RunStatus::Running));
+        assert!(table.claim(A).is_none(), "a running run cannot be claimed");
         table.set(A, RunStatus::Suspended, None, Some(at(7)));
         assert_eq!(table.next_timer(), Some((at(7), A)));
         assert_eq!(table.claim(A).and_then(|claim| claim.until), Some(at(7)));
@@ -318,37 +330,38 @@ mod tests {
     }
 
     #[test]
-    fn what_had_its_time_when_the_host_began_is_no_timer_and_goes_on_by_priority() {
-        let mut table = Table::default();
-        let waits = |until| Head { until: Some(at(until)), key: None, ..head(RunStatus::Suspended) };
-        table.recover(A, waits(10), at(10));
-        table.recover(B, Head { priority: Priority::Low, ..waits(3) }, at(10));
-        assert_eq!((table.first_of_backlog(), table.next_timer()), (Some(A), None));
+    fn runs_due_at_startup_join_the_backlog_in_priority_order() {
+        let mut table = RunTable::default();
+        let suspended_until =
+            |until| RunSummary { until: Some(at(until)), key: None, ..summary(RunStatus::Suspended) };
+        table.recover(A, suspended_until(10), at(10));
+        table.recover(B, RunSummary { priority: Priority::Low, ..suspended_until(3) }, at(10));
+        assert_eq!((table.next_in_backlog(), table.next_timer()), (Some(A), None));
         assert_eq!(table.claim(A).and_then(|claim| claim.until), Some(at(10)));
-        assert_eq!(table.first_of_backlog(), Some(B));
+        assert_eq!(table.next_in_backlog(), Some(B));
         table.set(B, RunStatus::Suspended, None, Some(at(3)));
-        assert_eq!((table.first_of_backlog(), table.next_timer()), (None, Some((at(3), B))));
+        assert_eq!((table.next_in_backlog(), table.next_timer()), (None, Some((at(3), B))));
     }
 
     #[test]
     fn runs_are_counted_by_status() {
-        let mut table = Table::default();
-        table.insert(A, head(RunStatus::Running));
-        table.insert(B, Head { key: None, ..head(RunStatus::Running) });
+        let mut table = RunTable::default();
+        table.insert(A, summary(RunStatus::Running));
+        table.insert(B, RunSummary { key: None, ..summary(RunStatus::Running) });
         table.set(A, RunStatus::Completed, Some(at(1)), None);
         let counts =
-            |table: &Table| [RunStatus::Running, RunStatus::Completed].map(|status| table.count(status));
+            |table: &RunTable| [RunStatus::Running, RunStatus::Completed].map(|status| table.count(status));
         assert_eq!(counts(&table), [1, 1]);
-        table.insert(A, head(RunStatus::Running));
+        table.insert(A, summary(RunStatus::Running));
         table.remove(B);
         assert_eq!(counts(&table), [1, 0]);
     }
 
     #[test]
-    fn a_list_has_the_newest_first_and_only_what_is_asked_for() {
-        let mut table = Table::default();
-        table.insert(A, head(RunStatus::Completed));
-        table.insert(B, Head { workflow: "other".into(), key: None, ..head(RunStatus::Failed) });
+    fn list_returns_matching_runs_newest_first() {
+        let mut table = RunTable::default();
+        table.insert(A, summary(RunStatus::Completed));
+        table.insert(B, RunSummary { workflow: "other".into(), key: None, ..summary(RunStatus::Failed) });
         let runs = |filter: Filter| table.list(&filter).map(|(run, _)| run).collect::<Vec<_>>();
         assert_eq!(runs(Filter::default()), [B, A]);
         assert_eq!(runs(Filter { before: Some(B), ..Filter::default() }), [A]);

@@ -1,8 +1,8 @@
-//! The entries of the replicated map through which the hosts of a cluster share a schedule.
+//! Claims the occurrences of a schedule for one host, through entries in the cluster's replicated map.
 //!
 //! | entry | value | purpose |
 //! |---|---|---|
-//! | `schedule/NAME` | the last time that was taken, in milliseconds | each time is taken by one host |
+//! | `schedule/NAME` | the last claimed occurrence, in milliseconds | only one host claims each occurrence |
 //! | `schedule/NAME#running` | `MEMBER TIME`, with a time to live | a lock, held while a run is open |
 
 use std::time::{Duration, Instant};
@@ -14,11 +14,11 @@ use kailash_edge::coordination::{
     state::{Command, Encoded, Entry, Expect},
 };
 
-use super::{Claim, cluster_time, timetable::Timetable};
+use super::{ClaimResult, cluster_time, timetable::Timetable};
 
 /// How long the lock outlives its host: as long as it takes to declare a host dead.
 const LOCK_TTL: Duration = Duration::from_secs(5);
-/// The same from the first renewal on, for a run that only its own host can resume. It covers a restart.
+/// The time to live after the first renewal, for a run that only its own host can resume. It covers a restart.
 const LONG_LOCK_TTL: Duration = Duration::from_secs(30);
 /// How often the lock is renewed within its time to live.
 const RENEWALS: u32 = 5;
@@ -30,7 +30,7 @@ pub(super) struct ClusterClaims {
     lock_key: String,
     /// The time to live of a renewed lock.
     renewed_ttl: Duration,
-    /// When the lock is to be renewed; none if this host does not hold it.
+    /// The time of the next renewal. `None` if this host does not hold the lock.
     renew_at: Option<Instant>,
 }
 
@@ -42,28 +42,29 @@ impl ClusterClaims {
         Self { coordinator, last_key, lock_key, renewed_ttl, renew_at: Some(Instant::now()) }
     }
 
-    /// Takes the time `at`, unless another host has. With `exclusive` it takes the lock first.
+    /// Claims the occurrence `at`, unless another host has. With `exclusive`, acquires the lock first.
     pub(super) async fn claim(
         &mut self,
         timetable: &Timetable,
         at: Timestamp,
         exclusive: bool,
-    ) -> Result<Claim> {
+    ) -> Result<ClaimResult> {
         let entry = self.coordinator.get(&self.last_key, Consistency::Linearizable).await?.value;
         let last = entry.as_ref().map(|entry| entry.value.value()).transpose()?;
         let last = last.and_then(|last| Timestamp::from_millisecond(last.as_i64()?).ok());
-        // Read after the entry: a host that was paused must not mistake newer times for a clock that was set back.
+        // Read the time after the entry: a host that was paused must not mistake newer occurrences for a clock that was
+        // set back.
         let now = cluster_time(&self.coordinator).unwrap_or(at).max(at);
-        if !timetable.admits(at, last, now) {
-            return Ok(Claim::Taken);
+        if !timetable.should_run(at, last, now) {
+            return Ok(ClaimResult::AlreadyClaimed);
         }
-        let claim = if exclusive { self.lock(at).await? } else { Claim::Won };
-        let is_won = claim != Claim::Taken
+        let claim = if exclusive { self.lock(at).await? } else { ClaimResult::Won };
+        let is_won = claim != ClaimResult::AlreadyClaimed
             && self.put(&self.last_key, &at.as_millisecond().into(), entry.as_ref(), None).await?;
-        Ok(if is_won { claim } else { Claim::Taken })
+        Ok(if is_won { claim } else { ClaimResult::AlreadyClaimed })
     }
 
-    async fn lock(&mut self, at: Timestamp) -> Result<Claim> {
+    async fn lock(&mut self, at: Timestamp) -> Result<ClaimResult> {
         let (own, time) = (self.holder(), at.as_millisecond().to_string());
         loop {
             let entry = self.coordinator.get(&self.lock_key, Consistency::Linearizable).await?.value;
@@ -71,25 +72,29 @@ impl ClusterClaims {
             let ttl = entry.as_ref().and_then(|entry| entry.ttl).map_or(LOCK_TTL, Duration::from_millis);
             match entry.as_ref().map(parse_lock).transpose()? {
                 Some((holder, held_for)) if holder != own => {
-                    return Ok(if held_for == time { Claim::Taken } else { Claim::Overlaps });
+                    return Ok(if held_for == time {
+                        ClaimResult::AlreadyClaimed
+                    } else {
+                        ClaimResult::Overlaps
+                    });
                 }
                 // The caller knows whether a run of this host is open.
-                _ if self.put_lock(&time, entry.as_ref(), ttl).await? => return Ok(Claim::Won),
+                _ if self.put_lock(&time, entry.as_ref(), ttl).await? => return Ok(ClaimResult::Won),
                 _ => {}
             }
         }
     }
 
-    /// Holds the lock while a run `is_open` that this host knows, and releases it afterwards. Where the cluster keeps the
-    /// journals, every host knows the run, and another one takes the lock when its holder is gone.
+    /// Holds the lock while this host tracks an open run (`is_open`), and releases it afterwards. If the cluster stores
+    /// the journals, every host tracks the run, and another host acquires the lock when its holder fails.
     pub(super) async fn maintain_lock(&mut self, is_open: bool) -> Result<()> {
         let entry = self.coordinator.get(&self.lock_key, Consistency::StaleOk).await?.value;
         let (holder, time) = entry.as_ref().map(parse_lock).transpose()?.unzip();
-        let is_own = holder == Some(self.holder());
+        let is_holder = holder == Some(self.holder());
         let is_due = self.renew_at.is_none_or(|at| at <= Instant::now());
-        if is_open && is_due && (is_own || entry.is_none()) {
+        if is_open && is_due && (is_holder || entry.is_none()) {
             self.put_lock(&time.unwrap_or_default(), entry.as_ref(), self.renewed_ttl).await?;
-        } else if !is_open && (is_own || self.renew_at.is_some()) {
+        } else if !is_open && (is_holder || self.renew_at.is_some()) {
             // Also if the local copy lacks this host's last write.
             self.unlock().await?;
         }
@@ -115,7 +120,7 @@ impl ClusterClaims {
     async fn put_lock(&mut self, time: &str, before: Option<&Entry>, ttl: Duration) -> Result<bool> {
         let value = Value::from(format!("{} {time}", self.holder()));
         let is_held = self.put(&self.lock_key, &value, before, u64::try_from(ttl.as_millis()).ok()).await?;
-        // Taking a time must not put off the first renewal, which may prolong the time to live.
+        // A claim must not postpone the first renewal, which may extend the time to live.
         let next = Instant::now() + ttl / RENEWALS;
         let pending = self.renew_at.filter(|_| before.is_some() && ttl != self.renewed_ttl);
         self.renew_at = is_held.then_some(pending.unwrap_or(next));
@@ -138,7 +143,7 @@ impl ClusterClaims {
     }
 }
 
-/// The holder of a lock, and the time that it was taken for.
+/// Parses the holder of a lock and the occurrence that it was acquired for.
 fn parse_lock(entry: &Entry) -> Result<(String, String)> {
     let value = entry.value.value()?;
     let (holder, time) = value.as_str().and_then(|text| text.split_once(' ')).unwrap_or_default();

@@ -1,7 +1,7 @@
-//! Runs that start by the clock: each time once, whichever hosts of the cluster are there.
+//! Starts runs on cron schedules, once per occurrence across all hosts of a cluster.
 //!
-//! `timetable` decides when a time is due. In a cluster the clock is the cluster time, and `claims` picks the host that
-//! starts the run. Times at which no host was there are left out.
+//! `timetable` decides when an occurrence is due. In a cluster, the clock is the cluster time, and `claims` picks the
+//! host that starts the run. Occurrences during which no host was up are skipped.
 
 mod claims;
 mod timetable;
@@ -18,32 +18,32 @@ use tokio_util::sync::CancellationToken;
 
 use self::{
     claims::ClusterClaims,
-    timetable::{Cursor, Due, Timetable},
+    timetable::{DueOccurrence, Timetable, TimetableCursor},
 };
 use super::{
     Cluster, Metrics,
     caller_params::{self, InputRights},
     config::{Config, ScheduleSection},
-    runs::{Request, Runs, SubmitKey, Submitted, Submitter},
+    runs::{Request, Runs, SubmitKey, SubmittedRun, Submitter},
     workflows::Workflows,
 };
 
 /// The longest time between two readings of the clock, which may jump.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
-/// The shortest one.
+/// The shortest time between two readings of the clock.
 const MIN_SLEEP: Duration = Duration::from_millis(1);
 /// How often a host that has just started checks whether it knows the cluster time.
 const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long a host that stops tries to release the locks of its schedules.
+/// How long a stopping host tries to release the locks of its schedules.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The runs that a host starts by the clock.
+/// Starts the scheduled runs of a host.
 #[derive(Clone)]
-pub(super) struct Schedules {
+pub(super) struct CronScheduler {
     schedules: Vec<Schedule>,
     runs: Runs,
     workflows: Workflows,
-    /// The hosts that have the same schedules.
+    /// Coordinates with the hosts that have the same schedules.
     coordinator: Option<Coordinator>,
 }
 
@@ -56,30 +56,30 @@ struct Schedule {
     skipped: Counter,
 }
 
-/// The result of asking for a time.
+/// The result of claiming an occurrence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Claim {
-    /// This host handles it.
+enum ClaimResult {
+    /// This host handles the occurrence.
     Won,
-    /// This host handles it, and another host has an open run of the schedule.
+    /// This host handles the occurrence, and another host has an open run of the schedule.
     Overlaps,
-    /// It was handled before, or by another host.
-    Taken,
+    /// The occurrence was handled earlier, or by another host.
+    AlreadyClaimed,
 }
 
-/// Where the last time of a schedule is recorded.
-enum Claims {
-    /// In memory; before the first time of this process, in the idempotency keys of the journal.
+/// Where the last occurrence of a schedule is recorded.
+enum ClaimStore {
+    /// In memory. Before the first occurrence in this process, the idempotency keys in the journal serve as the record.
     Host(Option<Timestamp>),
     Cluster(ClusterClaims),
 }
 
-impl Schedules {
-    /// The schedules of `config`.
+impl CronScheduler {
+    /// Creates the scheduler for the schedules of `config`.
     ///
     /// # Errors
     /// As [`ScheduleSection::times`].
-    pub(super) fn of(
+    pub(super) fn new(
         config: &Config,
         cluster: &Cluster,
         runs: &Runs,
@@ -106,12 +106,12 @@ impl Schedules {
         let started = Instant::now();
         // Without the runs of the cluster, an open one would be overlooked.
         while self.schedules.iter().any(|schedule| !schedule.overlap)
-            && let Some(Err(error)) = stop.run_until_cancelled(self.runs.learn_all()).await
+            && let Some(Err(error)) = stop.run_until_cancelled(self.runs.discover_all()).await
         {
             tracing::debug!(%error, "schedules wait for the journals of the cluster");
             stop.run_until_cancelled(sleep(MAX_SLEEP)).await;
         }
-        join_all(self.schedules.iter().map(|schedule| self.follow(schedule, started, &stop))).await;
+        join_all(self.schedules.iter().map(|schedule| self.run_schedule(schedule, started, &stop))).await;
         stop.cancelled().await;
         Ok(())
     }
@@ -121,13 +121,15 @@ impl Schedules {
     }
 
     /// Starts the runs of one schedule until `stop`.
-    async fn follow(&self, schedule: &Schedule, started: Instant, stop: &CancellationToken) {
+    async fn run_schedule(&self, schedule: &Schedule, started: Instant, stop: &CancellationToken) {
         let mut cursor = None;
         let mut claims = match self.coordinator.clone() {
-            Some(coordinator) => {
-                Claims::Cluster(ClusterClaims::new(coordinator, &schedule.name, self.runs.is_in_cluster()))
-            }
-            None => Claims::Host(None),
+            Some(coordinator) => ClaimStore::Cluster(ClusterClaims::new(
+                coordinator,
+                &schedule.name,
+                self.runs.is_in_cluster(),
+            )),
+            None => ClaimStore::Host(None),
         };
         while !stop.is_cancelled() {
             let Some(now) = self.now() else {
@@ -135,11 +137,12 @@ impl Schedules {
                 continue;
             };
             let (timetable, uptime) = (&schedule.timetable, started.elapsed());
-            let cursor =
-                cursor.get_or_insert_with(|| Cursor::new(timetable, now.checked_sub(uptime).unwrap_or(now)));
-            // A host that is stopping would take the time from the others and reject its run.
+            let cursor = cursor.get_or_insert_with(|| {
+                TimetableCursor::new(timetable, now.checked_sub(uptime).unwrap_or(now))
+            });
+            // A stopping host would claim the occurrence and then reject its run.
             if let Some(due) = cursor.advance(timetable, now, uptime).filter(|_| !self.runs.is_draining())
-                && let Err(error) = self.handle(schedule, &mut claims, due).await
+                && let Err(error) = self.start_occurrence(schedule, &mut claims, due).await
             {
                 tracing::error!(schedule = schedule.name, at = %due.at, %error, "cannot start a scheduled run");
             }
@@ -153,7 +156,7 @@ impl Schedules {
             let run_ends = async {
                 sleep(MIN_SLEEP).await;
                 match locked_for {
-                    Some(run) => self.runs.over(run).await,
+                    Some(run) => self.runs.wait_until_done(run).await,
                     None => std::future::pending().await,
                 }
             };
@@ -167,9 +170,9 @@ impl Schedules {
         }
     }
 
-    /// Keeps the cluster's lock in step with the runs of the schedule. Returns the open run that it is held for.
-    async fn maintain_lock(&self, schedule: &Schedule, claims: &mut Claims) -> Option<RunId> {
-        let (Claims::Cluster(claims), false) = (claims, schedule.overlap) else { return None };
+    /// Synchronizes the cluster lock with the runs of the schedule. Returns the open run that the lock is held for.
+    async fn maintain_lock(&self, schedule: &Schedule, claims: &mut ClaimStore) -> Option<RunId> {
+        let (ClaimStore::Cluster(claims), false) = (claims, schedule.overlap) else { return None };
         let open = self.runs.open_scheduled(&schedule.name);
         if let Err(error) = claims.maintain_lock(open.is_some()).await {
             tracing::debug!(schedule = schedule.name, %error, "cannot update the lock of the schedule");
@@ -177,56 +180,61 @@ impl Schedules {
         open
     }
 
-    async fn handle(&self, schedule: &Schedule, claims: &mut Claims, due: Due) -> Result<()> {
+    async fn start_occurrence(
+        &self,
+        schedule: &Schedule,
+        claims: &mut ClaimStore,
+        due: DueOccurrence,
+    ) -> Result<()> {
         let (name, at) = (schedule.name.as_str(), due.at);
-        // A host that left the workflow out must not take the time from those that have it.
+        // A host that skipped the workflow must not claim the occurrence from hosts that have it.
         self.workflows.newest(&schedule.section.workflow)?;
         let claim = match claims {
-            Claims::Host(last) => self.claim_on_host(schedule, last, at),
-            Claims::Cluster(claims) => claims.claim(&schedule.timetable, at, !schedule.overlap).await?,
+            ClaimStore::Host(last) => self.claim_on_host(schedule, last, at),
+            ClaimStore::Cluster(claims) => claims.claim(&schedule.timetable, at, !schedule.overlap).await?,
         };
-        if claim == Claim::Taken {
-            tracing::debug!(schedule = name, %at, "the time was handled already");
+        if claim == ClaimResult::AlreadyClaimed {
+            tracing::debug!(schedule = name, %at, "the occurrence was already handled");
             return Ok(());
         }
         if let Some(from) = due.missed_from {
-            tracing::warn!(schedule = name, %from, before = %at, "this host missed times: the clock jumped, or it was held up");
+            tracing::warn!(schedule = name, %from, before = %at, "missed scheduled runs: the clock jumped, or the host was stalled");
         }
         let open = self.runs.open_scheduled(name).filter(|_| !schedule.overlap);
-        if open.is_some() || claim == Claim::Overlaps {
+        if open.is_some() || claim == ClaimResult::Overlaps {
             schedule.skipped.inc();
             let run = open.map(tracing::field::display);
-            tracing::warn!(schedule = name, %at, run, "a time was skipped: the previous run has not ended");
+            tracing::warn!(schedule = name, %at, run, "skipped a scheduled run: the previous run has not ended");
             return Ok(());
         }
         // After the clock was set back, the key belongs to the run of the first pass.
-        if self.submit(schedule, Some(key(schedule, at))).await?.repeated {
+        if self.submit(schedule, Some(occurrence_key(schedule, at))).await?.repeated {
             self.submit(schedule, None).await?;
         }
-        tracing::info!(schedule = name, %at, "a run began by the clock");
+        tracing::info!(schedule = name, %at, "started a scheduled run");
         Ok(())
     }
 
-    fn claim_on_host(&self, schedule: &Schedule, last: &mut Option<Timestamp>, at: Timestamp) -> Claim {
+    fn claim_on_host(&self, schedule: &Schedule, last: &mut Option<Timestamp>, at: Timestamp) -> ClaimResult {
         let (timetable, now) = (&schedule.timetable, Timestamp::now().max(at));
-        let has_run = |at: &Timestamp| self.runs.knows_key(key(schedule, *at));
-        let known = last.or_else(|| {
+        let has_run = |at: &Timestamp| self.runs.has_key(occurrence_key(schedule, *at));
+        let previous = last.or_else(|| {
             let same = Some(at).filter(has_run)?;
             timetable.first_beyond_repeat_limit(now).filter(has_run).or(Some(same))
         });
-        if !timetable.admits(at, known, now) {
-            return Claim::Taken;
+        if !timetable.should_run(at, previous, now) {
+            return ClaimResult::AlreadyClaimed;
         }
         *last = Some(at);
-        Claim::Won
+        ClaimResult::Won
     }
 
-    async fn submit(&self, schedule: &Schedule, key: Option<SubmitKey>) -> Result<Submitted> {
+    async fn submit(&self, schedule: &Schedule, key: Option<SubmitKey>) -> Result<SubmittedRun> {
         let ScheduleSection { workflow, parameters, .. } = &schedule.section;
         let version = self.workflows.newest(workflow)?;
-        let placed = |error: Error| error.at(format!("schedules.{}", schedule.name));
+        let with_location = |error: Error| error.at(format!("schedules.{}", schedule.name));
         let params = caller_params::params(&version.workflow, parameters.clone(), InputRights::All)
-            .map_err(|issues| placed(issues.into()))?;
+            .map_err(|issues| with_location(issues.into()))?;
         let request = Request {
             workflow: version.workflow,
             version: version.number,
@@ -237,14 +245,14 @@ impl Schedules {
             parent: None,
         };
         let submitted = self.runs.submit_as(request, Submitter::schedule(&schedule.name)).await;
-        let submitted =
-            submitted.map_err(|refused| placed(Error::invalid("schedule.refused", refused.to_string())))?;
+        let submitted = submitted
+            .map_err(|error| with_location(Error::invalid("schedule.refused", error.to_string())))?;
         self.runs.add_scheduled(&schedule.name, submitted.run);
         Ok(submitted)
     }
 }
 
-fn key(schedule: &Schedule, at: Timestamp) -> SubmitKey {
+fn occurrence_key(schedule: &Schedule, at: Timestamp) -> SubmitKey {
     SubmitKey::new(&schedule.section.workflow, &format!("schedule/{}/{at}", schedule.name), &[])
 }
 

@@ -1,4 +1,4 @@
-//! When a schedule is due, on a clock that may jump. Pure.
+//! Computes when a schedule is due, on a clock that may jump. Does no I/O.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use jiff::{SignedDuration, Timestamp, tz::TimeZone};
 
 use crate::host::clock::is_set;
 
-/// How far the clock must be set back until a schedule with fixed times of day repeats times, as in Vixie cron.
+/// How far the clock must be set back before a schedule with fixed times of day repeats occurrences, as in Vixie cron.
 const FIXED_REPEAT_LIMIT: SignedDuration = SignedDuration::from_hours(3);
-/// The same for a schedule with an interval. It pauses for a smaller correction.
+/// The same limit for a schedule with an interval. After a smaller correction, the schedule pauses.
 const INTERVAL_REPEAT_LIMIT: SignedDuration = SignedDuration::from_secs(10);
 
-/// The times of a schedule.
+/// The occurrences of a schedule.
 #[derive(Clone)]
 pub(super) struct Timetable {
     cron: Cron,
@@ -29,50 +29,56 @@ impl Timetable {
         Self { cron, zone, repeat_limit }
     }
 
-    /// The first time after `after`.
+    /// Returns the first occurrence after `after`.
     pub(super) fn next(&self, after: Timestamp) -> Option<Timestamp> {
         let after = after.to_zoned_datetime(self.zone.clone());
         self.cron.find_next_occurrence(&after, false).ok().map(|next| next.timestamp())
     }
 
-    /// The last time up to `now`.
+    /// Returns the last occurrence up to `now`.
     fn latest(&self, now: Timestamp) -> Option<Timestamp> {
         let now = Timestamp::from_second(now.as_second()).ok()?.to_zoned_datetime(self.zone.clone());
         self.cron.find_previous_occurrence(&now, true).ok().map(|latest| latest.timestamp())
     }
 
-    /// Whether the time `at` is still to run at `now`, if `last` is the last one that was taken.
-    pub(super) fn admits(&self, at: Timestamp, last: Option<Timestamp>, now: Timestamp) -> bool {
+    /// Returns whether the occurrence `at` should still run at `now`, if `last` is the last claimed one.
+    pub(super) fn should_run(&self, at: Timestamp, last: Option<Timestamp>, now: Timestamp) -> bool {
         last.is_none_or(|last| at > last || last.duration_since(now) >= self.repeat_limit)
     }
 
-    /// The first time so far ahead of `now` that, if it has run already, the clock was set back beyond the limit.
+    /// Returns the first occurrence beyond the repeat limit after `now`. If it has already run, the clock was set back
+    /// beyond the limit.
     pub(super) fn first_beyond_repeat_limit(&self, now: Timestamp) -> Option<Timestamp> {
         self.next(now.checked_add(self.repeat_limit).ok()?)
     }
 }
 
-/// A time that has come.
+/// An occurrence that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Due {
+pub(super) struct DueOccurrence {
     pub(super) at: Timestamp,
-    /// The first of the earlier times that have passed too and are left out.
+    /// The first of the earlier occurrences that were missed and are skipped.
     pub(super) missed_from: Option<Timestamp>,
 }
 
 /// The position of a schedule in its timetable.
-pub(super) struct Cursor {
+pub(super) struct TimetableCursor {
     checked: Timestamp,
     next: Option<Timestamp>,
 }
 
-impl Cursor {
+impl TimetableCursor {
     pub(super) fn new(timetable: &Timetable, now: Timestamp) -> Self {
         Self { checked: now, next: timetable.next(now) }
     }
 
-    /// Moves to `now`, in constant time however far that is. Of several times that have passed the last one is due.
-    pub(super) fn advance(&mut self, timetable: &Timetable, now: Timestamp, uptime: Duration) -> Option<Due> {
+    /// Advances to `now` in constant time. If several occurrences have passed, only the last is due.
+    pub(super) fn advance(
+        &mut self,
+        timetable: &Timetable,
+        now: Timestamp,
+        uptime: Duration,
+    ) -> Option<DueOccurrence> {
         let before = std::mem::replace(&mut self.checked, now);
         if now < before {
             self.next = timetable.next(now);
@@ -82,16 +88,16 @@ impl Cursor {
         self.next = timetable.next(now);
         let is_only = timetable.next(first).is_none_or(|second| second > now);
         let at = if is_only { first } else { timetable.latest(now).unwrap_or(first) };
-        // When the clock is first set, times from before the start of the host appear to have passed just now.
+        // When the clock is first set, occurrences from before the start of the host appear to have just passed.
         let was_set =
             |time: Timestamp| is_set(kailash_core::exec::Timestamp::from_unix_micros(time.as_microsecond()));
         if !was_set(before) && was_set(now) && now.duration_since(at).unsigned_abs() > uptime {
             return None;
         }
-        Some(Due { at, missed_from: (at != first).then_some(first) })
+        Some(DueOccurrence { at, missed_from: (at != first).then_some(first) })
     }
 
-    /// The time from `now` to the next time.
+    /// Returns the time from `now` to the next occurrence.
     pub(super) fn remaining(&self, now: Timestamp) -> Option<Duration> {
         self.next.map(|next| Duration::try_from(next.duration_since(now)).unwrap_or_default())
     }
@@ -105,26 +111,26 @@ mod tests {
         Timetable::new(cron.parse().unwrap(), TimeZone::get(zone).unwrap())
     }
 
-    /// A time of 2027-01-10, or a whole time stamp.
+    /// Parses a time of day on 2027-01-10, or a full timestamp.
     fn time(text: &str) -> Timestamp {
         text.parse().or_else(|_| format!("2027-01-10T{text}Z").parse()).unwrap()
     }
 
-    /// Asserts the times that run when the clock shows `readings`, one after the other.
+    /// Asserts which occurrences run when the clock shows `readings` in order.
     #[track_caller]
     fn assert_runs(cron: &str, readings: &[&str], expected: &[&str]) {
         let timetable = timetable(cron, "UTC");
-        let (mut cursor, mut runs) = (Cursor::new(&timetable, time(readings[0])), Vec::new());
+        let (mut cursor, mut runs) = (TimetableCursor::new(&timetable, time(readings[0])), Vec::new());
         for now in readings.iter().copied().map(time) {
             let due = cursor.advance(&timetable, now, Duration::from_secs(60));
-            let due = due.filter(|due| timetable.admits(due.at, runs.last().copied(), now));
+            let due = due.filter(|due| timetable.should_run(due.at, runs.last().copied(), now));
             runs.extend(due.map(|due| due.at));
         }
         assert_eq!(runs, expected.iter().copied().map(time).collect::<Vec<_>>(), "{cron} at {readings:?}");
     }
 
     #[test]
-    fn a_time_is_meant_in_its_zone_also_when_clocks_are_changed() {
+    fn occurrences_follow_the_time_zone_across_daylight_saving_changes() {
         let daily = timetable("30 6 * * *", "Europe/Vienna");
         let next = |after| daily.next(time(after)).unwrap().to_string();
         assert_eq!(next("2026-01-10T00:00:00Z"), "2026-01-10T05:30:00Z");
@@ -134,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interval_continues_by_the_new_time_when_the_clock_is_set_back() {
+    fn an_interval_follows_the_new_time_when_the_clock_is_set_back() {
         let readings = ["12:00:00", "12:00:02", "11:00:03", "11:00:04", "11:00:06"];
         assert_runs("*/2 * * * * *", &readings, &["12:00:02", "11:00:04", "11:00:06"]);
         let ahead_and_back = ["12:00:00", "13:00:01", "12:00:03", "12:00:04"];
@@ -142,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_correction_repeats_no_time() {
+    fn a_small_correction_repeats_no_occurrence() {
         let readings = ["12:00:01", "12:00:02", "12:00:04", "12:00:01", "12:00:02", "12:00:04", "12:00:06"];
         assert_runs("*/2 * * * * *", &readings, &["12:00:02", "12:00:04", "12:00:06"]);
         assert_runs("@hourly", &["11:59:59", "12:00:00", "11:30:00", "12:00:00"], &["12:00:00"]);
@@ -165,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_from_1970_makes_up_for_one_time_at_most() {
+    fn a_jump_from_1970_runs_at_most_one_missed_occurrence() {
         let boot = "1970-01-01T00:05:01Z";
         assert_runs("*/5 * * * * *", &[boot, "15:00:07.5", "15:00:10"], &["15:00:05", "15:00:10"]);
         assert_runs("0 6 * * *", &[boot, "06:00:30"], &["06:00:00"]);

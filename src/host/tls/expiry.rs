@@ -1,4 +1,4 @@
-//! When the certificates of a host expire, as a warning and as a metric.
+//! Reports the expiry of a host's certificates as a warning and as a metric.
 
 use kailash_core::exec::Timestamp;
 use prometheus_client::{
@@ -12,19 +12,19 @@ use x509_cert::{Certificate, der::Decode, time::Time};
 use super::Tls;
 use crate::host::exposure::Finding;
 
-const NOTICE_SECONDS: i64 = 30 * 24 * 60 * 60;
+const WARNING_PERIOD_SECONDS: i64 = 30 * 24 * 60 * 60;
 
 /// The validity of the certificate in a file that expires first.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Expiry {
+pub(super) struct CertificateExpiry {
     /// The setting that names the file.
     setting: &'static str,
     not_before: i64,
     not_after: i64,
 }
 
-impl Expiry {
-    pub(super) fn of(setting: &'static str, certificates: &[CertificateDer<'_>]) -> Option<Self> {
+impl CertificateExpiry {
+    pub(super) fn earliest(setting: &'static str, certificates: &[CertificateDer<'_>]) -> Option<Self> {
         let seconds = |time: Time| i64::try_from(time.to_unix_duration().as_secs()).unwrap_or(i64::MAX);
         let validity = |der: &CertificateDer<'_>| {
             let validity = *Certificate::from_der(der).ok()?.tbs_certificate().validity();
@@ -37,15 +37,16 @@ impl Expiry {
         certificates.iter().filter_map(validity).min_by_key(|expiry| expiry.not_after)
     }
 
-    /// A warning from 30 days before the end. A short-lived certificate gets one in the last quarter of its life, by when its
-    /// automatic renewal is overdue.
+    /// Returns a warning from 30 days before the expiry. A short-lived certificate gets one in the last quarter of its
+    /// lifetime, when its automatic renewal is overdue.
     pub(super) fn warning(self, now: Timestamp) -> Option<Finding> {
-        let left = self.not_after - now.unix_millis() / 1000;
-        if left > NOTICE_SECONDS.min((self.not_after - self.not_before) / 4).max(0) {
+        let remaining = self.not_after - now.unix_millis() / 1000;
+        if remaining > WARNING_PERIOD_SECONDS.min((self.not_after - self.not_before) / 4).max(0) {
             return None;
         }
         let end = Timestamp::from_unix_millis(self.not_after.saturating_mul(1000));
-        let (code, verb) = if left > 0 { ("tls.expiring", "expires") } else { ("tls.expired", "expired") };
+        let (code, verb) =
+            if remaining > 0 { ("tls.expiring", "expires") } else { ("tls.expired", "expired") };
         let message = format!("a certificate in `{}` {verb} at {end}", self.setting);
         Some(Finding::warning(code, message, "replace the file; the host reads it again within 30 s"))
     }
@@ -73,10 +74,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_warning_begins_30_days_or_a_quarter_of_the_lifetime_before_the_end() {
+    fn the_warning_starts_30_days_or_a_quarter_of_the_lifetime_before_the_expiry() {
         const DAY: i64 = 86_400;
         let code = |lifetime: i64, day: i64| {
-            let expiry = Expiry { setting: "file", not_before: 0, not_after: lifetime * DAY };
+            let expiry = CertificateExpiry { setting: "file", not_before: 0, not_after: lifetime * DAY };
             expiry.warning(Timestamp::from_unix_millis(day * DAY * 1000)).map(|finding| finding.code)
         };
         assert_eq!(

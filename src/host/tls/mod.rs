@@ -1,4 +1,4 @@
-//! TLS: the certificate by which a host proves who it is, read again when its files change.
+//! The TLS certificate of a host, which is reloaded when its files change.
 
 mod expiry;
 mod files;
@@ -26,60 +26,60 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::peers::PeerTls;
 use self::{
-    expiry::Expiry,
-    files::{Changed, Files},
+    expiry::CertificateExpiry,
+    files::{ModificationTimes, TlsFiles},
 };
 use super::{config::Config, exposure::Finding};
 
-/// How often the files are looked at.
-const LOOK: Duration = Duration::from_secs(30);
+/// How often the files are checked for changes.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How often a warning about an expiry is repeated.
 const WARNING_INTERVAL: Duration = Duration::from_secs(6 * 60 * 60);
 
-/// The TLS side of a host's listeners. Cloning shares the certificate.
+/// The TLS config of a host's listeners. Clones share the certificate.
 #[derive(Clone)]
 pub struct Tls(Arc<Inner>);
 
 struct Inner {
-    files: Files,
+    files: TlsFiles,
     provider: Arc<CryptoProvider>,
-    current: RwLock<Current>,
-    /// None if peers are spoken to without TLS.
+    current: RwLock<LoadedCertificate>,
+    /// `None` if peer connections do not use TLS.
     peers: Option<PeerTls>,
 }
 
-struct Current {
+struct LoadedCertificate {
     key: Arc<CertifiedKey>,
-    changed: Changed,
-    expiries: Vec<Expiry>,
+    modified: ModificationTimes,
+    expiries: Vec<CertificateExpiry>,
 }
 
 impl Tls {
     /// Reads the files that `config` names, if there are any. Blocks.
     ///
     /// # Errors
-    /// A file that cannot be read; kind `Invalid`: code `tls.files` for one that holds no certificate or key, or a key of
-    /// another certificate; `tls.certificate` for a certificate that the members of the host's cluster would refuse.
+    /// A file that cannot be read; kind `Invalid`, code `tls.files`, for a file without a certificate or key, or a key
+    /// of another certificate; code `tls.certificate` for a certificate that the cluster members would reject.
     pub fn open(config: &Config) -> Result<Option<Self>> {
-        let Some(files) = Files::of(config) else { return Ok(None) };
+        let Some(files) = TlsFiles::from_config(config) else { return Ok(None) };
         let provider = Arc::new(aws_lc_rs::default_provider());
-        let changed = files.changed();
-        let key = files.own(&provider)?;
-        let peers = files.authority()?;
+        let modified = files.modified();
+        let key = files.load_certified_key(&provider)?;
+        let peers = files.load_authority()?;
         let peers = peers.map(|authority| PeerTls::new(&config.cluster, &key, authority, &provider));
         let peers = peers.transpose()?;
-        let current = RwLock::new(Current { expiries: files.expiries(&key)?, key, changed });
+        let current = RwLock::new(LoadedCertificate { expiries: files.expiries(&key)?, key, modified });
         Ok(Some(Self(Arc::new(Inner { files, provider, current, peers }))))
     }
 
-    /// How peers are spoken to, if that is over TLS.
+    /// Returns the TLS config for peer connections, if they use TLS.
     #[must_use]
     pub fn peers(&self) -> Option<PeerTls> {
         self.0.peers.clone()
     }
 
-    /// What takes connections, for HTTP/1.1.
+    /// Returns an acceptor for HTTP/1.1 connections.
     ///
     /// # Errors
     /// Never in practice.
@@ -92,31 +92,31 @@ impl Tls {
         Ok(TlsAcceptor::from(Arc::new(config)))
     }
 
-    /// A warning for each file with a certificate that has expired or soon will.
+    /// Returns a warning for each file with a certificate that has expired or expires soon.
     pub(super) fn warnings(&self) -> Vec<Finding> {
         let now = SystemClock::default().now();
         self.expiries().into_iter().filter_map(|expiry| expiry.warning(now)).collect()
     }
 
-    fn expiries(&self) -> Vec<Expiry> {
+    fn expiries(&self) -> Vec<CertificateExpiry> {
         self.0.current.read().unwrap_or_else(PoisonError::into_inner).expiries.clone()
     }
 
-    /// Reads the files again when they change, until `stop`. Files that are wrong change nothing: they may be half written.
-    pub(super) async fn follow_files(self, stop: CancellationToken) -> Result<()> {
-        // The start of the host has logged them.
+    /// Reloads the files when they change, until `stop`. Invalid files are ignored, because they may be partly written.
+    pub(super) async fn watch_files(self, stop: CancellationToken) -> Result<()> {
+        // Host startup has already logged these warnings.
         let (mut warnings, mut warned) = (self.warnings(), tokio::time::Instant::now());
         loop {
             tokio::select! {
-                () = tokio::time::sleep(LOOK) => {}
+                () = tokio::time::sleep(RELOAD_INTERVAL) => {}
                 () = stop.cancelled() => return Ok(()),
             }
             let tls = self.clone();
-            let read = tokio::task::spawn_blocking(move || tls.read_again()).await;
-            match read.unwrap_or_else(|error| Err(Error::internal(error.to_string()))) {
+            let reloaded = tokio::task::spawn_blocking(move || tls.reload()).await;
+            match reloaded.unwrap_or_else(|error| Err(Error::internal(error.to_string()))) {
                 Ok(true) => tracing::info!("the certificate was renewed"),
                 Ok(false) => {}
-                Err(error) => tracing::warn!(%error, "the certificate was not renewed, the old one stays"),
+                Err(error) => tracing::warn!(%error, "cannot reload the certificate; keeping the old one"),
             }
             let current = self.warnings();
             if current != warnings || warned.elapsed() >= WARNING_INTERVAL {
@@ -126,22 +126,23 @@ impl Tls {
         }
     }
 
-    /// Reads the files if they changed since, and says whether they did. Blocks.
+    /// Reloads the files if they have changed, and returns whether they have. Blocks.
     ///
     /// # Errors
-    /// As [`Self::open`]. Everything stays as it was then.
-    pub fn read_again(&self) -> Result<bool> {
+    /// As [`Self::open`]. The previous certificate stays in use.
+    pub fn reload(&self) -> Result<bool> {
         let Inner { files, provider, current, peers } = &*self.0;
-        let changed = files.changed();
-        if changed == current.read().unwrap_or_else(PoisonError::into_inner).changed {
+        let modified = files.modified();
+        if modified == current.read().unwrap_or_else(PoisonError::into_inner).modified {
             return Ok(false);
         }
-        let key = files.own(provider)?;
-        if let (Some(peers), Some(authority)) = (peers, files.authority()?) {
-            peers.renew(&key, authority, provider)?;
+        let key = files.load_certified_key(provider)?;
+        if let (Some(peers), Some(authority)) = (peers, files.load_authority()?) {
+            peers.reload(&key, authority, provider)?;
         }
         let expiries = files.expiries(&key)?;
-        *current.write().unwrap_or_else(PoisonError::into_inner) = Current { key, changed, expiries };
+        *current.write().unwrap_or_else(PoisonError::into_inner) =
+            LoadedCertificate { key, modified, expiries };
         Ok(true)
     }
 }

@@ -1,5 +1,7 @@
-//! TLS between the members of a cluster: both sides show a certificate that the cluster's authority has signed, and each
-//! checks the other's. The name that must stand in a member's is the host of the address at which it was reached.
+//! Mutual TLS between the members of a cluster.
+//!
+//! Each side presents a certificate that the cluster's authority has signed, and verifies the other's. A member's
+//! certificate must name the host part of the address at which peers reach it.
 
 use std::{
     io,
@@ -29,35 +31,35 @@ use tokio_rustls::{
 
 use crate::host::config::ClusterSection;
 
-/// How long a peer may take until TLS is agreed on: by then a member has given up itself.
-const GREETING: Duration = Duration::from_secs(2);
+/// The timeout for a TLS handshake. A connecting member has timed out by then too.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What peers speak within TLS.
+/// The ALPN protocol of peer connections.
 const HTTP_2: &[u8] = b"h2";
 
-/// How a host speaks TLS with its peers. Clones are the same.
+/// The TLS config of a host for peer connections. Clones share it.
 #[derive(Clone)]
-pub struct PeerTls(Arc<Shared>);
+pub struct PeerTls(Arc<Inner>);
 
-struct Shared {
-    /// What peers call this host, if they reach it.
+struct Inner {
+    /// The name under which peers reach this host, if it has an address.
     name: Option<ServerName<'static>>,
-    sides: RwLock<Sides>,
+    endpoints: RwLock<TlsEndpoints>,
 }
 
-/// The two sides of a connection, for certificates as they are now.
+/// The server and the client side, built from the current certificates.
 #[derive(Clone)]
-struct Sides {
-    listening: TlsAcceptor,
-    dialling: TlsConnector,
+struct TlsEndpoints {
+    acceptor: TlsAcceptor,
+    connector: TlsConnector,
 }
 
 impl PeerTls {
-    /// With the host's own certificate in `key`.
+    /// Builds the config with the host's certificate in `key`.
     ///
     /// # Errors
-    /// Kind `Invalid`: code `tls.certificate` for a certificate that peers would refuse; `cluster.address` for an address of
-    /// this host that names none.
+    /// Kind `Invalid`: code `tls.certificate` for a certificate that peers would reject; `cluster.address` if this
+    /// host's address has no valid host part.
     pub(super) fn new(
         section: &ClusterSection,
         key: &Arc<CertifiedKey>,
@@ -65,57 +67,57 @@ impl PeerTls {
         provider: &Arc<CryptoProvider>,
     ) -> Result<Self> {
         let address = section.advertise.clone().or_else(|| section.listen.map(|address| address.to_string()));
-        let name = address.as_deref().map(name_in).transpose();
+        let name = address.as_deref().map(server_name).transpose();
         let name = name.map_err(|error| error.at("cluster.advertise"))?;
-        let sides = RwLock::new(Sides::new(name.as_ref(), key, authority, provider)?);
-        Ok(Self(Arc::new(Shared { name, sides })))
+        let endpoints = RwLock::new(TlsEndpoints::new(name.as_ref(), key, authority, provider)?);
+        Ok(Self(Arc::new(Inner { name, endpoints })))
     }
 
-    /// Lets new connections be made with another certificate, or another authority.
+    /// Uses a new certificate or authority for future connections.
     ///
     /// # Errors
-    /// As [`Self::new`]; then all stays as it was.
-    pub(super) fn renew(
+    /// As [`Self::new`]. The previous config stays in use.
+    pub(super) fn reload(
         &self,
         key: &Arc<CertifiedKey>,
         authority: RootCertStore,
         provider: &Arc<CryptoProvider>,
     ) -> Result<()> {
-        let sides = Sides::new(self.0.name.as_ref(), key, authority, provider)?;
-        *self.0.sides.write().unwrap_or_else(PoisonError::into_inner) = sides;
+        let endpoints = TlsEndpoints::new(self.0.name.as_ref(), key, authority, provider)?;
+        *self.0.endpoints.write().unwrap_or_else(PoisonError::into_inner) = endpoints;
         Ok(())
     }
 
-    /// Agrees on TLS with a peer that has connected.
+    /// Performs the TLS handshake with a peer that has connected.
     ///
     /// # Errors
-    /// A peer that speaks no TLS, has no certificate of the authority, or takes too long.
-    pub async fn accept(&self, wire: TcpStream) -> io::Result<TlsStream<TcpStream>> {
-        tokio::time::timeout(GREETING, self.sides().listening.accept(wire)).await?
+    /// The peer does not use TLS, has no certificate from the authority, or times out.
+    pub async fn accept(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+        tokio::time::timeout(HANDSHAKE_TIMEOUT, self.endpoints().acceptor.accept(stream)).await?
     }
 
-    /// Makes connections to peers.
+    /// Returns the function that connects to peers.
     #[must_use]
     pub fn dial(&self) -> Dial {
         let (tls, plain) = (self.clone(), plain_dial());
         Arc::new(move |address| {
-            let (dialling, wire) = (tls.sides().dialling, plain(address.clone()));
+            let (connector, stream) = (tls.endpoints().connector, plain(address.clone()));
             Box::pin(async move {
-                let name = name_in(&address).map_err(io::Error::other)?;
-                let mut wire = BufReader::new(dialling.connect(name, wire.await?).await?);
-                // Whether the peer takes the certificate shows when it speaks, and over HTTP/2 it speaks first.
-                wire.fill_buf().await?;
-                Ok(Box::new(wire) as Box<dyn PeerTransport>)
+                let name = server_name(&address).map_err(io::Error::other)?;
+                let mut stream = BufReader::new(connector.connect(name, stream.await?).await?);
+                // A rejected client certificate shows only at the first read, and in HTTP/2 the server sends first.
+                stream.fill_buf().await?;
+                Ok(Box::new(stream) as Box<dyn PeerTransport>)
             })
         })
     }
 
-    fn sides(&self) -> Sides {
-        self.0.sides.read().unwrap_or_else(PoisonError::into_inner).clone()
+    fn endpoints(&self) -> TlsEndpoints {
+        self.0.endpoints.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-impl Sides {
+impl TlsEndpoints {
     fn new(
         name: Option<&ServerName<'_>>,
         key: &Arc<CertifiedKey>,
@@ -123,47 +125,49 @@ impl Sides {
         provider: &Arc<CryptoProvider>,
     ) -> Result<Self> {
         let authority = Arc::new(authority);
-        let clients =
+        let client_verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&authority), Arc::clone(provider));
-        let clients = clients.build().map_err(defect)?;
-        let servers = WebPkiServerVerifier::builder_with_provider(authority, Arc::clone(provider));
-        let servers = servers.build().map_err(defect)?;
-        check(key, name, &*clients, &*servers).map_err(refused)?;
+        let client_verifier = client_verifier.build().map_err(internal_error)?;
+        let server_verifier = WebPkiServerVerifier::builder_with_provider(authority, Arc::clone(provider));
+        let server_verifier = server_verifier.build().map_err(internal_error)?;
+        verify_own_certificate(key, name, &*client_verifier, &*server_verifier).map_err(certificate_error)?;
 
-        let shown = Arc::new(SingleCertAndKey::from(Arc::clone(key)));
-        let listening = ServerConfig::builder_with_provider(Arc::clone(provider));
-        let listening = listening.with_protocol_versions(&[&TLS13]).map_err(defect)?;
-        let mut listening =
-            listening.with_client_cert_verifier(clients).with_cert_resolver(Arc::clone(&shown) as _);
-        listening.alpn_protocols = vec![HTTP_2.to_vec()];
-        // Who went on with an earlier session would show no certificate.
-        listening.send_tls13_tickets = 0;
-        let dialling = ClientConfig::builder_with_provider(Arc::clone(provider));
-        let dialling = dialling.with_protocol_versions(&[&TLS13]).map_err(defect)?;
-        let mut dialling = dialling.with_webpki_verifier(servers).with_client_cert_resolver(shown);
-        dialling.alpn_protocols = vec![HTTP_2.to_vec()];
-        Ok(Self { listening: Arc::new(listening).into(), dialling: Arc::new(dialling).into() })
+        let resolver = Arc::new(SingleCertAndKey::from(Arc::clone(key)));
+        let server_config = ServerConfig::builder_with_provider(Arc::clone(provider));
+        let server_config = server_config.with_protocol_versions(&[&TLS13]).map_err(internal_error)?;
+        let mut server_config = server_config
+            .with_client_cert_verifier(client_verifier)
+            .with_cert_resolver(Arc::clone(&resolver) as _);
+        server_config.alpn_protocols = vec![HTTP_2.to_vec()];
+        // A client that resumed a session would present no certificate.
+        server_config.send_tls13_tickets = 0;
+        let client_config = ClientConfig::builder_with_provider(Arc::clone(provider));
+        let client_config = client_config.with_protocol_versions(&[&TLS13]).map_err(internal_error)?;
+        let mut client_config =
+            client_config.with_webpki_verifier(server_verifier).with_client_cert_resolver(resolver);
+        client_config.alpn_protocols = vec![HTTP_2.to_vec()];
+        Ok(Self { acceptor: Arc::new(server_config).into(), connector: Arc::new(client_config).into() })
     }
 }
 
-/// Checks the host's own certificate as peers will, from both sides of a connection.
-fn check(
+/// Verifies the host's certificate as peers will, both as a client and as a server.
+fn verify_own_certificate(
     key: &CertifiedKey,
     name: Option<&ServerName<'_>>,
-    clients: &dyn ClientCertVerifier,
-    servers: &dyn ServerCertVerifier,
+    client_verifier: &dyn ClientCertVerifier,
+    server_verifier: &dyn ServerCertVerifier,
 ) -> std::result::Result<(), rustls::Error> {
-    let (own, chain) = key.cert.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
+    let (certificate, chain) = key.cert.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
     let now = UnixTime::now();
-    clients.verify_client_cert(own, chain, now)?;
+    client_verifier.verify_client_cert(certificate, chain, now)?;
     match name {
-        Some(name) => servers.verify_server_cert(own, chain, name, &[], now).map(drop),
+        Some(name) => server_verifier.verify_server_cert(certificate, chain, name, &[], now).map(drop),
         None => Ok(()),
     }
 }
 
-/// What a certificate must call whoever is at `address`, which is `host:port`.
-fn name_in(address: &str) -> Result<ServerName<'static>> {
+/// Returns the name that the certificate of the peer at `address` (`host:port`) must contain.
+fn server_name(address: &str) -> Result<ServerName<'static>> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
     ServerName::try_from(host.to_owned()).map_err(|_| {
@@ -172,30 +176,30 @@ fn name_in(address: &str) -> Result<ServerName<'static>> {
     })
 }
 
-/// Why peers would refuse the host's own certificate, and what helps.
-fn refused(error: rustls::Error) -> Error {
+/// Builds the error, with a hint, for a host certificate that peers would reject.
+fn certificate_error(error: rustls::Error) -> Error {
     use CertificateError::{
         Expired, ExpiredContext, InvalidPurpose, InvalidPurposeContext, NotValidForName,
         NotValidForNameContext, NotValidYet, NotValidYetContext,
     };
-    let rustls::Error::InvalidCertificate(why) = error else { return defect(error) };
-    let hint = match why {
+    let rustls::Error::InvalidCertificate(reason) = error else { return internal_error(error) };
+    let hint = match reason {
         Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. } => {
-            "renew it; or is the clock of this host wrong?"
+            "renew it, or correct the clock of this host"
         }
         NotValidForName | NotValidForNameContext { .. } => {
             "it must name the host in `cluster.advertise`, or else in `cluster.listen`: peers reach this host there"
         }
         InvalidPurpose | InvalidPurposeContext { .. } => {
-            "a member's certificate is for servers and for clients"
+            "a member's certificate must allow both server and client authentication"
         }
         _ => "`cluster.tls.authority` must have signed it",
     };
-    Error::invalid("tls.certificate", format!("peers would refuse this host's certificate: {why}"))
+    Error::invalid("tls.certificate", format!("peers would reject this host's certificate: {reason}"))
         .at("identity.tls.certificates")
         .with_hint(hint)
 }
 
-fn defect(error: impl std::fmt::Display) -> Error {
+fn internal_error(error: impl std::fmt::Display) -> Error {
     Error::internal(format!("TLS: {error}"))
 }

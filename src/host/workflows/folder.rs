@@ -1,4 +1,4 @@
-//! The documents of `workflows.folder`, which a host registers at its start.
+//! Loads the documents in `workflows.folder`, which a host registers at startup.
 
 use std::{
     collections::BTreeMap,
@@ -9,12 +9,12 @@ use std::{
 use kailash_core::{Error, Registry, Text, Workflow, WorkflowBuilder, workflow::Document};
 
 use super::{name, store};
-use crate::host::unusable::UnusableFiles;
+use crate::host::unusable_files::UnusableFiles;
 
-/// What becomes of a document that cannot be registered.
-pub(super) const LEFT_OUT: &str = "the document is left out; versions that were registered before stay";
+/// The reported consequence for a document that cannot be registered.
+pub(super) const SKIPPED: &str = "the document is skipped; previously registered versions remain";
 
-/// The workflows in `folder` with their files, each by the name in it, else by that of its file. Blocks.
+/// Builds the workflows in `folder`, each paired with its file. A document without a name gets the file's stem. Blocks.
 pub(super) fn workflows(
     folder: &Path,
     registry: &Registry,
@@ -24,7 +24,7 @@ pub(super) fn workflows(
     for (name, documents) in documents_by_name(folder, unusable) {
         let files: Vec<String> = documents.iter().map(|(file, _)| format!("`{}`", file.display())).collect();
         for (file, document) in documents {
-            // None of several is chosen: each would be a new version of the others, at every start.
+            // Skip all duplicates: otherwise each would become a new version of the others at every start.
             let built = if files.len() > 1 {
                 let message = format!("{} have the same name `{name}`", files.join(" and "));
                 Err(Error::invalid("workflow.twice", message)
@@ -34,7 +34,7 @@ pub(super) fn workflows(
             };
             match built {
                 Ok(workflow) => workflows.push((file, workflow)),
-                Err(error) => unusable.report(&file, LEFT_OUT, error),
+                Err(error) => unusable.report(&file, SKIPPED, error),
             }
         }
     }
@@ -42,22 +42,22 @@ pub(super) fn workflows(
 }
 
 fn documents_by_name(folder: &Path, unusable: &UnusableFiles) -> BTreeMap<Text, Vec<(PathBuf, Document)>> {
-    let files = store::entries(folder).unwrap_or_else(|error| {
-        unusable.report(folder, "the documents in it are left out", error);
+    let files = store::list_entries(folder).unwrap_or_else(|error| {
+        unusable.report(folder, "the documents in it are skipped", error);
         Vec::new()
     });
     let is_document =
         |path: &PathBuf| matches!(path.extension().and_then(OsStr::to_str), Some("json" | "yaml" | "yml"));
     let mut by_name: BTreeMap<Text, Vec<_>> = BTreeMap::new();
     for file in files.into_iter().filter(is_document) {
-        match store::document(&file) {
+        match store::read_document(&file) {
             Ok(mut document) => {
                 if document.name.is_empty() {
                     document.name = file.file_stem().unwrap_or_default().to_string_lossy().as_ref().into();
                 }
                 by_name.entry(document.name.clone()).or_default().push((file, document));
             }
-            Err(error) => unusable.report(&file, LEFT_OUT, error),
+            Err(error) => unusable.report(&file, SKIPPED, error),
         }
     }
     by_name

@@ -1,4 +1,4 @@
-//! The workflows of a host: registered by name, kept in versions, ready to be run.
+//! The workflow registry of a host: stores workflows by name and version, ready to run.
 
 mod folder;
 mod name;
@@ -17,21 +17,21 @@ use kailash_core::{
     workflow::Document,
 };
 
-use self::store::Store;
-use super::{config::Config, flows, unusable::UnusableFiles};
+use self::store::WorkflowStore;
+use super::{config::Config, flows, unusable_files::UnusableFiles};
 
-/// How many workflows a host keeps, and how many versions of each. The oldest version gives way to a new one.
+/// The maximum numbers of workflows and of versions per workflow. A new version evicts the oldest.
 const MAX_WORKFLOWS: usize = 10_000;
 const MAX_VERSIONS: usize = 100;
 
 /// A registered version of a workflow.
 #[derive(Clone)]
 pub struct Version {
-    /// The version, from 1.
+    /// The version number, starting at 1.
     pub number: u32,
     /// The workflow.
     pub workflow: Workflow,
-    /// When it was registered.
+    /// The time of registration.
     pub registered: Timestamp,
 }
 
@@ -41,19 +41,19 @@ pub struct Workflows(Arc<Inner>);
 
 struct Inner {
     registry: Registry,
-    store: Store,
+    store: WorkflowStore,
     /// The data folder of the host.
     data: PathBuf,
     /// Versions by name, the oldest first; never empty.
     names: RwLock<BTreeMap<Text, Vec<Version>>>,
-    /// The highest version that each name had while the host lives: a number is not given twice.
+    /// The highest version of each name since startup, so that no number is reused.
     highest: Mutex<HashMap<Text, u32>>,
-    /// One registration at a time.
+    /// Serializes registrations and removals.
     registering: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Workflows {
-    /// The stored workflows, and on top of them those of `workflows.folder`. What cannot be used is left out. Blocks.
+    /// Loads the stored workflows, then registers those in `workflows.folder`. Skips unusable files. Blocks.
     pub(super) fn open(registry: Registry, config: &Config, unusable: &UnusableFiles) -> Self {
         let store = store_of(config);
         store.create(unusable);
@@ -63,20 +63,20 @@ impl Workflows {
         if let Some(folder) = &config.workflows.folder {
             for (file, workflow) in folder::workflows(folder, this.registry(), unusable) {
                 if let Err(error) = this.put(workflow) {
-                    unusable.report(&file, folder::LEFT_OUT, error);
+                    unusable.report(&file, folder::SKIPPED, error);
                 }
             }
         }
         this
     }
 
-    /// The node types.
+    /// Returns the registry of node types.
     #[must_use]
     pub fn registry(&self) -> &Registry {
         &self.0.registry
     }
 
-    /// Builds a workflow of `document` without registering it.
+    /// Builds a workflow from `document` without registering it.
     ///
     /// # Errors
     /// Every problem of the document.
@@ -84,14 +84,15 @@ impl Workflows {
         WorkflowBuilder::from(document).build(&self.0.registry)
     }
 
-    /// Registers a workflow under its name: as a new version, unless it is the same as the newest. Says whether it is new.
+    /// Registers a workflow under its name as a new version, unless it equals the newest one. Also returns whether the
+    /// version is new.
     ///
     /// # Errors
-    /// Kind `Invalid`, code `workflow.name`, for a name that cannot be one, and `config.masked`, for a mask in the place of
-    /// a stored secret; kind `Limit` for too many workflows; kind `Unavailable`,
-    /// code `workflow.storage`, for storage that fails: why is logged, because it names files of the host.
+    /// Kind `Invalid`, code `workflow.name`, for an invalid name, and `config.masked` if a mask would replace a stored
+    /// secret; kind `Limit` for too many workflows; kind `Unavailable`, code `workflow.storage`, for a storage failure.
+    /// Its cause is only logged, because it names files of the host.
     pub async fn register(&self, workflow: Workflow) -> Result<(Version, bool)> {
-        // Elsewhere it stays a warning: a document that redacts data holds the same text.
+        // Otherwise it stays a warning, because a document that redacts data contains the same text.
         let has_secret =
             |stored: Version| stored.workflow.warnings().iter().any(|issue| issue.code == "config.secret");
         if let Some(masked) = workflow.warnings().iter().find(|issue| issue.code == "config.masked")
@@ -99,16 +100,20 @@ impl Workflows {
         {
             return Err(masked.clone().into());
         }
-        let one = Arc::clone(&self.0.registering).lock_owned().await;
+        let guard = Arc::clone(&self.0.registering).lock_owned().await;
         let this = self.clone();
         let put = tokio::task::spawn_blocking(move || {
             let put = this.put(workflow);
-            // Held to the end, also if whoever asked goes away.
-            drop(one);
+            // Held until the write completes, even if the caller is cancelled.
+            drop(guard);
             put
         });
-        let put = put.await.unwrap_or_else(|error| Err(Error::internal(format!("registering: {error}"))));
-        put.map_err(|error| if error.code().split('.').next() == Some("io") { unkept(&error) } else { error })
+        let put = put
+            .await
+            .unwrap_or_else(|error| Err(Error::internal(format!("cannot register a workflow: {error}"))));
+        put.map_err(
+            |error| if error.code().split('.').next() == Some("io") { storage_error(&error) } else { error },
+        )
     }
 
     fn put(&self, workflow: Workflow) -> Result<(Version, bool)> {
@@ -117,7 +122,7 @@ impl Workflows {
         let newest = {
             let names = self.read();
             if names.len() >= MAX_WORKFLOWS && !names.contains_key(&name) {
-                return Err(too_many(format!("there are {MAX_WORKFLOWS} workflows already")));
+                return Err(limit_error(format!("there are {MAX_WORKFLOWS} workflows already")));
             }
             names.get(&name).and_then(|versions| versions.last()).cloned()
         };
@@ -130,9 +135,9 @@ impl Workflows {
         let highest = highest.max(newest.map_or(0, |newest| newest.number));
         let number = self.0.store.next_number(&name, highest);
         let registered = SystemClock::default().now();
-        self.0.store.keep(&name, number, registered, workflow.document())?;
+        self.0.store.save(&name, number, registered, workflow.document())?;
         let version = Version { number, workflow, registered };
-        self.note_highest(&name, number);
+        self.record_highest(&name, number);
         self.write().entry(name.clone()).or_default().push(version.clone());
         self.evict_old_versions(&name);
         Ok((version, true))
@@ -165,13 +170,13 @@ impl Workflows {
         Ok(())
     }
 
-    /// The names, in order.
+    /// Returns the workflow names, sorted.
     #[must_use]
     pub fn names(&self) -> Vec<Text> {
         self.read().keys().cloned().collect()
     }
 
-    /// The versions of workflow `name`, the oldest first.
+    /// Returns the versions of workflow `name`, oldest first.
     ///
     /// # Errors
     /// Kind `Missing`, code `workflow.unknown`.
@@ -179,7 +184,7 @@ impl Workflows {
         self.read().get(name).cloned().ok_or_else(|| self.unknown(name))
     }
 
-    /// The newest version of workflow `name`.
+    /// Returns the newest version of workflow `name`.
     ///
     /// # Errors
     /// Kind `Missing`, code `workflow.unknown`.
@@ -188,7 +193,7 @@ impl Workflows {
         names.get(name).and_then(|versions| versions.last()).cloned().ok_or_else(|| self.unknown(name))
     }
 
-    /// Version `number` of workflow `name`.
+    /// Returns version `number` of workflow `name`.
     ///
     /// # Errors
     /// Kind `Missing`, code `workflow.unknown`.
@@ -200,26 +205,28 @@ impl Workflows {
         })
     }
 
-    /// Forgets workflow `name`, or only its version `number`. Runs that have begun go on.
+    /// Deletes workflow `name`, or only its version `number`. Runs that have started are not affected.
     ///
     /// # Errors
-    /// Kind `Missing`, code `workflow.unknown`; failing storage.
+    /// Kind `Missing`, code `workflow.unknown`; a storage failure.
     pub async fn remove(&self, name: &str, number: Option<u32>) -> Result<()> {
-        let one = Arc::clone(&self.0.registering).lock_owned().await;
-        let gone: Vec<u32> = match number {
+        let guard = Arc::clone(&self.0.registering).lock_owned().await;
+        let numbers: Vec<u32> = match number {
             Some(number) => vec![self.version(name, number)?.number],
             None => self.versions(name)?.iter().map(|version| version.number).collect(),
         };
         let (this, name) = (self.clone(), Text::from(name));
         let removed = tokio::task::spawn_blocking(move || {
-            gone.into_iter().try_for_each(|number| this.remove_version(&name, number))?;
-            drop(one);
+            numbers.into_iter().try_for_each(|number| this.remove_version(&name, number))?;
+            drop(guard);
             Ok(())
         });
-        removed.await.unwrap_or_else(|error| Err(Error::internal(format!("removing: {error}"))))
+        removed
+            .await
+            .unwrap_or_else(|error| Err(Error::internal(format!("cannot remove a workflow: {error}"))))
     }
 
-    fn note_highest(&self, name: &Text, number: u32) {
+    fn record_highest(&self, name: &Text, number: u32) {
         let mut highest = self.highest();
         if highest.len() >= 2 * MAX_WORKFLOWS {
             let names = self.read();
@@ -236,7 +243,7 @@ impl Workflows {
         let names = self.names();
         let error = Error::missing("workflow.unknown", format!("there is no workflow `{name}`"));
         match kailash_core::nearest(name, names.iter().map(Text::as_str)) {
-            Some(near) => error.with_hint(format!("did you mean `{near}`?")),
+            Some(similar) => error.with_hint(format!("did you mean `{similar}`?")),
             None => error.with_hint("GET /workflows lists them"),
         }
     }
@@ -250,7 +257,7 @@ impl Workflows {
     }
 }
 
-/// Reports the stored versions and the documents that a host with `config` would leave out. Changes nothing. Blocks.
+/// Reports the stored versions and the documents that a host with `config` would skip. Changes nothing. Blocks.
 pub(super) fn check(registry: &Registry, config: &Config, unusable: &UnusableFiles) {
     stored_versions(&store_of(config), registry, unusable);
     if let Some(folder) = &config.workflows.folder {
@@ -258,40 +265,40 @@ pub(super) fn check(registry: &Registry, config: &Config, unusable: &UnusableFil
     }
 }
 
-fn store_of(config: &Config) -> Store {
-    Store::new(config.host.data.join("workflows"))
+fn store_of(config: &Config) -> WorkflowStore {
+    WorkflowStore::new(config.host.data.join("workflows"))
 }
 
 fn stored_versions(
-    store: &Store,
+    store: &WorkflowStore,
     registry: &Registry,
     unusable: &UnusableFiles,
 ) -> BTreeMap<Text, Vec<Version>> {
     let mut names: BTreeMap<Text, Vec<Version>> = BTreeMap::new();
-    for kept in store.all(unusable) {
-        match WorkflowBuilder::from(kept.document).build(registry) {
+    for stored in store.load_all(unusable) {
+        match WorkflowBuilder::from(stored.document).build(registry) {
             Ok(workflow) => {
-                let version = Version { number: kept.number, workflow, registered: kept.registered };
-                names.entry(kept.name).or_default().push(version);
+                let version = Version { number: stored.number, workflow, registered: stored.registered };
+                names.entry(stored.name).or_default().push(version);
             }
-            Err(issues) => unusable.report(&kept.file, "this version is left out", issues.into()),
+            Err(issues) => unusable.report(&stored.file, "this version is skipped", issues.into()),
         }
     }
     names.values_mut().for_each(|versions| versions.sort_by_key(|version| version.number));
     names
 }
 
-/// The host cannot keep a workflow.
-fn unkept(error: &Error) -> Error {
-    tracing::error!(%error, "a workflow cannot be kept");
+/// Logs a storage failure, and returns an error that names no files.
+fn storage_error(error: &Error) -> Error {
+    tracing::error!(%error, "cannot store a workflow");
     let message = match error.code() {
-        "io.full" => "the host has no room for the workflow on its disk",
-        _ => "the host cannot keep the workflow on its disk",
+        "io.full" => "the host has no free disk space for the workflow",
+        _ => "the host cannot store the workflow on its disk",
     };
     Error::new(ErrorKind::Unavailable, "workflow.storage", message)
         .with_retry(Retry::After(std::time::Duration::from_secs(5)))
 }
 
-fn too_many(message: String) -> Error {
+fn limit_error(message: String) -> Error {
     Error::new(ErrorKind::Limit, "workflow.limit", message).with_retry(Retry::Never)
 }

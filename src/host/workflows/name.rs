@@ -1,26 +1,27 @@
-//! Names of registered workflows: they stand in paths of files and of requests, so few signs will do.
+//! Validates workflow names. They appear in file paths and URLs, so only a few characters are allowed.
 
 use kailash_core::{Error, Result};
 
 const MAX_LEN: usize = 100;
 
-/// Refuses a name that cannot be one.
+/// Rejects an invalid name.
 ///
 /// # Errors
 /// Kind `Invalid`, code `workflow.name`.
 pub(super) fn check(name: &str) -> Result<()> {
-    let sign = |sign: char| sign.is_ascii_alphanumeric() || matches!(sign, '-' | '_' | '.');
-    let begins = name.starts_with(|sign: char| sign.is_ascii_alphanumeric());
-    if begins && name.len() <= MAX_LEN && name.chars().all(sign) {
+    let character =
+        |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '_' | '.');
+    let has_valid_start = name.starts_with(|character: char| character.is_ascii_alphanumeric());
+    if has_valid_start && name.len() <= MAX_LEN && name.chars().all(character) {
         return Ok(());
     }
     let message = format!(
         "`{}` cannot be the name of a registered workflow",
         name.chars().take(MAX_LEN).collect::<String>().escape_debug()
     );
-    Err(Error::invalid("workflow.name", message).at("name").with_hint(
-        "a name begins with a letter or digit and has letters, digits, `-`, `_` and `.`, 100 at most",
-    ))
+    Err(Error::invalid("workflow.name", message)
+        .at("name")
+        .with_hint("use at most 100 letters, digits, `-`, `_` and `.`, starting with a letter or digit"))
 }
 
 #[cfg(test)]
@@ -28,14 +29,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_harmless_names_are_taken() {
-        for good in ["a", "report-2", "Daily_report.v1", &"x".repeat(100)] {
-            check(good).unwrap();
+    fn only_safe_names_are_accepted() {
+        for valid in ["a", "report-2", "Daily_report.v1", &"x".repeat(100)] {
+            check(valid).unwrap();
         }
-        for bad in
+        for invalid in
             ["", ".", "..", "../etc/passwd", "a/b", "a\\b", "a b", "ä", "-x", ".x", "a\0", &"x".repeat(101)]
         {
-            assert_eq!(check(bad).unwrap_err().code(), "workflow.name", "{bad:?}");
+            assert_eq!(check(invalid).unwrap_err().code(), "workflow.name", "{invalid:?}");
         }
     }
 }

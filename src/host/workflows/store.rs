@@ -1,4 +1,4 @@
-//! Registered workflows on disk: `NAME/VERSION.json`, each written whole or not at all.
+//! Stores registered workflows on disk as `NAME/VERSION.json`, each written atomically.
 
 use std::{
     ffi::OsStr,
@@ -14,18 +14,18 @@ use kailash_core::{
 };
 
 use crate::host::{
-    unusable::{UnusableFiles, open_regular},
-    whole_file,
+    unusable_files::{UnusableFiles, open_regular},
+    write_atomically,
 };
 
-/// The most bytes of a document.
+/// The maximum size of a document.
 const MAX_BYTES: u64 = 64 << 20;
 
 /// A folder of workflows.
-pub(super) struct Store(PathBuf);
+pub(super) struct WorkflowStore(PathBuf);
 
-/// A version as it was found.
-pub(super) struct Kept {
+/// A version that was loaded from disk.
+pub(super) struct StoredVersion {
     pub(super) file: PathBuf,
     pub(super) name: Text,
     pub(super) number: u32,
@@ -33,41 +33,42 @@ pub(super) struct Kept {
     pub(super) document: Document,
 }
 
-impl Store {
+impl WorkflowStore {
     pub(super) fn new(folder: PathBuf) -> Self {
         Self(folder)
     }
 
-    /// Makes the folder if it is missing.
+    /// Creates the folder if it is missing.
     pub(super) fn create(&self, unusable: &UnusableFiles) {
         if let Err(error) = fs::create_dir_all(&self.0) {
             unusable.report(&self.0, "no workflow can be registered", Error::io(&self.0, error));
         }
     }
 
-    /// Every version of every workflow that can be read.
-    pub(super) fn all(&self, unusable: &UnusableFiles) -> Vec<Kept> {
+    /// Loads every readable version of every workflow.
+    pub(super) fn load_all(&self, unusable: &UnusableFiles) -> Vec<StoredVersion> {
         let list = |folder: &Path| {
-            entries(folder).unwrap_or_else(|error| {
+            list_entries(folder).unwrap_or_else(|error| {
                 if error.kind() != ErrorKind::Missing {
-                    unusable.report(folder, "the workflows in it are left out", error);
+                    unusable.report(folder, "the workflows in it are skipped", error);
                 }
                 Vec::new()
             })
         };
-        let mut all = Vec::new();
+        let mut versions = Vec::new();
         for folder in list(&self.0).into_iter().filter(|path| path.is_dir()) {
             for file in list(&folder) {
-                match kept(&folder, &file) {
-                    Ok(kept) => all.extend(kept),
-                    Err(error) => unusable.report(&file, "this version is left out", error),
+                match load_version(&folder, &file) {
+                    Ok(version) => versions.extend(version),
+                    Err(error) => unusable.report(&file, "this version is skipped", error),
                 }
             }
         }
-        all
+        versions
     }
 
-    /// A version that no file has yet, above `newest`: one that is not understood is never written over.
+    /// Returns the first version number above `newest` that has no file, so that an unreadable file is never
+    /// overwritten.
     pub(super) fn next_number(&self, name: &str, newest: u32) -> u32 {
         let mut number = newest + 1;
         while self.path(name, number).exists() {
@@ -76,7 +77,7 @@ impl Store {
         number
     }
 
-    pub(super) fn keep(
+    pub(super) fn save(
         &self,
         name: &str,
         number: u32,
@@ -88,7 +89,7 @@ impl Store {
         if let Some(folder) = path.parent() {
             fs::create_dir_all(folder).map_err(|error| Error::io(folder, error))?;
         }
-        whole_file(&path, text.as_bytes())?;
+        write_atomically(&path, text.as_bytes())?;
         let at = std::time::UNIX_EPOCH
             + std::time::Duration::from_millis(u64::try_from(registered.unix_millis()).unwrap_or_default());
         let file = fs::File::options().write(true).open(&path);
@@ -99,20 +100,20 @@ impl Store {
         let path = self.path(name, number);
         fs::remove_file(&path).map_err(|error| Error::io(&path, error))?;
         if let Some(folder) = path.parent()
-            && entries(folder)?.is_empty()
+            && list_entries(folder)?.is_empty()
         {
             fs::remove_dir(folder).map_err(|error| Error::io(folder, error))?;
         }
         Ok(())
     }
 
-    /// The file of a version; names are checked before.
+    /// Returns the path of a version. The caller has validated `name`.
     fn path(&self, name: &str, number: u32) -> PathBuf {
         self.0.join(name).join(format!("{number}.json"))
     }
 }
 
-fn kept(folder: &Path, file: &Path) -> Result<Option<Kept>> {
+fn load_version(folder: &Path, file: &Path) -> Result<Option<StoredVersion>> {
     let number = file.file_stem().and_then(OsStr::to_str).and_then(|stem| stem.parse().ok());
     let (Some(number), Some(name)) = (number, folder.file_name().and_then(OsStr::to_str)) else {
         return Ok(None);
@@ -121,21 +122,27 @@ fn kept(folder: &Path, file: &Path) -> Result<Option<Kept>> {
     let modified = modified.map_err(|error| Error::io(file, error))?;
     let millis = modified.duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_millis();
     let registered = Timestamp::from_unix_millis(i64::try_from(millis).unwrap_or(i64::MAX));
-    Ok(Some(Kept { file: file.to_owned(), name: name.into(), number, registered, document: document(file)? }))
+    Ok(Some(StoredVersion {
+        file: file.to_owned(),
+        name: name.into(),
+        number,
+        registered,
+        document: read_document(file)?,
+    }))
 }
 
 /// Reads the document in `file`.
-pub(super) fn document(file: &Path) -> Result<Document> {
+pub(super) fn read_document(file: &Path) -> Result<Document> {
     let failed = |error| Error::io(file, error);
     let opened = open_regular(file).map_err(failed)?;
     if opened.metadata().map_err(failed)?.len() > MAX_BYTES {
-        return Err(Error::invalid("document.size", "a document may have 64 MiB at most"));
+        return Err(Error::invalid("document.size", "the document is larger than 64 MiB"));
     }
     let text = io::read_to_string(opened).map_err(failed)?;
     read(&text, Syntax::of_path(file)).map_err(|issues| Error::from(issues).at(file.display().to_string()))
 }
 
-pub(super) fn entries(folder: &Path) -> Result<Vec<PathBuf>> {
+pub(super) fn list_entries(folder: &Path) -> Result<Vec<PathBuf>> {
     let listed = fs::read_dir(folder).and_then(|entries| {
         entries.map(|entry| entry.map(|entry| entry.path())).collect::<io::Result<Vec<_>>>()
     });

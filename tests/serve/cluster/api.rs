@@ -177,7 +177,7 @@ async fn a_cluster_tells_how_it_stands_and_lets_members_go() {
     members[1].status(|told| told["members"].as_array().unwrap().len() == 2).await;
     let gone = members.remove(2);
     gone.stop.cancel();
-    gone.host.as_ref().unwrap().rest().await;
+    gone.host.as_ref().unwrap().shutdown().await;
     stop(gone.host.unwrap()).await;
     assert_eq!(members[1].put("/map/after", json!({"value": 1})).await.0, StatusCode::OK);
 }
@@ -193,7 +193,7 @@ async fn who_watches_the_cluster_is_told_when_a_majority_is_gone() {
     let stopped = async {
         for member in gone {
             member.stop.cancel();
-            member.host.as_ref().unwrap().rest().await;
+            member.host.as_ref().unwrap().shutdown().await;
             stop(member.host.unwrap()).await;
         }
     };

@@ -16,7 +16,7 @@ impl Member {
     async fn at_rest(self) -> Arc<Host> {
         self.stop.cancel();
         let host = self.host.unwrap();
-        host.rest().await;
+        host.shutdown().await;
         host
     }
 }

@@ -30,7 +30,7 @@ async fn three_hosts_agree_on_leaders_and_proposals() {
     gone.stop.cancel();
     let host = gone.host.unwrap();
     let own = host.cluster.coordination().coordinator().await.unwrap().member();
-    host.rest().await;
+    host.shutdown().await;
     drop(members[0].coordinate(elect).await);
     stop(host).await;
     let again = Member::start(&data, "edge-3", &[listen(&free_address())]).await;
@@ -56,7 +56,7 @@ async fn state_is_served_by_its_owner_until_that_is_gone() {
     }
     let gone = members.remove(2);
     gone.stop.cancel();
-    gone.host.as_ref().unwrap().rest().await;
+    gone.host.as_ref().unwrap().shutdown().await;
     stop(gone.host.unwrap()).await;
     let told = members[0].run("EdgeStateMachine", count()).await;
     assert_eq!((&told["success"], &told["redirect"]), (&json!(false), &json!(true)), "{told}");

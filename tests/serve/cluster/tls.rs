@@ -153,12 +153,12 @@ async fn a_renewed_certificate_and_another_authority_are_taken_without_a_restart
     let own = member.host.as_ref().unwrap().identity.tls.as_ref().unwrap();
 
     certificate(path, "authority", "edge-1", HERE, -1);
-    assert_eq!(own.read_again().unwrap_err().code(), "tls.certificate");
+    assert_eq!(own.reload().unwrap_err().code(), "tls.certificate");
     assert_eq!(ask(&old, &address).await.unwrap(), cluster, "the old one stays");
     authority(path, "authority");
     certificate(path, "authority", "edge-1", HERE, 2);
     certificate(path, "authority", "new", HERE, 2);
-    assert!(own.read_again().unwrap());
+    assert!(own.reload().unwrap());
     assert_eq!(ask(&dial(path, "new", "authority"), &address).await.unwrap(), cluster);
     assert_eq!(ask(&old, &address).await.unwrap_err().code(), "peer.unreachable");
 }

@@ -90,7 +90,7 @@ impl FuzzedHost {
 
     pub(super) fn stop(self) {
         let stopping = async {
-            self.host.rest().await;
+            self.host.shutdown().await;
             self.stop.cancel();
             self.host.stop().await;
         };

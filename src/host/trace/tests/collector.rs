@@ -1,5 +1,6 @@
-//! A stand-in for an OTLP collector: it takes requests over HTTP and reads their protobuf by the field numbers of
-//! `opentelemetry/proto/trace/v1/trace.proto` and `metrics/v1/metrics.proto`, with code of its own.
+//! A mock OTLP collector that receives HTTP requests and decodes them with an independent protobuf reader.
+//!
+//! The field numbers are those of `opentelemetry/proto/trace/v1/trace.proto` and `metrics/v1/metrics.proto`.
 
 use std::{
     collections::BTreeMap,
@@ -9,95 +10,95 @@ use std::{
     thread,
 };
 
-/// One request: its path, who sends it, and its spans or metrics.
-pub(super) struct Received {
+/// One request: its path, its resource, and its spans or metrics.
+pub(super) struct ExportRequest {
     pub(super) path: String,
-    pub(super) media: String,
+    pub(super) content_type: String,
     pub(super) resource: BTreeMap<String, String>,
-    pub(super) spans: Vec<Span>,
-    /// As they came: name, description and unit in fields 1 to 3, a gauge in 5, a sum in 7, a histogram in 9.
-    pub(super) metrics: Vec<Message>,
+    pub(super) spans: Vec<ExportedSpan>,
+    /// The raw metrics: name, description and unit in fields 1 to 3, a gauge in 5, a sum in 7, a histogram in 9.
+    pub(super) metrics: Vec<ProtoMessage>,
 }
 
-/// A span as it came.
+/// A received span.
 #[derive(Debug)]
-pub(super) struct Span {
+pub(super) struct ExportedSpan {
     pub(super) trace: Vec<u8>,
     pub(super) id: Vec<u8>,
     pub(super) parent: Vec<u8>,
     pub(super) name: String,
     /// Nanoseconds since 1970.
-    pub(super) began: u64,
+    pub(super) started: u64,
     pub(super) ended: u64,
-    /// 0 unset, 1 well, 2 an error.
+    /// 0 for unset, 1 for OK, 2 for an error.
     pub(super) status: u64,
     pub(super) attributes: BTreeMap<String, String>,
 }
 
-/// Listens on a free port: its base URL, and what it receives.
-pub(super) fn collector() -> (String, Receiver<Received>) {
+/// Listens on a free port. Returns the base URL and the channel of received requests.
+pub(super) fn collector() -> (String, Receiver<ExportRequest>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let (sender, received) = channel();
     thread::spawn(move || {
         for stream in listener.incoming() {
             let mut stream = stream.unwrap();
-            // Whoever is answered finds it received.
+            // Record the request before responding, so that the test finds it afterwards.
             if sender.send(receive(&stream)).is_err() {
                 return;
             }
-            stream.write_all(ANSWER).unwrap();
+            stream.write_all(RESPONSE).unwrap();
         }
     });
     (url, received)
 }
 
-const ANSWER: &[u8] =
+const RESPONSE: &[u8] =
     b"HTTP/1.1 200 OK\r\ncontent-type: application/x-protobuf\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
 
-fn receive(stream: &TcpStream) -> Received {
+fn receive(stream: &TcpStream) -> ExportRequest {
     let mut reader = BufReader::new(stream);
-    let (mut line, mut head) = (String::new(), BTreeMap::new());
+    let (mut line, mut headers) = (String::new(), BTreeMap::new());
     reader.read_line(&mut line).unwrap();
     let path = line.split(' ').nth(1).unwrap().to_owned();
     loop {
         let mut header = String::new();
         reader.read_line(&mut header).unwrap();
         let Some((name, value)) = header.trim().split_once(':') else { break };
-        head.insert(name.to_ascii_lowercase(), value.trim().to_owned());
+        headers.insert(name.to_ascii_lowercase(), value.trim().to_owned());
     }
-    let mut content = vec![0; head["content-length"].parse().unwrap()];
-    reader.read_exact(&mut content).unwrap();
+    let mut body = vec![0; headers["content-length"].parse().unwrap()];
+    reader.read_exact(&mut body).unwrap();
     let (mut resource, mut spans, mut metrics) = (BTreeMap::new(), Vec::new(), Vec::new());
-    for told in Message::read(&content).messages(1) {
-        resource.extend(told.messages(1).iter().flat_map(|resource| attributes(resource, 1)));
-        for scope in told.messages(2) {
+    for batch in ProtoMessage::read(&body).messages(1) {
+        resource.extend(batch.messages(1).iter().flat_map(|resource| attributes(resource, 1)));
+        for scope in batch.messages(2) {
             match path.ends_with("/metrics") {
                 true => metrics.extend(scope.messages(2)),
                 false => spans.extend(scope.messages(2).iter().map(span)),
             }
         }
     }
-    Received { path, media: head["content-type"].clone(), resource, spans, metrics }
+    ExportRequest { path, content_type: headers["content-type"].clone(), resource, spans, metrics }
 }
 
-fn span(message: &Message) -> Span {
-    Span {
+fn span(message: &ProtoMessage) -> ExportedSpan {
+    ExportedSpan {
         trace: message.bytes(1),
         id: message.bytes(2),
         parent: message.bytes(4),
         name: message.text(5),
-        began: message.number(7),
+        started: message.number(7),
         ended: message.number(8),
         attributes: attributes(message, 9),
         status: message.messages(15).first().map_or(0, |status| status.number(3)),
     }
 }
 
-/// The key-value pairs in field `field`, with texts, numbers and fractions as text.
-pub(super) fn attributes(message: &Message, field: u64) -> BTreeMap<String, String> {
+/// Returns the key-value pairs in `field`, with strings, integers and floats as text.
+pub(super) fn attributes(message: &ProtoMessage, field: u64) -> BTreeMap<String, String> {
     let pairs = message.messages(field);
-    let told = pairs.iter().map(|pair| {
+    let entries = pairs.iter().map(|pair| {
         let value = &pair.messages(2)[0];
         let text = match value.0.keys().next() {
             Some(3) => value.number(3).to_string(),
@@ -106,30 +107,30 @@ pub(super) fn attributes(message: &Message, field: u64) -> BTreeMap<String, Stri
         };
         (pair.text(1), text)
     });
-    told.collect()
+    entries.collect()
 }
 
-/// A protobuf message: for each field number what stands there.
-pub(super) struct Message(BTreeMap<u64, Vec<Field>>);
+/// A protobuf message: the values for each field number.
+pub(super) struct ProtoMessage(BTreeMap<u64, Vec<ProtoField>>);
 
-enum Field {
+enum ProtoField {
     Number(u64),
     Bytes(Vec<u8>),
 }
 
-impl Message {
+impl ProtoMessage {
     fn read(mut bytes: &[u8]) -> Self {
-        let mut fields: BTreeMap<u64, Vec<Field>> = BTreeMap::new();
+        let mut fields: BTreeMap<u64, Vec<ProtoField>> = BTreeMap::new();
         while !bytes.is_empty() {
             let tag = varint(&mut bytes);
             let field = match tag & 7 {
-                0 => Field::Number(varint(&mut bytes)),
-                1 => Field::Number(u64::from_le_bytes(take(&mut bytes, 8).try_into().unwrap())),
+                0 => ProtoField::Number(varint(&mut bytes)),
+                1 => ProtoField::Number(u64::from_le_bytes(take(&mut bytes, 8).try_into().unwrap())),
                 2 => {
                     let length = usize::try_from(varint(&mut bytes)).unwrap();
-                    Field::Bytes(take(&mut bytes, length).to_vec())
+                    ProtoField::Bytes(take(&mut bytes, length).to_vec())
                 }
-                5 => Field::Number(u32::from_le_bytes(take(&mut bytes, 4).try_into().unwrap()).into()),
+                5 => ProtoField::Number(u32::from_le_bytes(take(&mut bytes, 4).try_into().unwrap()).into()),
                 other => panic!("no wire type {other}"),
             };
             fields.entry(tag >> 3).or_default().push(field);
@@ -137,21 +138,21 @@ impl Message {
         Self(fields)
     }
 
-    fn all(&self, field: u64) -> &[Field] {
+    fn all(&self, field: u64) -> &[ProtoField] {
         self.0.get(&field).map_or(&[], Vec::as_slice)
     }
 
     pub(super) fn messages(&self, field: u64) -> Vec<Self> {
         let bytes = self.all(field).iter().filter_map(|field| match field {
-            Field::Bytes(bytes) => Some(Self::read(bytes)),
-            Field::Number(_) => None,
+            ProtoField::Bytes(bytes) => Some(Self::read(bytes)),
+            ProtoField::Number(_) => None,
         });
         bytes.collect()
     }
 
     pub(super) fn bytes(&self, field: u64) -> Vec<u8> {
         match self.all(field).first() {
-            Some(Field::Bytes(bytes)) => bytes.clone(),
+            Some(ProtoField::Bytes(bytes)) => bytes.clone(),
             _ => Vec::new(),
         }
     }
@@ -162,7 +163,7 @@ impl Message {
 
     pub(super) fn number(&self, field: u64) -> u64 {
         match self.all(field).first() {
-            Some(Field::Number(number)) => *number,
+            Some(ProtoField::Number(number)) => *number,
             _ => 0,
         }
     }

@@ -1,11 +1,11 @@
-//! A real host whose spans go to a stand-in for a collector.
+//! Tests of the span export from a real host to a mock collector.
 
 use kailash_core::{RunStatus, exec::Priority, format::Syntax, format::read, workflow::Params};
 use tracing_subscriber::layer::SubscriberExt;
 
 use super::{
     super::{TraceParent, export},
-    collector::{Span, collector},
+    collector::{ExportedSpan, collector},
 };
 use crate::host::{
     Host,
@@ -28,7 +28,7 @@ pub(super) fn config(url: &str) -> Config {
 }
 
 #[test]
-fn a_collector_gets_the_spans_of_a_run_under_the_span_that_asked_for_it() {
+fn the_collector_receives_the_spans_of_a_run_under_its_remote_parent() {
     let (url, received) = collector();
     let folder = tempfile::tempdir().unwrap();
     let mut config = config(&url);
@@ -37,7 +37,7 @@ fn a_collector_gets_the_spans_of_a_run_under_the_span_that_asked_for_it() {
     let (layer, exporter) = export(&endpoint, &config.telemetry).unwrap();
     let _guard = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer));
     let parent = TraceParent { trace: 0xabc, span: 0xdef, sampled: true };
-    // One thread: the subscriber is only that of this one.
+    // Use one thread, because the subscriber is thread-local.
     let executor = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     executor.block_on(async {
         let host = Host::start(config).await.unwrap();
@@ -51,18 +51,21 @@ fn a_collector_gets_the_spans_of_a_run_under_the_span_that_asked_for_it() {
             listened: false,
             parent: Some(parent),
         };
-        let ended = host.runs.submit(request).await.unwrap().ended().await.unwrap();
-        assert_eq!(ended.status, RunStatus::Failed, "{ended:?}");
-        host.rest().await;
+        let outcome = host.runs.submit(request).await.unwrap().ended().await.unwrap();
+        assert_eq!(outcome.status, RunStatus::Failed, "{outcome:?}");
+        host.shutdown().await;
         host.stop().await;
     });
     drop(executor);
     exporter.shut_down().unwrap();
-    // Before its spans a host sends its metrics.
+    // The host sends its metrics before its spans.
     let request = received.iter().find(|request| request.metrics.is_empty()).unwrap();
-    assert_eq!((request.path.as_str(), request.media.as_str()), ("/v1/traces", "application/x-protobuf"));
+    assert_eq!(
+        (request.path.as_str(), request.content_type.as_str()),
+        ("/v1/traces", "application/x-protobuf")
+    );
     assert_eq!(request.resource["service.name"], "pump-7");
-    let named = |name: &str| -> &Span {
+    let named = |name: &str| -> &ExportedSpan {
         let found = request.spans.iter().find(|span| span.name == name);
         found.unwrap_or_else(|| panic!("{name}: {:?}", request.spans))
     };
@@ -80,7 +83,7 @@ fn a_collector_gets_the_spans_of_a_run_under_the_span_that_asked_for_it() {
     for child in [node, fail] {
         assert_eq!((&child.trace, &child.parent), (&run.trace, &run.id));
         assert!(
-            run.began <= child.began && child.began <= child.ended && child.ended <= run.ended,
+            run.started <= child.started && child.started <= child.ended && child.ended <= run.ended,
             "{child:?}"
         );
         assert_eq!(child.attributes["attempt"], "1");
@@ -95,10 +98,10 @@ fn a_collector_gets_the_spans_of_a_run_under_the_span_that_asked_for_it() {
 }
 
 #[test]
-fn a_collector_that_is_gone_costs_no_run_and_is_told_at_the_end() {
-    let gone = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let config = config(&format!("http://{}", gone.local_addr().unwrap()));
-    drop(gone);
+fn an_unreachable_collector_is_reported_at_shutdown() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let config = config(&format!("http://{}", listener.local_addr().unwrap()));
+    drop(listener);
     let (layer, exporter) =
         export(&config.telemetry.otlp_endpoint.clone().unwrap(), &config.telemetry).unwrap();
     let _guard = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer));

@@ -1,6 +1,5 @@
-//! Spans as a subscriber gets them, and as a collector does, which gets metrics too.
+//! Tests of spans, as a subscriber and an OTLP collector receive them, and of the metrics export.
 
-mod answers;
 #[cfg(feature = "otlp")]
 mod collector;
 #[cfg(feature = "otlp")]
@@ -10,4 +9,5 @@ mod metrics;
 #[cfg(feature = "otlp")]
 mod peers;
 mod recorder;
+mod remote_spans;
 mod spans;

@@ -1,4 +1,4 @@
-//! Three real hosts, each with an exporter of its own: what a node asks other hosts for is in its trace.
+//! Tests with three real hosts and separate exporters: the peer requests of a node appear in its trace.
 
 use std::{
     net::TcpListener,
@@ -12,7 +12,7 @@ use tracing_subscriber::layer::SubscriberExt;
 
 use super::{
     super::{TraceParent, export},
-    collector::{Received, Span, collector},
+    collector::{ExportRequest, ExportedSpan, collector},
 };
 use crate::host::{
     Host,
@@ -25,15 +25,15 @@ const FLOW: &str = r#"{
   "nodes": {"n": {"type": "EdgeStateMachine", "config": {"state_id": "door", "operation": "increment", "key": "opened"}}}
 }"#;
 
-/// A host on a thread of its own, the only one that its subscriber hears of.
-struct Member {
-    asked: UnboundedSender<TraceParent>,
-    /// Which host has served each run.
-    served: Receiver<Value>,
+/// A host on a separate thread, with a subscriber that sees only this host.
+struct TracedHost {
+    requests: UnboundedSender<TraceParent>,
+    /// For each run, the host that served the state operation.
+    responses: Receiver<Value>,
     thread: JoinHandle<()>,
 }
 
-impl Member {
+impl TracedHost {
     fn start(name: &str, settings: &[String]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let own = [
@@ -44,60 +44,66 @@ impl Member {
         ];
         let settings = own.iter().chain(settings).map(String::as_str);
         let config = Layers::new().settings(settings).unwrap().config().unwrap();
-        let ((asked, asks), (serves, served)) = (unbounded_channel(), channel());
+        let ((requests, request_receiver), (response_sender, responses)) = (unbounded_channel(), channel());
         let thread = thread::spawn(move || {
             let endpoint = config.telemetry.otlp_endpoint.clone().unwrap();
             let (layer, exporter) = export(&endpoint, &config.telemetry).unwrap();
             let _guard = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer));
             let executor = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            executor.block_on(live(config, asks, serves));
+            executor.block_on(serve_requests(config, request_receiver, response_sender));
             drop(executor);
             exporter.shut_down().unwrap();
             drop(folder);
         });
-        Self { asked, served, thread }
+        Self { requests, responses, thread }
     }
 
-    /// The host that serves a run that `parent` asks for.
+    /// Runs the workflow under `parent`. Returns the host that served the state operation.
     fn run(&self, parent: TraceParent) -> Value {
-        self.asked.send(parent).unwrap();
-        self.served.recv().unwrap()
+        self.requests.send(parent).unwrap();
+        self.responses.recv().unwrap()
     }
 }
 
-/// A host that runs the workflow whenever it is asked to, until nobody can ask any more.
-async fn live(config: Config, mut asks: UnboundedReceiver<TraceParent>, serves: Sender<Value>) {
+/// Starts a host that runs the workflow for each request, until the channel closes.
+async fn serve_requests(
+    config: Config,
+    mut requests: UnboundedReceiver<TraceParent>,
+    responses: Sender<Value>,
+) {
     let host = Host::start(config).await.unwrap();
-    while let Some(parent) = asks.recv().await {
+    while let Some(parent) = requests.recv().await {
         let workflow = host.workflows.build(read(FLOW, Syntax::Json).unwrap()).unwrap();
         let (params, priority, parent) = (Params::new(), Priority::Normal, Some(parent));
         let request = Request { workflow, version: 0, params, priority, key: None, listened: false, parent };
-        let ended = host.runs.submit(request).await.unwrap().ended().await.unwrap();
-        assert_eq!(ended.status, RunStatus::Completed, "{ended:?}");
-        serves.send(ended.results.as_ref().unwrap().get("n", "served_by").unwrap().clone()).unwrap();
+        let outcome = host.runs.submit(request).await.unwrap().ended().await.unwrap();
+        assert_eq!(outcome.status, RunStatus::Completed, "{outcome:?}");
+        responses.send(outcome.results.as_ref().unwrap().get("n", "served_by").unwrap().clone()).unwrap();
     }
-    host.rest().await;
+    host.shutdown().await;
     host.stop().await;
 }
 
 #[test]
-fn what_a_node_asks_other_hosts_for_is_in_its_trace() {
+fn the_peer_requests_of_a_node_appear_in_its_trace() {
     let (url, received) = collector();
     let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let to = format!("telemetry.otlp_endpoint={url}");
-    let first = Member::start("edge-1", &[to.clone(), format!("cluster.listen={address}")]);
-    let joins = [to, "cluster.listen=127.0.0.1:0".to_owned(), format!("cluster.join=[\"{address}\"]")];
-    let (owner, other) = (Member::start("edge-2", &joins), Member::start("edge-3", &joins));
-    let asked_by = |trace| TraceParent { trace, span: 0xdef, sampled: true };
-    assert_eq!(owner.run(asked_by(1)), Value::from("edge-2"));
-    assert_eq!(other.run(asked_by(2)), Value::from("edge-2"));
-    let threads = [first, owner, other].map(|Member { thread, .. }| thread);
+    let endpoint_setting = format!("telemetry.otlp_endpoint={url}");
+    let first = TracedHost::start("edge-1", &[endpoint_setting.clone(), format!("cluster.listen={address}")]);
+    let joins =
+        [endpoint_setting, "cluster.listen=127.0.0.1:0".to_owned(), format!("cluster.join=[\"{address}\"]")];
+    let (owner, other) = (TracedHost::start("edge-2", &joins), TracedHost::start("edge-3", &joins));
+    let parent_in = |trace| TraceParent { trace, span: 0xdef, sampled: true };
+    assert_eq!(owner.run(parent_in(1)), Value::from("edge-2"));
+    assert_eq!(other.run(parent_in(2)), Value::from("edge-2"));
+    let threads = [first, owner, other].map(|TracedHost { thread, .. }| thread);
     threads.into_iter().for_each(|thread| thread.join().unwrap());
-    let spans = received.try_iter().flat_map(|Received { resource, spans, .. }| {
+    let spans = received.try_iter().flat_map(|ExportRequest { resource, spans, .. }| {
         spans.into_iter().map(move |span| (resource["service.name"].clone(), span))
     });
-    let spans: Vec<(String, Span)> = spans.filter(|(_, span)| span.trace == 2_u128.to_be_bytes()).collect();
-    let named = |host: &str, name: &str| -> &Span {
+    let spans: Vec<(String, ExportedSpan)> =
+        spans.filter(|(_, span)| span.trace == 2_u128.to_be_bytes()).collect();
+    let named = |host: &str, name: &str| -> &ExportedSpan {
         let found = spans.iter().find(|(at, span)| at == host && span.name == name);
         &found.unwrap_or_else(|| panic!("{host} {name}: {spans:#?}")).1
     };
@@ -105,12 +111,11 @@ fn what_a_node_asks_other_hosts_for_is_in_its_trace() {
     let (lookup, state) = (named("edge-1", "read_index"), named("edge-2", "state.increment"));
     let change = named("edge-1", "propose");
     assert_eq!(node.parent, run.id);
-    for (answer, parent, from) in
-        [(lookup, node, "edge-3"), (state, node, "edge-3"), (change, state, "edge-2")]
+    for (span, parent, from) in [(lookup, node, "edge-3"), (state, node, "edge-3"), (change, state, "edge-2")]
     {
-        assert_eq!((&answer.parent, answer.attributes["from"].as_str()), (&parent.id, from), "{answer:?}");
-        assert_eq!((answer.attributes["outcome"].as_str(), answer.status), ("answered", 0));
-        assert!(parent.began <= answer.began && answer.began <= answer.ended && answer.ended <= parent.ended);
+        assert_eq!((&span.parent, span.attributes["from"].as_str()), (&parent.id, from), "{span:?}");
+        assert_eq!((span.attributes["outcome"].as_str(), span.status), ("answered", 0));
+        assert!(parent.started <= span.started && span.started <= span.ended && span.ended <= parent.ended);
     }
     assert!(!format!("{spans:?}").contains("opened"), "no key and no value is in a trace");
 }

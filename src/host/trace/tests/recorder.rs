@@ -1,4 +1,4 @@
-//! A subscriber that keeps what it is told of spans.
+//! A test subscriber that records spans.
 
 use std::{
     collections::BTreeMap,
@@ -14,41 +14,41 @@ use tracing::{
     span::{Attributes, Id, Record},
 };
 
-/// What was told of one span.
+/// The recorded data of one span.
 #[derive(Clone, Debug)]
-pub(super) struct Told {
+pub(super) struct RecordedSpan {
     pub(super) name: &'static str,
     pub(super) target: String,
     pub(super) parent: Option<usize>,
     pub(super) fields: BTreeMap<&'static str, String>,
-    pub(super) began: Instant,
+    pub(super) started: Instant,
     pub(super) ended: Option<Instant>,
 }
 
-impl Told {
+impl RecordedSpan {
     pub(super) fn field(&self, name: &str) -> Option<&str> {
         self.fields.get(name).map(String::as_str)
     }
 }
 
-/// Keeps every span at `level` and above.
+/// Records every span at `level` and above.
 #[derive(Clone)]
-pub(super) struct Recorder {
-    spans: Arc<Mutex<Vec<Told>>>,
+pub(super) struct SpanRecorder {
+    spans: Arc<Mutex<Vec<RecordedSpan>>>,
     level: LevelFilter,
 }
 
-impl Recorder {
+impl SpanRecorder {
     pub(super) fn new(level: LevelFilter) -> Self {
         Self { spans: Arc::default(), level }
     }
 
-    pub(super) fn spans(&self) -> Vec<Told> {
+    pub(super) fn spans(&self) -> Vec<RecordedSpan> {
         self.spans.lock().unwrap().clone()
     }
 
-    /// The spans that have the field `name` as `value`, in the order in which they began.
-    pub(super) fn with(&self, name: &str, value: &str) -> Vec<Told> {
+    /// Returns the spans whose field `name` equals `value`, in start order.
+    pub(super) fn with_field(&self, name: &str, value: &str) -> Vec<RecordedSpan> {
         self.spans().into_iter().filter(|span| span.field(name) == Some(value)).collect()
     }
 }
@@ -58,7 +58,7 @@ fn position(id: &Id) -> usize {
     usize::try_from(id.into_u64()).unwrap() - 1
 }
 
-impl Subscriber for Recorder {
+impl Subscriber for SpanRecorder {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         *metadata.level() <= self.level
     }
@@ -68,28 +68,28 @@ impl Subscriber for Recorder {
     }
 
     fn new_span(&self, span: &Attributes<'_>) -> Id {
-        let mut told = Told {
+        let mut recorded = RecordedSpan {
             name: span.metadata().name(),
             target: span.metadata().target().to_owned(),
             parent: span.parent().map(position),
             fields: BTreeMap::new(),
-            began: Instant::now(),
+            started: Instant::now(),
             ended: None,
         };
-        span.record(&mut Fields(&mut told.fields));
+        span.record(&mut FieldVisitor(&mut recorded.fields));
         let mut spans = self.spans.lock().unwrap();
-        spans.push(told);
+        spans.push(recorded);
         Id::from_u64(spans.len() as u64)
     }
 
     fn record(&self, span: &Id, values: &Record<'_>) {
-        values.record(&mut Fields(&mut self.spans.lock().unwrap()[position(span)].fields));
+        values.record(&mut FieldVisitor(&mut self.spans.lock().unwrap()[position(span)].fields));
     }
 
     fn try_close(&self, id: Id) -> bool {
         let mut spans = self.spans.lock().unwrap();
         let span = &mut spans[position(&id)];
-        assert!(span.ended.is_none(), "it ends once: {span:?}");
+        assert!(span.ended.is_none(), "a span closes only once: {span:?}");
         span.ended = Some(Instant::now());
         true
     }
@@ -104,9 +104,9 @@ impl Subscriber for Recorder {
     fn exit(&self, _: &Id) {}
 }
 
-struct Fields<'f>(&'f mut BTreeMap<&'static str, String>);
+struct FieldVisitor<'f>(&'f mut BTreeMap<&'static str, String>);
 
-impl Visit for Fields<'_> {
+impl Visit for FieldVisitor<'_> {
     fn record_str(&mut self, field: &Field, value: &str) {
         self.0.insert(field.name(), value.to_owned());
     }

@@ -1,0 +1,56 @@
+//! Records the availability of the other hosts in the monitor of the cluster's leader.
+//!
+//! Each host appears as an edge node with the host's name.
+//!
+//! A host that loses the leadership stops reporting. Its last values expire when the monitor considers these edge nodes
+//! silent.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use kailash_core::{Result, Text};
+use kailash_edge::monitor::{Measurement, MetricType, Monitoring};
+use tokio::{sync::watch, time::sleep};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    Cluster,
+    supervisor::{FailurePolicy, Supervisor},
+};
+
+/// How often unchanged values are recorded again, so that the monitor never considers a host silent.
+const REPORT_INTERVAL: Duration = Duration::from_secs(15);
+
+/// Reports the other hosts to `monitoring` until the supervisor stops. Does nothing if `cluster` has not started.
+pub(super) fn spawn(monitoring: &Monitoring, cluster: &Cluster, supervisor: &mut Supervisor) {
+    let Some(coordinator) = cluster.coordination().if_started() else { return };
+    let (monitoring, reachability) = (monitoring.clone(), coordinator.peer_reachability());
+    let task = move |stop| report_until(monitoring.clone(), reachability.clone(), stop);
+    supervisor.start("availability", FailurePolicy::Restart, task);
+}
+
+async fn report_until(
+    monitoring: Monitoring,
+    mut reachability: watch::Receiver<BTreeMap<Text, bool>>,
+    stop: CancellationToken,
+) -> Result<()> {
+    loop {
+        let hosts = reachability.borrow_and_update().clone();
+        record(&monitoring, &hosts);
+        tokio::select! {
+            () = stop.cancelled() => return Ok(()),
+            changed = reachability.changed() => if changed.is_err() { return Ok(()) },
+            () = sleep(REPORT_INTERVAL) => {}
+        }
+    }
+}
+
+fn record(monitoring: &Monitoring, hosts: &BTreeMap<Text, bool>) {
+    let metric = MetricType::Availability.name();
+    for (host, is_reachable) in hosts {
+        let value = if *is_reachable { 1.0 } else { 0.0 };
+        let measurement = Measurement { edge_node: host, metric, tags: &[], value, at: None };
+        if let Err(error) = monitoring.with(|monitor, now| monitor.record_metric(now, &measurement)) {
+            tracing::debug!(%host, %error, "cannot record the availability of a peer");
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Persists the learned state of resource allocation and warming, every few minutes and at shutdown.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use kailash_core::{Error, Result};
+use kailash_edge::{resources::Allocation, warming::Warming};
+use tokio::{
+    task::spawn_blocking,
+    time::{sleep, timeout},
+};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    supervisor::{FailurePolicy, Supervisor},
+    unusable_files::UnusableFiles,
+};
+
+/// How often the state is saved. A crash loses the changes since the last save.
+const SAVE_INTERVAL: Duration = Duration::from_secs(5 * 60);
+
+/// A handle to state that can be saved.
+pub(super) trait Persist: Clone + Send + Sync + 'static {
+    /// The name of the state and of its task.
+    const NAME: &'static str;
+
+    /// Saves the state. Blocks.
+    ///
+    /// # Errors
+    /// A storage failure. The previously saved state remains intact.
+    fn save(&self) -> Result<()>;
+}
+
+impl Persist for Allocation {
+    const NAME: &'static str = "resources";
+
+    fn save(&self) -> Result<()> {
+        self.save()
+    }
+}
+
+impl Persist for Warming {
+    const NAME: &'static str = "warming";
+
+    fn save(&self) -> Result<()> {
+        self.save()
+    }
+}
+
+/// Opens the saved states in `folder` and reports damaged ones. Falls back to `temporary` if the folder is unusable.
+/// Blocks.
+pub(super) fn open<L: Persist>(
+    folder: &Path,
+    open: impl FnOnce(&Path) -> Result<L>,
+    temporary: impl FnOnce() -> Result<L>,
+    unusable: &UnusableFiles,
+) -> Result<L> {
+    let files = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    // Files with an extension are unfinished or were renamed before.
+    let mut states: Vec<PathBuf> = files.filter(|path| path.extension().is_none()).collect();
+    states.iter().for_each(|state| unusable.require_file(state));
+    states.retain(|state| state.exists());
+    let opened = open(folder);
+    // Opening renames a damaged state and logs the reason.
+    for state in states.iter().filter(|state| !state.exists()) {
+        let error = Error::invalid("state.damaged", "the saved state is damaged");
+        unusable.report(state, "it was renamed to `*.damaged`, and its history starts empty", error);
+    }
+    opened.or_else(|error| {
+        unusable.report(folder, "its history is kept in memory only", error);
+        temporary()
+    })
+}
+
+/// Saves `state` every few minutes, until the supervisor stops.
+pub(super) fn spawn<L: Persist>(state: &L, supervisor: &mut Supervisor) {
+    let handle = state.clone();
+    supervisor.start(L::NAME, FailurePolicy::Restart, move |stop| save_until(handle.clone(), stop));
+}
+
+async fn save_until<L: Persist>(state: L, stop: CancellationToken) -> Result<()> {
+    while stop.run_until_cancelled(sleep(SAVE_INTERVAL)).await.is_some() {
+        save(&state).await;
+    }
+    Ok(())
+}
+
+/// Saves `state` a last time, within `save_timeout`.
+pub(super) async fn shutdown<L: Persist>(state: &L, save_timeout: Duration) {
+    if timeout(save_timeout, save(state)).await.is_err() {
+        tracing::warn!(state = L::NAME, "saving the learned state timed out at shutdown");
+    }
+}
+
+async fn save<L: Persist>(state: &L) {
+    let state = state.clone();
+    match spawn_blocking(move || state.save()).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::warn!(state = L::NAME, %error, "cannot save the learned state"),
+        Err(error) => tracing::error!(state = L::NAME, %error, "saving the learned state panicked"),
+    }
+}

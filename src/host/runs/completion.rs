@@ -1,0 +1,181 @@
+//! Drives an active run to completion, and publishes its outcome to waiters.
+
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use kailash_core::{Error, ErrorKind, Result, RunId, RunStatus, exec::Timestamp, node::BoxFuture};
+use kailash_runtime::Prepared;
+use tokio::{runtime::Handle, sync::watch};
+use tokio_util::task::task_tracker::TaskTrackerToken;
+
+use super::{
+    ActiveRun, RunOutcome, Runs, drain::suspend_or_cancel, outcome::OutcomeParts, run_storage::NO_QUORUM,
+};
+
+/// How many outcomes a host without a journal retains.
+const MAX_RECENT_OUTCOMES: usize = 256;
+
+/// A future that drives a run. If it is dropped early, a spawned task continues the run.
+pub(super) struct RunFuture {
+    run: Option<BoxFuture<'static, Arc<RunOutcome>>>,
+    tokio: Handle,
+}
+
+impl RunFuture {
+    /// Drives the run on a separate task.
+    pub(super) fn spawn(self) {
+        drop(self);
+    }
+}
+
+impl Future for RunFuture {
+    type Output = Arc<RunOutcome>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Arc<RunOutcome>> {
+        // After completion it stays pending, which the `Future` contract allows.
+        let Some(run) = &mut self.run else { return Poll::Pending };
+        let poll = run.as_mut().poll(cx);
+        if poll.is_ready() {
+            self.run = None;
+        }
+        poll
+    }
+}
+
+impl Drop for RunFuture {
+    fn drop(&mut self) {
+        if let Some(run) = self.run.take() {
+            self.tokio.spawn(run);
+        }
+    }
+}
+
+impl Runs {
+    /// Registers a prepared run as active. The duration of a `resumed` run is not recorded, because it includes the
+    /// suspension.
+    pub(super) fn track(
+        &self,
+        prepared: Prepared,
+        version: u32,
+        resumed: bool,
+        token: TaskTrackerToken,
+    ) -> (ActiveRun, RunFuture) {
+        let (sender, outcome) = watch::channel(None);
+        let (control, run) = (prepared.control(), prepared.id());
+        let active = ActiveRun { control: control.clone(), outcome };
+        {
+            let mut state = self.lock();
+            state.active.insert(run, active.clone());
+            // Use the journal's start time, so that it is the same after a restart.
+            state.table.set_start_time(run, control.began());
+            if !resumed && let Some(summary) = state.table.get(run) {
+                self.0.usage.record_start(&summary.workflow, version, summary.began);
+            }
+        }
+        self.0.changed.notify_waiters();
+        if self.is_draining() {
+            // The drain may have scanned the active runs just before the insert.
+            suspend_or_cancel(&active.control);
+        }
+        let runs = self.clone();
+        let drive = async move {
+            let parts = OutcomeParts::from(prepared.drive().await);
+            if let Some(storage) = runs.0.storage.as_ref().filter(|_| resumed) {
+                storage.crashes.clear(run);
+            }
+            let outcome = runs.record_outcome(run, version, parts, control.ended());
+            if !resumed {
+                runs.0.usage.record_end(&outcome);
+            }
+            // There may be no receiver.
+            sender.send_replace(Some(Arc::clone(&outcome)));
+            runs.0.changed.notify_waiters();
+            drop((runs, token));
+            outcome
+        };
+        (active, RunFuture { run: Some(Box::pin(drive)), tokio: Handle::current() })
+    }
+
+    /// Waits until a run has ended, or until it is suspended after having been active.
+    pub(crate) fn wait_until_done(&self, run: RunId) -> BoxFuture<'static, ()> {
+        let runs = self.clone();
+        Box::pin(async move {
+            loop {
+                let mut changed = std::pin::pin!(runs.0.changed.notified());
+                changed.as_mut().enable();
+                let active = {
+                    let state = runs.lock();
+                    if state.table.get(run).is_none_or(|summary| summary.status.is_end()) {
+                        return;
+                    }
+                    state.active.get(&run).cloned()
+                };
+                match active {
+                    Some(active) => return drop(wait_for_outcome(active.outcome).await),
+                    None => changed.await,
+                }
+            }
+        })
+    }
+
+    /// Records the outcome of a run. `at` is the end time in its journal.
+    fn record_outcome(
+        &self,
+        run: RunId,
+        version: u32,
+        parts: OutcomeParts,
+        at: Option<Timestamp>,
+    ) -> Arc<RunOutcome> {
+        let OutcomeParts { status, results, error, errors, wait } = self.adjust_for_takeover(run, parts);
+        let at = at.unwrap_or_else(|| self.now());
+        let mut state = self.lock();
+        state.active.remove(&run);
+        match status {
+            RunStatus::Suspended => {
+                let until = wait.as_ref().and_then(|wait| wait.until);
+                state.table.set(run, status, None, until);
+                self.0.timer.notify_one();
+            }
+            _ => state.table.set(run, status, Some(at), None),
+        }
+        let (workflow, began) = match state.table.get(run) {
+            Some(summary) => (summary.workflow.clone(), summary.began),
+            None => (kailash_core::Text::default(), at),
+        };
+        let wait = self.0.clock.to_wall_clock(wait);
+        let outcome = RunOutcome { run, workflow, version, status, began, at, results, error, errors, wait };
+        let outcome = Arc::new(outcome);
+        if self.0.storage.is_none() {
+            if state.recent_outcomes.len() == MAX_RECENT_OUTCOMES
+                && let Some(oldest) = state.recent_outcomes.pop_front()
+            {
+                state.table.remove(oldest.run);
+            }
+            state.recent_outcomes.push_back(Arc::clone(&outcome));
+        }
+        if outcome.error.as_ref().is_some_and(|error| error.code() == NO_QUORUM) {
+            // If its journal exists after all, this host treats it like a run of another host.
+            state.table.remove(run);
+        }
+        drop(state);
+        if status != RunStatus::Completed {
+            // The run may have ended here without a journal, or before its journal records the end.
+            self.request_refresh(run);
+        }
+        self.0.metrics.record_run(&outcome);
+        outcome
+    }
+}
+
+/// Waits for the outcome of an active run.
+pub(super) async fn wait_for_outcome(
+    mut receiver: watch::Receiver<Option<Arc<RunOutcome>>>,
+) -> Result<Arc<RunOutcome>> {
+    let outcome = receiver.wait_for(Option::is_some).await.map(|outcome| outcome.clone());
+    outcome.ok().flatten().ok_or_else(|| {
+        Error::new(ErrorKind::Unavailable, "run.lost", "the host stopped before the run ended")
+    })
+}

@@ -1,0 +1,183 @@
+//! Clustered runs only: ensures one owner per run, with takeover, release and forwarding of requests to the owner.
+
+use kailash_core::{
+    Error, ErrorKind, Result, Retry, RunId, RunStatus, Text,
+    exec::{TAKEN_OVER, Timestamp},
+    node::BoxFuture,
+};
+use kailash_edge::coordination::{RunDriver, RunOwner, RunRequest};
+use kailash_runtime::ResumeCondition;
+
+use super::{
+    Runs, WeakRuns,
+    outcome::OutcomeParts,
+    remote_runs::{BATCH_DELAY, OWNER_GRACE_MS},
+    run_storage::{NO_QUORUM, no_quorum},
+    stopping, unknown,
+};
+
+/// How often a request follows a run that changes its owner.
+const MAX_REDIRECTS: u32 = 30;
+
+impl Runs {
+    /// Makes this host the owner of a run, before the run resumes here.
+    ///
+    /// # Errors
+    /// Kind `Conflict`, code [`TAKEN_OVER`], if another host owns it; kind `Unavailable` without a quorum.
+    pub(super) async fn take_over(&self, run: RunId) -> Result<()> {
+        let Some((storage, journals)) = self.cluster_storage() else { return Ok(()) };
+        if journals.status(run)?.is_none() {
+            // The leader confirms a write before this member has applied it.
+            journals.wait_for_own_writes().await?;
+        }
+        let mut ownership = journals.status(run)?.ok_or_else(|| unknown(run))?;
+        if !journals.has_quorum() {
+            return Err(no_quorum());
+        }
+        if ownership.driver == RunOwner::Gone {
+            // This member may lag behind, and another host may already own the run.
+            journals.catch_up().await?;
+            ownership = journals.status(run)?.ok_or_else(|| unknown(run))?;
+        }
+        if ownership.driver == RunOwner::Here {
+            return Ok(());
+        }
+        let tail = storage.journal.tail(run).await?;
+        let acquired = match (tail.end, &ownership.driver) {
+            (Some(_), _) => Err(taken_over("the run has ended on another host")),
+            (None, RunOwner::Elsewhere(host)) if tail.wait.is_none() => Err(owned_elsewhere(run, host)),
+            _ => journals.drive(run, tail.records, tail.wait.is_some()).await,
+        };
+        match acquired {
+            Err(error) if error.kind() == ErrorKind::Conflict => {
+                Err(taken_over("another host is resuming the run").with_retry(Retry::Now))
+            }
+            Err(error) => Err(error),
+            Ok(()) => {
+                if ownership.driver == RunOwner::Gone && tail.wait.is_none() {
+                    tracing::warn!(%run, "took over a run from a dead host");
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Performs an operation on the owner of a run: calls `local`, or sends `request` to the owner. Returns `None` if
+    /// the remote owner performed it.
+    ///
+    /// # Errors
+    /// The error of the operation, local or remote.
+    pub(super) async fn run_on_owner<T>(
+        &self,
+        run: RunId,
+        request: RunRequest,
+        local: impl Fn() -> BoxFuture<'static, Result<T>>,
+    ) -> Result<Option<T>> {
+        let mut redirects = 0;
+        loop {
+            let moved = match local().await {
+                Err(error) if error.code() == TAKEN_OVER => error,
+                result => return result.map(Some),
+            };
+            let Some((_, journals)) = self.cluster_storage() else { return Err(moved) };
+            if redirects == MAX_REDIRECTS {
+                return Err(owner_unreachable(format!(
+                    "run {run} is moving between hosts, and none drives it yet"
+                )));
+            }
+            match journals.relay(run, request.clone()).await {
+                Err(error) if error.code() == TAKEN_OVER => {}
+                response => return response.map(|()| None),
+            }
+            // The run is changing its owner.
+            redirects += 1;
+            journals.catch_up().await?;
+            self.refresh(run, false).await?;
+            tokio::time::sleep(BATCH_DELAY * redirects).await;
+        }
+    }
+
+    /// Returns whether the cluster stores the run's journal and this host does not own the run.
+    pub(super) fn is_lost(&self, run: RunId) -> Result<bool> {
+        let Some((_, journals)) = self.cluster_storage() else { return Ok(false) };
+        Ok(journals.status(run)?.is_some_and(|ownership| ownership.driver != RunOwner::Here))
+    }
+
+    /// Releases a run that cannot resume here. Other hosts may run another release, or have the resources that it
+    /// needs.
+    pub(super) async fn release_incompatible(&self, run: RunId) {
+        let Some((_, journals)) = self.cluster_storage() else { return };
+        let release = async {
+            let records = journals.status(run)?.map_or(0, |ownership| ownership.records);
+            self.lock().incompatible.insert(run, records);
+            journals.leave(run).await
+        };
+        if let Err(error) = release.await {
+            tracing::warn!(%run, %error, "cannot release a run that this host cannot resume");
+        }
+    }
+
+    /// Requests a refresh of a run that this host turned out not to drive.
+    pub(super) fn request_refresh(&self, run: RunId) {
+        if let Some((_, journals)) = self.cluster_storage() {
+            journals.touch(run);
+        }
+    }
+
+    /// Adjusts the local outcome of a run. A run that another host took over counts as suspended, not failed.
+    pub(super) fn adjust_for_takeover(&self, run: RunId, parts: OutcomeParts) -> OutcomeParts {
+        let takeover = parts.error.as_ref().filter(|error| error.code() == TAKEN_OVER);
+        let Some(error) = takeover else { return parts };
+        tracing::warn!(%run, %error, "a run is left to the other hosts");
+        let empty = OutcomeParts { results: None, errors: Vec::new(), ..parts };
+        let is_journaled = self.cluster_storage().is_some_and(
+            |(_, journals)| matches!(journals.status(run), Ok(Some(ownership)) if ownership.records > 0),
+        );
+        if is_journaled {
+            // If no other host takes it over, it resumes here.
+            let until = Timestamp::from_unix_millis(self.timer_now().unix_millis() + OWNER_GRACE_MS);
+            let wait = Some(ResumeCondition { until: Some(until), signals: Vec::new() });
+            return OutcomeParts { status: RunStatus::Suspended, error: None, wait, ..empty };
+        }
+        let message = "the cluster has not confirmed the run's journal: the run may resume on another host";
+        let error = Error::new(ErrorKind::Unavailable, NO_QUORUM, message);
+        let hint = "a request with an idempotency key can be repeated";
+        OutcomeParts { status: RunStatus::Failed, error: Some(error.with_hint(hint)), wait: None, ..empty }
+    }
+}
+
+impl RunDriver for WeakRuns {
+    fn asked(&self, run: RunId, request: RunRequest) -> BoxFuture<'static, Result<()>> {
+        let runs = self.upgrade();
+        Box::pin(async move {
+            let runs = runs.ok_or_else(stopping)?;
+            // After a restart, peers still consider this host the owner, and it may not have read the run's journal
+            // yet.
+            runs.discover(run).await?;
+            // Never forward again: the requesting host looks up the owner itself.
+            if runs.is_remote(run) {
+                return Err(taken_over("another host now drives the run"));
+            }
+            match request {
+                RunRequest::Signal { name, value } => runs.signal_locally(run, name, value.value()?).await,
+                RunRequest::Cancel => runs.cancel_locally(run).await.map(drop),
+            }
+        })
+    }
+}
+
+/// Builds the error for a request that the owner of a run cannot confirm.
+pub(super) fn owner_unreachable(message: String) -> Error {
+    Error::new(ErrorKind::Unavailable, "run.unreached", message)
+}
+
+pub(super) fn taken_over(message: &str) -> Error {
+    Error::new(ErrorKind::Conflict, TAKEN_OVER, message).with_retry(Retry::Never)
+}
+
+/// Builds the error for an operation that only the owner `host` can perform.
+pub(super) fn owned_elsewhere(run: RunId, host: &Text) -> Error {
+    Error::new(ErrorKind::Conflict, TAKEN_OVER, format!("run {run} is running on host `{host}`"))
+        .with_retry(Retry::Never)
+        .with_hint("send the request to that host")
+}

@@ -1,0 +1,86 @@
+//! Loads the runs from the local journal at startup, and queues interrupted runs for resumption.
+
+use std::path::Path;
+
+use kailash_core::{Map, Result, RunId, RunStatus, exec::Timestamp};
+use kailash_runtime::Summary;
+
+use super::{RunSummary, Runs, SubmitKey, submit::label};
+use crate::host::unusable_files::UnusableFiles;
+
+/// How many runs are read at a time.
+const PAGE_SIZE: usize = 1000;
+
+impl Runs {
+    /// Loads every run of the journal. Interrupted runs join the backlog, like overdue runs. An unreadable run is
+    /// reported, and stays in the journal in `folder`.
+    ///
+    /// # Errors
+    /// The runs cannot be listed.
+    pub(in crate::host) async fn recover(&self, folder: &Path, unusable: &UnusableFiles) -> Result<()> {
+        // For journals in the cluster, `remote_runs` loads the runs of all hosts.
+        let Some(storage) = self.0.storage.as_ref().filter(|storage| storage.cluster_journals().is_none())
+        else {
+            return Ok(());
+        };
+        let (mut last, mut total, mut interrupted): (Option<RunId>, u64, u64) = (None, 0, 0);
+        let now = self.timer_now();
+        loop {
+            let page = storage.journal.runs(last, PAGE_SIZE).await?;
+            let Some(newest) = page.last() else { break };
+            last = Some(*newest);
+            for run in page {
+                let summary = match storage.journal.summary(run).await {
+                    Ok(summary) => summary,
+                    Err(error) => {
+                        unusable.report(folder, format!("run {run} is skipped"), error);
+                        continue;
+                    }
+                };
+                (total, interrupted) =
+                    (total + 1, interrupted + u64::from(summary.status() == RunStatus::Running));
+                let entry = to_run_summary(&summary, now);
+                let mut state = self.lock();
+                state.track_journaled(&summary);
+                state.table.recover(run, entry, now);
+            }
+        }
+        if self.count(RunStatus::Suspended) == 0 {
+            self.0.clock.reset();
+        }
+        if total > 0 {
+            let suspended = self.count(RunStatus::Suspended) as u64 - interrupted;
+            tracing::info!(
+                runs = total,
+                interrupted,
+                suspended,
+                "runs were recovered; interrupted runs resume"
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Converts a journal summary to a table entry. An interrupted run is due `now`.
+pub(super) fn to_run_summary(summary: &Summary, now: Timestamp) -> RunSummary {
+    let (status, until) = match summary.status() {
+        RunStatus::Running => (RunStatus::Suspended, Some(now)),
+        status => (status, summary.wait.as_ref().and_then(|wait| wait.until)),
+    };
+    let version = summary.labels.get(label::VERSION).and_then(|version| version.as_i64());
+    RunSummary {
+        workflow: summary.workflow.clone(),
+        version: version.and_then(|version| u32::try_from(version).ok()).unwrap_or_default(),
+        priority: summary.priority(),
+        status,
+        began: summary.began,
+        ended: summary.end.as_ref().map(|end| end.at),
+        until,
+        key: parse_submit_key(&summary.labels),
+    }
+}
+
+fn parse_submit_key(labels: &Map) -> Option<SubmitKey> {
+    let bits = |name: &str| u128::from_str_radix(labels.get(name)?.as_str()?, 16).ok();
+    Some(SubmitKey { scope: bits(label::SCOPE)?, payload: bits(label::PAYLOAD)? })
+}

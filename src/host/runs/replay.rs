@@ -1,0 +1,48 @@
+//! Rebuilds the outcome of an ended or suspended run by replaying its journal.
+
+use std::sync::Arc;
+
+use kailash_core::{Result, RunId};
+
+use super::{RunOutcome, Runs, resume::flatten_error, unknown};
+
+impl Runs {
+    /// Returns the outcome of a run that is not active, with the outputs of its nodes.
+    ///
+    /// # Errors
+    /// Kind `Missing` for an unknown run; damaged storage. If this release cannot build the run's document, the outputs
+    /// are omitted.
+    pub async fn load_outcome(&self, run: RunId) -> Result<Arc<RunOutcome>> {
+        let summary = self.summary(run)?;
+        let Some(storage) = &self.0.storage else {
+            let state = self.lock();
+            let recent = state.recent_outcomes.iter().find(|outcome| outcome.run == run);
+            return recent.cloned().ok_or_else(|| unknown(run));
+        };
+        let wait = self.0.clock.to_wall_clock(storage.journal.summary(run).await?.wait);
+        let journaled = storage.journal.load(run).await?;
+        let workflow = self.workflow_of(&journaled, summary.version);
+        let recorded = journaled.failures();
+        let error = journaled.end().and_then(|end| end.error.clone());
+        let at = journaled.end().map_or(journaled.began(), |end| end.at);
+        let results =
+            workflow.and_then(|workflow| self.0.runtime.recall(&workflow, journaled).map_err(flatten_error));
+        if let Err(replay_error) = &results {
+            tracing::warn!(%run, error = %replay_error, "this release cannot replay the outputs of a run");
+        }
+        // Only a replay shows which failures the run handled itself.
+        let errors = results.as_ref().map_or(recorded, |results| results.failures().to_vec());
+        Ok(Arc::new(RunOutcome {
+            run,
+            workflow: summary.workflow,
+            version: summary.version,
+            status: summary.status,
+            began: summary.began,
+            at,
+            results: results.ok(),
+            error,
+            errors,
+            wait,
+        }))
+    }
+}

@@ -1,0 +1,243 @@
+//! Resumes suspended runs when their timer fires or a request needs them.
+
+use std::{pin::pin, time::Duration};
+
+use kailash_core::{
+    Error, ErrorKind, Result, Retry, RunId, RunStatus, Text, Value, Workflow, WorkflowBuilder,
+    exec::{TAKEN_OVER, Timestamp},
+    node::BoxFuture,
+    validate::Issue,
+};
+use kailash_runtime::{JournaledRun, Permit, RunError, StartOptions};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio_util::{sync::CancellationToken, task::task_tracker::TaskTrackerToken};
+
+use super::{ActiveRun, RunStorage, Runs, ownership::owned_elsewhere, stopping, table::ResumeClaim, unknown};
+
+/// The longest time between two readings of the clock, which jumps when the downtime or the cluster time becomes known.
+const MAX_SLEEP: Duration = Duration::from_millis(500);
+
+/// The sleep while no run has a timer.
+const IDLE_SLEEP: Duration = Duration::from_secs(60);
+
+/// The delay before a due run is retried after a failed resume, in milliseconds.
+const RETRY_DELAY_MS: i64 = 5000;
+
+/// The result of looking up a run that has not ended.
+pub(super) enum RunLookup {
+    Active(ActiveRun),
+    /// The run was suspended, and the caller must resume it.
+    Claimed(ResumeClaim, TaskTrackerToken),
+    /// Another task is resuming the run.
+    Resuming,
+}
+
+impl Runs {
+    /// Returns an active run, and resumes it first if it is suspended.
+    pub(super) async fn get_or_resume(&self, run: RunId) -> Result<ActiveRun> {
+        loop {
+            let mut changed = pin!(self.0.changed.notified());
+            changed.as_mut().enable();
+            match self.lookup_or_claim(run)? {
+                RunLookup::Active(active) => return Ok(active),
+                RunLookup::Claimed(claim, token) => {
+                    let runs = self.clone();
+                    return run_detached(async move {
+                        runs.resume(run, claim, None, runs.admission(run), token).await
+                    })
+                    .await;
+                }
+                RunLookup::Resuming => changed.await,
+            }
+        }
+    }
+
+    /// Looks up a run that has not ended. A suspended run is claimed for the caller.
+    pub(super) fn lookup_or_claim(&self, run: RunId) -> Result<RunLookup> {
+        let mut state = self.lock();
+        let summary = state.table.get(run).ok_or_else(|| unknown(run))?;
+        if summary.status.is_end() {
+            let message = format!("run {run} has ended: it is {}", summary.status.as_str());
+            return Err(Error::new(ErrorKind::Conflict, "run.ended", message));
+        }
+        if let Some(active) = state.active.get(&run) {
+            return Ok(RunLookup::Active(active.clone()));
+        }
+        if let Some(host) = state.remote_owner.get(&run) {
+            return Err(owned_elsewhere(run, host));
+        }
+        let token = self.drain_guard(&state).ok_or_else(stopping)?;
+        Ok(match state.table.claim(run) {
+            Some(claim) => RunLookup::Claimed(claim, token),
+            None => RunLookup::Resuming,
+        })
+    }
+
+    /// Resumes runs when their timers fire, until `stop`.
+    pub(in crate::host) async fn run_timers(self, stop: CancellationToken) -> Result<()> {
+        loop {
+            if self.is_draining() {
+                stop.cancelled().await;
+                return Ok(());
+            }
+            let next = self.lock().table.next_timer();
+            let wait = match next {
+                Some((at, _)) => MAX_SLEEP.min(at.saturating_since(self.timer_now())),
+                None => IDLE_SLEEP,
+            };
+            if let (Some((_, run)), true) = (next, wait.is_zero()) {
+                tokio::select! {
+                    () = self.resume_due(run, None) => {}
+                    () = stop.cancelled() => return Ok(()),
+                }
+                continue;
+            }
+            tokio::select! {
+                () = tokio::time::sleep(wait) => {}
+                () = self.0.timer.notified() => {}
+                () = stop.cancelled() => return Ok(()),
+            }
+        }
+    }
+
+    /// Resumes a due run as soon as it gets a permit. The run holds `backlog_permit` until it ends.
+    pub(super) async fn resume_due(&self, run: RunId, backlog_permit: Option<OwnedSemaphorePermit>) {
+        let run_permit = self.0.limiter.acquire(self.priority(run)).await;
+        let claimed = {
+            let mut state = self.lock();
+            self.drain_guard(&state).and_then(|token| Some((state.table.claim(run)?, token)))
+        };
+        let Some((claim, token)) = claimed else { return };
+        let permit = Box::new((run_permit, backlog_permit)) as Permit;
+        let admission: BoxFuture<'static, Permit> = Box::pin(std::future::ready(permit));
+        match self.resume(run, claim, None, Ok(Some(admission)), token).await {
+            Err(error) if error.code() == TAKEN_OVER => {
+                tracing::debug!(%run, "another host resumed the run first")
+            }
+            Err(error) => tracing::error!(%run, %error, "cannot resume a run"),
+            Ok(_) => {}
+        }
+    }
+
+    /// Resumes a claimed run. On failure, the run is suspended again. It loses its timer after a permanent error, and
+    /// is otherwise retried at its deadline or slightly later.
+    pub(super) async fn resume(
+        &self,
+        run: RunId,
+        claim: ResumeClaim,
+        signal: Option<(Text, Value)>,
+        admission: Result<Option<BoxFuture<'static, Permit>>>,
+        token: TaskTrackerToken,
+    ) -> Result<ActiveRun> {
+        let resumed = match (&self.0.storage, admission) {
+            (_, Err(error)) => Err(error),
+            (None, _) => Err(unknown(run)),
+            (Some(storage), Ok(admission)) => {
+                self.resume_from(
+                    storage,
+                    run,
+                    StartOptions { signal, admission, ..StartOptions::default() },
+                    token,
+                )
+                .await
+            }
+        };
+        if let (Err(_), Some(storage)) = (&resumed, &self.0.storage) {
+            storage.crashes.abandon(run);
+        }
+        if let Err(error) = &resumed
+            && error.code() == TAKEN_OVER
+        {
+            self.return_to_suspended(run, None);
+            self.request_refresh(run);
+        } else if let Err(error) = &resumed {
+            let retry_at = Timestamp::from_unix_millis(self.timer_now().unix_millis() + RETRY_DELAY_MS);
+            let until =
+                claim.until.filter(|_| error.retry() != Retry::Never).map(|until| until.max(retry_at));
+            self.return_to_suspended(run, until);
+            if error.retry() == Retry::Never {
+                self.release_incompatible(run).await;
+            }
+            // A run with a timer is refreshed at its retry.
+            if until.is_none() {
+                self.request_refresh(run);
+            }
+        }
+        resumed
+    }
+
+    /// Releases the claim on a run. The run is suspended again and resumes at `until`.
+    pub(super) fn return_to_suspended(&self, run: RunId, until: Option<Timestamp>) {
+        self.lock().table.set(run, RunStatus::Suspended, None, until);
+        self.0.changed.notify_waiters();
+        self.0.timer.notify_one();
+    }
+
+    async fn resume_from(
+        &self,
+        storage: &RunStorage,
+        run: RunId,
+        start: StartOptions,
+        token: TaskTrackerToken,
+    ) -> Result<ActiveRun> {
+        self.take_over(run).await?;
+        self.0.clock.wait_for_sync().await;
+        // Count the attempt before the journal is loaded, because loading alone may exhaust the memory.
+        storage.crashes.record_resume(run, storage.journal.tail(run).await?.wait.is_none())?;
+        let journaled = storage.journal.load(run).await?;
+        let version = self.summary(run)?.version;
+        let workflow = self.workflow_of(&journaled, version).map_err(|error| document_error(&error))?;
+        self.lock().table.set(run, RunStatus::Running, None, None);
+        let prepared = self.0.runtime.prepare_resumed(&workflow, journaled, start).map_err(flatten_error)?;
+        let (active, future) = self.track(prepared, version, true, token);
+        future.spawn();
+        Ok(active)
+    }
+
+    /// Returns the workflow of a run: the registered one if it is unchanged, otherwise one built from the run's
+    /// document.
+    pub(super) fn workflow_of(&self, journaled: &JournaledRun, version: u32) -> Result<Workflow> {
+        let registered = self.0.workflows.version(&journaled.document().name, version);
+        if let Ok(registered) = registered
+            && registered.workflow.document() == journaled.document()
+        {
+            return Ok(registered.workflow);
+        }
+        let built = WorkflowBuilder::from(journaled.document().clone()).build(self.0.workflows.registry());
+        built.map_err(Error::from)
+    }
+}
+
+/// Runs `future` on a separate task, so that it completes even if the caller is cancelled.
+pub(super) async fn run_detached<T: Send + 'static, E: From<Error> + Send + 'static>(
+    future: impl Future<Output = Result<T, E>> + Send + 'static,
+) -> Result<T, E> {
+    let result = tokio::spawn(future).await;
+    result.unwrap_or_else(|error| {
+        Err(Error::internal(format!("a detached operation on a run failed: {error}")).into())
+    })
+}
+
+/// Builds the error for a run whose document this release cannot build.
+fn document_error(error: &Error) -> Error {
+    let message = format!("this release cannot build the run's document any more: {}", error.message());
+    Error::new(ErrorKind::Conflict, "run.document", message)
+        .with_retry(Retry::Never)
+        .with_hint("finish the run with the release that started it, or cancel it")
+}
+
+/// Converts the reason why a run cannot resume to a single error.
+pub(super) fn flatten_error(run_error: RunError) -> Error {
+    match run_error {
+        RunError::Refused(mut issues) => match (issues.0.pop(), issues.0.is_empty()) {
+            (Some(only @ Issue { node: None, .. }), true) => only.into(),
+            (last, _) => {
+                issues.0.extend(last);
+                issues.into()
+            }
+        },
+        RunError::Lost { error, .. } => error,
+        RunError::Unfinished(unfinished) => unfinished.error,
+        suspended @ RunError::Suspended { .. } => Error::internal(suspended.to_string()),
+    }
+}

@@ -1,0 +1,190 @@
+//! Enforces the retention limits of the journal, and deletes runs on request.
+
+use std::{pin::pin, time::Duration};
+
+use futures_util::future::join_all;
+use kailash_core::{Error, ErrorKind, Result, RunId, exec::Timestamp};
+use kailash_edge::coordination::Journals;
+use tokio_util::sync::CancellationToken;
+
+use super::{RunStorage, Runs, local_journal::LocalJournal};
+use crate::host::clock::RetentionCutoff;
+
+/// How often the retention limits are enforced.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The same interval for journals in the cluster, which has less space.
+const CLUSTER_SWEEP_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The fraction of `journal.cluster_bytes` above which ended runs are deleted.
+const CLUSTER_TRIM_THRESHOLD: (u64, u64) = (3, 4);
+
+/// The minimum time between two checks of the journal's size.
+const SIZE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// How many runs are deleted in one batch.
+const DELETE_BATCH_SIZE: usize = 256;
+
+/// How often the health and the size of the journal are polled.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+
+impl Runs {
+    /// Deletes a run that has ended.
+    ///
+    /// # Errors
+    /// Kind `Missing` for an unknown run; kind `Conflict`, code `run.open`, for one that has not ended.
+    pub async fn delete(&self, run: RunId) -> Result<()> {
+        if let Some((_, journals)) = self.cluster_storage()
+            && self.summary(run)?.ended.is_none()
+        {
+            // Another host may have reported its end just now.
+            journals.catch_up().await?;
+            self.refresh(run, false).await?;
+        }
+        if self.summary(run)?.ended.is_none() {
+            let message = format!("run {run} has not ended");
+            return Err(Error::new(ErrorKind::Conflict, "run.open", message).with_hint("cancel it first"));
+        }
+        if let Some(storage) = &self.0.storage {
+            storage.journal.prune(run).await?;
+        }
+        let mut state = self.lock();
+        state.table.remove(run);
+        state.recent_outcomes.retain(|outcome| outcome.run != run);
+        Ok(())
+    }
+
+    /// Deletes runs that exceed the limits on age, count or size, until `stop`.
+    pub(in crate::host) async fn enforce_retention(self, stop: CancellationToken) -> Result<()> {
+        let Some(storage) = &self.0.storage else { return Ok(()) };
+        let interval =
+            if storage.cluster_journals().is_some() { CLUSTER_SWEEP_INTERVAL } else { SWEEP_INTERVAL };
+        loop {
+            self.clear_stale_crashes();
+            self.trim(storage).await;
+            tokio::select! {
+                () = tokio::time::sleep(interval) => {}
+                () = self.until_nearly_full(storage.local()) => {}
+                () = stop.cancelled() => return Ok(()),
+            }
+        }
+    }
+
+    /// Waits until the journal needs trimming. Never returns if the cluster stores the journal.
+    async fn until_nearly_full(&self, journal: Option<&LocalJournal>) {
+        let Some(journal) = journal else { return std::future::pending().await };
+        if journal.is_nearly_full() {
+            // The last attempt did not free enough space, most often because open runs use it.
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        loop {
+            let mut changed = pin!(self.0.changed.notified());
+            changed.as_mut().enable();
+            if journal.is_nearly_full() {
+                return;
+            }
+            tokio::time::sleep(SIZE_CHECK_INTERVAL).await;
+            // A long run grows the journal without starting or ending.
+            tokio::time::timeout(POLL_INTERVAL, changed).await.unwrap_or_default();
+        }
+    }
+
+    /// Fails when the journal permanently stops accepting writes, because no run could end then.
+    pub(in crate::host) async fn watch_journal(self, stop: CancellationToken) -> Result<()> {
+        let Some(storage) = &self.0.storage else { return Ok(()) };
+        loop {
+            if let Some(error) = storage.fatal_error() {
+                return Err(error);
+            }
+            tokio::select! {
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
+                () = stop.cancelled() => return Ok(()),
+            }
+        }
+    }
+
+    async fn trim(&self, storage: &RunStorage) {
+        if let Some(journals) = storage.cluster_journals() {
+            // Only the leader trims the shared journals.
+            if journals.is_leader()
+                && let Err(error) = self.trim_cluster(storage, journals).await
+            {
+                tracing::warn!(%error, "cannot delete old runs in the cluster");
+            }
+            return;
+        }
+        if let Some(journal) = storage.local()
+            && let Err(error) = self.trim_local(storage, journal).await
+        {
+            tracing::warn!(%error, "cannot delete old runs");
+        }
+    }
+
+    async fn trim_local(&self, storage: &RunStorage, journal: &LocalJournal) -> Result<()> {
+        let mut needs_space = journal.is_nearly_full();
+        loop {
+            let (ended, count, retention) = self.ended_runs(storage);
+            let mut runs = count.saturating_sub(storage.section.keep_runs);
+            let mut bytes = if needs_space { journal.excess() } else { 0 };
+            let mut to_delete = Vec::new();
+            for (run, at) in ended {
+                if runs > 0 || bytes > 0 || retention.is_expired(at) {
+                    runs = runs.saturating_sub(1);
+                    bytes -= if bytes > 0 { journal.bytes_of(run).min(bytes) } else { 0 };
+                    to_delete.push(run);
+                }
+            }
+            // A batch shares one disk sync.
+            for batch in to_delete.chunks(DELETE_BATCH_SIZE) {
+                let errors = join_all(batch.iter().map(|run| self.delete(*run)))
+                    .await
+                    .into_iter()
+                    .filter_map(Result::err);
+                // A client may be deleting one of them.
+                let mut failures =
+                    errors.filter(|error| !matches!(error.kind(), ErrorKind::Missing | ErrorKind::Conflict));
+                failures.next().map_or(Ok(()), Err)?;
+            }
+            if needs_space {
+                journal.compact().await?;
+            }
+            // Blobs that other runs share were not freed, and new runs have started.
+            needs_space = journal.is_nearly_full();
+            if to_delete.is_empty() || bytes > 0 || !needs_space {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns the ended runs (oldest first), the total number of runs and the age cutoff.
+    fn ended_runs(&self, storage: &RunStorage) -> (Vec<(RunId, Timestamp)>, usize, RetentionCutoff) {
+        let retention = self.0.clock.retention(DAY * storage.section.keep_days);
+        let state = self.lock();
+        (state.table.ended().collect(), state.table.len(), retention)
+    }
+
+    /// Deletes runs of the cluster in batches, because each batch needs a quorum write. The hosts see the deletions
+    /// like any other change.
+    async fn trim_cluster(&self, storage: &RunStorage, journals: &Journals) -> Result<()> {
+        journals.remove_orphans().await?;
+        let (ended, count, retention) = self.ended_runs(storage);
+        let mut runs = count.saturating_sub(storage.section.keep_runs);
+        let (numerator, denominator) = CLUSTER_TRIM_THRESHOLD;
+        let mut bytes =
+            journals.bytes()?.saturating_sub(storage.section.cluster_bytes / denominator * numerator);
+        let mut to_delete = Vec::new();
+        for (run, at) in ended {
+            if runs == 0 && bytes == 0 && !retention.is_expired(at) {
+                continue;
+            }
+            (runs, bytes) = (runs.saturating_sub(1), bytes.saturating_sub(journals.bytes_of(run)?));
+            to_delete.push(run);
+        }
+        for batch in to_delete.chunks(DELETE_BATCH_SIZE) {
+            journals.delete_runs(batch).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,76 @@
+//! Tracks the open runs of each schedule, so that a schedule can avoid overlapping runs.
+
+use kailash_core::{Result, RunId};
+use kailash_runtime::Summary;
+
+use super::{RunOrigin, Runs, RunsState, SubmitKey, Submitter, remote_runs::PAGE_SIZE};
+
+/// The prefix of the route of a scheduled run.
+const ROUTE_PREFIX: &str = "schedule ";
+
+impl Submitter {
+    /// Returns the submitter for the schedule `name`.
+    pub(crate) fn schedule(name: &str) -> Self {
+        Self::internal(format!("{ROUTE_PREFIX}{name}"))
+    }
+}
+
+impl RunsState {
+    /// Tracks a run that was loaded from its journal, if a schedule started it and it is open.
+    pub(super) fn track_scheduled(&mut self, summary: &Summary) {
+        if summary.end.is_none()
+            && let Some(origin) = RunOrigin::from_labels(&summary.labels)
+            && let Some(name) = origin.route.strip_prefix(ROUTE_PREFIX)
+        {
+            self.add_scheduled(name, summary.run);
+        }
+    }
+
+    fn add_scheduled(&mut self, name: &str, run: RunId) {
+        let runs = self.runs_by_schedule.entry(name.into()).or_default();
+        // Prune only before the set grows, so that the amortized cost per run is constant.
+        if runs.len() == runs.capacity() {
+            runs.retain(|run| self.table.is_open(*run));
+            runs.reserve(runs.len());
+        }
+        runs.insert(run);
+    }
+}
+
+impl Runs {
+    /// Loads the current runs of the cluster, if it stores the journals.
+    ///
+    /// # Errors
+    /// Kind `Unavailable` without a quorum; damaged storage.
+    pub(in crate::host) async fn discover_all(&self) -> Result<()> {
+        let Some((_, journals)) = self.cluster_storage() else { return Ok(()) };
+        journals.catch_up().await?;
+        let runs = self.all_run_ids().await?;
+        for page in runs.chunks(PAGE_SIZE) {
+            for &run in page {
+                if self.summary(run).is_err()
+                    && let Err(error) = self.refresh(run, true).await
+                {
+                    tracing::debug!(%run, %error, "cannot read the journal of a run");
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    pub(in crate::host) fn add_scheduled(&self, name: &str, run: RunId) {
+        self.lock().add_scheduled(name, run);
+    }
+
+    /// Returns a run of the schedule `name` that has not ended.
+    pub(in crate::host) fn open_scheduled(&self, name: &str) -> Option<RunId> {
+        let state = self.lock();
+        state.runs_by_schedule.get(name)?.iter().copied().find(|run| state.table.is_open(*run))
+    }
+
+    /// Returns whether a run was submitted with `key`.
+    pub(in crate::host) fn has_key(&self, key: SubmitKey) -> bool {
+        !matches!(self.lock().table.run_for_key(key), Ok(None))
+    }
+}
