@@ -1,11 +1,11 @@
-//! Values as JSON for people and clients, where numbers that JSON has no form for become null.
+//! Lenient JSON serialization of values: NaN and infinite numbers become null.
 
 use std::cell::Cell;
 
 use kailash_core::Value;
 use serde::{Serialize, Serializer};
 
-/// A value whose numbers without a form in JSON are written as null, and counted.
+/// Serializes a value with its non-finite numbers written as null, and counts those numbers in the cell.
 pub struct Lenient<'a>(pub &'a Value, pub &'a Cell<usize>);
 
 impl Serialize for Lenient<'_> {
@@ -31,10 +31,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_without_a_form_in_json_become_null_and_are_counted() {
-        let lost = Cell::new(0);
+    fn non_finite_numbers_become_null_and_are_counted() {
+        let replaced = Cell::new(0);
         let value = value!({"a": [(f64::NAN), 1.5, {"b": (f64::INFINITY)}], "c": "x"});
-        let json = serde_json::to_string(&Lenient(&value, &lost)).unwrap();
-        assert_eq!((json.as_str(), lost.get()), (r#"{"a":[null,1.5,{"b":null}],"c":"x"}"#, 2));
+        let json = serde_json::to_string(&Lenient(&value, &replaced)).unwrap();
+        assert_eq!((json.as_str(), replaced.get()), (r#"{"a":[null,1.5,{"b":null}],"c":"x"}"#, 2));
     }
 }

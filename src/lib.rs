@@ -1,6 +1,6 @@
-//! Kailash: an edge workflow SDK. Build, validate and run workflows that keep working.
+//! Kailash, an edge workflow SDK: build, validate and run fault-tolerant workflows.
 //!
-//! This crate is the facade over the workspace and the home of the command line.
+//! This crate is the facade over the workspace and contains the command-line interface.
 
 pub use kailash_core::{
     Array, Error, ErrorKind, Event, FormatVersion, Kind, Map, Numbers, Path, Registry, Result, Retry, RunId,
@@ -38,7 +38,7 @@ pub mod http;
 #[cfg(feature = "serde")]
 pub mod json;
 
-/// The services that the catalog's node types need, with files found relative to `folder`.
+/// Returns the services that the built-in node types need. File paths are resolved relative to `folder`.
 ///
 /// # Errors
 /// None at present.

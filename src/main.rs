@@ -1,4 +1,4 @@
-//! The `kailash` command.
+//! Entry point of the `kailash` command.
 
 mod cli;
 

@@ -1,6 +1,6 @@
-//! The law of the arrows: which crate may lean on which, read from what cargo itself says.
+//! Enforces the allowed crate dependencies, as cargo reports them, and the conventions for source files.
 
-#![expect(clippy::expect_used, reason = "a test stops where something it needs is missing")]
+#![expect(clippy::expect_used, reason = "a test panics if its setup fails")]
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +10,7 @@ use std::{
 use serde_json::Value;
 
 /// For each crate of the workspace, the crates of the workspace that it may depend on.
-const MAY_USE: [(&str, &[&str]); 8] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 8] = [
     ("base2histogram", &[]),
     ("kailash-core", &[]),
     ("kailash-runtime", &["kailash-core"]),
@@ -21,12 +21,13 @@ const MAY_USE: [(&str, &[&str]); 8] = [
     ("kailash", &["kailash-core", "kailash-runtime", "kailash-edge", "kailash-nodes"]),
 ];
 
-/// Crates that the core may never pull in: it knows no executor and no network.
-const NOT_IN_CORE: [&str; 8] = ["tokio", "reqwest", "hyper", "axum", "rayon", "socket2", "mio", "async-std"];
+/// Crates that the core must never depend on: it has no executor and no network access.
+const FORBIDDEN_IN_CORE: [&str; 8] =
+    ["tokio", "reqwest", "hyper", "axum", "rayon", "socket2", "mio", "async-std"];
 
 const EDGE_SOURCES: [&str; 2] = ["kailash-edge/cluster/src", "kailash-edge/insights/src"];
 
-/// Path and text of each Rust file below `tree`.
+/// Returns the path and text of each Rust file below `tree`.
 fn sources(tree: &str) -> Vec<(String, String)> {
     walkdir::WalkDir::new(format!("{}/{tree}", env!("CARGO_MANIFEST_DIR")))
         .into_iter()
@@ -36,7 +37,7 @@ fn sources(tree: &str) -> Vec<(String, String)> {
         .collect()
 }
 
-/// The versions of each crate that `package` links with only `features`, itself included.
+/// Returns the versions of each crate that `package` links with only `features`, itself included.
 fn crates_of(package: &str, features: &str) -> BTreeMap<String, BTreeSet<String>> {
     let output = Command::new(env!("CARGO"))
         .args(["tree", "--package", package, "--no-default-features", "--features", features])
@@ -56,7 +57,7 @@ fn crates_of(package: &str, features: &str) -> BTreeMap<String, BTreeSet<String>
     crates
 }
 
-/// For each crate of the workspace, its dependencies outside tests.
+/// Returns the normal dependencies of each crate of the workspace.
 fn dependencies() -> BTreeMap<String, Vec<String>> {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let output = Command::new(cargo)
@@ -67,53 +68,57 @@ fn dependencies() -> BTreeMap<String, Vec<String>> {
     let metadata: Value = serde_json::from_slice(&output.stdout).expect("cargo metadata is JSON");
     let packages = metadata["packages"].as_array().expect("packages");
     let name = |value: &Value| value["name"].as_str().unwrap_or_default().to_owned();
-    let of = |package: &Value| {
+    let normal_dependencies = |package: &Value| {
         let listed = package["dependencies"].as_array().cloned().unwrap_or_default();
         listed.iter().filter(|dependency| dependency["kind"].is_null()).map(name).collect()
     };
-    packages.iter().map(|package| (name(package), of(package))).collect()
+    packages.iter().map(|package| (name(package), normal_dependencies(package))).collect()
 }
 
 #[test]
-fn arrows_point_only_where_the_law_allows() {
+fn crates_have_only_allowed_workspace_dependencies() {
     let dependencies = dependencies();
     assert_eq!(
         dependencies.len(),
-        MAY_USE.len(),
-        "a new crate needs its arrows in this table: {dependencies:?}"
+        ALLOWED_DEPENDENCIES.len(),
+        "a new crate needs a row in the table of allowed dependencies: {dependencies:?}"
     );
-    for (name, allowed) in MAY_USE {
+    for (name, allowed) in ALLOWED_DEPENDENCIES {
         let used = &dependencies[name];
-        for other in MAY_USE.map(|(other, _)| other).iter().filter(|other| used.iter().any(|u| u == *other)) {
+        for other in ALLOWED_DEPENDENCIES
+            .map(|(other, _)| other)
+            .iter()
+            .filter(|other| used.iter().any(|u| u == *other))
+        {
             assert!(allowed.contains(other), "{name} must not depend on {other}");
         }
     }
 }
 
 #[test]
-fn the_core_knows_no_executor_and_no_network() {
+fn core_depends_on_no_executor_or_network_crate() {
     let crates = crates_of("kailash-core", "default");
-    for forbidden in NOT_IN_CORE {
+    for forbidden in FORBIDDEN_IN_CORE {
         assert!(!crates.contains_key(forbidden), "kailash-core pulls in {forbidden}");
     }
 }
 
 #[test]
-fn no_source_file_is_longer_than_two_ideas() {
+fn source_files_have_a_module_doc_and_at_most_600_lines() {
     let mut long = Vec::new();
     let trees = ["src", "kailash-core/src", "kailash-runtime/src", "kailash-edge/src", "nodes/src"];
     for (path, text) in trees.into_iter().chain(EDGE_SOURCES).flat_map(sources) {
-        assert!(text.starts_with("//!"), "{path} does not open with its duty");
+        assert!(text.starts_with("//!"), "{path} does not start with a module doc");
         if text.lines().count() > 600 {
             long.push(path);
         }
     }
-    assert!(long.is_empty(), "files past 600 lines want a redesign: {long:?}");
+    assert!(long.is_empty(), "split these files of more than 600 lines: {long:?}");
 }
 
-/// Filters such as `kailash_edge=debug` match by target, which would otherwise begin with the name of the crate.
+/// Log filters such as `kailash_edge=debug` match by target, which would otherwise start with the name of the subcrate.
 #[test]
-fn both_halves_of_kailash_edge_log_under_its_name() {
+fn edge_subcrates_log_under_the_kailash_edge_target() {
     let mut calls = 0;
     for (path, text) in EDGE_SOURCES.into_iter().flat_map(sources) {
         assert!(!text.contains("use tracing"), "{path}: call the macros by their full path");
@@ -139,7 +144,7 @@ fn raft_builds_without_linfa_and_statistics_without_raft() {
 
 /// A library user of core and the local runtime compiles few crates.
 #[test]
-fn core_and_the_local_runtime_lean_on_fewer_than_sixty_crates() {
+fn core_and_local_runtime_depend_on_fewer_than_sixty_crates() {
     let crates = crates_of("kailash-runtime", "");
     let count: usize = crates.values().map(BTreeSet::len).sum();
     assert!(crates.contains_key("kailash-core") && count < 60, "{count} crates: {crates:?}");

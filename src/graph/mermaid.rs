@@ -1,24 +1,24 @@
-//! A Mermaid flowchart.
+//! Renders a workflow as a Mermaid flowchart.
 
 use std::collections::BTreeSet;
 
 use super::{
     picture::Picture,
-    style::{TINTS, tint_of},
+    style::{PALETTE, palette_index},
 };
 
-/// Draws `picture`.
-pub(super) fn draw(picture: &Picture) -> String {
+/// Renders `picture` as Mermaid source text.
+pub(super) fn render(picture: &Picture) -> String {
     let mut text = String::from("flowchart LR\n");
-    for (at, node) in picture.nodes.iter().enumerate() {
+    for (index, node) in picture.nodes.iter().enumerate() {
         let (id, kind) = (escape(&node.id), escape(&node.kind));
-        let class = format!("c{}", tint_of(node.category));
-        text.push_str(&format!("    n{at}[\"<b>{id}</b><br/>{kind}\"]:::{class}\n"));
+        let class = format!("c{}", palette_index(node.category));
+        text.push_str(&format!("    n{index}[\"<b>{id}</b><br/>{kind}\"]:::{class}\n"));
     }
     for line in &picture.lines {
         let label = match &line.back {
-            Some(ending) if line.label().is_empty() => ending.clone(),
-            Some(ending) => format!("{}, {ending}", line.label()),
+            Some(exit_condition) if line.label().is_empty() => exit_condition.clone(),
+            Some(exit_condition) => format!("{}, {exit_condition}", line.label()),
             None => line.label(),
         };
         let arrow = match (line.back.is_some(), line.stream) {
@@ -29,18 +29,18 @@ pub(super) fn draw(picture: &Picture) -> String {
         let label = if label.is_empty() { String::new() } else { format!("|\"{}\"|", escape(&label)) };
         text.push_str(&format!("    n{} {arrow}{label} n{}\n", line.from, line.to));
     }
-    let used: BTreeSet<usize> = picture.nodes.iter().map(|node| tint_of(node.category)).collect();
-    for at in used {
-        let tint = &TINTS[at];
+    let used: BTreeSet<usize> = picture.nodes.iter().map(|node| palette_index(node.category)).collect();
+    for index in used {
+        let colors = &PALETTE[index];
         text.push_str(&format!(
-            "    classDef c{at} fill:{},stroke:{},color:#1f2937\n",
-            tint.light, tint.strong
+            "    classDef c{index} fill:{},stroke:{},color:#1f2937\n",
+            colors.light, colors.strong
         ));
     }
     text
 }
 
-/// Text for a quoted Mermaid label: entities for everything that could end it or be markup.
+/// Escapes `text` for a quoted Mermaid label. Characters that could end the label or form markup become entities.
 fn escape(text: &str) -> String {
     let mut escaped = String::new();
     for c in text.chars() {

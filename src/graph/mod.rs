@@ -1,17 +1,17 @@
-//! Pictures of workflows.
+//! Renders workflows as SVG, Mermaid or Graphviz diagrams.
 //!
 //! ```text
 //! document ──> Picture (nodes, lines) ──> mermaid | dot
 //!                                   └───> layout ──> svg
 //! ```
-//! A picture is drawn from the document as it stands: one that could not run has a picture too.
+//! Rendering uses the unvalidated document, so an invalid workflow can be drawn too.
 
 mod dot;
 mod layout;
-mod measure;
 mod mermaid;
 mod picture;
 mod style;
 mod svg;
+mod text_width;
 
 pub use picture::{Line, MAX_DRAWN, Picture, Shape};

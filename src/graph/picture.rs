@@ -1,4 +1,4 @@
-//! What there is to draw: nodes with their category, lines with what is worth writing on them.
+//! The format-independent model of a diagram: nodes with their category and connections with their labels.
 
 use std::collections::HashMap;
 
@@ -10,57 +10,58 @@ use kailash_core::{
 
 use super::{dot, mermaid, svg};
 
-/// Nodes that a picture in SVG holds: more could not be read.
+/// The maximum number of nodes in an SVG diagram. A larger diagram would be unreadable.
 pub const MAX_DRAWN: usize = 2000;
 
-/// A workflow to be drawn.
+/// The diagram of a workflow, ready to be rendered.
 #[derive(Clone, Debug)]
 pub struct Picture {
-    /// Its name.
+    /// The name of the workflow.
     pub title: String,
-    /// Its nodes, in the order of the document.
+    /// The nodes, in document order.
     pub nodes: Vec<Shape>,
-    /// Its connections, as far as both ends exist.
+    /// The connections whose source and target both exist.
     pub lines: Vec<Line>,
 }
 
-/// A node.
+/// A node in a diagram.
 #[derive(Clone, Debug)]
 pub struct Shape {
-    /// Its id.
+    /// The node id.
     pub id: String,
-    /// The name of its type, as the document has it.
+    /// The name of the node type, as written in the document.
     pub kind: String,
-    /// The category of its type; empty for an unknown one.
+    /// The category of the node type; empty if the type is unknown.
     pub category: &'static str,
-    /// What the type does.
+    /// The summary of the node type.
     pub summary: &'static str,
 }
 
-/// A connection.
+/// A connection in a diagram.
 #[derive(Clone, Debug)]
 pub struct Line {
-    /// The position of the node that it leaves.
+    /// The index of the source node.
     pub from: usize,
-    /// The output that it leaves.
+    /// The output of the source node.
     pub output: String,
-    /// The position of the node that it enters.
+    /// The index of the target node.
     pub to: usize,
-    /// The input that it enters.
+    /// The input of the target node.
     pub input: String,
-    /// Whether the output's and the input's name tell anything.
+    /// Whether the output name and the input name are informative enough to be shown.
     pub named: [bool; 2],
-    /// Set on a line that leads back: what ends the cycle.
+    /// The exit condition of the cycle, if this connection is a back edge.
     pub back: Option<String>,
-    /// Whether it carries a stream.
+    /// Whether the connection carries a stream.
     pub stream: bool,
 }
 
-/// Names that a lone port has anyway.
-const PLAIN: [&str; 8] = ["result", "data", "output", "input", "input_data", "item", "text", "value"];
+/// Common names of a node's only port, which add no information as labels.
+const GENERIC_PORT_NAMES: [&str; 8] =
+    ["result", "data", "output", "input", "input_data", "item", "text", "value"];
 
 impl Picture {
-    /// The picture of `document`, and how many connections it has that lead to no node.
+    /// Builds the diagram of `document`. Also returns the number of connections that refer to a missing node.
     #[must_use]
     pub fn of(document: &Document, registry: &Registry) -> (Self, usize) {
         let types: Vec<Option<&RegisteredType>> =
@@ -72,48 +73,51 @@ impl Picture {
             summary: registered.map_or("", |registered| registered.spec().summary),
         });
         let positions: HashMap<&str, usize> =
-            document.nodes.iter().enumerate().map(|(at, node)| (node.id.as_str(), at)).collect();
+            document.nodes.iter().enumerate().map(|(index, node)| (node.id.as_str(), index)).collect();
         let line = |draft: &ConnectionDraft| {
             let from = *positions.get(draft.from.as_str())?;
             let to = *positions.get(draft.to.as_str())?;
-            let ports = |at: usize| types[at].map(|registered| &registered.spec().ports);
+            let ports = |index: usize| types[index].map(|registered| &registered.spec().ports);
             Some(Line {
                 from,
                 output: draft.output.to_string(),
                 to,
                 input: draft.input.to_string(),
-                named: [tells_output(&draft.output, ports(from)), tells_input(&draft.input, ports(to))],
-                back: draft.cycle.as_ref().map(ending),
+                named: [
+                    is_informative_output(&draft.output, ports(from)),
+                    is_informative_input(&draft.input, ports(to)),
+                ],
+                back: draft.cycle.as_ref().map(describe_exit_condition),
                 stream: draft.stream.is_some(),
             })
         };
         let lines: Vec<Line> = document.connections.iter().filter_map(line).collect();
-        let lost = document.connections.len() - lines.len();
-        (Self { title: document.name.to_string(), nodes: nodes.collect(), lines }, lost)
+        let dangling = document.connections.len() - lines.len();
+        (Self { title: document.name.to_string(), nodes: nodes.collect(), lines }, dangling)
     }
 
-    /// A picture that stands for itself, with a style for light pages and one for dark ones. Its time grows with nodes
-    /// and lines: see [`MAX_DRAWN`].
+    /// Renders a self-contained SVG image with a light and a dark style. Rendering time grows with the number of nodes
+    /// and connections: see [`MAX_DRAWN`].
     #[must_use]
     pub fn svg(&self) -> String {
-        svg::draw(self)
+        svg::render(self)
     }
 
-    /// A digraph for Graphviz.
+    /// Renders a Graphviz digraph.
     #[must_use]
     pub fn dot(&self) -> String {
-        dot::draw(self)
+        dot::render(self)
     }
 
-    /// A Mermaid flowchart.
+    /// Renders a Mermaid flowchart.
     #[must_use]
     pub fn mermaid(&self) -> String {
-        mermaid::draw(self)
+        mermaid::render(self)
     }
 }
 
 impl Line {
-    /// What is written on the line: `output → input`, as far as it tells anything.
+    /// Returns the label `output → input`, without the names that are not informative.
     pub(super) fn label(&self) -> String {
         match self.named {
             [true, true] => format!("{} → {}", self.output, self.input),
@@ -124,24 +128,25 @@ impl Line {
     }
 }
 
-fn tells_output(name: &str, ports: Option<&Ports>) -> bool {
+fn is_informative_output(name: &str, ports: Option<&Ports>) -> bool {
     match ports {
         Some(ports) if ports.outputs.len() <= 1 && ports.output(name).is_some() => false,
-        _ => !PLAIN.contains(&name),
+        _ => !GENERIC_PORT_NAMES.contains(&name),
     }
 }
 
-fn tells_input(name: &str, ports: Option<&Ports>) -> bool {
+fn is_informative_input(name: &str, ports: Option<&Ports>) -> bool {
     match ports {
         Some(ports) if ports.inputs.len() <= 1 && ports.input(name).is_some() => false,
-        Some(ports) if ports.input(name).is_some_and(|at| ports.inputs[at].required) => {
-            ports.inputs.iter().filter(|input| input.required).count() > 1 && !PLAIN.contains(&name)
+        Some(ports) if ports.input(name).is_some_and(|index| ports.inputs[index].required) => {
+            ports.inputs.iter().filter(|input| input.required).count() > 1
+                && !GENERIC_PORT_NAMES.contains(&name)
         }
-        _ => !PLAIN.contains(&name),
+        _ => !GENERIC_PORT_NAMES.contains(&name),
     }
 }
 
-fn ending(cycle: &CycleDraft) -> String {
+fn describe_exit_condition(cycle: &CycleDraft) -> String {
     let until = cycle.convergence.as_ref().map(|until| format!("until {until}, "));
     let condition = cycle.condition.as_ref().map(|condition| format!("while {condition}, "));
     let parts = [until.unwrap_or_default(), condition.unwrap_or_default()].concat();

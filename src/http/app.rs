@@ -1,4 +1,4 @@
-//! The routes.
+//! The router and the state that all handlers share.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -14,8 +14,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     cluster, events, execute, flows,
-    graph::{self, Drawing},
-    guard::{Guard, guard},
+    graph::{self, RenderLimiter},
+    guard::{RequestGuard, guard},
     monitor, nodes, openapi, page,
     problem::Problem,
     runs,
@@ -24,53 +24,56 @@ use super::{
 };
 use crate::host::{Host, config::HttpSection};
 
-/// What handlers share.
+/// A handle to the state that handlers share.
 #[derive(Clone)]
-pub(super) struct App(pub(super) Arc<Shared>);
+pub(super) struct App(pub(super) Arc<AppState>);
 
-pub(super) struct Shared {
+pub(super) struct AppState {
     pub(super) host: Arc<Host>,
     pub(super) config: HttpSection,
-    pub(super) guard: Guard,
+    pub(super) guard: RequestGuard,
     pub(super) streams: StreamCounts,
-    pub(super) drawing: Drawing,
-    /// Cancelled when no more is served: streams without end come to theirs.
+    pub(super) render_limiter: RenderLimiter,
+    /// Cancelled when the server shuts down, which ends all open streams.
     pub(super) stopping: CancellationToken,
 }
 
 impl App {
     pub(super) fn new(host: Arc<Host>, address: SocketAddr, stopping: CancellationToken) -> Self {
         let config = host.config.http.clone();
-        let guard = Guard::new(&config, address, &host.keys);
-        Self(Arc::new(Shared {
+        let guard = RequestGuard::new(&config, address, &host.keys);
+        Self(Arc::new(AppState {
             host,
             config,
             guard,
             streams: StreamCounts::default(),
-            drawing: Drawing::default(),
+            render_limiter: RenderLimiter::default(),
             stopping,
         }))
     }
 }
 
 /// A route: one method of one path.
-pub(super) struct Route {
+pub(super) struct ApiRoute {
     #[cfg_attr(
         not(test),
-        expect(dead_code, reason = "the handler knows it; tests compare it with the document")
+        expect(
+            dead_code,
+            reason = "the handler already has the method; tests compare this field with the OpenAPI document"
+        )
     )]
     pub(super) method: MethodFilter,
     pub(super) path: &'static str,
     handler: MethodRouter<App>,
 }
 
-fn route<T: 'static>(method: MethodFilter, path: &'static str, handler: impl Handler<T, App>) -> Route {
-    Route { method, path, handler: on(method, handler) }
+fn route<T: 'static>(method: MethodFilter, path: &'static str, handler: impl Handler<T, App>) -> ApiRoute {
+    ApiRoute { method, path, handler: on(method, handler) }
 }
 
-/// Every route; the OpenAPI document has these and no others. Who may use one is said by the first parameter of its
-/// handler.
-pub(super) fn routes() -> Vec<Route> {
+/// Returns every API route; the OpenAPI document lists exactly these. The first parameter of each handler sets the
+/// required scope.
+pub(super) fn routes() -> Vec<ApiRoute> {
     const GET: MethodFilter = MethodFilter::GET;
     const POST: MethodFilter = MethodFilter::POST;
     const PUT: MethodFilter = MethodFilter::PUT;
@@ -80,31 +83,31 @@ pub(super) fn routes() -> Vec<Route> {
         route(GET, "/ready", system::ready),
         route(GET, "/metrics", system::metrics),
         route(GET, "/security", system::security),
-        route(GET, "/openapi.json", openapi::answer),
+        route(GET, "/openapi.json", openapi::serve),
         route(GET, "/nodes", nodes::list),
-        route(GET, "/nodes/{type}", nodes::one),
+        route(GET, "/nodes/{type}", nodes::get),
         route(GET, "/workflows", workflows::list),
         route(POST, "/workflows", workflows::register),
-        route(GET, "/workflows/{name}", workflows::one),
+        route(GET, "/workflows/{name}", workflows::get),
         route(PUT, "/workflows/{name}", workflows::put),
         route(DELETE, "/workflows/{name}", workflows::delete),
         route(GET, "/workflows/{name}/versions", workflows::versions),
         route(GET, "/workflows/{name}/schema", workflows::schema),
-        route(GET, "/workflows/{name}/graph", graph::picture),
-        route(POST, "/workflows/{name}/execute", execute::registered),
-        route(GET, "/workflows/{name}/status/{run}", runs::status_of),
-        route(POST, "/execute", execute::any),
+        route(GET, "/workflows/{name}/graph", graph::render_svg),
+        route(POST, "/workflows/{name}/execute", execute::execute_registered),
+        route(GET, "/workflows/{name}/status/{run}", runs::workflow_run_status),
+        route(POST, "/execute", execute::execute_any),
         route(GET, "/status/{run}", runs::status),
         route(GET, "/runs", runs::list),
         route(GET, "/runs/{run}", runs::status),
-        route(DELETE, "/runs/{run}", runs::forget),
+        route(DELETE, "/runs/{run}", runs::delete),
         route(GET, "/runs/{run}/history", runs::history),
-        route(GET, "/runs/{run}/events", events::of_run),
+        route(GET, "/runs/{run}/events", events::stream_run),
         route(POST, "/runs/{run}/cancel", runs::cancel),
         route(POST, "/runs/{run}/resume", runs::resume),
         route(POST, "/runs/{run}/signal", runs::signal),
         route(GET, "/flows", flows::list),
-        route(GET, "/flows/{name}", flows::one),
+        route(GET, "/flows/{name}", flows::get),
         route(PUT, "/flows/{name}", flows::deploy),
         route(DELETE, "/flows/{name}", flows::remove),
         route(GET, "/flows/{name}/links", flows::links),
@@ -116,17 +119,17 @@ pub(super) fn routes() -> Vec<Route> {
         route(GET, "/monitor/analytics", monitor::analytics),
         route(GET, "/monitor/alerts", monitor::alerts),
         route(POST, "/monitor/alerts/{id}/acknowledge", monitor::acknowledge),
-        route(GET, "/events", events::all),
-        route(GET, "/ws", events::socket),
+        route(GET, "/events", events::stream_all),
+        route(GET, "/ws", events::websocket),
         route(GET, "/cluster", cluster::status),
         route(GET, "/cluster/events", cluster::events),
         route(POST, "/cluster/step-down", cluster::step_down),
         route(DELETE, "/cluster/members/{member}", cluster::remove),
-        route(GET, "/cluster/map", cluster::entries),
+        route(GET, "/cluster/map", cluster::list_entries),
         route(GET, "/cluster/map/{key}", cluster::get),
         route(PUT, "/cluster/map/{key}", cluster::put),
         route(DELETE, "/cluster/map/{key}", cluster::delete),
-        route(GET, "/cluster/leases", cluster::leases),
+        route(GET, "/cluster/leases", cluster::list_leases),
         route(GET, "/cluster/leases/{lease}", cluster::holder),
         route(POST, "/cluster/leases/{lease}", cluster::acquire),
         route(PUT, "/cluster/leases/{lease}", cluster::renew),
@@ -135,25 +138,25 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-/// The router of all routes, and of the page for people.
+/// Builds the router for the API and the web UI.
 pub(super) fn router(app: App) -> Router {
     let routes = routes().into_iter();
     let router = routes.fold(Router::new(), |router, route| router.route(route.path, route.handler));
     router
         .route("/", get(page::index))
         .route("/page/{file}", get(page::file))
-        .fallback(unknown)
-        .method_not_allowed_fallback(not_allowed)
+        .fallback(not_found)
+        .method_not_allowed_fallback(method_not_allowed)
         .layer(from_fn_with_state(app.clone(), guard))
         .with_state(app)
 }
 
-async fn unknown() -> Problem {
-    let error = Error::missing("http.path", "there is nothing under this path");
-    error.with_hint("GET /openapi.json tells what there is").into()
+async fn not_found() -> Problem {
+    let error = Error::missing("http.path", "no such route");
+    error.with_hint("GET /openapi.json lists the routes").into()
 }
 
-async fn not_allowed() -> Problem {
-    let error = Error::invalid("http.method", "this path does not take this method");
+async fn method_not_allowed() -> Problem {
+    let error = Error::invalid("http.method", "this route does not support this method");
     Problem::from(error).with_status(StatusCode::METHOD_NOT_ALLOWED)
 }

@@ -1,4 +1,4 @@
-//! Writes an audit entry for each request of a known caller that is not a plain read.
+//! Writes an audit entry for each authenticated request that is not a read.
 
 use axum::{
     extract::Request,
@@ -13,15 +13,15 @@ use crate::host::{
     keys::Scope,
 };
 
-/// The most characters of a path in an entry.
-const MAX_TARGET: usize = 256;
+/// The maximum length of the path in an entry.
+const MAX_TARGET_CHARS: usize = 256;
 
-/// Marks the response to a request that started a run. The run has its entry already.
+/// Marks the response to a request that started a run. The run already has an audit entry.
 #[derive(Clone, Copy)]
 pub(super) struct RunStarted;
 
-/// A request whose entry is not recorded yet. If the client leaves, the handler is dropped half way and may have made its
-/// change, so dropping this records the entry without a status.
+/// A request whose entry is not recorded yet. If the client disconnects, the handler is dropped midway and may have
+/// made its change. Dropping this value therefore records the entry without a status.
 pub(super) struct AuditedRequest<'a> {
     log: &'a AuditLog,
     caller: Caller,
@@ -32,14 +32,19 @@ pub(super) struct AuditedRequest<'a> {
 }
 
 impl<'a> AuditedRequest<'a> {
-    pub(super) fn of(log: &'a AuditLog, caller: &Caller, route: &'a str, request: &Request) -> Option<Self> {
+    pub(super) fn start(
+        log: &'a AuditLog,
+        caller: &Caller,
+        route: &'a str,
+        request: &Request,
+    ) -> Option<Self> {
         (!request.method().is_safe() && !route.is_empty()).then(|| Self {
             log,
             caller: caller.clone(),
             method: request.method().clone(),
             route,
             uri: request.uri().clone(),
-            // A run that starts is recorded then, whatever becomes of the request.
+            // A run is recorded when it starts, whatever happens to the request.
             is_recorded: route.ends_with("/execute"),
         })
     }
@@ -50,11 +55,11 @@ impl<'a> AuditedRequest<'a> {
         if response.extensions().get::<RunStarted>().is_some() {
             return false;
         }
-        // A server error leaves open whether the change was made.
+        // After a server error, it is unknown whether the change was made.
         let series = if response.status().is_client_error() { Series::Activity } else { self.series() };
         let mut entry = self.entry();
         entry.status = Some(response.status().as_u16());
-        // It names the workflow and the version that were registered.
+        // The header names the workflow and the version that were registered.
         if let Some(location) = response.headers().get(header::LOCATION).and_then(|value| value.to_str().ok())
         {
             entry.target = location.into();
@@ -75,7 +80,7 @@ impl<'a> AuditedRequest<'a> {
         let path = percent_decode_str(self.uri.path()).decode_utf8_lossy();
         let mut entry = AuditEntry::new(
             format!("{} {}", self.method, self.route),
-            path.chars().take(MAX_TARGET).collect::<String>(),
+            path.chars().take(MAX_TARGET_CHARS).collect::<String>(),
         );
         entry.key = self.caller.key.as_ref().map(|key| key.id.as_str().into());
         entry.address = Some(self.caller.connection.address());

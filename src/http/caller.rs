@@ -1,4 +1,4 @@
-//! Who sends a request, and what its key allows on each route.
+//! Authorization: the caller of a request, and what its API key allows on each route.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -8,7 +8,7 @@ use axum::{
 };
 use kailash_core::{Error, ErrorKind, RunId};
 
-use super::{app::App, connections::Connection, problem::Problem, runs::asked_run};
+use super::{app::App, connections::ClientConnection, problem::Problem, runs::resolve_run};
 use crate::host::{
     caller_params::InputRights,
     config::HttpSection,
@@ -18,14 +18,14 @@ use crate::host::{
 /// The sender of a request that has passed the guard.
 #[derive(Clone)]
 pub(super) struct Caller {
-    /// None on a loopback address where no key is needed; such a caller has all scopes.
+    /// `None` on a loopback address where no key is required; such a caller has all scopes.
     pub(super) key: Option<Arc<Key>>,
-    pub(super) connection: Connection,
+    pub(super) connection: ClientConnection,
 }
 
-/// What limits are counted by.
+/// The identity by which per-client limits are counted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Client {
+pub(super) enum ClientId {
     Key(String),
     Address(IpAddr),
 }
@@ -39,27 +39,27 @@ impl Caller {
         self.key.as_ref().map(|key| &key.restrictions)
     }
 
-    /// The caller's key, if it has one, and its address.
-    pub(super) fn clients(&self) -> impl Iterator<Item = Client> + use<> {
-        let key = self.key.as_ref().map(|key| Client::Key(key.id.clone()));
-        key.into_iter().chain([Client::Address(self.connection.address())])
+    /// Returns the caller's key, if it has one, and its address.
+    pub(super) fn clients(&self) -> impl Iterator<Item = ClientId> + use<> {
+        let key = self.key.as_ref().map(|key| ClientId::Key(key.id.clone()));
+        key.into_iter().chain([ClientId::Address(self.connection.address())])
     }
 
-    pub(super) fn sees_workflow(&self, name: &str) -> bool {
+    pub(super) fn can_see_workflow(&self, name: &str) -> bool {
         self.restrictions().is_none_or(|restrictions| restrictions.allow_workflow(name))
     }
 
-    pub(super) fn sees_run(&self, app: &App, run: RunId) -> bool {
+    pub(super) fn can_see_run(&self, app: &App, run: RunId) -> bool {
         !self.has_workflow_list()
-            || app.0.host.runs.summary(run).is_ok_and(|head| self.sees_workflow(&head.workflow))
+            || app.0.host.runs.summary(run).is_ok_and(|summary| self.can_see_workflow(&summary.workflow))
     }
 
-    /// Whether the caller reads outputs, and error messages, which may quote values.
-    pub(super) fn sees_outputs(&self) -> bool {
+    /// Returns whether the caller may read outputs and error messages, which may quote values.
+    pub(super) fn can_see_outputs(&self) -> bool {
         self.restrictions().is_none_or(|restrictions| !restrictions.hide_outputs)
     }
 
-    /// Which inputs of a registered workflow the caller may set.
+    /// Returns which inputs of a registered workflow the caller may set.
     pub(super) fn input_rights(&self, config: &HttpSection) -> InputRights {
         if self.allows(Scope::Manage) {
             InputRights::All
@@ -80,7 +80,7 @@ impl Caller {
 
     /// Rejects a workflow that the key does not list, whether or not it exists.
     pub(super) fn require_workflow(&self, name: &str) -> Result<(), Problem> {
-        if self.sees_workflow(name) {
+        if self.can_see_workflow(name) {
             return Ok(());
         }
         Err(denied("key.workflow", format!("the API key does not list the workflow `{name}`")))
@@ -95,13 +95,15 @@ impl Caller {
         let route = parts.extensions.get::<MatchedPath>().map_or("", MatchedPath::as_str);
         let hides_entries = self.restrictions().is_some_and(|restrictions| restrictions.hide_entries);
         if hides_entries && scope == Scope::Read && has_cluster_entries(route) {
-            return Err(denied("key.entries", "the API key may not read entries of the cluster".to_owned()));
+            return Err(denied("key.entries", "the API key may not read cluster entries".to_owned()));
         }
         if !self.has_workflow_list() {
             return Ok(());
         }
         if !is_filtered_by_workflow(route) {
-            let message = format!("the API key lists its workflows, and `{route}` is about the whole host");
+            let message = format!(
+                "the API key is restricted to certain workflows, and `{route}` covers the whole host"
+            );
             return Err(denied("key.workflow", message));
         }
         let parameters = RawPathParams::from_request_parts(parts, app).await;
@@ -109,8 +111,8 @@ impl Caller {
             match name {
                 "name" => self.require_workflow(value)?,
                 "run" => {
-                    let run = asked_run(app, value).await?;
-                    if !self.sees_run(app, run) {
+                    let run = resolve_run(app, value).await?;
+                    if !self.can_see_run(app, run) {
                         return Err(Error::missing("run.unknown", format!("there is no run {run}")).into());
                     }
                 }
@@ -121,7 +123,8 @@ impl Caller {
     }
 }
 
-/// Whether a route answers keys that list their workflows. Any other is denied to them, so a new route is closed at first.
+/// Returns whether a route serves keys that are restricted to certain workflows. All other routes deny such keys, so a
+/// new route is closed by default.
 pub(super) fn is_filtered_by_workflow(route: &str) -> bool {
     let first = route.split('/').nth(1).unwrap_or_default();
     ["workflows", "execute", "status", "runs", "flows", "events", "ws", "nodes"].contains(&first)
@@ -135,23 +138,23 @@ fn denied(code: &'static str, message: String) -> Problem {
     Error::new(ErrorKind::Denied, code, message).into()
 }
 
-/// Extracts a caller that has a scope: see [`Reader`], [`Executor`], [`Manager`].
-pub(super) struct Allowed<const SCOPE: u8>(pub(super) Caller);
+/// Extracts a caller that has a scope: see [`ReadAccess`], [`ExecuteAccess`], [`ManageAccess`].
+pub(super) struct Authorized<const SCOPE: u8>(pub(super) Caller);
 
 /// A caller with the scope `read`.
-pub(super) type Reader = Allowed<0>;
+pub(super) type ReadAccess = Authorized<0>;
 /// A caller with the scope `execute`.
-pub(super) type Executor = Allowed<1>;
+pub(super) type ExecuteAccess = Authorized<1>;
 /// A caller with the scope `manage`.
-pub(super) type Manager = Allowed<2>;
+pub(super) type ManageAccess = Authorized<2>;
 
-impl<const SCOPE: u8> FromRequestParts<App> for Allowed<SCOPE> {
+impl<const SCOPE: u8> FromRequestParts<App> for Authorized<SCOPE> {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, Problem> {
         let Some(caller) = parts.extensions.remove::<Caller>() else {
-            let error = Error::new(ErrorKind::Denied, "key.none", "an API key is needed here");
-            let error = error.with_hint("send `Authorization: Bearer KEY`; `kailash keys add` makes one");
+            let error = Error::new(ErrorKind::Denied, "key.none", "this route requires an API key");
+            let error = error.with_hint("send `Authorization: Bearer KEY`; `kailash keys add` creates a key");
             return Err(Problem::from(error).with_status(StatusCode::UNAUTHORIZED));
         };
         let scope = match SCOPE {

@@ -1,7 +1,7 @@
-//! The open connections of a listener: which are in use, and which idle ones are closed to make room.
+//! Tracks the open connections of a listener and evicts idle ones to free capacity.
 //!
-//! At most `max_connections` are in use, by a request or a stream. [`SPARE`] more may be open, so some are always idle, and
-//! closing one of those makes room for a health check under any load.
+//! At most `max_connections` are in use by a request or a stream. [`SPARE_CONNECTIONS`] more may be open, so some are
+//! always idle. Evicting one of those admits a health check under any load.
 
 use std::{
     cmp::Reverse,
@@ -22,20 +22,20 @@ use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
 use crate::host::{config::HttpSection, keys::Key};
 
-/// Connections that may be open beyond `max_connections`.
-const SPARE: usize = 64;
-/// How long a new connection is safe from being closed for room, so that its first request can be read.
+/// The number of connections that may be open beyond `max_connections`.
+const SPARE_CONNECTIONS: usize = 64;
+/// How long a new connection is safe from eviction, so that its first request can be read.
 const FIRST_REQUEST_GRACE: Duration = Duration::from_millis(250);
 /// How long a connection is unused before it counts against the idle limit of its client.
 pub(super) const IDLE_AFTER: Duration = Duration::from_secs(1);
 
 /// The connections of a listener.
-pub(super) struct Connections {
+pub(super) struct ConnectionTracker {
     max_in_use: usize,
     max_idle_per_client: usize,
     in_use: AtomicUsize,
     open: Mutex<OpenConnections>,
-    /// Places of closed connections that still send their last response.
+    /// Permits for evicted connections that are still sending their last response.
     lingering: Semaphore,
     tasks: TaskTracker,
 }
@@ -43,22 +43,23 @@ pub(super) struct Connections {
 #[derive(Default)]
 struct OpenConnections {
     next_id: u64,
-    by_id: HashMap<u64, Arc<Entry>>,
+    by_id: HashMap<u64, Arc<ConnectionEntry>>,
 }
 
-struct Entry {
+struct ConnectionEntry {
     id: u64,
     address: IpAddr,
     is_evicted: AtomicBool,
     is_aborted: AtomicBool,
-    /// The task of the connection. It polls this with every request, which tokens with their locks would slow down.
+    /// Wakes the task of the connection. The task polls on every request, which the locks of a cancellation token would
+    /// slow down.
     waker: AtomicWaker,
-    usage: Mutex<Usage>,
+    usage: Mutex<ConnectionUsage>,
 }
 
 #[derive(Clone)]
-struct Usage {
-    /// Requests and streams that hold the connection.
+struct ConnectionUsage {
+    /// The number of requests and streams that hold the connection.
     users: usize,
     is_new: bool,
     idle_since: Instant,
@@ -68,22 +69,22 @@ struct Usage {
 
 /// An open connection. Clones share it, and it counts as open until the last is dropped.
 #[derive(Clone)]
-pub(super) struct Connection(Arc<Registration>);
+pub(super) struct ClientConnection(Arc<ConnectionRegistration>);
 
-struct Registration {
-    entry: Arc<Entry>,
-    connections: Arc<Connections>,
+struct ConnectionRegistration {
+    entry: Arc<ConnectionEntry>,
+    connections: Arc<ConnectionTracker>,
     _task: TaskTrackerToken,
 }
 
 /// Keeps a connection from counting as idle.
-pub(super) struct InUse(Connection);
+pub(super) struct InUseGuard(ClientConnection);
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Connections {
+impl ConnectionTracker {
     pub(super) fn new(section: &HttpSection) -> Arc<Self> {
         Arc::new(Self {
             max_in_use: section.max_connections,
@@ -95,16 +96,17 @@ impl Connections {
         })
     }
 
-    /// Registers a connection; none if all places are taken and no idle connection can be closed yet.
-    pub(super) fn try_add(self: &Arc<Self>, address: IpAddr) -> Option<Connection> {
-        let is_full = lock(&self.open).by_id.len() >= self.max_in_use + SPARE;
+    /// Registers a connection. Returns `None` if the limit is reached and no idle connection can be evicted yet.
+    pub(super) fn try_add(self: &Arc<Self>, address: IpAddr) -> Option<ClientConnection> {
+        let is_full = lock(&self.open).by_id.len() >= self.max_in_use + SPARE_CONNECTIONS;
         if is_full && !self.close_one_idle() {
             return None;
         }
         let mut open = lock(&self.open);
         open.next_id += 1;
-        let usage = Mutex::new(Usage { users: 0, is_new: true, idle_since: Instant::now(), key: None });
-        let entry = Arc::new(Entry {
+        let usage =
+            Mutex::new(ConnectionUsage { users: 0, is_new: true, idle_since: Instant::now(), key: None });
+        let entry = Arc::new(ConnectionEntry {
             id: open.next_id,
             address: address.to_canonical(),
             is_evicted: AtomicBool::new(false),
@@ -113,7 +115,7 @@ impl Connections {
             usage,
         });
         open.by_id.insert(entry.id, Arc::clone(&entry));
-        Some(Connection(Arc::new(Registration {
+        Some(ClientConnection(Arc::new(ConnectionRegistration {
             entry,
             connections: Arc::clone(self),
             _task: self.tasks.token(),
@@ -144,7 +146,10 @@ impl Connections {
         self.tasks.wait().await;
     }
 
-    fn close_surplus_by<C: Hash + Eq>(&self, client_of: impl Fn(&Entry, &Usage) -> Option<C>) {
+    fn close_surplus_by<C: Hash + Eq>(
+        &self,
+        client_of: impl Fn(&ConnectionEntry, &ConnectionUsage) -> Option<C>,
+    ) {
         let mut idle = self.idle(|usage| usage.idle_since.elapsed() >= IDLE_AFTER);
         idle.sort_by_key(|(_, usage)| Reverse(usage.idle_since));
         let mut counts = HashMap::<C, usize>::new();
@@ -158,41 +163,44 @@ impl Connections {
         }
     }
 
-    fn idle(&self, is_wanted: impl Fn(&Usage) -> bool) -> Vec<(Arc<Entry>, Usage)> {
-        let snapshot = |entry: &Arc<Entry>| {
+    fn idle(
+        &self,
+        predicate: impl Fn(&ConnectionUsage) -> bool,
+    ) -> Vec<(Arc<ConnectionEntry>, ConnectionUsage)> {
+        let snapshot = |entry: &Arc<ConnectionEntry>| {
             let usage = lock(&entry.usage);
-            (usage.users == 0 && is_wanted(&usage)).then(|| (Arc::clone(entry), usage.clone()))
+            (usage.users == 0 && predicate(&usage)).then(|| (Arc::clone(entry), usage.clone()))
         };
         lock(&self.open).by_id.values().filter_map(snapshot).collect()
     }
 
-    fn close(&self, entry: &Entry) {
+    fn close(&self, entry: &ConnectionEntry) {
         lock(&self.open).by_id.remove(&entry.id);
         entry.is_evicted.store(true, Ordering::Release);
         entry.waker.wake();
     }
 }
 
-impl Connection {
+impl ClientConnection {
     pub(super) fn address(&self) -> IpAddr {
         self.0.entry.address
     }
 
-    /// Marks the connection as in use for a request; none if `max_connections` others are.
-    pub(super) fn begin_request(&self) -> Option<InUse> {
+    /// Marks the connection as in use for a request. Returns `None` if `max_connections` others are in use.
+    pub(super) fn begin_request(&self) -> Option<InUseGuard> {
         let in_use = self.hold();
         let connections = &self.0.connections;
         (connections.in_use.load(Ordering::Relaxed) <= connections.max_in_use).then_some(in_use)
     }
 
     /// Keeps the connection of a request in use beyond its response, for a stream.
-    pub(super) fn hold(&self) -> InUse {
+    pub(super) fn hold(&self) -> InUseGuard {
         let mut usage = lock(&self.0.entry.usage);
         if usage.users == 0 {
             self.0.connections.in_use.fetch_add(1, Ordering::Relaxed);
         }
         usage.users += 1;
-        InUse(self.clone())
+        InUseGuard(self.clone())
     }
 
     /// Counts the connection against the idle limit of `key` from now on.
@@ -200,7 +208,8 @@ impl Connection {
         lock(&self.0.entry.usage).key = Some(Arc::clone(key));
     }
 
-    /// A place for an evicted connection that may be sending a response; none if it cannot be, or too many are.
+    /// Returns a permit for an evicted connection to finish its response. Returns `None` if it cannot be sending one,
+    /// or no permit is free.
     pub(super) fn linger(&self) -> Option<SemaphorePermit<'_>> {
         let usage = lock(&self.0.entry.usage);
         let may_send = (!usage.is_new || usage.users > 0) && !self.0.entry.is_aborted.load(Ordering::Acquire);
@@ -213,7 +222,7 @@ impl Connection {
         self.0.connections.close(&self.0.entry);
     }
 
-    /// Waits until the connection is to be closed. Only its own task may call this.
+    /// Waits until the connection is evicted. Only the task of the connection may call this.
     pub(super) async fn evicted(&self) {
         let entry = &self.0.entry;
         std::future::poll_fn(|task| {
@@ -224,7 +233,7 @@ impl Connection {
     }
 }
 
-impl Drop for InUse {
+impl Drop for InUseGuard {
     fn drop(&mut self) {
         let mut usage = lock(&self.0.0.entry.usage);
         usage.users -= 1;
@@ -235,7 +244,7 @@ impl Drop for InUse {
     }
 }
 
-impl Drop for Registration {
+impl Drop for ConnectionRegistration {
     fn drop(&mut self) {
         lock(&self.connections.open).by_id.remove(&self.entry.id);
     }

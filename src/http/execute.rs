@@ -1,4 +1,4 @@
-//! Executing workflows: at once, in the background, or with a stream of events.
+//! Handlers that execute a workflow: synchronously, in the background, or with an event stream.
 
 use std::convert::Infallible;
 
@@ -11,14 +11,14 @@ use kailash_core::{Error, Map, Text, Value, Workflow, exec::Priority, format::do
 use serde::{Deserialize, Deserializer, de::Error as _};
 
 use super::{
-    answer::{Told, at_status, json_answer, outcome, repeated},
     app::App,
     audit::RunStarted,
-    body::Content,
-    caller::{Caller, Executor},
+    body::RequestBody,
+    caller::{Caller, ExecuteAccess},
     events,
-    path::Path,
+    path::PathParams,
     problem::Problem,
+    run_response::{RunResponse, json_response, mark_replayed, outcome_response, with_status_location},
     streams::StreamPermit,
 };
 use crate::host::{
@@ -28,45 +28,45 @@ use crate::host::{
     trace::TraceParent,
 };
 
-/// How whoever executes a workflow is answered.
+/// When and how the host responds to an execute request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Mode {
-    /// When the run has ended.
+enum ExecuteMode {
+    /// Respond when the run has ended.
     #[default]
     Sync,
-    /// When the journal has the run.
+    /// Respond when the run is in the journal.
     Async,
-    /// At once, with the run's events and its end.
+    /// Respond immediately, and stream the run's events and its result.
     Stream,
 }
 
-/// What is asked for.
+/// The body of an execute request.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Asked {
+struct ExecuteRequest {
     /// Values for inputs: `{node: {name: value}}` or `{name: value}`.
     #[serde(default, alias = "parameters")]
     inputs: Option<Map>,
     #[serde(default)]
-    mode: Mode,
+    mode: ExecuteMode,
     #[serde(default)]
     priority: Priority,
-    /// The version; the newest if it is not given.
-    #[serde(default, deserialize_with = "whole")]
+    /// The workflow version; the latest by default.
+    #[serde(default, deserialize_with = "deserialize_version")]
     version: Option<u32>,
     /// The name of a registered workflow, or a document.
     #[serde(default)]
     workflow: Option<Value>,
 }
 
-/// What the headers say of a run that is asked for.
-pub(super) struct Headers {
+/// The `Idempotency-Key` and `traceparent` headers of an execute request.
+pub(super) struct ExecuteHeaders {
     key: Option<HeaderValue>,
     parent: Option<TraceParent>,
 }
 
-impl FromRequestParts<App> for Headers {
+impl FromRequestParts<App> for ExecuteHeaders {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &App) -> Result<Self, Infallible> {
@@ -76,78 +76,82 @@ impl FromRequestParts<App> for Headers {
     }
 }
 
-/// A whole number however it is written: JSON knows no difference between `2` and `2.0`.
-pub(super) fn whole<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u32>, D::Error> {
+/// Deserializes a version number. Accepts both `2` and `2.0`, which JSON does not distinguish.
+pub(super) fn deserialize_version<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<u32>, D::Error> {
     let Some(number) = Option::<f64>::deserialize(deserializer)? else { return Ok(None) };
-    let whole = Value::from(number).as_i64().and_then(|number| u32::try_from(number).ok());
-    whole.map(Some).ok_or_else(|| D::Error::custom(format!("{number} is no version: they are whole, from 1")))
+    let version = Value::from(number).as_i64().and_then(|number| u32::try_from(number).ok());
+    version
+        .map(Some)
+        .ok_or_else(|| D::Error::custom(format!("{number} is not a version: versions are integers from 1")))
 }
 
 /// `POST /workflows/{name}/execute`
-pub(super) async fn registered(
-    Executor { 0: caller }: Executor,
+pub(super) async fn execute_registered(
+    ExecuteAccess { 0: caller }: ExecuteAccess,
     State(app): State<App>,
-    Path(name): Path<String>,
-    headers: Headers,
-    content: Content,
+    PathParams(name): PathParams<String>,
+    headers: ExecuteHeaders,
+    content: RequestBody,
 ) -> Result<Response, Problem> {
-    let asked = content.json::<Asked>()?;
-    if asked.workflow.is_some() {
-        let error = Error::invalid("http.json", "the path names the workflow already").at("workflow");
+    let body = content.json::<ExecuteRequest>()?;
+    if body.workflow.is_some() {
+        let error = Error::invalid("http.json", "the path already names the workflow").at("workflow");
         return Err(error.into());
     }
-    let found = find(&app, &name, asked.version)?;
-    execute(&app, &caller, "POST /workflows/{name}/execute", found, asked, headers).await
+    let selected = find_workflow(&app, &name, body.version)?;
+    execute(&app, &caller, "POST /workflows/{name}/execute", selected, body, headers).await
 }
 
 /// `POST /execute`
-pub(super) async fn any(
-    Executor { 0: caller }: Executor,
+pub(super) async fn execute_any(
+    ExecuteAccess { 0: caller }: ExecuteAccess,
     State(app): State<App>,
-    headers: Headers,
-    content: Content,
+    headers: ExecuteHeaders,
+    content: RequestBody,
 ) -> Result<Response, Problem> {
-    let asked = content.json::<Asked>()?;
-    let (workflow, version) = match &asked.workflow {
+    let body = content.json::<ExecuteRequest>()?;
+    let (workflow, version) = match &body.workflow {
         Some(Value::Str(name)) => {
             caller.require_workflow(name)?;
-            find(&app, name, asked.version)?
+            find_workflow(&app, name, body.version)?
         }
         Some(document @ Value::Map(_)) => {
             caller.require(Scope::Manage)?;
-            if asked.version.is_some() {
+            if body.version.is_some() {
                 let error = Error::invalid("http.json", "a document has no registered version").at("version");
                 return Err(error.into());
             }
             (app.0.host.workflows.build(document_of(document)?)?, 0)
         }
         Some(other) => {
-            let message = format!("a workflow is a name or a document, not {}", other.kind());
+            let message = format!("`workflow` must be a name or a document, not {}", other.kind());
             return Err(Error::invalid("http.json", message).at("workflow").into());
         }
         None => match visible_names(&app, &caller).as_slice() {
-            [only] => find(&app, only, asked.version)?,
+            [only] => find_workflow(&app, only, body.version)?,
             names => {
-                let message = format!("which of {} workflows?", names.len());
+                let message = format!("the request names no workflow, and {} are registered", names.len());
                 let error = Error::missing("workflow.unnamed", message).at("workflow");
                 return Err(error.with_hint("name one, or send a document").into());
             }
         },
     };
-    execute(&app, &caller, "POST /execute", (workflow, version), asked, headers).await
+    execute(&app, &caller, "POST /execute", (workflow, version), body, headers).await
 }
 
 fn visible_names(app: &App, caller: &Caller) -> Vec<Text> {
-    app.0.host.workflows.names().into_iter().filter(|name| caller.sees_workflow(name)).collect()
+    app.0.host.workflows.names().into_iter().filter(|name| caller.can_see_workflow(name)).collect()
 }
 
-fn find(app: &App, name: &str, version: Option<u32>) -> Result<(Workflow, u32), Problem> {
+fn find_workflow(app: &App, name: &str, version: Option<u32>) -> Result<(Workflow, u32), Problem> {
     let workflows = &app.0.host.workflows;
-    let found = match version {
+    let selected = match version {
         Some(version) => workflows.version(name, version)?,
         None => workflows.newest(name)?,
     };
-    Ok((found.workflow, found.number))
+    Ok((selected.workflow, selected.number))
 }
 
 async fn execute(
@@ -155,55 +159,59 @@ async fn execute(
     caller: &Caller,
     route: &'static str,
     (workflow, version): (Workflow, u32),
-    asked: Asked,
-    headers: Headers,
+    body: ExecuteRequest,
+    headers: ExecuteHeaders,
 ) -> Result<Response, Problem> {
-    let inputs = asked.inputs.unwrap_or_default();
-    let Headers { key, parent } = headers;
+    let inputs = body.inputs.unwrap_or_default();
+    let ExecuteHeaders { key, parent } = headers;
     let key = key.map(|key| submit_key(caller, &workflow, version, &inputs, &key)).transpose()?;
-    // Before the key is looked up: nobody gets the result of a run that they may not begin.
+    // Check the inputs before the idempotency key is looked up: a caller must not get the result of a run that it may
+    // not start.
     let params = caller_params::params(&workflow, inputs, caller.input_rights(&app.0.config))?;
-    let listened = asked.mode == Mode::Stream;
-    let priority = asked.priority;
-    let request = Request { workflow, version, params, priority, key, listened, parent };
+    let with_events = body.mode == ExecuteMode::Stream;
+    let priority = body.priority;
+    let request = Request { workflow, version, params, priority, key, listened: with_events, parent };
     let submitter = Submitter {
         key: caller.key.clone(),
         address: Some(caller.connection.address()),
         route: route.into(),
     };
     let runs = &app.0.host.runs;
-    let (mut response, again) = match asked.mode {
-        Mode::Sync => {
+    let (mut response, is_replay) = match body.mode {
+        ExecuteMode::Sync => {
             let ExecutedRun { ended, repeated } = runs.execute_as(request, submitter).await?;
-            (outcome(&ended).unwrap_or_else(IntoResponse::into_response), repeated)
+            (outcome_response(&ended).unwrap_or_else(IntoResponse::into_response), repeated)
         }
-        Mode::Async => {
+        ExecuteMode::Async => {
             let submitted = runs.submit_as(request, submitter).await?;
             let repeated = submitted.repeated;
-            (Box::pin(pending(app, submitted)).await?, repeated)
+            (Box::pin(accepted_response(app, submitted)).await?, repeated)
         }
-        Mode::Stream => {
-            let permit = StreamPermit::take(app, caller)?;
+        ExecuteMode::Stream => {
+            let permit = StreamPermit::acquire(app, caller)?;
             let submitted = runs.submit_as(request, submitter).await?;
             let repeated = submitted.repeated;
-            (events::of_submitted(app, permit, caller, submitted), repeated)
+            (events::stream_submitted(app, permit, caller, submitted), repeated)
         }
     };
-    if again {
-        return Ok(repeated(response));
+    if is_replay {
+        return Ok(mark_replayed(response));
     }
     response.extensions_mut().insert(RunStarted);
     Ok(response)
 }
 
-async fn pending(app: &App, submitted: SubmittedRun) -> Result<Response, Problem> {
+async fn accepted_response(app: &App, submitted: SubmittedRun) -> Result<Response, Problem> {
     submitted.recorded().await?;
     let run = submitted.run;
-    let head = app.0.host.runs.summary(run)?;
-    Ok(at_status(run, json_answer(StatusCode::ACCEPTED, &Told::head(run, &head))?))
+    let summary = app.0.host.runs.summary(run)?;
+    Ok(with_status_location(
+        run,
+        json_response(StatusCode::ACCEPTED, &RunResponse::from_summary(run, &summary))?,
+    ))
 }
 
-/// The `Idempotency-Key` header: up to 255 printable signs.
+/// Builds the submit key from the `Idempotency-Key` header, which has up to 255 printable characters.
 fn submit_key(
     caller: &Caller,
     workflow: &Workflow,
@@ -212,13 +220,14 @@ fn submit_key(
     key: &HeaderValue,
 ) -> Result<SubmitKey, Problem> {
     let key = key.to_str().ok().filter(|key| !key.is_empty() && key.len() <= 255);
-    let wrong = || Error::invalid("submit.key", "an idempotency key has 1 to 255 printable ASCII signs");
-    let key = key.ok_or_else(wrong)?;
-    // No header has a line break, so these are namespaces of their own.
+    let invalid_key =
+        || Error::invalid("submit.key", "an idempotency key must have 1 to 255 printable ASCII characters");
+    let key = key.ok_or_else(invalid_key)?;
+    // A header cannot contain a line break, so these prefixes form separate namespaces.
     let key = match &caller.key {
-        // Repeating the request of another caller would give it the outputs.
-        Some(api_key) if !caller.sees_outputs() => format!("{}\n{key}", api_key.id),
-        // The keys of schedules are predictable: taking one would suppress a run.
+        // Replaying the request of another caller would reveal the outputs.
+        Some(api_key) if !caller.can_see_outputs() => format!("{}\n{key}", api_key.id),
+        // The keys of schedules are predictable: using one would suppress a scheduled run.
         _ if key.starts_with("schedule/") => format!("\n{key}"),
         _ => key.to_owned(),
     };

@@ -1,4 +1,4 @@
-//! The picture of a registered workflow.
+//! Handler that renders a registered workflow as an SVG diagram.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,68 +12,68 @@ use tokio::sync::Semaphore;
 
 use super::{
     app::App,
-    caller::Reader,
-    path::Path,
+    caller::ReadAccess,
+    path::PathParams,
     problem::Problem,
-    workflows::{Which, found, query},
+    workflows::{VersionQuery, find_version, parse_query},
 };
 use crate::graph::Picture;
 
-/// What is drawn: the time grows faster than either.
+/// Limits on the size of a diagram. Rendering time grows faster than linearly in both.
 const MAX_NODES: usize = 500;
-const MAX_LINES: usize = 2000;
+const MAX_CONNECTIONS: usize = 2000;
 
-/// How many pictures are drawn at a time.
-const AT_ONCE: usize = 1;
+const MAX_CONCURRENT_RENDERS: usize = 1;
 
-/// How long a request waits for its turn.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a request waits for a render permit.
+const RENDER_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What limits the drawing of pictures.
-pub(super) struct Drawing(Arc<Semaphore>);
+/// Limits the number of concurrent renders.
+pub(super) struct RenderLimiter(Arc<Semaphore>);
 
-impl Default for Drawing {
+impl Default for RenderLimiter {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(AT_ONCE)))
+        Self(Arc::new(Semaphore::new(MAX_CONCURRENT_RENDERS)))
     }
 }
 
-/// `GET /workflows/{name}/graph`: a picture in SVG. Names are escaped in it, and it may neither run nor load anything
-/// wherever it is opened.
-pub(super) async fn picture(
-    _: Reader,
+/// `GET /workflows/{name}/graph`: returns an SVG diagram. Names are escaped, and the security policy forbids scripts
+/// and external resources wherever it is opened.
+pub(super) async fn render_svg(
+    _: ReadAccess,
     State(app): State<App>,
-    Path(name): Path<String>,
-    which: Result<Query<Which>, QueryRejection>,
+    PathParams(name): PathParams<String>,
+    params: Result<Query<VersionQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let workflow = found(&app, &name, query(which)?)?.workflow;
+    let workflow = find_version(&app, &name, parse_query(params)?)?.workflow;
     let document = workflow.document();
-    if document.nodes.len() > MAX_NODES || document.connections.len() > MAX_LINES {
-        let message = format!("pictures have up to {MAX_NODES} nodes and {MAX_LINES} connections");
+    if document.nodes.len() > MAX_NODES || document.connections.len() > MAX_CONNECTIONS {
+        let message = format!("diagrams are limited to {MAX_NODES} nodes and {MAX_CONNECTIONS} connections");
         let error = Error::new(ErrorKind::Limit, "graph.limit", message).with_retry(Retry::Never);
-        return Err(error.with_hint("`kailash graph` draws larger ones").into());
+        return Err(error.with_hint("use `kailash graph` for larger workflows").into());
     }
-    let turn = tokio::time::timeout(PATIENCE, Arc::clone(&app.0.drawing.0).acquire_owned()).await;
-    let turn = turn.map_err(|_| busy())?;
+    let permit =
+        tokio::time::timeout(RENDER_WAIT_TIMEOUT, Arc::clone(&app.0.render_limiter.0).acquire_owned()).await;
+    let permit = permit.map_err(|_| busy())?;
     let (picture, _) = Picture::of(document, app.0.host.workflows.registry());
-    let draw = move || {
-        let drawn = picture.svg();
-        // Held as long as it is drawn, also if whoever asked goes away.
-        drop(turn);
-        drawn
+    let render = move || {
+        let svg = picture.svg();
+        // The permit is held until rendering ends, even if the client disconnects.
+        drop(permit);
+        svg
     };
-    let drawn = tokio::task::spawn_blocking(draw).await;
-    let drawn = drawn.map_err(|error| Error::internal(format!("drawing: {error}")))?;
+    let svg = tokio::task::spawn_blocking(render).await;
+    let svg = svg.map_err(|error| Error::internal(format!("cannot render the diagram: {error}")))?;
     let policy = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'; sandbox";
     let headers = [
         (header::CONTENT_TYPE, HeaderValue::from_static("image/svg+xml")),
         (header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(policy)),
         (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
     ];
-    Ok((headers, drawn).into_response())
+    Ok((headers, svg).into_response())
 }
 
 fn busy() -> Error {
-    Error::new(ErrorKind::Limit, "graph.busy", "other pictures are being drawn")
+    Error::new(ErrorKind::Limit, "graph.busy", "the host is busy rendering other diagrams")
         .with_retry(Retry::After(Duration::from_secs(2)))
 }

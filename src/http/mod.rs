@@ -1,10 +1,9 @@
 //! The HTTP API of a host.
 //!
 //! ```text
-//! connection ──(server: limits of connections, heads)──> guard (who, how much) ──> handler ──> host
+//! connection ──> server (connection and header limits) ──> guard (authentication, rate limits) ──> handler ──> host
 //! ```
 
-mod answer;
 mod app;
 mod audit;
 mod body;
@@ -22,6 +21,7 @@ mod openapi;
 mod page;
 mod path;
 mod problem;
+mod run_response;
 mod runs;
 mod server;
 mod streams;

@@ -1,49 +1,49 @@
-//! What the monitor of the host knows: samples, health, alerts, and what all that means.
+//! Handlers for the host's monitor: samples, health, alerts and analytics.
 
 use axum::{
     extract::{Query, State, rejection::QueryRejection},
     http::StatusCode,
     response::Response,
 };
-use kailash_core::{Error, ErrorKind, Result as Done};
+use kailash_core::{Error, ErrorKind};
 use kailash_edge::monitor::{
-    LOCAL, Monitor, Monitoring, Query as Samples, Severity,
-    alerts::{Alert, AlertFilter as AskedAlerts},
+    LOCAL, Monitor, Monitoring, Query as SampleSelection, Severity,
+    alerts::{Alert, AlertFilter},
     series::Selector,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{
-    answer::json_answer,
     app::App,
-    caller::{Executor, Reader},
-    path::Path,
+    caller::{ExecuteAccess, ReadAccess},
+    path::PathParams,
     problem::Problem,
-    workflows::query,
+    run_response::json_response,
+    workflows::parse_query,
 };
 use crate::host::to_monitor_json;
 
-/// How far back a question may go, in minutes: a year.
-pub(super) const MINUTES: u64 = 366 * 24 * 60;
-/// The longest step in which samples are summed up, in seconds: a day.
-pub(super) const STEP_S: u64 = 86_400;
-/// The most characters of an edge's or a metric's name.
-pub(super) const NAME: usize = 1024;
-/// How many samples are told, if the client does not say, and at most.
-pub(super) const SAMPLES: (u64, u64) = (1000, 10_000);
-/// The same of alerts.
-pub(super) const ALERTS: (u64, u64) = (100, 1000);
-/// The highest number of an alert that every reader of JSON keeps.
-pub(super) const LARGEST: u64 = (1 << 53) - 1;
+/// The longest time window of a query: a year.
+pub(super) const MAX_WINDOW_MINUTES: u64 = 366 * 24 * 60;
+/// The longest aggregation step: a day.
+pub(super) const MAX_STEP_S: u64 = 86_400;
+/// The maximum length of an edge name or a metric name.
+pub(super) const MAX_NAME_CHARS: usize = 1024;
+/// The default and the maximum number of samples in a response.
+pub(super) const SAMPLE_LIMITS: (u64, u64) = (1000, 10_000);
+/// The default and the maximum number of alerts in a response.
+pub(super) const ALERT_LIMITS: (u64, u64) = (100, 1000);
+/// The largest alert id that every JSON parser represents exactly.
+pub(super) const MAX_ALERT_ID: u64 = (1 << 53) - 1;
 
-const MINUTE: i64 = 60_000_000;
-const SECOND: i64 = 1_000_000;
+const MICROS_PER_MINUTE: i64 = 60_000_000;
+const MICROS_PER_SECOND: i64 = 1_000_000;
 
-/// Which samples are asked for; what is not named may be any.
+/// The query parameters of `GET /monitor/metrics`. An absent filter matches everything.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Asked {
+pub(super) struct SamplesQuery {
     metric: Option<String>,
     edge: Option<String>,
     minutes: Option<u64>,
@@ -51,62 +51,65 @@ pub(super) struct Asked {
     limit: Option<u64>,
 }
 
-/// Which edge is asked for, and how far back.
+/// The query parameters of `GET /monitor/analytics`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct OfEdge {
+pub(super) struct AnalyticsQuery {
     edge: Option<String>,
     minutes: Option<u64>,
 }
 
-/// Which edge is asked for.
+/// The query parameters of `GET /monitor/health`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Edge {
+pub(super) struct HealthQuery {
     edge: Option<String>,
 }
 
-/// Which alerts are asked for.
+/// The query parameters of `GET /monitor/alerts`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Which {
+pub(super) struct AlertsQuery {
     #[serde(default)]
     active: bool,
     severity: Option<Severity>,
     limit: Option<u64>,
 }
 
-/// Asks the monitor where others don't have to wait meanwhile: there may be much to read.
-async fn ask<T: Serialize + Send + 'static>(
+/// Runs a query on a blocking thread, because it may read a lot of data, and returns the result as JSON.
+async fn query_monitor<T: Serialize + Send + 'static>(
     app: &App,
-    work: impl FnOnce(&Monitoring) -> T + Send + 'static,
+    read: impl FnOnce(&Monitoring) -> T + Send + 'static,
 ) -> Result<Response, Problem> {
     let monitoring = app.0.host.monitoring.clone();
-    let told = tokio::task::spawn_blocking(move || to_monitor_json(&work(&monitoring))).await;
-    let told = told.unwrap_or_else(|error| Err(Error::internal(format!("the monitor: {error}"))))?;
-    json_answer(StatusCode::OK, &told)
+    let body = tokio::task::spawn_blocking(move || to_monitor_json(&read(&monitoring))).await;
+    let body =
+        body.unwrap_or_else(|error| Err(Error::internal(format!("cannot query the monitor: {error}"))))?;
+    json_response(StatusCode::OK, &body)
 }
 
-/// What was asked for, if it is from 1 to `most`.
-fn bounded(asked: Option<u64>, usual: u64, most: u64, name: &str) -> Result<u64, Problem> {
-    match asked.unwrap_or(usual) {
-        number if (1..=most).contains(&number) => Ok(number),
-        _ => Err(Error::invalid("http.query", format!("it is from 1 to {most}")).at(name).into()),
+/// Returns `value` or the default, and rejects a number outside 1 to `max`.
+fn bounded(value: Option<u64>, default: u64, max: u64, name: &str) -> Result<u64, Problem> {
+    match value.unwrap_or(default) {
+        number if (1..=max).contains(&number) => Ok(number),
+        _ => Err(Error::invalid("http.query", format!("must be from 1 to {max}")).at(name).into()),
     }
 }
 
-fn named(asked: Option<String>, name: &str) -> Result<Option<String>, Problem> {
-    match asked {
-        Some(text) if text.chars().count() > NAME => {
-            Err(Error::invalid("http.query", format!("it has {NAME} characters at most")).at(name).into())
+fn check_name_length(value: Option<String>, name: &str) -> Result<Option<String>, Problem> {
+    match value {
+        Some(text) if text.chars().count() > MAX_NAME_CHARS => {
+            Err(Error::invalid("http.query", format!("must have at most {MAX_NAME_CHARS} characters"))
+                .at(name)
+                .into())
         }
-        asked => Ok(asked),
+        value => Ok(value),
     }
 }
 
-/// The edge that is asked for: the machine of this host, if none is named.
-fn edge_of(asked: Option<String>) -> Result<String, Problem> {
-    Ok(named(asked, "edge")?.unwrap_or_else(|| LOCAL.to_owned()))
+/// Returns the requested edge, or this host's machine if the request names none.
+fn edge_or_local(value: Option<String>) -> Result<String, Problem> {
+    Ok(check_name_length(value, "edge")?.unwrap_or_else(|| LOCAL.to_owned()))
 }
 
 fn micros(number: u64, unit: i64) -> i64 {
@@ -114,54 +117,56 @@ fn micros(number: u64, unit: i64) -> i64 {
 }
 
 /// `GET /monitor`
-pub(super) async fn summary(_: Reader, State(app): State<App>) -> Result<Response, Problem> {
-    ask(&app, |monitoring| monitoring.with(|monitor, now| monitor.get_summary(now))).await
+pub(super) async fn summary(_: ReadAccess, State(app): State<App>) -> Result<Response, Problem> {
+    query_monitor(&app, |monitoring| monitoring.with(|monitor, now| monitor.get_summary(now))).await
 }
 
 /// `GET /monitor/health`
 pub(super) async fn health(
-    _: Reader,
+    _: ReadAccess,
     State(app): State<App>,
-    asked: Result<Query<Edge>, QueryRejection>,
+    params: Result<Query<HealthQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let edge = edge_of(query(asked)?.edge)?;
-    ask(&app, move |monitoring| monitoring.with(|monitor, now| monitor.get_health(now, &edge))).await
+    let edge = edge_or_local(parse_query(params)?.edge)?;
+    query_monitor(&app, move |monitoring| monitoring.with(|monitor, now| monitor.get_health(now, &edge)))
+        .await
 }
 
 /// `GET /monitor/metrics`
 pub(super) async fn metrics(
-    _: Reader,
+    _: ReadAccess,
     State(app): State<App>,
-    asked: Result<Query<Asked>, QueryRejection>,
+    params: Result<Query<SamplesQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let Asked { metric, edge, minutes, step_s, limit } = query(asked)?;
-    let (metric, edge) = (named(metric, "metric")?, named(edge, "edge")?);
-    let minutes = micros(bounded(minutes, 60, MINUTES, "minutes")?, MINUTE);
-    let step = step_s.map(|step| bounded(Some(step), 1, STEP_S, "step_s")).transpose()?;
-    let step = step.map(|step| micros(step, SECOND));
-    let limit = usize::try_from(bounded(limit, SAMPLES.0, SAMPLES.1, "limit")?).unwrap_or(usize::MAX);
-    ask(&app, move |monitoring| {
+    let SamplesQuery { metric, edge, minutes, step_s, limit } = parse_query(params)?;
+    let (metric, edge) = (check_name_length(metric, "metric")?, check_name_length(edge, "edge")?);
+    let minutes = micros(bounded(minutes, 60, MAX_WINDOW_MINUTES, "minutes")?, MICROS_PER_MINUTE);
+    let step = step_s.map(|step| bounded(Some(step), 1, MAX_STEP_S, "step_s")).transpose()?;
+    let step = step.map(|step| micros(step, MICROS_PER_SECOND));
+    let limit =
+        usize::try_from(bounded(limit, SAMPLE_LIMITS.0, SAMPLE_LIMITS.1, "limit")?).unwrap_or(usize::MAX);
+    query_monitor(&app, move |monitoring| {
         let now = monitoring.now();
         let from = now.saturating_sub(minutes);
-        // Steps are the same whenever somebody asks.
+        // Align the steps, so that their boundaries do not depend on the time of the request.
         let from = step.map_or(from, |step| from - from.rem_euclid(step));
         let series = Selector { metric: metric.as_deref(), edge: edge.as_deref(), tags: &[] };
-        // What came in this very microsecond is among them.
-        monitoring.query(&Samples { series, from, to: now.saturating_add(1), step, limit })
+        // Include samples from the current microsecond.
+        monitoring.query(&SampleSelection { series, from, to: now.saturating_add(1), step, limit })
     })
     .await
 }
 
 /// `GET /monitor/analytics`
 pub(super) async fn analytics(
-    _: Reader,
+    _: ReadAccess,
     State(app): State<App>,
-    asked: Result<Query<OfEdge>, QueryRejection>,
+    params: Result<Query<AnalyticsQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let OfEdge { edge, minutes } = query(asked)?;
-    let edge = edge_of(edge)?;
-    let minutes = micros(bounded(minutes, 60, MINUTES, "minutes")?, MINUTE);
-    ask(&app, move |monitoring| {
+    let AnalyticsQuery { edge, minutes } = parse_query(params)?;
+    let edge = edge_or_local(edge)?;
+    let minutes = micros(bounded(minutes, 60, MAX_WINDOW_MINUTES, "minutes")?, MICROS_PER_MINUTE);
+    query_monitor(&app, move |monitoring| {
         let evidence = monitoring
             .with(|monitor, now| monitor.evidence(&edge, now.saturating_sub(minutes), now.saturating_add(1)));
         evidence.analyse()
@@ -171,16 +176,17 @@ pub(super) async fn analytics(
 
 /// `GET /monitor/alerts`
 pub(super) async fn alerts(
-    _: Reader,
+    _: ReadAccess,
     State(app): State<App>,
-    asked: Result<Query<Which>, QueryRejection>,
+    params: Result<Query<AlertsQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let Which { active, severity, limit } = query(asked)?;
-    let limit = usize::try_from(bounded(limit, ALERTS.0, ALERTS.1, "limit")?).unwrap_or(usize::MAX);
-    ask(&app, move |monitoring| {
+    let AlertsQuery { active, severity, limit } = parse_query(params)?;
+    let limit =
+        usize::try_from(bounded(limit, ALERT_LIMITS.0, ALERT_LIMITS.1, "limit")?).unwrap_or(usize::MAX);
+    query_monitor(&app, move |monitoring| {
         monitoring.with(|monitor, _| {
-            let asked = AskedAlerts { severity, active_only: active, ..AskedAlerts::default() };
-            let alerts = monitor.get_alerts(&asked);
+            let filter = AlertFilter { severity, active_only: active, ..AlertFilter::default() };
+            let alerts = monitor.get_alerts(&filter);
             json!({ "alerts": alerts[..alerts.len().min(limit)], "count": alerts.len() })
         })
     })
@@ -189,21 +195,21 @@ pub(super) async fn alerts(
 
 /// `POST /monitor/alerts/{id}/acknowledge`
 pub(super) async fn acknowledge(
-    _: Executor,
+    _: ExecuteAccess,
     State(app): State<App>,
-    Path(id): Path<String>,
+    PathParams(id): PathParams<String>,
 ) -> Result<Response, Problem> {
-    let number = id.parse::<u64>().ok().filter(|id| (1..=LARGEST).contains(id));
+    let number = id.parse::<u64>().ok().filter(|id| (1..=MAX_ALERT_ID).contains(id));
     let id =
-        number.ok_or_else(|| Error::invalid("alert.id", "alerts have whole numbers, from 1").at("id"))?;
-    let alert = app.0.host.monitoring.with(|monitor, now| acknowledged(monitor, now, id))?;
-    ask(&app, move |_| alert).await
+        number.ok_or_else(|| Error::invalid("alert.id", "an alert id must be an integer from 1").at("id"))?;
+    let alert = app.0.host.monitoring.with(|monitor, now| acknowledge_alert(monitor, now, id))?;
+    query_monitor(&app, move |_| alert).await
 }
 
-/// Notes that somebody takes care of an alert.
-fn acknowledged(monitor: &mut Monitor, now: i64, id: u64) -> Done<Alert> {
+/// Acknowledges an active alert and returns it.
+fn acknowledge_alert(monitor: &mut Monitor, now: i64, id: u64) -> Result<Alert, Error> {
     let is_active = monitor.alert_store_mut().acknowledge(now, id);
-    let alerts = monitor.get_alerts(&AskedAlerts::default());
+    let alerts = monitor.get_alerts(&AlertFilter::default());
     match alerts.into_iter().find(|alert| alert.alert_id == id) {
         Some(alert) if is_active => Ok(alert.clone()),
         Some(_) => Err(Error::new(ErrorKind::Conflict, "alert.over", format!("alert {id} has ended"))),

@@ -1,4 +1,4 @@
-//! The node types of this host, with their schemas.
+//! Handlers that list the host's node types and their schemas.
 
 use axum::{extract::State, http::StatusCode, response::Response};
 use kailash_core::{
@@ -7,31 +7,31 @@ use kailash_core::{
 };
 use serde_json::{Value as Json, json};
 
-use super::{answer::json_answer, app::App, caller::Reader, path::Path, problem::Problem};
+use super::{app::App, caller::ReadAccess, path::PathParams, problem::Problem, run_response::json_response};
 
 /// `GET /nodes`
-pub(super) async fn list(_: Reader, State(app): State<App>) -> Result<Response, Problem> {
+pub(super) async fn list(_: ReadAccess, State(app): State<App>) -> Result<Response, Problem> {
     let types = app.0.host.workflows.registry().types();
-    let told: Vec<Json> = types.iter().map(|registered| glance(registered)).collect();
-    json_answer(StatusCode::OK, &json!({ "nodes": told }))
+    let summaries: Vec<Json> = types.iter().map(|registered| summary_json(registered)).collect();
+    json_response(StatusCode::OK, &json!({ "nodes": summaries }))
 }
 
 /// `GET /nodes/{type}`
-pub(super) async fn one(
-    _: Reader,
+pub(super) async fn get(
+    _: ReadAccess,
     State(app): State<App>,
-    Path(name): Path<String>,
+    PathParams(name): PathParams<String>,
 ) -> Result<Response, Problem> {
     let registered = app.0.host.workflows.registry().get(&name)?;
     let spec = registered.spec();
-    let mut told = glance(registered);
-    told["inputs"] = spec.ports.inputs.iter().map(input).collect();
-    told["outputs"] = spec.ports.outputs.iter().map(output).collect();
-    told["schema"] = registered.schema().clone();
-    json_answer(StatusCode::OK, &told)
+    let mut body = summary_json(registered);
+    body["inputs"] = spec.ports.inputs.iter().map(input_json).collect();
+    body["outputs"] = spec.ports.outputs.iter().map(output_json).collect();
+    body["schema"] = registered.schema().clone();
+    json_response(StatusCode::OK, &body)
 }
 
-fn glance(registered: &RegisteredType) -> Json {
+fn summary_json(registered: &RegisteredType) -> Json {
     let spec = registered.spec();
     json!({
         "type": spec.name, "category": spec.category, "summary": spec.summary, "effect": spec.effect,
@@ -39,14 +39,14 @@ fn glance(registered: &RegisteredType) -> Json {
     })
 }
 
-fn input(input: &Input) -> Json {
+fn input_json(input: &Input) -> Json {
     json!({
         "name": input.name, "kind": input.kind.to_string(), "required": input.required, "default": input.default,
         "streams": input.streams, "description": input.doc,
     })
 }
 
-fn output(output: &Output) -> Json {
+fn output_json(output: &Output) -> Json {
     json!({
         "name": output.name, "kind": output.kind.to_string(), "streams": output.streams, "description": output.doc,
     })

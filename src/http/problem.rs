@@ -1,4 +1,4 @@
-//! Errors as clients see them: problem details (RFC 9457), with a status that derives from the error's kind.
+//! Error responses as problem details (RFC 9457). The status derives from the kind of the error.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use kailash_core::{
 use kailash_runtime::RunError;
 use serde_json::{Map as JsonMap, Value as Json, json};
 
-/// An error on its way to a client.
+/// An error response.
 #[derive(Debug)]
 pub(super) struct Problem {
     status: StatusCode,
@@ -23,24 +23,24 @@ pub(super) struct Problem {
 }
 
 impl Problem {
-    /// A problem with a status of its own, where the kind alone says too little.
+    /// Overrides the status, for cases in which the error kind is not specific enough.
     pub(super) fn with_status(mut self, status: StatusCode) -> Self {
         self.status = status;
         self.body.insert("status".into(), status.as_u16().into());
         self
     }
 
-    /// A limit that is reached at the moment: the client may try again in a second.
+    /// Creates the problem for a limit that is temporarily reached. The client may retry in a second.
     pub(super) fn busy(code: &'static str, message: impl Into<String>) -> Self {
         Error::new(ErrorKind::Limit, code, message).with_retry(Retry::After(Duration::from_secs(1))).into()
     }
 
-    /// The problem as JSON.
+    /// Returns the body as JSON.
     pub(super) fn into_json(self) -> Json {
         self.body.into()
     }
 
-    /// Adds a member.
+    /// Adds a member to the body.
     pub(super) fn with(mut self, name: &str, value: impl Into<Json>) -> Self {
         self.body.insert(name.into(), value.into());
         self
@@ -66,7 +66,7 @@ impl From<&Error> for Problem {
             "code": error.code(),
             "retry": error.retry().as_str(),
         });
-        let Json::Object(mut body) = body else { unreachable!("an object was written") };
+        let Json::Object(mut body) = body else { unreachable!("the literal is an object") };
         for (name, text) in [("place", error.place()), ("hint", error.hint())] {
             body.extend(text.map(|text| (name.to_owned(), text.into())));
         }
@@ -76,17 +76,17 @@ impl From<&Error> for Problem {
 
 impl From<Issues> for Problem {
     fn from(issues: Issues) -> Self {
-        let told: Vec<Json> = issues.0.iter().map(told).collect();
+        let details: Vec<Json> = issues.0.iter().map(issue_json).collect();
         let missing = issues.kind() == ErrorKind::Missing;
-        let problem = Self::from(Error::from(issues)).with("issues", told);
-        // Whatever a document names that does not exist: the path is right.
+        let problem = Self::from(Error::from(issues)).with("issues", details);
+        // The document refers to something that does not exist, but the path is valid: 422, not 404.
         if missing { problem.with_status(StatusCode::UNPROCESSABLE_ENTITY) } else { problem }
     }
 }
 
 impl From<SubmitError> for Problem {
-    fn from(refused: SubmitError) -> Self {
-        match refused {
+    fn from(error: SubmitError) -> Self {
+        match error {
             SubmitError::Run(error) => error.into(),
             SubmitError::Host(error) => error.into(),
         }
@@ -104,7 +104,7 @@ impl From<RunError> for Problem {
     }
 }
 
-fn told(issue: &Issue) -> Json {
+fn issue_json(issue: &Issue) -> Json {
     json!({
         "code": issue.code, "message": issue.message, "node": issue.node, "place": issue.place, "hint": issue.hint,
         "severity": if issue.is_error() { "error" } else { "warning" },
@@ -113,16 +113,16 @@ fn told(issue: &Issue) -> Json {
 
 fn title(kind: ErrorKind) -> &'static str {
     match kind {
-        ErrorKind::Invalid => "the request is wrong",
-        ErrorKind::Missing => "something named does not exist",
-        ErrorKind::Denied => "it is not allowed",
-        ErrorKind::Unavailable => "something needed cannot be reached",
-        ErrorKind::Timeout => "a time limit passed",
-        ErrorKind::Cancelled => "it was cancelled",
+        ErrorKind::Invalid => "the request is invalid",
+        ErrorKind::Missing => "a named resource does not exist",
+        ErrorKind::Denied => "permission denied",
+        ErrorKind::Unavailable => "a required service is unavailable",
+        ErrorKind::Timeout => "the operation timed out",
+        ErrorKind::Cancelled => "the operation was cancelled",
         ErrorKind::Limit => "a limit was reached",
-        ErrorKind::Conflict => "it disagrees with what was done before",
+        ErrorKind::Conflict => "conflict with an earlier request or another writer",
         ErrorKind::Node => "a node failed",
-        ErrorKind::Internal => "a defect of the server",
+        ErrorKind::Internal => "internal server error",
     }
 }
 
@@ -135,18 +135,18 @@ impl IntoResponse for Problem {
         if self.status == StatusCode::UNAUTHORIZED {
             headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
-        if let (Retry::After(wait), StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) =
+        if let (Retry::After(delay), StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) =
             (self.retry, self.status)
         {
-            headers.insert(header::RETRY_AFTER, HeaderValue::from(seconds(wait)));
+            headers.insert(header::RETRY_AFTER, HeaderValue::from(retry_after_seconds(delay)));
         }
         response
     }
 }
 
-/// A wait in whole seconds, as the header says it: not before it is over, and never at once.
-fn seconds(wait: Duration) -> u64 {
-    (wait.as_secs() + u64::from(wait.subsec_nanos() > 0)).max(1)
+/// Rounds a delay up to whole seconds for `Retry-After`, with a minimum of one.
+fn retry_after_seconds(delay: Duration) -> u64 {
+    (delay.as_secs() + u64::from(delay.subsec_nanos() > 0)).max(1)
 }
 
 #[cfg(test)]
@@ -154,8 +154,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_is_never_told_to_come_back_too_early() {
-        let told = [0, 1, 1000, 1001, 59_900].map(|millis| seconds(Duration::from_millis(millis)));
-        assert_eq!(told, [1, 1, 1, 2, 60]);
+    fn retry_after_is_rounded_up_to_at_least_one_second() {
+        let rounded =
+            [0, 1, 1000, 1001, 59_900].map(|millis| retry_after_seconds(Duration::from_millis(millis)));
+        assert_eq!(rounded, [1, 1, 1, 2, 60]);
     }
 }

@@ -1,4 +1,4 @@
-//! Runs: listed, shown, cancelled, signalled, forgotten.
+//! Handlers that list, show, cancel, resume, signal and delete runs.
 
 use axum::{
     extract::{Query, State, rejection::QueryRejection},
@@ -10,132 +10,139 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::{
-    answer::{HIDDEN, Told, json_answer},
     app::App,
-    body::Content,
-    caller::{Caller, Executor, Manager, Reader},
-    path::Path,
+    body::RequestBody,
+    caller::{Caller, ExecuteAccess, ManageAccess, ReadAccess},
+    path::PathParams,
     problem::Problem,
-    workflows::query,
+    run_response::{REDACTED_MESSAGE, RunResponse, json_response},
+    workflows::parse_query,
 };
 use crate::host::{caller_params::check_connected_code, keys::Scope, runs::Filter};
 
-/// How many runs a page has, if the client does not say, and at most.
-const PAGE: (usize, usize) = (50, 1000);
+/// The default and the maximum number of runs in a page.
+const PAGE_LIMITS: (usize, usize) = (50, 1000);
 
-/// Which runs are listed.
+/// The query parameters of `GET /runs`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Asked {
+pub(super) struct ListRunsQuery {
     workflow: Option<String>,
     status: Option<RunStatus>,
-    /// Only runs that began before this one.
+    /// Only runs that started before this one.
     before: Option<RunId>,
     limit: Option<usize>,
 }
 
-/// The run that a path names.
-pub(super) fn run_id(text: &str) -> Result<RunId, Problem> {
+/// Parses the run id in a path.
+pub(super) fn parse_run_id(text: &str) -> Result<RunId, Problem> {
     Ok(text.parse::<RunId>()?)
 }
 
-/// The run that a path names, which another host may have begun just now.
-pub(super) async fn asked_run(app: &App, text: &str) -> Result<RunId, Problem> {
-    let run = run_id(text)?;
+/// Parses the run id in a path and syncs the run, which another host may have just started.
+pub(super) async fn resolve_run(app: &App, text: &str) -> Result<RunId, Problem> {
+    let run = parse_run_id(text)?;
     app.0.host.runs.discover(run).await?;
     Ok(run)
 }
 
 /// `GET /runs`
 pub(super) async fn list(
-    Reader { 0: caller }: Reader,
+    ReadAccess { 0: caller }: ReadAccess,
     State(app): State<App>,
-    asked: Result<Query<Asked>, QueryRejection>,
+    params: Result<Query<ListRunsQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let asked = query(asked)?;
-    let limit = page_of(asked.limit, PAGE.0)?;
-    let filter = Filter { workflow: asked.workflow, status: asked.status, before: asked.before };
-    let runs = app.0.host.runs.list_for_workflows(&filter, limit, |workflow| caller.sees_workflow(workflow));
+    let params = parse_query(params)?;
+    let limit = page_limit(params.limit, PAGE_LIMITS.0)?;
+    let filter = Filter { workflow: params.workflow, status: params.status, before: params.before };
+    let runs =
+        app.0.host.runs.list_for_workflows(&filter, limit, |workflow| caller.can_see_workflow(workflow));
     let next = runs.last().filter(|_| runs.len() == limit).map(|(run, _)| *run);
-    let told: Vec<Told<'_>> = runs
+    let page: Vec<RunResponse<'_>> = runs
         .iter()
-        .map(|(run, head)| Told::head(*run, head).quarantined(app.0.host.runs.is_quarantined(*run)))
+        .map(|(run, summary)| {
+            RunResponse::from_summary(*run, summary).quarantined(app.0.host.runs.is_quarantined(*run))
+        })
         .collect();
-    json_answer(StatusCode::OK, &json!({ "runs": told, "next": next }))
+    json_response(StatusCode::OK, &json!({ "runs": page, "next": next }))
 }
 
 /// `GET /status/{run}` and `GET /runs/{run}`
 pub(super) async fn status(
-    Reader { 0: caller }: Reader,
+    ReadAccess { 0: caller }: ReadAccess,
     State(app): State<App>,
-    Path(run): Path<String>,
+    PathParams(run): PathParams<String>,
 ) -> Result<Response, Problem> {
-    shown(&app, &caller, asked_run(&app, &run).await?).await
+    status_response(&app, &caller, resolve_run(&app, &run).await?).await
 }
 
 /// `GET /workflows/{name}/status/{run}`
-pub(super) async fn status_of(
-    Reader { 0: caller }: Reader,
+pub(super) async fn workflow_run_status(
+    ReadAccess { 0: caller }: ReadAccess,
     State(app): State<App>,
-    Path((name, run)): Path<(String, String)>,
+    PathParams((name, run)): PathParams<(String, String)>,
 ) -> Result<Response, Problem> {
-    let run = asked_run(&app, &run).await?;
+    let run = resolve_run(&app, &run).await?;
     if *app.0.host.runs.summary(run)?.workflow != *name {
         let message = format!("workflow `{name}` has no run {run}");
         return Err(Error::missing("run.unknown", message).into());
     }
-    shown(&app, &caller, run).await
+    status_response(&app, &caller, run).await
 }
 
-async fn shown(app: &App, caller: &Caller, run: RunId) -> Result<Response, Problem> {
+async fn status_response(app: &App, caller: &Caller, run: RunId) -> Result<Response, Problem> {
     let runs = &app.0.host.runs;
-    let (head, origin) = (runs.summary(run)?, runs.origin(run).await);
-    let respond = |told: Told<'_>| json_answer(StatusCode::OK, &told.started_by(origin).visible_to(caller));
-    match head.status {
-        status if status.is_end() => respond(Told::ended(&*runs.load_outcome(run).await?)),
+    let (summary, origin) = (runs.summary(run)?, runs.origin(run).await);
+    let respond = |response: RunResponse<'_>| {
+        json_response(StatusCode::OK, &response.started_by(origin).visible_to(caller))
+    };
+    match summary.status {
+        status if status.is_end() => respond(RunResponse::from_outcome(&*runs.load_outcome(run).await?)),
         RunStatus::Suspended => {
             let wait = runs.waits_for(run).await?;
-            respond(Told::waiting(run, &head, wait.as_ref()).quarantined(runs.is_quarantined(run)))
+            respond(
+                RunResponse::suspended(run, &summary, wait.as_ref()).quarantined(runs.is_quarantined(run)),
+            )
         }
-        _ => respond(Told::head(run, &head)),
+        _ => respond(RunResponse::from_summary(run, &summary)),
     }
 }
 
 /// `GET /runs/{run}/history`
 pub(super) async fn history(
-    Reader { 0: caller }: Reader,
+    ReadAccess { 0: caller }: ReadAccess,
     State(app): State<App>,
-    Path(run): Path<String>,
-    which: Result<Query<Positions>, QueryRejection>,
+    PathParams(run): PathParams<String>,
+    params: Result<Query<HistoryQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let Positions { from, limit } = query(which)?;
-    let limit = page_of(limit, PAGE.1)?;
-    let mut history = app.0.host.runs.history(asked_run(&app, &run).await?, from, limit).await?;
-    if !caller.sees_outputs() {
+    let HistoryQuery { from, limit } = parse_query(params)?;
+    let limit = page_limit(limit, PAGE_LIMITS.1)?;
+    let mut history = app.0.host.runs.history(resolve_run(&app, &run).await?, from, limit).await?;
+    if !caller.can_see_outputs() {
         history
             .iter_mut()
             .filter_map(|entry| entry.message.as_mut())
-            .for_each(|message| HIDDEN.clone_into(message));
+            .for_each(|message| REDACTED_MESSAGE.clone_into(message));
     }
     let next = history.last().filter(|_| history.len() == limit).map(|last| last.seq + 1);
-    json_answer(StatusCode::OK, &json!({ "history": history, "next": next }))
+    json_response(StatusCode::OK, &json!({ "history": history, "next": next }))
 }
 
-/// Which part of a run's history is told.
+/// The query parameters of `GET /runs/{run}/history`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Positions {
+pub(super) struct HistoryQuery {
     #[serde(default)]
     from: u64,
     limit: Option<usize>,
 }
 
-/// The length of a page: what was asked for, if that is allowed.
-fn page_of(asked: Option<usize>, default: usize) -> Result<usize, Problem> {
-    match asked.unwrap_or(default) {
-        limit if (1..=PAGE.1).contains(&limit) => Ok(limit),
+/// Returns the requested page size or the default, and rejects a size that is out of range.
+fn page_limit(requested: Option<usize>, default: usize) -> Result<usize, Problem> {
+    match requested.unwrap_or(default) {
+        limit if (1..=PAGE_LIMITS.1).contains(&limit) => Ok(limit),
         _ => {
-            let message = format!("a page has 1 to {}", PAGE.1);
+            let message = format!("the page size must be from 1 to {}", PAGE_LIMITS.1);
             Err(Error::invalid("http.query", message).at("limit").into())
         }
     }
@@ -143,29 +150,29 @@ fn page_of(asked: Option<usize>, default: usize) -> Result<usize, Problem> {
 
 /// `POST /runs/{run}/cancel`
 pub(super) async fn cancel(
-    Executor { 0: caller }: Executor,
+    ExecuteAccess { 0: caller }: ExecuteAccess,
     State(app): State<App>,
-    Path(run): Path<String>,
+    PathParams(run): PathParams<String>,
 ) -> Result<Response, Problem> {
-    let ended = app.0.host.runs.cancel(asked_run(&app, &run).await?).await?;
-    json_answer(StatusCode::OK, &Told::ended(&ended).visible_to(&caller))
+    let ended = app.0.host.runs.cancel(resolve_run(&app, &run).await?).await?;
+    json_response(StatusCode::OK, &RunResponse::from_outcome(&ended).visible_to(&caller))
 }
 
 /// `POST /runs/{run}/resume`
 pub(super) async fn resume(
-    _: Manager,
+    _: ManageAccess,
     State(app): State<App>,
-    Path(run): Path<String>,
+    PathParams(run): PathParams<String>,
 ) -> Result<Response, Problem> {
-    let (runs, run) = (&app.0.host.runs, asked_run(&app, &run).await?);
+    let (runs, run) = (&app.0.host.runs, resolve_run(&app, &run).await?);
     runs.resume_quarantined(run).await?;
-    json_answer(StatusCode::ACCEPTED, &Told::head(run, &runs.summary(run)?))
+    json_response(StatusCode::ACCEPTED, &RunResponse::from_summary(run, &runs.summary(run)?))
 }
 
-/// A signal.
+/// The body of `POST /runs/{run}/signal`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Signal {
+struct SignalRequest {
     name: Text,
     #[serde(default)]
     value: Value,
@@ -173,15 +180,17 @@ struct Signal {
 
 /// `POST /runs/{run}/signal`
 pub(super) async fn signal(
-    Executor { 0: caller }: Executor,
+    ExecuteAccess { 0: caller }: ExecuteAccess,
     State(app): State<App>,
-    Path(run): Path<String>,
-    content: Content,
+    PathParams(run): PathParams<String>,
+    content: RequestBody,
 ) -> Result<Response, Problem> {
-    let run = asked_run(&app, &run).await?;
-    let Signal { name, value } = content.json()?;
+    let run = resolve_run(&app, &run).await?;
+    let SignalRequest { name, value } = content.json()?;
     if name.is_empty() || name.len() > 255 {
-        return Err(Error::invalid("signal.name", "a signal has a name of 1 to 255 bytes").at("name").into());
+        return Err(Error::invalid("signal.name", "a signal name must have 1 to 255 bytes")
+            .at("name")
+            .into());
     }
     if !caller.allows(Scope::Manage)
         && let Some(workflow) = app.0.host.runs.unfinished_workflow(run).await?
@@ -193,11 +202,11 @@ pub(super) async fn signal(
 }
 
 /// `DELETE /runs/{run}`
-pub(super) async fn forget(
-    _: Manager,
+pub(super) async fn delete(
+    _: ManageAccess,
     State(app): State<App>,
-    Path(run): Path<String>,
+    PathParams(run): PathParams<String>,
 ) -> Result<Response, Problem> {
-    app.0.host.runs.delete(asked_run(&app, &run).await?).await?;
+    app.0.host.runs.delete(resolve_run(&app, &run).await?).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

@@ -1,4 +1,4 @@
-//! Listening: connections under limits, each served until the host stops.
+//! The HTTP listener: accepts connections within limits and serves them until the host stops.
 
 use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -19,55 +19,56 @@ use tower::{Service, ServiceExt};
 
 use super::{
     app::{self, App},
-    connections::{Connection, Connections, IDLE_AFTER},
+    connections::{ClientConnection, ConnectionTracker, IDLE_AFTER},
 };
 use crate::host::{Host, Tls, config::HttpSection, keys::Keys};
 
-/// The most bytes of a request's head, and the most headers in it.
-const MAX_HEAD: usize = 64 << 10;
+/// The maximum size of a request's head, and the maximum number of headers in it.
+const MAX_HEAD_BYTES: usize = 64 << 10;
 const MAX_HEADERS: usize = 100;
 
-/// The wait after a failure to take a connection: most often there are too many open files.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The delay after a failed `accept`. The usual cause is too many open files.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// How long a connection that is closed as idle may still take to send its last response.
+/// How long an evicted connection may take to send its last response.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// How often a connection that waits for room checks for it.
-const ROOM_POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// How often an accepted connection that waits for capacity checks for it.
+const CAPACITY_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// The address of a listener, taken before anything else is begun.
+/// A socket that is bound before the rest of the host starts.
 pub struct Socket {
     listener: TcpListener,
     address: SocketAddr,
 }
 
 impl Socket {
-    /// Binds the address that `section` says.
+    /// Binds the address in `section`.
     ///
     /// # Errors
-    /// Kind `Denied`, code `http.open`, for an address that others can reach while there is no API key; an address that
-    /// cannot be bound.
+    /// Kind `Denied`, code `http.open`, if the address is not a loopback address and no API key exists. Code
+    /// `http.bind` if the address cannot be bound.
     pub async fn bind(section: &HttpSection, keys: &Keys) -> Result<Self> {
         // While the keys cannot be read, every request that needs one is rejected.
         if !section.listen.ip().is_loopback() && keys.any().is_ok_and(|any| !any) {
-            let message = format!("{} can be reached by others, and there is no API key", section.listen);
+            let message =
+                format!("{} is reachable from other machines, and there is no API key", section.listen);
             let add = format!("kailash keys add NAME --data {}", keys.folder().display());
             return Err(Error::new(ErrorKind::Denied, "http.open", message)
-                .with_hint(format!("make a key with `{add}`, or listen on 127.0.0.1")));
+                .with_hint(format!("create a key with `{add}`, or listen on 127.0.0.1")));
         }
-        Self::take(section.listen).await
+        Self::bind_address(section.listen).await
     }
 
-    async fn take(address: SocketAddr) -> Result<Self> {
+    async fn bind_address(address: SocketAddr) -> Result<Self> {
         let bound = TcpListener::bind(address).await;
-        let unbound = |error: std::io::Error| {
+        let bind_error = |error: std::io::Error| {
             Error::new(ErrorKind::Unavailable, "http.bind", format!("{address}: {error}"))
                 .with_retry(Retry::Never)
-                .with_hint("is the port taken? `--listen 127.0.0.1:0` takes any that is free")
+                .with_hint("the port may be in use; `--listen 127.0.0.1:0` picks a free one")
         };
-        let listener = bound.map_err(unbound)?;
-        let address = listener.local_addr().map_err(unbound)?;
+        let listener = bound.map_err(bind_error)?;
+        let address = listener.local_addr().map_err(bind_error)?;
         Ok(Self { listener, address })
     }
 }
@@ -79,14 +80,14 @@ pub struct Listener {
     router: Router,
     /// Cancelled when the listener stops.
     stopping: CancellationToken,
-    connections: Arc<Connections>,
+    connections: Arc<ConnectionTracker>,
     head_timeout: Duration,
-    /// None for plain HTTP.
+    /// `None` for plain HTTP.
     tls: Option<TlsAcceptor>,
 }
 
 impl Listener {
-    /// Binds the address that the host's config says.
+    /// Binds the address in the host's config.
     ///
     /// # Errors
     /// As [`Socket::bind`].
@@ -95,7 +96,7 @@ impl Listener {
         Self::on(socket, host)
     }
 
-    /// The API of `host` on a socket that was bound for it.
+    /// Creates the API of `host` on a socket that is already bound.
     ///
     /// # Errors
     /// Never in practice.
@@ -103,36 +104,37 @@ impl Listener {
         let tls = host.identity.tls.as_ref().map(Tls::acceptor).transpose()?;
         let stopping = CancellationToken::new();
         let head_timeout = Duration::from_secs(host.config.http.head_timeout_s);
-        let connections = Connections::new(&host.config.http);
+        let connections = ConnectionTracker::new(&host.config.http);
         let router = app::router(App::new(host, address, stopping.clone()));
         Ok(Self { listener, address, router, stopping, connections, head_timeout, tls })
     }
 
-    /// Pages without a host behind them, on `address`.
+    /// Creates a listener on `address` for routes that need no host.
     #[cfg(feature = "redis")]
-    pub(super) async fn open(address: SocketAddr, router: Router) -> Result<Self> {
-        let (Socket { listener, address }, section) = (Socket::take(address).await?, HttpSection::default());
+    pub(super) async fn without_host(address: SocketAddr, router: Router) -> Result<Self> {
+        let (Socket { listener, address }, section) =
+            (Socket::bind_address(address).await?, HttpSection::default());
         let (stopping, head_timeout) =
             (CancellationToken::new(), Duration::from_secs(section.head_timeout_s));
-        let connections = Connections::new(&section);
+        let connections = ConnectionTracker::new(&section);
         Ok(Self { listener, address, router, stopping, connections, head_timeout, tls: None })
     }
 
-    /// The address that was bound.
+    /// Returns the bound address.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Where clients find it, as the beginning of a URL.
+    /// Returns the base URL of the API.
     #[must_use]
     pub fn url(&self) -> String {
         let scheme = if self.tls.is_some() { "https" } else { "http" };
         format!("{scheme}://{}", self.address)
     }
 
-    /// Serves connections until `stop`; then requests under way are answered, for `patience` at most.
-    pub async fn serve(self, stop: CancellationToken, patience: Duration) {
+    /// Serves connections until `stop` is cancelled, then drains in-flight requests for at most `drain_timeout`.
+    pub async fn serve(self, stop: CancellationToken, drain_timeout: Duration) {
         let mut sweep = tokio::time::interval(IDLE_AFTER);
         let accepting = async {
             loop {
@@ -145,68 +147,73 @@ impl Listener {
         stop.run_until_cancelled(accepting).await;
         drop(self.listener);
         self.stopping.cancel();
-        if tokio::time::timeout(patience, self.connections.closed()).await.is_err() {
-            tracing::warn!("connections were closed before their requests were answered");
+        if tokio::time::timeout(drain_timeout, self.connections.closed()).await.is_err() {
+            tracing::warn!("closed connections with requests still in flight");
         }
     }
 
     async fn admit(&self, accepted: std::io::Result<(TcpStream, SocketAddr)>) {
-        let (stream, from) = match accepted {
+        let (stream, peer) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                let has_made_room = self.connections.close_one_idle();
-                if !has_made_room {
+                let has_evicted = self.connections.close_one_idle();
+                if !has_evicted {
                     tracing::warn!(%error, "cannot accept a connection");
                 }
-                return tokio::time::sleep(if has_made_room { ROOM_POLL_INTERVAL } else { PAUSE }).await;
+                return tokio::time::sleep(if has_evicted {
+                    CAPACITY_POLL_INTERVAL
+                } else {
+                    ACCEPT_RETRY_DELAY
+                })
+                .await;
             }
         };
         loop {
-            match self.connections.try_add(from.ip()) {
+            match self.connections.try_add(peer.ip()) {
                 Some(connection) => return self.spawn(stream, connection),
-                None => tokio::time::sleep(ROOM_POLL_INTERVAL).await,
+                None => tokio::time::sleep(CAPACITY_POLL_INTERVAL).await,
             }
         }
     }
 
-    fn spawn(&self, stream: TcpStream, connection: Connection) {
-        // Answers are small: they need not wait for each other.
+    fn spawn(&self, stream: TcpStream, connection: ClientConnection) {
+        // Responses are small, so Nagle's algorithm would only delay them.
         if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%error, "a connection without TCP_NODELAY");
+            tracing::debug!(%error, "cannot set TCP_NODELAY");
         }
-        let of_requests = connection.clone();
+        let request_connection = connection.clone();
         let service = self.router.clone().map_request(move |mut request: hyper::Request<_>| {
-            request.extensions_mut().insert(of_requests.clone());
+            request.extensions_mut().insert(request_connection.clone());
             request.map(Body::new)
         });
         let service = TowerToHyperService::new(service);
         let (stopping, timeout, tls) = (self.stopping.clone(), self.head_timeout, self.tls.clone());
         tokio::spawn(async move {
             let Some(tls) = tls else {
-                return converse(stream, service, timeout, stopping, connection).await;
+                return serve_connection(stream, service, timeout, stopping, connection).await;
             };
-            let greeted = tokio::select! {
-                greeted = tokio::time::timeout(timeout, tls.accept(stream)) => greeted,
+            let handshake = tokio::select! {
+                handshake = tokio::time::timeout(timeout, tls.accept(stream)) => handshake,
                 () = stopping.cancelled() => return,
                 () = connection.evicted() => return,
             };
-            let from = connection.address();
-            match greeted {
-                Ok(Ok(stream)) => converse(stream, service, timeout, stopping, connection).await,
-                Ok(Err(error)) => tracing::debug!(%from, %error, "a TLS handshake failed"),
-                Err(_) => tracing::debug!(%from, "a TLS handshake timed out"),
+            let peer = connection.address();
+            match handshake {
+                Ok(Ok(stream)) => serve_connection(stream, service, timeout, stopping, connection).await,
+                Ok(Err(error)) => tracing::debug!(%peer, %error, "TLS handshake failed"),
+                Err(_) => tracing::debug!(%peer, "TLS handshake timed out"),
             }
         });
     }
 }
 
-/// Serves the requests of one connection until it ends or `stopping`.
-async fn converse<S>(
+/// Serves the requests of one connection until it closes or `stopping` is cancelled.
+async fn serve_connection<S>(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     service: TowerToHyperService<S>,
     head_timeout: Duration,
     stopping: CancellationToken,
-    connection: Connection,
+    connection: ClientConnection,
 ) where
     S: Service<hyper::Request<Incoming>, Response = axum::response::Response, Error = Infallible>
         + Clone
@@ -217,13 +224,13 @@ async fn converse<S>(
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new())
         .header_read_timeout(head_timeout)
-        .max_buf_size(MAX_HEAD)
+        .max_buf_size(MAX_HEAD_BYTES)
         .max_headers(MAX_HEADERS);
     let mut serving = std::pin::pin!(http.serve_connection(TokioIo::new(stream), service).with_upgrades());
-    let ended = tokio::select! {
-        // The connection comes first, so that a request which has just arrived is answered.
+    let result = tokio::select! {
+        // Poll the connection first, so that a request that has just arrived is served.
         biased;
-        ended = &mut serving => ended,
+        result = &mut serving => result,
         () = stopping.cancelled() => {
             serving.as_mut().graceful_shutdown();
             serving.await
@@ -231,11 +238,11 @@ async fn converse<S>(
         () = connection.evicted() => {
             let Some(_lingering) = connection.linger() else { return };
             serving.as_mut().graceful_shutdown();
-            let Ok(ended) = tokio::time::timeout(LINGER_TIMEOUT, serving).await else { return };
-            ended
+            let Ok(result) = tokio::time::timeout(LINGER_TIMEOUT, serving).await else { return };
+            result
         }
     };
-    if let Err(error) = ended {
-        tracing::debug!(from = %connection.address(), %error, "a connection ended badly");
+    if let Err(error) = result {
+        tracing::debug!(peer = %connection.address(), %error, "connection closed with an error");
     }
 }

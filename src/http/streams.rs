@@ -1,4 +1,4 @@
-//! The limits on open event streams, and their end when a key is revoked or expires.
+//! Limits the number of open event streams, and ends a stream when its key is revoked or expires.
 
 use std::{
     collections::HashMap,
@@ -12,35 +12,35 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     app::App,
-    caller::{Caller, Client},
-    connections::InUse,
+    caller::{Caller, ClientId},
+    connections::InUseGuard,
     problem::Problem,
 };
 
 /// How often the key of a stream is checked.
 const KEY_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How many streams are open.
+/// The number of open streams, in total and per client.
 #[derive(Default)]
-pub(super) struct StreamCounts(Mutex<Counts>);
+pub(super) struct StreamCounts(Mutex<OpenStreams>);
 
 #[derive(Default)]
-struct Counts {
-    all: usize,
-    by_client: HashMap<Client, usize>,
+struct OpenStreams {
+    total: usize,
+    by_client: HashMap<ClientId, usize>,
 }
 
 impl StreamCounts {
-    fn lock(&self) -> MutexGuard<'_, Counts> {
+    fn lock(&self) -> MutexGuard<'_, OpenStreams> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The right to keep one stream open.
+/// A permit for one open stream.
 pub(super) struct StreamPermit {
     app: App,
     caller: Caller,
-    _connection: InUse,
+    _connection: InUseGuard,
 }
 
 impl StreamPermit {
@@ -48,42 +48,42 @@ impl StreamPermit {
     ///
     /// # Errors
     /// Code `http.streams` at the limit of the host, of the address or of the key.
-    pub(super) fn take(app: &App, caller: &Caller) -> Result<Self, Problem> {
+    pub(super) fn acquire(app: &App, caller: &Caller) -> Result<Self, Problem> {
         let (config, mut counts) = (&app.0.config, app.0.streams.lock());
-        let full = |whose: &str, limit: usize| {
+        let limit_reached = |subject: &str, limit: usize| {
             Problem::busy(
                 "http.streams",
-                format!("{whose} has {limit} open event streams, which is its limit"),
+                format!("{subject} has {limit} open event streams, which is its limit"),
             )
         };
         // The other half is for requests.
         let limit = config.max_connections.div_ceil(2);
-        if counts.all >= limit {
-            return Err(full("the host", limit));
+        if counts.total >= limit {
+            return Err(limit_reached("the host", limit));
         }
-        let of_key =
+        let key_limit =
             caller.restrictions().and_then(|restrictions| restrictions.max_streams).map(NonZeroUsize::get);
         for client in caller.clients() {
-            let (whose, limit) = match client {
-                Client::Key(_) => ("this API key", of_key.unwrap_or(config.max_streams_per_client)),
-                Client::Address(_) => {
-                    ("this address", config.max_streams_per_client.max(of_key.unwrap_or(0)))
+            let (subject, limit) = match client {
+                ClientId::Key(_) => ("this API key", key_limit.unwrap_or(config.max_streams_per_client)),
+                ClientId::Address(_) => {
+                    ("this address", config.max_streams_per_client.max(key_limit.unwrap_or(0)))
                 }
             };
             if counts.by_client.get(&client).is_some_and(|count| *count >= limit) {
-                return Err(full(whose, limit));
+                return Err(limit_reached(subject, limit));
             }
         }
-        counts.all += 1;
+        counts.total += 1;
         caller.clients().for_each(|client| *counts.by_client.entry(client).or_default() += 1);
         Ok(Self { app: app.clone(), caller: caller.clone(), _connection: caller.connection.hold() })
     }
 
-    /// Lets `events` end when the permit expires.
-    pub(super) fn limit<S: Stream>(self, events: S) -> impl Stream<Item = S::Item> + use<S> {
+    /// Wraps `events` in a stream that ends when the permit expires.
+    pub(super) fn until_expired<S: Stream>(self, events: S) -> impl Stream<Item = S::Item> + use<S> {
         let (expired, dropped) = (CancellationToken::new(), CancellationToken::new());
         let (end, on_drop) = (expired.clone().cancelled_owned(), dropped.clone().drop_guard());
-        // In a task of its own, because a stream is not polled while its client does not read.
+        // Use a separate task, because a stream is not polled while its client does not read.
         tokio::spawn(dropped.run_until_cancelled_owned(async move {
             self.expired().await;
             expired.cancel();
@@ -110,7 +110,7 @@ impl StreamPermit {
 impl Drop for StreamPermit {
     fn drop(&mut self) {
         let mut counts = self.app.0.streams.lock();
-        counts.all -= 1;
+        counts.total -= 1;
         for client in self.caller.clients() {
             if let Some(count) = counts.by_client.remove(&client).filter(|count| *count > 1) {
                 counts.by_client.insert(client, count - 1);

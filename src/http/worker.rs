@@ -1,4 +1,4 @@
-//! What a worker tells of itself: that it lives, and what it counts.
+//! The health and metrics endpoints of a worker.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -14,18 +14,18 @@ use super::{
 use crate::host::WorkerMetrics;
 
 impl Listener {
-    /// `/health` and `/metrics` of a worker, for anybody who reaches `address`: they name its queues, and nothing that
-    /// passes through them.
+    /// Serves `/health` and `/metrics` of a worker on `address`, without authentication. They expose queue names, but
+    /// no task data.
     ///
     /// # Errors
-    /// An address that cannot be bound.
-    pub async fn of_worker(address: SocketAddr, figures: WorkerStats) -> Result<Self> {
-        let metrics = Arc::new(WorkerMetrics::new(figures));
-        let router = Router::new().route("/health", get(health)).route("/metrics", get(told));
-        Self::open(address, router.with_state(metrics)).await
+    /// The address cannot be bound.
+    pub async fn of_worker(address: SocketAddr, stats: WorkerStats) -> Result<Self> {
+        let metrics = Arc::new(WorkerMetrics::new(stats));
+        let router = Router::new().route("/health", get(health)).route("/metrics", get(serve_metrics));
+        Self::without_host(address, router.with_state(metrics)).await
     }
 }
 
-async fn told(State(metrics): State<Arc<WorkerMetrics>>) -> Result<Response, Problem> {
+async fn serve_metrics(State(metrics): State<Arc<WorkerMetrics>>) -> Result<Response, Problem> {
     Ok(openmetrics(metrics.text()?))
 }

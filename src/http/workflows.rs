@@ -1,4 +1,4 @@
-//! Workflows: registered, listed, shown, deleted.
+//! Handlers that register, list, show and delete workflows.
 
 use axum::{
     extract::{Query, State, rejection::QueryRejection},
@@ -15,34 +15,34 @@ use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use super::{
-    answer::json_answer,
     app::App,
-    body::Content,
-    caller::{Manager, Reader},
-    path::Path,
+    body::RequestBody,
+    caller::{ManageAccess, ReadAccess},
+    path::PathParams,
     problem::Problem,
+    run_response::json_response,
 };
 use crate::host::{caller_params::InputRights, keys::Scope, workflows::Version};
 
-/// Which version is asked for.
+/// The query parameter that selects a workflow version.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Which {
+pub(super) struct VersionQuery {
     version: Option<u32>,
 }
 
-/// Which part of the list is asked for.
+/// The query parameters of `GET /workflows`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Part {
+pub(super) struct ListWorkflowsQuery {
     after: Option<String>,
     limit: Option<usize>,
 }
 
-/// How many workflows a page has, if the client does not say, and at most.
-const PAGE: (usize, usize) = (100, 1000);
+/// The default and the maximum number of workflows in a page.
+const PAGE_LIMITS: (usize, usize) = (100, 1000);
 
-pub(super) fn query<T>(query: Result<Query<T>, QueryRejection>) -> Result<T, Problem> {
+pub(super) fn parse_query<T>(query: Result<Query<T>, QueryRejection>) -> Result<T, Problem> {
     match query {
         Ok(Query(query)) => Ok(query),
         Err(error) => Err(Error::invalid("http.query", error.body_text()).into()),
@@ -51,130 +51,131 @@ pub(super) fn query<T>(query: Result<Query<T>, QueryRejection>) -> Result<T, Pro
 
 /// `GET /workflows`
 pub(super) async fn list(
-    Reader { 0: caller }: Reader,
+    ReadAccess { 0: caller }: ReadAccess,
     State(app): State<App>,
-    part: Result<Query<Part>, QueryRejection>,
+    params: Result<Query<ListWorkflowsQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let Part { after, limit } = query(part)?;
-    let limit = limit.unwrap_or(PAGE.0);
-    if limit == 0 || limit > PAGE.1 {
-        let message = format!("a page has 1 to {} workflows", PAGE.1);
+    let ListWorkflowsQuery { after, limit } = parse_query(params)?;
+    let limit = limit.unwrap_or(PAGE_LIMITS.0);
+    if limit == 0 || limit > PAGE_LIMITS.1 {
+        let message = format!("the page size must be from 1 to {}", PAGE_LIMITS.1);
         return Err(Error::invalid("http.query", message).at("limit").into());
     }
     let workflows = &app.0.host.workflows;
-    let behind = |name: &Text| after.as_ref().is_none_or(|after| name.as_str() > after.as_str());
-    let visible = workflows.names().into_iter().filter(|name| caller.sees_workflow(name));
-    let names: Vec<Text> = visible.filter(behind).take(limit).collect();
-    let mut told = Vec::with_capacity(names.len());
+    let is_after = |name: &Text| after.as_ref().is_none_or(|after| name.as_str() > after.as_str());
+    let visible = workflows.names().into_iter().filter(|name| caller.can_see_workflow(name));
+    let names: Vec<Text> = visible.filter(is_after).take(limit).collect();
+    let mut summaries = Vec::with_capacity(names.len());
     for name in &names {
-        // One that was deleted meanwhile is left out.
+        // Skip a workflow that was deleted in the meantime.
         if let Ok(version) = workflows.newest(name) {
-            told.push(glance(&version));
+            summaries.push(summary_json(&version));
         }
     }
     let next = names.last().filter(|_| names.len() == limit);
-    json_answer(StatusCode::OK, &json!({ "workflows": told, "next": next }))
+    json_response(StatusCode::OK, &json!({ "workflows": summaries, "next": next }))
 }
 
 /// `POST /workflows`
 pub(super) async fn register(
-    _: Manager,
+    _: ManageAccess,
     State(app): State<App>,
-    content: Content,
+    content: RequestBody,
 ) -> Result<Response, Problem> {
-    kept(&app, document(&content)?).await
+    register_document(&app, parse_document(&content)?).await
 }
 
 /// `PUT /workflows/{name}`
 pub(super) async fn put(
-    _: Manager,
+    _: ManageAccess,
     State(app): State<App>,
-    Path(name): Path<String>,
-    content: Content,
+    PathParams(name): PathParams<String>,
+    content: RequestBody,
 ) -> Result<Response, Problem> {
-    let mut document = document(&content)?;
+    let mut document = parse_document(&content)?;
     if document.name.is_empty() {
         document.name = name.as_str().into();
     }
     if document.name != *name.as_str() {
-        let message = format!("the document is called `{}`", document.name);
+        let message =
+            format!("the document is named `{}`, which differs from the name in the path", document.name);
         return Err(Error::invalid("workflow.name", message).at("name").into());
     }
-    kept(&app, document).await
+    register_document(&app, document).await
 }
 
-fn document(content: &Content) -> Result<Document, Problem> {
+fn parse_document(content: &RequestBody) -> Result<Document, Problem> {
     let (text, syntax) = content.document()?;
     Ok(read(text, syntax)?)
 }
 
-async fn kept(app: &App, document: Document) -> Result<Response, Problem> {
+async fn register_document(app: &App, document: Document) -> Result<Response, Problem> {
     let workflows = &app.0.host.workflows;
     let workflow = workflows.build(document)?;
-    let (version, new) = workflows.register(workflow).await?;
-    let status = if new { StatusCode::CREATED } else { StatusCode::OK };
-    let mut response = json_answer(status, &shown(&version)?)?;
-    let place = format!("/workflows/{}?version={}", version.workflow.name(), version.number);
-    if let (true, Ok(place)) = (new, HeaderValue::try_from(place)) {
-        response.headers_mut().insert(header::LOCATION, place);
+    let (version, is_new) = workflows.register(workflow).await?;
+    let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
+    let mut response = json_response(status, &detail_json(&version)?)?;
+    let location = format!("/workflows/{}?version={}", version.workflow.name(), version.number);
+    if let (true, Ok(location)) = (is_new, HeaderValue::try_from(location)) {
+        response.headers_mut().insert(header::LOCATION, location);
     }
     Ok(response)
 }
 
 /// `GET /workflows/{name}`
-pub(super) async fn one(
-    _: Reader,
+pub(super) async fn get(
+    _: ReadAccess,
     State(app): State<App>,
-    Path(name): Path<String>,
-    which: Result<Query<Which>, QueryRejection>,
+    PathParams(name): PathParams<String>,
+    params: Result<Query<VersionQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    json_answer(StatusCode::OK, &shown(&found(&app, &name, query(which)?)?)?)
+    json_response(StatusCode::OK, &detail_json(&find_version(&app, &name, parse_query(params)?)?)?)
 }
 
 /// `GET /workflows/{name}/versions`
 pub(super) async fn versions(
-    _: Reader,
+    _: ReadAccess,
     State(app): State<App>,
-    Path(name): Path<String>,
+    PathParams(name): PathParams<String>,
 ) -> Result<Response, Problem> {
     let versions = app.0.host.workflows.versions(&name)?;
-    let told: Vec<Json> = versions.iter().map(glance).collect();
-    json_answer(StatusCode::OK, &json!({ "versions": told }))
+    let summaries: Vec<Json> = versions.iter().map(summary_json).collect();
+    json_response(StatusCode::OK, &json!({ "versions": summaries }))
 }
 
-/// `GET /workflows/{name}/schema`: what may be given to a run; for a key that executes, what it may set.
+/// `GET /workflows/{name}/schema`: returns the input schema. A key that executes gets only the inputs that it may set.
 pub(super) async fn schema(
-    Reader { 0: caller }: Reader,
+    ReadAccess { 0: caller }: ReadAccess,
     State(app): State<App>,
-    Path(name): Path<String>,
-    which: Result<Query<Which>, QueryRejection>,
+    PathParams(name): PathParams<String>,
+    params: Result<Query<VersionQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let workflow = found(&app, &name, query(which)?)?.workflow;
+    let workflow = find_version(&app, &name, parse_query(params)?)?.workflow;
     let only_open = caller.allows(Scope::Execute) && caller.input_rights(&app.0.config) == InputRights::Open;
     let schema = if only_open { OpenInputs::of(&workflow).schema() } else { workflow.input_schema() };
-    json_answer(StatusCode::OK, &schema)
+    json_response(StatusCode::OK, &schema)
 }
 
 /// `DELETE /workflows/{name}`
 pub(super) async fn delete(
-    _: Manager,
+    _: ManageAccess,
     State(app): State<App>,
-    Path(name): Path<String>,
-    which: Result<Query<Which>, QueryRejection>,
+    PathParams(name): PathParams<String>,
+    params: Result<Query<VersionQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    app.0.host.workflows.remove(&name, query(which)?.version).await?;
+    app.0.host.workflows.remove(&name, parse_query(params)?.version).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-pub(super) fn found(app: &App, name: &str, which: Which) -> Result<Version, Problem> {
+pub(super) fn find_version(app: &App, name: &str, params: VersionQuery) -> Result<Version, Problem> {
     let workflows = &app.0.host.workflows;
-    Ok(match which.version {
+    Ok(match params.version {
         Some(version) => workflows.version(name, version)?,
         None => workflows.newest(name)?,
     })
 }
 
-fn glance(version: &Version) -> Json {
+fn summary_json(version: &Version) -> Json {
     let workflow = &version.workflow;
     json!({
         "name": workflow.name(), "version": version.number, "registered": version.registered,
@@ -183,11 +184,11 @@ fn glance(version: &Version) -> Json {
     })
 }
 
-fn shown(version: &Version) -> Result<Json, Problem> {
-    let mut told = glance(version);
+fn detail_json(version: &Version) -> Result<Json, Problem> {
+    let mut body = summary_json(version);
     let document = write(version.workflow.document(), Dialect::Own)?;
-    told["document"] = serde_json::to_value(&document).map_err(|error| Error::internal(error.to_string()))?;
-    mask_json(&mut told["document"]);
-    told["warnings"] = version.workflow.warnings().iter().map(|warning| warning.message.clone()).collect();
-    Ok(told)
+    body["document"] = serde_json::to_value(&document).map_err(|error| Error::internal(error.to_string()))?;
+    mask_json(&mut body["document"]);
+    body["warnings"] = version.workflow.warnings().iter().map(|warning| warning.message.clone()).collect();
+    Ok(body)
 }

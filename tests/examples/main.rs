@@ -1,10 +1,9 @@
-//! Every example runs and gives what it promises.
+//! Runs every example and checks its results.
 //!
-//! A folder with `workflow.yaml` is run by the command line; `expected.json` beside it holds the results that must come
-//! out, `{node: {output: value}}`, and the files that must be written, `{"files": {name: number of lines}}`. An example in
-//! Rust is run as the program it is.
+//! A folder with `workflow.yaml` is run with the CLI. Its `expected.json` holds the expected results, `{node: {output:
+//! value}}`, and the expected files, `{"files": {name: number of lines}}`. A Rust example is run as a program.
 
-#![expect(clippy::expect_used, reason = "a test stops where something it needs is missing")]
+#![expect(clippy::expect_used, reason = "a test panics if its setup fails")]
 
 #[cfg(feature = "vision")]
 use std::{
@@ -26,7 +25,7 @@ fn examples() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("examples")
 }
 
-/// Runs the workflow of folder `name` where nothing else is, but for the examples themselves.
+/// Runs the workflow of the example `name` in a temporary folder that contains only a link to the examples.
 fn run(name: &str, runtime: &str) -> (Value, tempfile::TempDir) {
     let folder = tempfile::tempdir().expect("a folder");
     std::os::unix::fs::symlink(examples(), folder.path().join("examples")).expect("a link to the examples");
@@ -39,21 +38,21 @@ fn run(name: &str, runtime: &str) -> (Value, tempfile::TempDir) {
     (serde_json::from_slice(&output.stdout).expect("one JSON object"), folder)
 }
 
-fn gives_what_it_promises(name: &str) {
+fn assert_expected_results(name: &str) {
     let text = std::fs::read_to_string(examples().join(name).join("expected.json")).expect("expected.json");
     let expected: Value = serde_json::from_str(&text).expect("expected.json is JSON");
     for runtime in ["local", "parallel"] {
-        let (given, folder) = run(name, runtime);
-        assert_eq!(given["status"], "completed", "{name}");
-        let promised = expected["results"].as_object().expect("promised results");
-        assert!(!promised.is_empty(), "{name} promises nothing");
-        for (node, outputs) in promised {
-            for (output, value) in outputs.as_object().expect("promised outputs") {
-                assert_eq!(&given["results"][node][output], value, "{name} ({runtime}): {node}.{output}");
+        let (actual, folder) = run(name, runtime);
+        assert_eq!(actual["status"], "completed", "{name}");
+        let expected_results = expected["results"].as_object().expect("expected results");
+        assert!(!expected_results.is_empty(), "{name} has no expected results");
+        for (node, outputs) in expected_results {
+            for (output, value) in outputs.as_object().expect("expected outputs") {
+                assert_eq!(&actual["results"][node][output], value, "{name} ({runtime}): {node}.{output}");
             }
         }
         for (file, lines) in expected["files"].as_object().into_iter().flatten() {
-            let text = std::fs::read_to_string(folder.path().join(file)).expect("a promised file");
+            let text = std::fs::read_to_string(folder.path().join(file)).expect("an expected file");
             assert_eq!(text.lines().count() as u64, lines.as_u64().expect("a number"), "{name}: {file}");
         }
     }
@@ -64,14 +63,14 @@ macro_rules! documents {
         $(
             #[test]
             fn $test() {
-                gives_what_it_promises($name);
+                assert_expected_results($name);
             }
         )*
 
         #[test]
         fn every_example_is_run() {
             let known = [$($name),*];
-            for entry in std::fs::read_dir(examples()).expect("the examples are there") {
+            for entry in std::fs::read_dir(examples()).expect("the examples folder exists") {
                 let entry = entry.expect("an entry");
                 let name = entry.file_name().into_string().expect("a name");
                 if entry.path().join("workflow.yaml").exists() {
@@ -83,26 +82,26 @@ macro_rules! documents {
 }
 
 documents! {
-    a_report_on_unusual_latencies: "latency_report";
-    traffic_is_routed_by_its_band: "traffic_bands";
-    a_cycle_finds_the_threshold: "threshold_search";
-    doors_report_to_the_cluster: "door_state";
-    many_sensors_are_summed_up: "many_sensors";
-    a_stream_is_filtered: "streaming_filter";
-    python_scores_a_series: "python_scores";
-    a_saga_books_all_or_nothing: "saga_booking";
-    series_are_judged_by_themselves: "distributed";
+    latency_report_has_the_expected_results: "latency_report";
+    traffic_bands_has_the_expected_results: "traffic_bands";
+    threshold_search_has_the_expected_results: "threshold_search";
+    door_state_has_the_expected_results: "door_state";
+    many_sensors_has_the_expected_results: "many_sensors";
+    streaming_filter_has_the_expected_results: "streaming_filter";
+    python_scores_has_the_expected_results: "python_scores";
+    saga_booking_has_the_expected_results: "saga_booking";
+    distributed_has_the_expected_results: "distributed";
 }
 
-/// Where cargo puts the programs of the Rust examples.
+/// Returns the path of the compiled Rust example `name`.
 fn program(name: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_BIN_EXE_kailash")).parent().expect("its folder").join("examples");
     folder.join(name)
 }
 
 #[test]
-fn the_rust_examples_run() {
-    for (name, promised) in [
+fn rust_examples_run() {
+    for (name, expected) in [
         ("custom_node", "peak at"),
         ("embedded", "answered"),
         ("axum_service", "99: \"alarm\""),
@@ -113,12 +112,12 @@ fn the_rust_examples_run() {
         let output = output.unwrap_or_else(|error| panic!("{name}: {error}"));
         let text = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success(), "{name}: {}", String::from_utf8_lossy(&output.stderr));
-        assert!(text.contains(promised), "{name}: {text}");
+        assert!(text.contains(expected), "{name}: {text}");
     }
 }
 
-/// What `kailash serve --check` says of a host with the price table at `path`, and whether it takes it.
-fn checked(path: &Path) -> (bool, String) {
+/// Runs `kailash serve --check` with the price table at `path`. Returns whether it was accepted, and stderr.
+fn check_price_table(path: &Path) -> (bool, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_kailash"))
         .args(["serve", "--check", "--set", &format!("resources.prices={}", path.display())])
         .output()
@@ -127,38 +126,39 @@ fn checked(path: &Path) -> (bool, String) {
 }
 
 #[test]
-fn every_price_table_is_one_that_a_host_takes() {
-    let tables = std::fs::read_dir(examples().join("prices")).expect("the tables are there");
+fn host_accepts_every_example_price_table() {
+    let tables = std::fs::read_dir(examples().join("prices")).expect("the prices folder exists");
     let tables = tables.map(|entry| entry.expect("an entry").path());
-    let tables: Vec<_> = tables.filter(|path| path.extension().is_some_and(|form| form == "toml")).collect();
+    let tables: Vec<_> =
+        tables.filter(|path| path.extension().is_some_and(|extension| extension == "toml")).collect();
     assert!(!tables.is_empty());
     for table in tables {
-        let (takes, told) = checked(&table);
-        assert!(takes, "{}: {told}", table.display());
+        let (accepted, stderr) = check_price_table(&table);
+        assert!(accepted, "{}: {stderr}", table.display());
     }
-    let (takes, told) = checked(&examples().join("prices/README.md"));
-    assert!(!takes && told.contains("resources.prices"), "{told}");
+    let (accepted, stderr) = check_price_table(&examples().join("prices/README.md"));
+    assert!(!accepted && stderr.contains("resources.prices"), "{stderr}");
 }
 
-/// The script starts a Redis and workers, and leaves none of them.
+/// The script starts Redis and the workers, and stops them all again.
 #[cfg(feature = "redis")]
 #[test]
-fn three_workers_share_a_run_by_one_command() {
+fn distributed_script_runs_a_workflow_on_three_workers() {
     let program = Path::new(env!("CARGO_BIN_EXE_kailash")).parent().expect("its folder");
     let path = format!("{}:{}", program.display(), std::env::var("PATH").unwrap_or_default());
     let script = Command::new(examples().join("distributed/run")).arg("--json").env("PATH", path).output();
     let script = script.expect("the script runs");
     assert!(script.status.success(), "{}", String::from_utf8_lossy(&script.stderr));
-    let given: Value = serde_json::from_slice(&script.stdout).expect("one JSON object");
-    let promised = std::fs::read(examples().join("distributed/expected.json")).expect("expected.json");
-    let promised: Value = serde_json::from_slice(&promised).expect("expected.json is JSON");
-    assert_eq!(given["results"]["ranking"], promised["results"]["ranking"]);
+    let actual: Value = serde_json::from_slice(&script.stdout).expect("one JSON object");
+    let expected = std::fs::read(examples().join("distributed/expected.json")).expect("expected.json");
+    let expected: Value = serde_json::from_slice(&expected).expect("expected.json is JSON");
+    assert_eq!(actual["results"]["ranking"], expected["results"]["ranking"]);
 }
 
-/// A page shows the newest picture while the flow runs; what was seen lies on disk.
+/// The gateway serves the latest frame while the flow runs, and the detections are written to disk.
 #[cfg(feature = "vision")]
 #[test]
-fn faces_in_a_video_are_shown_and_noted() {
+fn faces_flow_serves_frames_and_logs_detections() {
     let folder = tempfile::tempdir().expect("a folder");
     std::os::unix::fs::symlink(examples(), folder.path().join("examples")).expect("a link to the examples");
     let port = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port").port();
@@ -172,25 +172,28 @@ fn faces_in_a_video_are_shown_and_noted() {
         .spawn()
         .expect("the command line runs");
 
-    let picture = || -> std::io::Result<Vec<u8>> {
-        let (mut gateway, mut answer) = (TcpStream::connect(("127.0.0.1", port))?, Vec::new());
+    let fetch_frame = || -> std::io::Result<Vec<u8>> {
+        let (mut gateway, mut response) = (TcpStream::connect(("127.0.0.1", port))?, Vec::new());
         write!(gateway, "GET /streams/faces HTTP/1.0\r\nhost: 127.0.0.1:{port}\r\n\r\n")?;
-        gateway.read_to_end(&mut answer)?;
-        Ok(answer)
+        gateway.read_to_end(&mut response)?;
+        Ok(response)
     };
-    let shows = |answer: Vec<u8>| answer.windows(4).any(|bytes| bytes == b"\xff\xd8\xff\xe0");
-    let began = Instant::now();
-    while !picture().is_ok_and(shows) {
-        assert!(began.elapsed() < Duration::from_secs(60), "the gateway shows nothing");
+    let has_jpeg = |response: Vec<u8>| response.windows(4).any(|bytes| bytes == b"\xff\xd8\xff\xe0");
+    let started = Instant::now();
+    while !fetch_frame().is_ok_and(has_jpeg) {
+        assert!(started.elapsed() < Duration::from_secs(60), "the gateway serves no frame");
     }
 
-    let output = flow.wait_with_output().expect("it ends");
-    let given: Value = serde_json::from_slice(&output.stdout).expect("one JSON object");
-    assert_eq!((&given["status"], &given["results"]["video"]["frames_read"]), (&json!("ended"), &json!(63)));
-    let noted = std::fs::read_to_string(folder.path().join("faces/00000001.jsonl")).expect("the log");
+    let output = flow.wait_with_output().expect("the flow ends");
+    let actual: Value = serde_json::from_slice(&output.stdout).expect("one JSON object");
     assert_eq!(
-        noted.lines().count() as u64,
-        given["results"]["log"]["rows_written"].as_u64().expect("a number")
+        (&actual["status"], &actual["results"]["video"]["frames_read"]),
+        (&json!("ended"), &json!(63))
     );
-    assert!(noted.contains("\"score\":"), "a film full of faces: {noted}");
+    let log = std::fs::read_to_string(folder.path().join("faces/00000001.jsonl")).expect("the log");
+    assert_eq!(
+        log.lines().count() as u64,
+        actual["results"]["log"]["rows_written"].as_u64().expect("a number")
+    );
+    assert!(log.contains("\"score\":"), "the log has no detections: {log}");
 }

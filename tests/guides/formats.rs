@@ -9,8 +9,8 @@ use std::{
 
 use serde_json::Value;
 
-/// Numbers that are no `FormatVersion`; `N` counts as `N.0`.
-const WHOLE_NUMBERS: [&str; 2] = [
+/// Format versions that are plain integers instead of a `FormatVersion`; `N` counts as `N.0`.
+const INTEGER_VERSIONS: [&str; 2] = [
     "kailash-edge/insights/src/monitor/journal/entry.rs#VERSION",
     "kailash-edge/insights/src/warm/snapshot.rs#FORMAT",
 ];
@@ -19,7 +19,7 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The cells of each row of the table under `heading`, without backticks.
+/// Returns the cells of each row of the table under `heading`, without backticks.
 fn table(heading: &str) -> Vec<Vec<String>> {
     let guide = fs::read_to_string(root().join("guides/formats.md")).expect("the guide");
     let lines = guide.lines().skip_while(|line| *line != heading).skip_while(|line| !line.starts_with('|'));
@@ -30,8 +30,8 @@ fn table(heading: &str) -> Vec<Vec<String>> {
     rows
 }
 
-/// The number and the constant of a cell `[1.0](../FILE "NAME")`, the latter as `FILE#NAME`.
-fn number(cell: &str) -> (String, String) {
+/// Parses a cell `[1.0](../FILE "NAME")` into the version and its constant, as `FILE#NAME`.
+fn parse_version_cell(cell: &str) -> (String, String) {
     let parts = || {
         let (number, link) = cell.strip_prefix('[')?.strip_suffix("\")")?.split_once("](../")?;
         Some((number.to_owned(), link.replace(" \"", "#")))
@@ -39,22 +39,22 @@ fn number(cell: &str) -> (String, String) {
     parts().unwrap_or_else(|| panic!("`{cell}` is not a number with a link to its constant"))
 }
 
-fn sources(folder: &Path, found: &mut Vec<PathBuf>) {
+fn collect_sources(folder: &Path, files: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).expect("a folder") {
         let path = entry.expect("an entry").path();
         if path.is_dir() && !path.ends_with("tests") && !path.ends_with("target") {
-            sources(&path, found);
+            collect_sources(&path, files);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
-            found.push(path);
+            files.push(path);
         }
     }
 }
 
-/// Every format number in the code, by `FILE#NAME`.
+/// Returns every format version in the code, by `FILE#NAME`.
 fn constants() -> BTreeMap<String, String> {
     let (mut files, mut constants) = (Vec::new(), BTreeMap::new());
     for folder in ["src", "kailash-core", "kailash-runtime", "kailash-edge", "nodes"] {
-        sources(&root().join(folder), &mut files);
+        collect_sources(&root().join(folder), &mut files);
     }
     for file in files {
         let text = fs::read_to_string(&file).expect("a source file");
@@ -64,7 +64,7 @@ fn constants() -> BTreeMap<String, String> {
             let key = format!("{}#{name}", file.strip_prefix(root()).expect("in the project").display());
             if let Some(numbers) = rest.strip_prefix("FormatVersion = FormatVersion::new(") {
                 constants.insert(key, numbers.trim_end_matches(')').replace(", ", "."));
-            } else if WHOLE_NUMBERS.contains(&key.as_str()) {
+            } else if INTEGER_VERSIONS.contains(&key.as_str()) {
                 constants.insert(key, format!("{}.0", rest.split_once(" = ").expect("a value").1));
             }
         }
@@ -72,7 +72,8 @@ fn constants() -> BTreeMap<String, String> {
     constants
 }
 
-/// The formats that a data set holds, with their numbers. Those of 0.1.0 are older than this field of `expected.json`.
+/// Returns the formats in a data set, with their versions. The data sets of 0.1.0 predate this field of
+/// `expected.json`.
 fn formats_of(set: &str) -> Value {
     let data = root().join("tests/released/data");
     let mut tar = Command::new("tar");
@@ -91,11 +92,11 @@ fn formats_of(set: &str) -> Value {
 }
 
 #[test]
-fn the_guide_has_every_format_number_of_the_code() {
+fn guide_lists_every_format_version_in_the_code() {
     let (stored, messages) = (table("## Stored formats"), table("## Messages between processes"));
     let (mut unlisted, constants) = (constants(), constants());
     for row in stored.iter().chain(&messages) {
-        let (number, constant) = number(&row[2]);
+        let (number, constant) = parse_version_cell(&row[2]);
         assert_eq!(constants.get(&constant), Some(&number), "the number of `{}` in {constant}", row[0]);
         unlisted.remove(&constant);
     }
@@ -103,10 +104,10 @@ fn the_guide_has_every_format_number_of_the_code() {
 }
 
 #[test]
-fn every_stored_format_has_a_frozen_data_set_of_its_present_number() {
+fn every_stored_format_has_a_frozen_data_set_of_its_current_version() {
     let (mut sets, stored) = (BTreeMap::new(), table("## Stored formats"));
     for row in &stored {
-        let (format, (number, _)) = (&row[0], number(&row[2]));
+        let (format, (number, _)) = (&row[0], parse_version_cell(&row[2]));
         let mut frozen = Vec::new();
         for set in row[3].split(", ") {
             let formats = sets.entry(set).or_insert_with(|| formats_of(set));

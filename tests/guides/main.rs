@@ -1,32 +1,28 @@
-//! The guides tell the truth: every command in them is run, every document in them is used.
+//! Runs every command in the guides, with the documents that they contain, and compares the output.
 //!
-//! In a guide, a block ```` ```yaml file=NAME ```` is written to that file, a block ```` ```sh ```` is run by a shell in
-//! the same folder (with `exit=N` it must end with that code), and a block ```` ```text ```` after it is its output,
-//! where a line `...` stands for any lines. Rust blocks are doc tests of the library.
+//! A ```` ```yaml file=NAME ```` block is written to that file. A ```` ```sh ```` block is run by a shell in the same
+//! folder; with `exit=N` it must exit with that code. A following ```` ```text ```` block is its expected output, in
+//! which a line `...` matches any lines. Rust blocks are doc tests of the library.
 
-#![expect(
-    clippy::expect_used,
-    clippy::print_stdout,
-    reason = "a test stops where something it needs is missing"
-)]
+#![expect(clippy::expect_used, clippy::print_stdout, reason = "a test panics if its setup fails")]
 
 mod formats;
 
 use std::{path::Path, process::Command};
 
-struct Block {
+struct CodeBlock {
     info: String,
     body: String,
     line: usize,
 }
 
-fn blocks(text: &str) -> Vec<Block> {
+fn parse_blocks(text: &str) -> Vec<CodeBlock> {
     let mut blocks = Vec::new();
-    let mut open: Option<Block> = None;
+    let mut open: Option<CodeBlock> = None;
     for (line, content) in text.lines().enumerate() {
         match (&mut open, content.strip_prefix("```")) {
             (None, Some(info)) => {
-                open = Some(Block { info: info.to_owned(), body: String::new(), line: line + 1 });
+                open = Some(CodeBlock { info: info.to_owned(), body: String::new(), line: line + 1 });
             }
             (Some(_), Some(_)) => blocks.extend(open.take()),
             (Some(block), None) => block.body += &format!("{content}\n"),
@@ -37,12 +33,12 @@ fn blocks(text: &str) -> Vec<Block> {
     blocks
 }
 
-/// The value of `key=value` in a block's info.
+/// Returns the value of `key=value` in a block's info string.
 fn attribute<'i>(info: &'i str, key: &str) -> Option<&'i str> {
     info.split(' ').find_map(|word| word.strip_prefix(key)?.strip_prefix('='))
 }
 
-/// Whether `output` is `pattern`, where a line `...` stands for any lines.
+/// Returns whether `output` matches `pattern`, in which a line `...` matches any lines.
 fn matches(pattern: &[&str], output: &[&str]) -> bool {
     match pattern.split_first() {
         None => output.is_empty(),
@@ -53,9 +49,9 @@ fn matches(pattern: &[&str], output: &[&str]) -> bool {
     }
 }
 
-fn follow(guide: &str) {
+fn run_guide(guide: &str) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let text = std::fs::read_to_string(root.join("guides").join(guide)).expect("the guide is there");
+    let text = std::fs::read_to_string(root.join("guides").join(guide)).expect("the guide exists");
     let folder = tempfile::tempdir().expect("a folder");
     std::os::unix::fs::symlink(root.join("examples"), folder.path().join("examples"))
         .expect("a link to the examples");
@@ -63,11 +59,12 @@ fn follow(guide: &str) {
     let path = format!("{}:{}", program.display(), std::env::var("PATH").unwrap_or_default());
     let mut output = String::new();
     let mut commands = 0;
-    for block in blocks(&text) {
-        let place = format!("{guide}:{}", block.line);
+    for block in parse_blocks(&text) {
+        let location = format!("{guide}:{}", block.line);
         if let Some(file) = attribute(&block.info, "file") {
             let file = folder.path().join(file);
-            std::fs::create_dir_all(file.parent().expect("it is in a folder")).expect("its folder");
+            std::fs::create_dir_all(file.parent().expect("the file has a parent folder"))
+                .expect("its folder");
             std::fs::write(file, &block.body).expect("a file of the guide");
         } else if block.info.starts_with("sh") {
             let run = Command::new("bash")
@@ -77,16 +74,20 @@ fn follow(guide: &str) {
                 .env("NO_COLOR", "1")
                 .output()
                 .expect("a shell runs");
-            let wanted: i32 =
+            let expected_code: i32 =
                 attribute(&block.info, "exit").map_or(0, |code| code.parse().expect("a number"));
             output =
                 String::from_utf8_lossy(&run.stdout).into_owned() + &String::from_utf8_lossy(&run.stderr);
-            assert_eq!(run.status.code(), Some(wanted), "{place}: {}\n{output}", block.body);
+            assert_eq!(run.status.code(), Some(expected_code), "{location}: {}\n{output}", block.body);
             commands += 1;
         } else if block.info == "text" {
-            let (pattern, given): (Vec<&str>, Vec<&str>) =
+            let (pattern, actual): (Vec<&str>, Vec<&str>) =
                 (block.body.lines().collect(), output.lines().collect());
-            assert!(matches(&pattern, &given), "{place} says\n{}\nbut it prints\n{output}", block.body);
+            assert!(
+                matches(&pattern, &actual),
+                "{location} expects\n{}\nbut the command prints\n{output}",
+                block.body
+            );
         }
     }
     println!("{guide}: {commands} commands");
@@ -97,17 +98,17 @@ macro_rules! guides {
         $(
             #[test]
             fn $test() {
-                follow($guide);
+                run_guide($guide);
             }
         )*
 
         #[test]
-        fn every_guide_is_followed() {
+        fn every_guide_has_a_test() {
             let known = [$($guide),*];
             let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("guides");
-            for entry in std::fs::read_dir(folder).expect("the guides are there") {
+            for entry in std::fs::read_dir(folder).expect("the guides folder exists") {
                 let name = entry.expect("an entry").file_name().into_string().expect("a name");
-                assert!(known.contains(&name.as_str()) || !name.ends_with(".md"), "{name} is not followed by a test");
+                assert!(known.contains(&name.as_str()) || !name.ends_with(".md"), "{name} has no test");
             }
         }
     };
@@ -140,5 +141,5 @@ guides! {
     distributed_runs_work_as_written: "distributed-guide.md";
     performance_works_as_written: "performance.md";
     sdk_nodes_work_as_written: "sdk-nodes.md";
-    the_catalog_works_as_written: "node-catalog.md";
+    node_catalog_works_as_written: "node-catalog.md";
 }

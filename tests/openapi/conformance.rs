@@ -1,40 +1,41 @@
-//! What the tools say of the document and of the host.
+//! Validates the OpenAPI document and fuzzes a host against it with schemathesis.
 
 use serde_json::json;
 
 use crate::{
-    closed::close,
-    host::Host,
+    host::TestHost,
+    strict_schemas::make_strict,
     tools::{run, tool},
 };
 
-/// How many requests are made up for an operation, and what they grow from. For a longer test:
+/// Returns the number of generated requests per operation, and their seed. For a longer test:
 /// `KAILASH_OPENAPI_EXAMPLES=1000 KAILASH_OPENAPI_SEED=7 cargo nextest run --test openapi`.
-fn amount() -> (String, String) {
-    let or = |name, usual: &str| std::env::var(name).unwrap_or_else(|_| usual.to_owned());
-    (or("KAILASH_OPENAPI_EXAMPLES", "25"), or("KAILASH_OPENAPI_SEED", "1"))
+fn examples_and_seed() -> (String, String) {
+    let env_or = |name, default: &str| std::env::var(name).unwrap_or_else(|_| default.to_owned());
+    (env_or("KAILASH_OPENAPI_EXAMPLES", "25"), env_or("KAILASH_OPENAPI_SEED", "1"))
 }
 
 #[test]
-fn the_document_is_valid_openapi_with_and_without_keys() {
+fn document_is_valid_openapi_with_and_without_keys() {
     for key_needed in [true, false] {
-        let host = Host::start(key_needed);
+        let host = TestHost::start(key_needed);
         let file = host.folder().join("openapi.json");
         std::fs::write(&file, host.get("/openapi.json").to_string()).expect("a file");
         run(tool("openapi-spec-validator").args(["--schema", "3.1"]).arg(file));
     }
 }
 
-/// Every check of schemathesis, against every operation but `/events`, `/runs/{run}/events` and `/ws`, whose streams have
-/// no end.
+/// Runs every schemathesis check against every operation except `/events`, `/runs/{run}/events` and `/ws`, whose
+/// streams do not end.
 #[test]
-fn generated_requests_are_answered_as_the_document_says() {
-    let (host, (examples, seed)) = (Host::start(true), amount());
+fn responses_to_generated_requests_match_the_document() {
+    let (host, (examples, seed)) = (TestHost::start(true), examples_and_seed());
     let mut document = host.get("/openapi.json");
-    close(&mut document);
+    make_strict(&mut document);
     let (file, config) = (host.folder().join("openapi.json"), host.folder().join("schemathesis.toml"));
     std::fs::write(&file, document.to_string()).expect("a file");
-    std::fs::write(&config, include_str!("schemathesis.toml").replace("[]", &runs(&host))).expect("a file");
+    std::fs::write(&config, include_str!("schemathesis.toml").replace("[]", &start_sample_runs(&host)))
+        .expect("a file");
     run(tool("st")
         .arg("--config-file")
         .arg(&config)
@@ -48,18 +49,19 @@ fn generated_requests_are_answered_as_the_document_says() {
     assert!(!log.contains("panicked"), "{log}");
 }
 
-/// Runs that completed, failed, and wait for a signal and for a time, as a list.
-fn runs(host: &Host) -> String {
-    let begun = [
+/// Starts four runs and returns their ids as a list: one completes, one fails, one waits for a signal and one for a
+/// timer.
+fn start_sample_runs(host: &TestHost) -> String {
+    let requests = [
         ("completed", json!({ "workflow": "add" })),
         ("failed", json!({ "workflow": "add", "inputs": { "a": "x" } })),
         ("suspended", json!({ "workflow": "approve" })),
         ("suspended", json!({ "workflow": "later" })),
     ];
-    let ids = begun.iter().map(|(status, request)| {
-        let told = host.post("/execute", request);
-        assert!([&told["status"], &told["run_status"]].contains(&&json!(status)), "{told}");
-        told["run_id"].to_string()
+    let ids = requests.iter().map(|(status, request)| {
+        let response = host.post("/execute", request);
+        assert!([&response["status"], &response["run_status"]].contains(&&json!(status)), "{response}");
+        response["run_id"].to_string()
     });
     format!("[{}]", ids.collect::<Vec<_>>().join(", "))
 }

@@ -1,4 +1,4 @@
-//! A real `kailash serve` with some workflows, spoken to over a socket.
+//! Runs a real `kailash serve` with sample workflows and sends it raw HTTP requests.
 
 use std::{
     io::{BufRead, BufReader, Read, Write},
@@ -11,10 +11,10 @@ use std::{
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
-/// A host in a process of its own; it is ended when this is dropped.
-pub(crate) struct Host {
+/// A host in a child process, which is killed on drop.
+pub(crate) struct TestHost {
     process: Child,
-    /// What it writes to stderr after its address.
+    /// Collects the host's stderr after the line with its address.
     log: Option<JoinHandle<String>>,
     address: String,
     /// An API key with every scope.
@@ -28,17 +28,17 @@ fn kailash(folder: &Path) -> Command {
     command
 }
 
-/// Makes an API key.
+/// Creates an API key.
 fn add_key(folder: &Path, scopes: &str) -> String {
-    let made = kailash(folder).args(["keys", "add", "test", "--scopes", scopes]).output();
-    let made = made.expect("kailash runs");
-    let key = String::from_utf8(made.stdout).expect("a key is text").trim().to_owned();
-    assert!(!key.is_empty(), "{}", String::from_utf8_lossy(&made.stderr));
+    let output = kailash(folder).args(["keys", "add", "test", "--scopes", scopes]).output();
+    let output = output.expect("kailash runs");
+    let key = String::from_utf8(output.stdout).expect("a key is text").trim().to_owned();
+    assert!(!key.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
     key
 }
 
-impl Host {
-    /// A host on a free port, with a journal in a folder of its own.
+impl TestHost {
+    /// Starts a host on a free port, with a journal in a temporary folder.
     pub(crate) fn start(key_needed: bool) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let key = add_key(folder.path(), "read,execute,manage");
@@ -50,8 +50,8 @@ impl Host {
             .spawn()
             .expect("kailash starts");
         let mut lines = BufReader::new(process.stderr.take().expect("stderr is piped"));
-        let address = address(&mut lines);
-        // Read on, so that the host never waits for a reader.
+        let address = read_address(&mut lines);
+        // Drain stderr, so that the host never blocks on a full pipe.
         let log = std::thread::spawn(move || {
             let mut log = Vec::new();
             let read = lines.read_to_end(&mut log);
@@ -65,63 +65,65 @@ impl Host {
         format!("http://{}", self.address)
     }
 
-    /// Where a test may write.
+    /// Returns a folder that the test may write to.
     pub(crate) fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    /// An API key with these scopes.
+    /// Creates an API key with these scopes.
     pub(crate) fn add_key(&self, scopes: &str) -> String {
         add_key(self.folder.path(), scopes)
     }
 
     pub(crate) fn get(&self, path: &str) -> Json {
-        self.told(&format!("GET {path} HTTP/1.1"), "")
+        self.request_json(&format!("GET {path} HTTP/1.1"), "")
     }
 
-    pub(crate) fn post(&self, path: &str, content: &Json) -> Json {
-        self.told(&format!("POST {path} HTTP/1.1"), &content.to_string())
+    pub(crate) fn post(&self, path: &str, body: &Json) -> Json {
+        self.request_json(&format!("POST {path} HTTP/1.1"), &body.to_string())
     }
 
-    /// What is answered to a request that begins with this line.
-    fn told(&self, first: &str, content: &str) -> Json {
-        let mut answer = String::new();
-        self.ask(first, Some(&self.key), content).read_to_string(&mut answer).expect("the host answers");
-        let (_, body) = answer.split_once("\r\n\r\n").expect("an answer has a head");
-        serde_json::from_str(body).unwrap_or_else(|error| panic!("{error}: {answer}"))
+    /// Sends a request and parses the response body as JSON.
+    fn request_json(&self, request_line: &str, body: &str) -> Json {
+        let mut response = String::new();
+        self.send(request_line, Some(&self.key), body)
+            .read_to_string(&mut response)
+            .expect("the host responds");
+        let (_, json) = response.split_once("\r\n\r\n").expect("the response has a head");
+        serde_json::from_str(json).unwrap_or_else(|error| panic!("{error}: {response}"))
     }
 
-    /// The status with which a request is answered that begins with this line. Its content is not waited for.
-    pub(crate) fn status(&self, first: &str, key: Option<&str>) -> u16 {
+    /// Sends a request and returns the response status, without waiting for the body.
+    pub(crate) fn status(&self, request_line: &str, key: Option<&str>) -> u16 {
         let mut line = String::new();
-        BufReader::new(self.ask(first, key, "")).read_line(&mut line).expect("the host answers");
+        BufReader::new(self.send(request_line, key, "")).read_line(&mut line).expect("the host responds");
         line.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status")
     }
 
-    fn ask(&self, first: &str, key: Option<&str>, content: &str) -> TcpStream {
+    fn send(&self, request_line: &str, key: Option<&str>, body: &str) -> TcpStream {
         let mut stream = TcpStream::connect(&self.address).expect("the host listens");
         let key = key.map(|key| format!("X-API-Key: {key}\r\n")).unwrap_or_default();
-        let (address, length) = (&self.address, content.len());
+        let (address, length) = (&self.address, body.len());
         let head = format!(
-            "{first}\r\nHost: {address}\r\nConnection: close\r\n{key}\
+            "{request_line}\r\nHost: {address}\r\nConnection: close\r\n{key}\
              Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n"
         );
-        stream.write_all((head + content).as_bytes()).expect("the host reads");
+        stream.write_all((head + body).as_bytes()).expect("the host reads");
         stream
     }
 
-    /// Ends the process, which must not have ended before, and returns what it logged.
+    /// Kills the process, which must still be running, and returns its log.
     pub(crate) fn stop(mut self) -> String {
-        let ended = self.process.try_wait().expect("a process can be asked");
+        let exit_status = self.process.try_wait().expect("the process status is readable");
         self.process.kill().expect("a process can be killed");
         let log = self.log.take().map(|log| log.join().expect("the log is read")).unwrap_or_default();
-        assert!(ended.is_none(), "the host has ended: {ended:?}\n{log}");
+        assert!(exit_status.is_none(), "the host has exited: {exit_status:?}\n{log}");
         log
     }
 }
 
-/// The address in the line that tells it.
-fn address(lines: &mut BufReader<ChildStderr>) -> String {
+/// Reads stderr up to the line with the listen address, and returns the address.
+fn read_address(lines: &mut BufReader<ChildStderr>) -> String {
     let mut log = String::new();
     loop {
         let before = log.len();
@@ -132,9 +134,9 @@ fn address(lines: &mut BufReader<ChildStderr>) -> String {
     }
 }
 
-impl Drop for Host {
+impl Drop for TestHost {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         drop(self.process.kill());
         drop(self.process.wait());
     }

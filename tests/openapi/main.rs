@@ -1,9 +1,9 @@
-//! The document of the API is OpenAPI, and a real host answers generated requests as the document says.
+//! Checks that the API document is valid OpenAPI and that a real host conforms to it on generated requests.
 
-#![expect(clippy::expect_used, reason = "a test stops where something it needs is missing")]
+#![expect(clippy::expect_used, reason = "a test panics if its setup fails")]
 
-mod closed;
 mod conformance;
 mod host;
 mod scopes;
+mod strict_schemas;
 mod tools;

@@ -1,8 +1,8 @@
-//! The tools that know OpenAPI: `tests/run openapi_tools` installs them below the target folder.
+//! Runs the OpenAPI tools that `tests/run openapi_tools` installs below the target folder.
 
 use std::{path::Path, process::Command};
 
-/// One of the tools.
+/// Returns the command for an installed tool.
 pub(crate) fn tool(name: &str) -> Command {
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("a target folder");
     let path = target.join("schemathesis/bin").join(name);
@@ -16,9 +16,9 @@ pub(crate) fn tool(name: &str) -> Command {
     Command::new(path)
 }
 
-/// Runs a tool, and shows what it said if it fails.
+/// Runs a tool, and panics with its output if it fails.
 pub(crate) fn run(command: &mut Command) {
     let output = command.output().expect("the tool runs");
-    let said = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    assert!(output.status.success(), "{command:?}\n{}\n{}", said(&output.stdout), said(&output.stderr));
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    assert!(output.status.success(), "{command:?}\n{}\n{}", text(&output.stdout), text(&output.stderr));
 }

@@ -1,62 +1,62 @@
-//! Events as they happen, and a host that goes away and comes back.
+//! Tests of the live event view, including reconnection after a host restart.
 
 use crate::{
     browser::Browser,
     execute,
-    flows::{REPORT, SEARCH},
-    host::Host,
+    host::TestHost,
+    workflows::{REPORT, SEARCH},
 };
 
 #[test]
-fn events_arrive_and_the_page_finds_the_host_again() {
-    let mut host = Host::with(&[REPORT, SEARCH]);
+fn events_are_shown_and_the_page_reconnects() {
+    let mut host = TestHost::with(&[REPORT, SEARCH]);
     let mut browser = Browser::start();
     browser.open(&host.url("#/events"));
-    browser.until("document.querySelector('#stream').innerText === 'live'");
-    browser.until_text("No such event since this page was opened.");
+    browser.wait_until("document.querySelector('#stream').innerText === 'live'");
+    browser.wait_for_text("No such event since this page was opened.");
     execute(&mut browser, "threshold-search", "{}");
-    browser.until("document.querySelector('.happening').innerText.includes('run.finished')");
-    let told = browser.text(".happening");
+    browser.wait_until("document.querySelector('.happening').innerText.includes('run.finished')");
+    let text = browser.text(".happening");
     assert!(
-        told.contains("run.started") && told.contains("judge#20") && told.contains("threshold-search"),
-        "{told}"
+        text.contains("run.started") && text.contains("judge#20") && text.contains("threshold-search"),
+        "{text}"
     );
-    browser.keep("events");
+    browser.screenshot("events");
     browser.enter("#wanted", "cycle.turned");
-    browser.until("!document.querySelector('.happening').innerText.includes('node.started')");
+    browser.wait_until("!document.querySelector('.happening').innerText.includes('node.started')");
     assert!(browser.text(".happening").contains("iteration 20"));
-    // Paused, nothing moves under the reader's eyes.
+    // While the view is paused, its content does not change.
     browser.js("document.querySelector('#wanted').value = ''");
     browser.click(".filters button");
     let before = browser.text(".happening");
     execute(&mut browser, "daily-report", "{}");
-    browser.until("document.querySelector('#stream').innerText === 'live'");
+    browser.wait_until("document.querySelector('#stream').innerText === 'live'");
     assert_eq!(browser.text(".happening"), before);
     browser.click(".filters button");
-    browser.until("document.querySelector('.happening').innerText.includes('daily-report')");
-    assert_eq!(browser.complaints(), [""; 0]);
+    browser.wait_until("document.querySelector('.happening').innerText.includes('daily-report')");
+    assert_eq!(browser.take_errors(), [""; 0]);
 
     host.kill();
-    browser.until("/reconnecting|connecting/.test(document.querySelector('#stream').innerText)");
-    browser.until("document.querySelector('#standing').innerText.includes('unreachable')");
-    browser.keep("unreachable");
+    browser.wait_until("/reconnecting|connecting/.test(document.querySelector('#stream').innerText)");
+    browser.wait_until("document.querySelector('#standing').innerText.includes('unreachable')");
+    browser.screenshot("unreachable");
     host.restart();
-    browser.until("document.querySelector('#stream').innerText === 'live'");
-    browser.until_text("the connection was lost: what happened meanwhile is not shown");
+    browser.wait_until("document.querySelector('#stream').innerText === 'live'");
+    browser.wait_for_text("the connection was lost: what happened meanwhile is not shown");
     execute(&mut browser, "threshold-search", "{}");
-    browser.until("document.querySelectorAll('.happening li').length > 40");
-    browser.until("document.querySelector('#standing').innerText.includes('ready')");
-    let log = browser.complaints();
+    browser.wait_until("document.querySelectorAll('.happening li').length > 40");
+    browser.wait_until("document.querySelector('#standing').innerText.includes('ready')");
+    let log = browser.take_errors();
     assert!(log.iter().all(|line| line.contains("net::ERR_")), "{log:?}");
 }
 
 #[test]
-fn what_was_missed_is_said() {
-    let host = Host::with(&[SEARCH]);
+fn dropped_events_are_reported() {
+    let host = TestHost::with(&[SEARCH]);
     let mut browser = Browser::start();
     browser.open(&host.url("#/events"));
-    browser.until("document.querySelector('#stream').innerText === 'live'");
-    // The host says so when a reader is thousands of events behind; here its words are put into its mouth.
+    browser.wait_until("document.querySelector('#stream').innerText === 'live'");
+    // The host sends `lagged` only when a reader is thousands of events behind, so the test fakes that response.
     browser.js(
         "(async () => {
             const real = window.fetch;
@@ -69,5 +69,5 @@ fn what_was_missed_is_said() {
         })()",
     );
     drop(host);
-    browser.until_text("4711 events were missed: the host was faster than this page");
+    browser.wait_for_text("4711 events were missed: the host was faster than this page");
 }

@@ -1,4 +1,4 @@
-//! A real `kailash serve` on a free port, with data and workflows of its own.
+//! Runs a real `kailash serve` on a free port, with temporary data and workflows.
 
 use std::{
     io::{BufRead, BufReader, Read},
@@ -8,24 +8,24 @@ use std::{
 
 use tempfile::TempDir;
 
-pub(crate) struct Host {
+pub(crate) struct TestHost {
     folder: TempDir,
-    process: Process,
+    process: KillOnDrop,
     pub(crate) address: SocketAddr,
 }
 
-/// A process that ends with its owner.
-struct Process(Child);
+/// A child process that is killed on drop.
+struct KillOnDrop(Child);
 
-impl Drop for Process {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         drop(self.0.kill());
         drop(self.0.wait());
     }
 }
 
-impl Host {
-    /// A host with these workflows: names of files, and documents.
+impl TestHost {
+    /// Starts a host with these workflows, given as pairs of file name and document.
     pub(crate) fn with(workflows: &[(&str, &str)]) -> Self {
         Self::with_settings(workflows, &[])
     }
@@ -51,15 +51,15 @@ impl Host {
         self.process.0.wait().unwrap();
     }
 
-    pub(crate) fn url(&self, place: &str) -> String {
-        format!("http://{}/{place}", self.address)
+    pub(crate) fn url(&self, path: &str) -> String {
+        format!("http://{}/{path}", self.address)
     }
 
-    /// Makes an API key.
-    pub(crate) fn key(&self, scopes: &str) -> String {
-        let made =
+    /// Creates an API key.
+    pub(crate) fn add_key(&self, scopes: &str) -> String {
+        let output =
             kailash(&self.folder, &["keys", "--data", "data", "add", "page", "--scopes", scopes]).output();
-        String::from_utf8(made.unwrap().stdout).unwrap().trim().to_owned()
+        String::from_utf8(output.unwrap().stdout).unwrap().trim().to_owned()
     }
 }
 
@@ -69,21 +69,21 @@ fn kailash(folder: &TempDir, arguments: &[&str]) -> Command {
     command
 }
 
-fn serve(folder: &TempDir, listen: &str, settings: &[&str]) -> (Process, SocketAddr) {
+fn serve(folder: &TempDir, listen: &str, settings: &[&str]) -> (KillOnDrop, SocketAddr) {
     let mut command =
         kailash(folder, &["serve", "--listen", listen, "--data", "data", "--workflows", "flows"]);
     command.args(settings.iter().flat_map(|setting| ["--set", setting]));
-    let mut process = Process(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap());
-    let mut said = BufReader::new(process.0.stderr.take().unwrap());
-    let mut before = String::new();
+    let mut process = KillOnDrop(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap());
+    let mut stderr = BufReader::new(process.0.stderr.take().unwrap());
+    let mut log = String::new();
     loop {
         let mut line = String::new();
-        assert!(said.read_line(&mut line).unwrap() > 0, "the host ended: {before}");
+        assert!(stderr.read_line(&mut line).unwrap() > 0, "the host exited: {log}");
         if let Some(address) = line.trim().strip_prefix("kailash serves http://") {
-            // What it says is read, so that it never waits for a reader.
-            std::thread::spawn(move || said.read_to_end(&mut Vec::new()));
+            // Drain stderr, so that the host never blocks on a full pipe.
+            std::thread::spawn(move || stderr.read_to_end(&mut Vec::new()));
             return (process, address.parse().unwrap());
         }
-        before += &line;
+        log += &line;
     }
 }

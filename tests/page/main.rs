@@ -1,22 +1,22 @@
-//! The page at `/`, as people see it: a real browser before a real host.
+//! Tests of the web UI with a real browser and a real host.
 //!
-//! Pictures of what was seen are kept in the folder `page` beside what is built.
+//! Screenshots are saved in the folder `page` of the target folder.
 
 #![expect(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
 
+mod appearance;
 mod browser;
 mod events;
-mod flows;
 mod host;
 mod key;
-mod looks;
 mod runs;
 mod safety;
+mod workflows;
 
 use browser::Browser;
-use host::Host;
+use host::TestHost;
 
-/// Executes a workflow as a program would, and waits for its end.
+/// Executes a workflow through the API and waits until the run ends.
 fn execute(browser: &mut Browser, name: &str, inputs: &str) {
     browser.js(&format!(
         "fetch('/workflows/{name}/execute', {{ method: 'POST', headers: {{ 'content-type': 'application/json' }},
@@ -24,14 +24,14 @@ fn execute(browser: &mut Browser, name: &str, inputs: &str) {
     ));
 }
 
-/// Opens the page of a workflow, and waits for its picture.
-fn open_workflow(browser: &mut Browser, host: &Host, name: &str) {
+/// Opens the page of a workflow and waits for its diagram.
+fn open_workflow(browser: &mut Browser, host: &TestHost, name: &str) {
     browser.open(&host.url(&format!("#/workflows/{name}")));
-    browser.until("document.querySelector('#picture').naturalWidth > 0");
+    browser.wait_until("document.querySelector('#picture').naturalWidth > 0");
 }
 
-/// Presses the button of the form, and waits until the run stands as `status`.
+/// Submits the execute form and waits until the run has `status`.
 fn press_execute(browser: &mut Browser, status: &str) {
     browser.click("#execute button[type=submit]");
-    browser.until(&format!("document.querySelector('#status').innerText === '{status}'"));
+    browser.wait_until(&format!("document.querySelector('#status').innerText === '{status}'"));
 }

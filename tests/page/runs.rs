@@ -1,37 +1,37 @@
-//! Runs: begun from the page, shown with what they gave and what failed, signalled, cancelled, listed.
+//! Tests that start, show, signal, cancel and list runs in the web UI.
 
 use serde_json::json;
 
 use crate::{
     browser::Browser,
     execute,
-    flows::{APPROVAL, ORDERS, REPORT, SEARCH, WEATHER},
-    host::Host,
+    host::TestHost,
     open_workflow, press_execute,
+    workflows::{APPROVAL, ORDERS, REPORT, SEARCH, WEATHER},
 };
 
 #[test]
-fn a_run_begun_from_the_page_shows_its_outputs_and_what_ran_when() {
-    let host = Host::with(&[REPORT, SEARCH]);
+fn run_started_from_the_page_shows_its_outputs_and_timeline() {
+    let host = TestHost::with(&[REPORT, SEARCH]);
     let mut browser = Browser::start();
     browser.open(&host.url(""));
-    browser.until("document.querySelectorAll('.card').length === 2");
-    browser.until_text("There are no such runs.");
+    browser.wait_until("document.querySelectorAll('.card').length === 2");
+    browser.wait_for_text("There are no such runs.");
     assert!(browser.text(".card").contains("6 nodes"));
-    browser.keep("home");
+    browser.screenshot("home");
     browser.click(".card");
-    browser.until("document.querySelector('#picture').naturalWidth > 0");
+    browser.wait_until("document.querySelector('#picture').naturalWidth > 0");
     assert!(browser.text("h1").contains("daily-report"));
     browser.click("form summary");
-    // Inputs that connections give are not asked for; values are given by name.
+    // The form has no fields for connected inputs; values are entered by name.
     assert_eq!(
         browser.js("[...document.querySelectorAll('label')].some((l) => l.innerText === 'input_data')"),
         false
     );
     browser.click("fieldset:has(legend:first-child) .plain");
-    browser.keep("workflow");
+    browser.screenshot("workflow");
     press_execute(&mut browser, "completed");
-    browser.until_text("Outputs");
+    browser.wait_for_text("Outputs");
     let outputs = browser.text(".tree");
     assert!(outputs.contains("alert: true") && outputs.contains("total: 72"), "{outputs}");
     let times = browser.text(".timeline");
@@ -40,17 +40,17 @@ fn a_run_begun_from_the_page_shows_its_outputs_and_what_ran_when() {
     }
     assert!(times.contains("skipped") && times.contains("ms"), "{times}");
     assert!(browser.text("main").contains("daily-report version 1"));
-    browser.keep("run");
-    // Without its events there is the journal, which knows the order.
+    browser.screenshot("run");
+    // After a reload the events are lost, and the timeline uses the order in the journal.
     browser.reload();
-    browser.until_text("the journal keeps no times");
+    browser.wait_for_text("the journal keeps no times");
     assert!(browser.text(".timeline").contains("done"));
-    assert_eq!(browser.complaints(), [""; 0]);
+    assert_eq!(browser.take_errors(), [""; 0]);
 }
 
 #[test]
-fn inputs_are_sent_as_they_were_typed_and_refusals_stand_next_to_their_field() {
-    let host = Host::with(&[REPORT]);
+fn inputs_are_sent_verbatim_and_errors_appear_next_to_their_field() {
+    let host = TestHost::with(&[REPORT]);
     let mut browser = Browser::start();
     open_workflow(&mut browser, &host, "daily-report");
     browser.click("form summary");
@@ -63,111 +63,111 @@ fn inputs_are_sent_as_they_were_typed_and_refusals_stand_next_to_their_field() {
     let seconds = id.as_str().unwrap().to_owned();
     browser.enter(&seconds, "soon");
     browser.click("#execute button[type=submit]");
-    browser.until_text("this is not JSON; a text stands in quotes");
+    browser.wait_for_text("this is not JSON; a text stands in quotes");
     assert_eq!(browser.js("document.activeElement.getAttribute('aria-invalid')"), "true");
     browser.js("document.activeElement.value = ''");
-    // What the host refuses.
+    // A value that the host rejects.
     browser.enter(&seconds, "\"soon\"");
     browser.click("#execute button[type=submit]");
-    browser.until_text("`seconds` wants number");
-    let beside =
+    browser.wait_for_text("`seconds` wants number");
+    let error_is_at_field =
         format!("document.querySelector('{seconds}').closest('.field').innerText.includes('wants number')");
-    assert_eq!(browser.js(&beside), true);
+    assert_eq!(browser.js(&error_is_at_field), true);
     assert_eq!(browser.js("document.activeElement.getAttribute('aria-invalid')"), "true");
-    browser.keep("refused");
+    browser.screenshot("refused");
     browser.js("document.activeElement.value = '0.01'");
-    // A whole number that the browser could not hold, under a name of its own.
+    // An integer that a JavaScript number cannot represent, under a custom input name.
     let legends = "[...document.querySelectorAll('fieldset')].find((f) => f.querySelector('legend').innerText === 'scale')";
     browser.js(&format!("{legends}.querySelector('.plain').click()"));
     browser.call("Input.insertText", &json!({"text": "note"}));
     browser.js(&format!("{legends}.querySelector('.pair textarea').focus()"));
     browser.call("Input.insertText", &json!({"text": "9007199254740993"}));
     press_execute(&mut browser, "completed");
-    browser.until_text("9007199254740993");
-    let log = browser.complaints();
+    browser.wait_for_text("9007199254740993");
+    let log = browser.take_errors();
     assert!(log.iter().all(|line| line.contains("422") || line.contains("400")), "{log:?}");
 }
 
 #[test]
-fn a_run_that_failed_says_what_to_do_about_it() {
-    let host = Host::with(&[ORDERS]);
+fn failed_run_shows_its_error_and_hint() {
+    let host = TestHost::with(&[ORDERS]);
     let mut browser = Browser::start();
     open_workflow(&mut browser, &host, "import-orders");
     press_execute(&mut browser, "failed");
-    browser.until_text("What failed");
-    let told = browser.text(".problem");
-    assert!(told.contains("is a directory") && told.contains("io.is_directory"), "{told}");
-    assert!(told.contains("list the directory with DirectoryReader"), "{told}");
+    browser.wait_for_text("What failed");
+    let text = browser.text(".problem");
+    assert!(text.contains("is a directory") && text.contains("io.is_directory"), "{text}");
+    assert!(text.contains("list the directory with DirectoryReader"), "{text}");
     assert!(browser.text(".timeline").contains("failed"));
-    browser.keep("failed");
-    assert_eq!(browser.complaints(), [""; 0]);
+    browser.screenshot("failed");
+    assert_eq!(browser.take_errors(), [""; 0]);
 }
 
 #[test]
-fn a_run_that_waits_takes_a_signal_and_another_is_cancelled() {
-    let host = Host::with(&[APPROVAL]);
+fn suspended_run_can_be_signalled_or_cancelled() {
+    let host = TestHost::with(&[APPROVAL]);
     let mut browser = Browser::start();
     open_workflow(&mut browser, &host, "approval");
     press_execute(&mut browser, "suspended");
-    browser.until_text("It waits for approved.");
-    browser.keep("waits");
+    browser.wait_for_text("It waits for approved.");
+    browser.screenshot("waits");
     browser.enter("#value", "\"Ada\"");
     browser.click("form.pair button");
-    browser.until("document.querySelector('#status').innerText === 'completed'");
-    browser.until_text("approved by Ada");
+    browser.wait_until("document.querySelector('#status').innerText === 'completed'");
+    browser.wait_for_text("approved by Ada");
     open_workflow(&mut browser, &host, "approval");
     press_execute(&mut browser, "suspended");
-    // The question whether it is meant holds the page until it is answered.
+    // The confirmation dialog blocks the page until it is closed.
     browser.js("void setTimeout(() => document.querySelector('#cancel').click())");
-    browser.until_event("Page.javascriptDialogOpening");
+    browser.wait_for_event("Page.javascriptDialogOpening");
     browser.call("Page.handleJavaScriptDialog", &json!({"accept": true}));
-    browser.until("document.querySelector('#status').innerText === 'cancelled'");
-    browser.until("!document.querySelector('#cancel')");
-    assert_eq!(browser.complaints(), [""; 0]);
+    browser.wait_until("document.querySelector('#status').innerText === 'cancelled'");
+    browser.wait_until("!document.querySelector('#cancel')");
+    assert_eq!(browser.take_errors(), [""; 0]);
 }
 
 #[test]
-fn runs_are_filtered_paged_and_new_ones_appear() {
-    let host = Host::with(&[ORDERS, SEARCH]);
+fn run_list_filters_pages_and_updates() {
+    let host = TestHost::with(&[ORDERS, SEARCH]);
     let mut browser = Browser::start();
     browser.open(&host.url("#/runs"));
-    browser.until_text("There are no such runs.");
+    browser.wait_for_text("There are no such runs.");
     for _ in 0..3 {
         execute(&mut browser, "import-orders", "{}");
     }
-    // Nobody asked for them: the events did.
-    browser.until("document.querySelectorAll('.runs tbody tr').length === 3");
+    // The list updates from events, without a reload.
+    browser.wait_until("document.querySelectorAll('.runs tbody tr').length === 3");
     browser.js(
         "Promise.all(Array.from({ length: 52 }, () => fetch('/workflows/threshold-search/execute', { method: 'POST',
             headers: { 'content-type': 'application/json' }, body: '{}' }).then((response) => response.text())))",
     );
-    browser.until(
+    browser.wait_until(
         "document.querySelectorAll('.runs tbody tr').length === 50 && document.querySelector('#older')",
     );
-    browser.keep("runs");
+    browser.screenshot("runs");
     browser.click("#older");
-    browser.until("document.querySelectorAll('.runs tbody tr').length === 5");
+    browser.wait_until("document.querySelectorAll('.runs tbody tr').length === 5");
     browser.open(&host.url("#/runs?status=failed"));
-    browser.until("document.querySelectorAll('.runs tbody tr').length === 3");
-    browser.until(
+    browser.wait_until("document.querySelectorAll('.runs tbody tr').length === 3");
+    browser.wait_until(
         "[...document.querySelectorAll('.runs tbody tr')].every((row) => row.innerText.includes('failed'))",
     );
     browser.enter("#by-workflow", "threshold-search");
     browser.press("Enter", 13);
-    browser.until_text("There are no such runs.");
+    browser.wait_for_text("There are no such runs.");
     assert_eq!(browser.js("location.hash"), "#/runs?status=failed&workflow=threshold-search");
     browser.click("nav a:nth-child(2)");
-    browser.until("document.querySelectorAll('.runs tbody tr').length === 50");
-    // The whole row leads to its run.
+    browser.wait_until("document.querySelectorAll('.runs tbody tr').length === 50");
+    // The whole row links to its run.
     browser.click(".runs tbody tr td:last-child");
-    browser.until("document.querySelector('#status').innerText === 'completed'");
-    let log = browser.complaints();
+    browser.wait_until("document.querySelector('#status').innerText === 'completed'");
+    let log = browser.take_errors();
     assert!(log.iter().all(|line| line.contains("422")), "{log:?}");
 }
 
 #[test]
-fn declared_inputs_are_fields_of_the_form_by_their_own_names() {
-    let host = Host::with(&[WEATHER]);
+fn declared_inputs_become_form_fields() {
+    let host = TestHost::with(&[WEATHER]);
     let mut browser = Browser::start();
     open_workflow(&mut browser, &host, "weather");
     let labels =
@@ -179,16 +179,16 @@ fn declared_inputs_are_fields_of_the_form_by_their_own_names() {
         )
     };
     browser.click("#execute button[type=submit]");
-    browser.until_text("required input `city` has no value");
+    browser.wait_for_text("required input `city` has no value");
     let city = field("city");
     assert_eq!(browser.js(&format!("{city}.getAttribute('aria-invalid')")), "true");
-    browser.keep("declared");
+    browser.screenshot("declared");
     browser.js(&format!("{city}.value = 'Graz'"));
     let choices = format!("[...{}.options].map((o) => o.innerText).join()", field("unit"));
     assert_eq!(browser.js(&choices), "default: \"C\",C,F");
     browser.js(&format!("{}.value = '\"F\"'", field("unit")));
     press_execute(&mut browser, "completed");
-    browser.until_text("Graz in F for 1");
-    let log = browser.complaints();
+    browser.wait_for_text("Graz in F for 1");
+    let log = browser.take_errors();
     assert!(log.iter().all(|line| line.contains("422")), "{log:?}");
 }

@@ -1,4 +1,4 @@
-//! A file much larger than the memory a run may use: read, filtered, aggregated and written over stream connections.
+//! Reads, filters, aggregates and writes a file much larger than the allowed memory, over stream connections.
 
 use std::io::{BufWriter, Write};
 
@@ -6,7 +6,8 @@ use kailash::{
     LocalRuntime, ParallelRuntime, Params, Registry, Runtime, Settings, Value, WorkflowBuilder, value,
 };
 
-/// Rows of the file, of about 300 bytes each: 74 MB, or what `KAILASH_BIG_ROWS` says (3500000 for a gigabyte).
+/// Returns the number of rows, of about 300 bytes each: 74 MB by default, or `KAILASH_BIG_ROWS` (3500000 for a
+/// gigabyte).
 fn rows() -> u64 {
     std::env::var("KAILASH_BIG_ROWS").map_or(250_000, |rows| rows.parse().expect("a number of rows"))
 }
@@ -21,7 +22,7 @@ fn write_rows(path: &std::path::Path, rows: u64) {
     file.flush().expect("written");
 }
 
-/// The largest resident set of this process so far, in bytes.
+/// Returns the peak resident set size of this process, in bytes.
 fn peak_memory() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").expect("status");
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("VmHWM");
@@ -29,7 +30,7 @@ fn peak_memory() -> u64 {
 }
 
 #[test]
-fn a_large_file_streams_through_in_little_memory() {
+fn large_file_is_streamed_in_bounded_memory() {
     let folder = tempfile::tempdir().expect("a folder");
     let big = folder.path().join("big.csv");
     let rows = rows();
@@ -66,7 +67,7 @@ fn a_large_file_streams_through_in_little_memory() {
         let counted: u64 = groups.iter().filter_map(|group| group.get("n").and_then(Value::as_u64)).sum();
         assert_eq!(counted, rows / 10);
     }
-    let grown = peak_memory().saturating_sub(before);
-    println!("a file of {} MB took {} MB of memory", size / 1_000_000, grown / 1_000_000);
-    assert!(grown < size / 2, "{grown} bytes more for a file of {size}");
+    let growth = peak_memory().saturating_sub(before);
+    println!("a file of {} MB used {} MB of memory", size / 1_000_000, growth / 1_000_000);
+    assert!(growth < size / 2, "{growth} bytes more for a file of {size}");
 }

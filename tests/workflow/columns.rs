@@ -1,4 +1,4 @@
-//! The rows of a table stay columns from the reader through `Filter` and `Map`, over streams and in lists.
+//! Checks that table rows stay in columnar form from the reader through `Filter` and `Map`, in streams and in lists.
 
 use async_trait::async_trait;
 use kailash::{
@@ -23,21 +23,21 @@ impl NodeType for CountColumns {
     }
 
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
-        let whole = |mut inputs: Inputs, _: &Context| {
+        let count_list = |mut inputs: Inputs, _: &Context| {
             let list = inputs.list(0)?;
             let rows: usize =
                 segments(&list).filter_map(|segment| segment.batch).map(|(_, rows)| rows.len()).sum();
             Ok(Outcome::Done(Outputs::one(rows)))
         };
-        Ok(Body::compute(whole)
-            .with_stage(|_: Inputs, _: &Context| Ok(Box::new(Counter(0)) as Box<dyn Stage>)))
+        Ok(Body::compute(count_list)
+            .with_stage(|_: Inputs, _: &Context| Ok(Box::new(ColumnRowCounter(0)) as Box<dyn Stage>)))
     }
 }
 
-struct Counter(usize);
+struct ColumnRowCounter(usize);
 
 #[async_trait]
-impl Stage for Counter {
+impl Stage for ColumnRowCounter {
     async fn process(&mut self, _: usize, _: Vec<Item>, _: &Context, _: &mut dyn Emit) -> Result<()> {
         Ok(())
     }
@@ -69,8 +69,8 @@ fn rows_stay_columns_through_filters_and_maps() {
     registry.register::<CountColumns>().expect("a new name");
     let services = kailash::services_in(folder.path()).expect("services");
     let runtime = LocalRuntime::with_settings(services, Settings::default()).expect("settings");
-    // Of 6,000 rows that pass. In a list, those of the first mebibyte are plain values.
-    for (is_stream, least) in [(true, 5990), (false, 3000)] {
+    // 6,000 rows pass the filter. In a list, the rows of the first mebibyte are plain values.
+    for (is_stream, min) in [(true, 5990), (false, 3000)] {
         let mut builder = WorkflowBuilder::new("columns");
         builder
             .add_node("CSVReader", "read", value!({"file_path": "in.csv", "infer_types": true}))
@@ -94,6 +94,6 @@ fn rows_stay_columns_through_filters_and_maps() {
         let workflow = builder.build(&registry).expect("a valid workflow");
         let (results, _) = runtime.execute(&workflow, Params::new()).expect("it runs");
         let rows = results.get("count", "rows").and_then(Value::as_u64).expect("a count");
-        assert!((least..=6000).contains(&rows), "{rows} rows as columns; stream: {is_stream}");
+        assert!((min..=6000).contains(&rows), "{rows} rows as columns; stream: {is_stream}");
     }
 }

@@ -1,6 +1,6 @@
-//! Workflows end to end through the public API: real documents, real data.
+//! End-to-end tests of workflows through the public API, with real documents and data.
 
-#![expect(clippy::expect_used, reason = "a test stops where something it needs is missing")]
+#![expect(clippy::expect_used, reason = "a test panics if its setup fails")]
 
 mod big_file;
 mod columns;

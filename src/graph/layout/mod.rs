@@ -1,106 +1,106 @@
-//! Where everything stands: layers from left to right (Sugiyama, Tagawa, Toda 1981).
+//! Layered graph layout from left to right (Sugiyama, Tagawa, Toda 1981).
 //!
 //! ```text
-//! lines ──layers──> a layer for each node ──order──> few crossings ──place──> straight lines ──route──> curves
-//!                   a bend in every layer that a line passes
+//! edges ──layers──> layer per node ──order──> few crossings ──coordinates──> straight edges ──route──> curves
+//!                   (an edge gets a bend in every layer that it crosses)
 //! ```
 
+mod coordinates;
 mod layers;
 mod order;
-mod place;
 mod ports;
 mod route;
 
-use self::{layers::Layers, ports::Ports};
+use self::{layers::Layering, ports::PortOffsets};
 
-/// A node to be placed.
-pub(super) struct Size {
+/// The size of a node's box.
+pub(super) struct NodeSize {
     pub(super) width: f64,
     pub(super) height: f64,
 }
 
-/// A line to be led. Lines with the same end share it.
-pub(super) struct Wire {
+/// An edge to route. Edges with the same port number share that port.
+pub(super) struct LayoutEdge {
     pub(super) from: usize,
     pub(super) to: usize,
-    /// The number of the output at its node, and of the input.
-    pub(super) ends: [usize; 2],
-    /// The room that its labels need at both ends.
-    pub(super) labels: [f64; 2],
-    /// Whether it is marked as leading back.
+    /// The port numbers of the output and of the input.
+    pub(super) ports: [usize; 2],
+    /// The widths that the labels need at the source and at the target.
+    pub(super) label_widths: [f64; 2],
+    /// Whether the document marks the edge as a back edge.
     pub(super) back: bool,
 }
 
-/// A point.
+/// A point, in pixels.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Point {
     pub(super) x: f64,
     pub(super) y: f64,
 }
 
-/// A piece of a line.
+/// A segment of an edge's path.
 #[derive(Debug)]
-pub(super) enum Piece {
-    /// Straight to a point.
+pub(super) enum PathSegment {
+    /// A straight line to a point.
     Straight(Point),
-    /// By two control points to a third (a cubic Bézier curve).
+    /// A cubic Bézier curve: two control points and the end point.
     Curve(Point, Point, Point),
-    /// By one control point to a second (a quadratic one).
+    /// A quadratic Bézier curve: one control point and the end point.
     Corner(Point, Point),
 }
 
-/// A line that was led.
+/// A routed edge.
 #[derive(Debug)]
-pub(super) struct Path {
+pub(super) struct EdgePath {
     pub(super) start: Point,
-    pub(super) pieces: Vec<Piece>,
+    pub(super) segments: Vec<PathSegment>,
     pub(super) end: Point,
-    /// For a line that leads back, the middle of its way and whether it passes below the nodes.
+    /// For a back edge: the midpoint of its path, and whether it passes below the nodes.
     pub(super) middle: Option<(Point, bool)>,
 }
 
-/// Everything in its place: the centres of nodes, and the lines.
-pub(super) struct Layout {
+/// The finished layout: the centres of the nodes and the paths of the edges.
+pub(super) struct GraphLayout {
     pub(super) centres: Vec<Point>,
-    pub(super) paths: Vec<Path>,
-    /// The left top corner of what is drawn, and its right bottom one.
-    pub(super) corners: [Point; 2],
+    pub(super) paths: Vec<EdgePath>,
+    /// The top left and bottom right corners of the bounding box.
+    pub(super) bounds: [Point; 2],
 }
 
-/// Room between ports of a node.
-pub(super) const PORT: f64 = 18.0;
+/// The vertical distance between the ports of a node.
+pub(super) const PORT_SPACING: f64 = 18.0;
 
-/// Places `nodes` and leads `wires`.
-pub(super) fn layout(nodes: &[Size], wires: &[Wire]) -> Layout {
-    let mut layers = Layers::new(nodes.len(), wires);
+/// Positions `nodes` and routes `edges`.
+pub(super) fn layout(nodes: &[NodeSize], edges: &[LayoutEdge]) -> GraphLayout {
+    let mut layers = Layering::new(nodes.len(), edges);
     order::order(&mut layers);
     let mut heights: Vec<f64> = nodes.iter().map(|node| node.height).collect();
-    heights.resize(layers.vertices(), place::BEND);
-    let first = place::place(&layers, &heights, &Ports::none(wires.len()));
-    let ports = Ports::new(wires, &layers, &first);
-    let y = place::place(&layers, &heights, &ports);
-    route::route(nodes, wires, &layers, &y, &ports)
+    heights.resize(layers.vertex_count(), coordinates::BEND_HEIGHT);
+    let initial_y = coordinates::assign_y(&layers, &heights, &PortOffsets::centred(edges.len()));
+    let ports = PortOffsets::new(edges, &layers, &initial_y);
+    let y = coordinates::assign_y(&layers, &heights, &ports);
+    route::route(nodes, edges, &layers, &y, &ports)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn drawn(count: usize, edges: &[(usize, usize, bool)]) -> Layout {
-        let nodes: Vec<Size> = (0..count).map(|_| Size { width: 100.0, height: 46.0 }).collect();
-        let wire = |(from, to, back): &(usize, usize, bool)| Wire {
+    fn layout_of(count: usize, edges: &[(usize, usize, bool)]) -> GraphLayout {
+        let nodes: Vec<NodeSize> = (0..count).map(|_| NodeSize { width: 100.0, height: 46.0 }).collect();
+        let to_edge = |(from, to, back): &(usize, usize, bool)| LayoutEdge {
             from: *from,
             to: *to,
-            ends: [0, 0],
-            labels: [0.0, 0.0],
+            ports: [0, 0],
+            label_widths: [0.0, 0.0],
             back: *back,
         };
-        layout(&nodes, &edges.iter().map(wire).collect::<Vec<_>>())
+        layout(&nodes, &edges.iter().map(to_edge).collect::<Vec<_>>())
     }
 
     #[test]
-    fn a_chain_is_a_straight_line_to_the_right() {
-        let layout = drawn(3, &[(0, 1, false), (1, 2, false)]);
+    fn chain_is_a_straight_line_from_left_to_right() {
+        let layout = layout_of(3, &[(0, 1, false), (1, 2, false)]);
         let [a, b, c] = layout.centres[..] else { panic!("three nodes") };
         assert!((a.y - b.y).abs() < 0.5 && (b.y - c.y).abs() < 0.5, "{:?}", layout.centres);
         assert!(a.x < b.x && b.x < c.x);
@@ -108,16 +108,16 @@ mod tests {
 
     #[test]
     fn nodes_of_a_layer_do_not_overlap() {
-        let edges: Vec<_> = (1..9).flat_map(|at| [(0, at, false), (at, 9, false)]).collect();
-        let layout = drawn(10, &edges);
-        let mut across: Vec<f64> = (1..9).map(|at| layout.centres[at].y).collect();
-        across.sort_by(f64::total_cmp);
-        assert!(across.windows(2).all(|pair| pair[1] - pair[0] > 46.0), "{across:?}");
+        let edges: Vec<_> = (1..9).flat_map(|node| [(0, node, false), (node, 9, false)]).collect();
+        let layout = layout_of(10, &edges);
+        let mut ys: Vec<f64> = (1..9).map(|node| layout.centres[node].y).collect();
+        ys.sort_by(f64::total_cmp);
+        assert!(ys.windows(2).all(|pair| pair[1] - pair[0] > 46.0), "{ys:?}");
     }
 
     #[test]
-    fn a_line_back_passes_outside_the_nodes() {
-        let layout = drawn(3, &[(0, 1, false), (1, 2, false), (2, 0, true), (1, 1, true)]);
+    fn back_edge_passes_outside_the_nodes() {
+        let layout = layout_of(3, &[(0, 1, false), (1, 2, false), (2, 0, true), (1, 1, true)]);
         for path in &layout.paths[2..] {
             let (middle, _) = path.middle.unwrap();
             assert!(layout.centres.iter().all(|centre| (centre.y - middle.y).abs() > 23.0), "{middle:?}");
@@ -125,18 +125,18 @@ mod tests {
     }
 
     #[test]
-    fn a_cycle_that_nobody_marked_is_drawn_all_the_same() {
-        let layout = drawn(3, &[(0, 1, false), (1, 2, false), (2, 0, false), (1, 1, false)]);
+    fn unmarked_cycle_is_drawn_with_back_edges() {
+        let layout = layout_of(3, &[(0, 1, false), (1, 2, false), (2, 0, false), (1, 1, false)]);
         assert_eq!(layout.paths.iter().filter(|path| path.middle.is_some()).count(), 2);
     }
 
     #[test]
-    fn nothing_is_drawn_outside_the_corners() {
-        let layout = drawn(4, &[(0, 1, false), (1, 2, false), (2, 0, true), (0, 3, false), (3, 0, true)]);
-        let [least, most] = layout.corners;
+    fn nodes_are_inside_the_bounding_box() {
+        let layout = layout_of(4, &[(0, 1, false), (1, 2, false), (2, 0, true), (0, 3, false), (3, 0, true)]);
+        let [min, max] = layout.bounds;
         for centre in &layout.centres {
-            assert!(centre.x > least.x && centre.x < most.x && centre.y > least.y && centre.y < most.y);
+            assert!(centre.x > min.x && centre.x < max.x && centre.y > min.y && centre.y < max.y);
         }
-        assert!(drawn(0, &[]).centres.is_empty());
+        assert!(layout_of(0, &[]).centres.is_empty());
     }
 }

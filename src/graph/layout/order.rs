@@ -1,39 +1,42 @@
-//! The order within each layer, with few crossings: barycentres of neighbours in sweeps, then swaps of neighbours.
+//! Crossing reduction: orders each layer with barycentre sweeps, followed by swaps of adjacent vertices.
 
-use super::layers::Layers;
+use super::layers::Layering;
 
-/// Sweeps over all layers, and the size from which fewer must do.
+/// The number of sweeps over all layers. Graphs with more than `LARGE_GRAPH_VERTICES` vertices get fewer.
 const SWEEPS: usize = 24;
-const LARGE: usize = 4000;
+const LARGE_GRAPH_VERTICES: usize = 4000;
 
 /// Orders the vertices of every layer.
-pub(super) fn order(layers: &mut Layers) {
-    let count = layers.vertices();
-    let mut before = vec![Vec::new(); count];
-    let mut behind = vec![Vec::new(); count];
+pub(super) fn order(layers: &mut Layering) {
+    let count = layers.vertex_count();
+    let mut predecessors = vec![Vec::new(); count];
+    let mut successors = vec![Vec::new(); count];
     for (_, from, to) in layers.steps() {
-        before[to].push(from);
-        behind[from].push(to);
+        predecessors[to].push(from);
+        successors[from].push(to);
     }
-    begin(layers, &behind);
-    let mut at = positions(layers);
-    let mut best = (crossings(layers, &behind, &at), layers.rows.clone());
-    for sweep in 0..if count > LARGE { 4 } else { SWEEPS } {
+    initial_order(layers, &successors);
+    let mut position_of = positions(layers);
+    let mut best = (crossings(layers, &successors, &position_of), layers.rows.clone());
+    for sweep in 0..if count > LARGE_GRAPH_VERTICES { 4 } else { SWEEPS } {
         if best.0 == 0 {
             break;
         }
         let rows = 0..layers.rows.len();
         if sweep % 2 == 0 {
-            rows.skip(1).for_each(|row| by_barycentre(&mut layers.rows[row], &before, &mut at));
+            rows.skip(1)
+                .for_each(|row| sort_by_barycentre(&mut layers.rows[row], &predecessors, &mut position_of));
         } else {
-            rows.rev().skip(1).for_each(|row| by_barycentre(&mut layers.rows[row], &behind, &mut at));
+            rows.rev()
+                .skip(1)
+                .for_each(|row| sort_by_barycentre(&mut layers.rows[row], &successors, &mut position_of));
         }
-        if count <= LARGE {
+        if count <= LARGE_GRAPH_VERTICES {
             for row in &mut layers.rows {
-                swaps(row, &before, &behind, &mut at);
+                swap_adjacent(row, &predecessors, &successors, &mut position_of);
             }
         }
-        let crossings = crossings(layers, &behind, &at);
+        let crossings = crossings(layers, &successors, &position_of);
         if crossings < best.0 {
             best = (crossings, layers.rows.clone());
         }
@@ -41,71 +44,78 @@ pub(super) fn order(layers: &mut Layers) {
     layers.rows = best.1;
 }
 
-/// Orders vertices as a walk from the first layer meets them, so that what belongs together stands together.
-fn begin(layers: &mut Layers, behind: &[Vec<usize>]) {
-    let mut met = vec![usize::MAX; layers.vertices()];
+/// Orders the vertices by a depth-first traversal from the first layer, so that related vertices start out adjacent.
+fn initial_order(layers: &mut Layering, successors: &[Vec<usize>]) {
+    let mut visit_order = vec![usize::MAX; layers.vertex_count()];
     let mut next = 0;
     let starts: Vec<usize> = layers.rows.iter().flatten().copied().collect();
     for start in starts {
-        let mut open = vec![start];
-        while let Some(vertex) = open.pop() {
-            if met[vertex] == usize::MAX {
-                met[vertex] = next;
+        let mut stack = vec![start];
+        while let Some(vertex) = stack.pop() {
+            if visit_order[vertex] == usize::MAX {
+                visit_order[vertex] = next;
                 next += 1;
-                open.extend(behind[vertex].iter().rev());
+                stack.extend(successors[vertex].iter().rev());
             }
         }
     }
     for row in &mut layers.rows {
-        row.sort_by_key(|vertex| met[*vertex]);
+        row.sort_by_key(|vertex| visit_order[*vertex]);
     }
 }
 
-fn positions(layers: &Layers) -> Vec<usize> {
-    let mut at = vec![0; layers.vertices()];
+fn positions(layers: &Layering) -> Vec<usize> {
+    let mut position_of = vec![0; layers.vertex_count()];
     for row in &layers.rows {
-        number(row, &mut at);
+        update_positions(row, &mut position_of);
     }
-    at
+    position_of
 }
 
-fn number(row: &[usize], at: &mut [usize]) {
+fn update_positions(row: &[usize], position_of: &mut [usize]) {
     for (position, vertex) in row.iter().enumerate() {
-        at[*vertex] = position;
+        position_of[*vertex] = position;
     }
 }
 
 #[expect(clippy::cast_precision_loss, reason = "positions are small")]
-fn by_barycentre(row: &mut [usize], neighbours: &[Vec<usize>], at: &mut [usize]) {
+fn sort_by_barycentre(row: &mut [usize], neighbours: &[Vec<usize>], position_of: &mut [usize]) {
     let centre = |vertex: usize| {
-        let near = &neighbours[vertex];
-        if near.is_empty() {
-            return at[vertex] as f64;
+        let adjacent = &neighbours[vertex];
+        if adjacent.is_empty() {
+            return position_of[vertex] as f64;
         }
-        near.iter().map(|other| at[*other] as f64).sum::<f64>() / near.len() as f64
+        adjacent.iter().map(|other| position_of[*other] as f64).sum::<f64>() / adjacent.len() as f64
     };
     let mut keyed: Vec<(f64, usize)> = row.iter().map(|vertex| (centre(*vertex), *vertex)).collect();
     keyed.sort_by(|a, b| a.0.total_cmp(&b.0));
     for (slot, (_, vertex)) in row.iter_mut().zip(keyed) {
         *slot = vertex;
     }
-    number(row, at);
+    update_positions(row, position_of);
 }
 
-/// Swaps neighbours while that takes crossings away.
-fn swaps(row: &mut [usize], before: &[Vec<usize>], behind: &[Vec<usize>], at: &mut [usize]) {
-    let crossed = |a: &[usize], b: &[usize], at: &[usize]| -> usize {
-        a.iter().map(|x| b.iter().filter(|y| at[**y] < at[*x]).count()).sum()
+/// Swaps adjacent vertices as long as that removes crossings.
+fn swap_adjacent(
+    row: &mut [usize],
+    predecessors: &[Vec<usize>],
+    successors: &[Vec<usize>],
+    position_of: &mut [usize],
+) {
+    let crossed = |a: &[usize], b: &[usize], position_of: &[usize]| -> usize {
+        a.iter().map(|x| b.iter().filter(|y| position_of[**y] < position_of[*x]).count()).sum()
     };
     for _ in 0..4 {
         let mut changed = false;
         for left in 1..row.len() {
             let (a, b) = (row[left - 1], row[left]);
-            let now = crossed(&before[a], &before[b], at) + crossed(&behind[a], &behind[b], at);
-            let then = crossed(&before[b], &before[a], at) + crossed(&behind[b], &behind[a], at);
-            if then < now {
+            let current = crossed(&predecessors[a], &predecessors[b], position_of)
+                + crossed(&successors[a], &successors[b], position_of);
+            let swapped = crossed(&predecessors[b], &predecessors[a], position_of)
+                + crossed(&successors[b], &successors[a], position_of);
+            if swapped < current {
                 row.swap(left - 1, left);
-                (at[a], at[b]) = (left, left - 1);
+                (position_of[a], position_of[b]) = (left, left - 1);
                 changed = true;
             }
         }
@@ -115,15 +125,15 @@ fn swaps(row: &mut [usize], before: &[Vec<usize>], behind: &[Vec<usize>], at: &m
     }
 }
 
-/// How many steps cross (Barth, Mutzel, Jünger 2002: inversions, counted with a tree of sums).
-fn crossings(layers: &Layers, behind: &[Vec<usize>], at: &[usize]) -> usize {
+/// Counts the crossings as inversions, with an accumulator tree (Barth, Mutzel, Jünger 2002).
+fn crossings(layers: &Layering, successors: &[Vec<usize>], position_of: &[usize]) -> usize {
     let mut total = 0;
     for (index, row) in layers.rows.iter().enumerate() {
         let width = layers.rows.get(index + 1).map_or(0, Vec::len);
         let mut sums = vec![0_usize; width + 1];
         let mut seen = 0;
         for vertex in row {
-            let mut ends: Vec<usize> = behind[*vertex].iter().map(|to| at[*to]).collect();
+            let mut ends: Vec<usize> = successors[*vertex].iter().map(|to| position_of[*to]).collect();
             ends.sort_unstable();
             for end in &ends {
                 let mut not_below = 0;

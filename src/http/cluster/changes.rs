@@ -1,9 +1,9 @@
-//! Watching: every change of the replicated state, in order, from any log index that is remembered.
+//! Streams the changes of the replicated state in order, from any log index that is still retained.
 
 use axum::{
     extract::{Query, State, rejection::QueryRejection},
     http::HeaderMap,
-    response::{Response, sse::Event as Sent},
+    response::{Response, sse::Event as SseEvent},
 };
 use futures_util::stream;
 use kailash_core::Error;
@@ -16,96 +16,102 @@ use serde_json::{Value as Json, json};
 
 use super::{
     super::{
-        app::App, caller::Reader, events::event_stream, problem::Problem, streams::StreamPermit,
-        workflows::query,
+        app::App, caller::ReadAccess, events::event_stream, problem::Problem, streams::StreamPermit,
+        workflows::parse_query,
     },
-    in_query, member,
+    local_coordinator, query_integer,
 };
 
-/// Which changes are wanted.
+/// The query parameters of `GET /cluster/watch`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::http) struct Wanted {
-    /// Those from this log index on; those from now on if it is not given.
-    #[serde(default, deserialize_with = "in_query")]
+pub(in crate::http) struct WatchQuery {
+    /// The first log index to stream; by default, only new changes are streamed.
+    #[serde(default, deserialize_with = "query_integer")]
     from: Option<u64>,
-    /// Only those of entries, leases and groups whose names begin so.
+    /// Only changes of entries, leases and groups whose names have this prefix.
     #[serde(default)]
     prefix: String,
 }
 
-/// Where a client is: the log index of the last change it has, and which of the changes of that index it was.
-type Place = (u64, u64);
+/// The position of a change: its log index, and its ordinal among the changes of that index.
+type ChangePosition = (u64, u64);
 
 /// `GET /cluster/watch`
 pub(in crate::http) async fn watch(
-    Reader { 0: caller }: Reader,
+    ReadAccess { 0: caller }: ReadAccess,
     State(app): State<App>,
-    wanted: Result<Query<Wanted>, QueryRejection>,
+    params: Result<Query<WatchQuery>, QueryRejection>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let Wanted { from, prefix } = query(wanted)?;
-    let coordinator = member(&app).await?;
-    let last = headers.get("last-event-id").map(|id| place(id.to_str().unwrap_or_default())).transpose()?;
+    let WatchQuery { from, prefix } = parse_query(params)?;
+    let coordinator = local_coordinator(&app).await?;
+    let last =
+        headers.get("last-event-id").map(|id| parse_event_id(id.to_str().unwrap_or_default())).transpose()?;
     let from = match (last, from) {
         (Some((index, _)), _) => index,
         (None, Some(from)) => from,
         (None, None) => coordinator.status().applied.map_or(0, |applied| applied + 1),
     };
-    let watching = Watching { watch: coordinator.watch(from), prefix, last, at: None };
-    let changes = stream::unfold(Some(watching), async |watching| {
-        let mut watching = watching?;
-        match watching.next().await {
+    let subscription =
+        ChangeSubscription { watch: coordinator.watch(from), prefix, resume_after: last, position: None };
+    let changes = stream::unfold(Some(subscription), async |subscription| {
+        let mut subscription = subscription?;
+        match subscription.next().await {
             Ok((change, (index, n))) => {
-                let sent = Sent::default().id(format!("{index}.{n}")).event(kind(&change.what));
-                Some((sent.json_data(told(&change)), Some(watching)))
+                let sse = SseEvent::default().id(format!("{index}.{n}")).event(event_type(&change.what));
+                Some((sse.json_data(change_json(&change)), Some(subscription)))
             }
             Err(error) => {
-                Some((Sent::default().event("error").json_data(Problem::from(error).into_json()), None))
+                Some((SseEvent::default().event("error").json_data(Problem::from(error).into_json()), None))
             }
         }
     });
-    Ok(event_stream(StreamPermit::take(&app, &caller)?, changes))
+    Ok(event_stream(StreamPermit::acquire(&app, &caller)?, changes))
 }
 
-fn place(id: &str) -> Result<Place, Problem> {
+fn parse_event_id(id: &str) -> Result<ChangePosition, Problem> {
     let parsed = id.split_once('.').and_then(|(index, n)| Some((index.parse().ok()?, n.parse().ok()?)));
-    Ok(parsed.ok_or_else(|| Error::invalid("http.last_event_id", "it is none that was sent here"))?)
+    Ok(parsed.ok_or_else(|| {
+        Error::invalid("http.last_event_id", "`Last-Event-ID` is not an id that this route sends")
+    })?)
 }
 
-/// The changes for one client.
-struct Watching {
+/// The stream of changes for one client.
+struct ChangeSubscription {
     watch: Watch,
     prefix: String,
-    /// What the client has already.
-    last: Option<Place>,
-    at: Option<Place>,
+    /// The last change that the client already has.
+    resume_after: Option<ChangePosition>,
+    position: Option<ChangePosition>,
 }
 
-impl Watching {
-    async fn next(&mut self) -> kailash_core::Result<(Change, Place)> {
+impl ChangeSubscription {
+    async fn next(&mut self) -> kailash_core::Result<(Change, ChangePosition)> {
         loop {
             let change = self.watch.next().await?;
-            let n = self.at.filter(|(index, _)| *index == change.index).map_or(0, |(_, n)| n + 1);
-            let place = (change.index, n);
-            self.at = Some(place);
-            if self.last.is_none_or(|last| place > last) && name(&change.what).starts_with(&self.prefix) {
-                return Ok((change, place));
+            let n = self.position.filter(|(index, _)| *index == change.index).map_or(0, |(_, n)| n + 1);
+            let position = (change.index, n);
+            self.position = Some(position);
+            if self.resume_after.is_none_or(|last| position > last)
+                && subject_name(&change.what).starts_with(&self.prefix)
+            {
+                return Ok((change, position));
             }
         }
     }
 }
 
-fn name(what: &ChangeKind) -> &str {
-    match what {
+fn subject_name(change: &ChangeKind) -> &str {
+    match change {
         ChangeKind::Put { key, .. } | ChangeKind::Deleted { key, .. } => key,
         ChangeKind::Granted { lease, .. } | ChangeKind::Freed { lease, .. } => lease,
         ChangeKind::Accepted { group, .. } | ChangeKind::Ordered { group, .. } => group,
     }
 }
 
-fn kind(what: &ChangeKind) -> &'static str {
-    match what {
+fn event_type(change: &ChangeKind) -> &'static str {
+    match change {
         ChangeKind::Put { .. } => "entry.put",
         ChangeKind::Deleted { .. } => "entry.deleted",
         ChangeKind::Granted { .. } => "lease.granted",
@@ -115,13 +121,13 @@ fn kind(what: &ChangeKind) -> &'static str {
     }
 }
 
-fn told(change: &Change) -> Json {
+fn change_json(change: &Change) -> Json {
     let value = |encoded: &kailash_edge::coordination::state::Encoded| {
         encoded.value().ok().and_then(|value| serde_json::to_value(value).ok())
     };
     let data = match &change.what {
-        ChangeKind::Put { key, value: now, version } => {
-            json!({ "key": key, "value": value(now), "version": version })
+        ChangeKind::Put { key, value: new_value, version } => {
+            json!({ "key": key, "value": value(new_value), "version": version })
         }
         ChangeKind::Deleted { key, expired } => json!({ "key": key, "expired": expired }),
         ChangeKind::Granted { lease, holder, token, epoch } => {
@@ -139,6 +145,6 @@ fn told(change: &Change) -> Json {
     };
     json!({
         "index": change.index, "at": { "millis": change.at.millis, "logical": change.at.logical },
-        "type": kind(&change.what), "data": data,
+        "type": event_type(&change.what), "data": data,
     })
 }

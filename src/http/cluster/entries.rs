@@ -1,4 +1,4 @@
-//! The replicated map.
+//! Handlers for the entries of the replicated map.
 
 use axum::{
     extract::{Query, State, rejection::QueryRejection},
@@ -12,50 +12,51 @@ use serde_json::{Value as Json, json};
 
 use super::{
     super::{
-        answer::json_answer,
         app::App,
-        body::Content,
-        caller::{Executor, Reader},
-        path::Path,
+        body::RequestBody,
+        caller::{ExecuteAccess, ReadAccess},
+        path::PathParams,
         problem::Problem,
-        workflows::query,
+        run_response::json_response,
+        workflows::parse_query,
     },
-    Newness, Part, check_free, consistency, in_query, member, millis, whole, whole_number,
+    ConsistencyQuery, ListQuery, check_not_reserved, consistency, local_coordinator, optional_integer,
+    query_integer, required_integer, ttl_millis,
 };
 
-/// What an entry is to be.
+/// The body of `PUT /cluster/map/{key}`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Asked {
+struct PutEntryRequest {
     value: Value,
-    /// The version that it must have; 0 for one that must not be there.
-    #[serde(default, deserialize_with = "whole")]
+    /// The version that the entry must have; 0 if it must not exist.
+    #[serde(default, deserialize_with = "optional_integer")]
     if_version: Option<u64>,
-    /// Seconds until it goes by itself unless it is changed before.
+    /// Seconds until the entry expires, unless it is changed before.
     #[serde(default)]
     ttl_s: Option<f64>,
-    /// The lease that must be held for it to be changed.
+    /// A lease that must be held for the write to succeed.
     #[serde(default)]
-    fence: Option<AskedFence>,
+    fence: Option<FenceCondition>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct AskedFence {
+struct FenceCondition {
     lease: String,
-    #[serde(deserialize_with = "whole_number")]
+    #[serde(deserialize_with = "required_integer")]
     token: u64,
 }
 
-/// What an entry must be to be removed.
+/// The query parameters of `DELETE /cluster/map/{key}`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::http) struct Removed {
-    #[serde(default, deserialize_with = "in_query")]
+pub(in crate::http) struct DeleteEntryQuery {
+    #[serde(default, deserialize_with = "query_integer")]
     if_version: Option<u64>,
 }
 
-fn expect(version: Option<u64>) -> Expect {
+fn version_condition(version: Option<u64>) -> Expect {
     match version {
         None => Expect::Any,
         Some(0) => Expect::Absent,
@@ -63,9 +64,9 @@ fn expect(version: Option<u64>) -> Expect {
     }
 }
 
-fn told(key: &str, entry: &Entry) -> Result<Json, Problem> {
+fn entry_json(key: &str, entry: &Entry) -> Result<Json, Problem> {
     let value = serde_json::to_value(entry.value.value()?);
-    let value = value.map_err(|error| Error::internal(format!("an entry cannot be written: {error}")))?;
+    let value = value.map_err(|error| Error::internal(format!("cannot encode an entry: {error}")))?;
     #[expect(clippy::cast_precision_loss, reason = "a time to live is a year at most")]
     let ttl = entry.ttl.map(|millis| millis as f64 / 1e3);
     Ok(json!({
@@ -75,63 +76,67 @@ fn told(key: &str, entry: &Entry) -> Result<Json, Problem> {
 }
 
 /// `GET /cluster/map`
-pub(in crate::http) async fn all(
-    _: Reader,
+pub(in crate::http) async fn list_entries(
+    _: ReadAccess,
     State(app): State<App>,
-    part: Result<Query<Part>, QueryRejection>,
+    params: Result<Query<ListQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let part = query(part)?;
-    let limit = part.limit()?;
-    let reading =
-        member(&app).await?.list(&part.prefix, &part.after, limit, consistency(part.stale_ok)).await?;
+    let params = parse_query(params)?;
+    let limit = params.limit()?;
+    let reading = local_coordinator(&app)
+        .await?
+        .list(&params.prefix, &params.after, limit, consistency(params.stale_ok))
+        .await?;
     let next = reading.value.last().filter(|_| reading.value.len() == limit).map(|(key, _)| key);
-    let entries = reading.value.iter().map(|(key, entry)| told(key, entry)).collect::<Result<Vec<_>, _>>()?;
-    let told = json!({ "entries": entries, "next": next, "index": reading.index, "stale": reading.stale });
-    json_answer(StatusCode::OK, &told)
+    let entries =
+        reading.value.iter().map(|(key, entry)| entry_json(key, entry)).collect::<Result<Vec<_>, _>>()?;
+    let body = json!({ "entries": entries, "next": next, "index": reading.index, "stale": reading.stale });
+    json_response(StatusCode::OK, &body)
 }
 
 /// `GET /cluster/map/{key}`
 pub(in crate::http) async fn get(
-    _: Reader,
+    _: ReadAccess,
     State(app): State<App>,
-    Path(key): Path<String>,
-    newness: Result<Query<Newness>, QueryRejection>,
+    PathParams(key): PathParams<String>,
+    params: Result<Query<ConsistencyQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let reading = member(&app).await?.get(&key, consistency(query(newness)?.stale_ok)).await?;
+    let reading =
+        local_coordinator(&app).await?.get(&key, consistency(parse_query(params)?.stale_ok)).await?;
     let entry =
         reading.value.ok_or_else(|| Error::missing("map.key", format!("there is no entry `{key}`")))?;
-    let mut told = told(&key, &entry)?;
-    told["index"] = reading.index.into();
-    told["stale"] = reading.stale.into();
-    json_answer(StatusCode::OK, &told)
+    let mut body = entry_json(&key, &entry)?;
+    body["index"] = reading.index.into();
+    body["stale"] = reading.stale.into();
+    json_response(StatusCode::OK, &body)
 }
 
 /// `PUT /cluster/map/{key}`
 pub(in crate::http) async fn put(
-    _: Executor,
+    _: ExecuteAccess,
     State(app): State<App>,
-    Path(key): Path<String>,
-    content: Content,
+    PathParams(key): PathParams<String>,
+    content: RequestBody,
 ) -> Result<Response, Problem> {
-    check_free(&key)?;
-    let Asked { value, if_version, ttl_s, fence } = content.json()?;
+    check_not_reserved(&key)?;
+    let PutEntryRequest { value, if_version, ttl_s, fence } = content.json()?;
     let command = Command::Put {
         key: key.as_str().into(),
         value: Encoded::of(&value)?,
-        expect: expect(if_version),
-        ttl: ttl_s.map(|seconds| millis(seconds, "ttl_s")).transpose()?,
+        expect: version_condition(if_version),
+        ttl: ttl_s.map(|seconds| ttl_millis(seconds, "ttl_s")).transpose()?,
         fence: fence.map(|fence| Fence { lease: fence.lease.into(), token: Token(fence.token) }),
     };
-    let carried = member(&app).await?.propose(command).await.map_err(refused)?;
-    match carried.answer {
+    let applied = local_coordinator(&app).await?.propose(command).await.map_err(put_problem)?;
+    match applied.answer {
         CommandResponse::Written { version, .. } => {
-            json_answer(StatusCode::OK, &json!({ "key": key, "version": version, "index": carried.index }))
+            json_response(StatusCode::OK, &json!({ "key": key, "version": version, "index": applied.index }))
         }
-        _ => Err(Error::internal("an entry was answered with something else").into()),
+        _ => Err(Error::internal("unexpected response to a map command").into()),
     }
 }
 
-fn refused(error: Error) -> Problem {
+fn put_problem(error: Error) -> Problem {
     let is_too_large = error.code() == "coordinate.too_large";
     let problem = Problem::from(error);
     if is_too_large { problem.with_status(StatusCode::PAYLOAD_TOO_LARGE) } else { problem }
@@ -139,24 +144,24 @@ fn refused(error: Error) -> Problem {
 
 /// `DELETE /cluster/map/{key}`
 pub(in crate::http) async fn delete(
-    _: Executor,
+    _: ExecuteAccess,
     State(app): State<App>,
-    Path(key): Path<String>,
-    removed: Result<Query<Removed>, QueryRejection>,
+    PathParams(key): PathParams<String>,
+    params: Result<Query<DeleteEntryQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    check_free(&key)?;
-    let expect = match query(removed)?.if_version {
+    check_not_reserved(&key)?;
+    let expect = match parse_query(params)?.if_version {
         Some(0) => {
-            return Err(Error::invalid("cluster.version", "versions count from 1").at("if_version").into());
+            return Err(Error::invalid("cluster.version", "versions start at 1").at("if_version").into());
         }
-        version => expect(version),
+        version => version_condition(version),
     };
     let command = Command::Delete { key: key.as_str().into(), expect, fence: None };
-    let carried = member(&app).await?.propose(command).await?;
-    match carried.answer {
+    let applied = local_coordinator(&app).await?.propose(command).await?;
+    match applied.answer {
         CommandResponse::Deleted { existed } => {
-            json_answer(StatusCode::OK, &json!({ "key": key, "existed": existed, "index": carried.index }))
+            json_response(StatusCode::OK, &json!({ "key": key, "existed": existed, "index": applied.index }))
         }
-        _ => Err(Error::internal("an entry was answered with something else").into()),
+        _ => Err(Error::internal("unexpected response to a map command").into()),
     }
 }

@@ -1,4 +1,4 @@
-//! Leases: one holder at a time, told apart from its predecessors by a fencing token.
+//! Handlers for leases. A lease has one holder at a time, and a fencing token distinguishes successive holders.
 
 use axum::{
     extract::{Query, State, rejection::QueryRejection},
@@ -12,137 +12,146 @@ use serde_json::{Value as Json, json};
 
 use super::{
     super::{
-        answer::json_answer,
         app::App,
-        body::Content,
-        caller::{Executor, Reader},
-        path::Path,
+        body::RequestBody,
+        caller::{ExecuteAccess, ReadAccess},
+        path::PathParams,
         problem::Problem,
-        workflows::query,
+        run_response::json_response,
+        workflows::parse_query,
     },
-    Newness, Part, check_free, consistency, in_query, member, millis, whole_number,
+    ConsistencyQuery, ListQuery, check_not_reserved, consistency, local_coordinator, query_integer,
+    required_integer, ttl_millis,
 };
 
-/// Who takes a lease, and for how long.
+/// The body of `POST /cluster/leases/{lease}`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Acquire {
+struct AcquireLeaseRequest {
     holder: String,
     ttl_s: f64,
 }
 
-/// How long a lease is to last from now.
+/// The body of `PUT /cluster/leases/{lease}`. The time to live counts from now.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Renew {
-    #[serde(deserialize_with = "whole_number")]
+struct RenewLeaseRequest {
+    #[serde(deserialize_with = "required_integer")]
     token: u64,
     ttl_s: f64,
 }
 
-/// Which grant is given back.
+/// The query parameters of `DELETE /cluster/leases/{lease}`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::http) struct Release {
-    #[serde(default, deserialize_with = "in_query")]
+pub(in crate::http) struct ReleaseLeaseQuery {
+    #[serde(default, deserialize_with = "query_integer")]
     token: Option<u64>,
 }
 
-fn told(granted: &LeaseGrant) -> Json {
+fn lease_json(grant: &LeaseGrant) -> Json {
     json!({
-        "lease": granted.lease, "holder": granted.holder, "token": granted.token.0, "epoch": granted.epoch,
-        "since_ms": granted.since.millis,
+        "lease": grant.lease, "holder": grant.holder, "token": grant.token.0, "epoch": grant.epoch,
+        "since_ms": grant.since.millis,
     })
 }
 
 /// `GET /cluster/leases`
-pub(in crate::http) async fn all(
-    _: Reader,
+pub(in crate::http) async fn list_leases(
+    _: ReadAccess,
     State(app): State<App>,
-    part: Result<Query<Part>, QueryRejection>,
+    params: Result<Query<ListQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let part = query(part)?;
-    let limit = part.limit()?;
-    let coordinator = member(&app).await?;
-    let reading = coordinator.leases(&part.prefix, &part.after, limit, consistency(part.stale_ok)).await?;
-    let leases: Vec<Json> = reading.value.iter().map(told).collect();
-    let told = json!({ "leases": leases, "index": reading.index, "stale": reading.stale });
-    json_answer(StatusCode::OK, &told)
+    let params = parse_query(params)?;
+    let limit = params.limit()?;
+    let coordinator = local_coordinator(&app).await?;
+    let reading =
+        coordinator.leases(&params.prefix, &params.after, limit, consistency(params.stale_ok)).await?;
+    let leases: Vec<Json> = reading.value.iter().map(lease_json).collect();
+    let body = json!({ "leases": leases, "index": reading.index, "stale": reading.stale });
+    json_response(StatusCode::OK, &body)
 }
 
 /// `GET /cluster/leases/{lease}`
 pub(in crate::http) async fn holder(
-    _: Reader,
+    _: ReadAccess,
     State(app): State<App>,
-    Path(lease): Path<String>,
-    newness: Result<Query<Newness>, QueryRejection>,
+    PathParams(lease): PathParams<String>,
+    params: Result<Query<ConsistencyQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let reading = member(&app).await?.holder(&lease, consistency(query(newness)?.stale_ok)).await?;
-    let granted =
-        reading.value.ok_or_else(|| Error::missing("lease.free", format!("nobody holds `{lease}`")))?;
-    let mut told = told(&granted);
-    told["index"] = reading.index.into();
-    told["stale"] = reading.stale.into();
-    json_answer(StatusCode::OK, &told)
+    let reading =
+        local_coordinator(&app).await?.holder(&lease, consistency(parse_query(params)?.stale_ok)).await?;
+    let grant = reading
+        .value
+        .ok_or_else(|| Error::missing("lease.free", format!("the lease `{lease}` is not held")))?;
+    let mut body = lease_json(&grant);
+    body["index"] = reading.index.into();
+    body["stale"] = reading.stale.into();
+    json_response(StatusCode::OK, &body)
 }
 
 /// `POST /cluster/leases/{lease}`
 pub(in crate::http) async fn acquire(
-    _: Executor,
+    _: ExecuteAccess,
     State(app): State<App>,
-    Path(lease): Path<String>,
-    content: Content,
+    PathParams(lease): PathParams<String>,
+    content: RequestBody,
 ) -> Result<Response, Problem> {
-    check_free(&lease)?;
-    let Acquire { holder, ttl_s } = content.json()?;
+    check_not_reserved(&lease)?;
+    let AcquireLeaseRequest { holder, ttl_s } = content.json()?;
     let command =
-        Command::Acquire { lease: lease.into(), holder: holder.into(), ttl: millis(ttl_s, "ttl_s")? };
-    match member(&app).await?.propose(command).await?.answer {
-        CommandResponse::Held(granted) => json_answer(StatusCode::OK, &told(&granted)),
-        _ => Err(Error::internal("a lease was answered with something else").into()),
+        Command::Acquire { lease: lease.into(), holder: holder.into(), ttl: ttl_millis(ttl_s, "ttl_s")? };
+    match local_coordinator(&app).await?.propose(command).await?.answer {
+        CommandResponse::Held(grant) => json_response(StatusCode::OK, &lease_json(&grant)),
+        _ => Err(Error::internal("unexpected response to a lease command").into()),
     }
 }
 
 /// `PUT /cluster/leases/{lease}`
 pub(in crate::http) async fn renew(
-    _: Executor,
+    _: ExecuteAccess,
     State(app): State<App>,
-    Path(lease): Path<String>,
-    content: Content,
+    PathParams(lease): PathParams<String>,
+    content: RequestBody,
 ) -> Result<Response, Problem> {
-    check_free(&lease)?;
-    let Renew { token, ttl_s } = content.json()?;
+    check_not_reserved(&lease)?;
+    let RenewLeaseRequest { token, ttl_s } = content.json()?;
     let grants = vec![(lease.as_str().into(), Token(token))];
-    let command = Command::Renew { grants, ttl: millis(ttl_s, "ttl_s")? };
-    match member(&app).await?.propose(command).await?.answer {
+    let command = Command::Renew { grants, ttl: ttl_millis(ttl_s, "ttl_s")? };
+    match local_coordinator(&app).await?.propose(command).await?.answer {
         CommandResponse::Renewed(renewed) if renewed == [true] => {
-            json_answer(StatusCode::OK, &json!({ "lease": lease, "token": token }))
+            json_response(StatusCode::OK, &json!({ "lease": lease, "token": token }))
         }
         CommandResponse::Renewed(_) => {
-            let message = format!("`{lease}` is not held with token {token} any more");
+            let message = format!("`{lease}` is no longer held with token {token}");
             let error = Error::new(kailash_core::ErrorKind::Conflict, "lease.lost", message);
             Err(error.with_retry(Retry::Never).into())
         }
-        _ => Err(Error::internal("a lease was answered with something else").into()),
+        _ => Err(Error::internal("unexpected response to a lease command").into()),
     }
 }
 
 /// `DELETE /cluster/leases/{lease}`
 pub(in crate::http) async fn release(
-    _: Executor,
+    _: ExecuteAccess,
     State(app): State<App>,
-    Path(lease): Path<String>,
-    which: Result<Query<Release>, QueryRejection>,
+    PathParams(lease): PathParams<String>,
+    params: Result<Query<ReleaseLeaseQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    check_free(&lease)?;
-    let token =
-        query(which)?.token.ok_or_else(|| Error::invalid("http.query", "`token` is missing").at("token"))?;
+    check_not_reserved(&lease)?;
+    let token = parse_query(params)?
+        .token
+        .ok_or_else(|| Error::invalid("http.query", "`token` is missing").at("token"))?;
     let token = Token(token);
-    match member(&app).await?.propose(Command::Release { lease: lease.as_str().into(), token }).await?.answer
+    match local_coordinator(&app)
+        .await?
+        .propose(Command::Release { lease: lease.as_str().into(), token })
+        .await?
+        .answer
     {
         CommandResponse::Released { held } => {
-            json_answer(StatusCode::OK, &json!({ "lease": lease, "released": held }))
+            json_response(StatusCode::OK, &json!({ "lease": lease, "released": held }))
         }
-        _ => Err(Error::internal("a lease was answered with something else").into()),
+        _ => Err(Error::internal("unexpected response to a lease command").into()),
     }
 }

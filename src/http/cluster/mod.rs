@@ -1,17 +1,17 @@
-//! The cluster of this host: how it stands, who takes part, who leads, what happens to it.
+//! Handlers for the host's cluster: status, membership, leadership and events.
 
 mod changes;
 mod entries;
 mod leases;
 
 pub(super) use changes::watch;
-pub(super) use entries::{all as entries, delete, get, put};
-pub(super) use leases::{acquire, all as leases, holder, release, renew};
+pub(super) use entries::{delete, get, list_entries, put};
+pub(super) use leases::{acquire, holder, list_leases, release, renew};
 
 use axum::{
     extract::State,
     http::StatusCode,
-    response::{Response, sse::Event as Sent},
+    response::{Response, sse::Event as SseEvent},
 };
 use futures_util::stream;
 use kailash_core::{Error, Retry};
@@ -24,25 +24,25 @@ use serde_json::{Value as Json, json};
 use tokio::sync::broadcast::error::RecvError;
 
 use super::{
-    answer::json_answer,
     app::App,
-    caller::{Manager, Reader},
+    caller::{ManageAccess, ReadAccess},
     events::event_stream,
-    path::Path,
+    path::PathParams,
     problem::Problem,
+    run_response::json_response,
     streams::StreamPermit,
 };
 
-/// How many entries or leases a page has, if the client does not say, and at most.
-const PAGE: (usize, usize) = (100, 1000);
+/// The default and the maximum number of entries or leases in a page.
+const PAGE_LIMITS: (usize, usize) = (100, 1000);
 
-/// The largest whole number that every reader of JSON keeps.
-const LARGEST: u64 = (1 << 53) - 1;
+/// The largest integer that every JSON parser represents exactly.
+const MAX_SAFE_INTEGER: u64 = (1 << 53) - 1;
 
-/// A part of a list.
+/// The query parameters for listing entries or leases.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Part {
+pub(super) struct ListQuery {
     #[serde(default)]
     prefix: String,
     #[serde(default)]
@@ -52,22 +52,22 @@ pub(super) struct Part {
     stale_ok: bool,
 }
 
-impl Part {
+impl ListQuery {
     fn limit(&self) -> Result<usize, Problem> {
-        match self.limit.unwrap_or(PAGE.0) {
-            limit if (1..=PAGE.1).contains(&limit) => Ok(limit),
+        match self.limit.unwrap_or(PAGE_LIMITS.0) {
+            limit if (1..=PAGE_LIMITS.1).contains(&limit) => Ok(limit),
             _ => {
-                let message = format!("a page has from 1 to {} entries", PAGE.1);
+                let message = format!("the page size must be from 1 to {}", PAGE_LIMITS.1);
                 Err(Error::invalid("http.limit", message).at("limit").into())
             }
         }
     }
 }
 
-/// How new what is read must be.
+/// The query parameter that allows a stale read.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Newness {
+pub(super) struct ConsistencyQuery {
     #[serde(default)]
     stale_ok: bool,
 }
@@ -76,88 +76,92 @@ fn consistency(stale_ok: bool) -> Consistency {
     if stale_ok { Consistency::StaleOk } else { Consistency::Linearizable }
 }
 
-/// A whole number, written with or without a fraction of zero.
-fn whole<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+/// Deserializes an optional integer, written as `2` or as `2.0`.
+fn optional_integer<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
     let Some(number) = Option::<serde_json::Number>::deserialize(deserializer)? else { return Ok(None) };
     let fraction = number.as_f64().filter(|number| number.fract() == 0.0 && *number >= 0.0);
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
-        reason = "it is whole and not negative, and what is too large is refused"
+        reason = "the number is a non-negative integer, and one that is too large is rejected"
     )]
-    let whole = number.as_u64().or(fraction.map(|number| number as u64));
-    whole
-        .filter(|whole| *whole <= LARGEST)
+    let integer = number.as_u64().or(fraction.map(|number| number as u64));
+    integer
+        .filter(|integer| *integer <= MAX_SAFE_INTEGER)
         .map(Some)
-        .ok_or_else(|| D::Error::custom(format!("{number} is not a whole number from 0 to {LARGEST}")))
+        .ok_or_else(|| D::Error::custom(format!("{number} is not an integer from 0 to {MAX_SAFE_INTEGER}")))
 }
 
-/// A whole number that must be there.
-fn whole_number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
-    whole(deserializer)?.ok_or_else(|| D::Error::custom("a whole number is missing"))
+/// Deserializes a required integer.
+fn required_integer<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    optional_integer(deserializer)?.ok_or_else(|| D::Error::custom("expected an integer, found null"))
 }
 
-/// A whole number in a query.
-fn in_query<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+/// Deserializes an optional integer in a query string.
+fn query_integer<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
     let number = Option::<u64>::deserialize(deserializer)?;
-    match number.filter(|number| *number > LARGEST) {
-        Some(number) => Err(D::Error::custom(format!("{number} is larger than {LARGEST}"))),
+    match number.filter(|number| *number > MAX_SAFE_INTEGER) {
+        Some(number) => Err(D::Error::custom(format!("{number} is larger than {MAX_SAFE_INTEGER}"))),
         None => Ok(number),
     }
 }
 
-/// Milliseconds of seconds that a client gave.
-fn millis(seconds: f64, place: &str) -> Result<u64, Problem> {
-    const LONGEST: f64 = 365.0 * 86_400.0;
-    if !(0.001..=LONGEST).contains(&seconds) {
-        return Err(Error::invalid("cluster.ttl", "a time to live is from 0.001 s to a year")
-            .at(place)
+/// Validates a time to live in seconds and converts it to milliseconds.
+fn ttl_millis(seconds: f64, field: &str) -> Result<u64, Problem> {
+    const MAX_TTL_S: f64 = 365.0 * 86_400.0;
+    if !(0.001..=MAX_TTL_S).contains(&seconds) {
+        return Err(Error::invalid("cluster.ttl", "the time to live must be from 0.001 s to a year")
+            .at(field)
             .into());
     }
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is from 1 ms to a year")]
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "the value is from 1 ms to a year"
+    )]
     let millis = (seconds * 1e3) as u64;
     Ok(millis)
 }
 
-/// Refuses to change what belongs to the platform.
-fn check_free(name: &str) -> Result<(), Problem> {
+/// Rejects a change to a name that is reserved for the platform.
+fn check_not_reserved(name: &str) -> Result<(), Problem> {
     if !is_reserved(name) {
         return Ok(());
     }
-    let error = Error::invalid("cluster.reserved", "names that begin so belong to the platform");
+    let error = Error::invalid("cluster.reserved", "names with this prefix are reserved for the platform");
     Err(error
         .with_retry(Retry::Never)
-        .with_hint("EdgeStateMachine and EdgeCoordinationNode change these")
+        .with_hint("use EdgeStateMachine or EdgeCoordinationNode to change them")
         .into())
 }
 
-/// The member that this host is.
-async fn member(app: &App) -> Result<&Coordinator, Problem> {
+/// Returns the coordinator of this host's cluster member.
+async fn local_coordinator(app: &App) -> Result<&Coordinator, Problem> {
     Ok(app.0.host.cluster.coordination().coordinator().await?)
 }
 
 /// `GET /cluster`
-pub(super) async fn status(_: Reader, State(app): State<App>) -> Result<Response, Problem> {
-    standing(&app, member(&app).await?).await
+pub(super) async fn status(_: ReadAccess, State(app): State<App>) -> Result<Response, Problem> {
+    status_response(&app, local_coordinator(&app).await?).await
 }
 
-/// How the cluster stands, as this host sees it.
-async fn standing(app: &App, coordinator: &Coordinator) -> Result<Response, Problem> {
+/// Builds a response with the cluster status as this host sees it.
+async fn status_response(app: &App, coordinator: &Coordinator) -> Result<Response, Problem> {
     let status = coordinator.full_status().await;
     let lifecycles = status.members.iter().map(|member| match member.id == status.member {
         true => Ok(Some(app.0.host.cluster.lifecycle())),
         false => coordinator.lifecycle(member.id),
     });
     let lifecycles: Vec<_> = lifecycles.collect::<Result<_, _>>()?;
-    json_answer(StatusCode::OK, &told(&status, &lifecycles))
+    json_response(StatusCode::OK, &status_json(&status, &lifecycles))
 }
 
-/// Numbers of members are drawn from 64 bits: too many for a number of JSON.
+/// Formats a member id as hex. Ids have 64 bits, too many for a JSON number.
 fn hex(id: u64) -> String {
     format!("{id:016x}")
 }
 
-fn told(status: &Status, lifecycles: &[Option<Lifecycle>]) -> Json {
+fn status_json(status: &Status, lifecycles: &[Option<Lifecycle>]) -> Json {
     let members = status.members.iter().zip(lifecycles).map(|(member, lifecycle)| {
         let MemberStatus { id, host, address, voter, lag, silent_ms } = member;
         json!({
@@ -184,54 +188,54 @@ fn told(status: &Status, lifecycles: &[Option<Lifecycle>]) -> Json {
     })
 }
 
-/// `DELETE /cluster/members/{member}`: by host or number.
+/// `DELETE /cluster/members/{member}`: the member is given by host name or id.
 pub(super) async fn remove(
-    _: Manager,
+    _: ManageAccess,
     State(app): State<App>,
-    Path(name): Path<String>,
+    PathParams(name): PathParams<String>,
 ) -> Result<StatusCode, Problem> {
-    let coordinator = member(&app).await?;
+    let coordinator = local_coordinator(&app).await?;
     let members = coordinator.status().members;
-    let named: Vec<_> =
+    let matching: Vec<_> =
         members.iter().filter(|member| *member.host == *name || hex(member.id) == name).collect();
-    match named[..] {
-        [one] => {
-            coordinator.remove(one.id).await?;
+    match matching[..] {
+        [only] => {
+            coordinator.remove(only.id).await?;
             Ok(StatusCode::NO_CONTENT)
         }
         [] => {
-            let error = Error::missing("cluster.member", format!("`{name}` is no member of this cluster"));
-            Err(error.with_hint("GET /cluster tells who is").into())
+            let error = Error::missing("cluster.member", format!("`{name}` is not a member of this cluster"));
+            Err(error.with_hint("GET /cluster lists the members").into())
         }
         _ => {
-            let error = Error::invalid("cluster.member", format!("several members are called `{name}`"));
-            Err(error.with_hint("give its number").into())
+            let error = Error::invalid("cluster.member", format!("several members are named `{name}`"));
+            Err(error.with_hint("use the member id").into())
         }
     }
 }
 
 /// `POST /cluster/step-down`
-pub(super) async fn step_down(_: Manager, State(app): State<App>) -> Result<Response, Problem> {
-    let coordinator = member(&app).await?;
+pub(super) async fn step_down(_: ManageAccess, State(app): State<App>) -> Result<Response, Problem> {
+    let coordinator = local_coordinator(&app).await?;
     coordinator.step_down().await?;
-    standing(&app, coordinator).await
+    status_response(&app, coordinator).await
 }
 
 /// `GET /cluster/events`
 pub(super) async fn events(
-    Reader { 0: caller }: Reader,
+    ReadAccess { 0: caller }: ReadAccess,
     State(app): State<App>,
 ) -> Result<Response, Problem> {
-    member(&app).await?;
+    local_coordinator(&app).await?;
     let events = stream::unfold(app.0.host.cluster.events(), async |mut events| {
-        let sent = match events.recv().await {
-            Ok(event) => Sent::default().event(event.what.kind()).json_data(&*event),
+        let sse = match events.recv().await {
+            Ok(event) => SseEvent::default().event(event.what.kind()).json_data(&*event),
             Err(RecvError::Lagged(missed)) => {
-                Sent::default().event("lagged").json_data(json!({ "missed": missed }))
+                SseEvent::default().event("lagged").json_data(json!({ "missed": missed }))
             }
             Err(RecvError::Closed) => return None,
         };
-        Some((sent, events))
+        Some((sse, events))
     });
-    Ok(event_stream(StreamPermit::take(&app, &caller)?, events))
+    Ok(event_stream(StreamPermit::acquire(&app, &caller)?, events))
 }

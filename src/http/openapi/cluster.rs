@@ -1,157 +1,157 @@
-//! Operations on the cluster of the host.
+//! OpenAPI operations and schemas for the cluster routes.
 
 use serde_json::{Value as Json, json};
 
 use super::{
-    operation::{Operation, in_path, in_query, json_of, object, reference},
+    operation::{OperationBuilder, in_path, in_query, json_content, object, reference},
     schemas::{count, time},
 };
 use crate::host::keys::Scope;
 
-/// The largest whole number that every reader of JSON keeps.
-const LARGEST: u64 = (1 << 53) - 1;
+/// The largest integer that every JSON parser represents exactly.
+const MAX_SAFE_INTEGER: u64 = (1 << 53) - 1;
 
-const STREAM: &str = "\
-A stream of server-sent events, of which the schema tells one. A stream in which nothing happens has a comment every 15 s.";
+const STREAM_DESCRIPTION: &str = "\
+A stream of server-sent events; the schema describes one event. An idle stream sends a comment every 15 s.";
 
-const WRITES: &str = "\
-It is answered when a majority of the members has it on disk. 503 with the code `coordinate.no_quorum` says that nobody \
-knows whether it will be carried out.";
+const WRITE_DESCRIPTION: &str = "\
+The host responds when a majority of the members has the write on disk. After 503 with the code `coordinate.no_quorum`, \
+it is unknown whether the write will be applied.";
 
-const READS: &str = "\
-What is read has everything that was answered before, by any member; with `stale_ok` it is what this host has, which is \
-there without a majority too.";
+const READ_DESCRIPTION: &str = "\
+A read includes every write that any member acknowledged before. With `stale_ok` it returns the local state of this host, \
+which is available without a quorum.";
 
 pub(super) fn paths() -> Json {
-    let operation = |scope, id, summary| Operation::new(scope, id, "cluster", summary);
+    let operation = |scope, id, summary| OperationBuilder::new(scope, id, "cluster", summary);
     let read = |id, summary| operation(Scope::Read, id, summary);
     let write = |id, summary| operation(Scope::Execute, id, summary);
     let manage = |id, summary| operation(Scope::Manage, id, summary);
     let stream = |schema| json!({ "text/event-stream": { "schema": reference(schema) } });
-    let refused = "The expected version is not there, or the lease of the fence is not held.";
+    let conflict = "The entry does not have the expected version, or the lease of the fence is not held.";
     json!({
         "/cluster": {
             "get": Json::from(
-                read("getCluster", "How the cluster stands, as this host sees it")
-                    .about("What only the leader knows is asked of it, and null if it does not answer within a second.")
-                    .answers(200, "How it stands.", json_of("Cluster")),
+                read("getCluster", "Get the cluster status as this host sees it")
+                    .description("Fields that only the leader has are requested from it. They are null if it does not respond within a second.")
+                    .response(200, "The cluster status.", json_content("Cluster")),
             ),
         },
         "/cluster/events": {
             "get": Json::from(
-                read("watchCluster", "What happens to the group from now on: leaders, quorum, members")
-                    .about(&format!("{STREAM} It has no end while the host runs."))
-                    .answers(200, "The events.", stream("SentClusterEvent")),
+                read("watchCluster", "Stream cluster events: changes of leader, quorum and membership")
+                    .description(&format!("{STREAM_DESCRIPTION} The stream stays open while the host runs."))
+                    .response(200, "The events.", stream("SentClusterEvent")),
             ),
         },
         "/cluster/step-down": {
             "post": Json::from(
-                manage("stepDown", "Let another member lead")
-                    .answers(200, "Another one leads.", json_of("Cluster"))
-                    .refuses(409, "No other member that votes is heard."),
+                manage("stepDown", "Transfer leadership to another member")
+                    .response(200, "Another member is the leader.", json_content("Cluster"))
+                    .error_response(409, "No other voting member is reachable."),
             ),
         },
         "/cluster/members/{member}": {
             "delete": Json::from(
-                manage("removeMember", "Let a member go, for good")
-                    .parameters([in_path("member", "The name of its host, or its number.", &json!({ "type": "string", "minLength": 1 }))])
-                    .done(204, "It takes part no longer.")
-                    .refuses(404, "There is no such member.")
-                    .refuses(409, "Nobody else votes."),
+                manage("removeMember", "Remove a member permanently")
+                    .parameters([in_path("member", "The host name or id of the member.", &json!({ "type": "string", "minLength": 1 }))])
+                    .empty_response(204, "The member was removed.")
+                    .error_response(404, "There is no such member.")
+                    .error_response(409, "It is the only voting member."),
             ),
         },
         "/cluster/map": {
             "get": Json::from(
-                read("listEntries", "Entries of the replicated map, by key")
-                    .about(READS)
-                    .parameters(part())
-                    .answers(200, "The entries.", json_of("Entries")),
+                read("listEntries", "List entries of the replicated map, ordered by key")
+                    .description(READ_DESCRIPTION)
+                    .parameters(list_parameters())
+                    .response(200, "The entries.", json_content("Entries")),
             ),
         },
         "/cluster/map/{key}": {
             "get": Json::from(
-                read("getEntry", "An entry of the replicated map")
-                    .about(READS)
+                read("getEntry", "Get an entry of the replicated map")
+                    .description(READ_DESCRIPTION)
                     .parameters([key(), stale_ok()])
-                    .answers(200, "The entry.", json_of("ReadEntry"))
-                    .refuses(404, "There is no such entry."),
+                    .response(200, "The entry.", json_content("ReadEntry"))
+                    .error_response(404, "There is no such entry."),
             ),
             "put": Json::from(
-                write("putEntry", "Give an entry of the replicated map a value")
-                    .about(WRITES)
+                write("putEntry", "Write an entry of the replicated map")
+                    .description(WRITE_DESCRIPTION)
                     .parameters([key()])
                     .body(json!({ "application/json": {
                         "schema": reference("PutEntry"), "example": { "value": { "door": "open" }, "if_version": 3 },
                     }}))
-                    .answers(200, "It has the value.", json_of("WrittenEntry"))
-                    .refuses(409, refused),
+                    .response(200, "The entry was written.", json_content("WrittenEntry"))
+                    .error_response(409, conflict),
             ),
             "delete": Json::from(
-                write("deleteEntry", "Remove an entry of the replicated map")
-                    .about(WRITES)
-                    .parameters([key(), in_query("if_version", "The version that it must have.", &number(1))])
-                    .answers(200, "It is not there any more.", json_of("DeletedEntry"))
-                    .refuses(409, refused),
+                write("deleteEntry", "Delete an entry of the replicated map")
+                    .description(WRITE_DESCRIPTION)
+                    .parameters([key(), in_query("if_version", "The version that the entry must have.", &integer(1))])
+                    .response(200, "The entry no longer exists.", json_content("DeletedEntry"))
+                    .error_response(409, conflict),
             ),
         },
         "/cluster/leases": {
             "get": Json::from(
-                read("listLeases", "The leases that somebody holds, by name")
-                    .about(READS)
-                    .parameters(part())
-                    .answers(200, "The leases.", json_of("Leases")),
+                read("listLeases", "List held leases, ordered by name")
+                    .description(READ_DESCRIPTION)
+                    .parameters(list_parameters())
+                    .response(200, "The leases.", json_content("Leases")),
             ),
         },
         "/cluster/leases/{lease}": {
             "get": Json::from(
-                read("getLease", "Who holds a lease")
-                    .about(READS)
+                read("getLease", "Get the holder of a lease")
+                    .description(READ_DESCRIPTION)
                     .parameters([lease(), stale_ok()])
-                    .answers(200, "Who holds it.", json_of("ReadLease"))
-                    .refuses(404, "Nobody does."),
+                    .response(200, "The lease and its holder.", json_content("ReadLease"))
+                    .error_response(404, "The lease is not held."),
             ),
             "post": Json::from(
-                write("acquireLease", "Take a lease that nobody holds")
-                    .about("What is guarded by a lease has to refuse tokens smaller than one that it has seen.")
+                write("acquireLease", "Acquire a free lease")
+                    .description("A resource that the lease guards must reject tokens lower than the highest that it has seen.")
                     .parameters([lease()])
                     .body(json!({ "application/json": {
                         "schema": reference("AcquireLease"), "example": { "holder": "press-1", "ttl_s": 10 },
                     }}))
-                    .answers(200, "It is held.", json_of("Lease"))
-                    .refuses(409, "Somebody holds it."),
+                    .response(200, "The lease was granted.", json_content("Lease"))
+                    .error_response(409, "The lease is already held."),
             ),
             "put": Json::from(
-                write("renewLease", "Let a lease last longer")
+                write("renewLease", "Renew a lease")
                     .parameters([lease()])
                     .body(json!({ "application/json": {
                         "schema": reference("RenewLease"), "example": { "token": 17, "ttl_s": 10 },
                     }}))
-                    .answers(200, "Its time begins anew.", json_of("RenewedLease"))
-                    .refuses(409, "It is not held with this token any more."),
+                    .response(200, "The time to live was restarted.", json_content("RenewedLease"))
+                    .error_response(409, "The lease is no longer held with this token."),
             ),
             "delete": Json::from(
-                write("releaseLease", "Give a lease back")
+                write("releaseLease", "Release a lease")
                     .parameters([lease(), token_parameter()])
-                    .answers(200, "It is not held with this token any more.", json_of("ReleasedLease")),
+                    .response(200, "The lease is no longer held with this token.", json_content("ReleasedLease")),
             ),
         },
         "/cluster/watch": {
             "get": Json::from(
-                read("watchChanges", "Every change of the replicated state, in order")
-                    .about(&format!(
-                        "{STREAM} A client goes on where it was, on any member, with the header `Last-Event-ID`. Changes that \
-                         are not remembered any more are answered with the event `error`, code `watch.forgotten`: what they \
-                         led to is in the state. It has no end while the host runs."
+                read("watchChanges", "Stream every change of the replicated state, in order")
+                    .description(&format!(
+                        "{STREAM_DESCRIPTION} A client can resume on any member with the header `Last-Event-ID`. If the requested changes \
+                         are no longer retained, the stream sends the event `error` with the code `watch.forgotten`; read the \
+                         current state instead. The stream stays open while the host runs."
                     ))
                     .parameters([
-                        in_query("from", "Changes from this log index on; from now on if it is not given.", &number(0)),
-                        in_query("prefix", "Only changes of entries, leases and groups whose names begin so.", &text()),
+                        in_query("from", "The first log index to stream. By default, only new changes are streamed.", &integer(0)),
+                        in_query("prefix", "Only changes of entries, leases and groups whose names have this prefix.", &text()),
                         json!({
-                            "name": "Last-Event-ID", "in": "header", "description": "The id of the last change that the client has.",
+                            "name": "Last-Event-ID", "in": "header", "description": "The id of the last change that the client received.",
                             "schema": { "type": "string", "pattern": "^[0-9]{1,15}\\.[0-9]{1,15}$" },
                         }),
                     ])
-                    .answers(200, "The changes.", stream("SentChange")),
+                    .response(200, "The changes.", stream("SentChange")),
             ),
         },
     })
@@ -161,8 +161,8 @@ fn text() -> Json {
     json!({ "type": "string" })
 }
 
-fn number(minimum: u64) -> Json {
-    json!({ "type": "integer", "minimum": minimum, "maximum": LARGEST })
+fn integer(minimum: u64) -> Json {
+    json!({ "type": "integer", "minimum": minimum, "maximum": MAX_SAFE_INTEGER })
 }
 
 fn name() -> Json {
@@ -170,19 +170,19 @@ fn name() -> Json {
 }
 
 fn key() -> Json {
-    in_path("key", "The entry. Those that begin with `state/` belong to EdgeStateMachine.", &name())
+    in_path("key", "The key of the entry. The prefix `state/` is reserved for EdgeStateMachine.", &name())
 }
 
 fn lease() -> Json {
     in_path(
         "lease",
-        "The lease. Those that begin with `group/`, `owner/` or `lock/` belong to node types.",
+        "The name of the lease. The prefixes `group/`, `owner/` and `lock/` are reserved for node types.",
         &name(),
     )
 }
 
 fn token_parameter() -> Json {
-    let mut token = in_query("token", "The token that it was granted with.", &number(0));
+    let mut token = in_query("token", "The fencing token that the lease was granted with.", &integer(0));
     token["required"] = true.into();
     token
 }
@@ -190,18 +190,18 @@ fn token_parameter() -> Json {
 fn stale_ok() -> Json {
     in_query(
         "stale_ok",
-        "Whether it may be of some time ago.",
+        "Whether a stale read is acceptable.",
         &json!({ "type": "boolean", "default": false }),
     )
 }
 
-fn part() -> [Json; 4] {
+fn list_parameters() -> [Json; 4] {
     [
-        in_query("prefix", "Only those whose names begin so.", &text()),
-        in_query("after", "Only those that come behind this name.", &text()),
+        in_query("prefix", "Only names with this prefix.", &text()),
+        in_query("after", "Only names that sort after this one.", &text()),
         in_query(
             "limit",
-            "How many at most.",
+            "The maximum number of results.",
             &json!({ "type": "integer", "minimum": 1, "maximum": 1000, "default": 100 }),
         ),
         stale_ok(),
@@ -210,151 +210,151 @@ fn part() -> [Json; 4] {
 
 fn ttl() -> Json {
     json!({
-        "type": "number", "minimum": 0.001, "maximum": 31_536_000, "description": "Seconds until it ends unless it is renewed.",
+        "type": "number", "minimum": 0.001, "maximum": 31_536_000, "description": "Seconds until the lease expires unless it is renewed.",
     })
 }
 
 pub(super) fn schemas() -> Json {
-    let mut schemas = told();
-    if let (Json::Object(schemas), Json::Object(asked)) = (&mut schemas, asked()) {
-        schemas.extend(asked);
+    let mut schemas = response_schemas();
+    if let (Json::Object(schemas), Json::Object(requests)) = (&mut schemas, request_schemas()) {
+        schemas.extend(requests);
     }
     schemas
 }
 
-/// What is sent.
-fn asked() -> Json {
-    let exact = |description: &str, properties: &Json, optional: &[&str]| {
-        let mut exact = object(description, properties, optional);
-        exact["additionalProperties"] = false.into();
-        exact
+/// Returns the schemas of request bodies.
+fn request_schemas() -> Json {
+    let closed_object = |description: &str, properties: &Json, optional: &[&str]| {
+        let mut schema = object(description, properties, optional);
+        schema["additionalProperties"] = false.into();
+        schema
     };
     json!({
-        "PutEntry": exact("What an entry is to be.", &json!({
+        "PutEntry": closed_object("The new value of an entry and the conditions for writing it.", &json!({
             "value": { "description": "Any value." },
             "if_version": {
-                "type": ["integer", "null"], "minimum": 0, "maximum": LARGEST,
-                "description": "The version that it must have; 0 for one that must not be there.",
+                "type": ["integer", "null"], "minimum": 0, "maximum": MAX_SAFE_INTEGER,
+                "description": "The version that the entry must have; 0 if it must not exist.",
             },
             "ttl_s": {
                 "type": ["number", "null"], "minimum": 0.001, "maximum": 31_536_000,
-                "description": "Seconds until it goes by itself unless it is changed before.",
+                "description": "Seconds until the entry expires, unless it is changed before.",
             },
             "fence": { "anyOf": [reference("Fence"), { "type": "null" }] },
         }), &["if_version", "ttl_s", "fence"]),
-        "Fence": exact("A lease that must be held with this token.", &json!({
-            "lease": name(), "token": number(0),
+        "Fence": closed_object("A lease that must be held with this token.", &json!({
+            "lease": name(), "token": integer(0),
         }), &[]),
-        "AcquireLease": exact("Who takes a lease.", &json!({
+        "AcquireLease": closed_object("The holder and time to live of a new grant.", &json!({
             "holder": { "type": "string", "minLength": 1, "maxLength": 512 }, "ttl_s": ttl(),
         }), &[]),
-        "RenewLease": exact("Which grant is renewed.", &json!({ "token": number(0), "ttl_s": ttl() }), &[]),
+        "RenewLease": closed_object("The grant to renew and its new time to live.", &json!({ "token": integer(0), "ttl_s": ttl() }), &[]),
     })
 }
 
-/// What is told.
-fn told() -> Json {
-    let index = || count("The log index behind the last command that it has.");
-    let stale = || json!({ "type": "boolean", "description": "Whether it may be of some time ago." });
-    let maybe =
+/// Returns the schemas of responses.
+fn response_schemas() -> Json {
+    let index = || count("The log index after the last command that the read includes.");
+    let stale = || json!({ "type": "boolean", "description": "Whether the data may be stale." });
+    let nullable_count =
         |description: &str| json!({ "type": ["integer", "null"], "minimum": 0, "description": description });
     let id = || json!({ "type": "string", "pattern": "^[0-9a-f]{16}$" });
     let entry = json!({
         "key": text(),
         "value": { "description": "Any value." },
-        "version": count("Counts its changes since it was made, from 1."),
-        "created": count("The log index of the command that made it."),
-        "modified": count("The log index of the command that changed it last."),
-        "ttl_s": { "type": ["number", "null"], "description": "Seconds from the last change to its end." },
+        "version": count("The number of writes to the entry since it was created, from 1."),
+        "created": count("The log index of the command that created the entry."),
+        "modified": count("The log index of the command that last changed the entry."),
+        "ttl_s": { "type": ["number", "null"], "description": "Seconds from the last change until the entry expires." },
     });
     let lease = json!({
         "lease": text(),
         "holder": text(),
-        "token": count("Larger than all that the lease was granted with before."),
-        "epoch": count("Counts the holders of a leadership; 1 of other leases."),
-        "since_ms": count("When it was granted, in milliseconds since 1970-01-01T00:00:00Z."),
+        "token": count("The fencing token: higher than all earlier tokens of this lease."),
+        "epoch": count("The number of successive holders of a leadership; 1 for other leases."),
+        "since_ms": count("When the lease was granted, in milliseconds since 1970-01-01T00:00:00Z."),
     });
-    let read = |of: &Json| {
-        let mut read = of.clone();
-        read["index"] = index();
-        read["stale"] = stale();
-        read
+    let with_freshness = |base: &Json| {
+        let mut properties = base.clone();
+        properties["index"] = index();
+        properties["stale"] = stale();
+        properties
     };
     json!({
-        "Cluster": object("How the cluster stands, as one member sees it.", &json!({
-            "cluster": { "type": ["string", "null"], "description": "Its id." },
+        "Cluster": object("The status of the cluster as one member sees it.", &json!({
+            "cluster": { "type": ["string", "null"], "description": "The cluster id." },
             "member": id(),
             "role": { "enum": ["leader", "follower", "candidate", "learner", "stopped"] },
-            "term": count("The term."),
-            "leader": { "type": ["string", "null"], "description": "The number of the member that leads." },
-            "quorum": { "type": "boolean", "description": "Whether a majority is known to be there." },
-            "last_log": maybe("The last entry of the log."),
-            "committed": maybe("The last entry that a majority is known to have."),
-            "applied": maybe("The last entry that was carried out."),
-            "log_bytes": count("The length of the log on the disk."),
-            "disk_full": { "type": "boolean", "description": "Whether the log waits for room on the disk." },
+            "term": count("The current Raft term."),
+            "leader": { "type": ["string", "null"], "description": "The member id of the leader." },
+            "quorum": { "type": "boolean", "description": "Whether a majority is known to be reachable." },
+            "last_log": nullable_count("The index of the last log entry."),
+            "committed": nullable_count("The index of the last entry that a majority is known to have."),
+            "applied": nullable_count("The index of the last applied entry."),
+            "log_bytes": count("The size of the log on disk, in bytes."),
+            "disk_full": { "type": "boolean", "description": "Whether the log is blocked because the disk is full." },
             "snapshot": { "anyOf": [object("The last snapshot.", &json!({
-                "last": count("The last entry in it."),
-                "at_ms": count("The cluster's time of that entry, in milliseconds since 1970-01-01T00:00:00Z."),
-                "bytes": count("Its length."),
+                "last": count("The index of the last entry in the snapshot."),
+                "at_ms": count("The cluster time of that entry, in milliseconds since 1970-01-01T00:00:00Z."),
+                "bytes": count("The size of the snapshot, in bytes."),
             }), &[]), { "type": "null" }] },
-            "members": { "type": "array", "items": object("Somebody who takes part.", &json!({
+            "members": { "type": "array", "items": object("A member of the cluster.", &json!({
                 "id": id(),
                 "host": text(),
-                "address": { "type": "string", "description": "Where peers reach it; empty for one that is alone." },
-                "voter": { "type": "boolean", "description": "Whether it counts in majorities." },
+                "address": { "type": "string", "description": "The address at which peers reach the member; empty for a standalone host." },
+                "voter": { "type": "boolean", "description": "Whether the member counts towards the majority." },
                 "leader": { "type": "boolean" },
                 "lifecycle": {
                     "enum": ["initialized", "warming", "active", "draining", "terminated", "gone"],
-                    "description": "Where its host stands in its life; `gone` if it was not heard for 5 s and did not say that it ends.",
+                    "description": "The lifecycle state of the member's host. `gone` means unreachable: silent for 5 s without having announced a shutdown.",
                 },
-                "lag": maybe("How many entries of the leader's log it lacks."),
-                "silent_ms": maybe("How many milliseconds ago the leader heard from it."),
+                "lag": nullable_count("The number of entries by which the member is behind the leader's log."),
+                "silent_ms": nullable_count("Milliseconds since the leader last received a message from the member."),
             }), &[]) },
         }), &[]),
         "Entry": object("An entry of the replicated map.", &entry, &[]),
-        "ReadEntry": object("An entry of the replicated map, and how new that is.", &read(&entry), &[]),
+        "ReadEntry": object("An entry of the replicated map, with the freshness of the read.", &with_freshness(&entry), &[]),
         "Entries": object("Entries of the replicated map.", &json!({
             "entries": { "type": "array", "items": reference("Entry") },
-            "next": { "type": ["string", "null"], "description": "What `after` is for the next page; null on the last." },
+            "next": { "type": ["string", "null"], "description": "The value of `after` for the next page; null on the last page." },
             "index": index(), "stale": stale(),
         }), &[]),
         "WrittenEntry": object("An entry that was written.", &json!({
-            "key": text(), "version": count("Its version now."), "index": count("The log index of the command."),
+            "key": text(), "version": count("The new version of the entry."), "index": count("The log index of the command."),
         }), &[]),
-        "DeletedEntry": object("An entry that is not there any more.", &json!({
+        "DeletedEntry": object("The result of deleting an entry.", &json!({
             "key": text(), "existed": { "type": "boolean" }, "index": count("The log index of the command."),
         }), &[]),
         "Lease": object("A lease that is held.", &lease, &[]),
-        "ReadLease": object("A lease that is held, and how new that is.", &read(&lease), &[]),
+        "ReadLease": object("A lease that is held, with the freshness of the read.", &with_freshness(&lease), &[]),
         "Leases": object("Leases that are held.", &json!({
             "leases": { "type": "array", "items": reference("Lease") }, "index": index(), "stale": stale(),
         }), &[]),
-        "RenewedLease": object("A lease whose time begins anew.", &json!({ "lease": text(), "token": count("Its token.") }), &[]),
-        "ReleasedLease": object("A lease that was given back.", &json!({
-            "lease": text(), "released": { "type": "boolean", "description": "Whether it was held with that token." },
+        "RenewedLease": object("A lease whose time to live was restarted.", &json!({ "lease": text(), "token": count("The fencing token.") }), &[]),
+        "ReleasedLease": object("The result of releasing a lease.", &json!({
+            "lease": text(), "released": { "type": "boolean", "description": "Whether the lease was held with that token." },
         }), &[]),
-        "SentClusterEvent": object("A server-sent event: what happened to the group.", &json!({
+        "SentClusterEvent": object("A server-sent cluster event.", &json!({
             "event": { "enum": [
                 "leader.changed", "quorum.lost", "quorum.regained", "peer.lost", "peer.back", "members.changed", "disk.full",
                 "disk.has_room", "member.stopped",
                 "lagged",
             ] },
             "data": { "type": "string", "contentMediaType": "application/json", "contentSchema": object("", &json!({
-                "at": time("When."), "type": text(), "data": { "type": "object" },
-                "missed": count("How many events were missed; only of `lagged`."),
+                "at": time("The time of the event."), "type": text(), "data": { "type": "object" },
+                "missed": count("The number of dropped events; only for `lagged`."),
             }), &["at", "type", "data", "missed"]) },
         }), &[]),
         "SentChange": object("A server-sent event: a change of the replicated state.", &json!({
-            "id": { "type": "string", "description": "For `Last-Event-ID`; `error` has none." },
+            "id": { "type": "string", "description": "The value for `Last-Event-ID`; absent for `error`." },
             "event": { "enum": [
                 "entry.put", "entry.deleted", "lease.granted", "lease.freed", "proposal.accepted", "event.ordered", "error",
             ] },
             "data": { "type": "string", "contentMediaType": "application/json", "contentSchema": { "anyOf": [
                 object("", &json!({
                     "index": count("The log index of the command."),
-                    "at": object("The cluster's time of it.", &json!({
-                        "millis": count("Milliseconds since 1970-01-01T00:00:00Z."), "logical": count("Tells those with the same milliseconds apart."),
+                    "at": object("The cluster time of the command.", &json!({
+                        "millis": count("Milliseconds since 1970-01-01T00:00:00Z."), "logical": count("Orders changes within the same millisecond."),
                     }), &[]),
                     "type": text(), "data": { "type": "object" },
                 }), &[]),

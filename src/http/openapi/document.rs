@@ -1,44 +1,45 @@
-//! The whole document, and how it is answered.
+//! Assembles the OpenAPI document and serves it.
 
 use axum::{Extension, extract::State, http::StatusCode, response::Response};
 use serde_json::{Map as JsonMap, Value as Json, json};
 
 use super::{
-    super::{answer::json_answer, app::App, caller::Caller, problem::Problem},
-    cluster, declared, events, execute, flows, monitor, nodes, runs, schemas, system, workflows,
+    super::{app::App, caller::Caller, problem::Problem, run_response::json_response},
+    cluster, events, execute, flows, monitor, nodes, runs, schemas, system, workflow_operations, workflows,
 };
 use crate::host::keys::Scope;
 
-const ABOUT: &str = "\
-Workflows are registered, executed and watched here.
+const API_DESCRIPTION: &str = "\
+Register, execute and monitor workflows.
 
-Every refusal is a problem (RFC 9457) with a stable `code`. An unknown path is answered with 404, a method that a path \
-does not take with 405 and `Allow`; `HEAD` is taken wherever `GET` is. What is no HTTP, or has a head of more than 64 KiB, \
-is refused before it reaches the API, without a problem.
+Every error response is a problem (RFC 9457) with a stable `code`. An unknown path returns 404, and an unsupported method \
+returns 405 with `Allow`. `HEAD` is supported wherever `GET` is. Malformed HTTP and request heads of more than 64 KiB \
+are rejected before they reach the API, without a problem body.
 
-A host on a loopback address needs no key until the first one is made; on any other address it always does. A key is \
-sent as `Authorization: Bearer KEY` or as `X-API-Key: KEY`, and has scopes: `read` (look), `execute` (execute registered \
+A host on a loopback address needs no key until the first one is created; on any other address it always does. A key is \
+sent as `Authorization: Bearer KEY` or as `X-API-Key: KEY`, and has scopes: `read` (view), `execute` (execute registered \
 workflows, signal, cancel, acknowledge alerts, change entries and leases of the cluster) and `manage` (change workflows, \
-execute documents that come with a request, forget runs, say who takes part in the cluster). A key without `manage` sets only \
+execute documents sent with a request, delete runs, change the membership of the cluster). A key without `manage` sets only \
 those inputs of a workflow that its document leaves open. A \
-request with a wrong key is refused on every path. So is one that calls the host by a name that it does not have, or that \
-a page of another origin sent.";
+request with an invalid key is rejected on every path. So are cross-origin requests and requests whose Host header \
+does not name this host.";
 
-/// `GET /openapi.json`: for anybody. Callers who may read also get the workflows that declare their inputs.
-pub(in crate::http) async fn answer(
+/// `GET /openapi.json`: needs no key. Callers with the scope `read` also get the operations of workflows that declare
+/// their inputs.
+pub(in crate::http) async fn serve(
     caller: Option<Extension<Caller>>,
     State(app): State<App>,
 ) -> Result<Response, Problem> {
     let mut document = document(app.0.guard.key_needed(&app.0.host.keys));
     if let Some(Extension(caller)) = caller.filter(|caller| caller.allows(Scope::Read)) {
-        declared::add(&mut document, &app.0.host.workflows, &caller);
+        workflow_operations::add_operations(&mut document, &app.0.host.workflows, &caller);
     }
-    json_answer(StatusCode::OK, &document)
+    json_response(StatusCode::OK, &document)
 }
 
-/// The document of a host, which may ask for a key.
+/// Builds the document. Unless `key_needed` is set, it marks the API key as optional.
 pub(super) fn document(key_needed: bool) -> Json {
-    let mut paths = merged([
+    let mut paths = merge_objects([
         system::paths(),
         nodes::paths(),
         workflows::paths(),
@@ -50,9 +51,9 @@ pub(super) fn document(key_needed: bool) -> Json {
         cluster::paths(),
     ]);
     if !key_needed {
-        paths.values_mut().for_each(without_key);
+        paths.values_mut().for_each(make_key_optional);
     }
-    let schemas = merged([
+    let schemas = merge_objects([
         schemas::schemas(),
         system::schemas(),
         nodes::schemas(),
@@ -67,20 +68,20 @@ pub(super) fn document(key_needed: bool) -> Json {
     json!({
         "openapi": "3.1.0",
         "info": {
-            "title": "Kailash", "version": env!("CARGO_PKG_VERSION"), "summary": "The API of a host of workflows.",
-            "description": ABOUT, "license": { "name": "Apache-2.0", "identifier": "Apache-2.0" },
+            "title": "Kailash", "version": env!("CARGO_PKG_VERSION"), "summary": "The HTTP API of a Kailash host.",
+            "description": API_DESCRIPTION, "license": { "name": "Apache-2.0", "identifier": "Apache-2.0" },
         },
         "servers": [{ "url": "/" }],
         "tags": [
             { "name": "workflows", "description": "Registered workflows and their versions." },
-            { "name": "execute", "description": "Beginning runs." },
-            { "name": "runs", "description": "Runs: how they stand, what they gave, what can be done with them." },
-            { "name": "flows", "description": "Workflows that run without end, and that the host keeps running." },
-            { "name": "monitor", "description": "What was measured, how edges are, and what is wrong." },
-            { "name": "events", "description": "What happens in runs, as it happens." },
-            { "name": "cluster", "description": "The hosts that act together: members, replicated map, leases, what changes." },
+            { "name": "execute", "description": "Starting runs." },
+            { "name": "runs", "description": "The status, outputs and control of runs." },
+            { "name": "flows", "description": "Streaming workflows that the host keeps running." },
+            { "name": "monitor", "description": "Samples, edge health and alerts." },
+            { "name": "events", "description": "Live events of runs." },
+            { "name": "cluster", "description": "Cluster members, the replicated map, leases and the stream of changes." },
             { "name": "nodes", "description": "The node types that documents may use." },
-            { "name": "system", "description": "The host itself." },
+            { "name": "system", "description": "Health, readiness, metrics and security findings of the host." },
         ],
         "paths": paths,
         "components": {
@@ -90,22 +91,24 @@ pub(super) fn document(key_needed: bool) -> Json {
                 "bearer": {
                     "type": "http", "scheme": "bearer", "description": "An API key: `kailash keys add NAME`.",
                 },
-                "key": { "type": "apiKey", "in": "header", "name": "X-API-Key", "description": "The same." },
+                "key": { "type": "apiKey", "in": "header", "name": "X-API-Key", "description": "An API key, sent in this header instead of `Authorization`." },
             },
         },
     })
 }
 
-/// Says of each operation that needs a key that it does without one, too.
-fn without_key(path: &mut Json) {
+/// Marks the API key as optional on each operation of `path` that has a security requirement.
+fn make_key_optional(path: &mut Json) {
     for operation in path.as_object_mut().into_iter().flat_map(JsonMap::values_mut) {
-        if let Some(ways) = operation["security"].as_array_mut().filter(|ways| !ways.is_empty()) {
-            ways.push(json!({}));
+        if let Some(requirements) =
+            operation["security"].as_array_mut().filter(|requirements| !requirements.is_empty())
+        {
+            requirements.push(json!({}));
         }
     }
 }
 
-fn merged(parts: impl IntoIterator<Item = Json>) -> JsonMap<String, Json> {
+fn merge_objects(parts: impl IntoIterator<Item = Json>) -> JsonMap<String, Json> {
     let parts = parts.into_iter().filter_map(|part| match part {
         Json::Object(part) => Some(part),
         _ => None,

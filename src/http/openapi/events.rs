@@ -1,38 +1,38 @@
-//! Operations that tell events as they happen.
+//! OpenAPI operations and schemas for event streams.
 
 use serde_json::{Value as Json, json};
 
 use super::{
-    operation::{Operation, in_query, object, reference},
-    runs::in_paths,
+    operation::{OperationBuilder, in_query, object, reference},
+    runs::run_parameter,
     schemas::{count, time},
 };
 use crate::host::keys::Scope;
 
-const STREAM: &str = "\
-A stream of server-sent events, of which the schema tells one. A stream in which nothing happens has a comment every 15 s.";
+const STREAM_DESCRIPTION: &str = "\
+A stream of server-sent events; the schema describes one event. An idle stream sends a comment every 15 s.";
 
 pub(super) fn paths() -> Json {
-    let read = |id, summary| Operation::new(Scope::Read, id, "events", summary);
+    let read = |id, summary| OperationBuilder::new(Scope::Read, id, "events", summary);
     let run = || in_query("run", "Only events of this run.", &reference("RunId"));
     let stream = json!({ "text/event-stream": { "schema": reference("SentEvent") } });
-    let all = read("watchEvents", "The events of all runs from now on")
-        .about(&format!("{STREAM} It has no end while the host runs."))
+    let all = read("watchEvents", "Stream new events of all runs")
+        .description(&format!("{STREAM_DESCRIPTION} The stream stays open while the host runs."))
         .parameters([run()])
-        .answers(200, "The events.", stream.clone());
-    let of_run = read("watchRun", "The events of a run from now on")
-        .about(&format!("{STREAM} It ends when the run ends or is put aside."))
-        .parameters([in_paths()])
-        .answers(200, "The events; none if it has ended.", stream)
-        .refuses(404, "There is no such run.");
-    let socket = read("openSocket", "The events of all runs from now on, over a WebSocket")
-        .about(
+        .response(200, "The events.", stream.clone());
+    let of_run = read("watchRun", "Stream new events of a run")
+        .description(&format!("{STREAM_DESCRIPTION} The stream ends when the run ends or is suspended."))
+        .parameters([run_parameter()])
+        .response(200, "The events; none if the run has ended.", stream)
+        .error_response(404, "There is no such run.");
+    let socket = read("openSocket", "Stream new events of all runs over a WebSocket")
+        .description(
             "Each text message is an `Event`, or `{\"type\": \"lagged\", \"data\": {\"missed\": count}}` for a client that \
-             is too slow. What the client sends is not looked at; a message may have 4096 bytes.",
+             is too slow. Messages from the client are ignored and limited to 4096 bytes.",
         )
         .parameters([run()])
-        .done(101, "The WebSocket is open.")
-        .refuses(422, "The query is wrong, or the request does not ask for a WebSocket.");
+        .empty_response(101, "The WebSocket is open.")
+        .error_response(422, "The query is invalid, or the request is not a WebSocket upgrade.");
     json!({
         "/events": { "get": Json::from(all) },
         "/runs/{run}/events": { "get": Json::from(of_run) },
@@ -40,25 +40,31 @@ pub(super) fn paths() -> Json {
     })
 }
 
-/// The types of events with their data.
-fn types() -> [(&'static str, Option<Json>); 14] {
+/// Returns the event types with the schemas of their data.
+fn event_types() -> [(&'static str, Option<Json>); 14] {
     let text = json!({ "type": "string" });
     let number = |description: &str| json!({ "type": "number", "minimum": 0, "description": description });
     let data = |properties: &Json, optional: &[&str]| Some(object("", properties, optional));
     [
-        ("run.started", data(&json!({ "workflow": text, "nodes": count("How many nodes it has.") }), &[])),
-        ("run.resumed", data(&json!({ "workflow": text, "nodes": count("How many nodes it has.") }), &[])),
+        (
+            "run.started",
+            data(&json!({ "workflow": text, "nodes": count("The number of nodes in the workflow.") }), &[]),
+        ),
+        (
+            "run.resumed",
+            data(&json!({ "workflow": text, "nodes": count("The number of nodes in the workflow.") }), &[]),
+        ),
         (
             "run.finished",
             data(
-                &json!({ "status": reference("RunStatus"), "duration_ms": number("Wall time in milliseconds since the run began.") }),
+                &json!({ "status": reference("RunStatus"), "duration_ms": number("Wall time in milliseconds since the run started.") }),
                 &[],
             ),
         ),
         (
             "run.suspended",
             data(
-                &json!({ "until": time("When it goes on at the latest."), "signals": { "type": "array", "items": text } }),
+                &json!({ "until": time("When the run resumes at the latest."), "signals": { "type": "array", "items": text } }),
                 &["until"],
             ),
         ),
@@ -71,7 +77,7 @@ fn types() -> [(&'static str, Option<Json>); 14] {
         (
             "node.retrying",
             data(
-                &json!({ "message": text, "delay_ms": number("The wait before the next attempt, in milliseconds.") }),
+                &json!({ "message": text, "delay_ms": number("The delay before the next attempt, in milliseconds.") }),
                 &[],
             ),
         ),
@@ -79,37 +85,37 @@ fn types() -> [(&'static str, Option<Json>); 14] {
         (
             "node.suspended",
             data(
-                &json!({ "until": time("When it is woken at the latest."), "signal": text }),
+                &json!({ "until": time("When the node resumes at the latest."), "signal": text }),
                 &["until", "signal"],
             ),
         ),
         (
             "node.woken",
             data(
-                &json!({ "signal": { "type": "boolean", "description": "Whether a signal came, and not the time." } }),
+                &json!({ "signal": { "type": "boolean", "description": "Whether a signal resumed the node, rather than its timer." } }),
                 &[],
             ),
         ),
         (
             "cycle.turned",
             data(
-                &json!({ "iteration": count("The turn, from 0."), "converged": { "type": "boolean" } }),
+                &json!({ "iteration": count("The iteration of the cycle, from 0."), "converged": { "type": "boolean" } }),
                 &[],
             ),
         ),
         (
             "node.progress",
             data(
-                &json!({ "message": text, "done": count("How much is done."), "total": count("How much there is.") }),
+                &json!({ "message": text, "done": count("The amount of work completed."), "total": count("The total amount of work.") }),
                 &["total"],
             ),
         ),
-        ("lagged", data(&json!({ "missed": count("How many events were missed.") }), &[])),
+        ("lagged", data(&json!({ "missed": count("The number of dropped events.") }), &[])),
     ]
 }
 
 pub(super) fn schemas() -> Json {
-    let types = types();
+    let types = event_types();
     let names: Vec<&str> = types.iter().map(|(name, _)| *name).collect();
     let shapes: Vec<Json> = types
         .iter()
@@ -121,25 +127,25 @@ pub(super) fn schemas() -> Json {
         })
         .collect();
     let mut event = object(
-        "One thing that happened in a run. Types and members may be added: a reader ignores what it does not know.",
+        "An event of a run. Types and fields may be added; clients must ignore unknown ones.",
         &json!({
-            "v": { "const": kailash_core::event::EVENT_VERSION, "description": "The version of this shape." },
+            "v": { "const": kailash_core::event::EVENT_VERSION, "description": "The version of the event format." },
             "run": reference("RunId"),
-            "seq": count("The position in the run, dense from 0; numbers are left out where the host ended without a word."),
-            "at": time("When."),
-            "unit": { "type": "string", "description": "The node, with its turn or item; absent for the run itself." },
-            "attempt": { "type": "integer", "minimum": 1, "description": "The attempt at the unit." },
+            "seq": count("The sequence number in the run, from 0. There are gaps only where the host crashed."),
+            "at": time("The time of the event."),
+            "unit": { "type": "string", "description": "The node, with its iteration or item; absent for events of the run itself." },
+            "attempt": { "type": "integer", "minimum": 1, "description": "The attempt number of the unit." },
             "type": { "enum": names },
-            "data": { "type": "object", "description": "By type; absent for types that have none." },
+            "data": { "type": "object", "description": "Depends on the type; absent for types without data." },
         }),
         &["unit", "attempt", "data"],
     );
     event["oneOf"] = shapes.into();
-    let missed = object("", &json!({ "missed": count("How many events were missed.") }), &[]);
+    let missed = object("", &json!({ "missed": count("The number of dropped events.") }), &[]);
     json!({
         "Event": event,
-        "SentEvent": object("A server-sent event of a run; `lagged` for a watcher that was too slow.", &json!({
-            "id": { "type": "string", "pattern": "^[0-9]+$", "description": "The position in the run; `lagged` brings none of its own, so that clients keep the last." },
+        "SentEvent": object("A server-sent event of a run, or `lagged` if the client was too slow.", &json!({
+            "id": { "type": "string", "pattern": "^[0-9]+$", "description": "The sequence number in the run. `lagged` has no id, so that clients keep the last one." },
             "event": { "enum": names, "description": "The event's type." },
             "data": {
                 "type": "string", "contentMediaType": "application/json",

@@ -1,98 +1,102 @@
-//! Operations that begin runs.
+//! OpenAPI operations and schemas for executing workflows.
 
 use serde_json::{Value as Json, json};
 
 use super::{
-    operation::{Operation, object, reference},
-    schemas::{self, example},
-    workflows::name,
+    operation::{OperationBuilder, object, reference},
+    schemas::{self, example_document},
+    workflows::name_parameter,
 };
 use crate::host::keys::Scope;
 
-const ABOUT: &str = "\
-With `mode` `sync` the answer comes when the run has ended (200), has failed (a problem with the members of the run), or \
-was put aside to wait for a time or a signal (202). With `async` it comes when the journal has the run (202). With \
-`stream` it is a stream of server-sent events (200), of which the schema tells one: those of the run, then `result` with \
+const EXECUTE_DESCRIPTION: &str = "\
+With `mode` `sync` the host responds when the run has completed (200), has failed (a problem with the fields of the run), or \
+is suspended to wait for a timer or a signal (202). With `async` it responds when the run is in the journal (202). With \
+`stream` it sends server-sent events (200), of which the schema describes one: the events of the run, then `result` with \
 the run or `error` with a problem.";
 
-/// The operations that go on with a run.
-const NEXT: [&str; 6] = ["getStatus", "getRun", "getHistory", "signalRun", "cancelRun", "forgetRun"];
+/// The operations that take the id of a started run.
+const LINKED_OPERATIONS: [&str; 6] =
+    ["getStatus", "getRun", "getHistory", "signalRun", "cancelRun", "forgetRun"];
 
 pub(super) fn paths() -> Json {
     let registered =
-        Operation::new(Scope::Execute, "executeWorkflow", "execute", "Execute a registered workflow")
-            .about(ABOUT)
-            .parameters([name(), key()])
+        OperationBuilder::new(Scope::Execute, "executeWorkflow", "execute", "Execute a registered workflow")
+            .description(EXECUTE_DESCRIPTION)
+            .parameters([name_parameter(), idempotency_key()])
             .body(json!({
                 "application/json": {
                     "schema": reference("Execute"), "example": { "inputs": { "sum": { "a": 1, "b": 2 } } },
                 },
             }));
-    let any = Operation::new(Scope::Execute, "execute", "execute", "Execute a workflow or a document")
-        .about(&format!("{ABOUT}\n\nA document that comes with the request needs the scope `manage`, too."))
-        .parameters([key()])
+    let any = OperationBuilder::new(Scope::Execute, "execute", "execute", "Execute a workflow or a document")
+        .description(&format!("{EXECUTE_DESCRIPTION}\n\nSending a document with the request also needs the scope `manage`."))
+        .parameters([idempotency_key()])
         .body(json!({
             "application/json": {
                 "schema": reference("ExecuteAny"),
                 "examples": {
                     "registered": { "value": { "workflow": "add", "inputs": { "a": 1, "b": 2 }, "mode": "async" } },
-                    "document": { "value": { "workflow": example(), "inputs": { "a": 3 } } },
+                    "document": { "value": { "workflow": example_document(), "inputs": { "a": 3 } } },
                 },
             },
         }));
     json!({
-        "/workflows/{name}/execute": { "post": Json::from(answered(registered)) },
-        "/execute": { "post": Json::from(answered(any)) },
+        "/workflows/{name}/execute": { "post": Json::from(with_responses(registered)) },
+        "/execute": { "post": Json::from(with_responses(any)) },
     })
 }
 
-fn key() -> Json {
+fn idempotency_key() -> Json {
     json!({
         "name": "Idempotency-Key", "in": "header",
-        "description": "A request to the same workflow with the same key and inputs is answered with the run of the first; \
-                        one with other inputs is refused with 409.",
+        "description": "A request to the same workflow with the same key and inputs returns the run of the first request. \
+                        The same key with other inputs is rejected with 409.",
         "schema": { "type": "string", "minLength": 1, "maxLength": 255, "pattern": "^[!-~]([ -~]*[!-~])?$" },
     })
 }
 
-fn answered(operation: Operation) -> Operation {
-    let done = json!({
+fn with_responses(operation: OperationBuilder) -> OperationBuilder {
+    let completed = json!({
         "application/json": { "schema": reference("Run") },
         "text/event-stream": { "schema": { "anyOf": [reference("SentEvent"), reference("SentEnd")] } },
     });
-    let begun = json!({ "application/json": { "schema": reference("Run") } });
-    let place = json!({ "description": "Where the run can be asked for.", "schema": { "type": "string" } });
-    let failed = |operation: Operation, status, why| operation.problem(status, why, "RunProblem");
+    let accepted = json!({ "application/json": { "schema": reference("Run") } });
+    let location = json!({ "description": "The status URL of the run.", "schema": { "type": "string" } });
+    let failed = |operation: OperationBuilder, status, description| {
+        operation.error_response_with(status, description, "RunProblem")
+    };
     let operation = operation
-        .answers(200, "The run has completed, or its events.", done)
-        .answers(202, "The run is recorded and goes on, or waits for a time or a signal.", begun)
-        .header(202, "Location", true, place);
-    let operation = NEXT.into_iter().fold(operation, |operation, next| {
-        let leads =
-            |operation: Operation, status| operation.leads(status, next, "run", "$response.body#/run_id");
-        leads(leads(operation, 200), 202)
+        .response(200, "The completed run, or the stream of its events.", completed)
+        .response(202, "The run is recorded and in progress, or waits for a timer or a signal.", accepted)
+        .header(202, "Location", true, location);
+    let operation = LINKED_OPERATIONS.into_iter().fold(operation, |operation, next| {
+        let add_link = |operation: OperationBuilder, status| {
+            operation.link(status, next, "run", "$response.body#/run_id")
+        };
+        add_link(add_link(operation, 200), 202)
     });
     let operation = [
-        (403, "The key lacks a scope or may not set an input, the host is not called so, or the run was denied something."),
-        (404, "There is no such workflow or version, or the run missed something."),
-        (409, "The idempotency key belongs to another request, or the run met a conflict."),
-        (422, "The request, its inputs or the document are wrong, or the run met something that was."),
+        (403, "The key lacks a scope or may not set an input, the Host header does not name this host, or the run was denied access."),
+        (404, "There is no such workflow or version, or something that the run needs does not exist."),
+        (409, "The idempotency key belongs to another request, or the run failed with a conflict."),
+        (422, "The request, its inputs or the document are invalid, or the run failed on invalid data."),
         (429, "Too many requests or waiting runs, or the run reached a limit."),
         (499, "The run was cancelled."),
-        (500, "A node failed, or a defect of the host."),
-        (503, "The host stops, or something that the run needs cannot be reached."),
-        (504, "A time limit of the run passed."),
+        (500, "A node failed, or the host had an internal error."),
+        (503, "The host is shutting down, or a service that the run needs is unavailable."),
+        (504, "The run timed out."),
     ]
     .into_iter()
-    .fold(operation, |operation, (status, why)| failed(operation, status, why));
+    .fold(operation, |operation, (status, description)| failed(operation, status, description));
     [200, 202, 403, 404, 409, 422, 429, 499, 500, 503, 504].into_iter().fold(
         operation,
         |operation, status| {
-            let again = json!({
-                "description": "`true` if the run is that of an earlier request with the same key.",
+            let replayed = json!({
+                "description": "`true` if an earlier request with the same key started the run.",
                 "schema": { "const": "true" },
             });
-            operation.header(status, "Idempotency-Replayed", false, again)
+            operation.header(status, "Idempotency-Replayed", false, replayed)
         },
     )
 }
@@ -100,32 +104,32 @@ fn answered(operation: Operation) -> Operation {
 pub(super) fn schemas() -> Json {
     let inputs = json!({
         "type": ["object", "null"],
-        "description": "Values for inputs: those that the document declares under `inputs`, by name; if it declares none, \
+        "description": "Input values, by the names that the document declares under `inputs`. If it declares none, use \
                         `{node: {name: value}}`, or `{name: value}` for every node that has the name. A key without the scope \
                         `manage` cannot set what the document connects or configures (403, `param.closed`).",
     });
     let mut properties = json!({
         "inputs": inputs,
-        "parameters": { "type": ["object", "null"], "description": "Another name for `inputs`." },
+        "parameters": { "type": ["object", "null"], "description": "An alias of `inputs`." },
         "mode": { "enum": ["sync", "async", "stream"], "default": "sync" },
         "priority": {
             "enum": ["high", "normal", "low"], "default": "normal",
-            "description": "How urgent the run is where runs wait for a place, and its nodes where they wait for workers.",
+            "description": "The priority of the run while it waits to start, and of its nodes while they wait for workers.",
         },
         "version": {
             "type": ["integer", "null"], "minimum": 1, "maximum": u32::MAX,
-            "description": "The version of a registered workflow; the newest if it is not given.",
+            "description": "The version of a registered workflow; the latest by default.",
         },
     });
-    let request = |properties: &Json, never: &[Json]| {
+    let request = |properties: &Json, forbidden: &[Json]| {
         json!({
-            "type": "object", "additionalProperties": false, "not": { "anyOf": never }, "properties": properties,
+            "type": "object", "additionalProperties": false, "not": { "anyOf": forbidden }, "properties": properties,
         })
     };
     let both = json!({ "required": ["inputs", "parameters"] });
     let registered = request(&properties, std::slice::from_ref(&both));
     properties["workflow"] = json!({
-        "description": "The name of a registered workflow, or a document; without it, the only one that is registered.",
+        "description": "The name of a registered workflow, or a document. May be omitted if exactly one workflow is registered.",
         "anyOf": [{ "type": "string" }, reference("AnyDocument"), { "type": "null" }],
     });
     let version_of_document = json!({
@@ -136,8 +140,8 @@ pub(super) fn schemas() -> Json {
         "Execute": registered,
         "ExecuteAny": request(&properties, &[both, version_of_document]),
         "RunProblem": run_problem(),
-        "SentEnd": object("The last server-sent event of a run that was executed: how it ended.", &json!({
-            "id": { "type": "string", "description": "It brings none of its own, so that clients keep the last." },
+        "SentEnd": object("The last server-sent event of an executed run, which carries its result.", &json!({
+            "id": { "type": "string", "description": "This event sets no id, so that clients keep the last one." },
             "event": { "enum": ["result", "error"] },
             "data": {
                 "type": "string", "contentMediaType": "application/json",
@@ -147,15 +151,19 @@ pub(super) fn schemas() -> Json {
     })
 }
 
-/// A problem that may be the end of a run, with its members then; `status` is HTTP's.
+/// Returns the schema of a problem that may include the fields of a failed run. `status` is the HTTP status.
 fn run_problem() -> Json {
-    let (mut members, run) = (schemas::problem(), super::runs::run());
-    let mut optional = schemas::OPTIONAL.to_vec();
+    let (mut members, run) = (schemas::problem_properties(), super::runs::run_properties());
+    let mut optional = schemas::OPTIONAL_PROBLEM_FIELDS.to_vec();
     for (name, member) in run.as_object().into_iter().flatten().filter(|(name, _)| *name != "status") {
         members[name] = member.clone();
         optional.push(name);
     }
     members["run_status"] = reference("RunStatus");
     optional.push("run_status");
-    object("A problem; of a run that ended badly, with its members.", &members, &optional)
+    object(
+        "A problem. If a run failed or was cancelled, it includes the fields of the run.",
+        &members,
+        &optional,
+    )
 }

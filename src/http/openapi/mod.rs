@@ -1,11 +1,10 @@
-//! The OpenAPI document of the API.
+//! Builds the OpenAPI document of the HTTP API.
 //!
 //! ```text
 //! system nodes workflows execute runs flows monitor events cluster ──(paths, schemas)──> document ──> GET /openapi.json
 //! ```
 
 mod cluster;
-mod declared;
 mod document;
 mod events;
 mod execute;
@@ -18,6 +17,7 @@ mod schemas;
 mod system;
 #[cfg(test)]
 mod tests;
+mod workflow_operations;
 mod workflows;
 
-pub(super) use document::answer;
+pub(super) use document::serve;

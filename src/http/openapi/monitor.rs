@@ -1,69 +1,74 @@
-//! Operations on the monitor of the host.
+//! OpenAPI operations and schemas for the host's monitor.
 
 use kailash_edge::monitor::Severity;
 use serde_json::{Value as Json, json};
 
 use super::{
-    super::monitor::{ALERTS, LARGEST, MINUTES, NAME, SAMPLES, STEP_S},
-    operation::{Operation, in_path, in_query, json_of, object, reference},
+    super::monitor::{
+        ALERT_LIMITS, MAX_ALERT_ID, MAX_NAME_CHARS, MAX_STEP_S, MAX_WINDOW_MINUTES, SAMPLE_LIMITS,
+    },
+    operation::{OperationBuilder, in_path, in_query, json_content, object, reference},
     schemas::{count, time},
 };
 use crate::host::keys::Scope;
 
 pub(super) fn paths() -> Json {
-    let read = |id, summary| Operation::new(Scope::Read, id, "monitor", summary);
-    let up_to = |most: u64, usual: Option<u64>| {
-        let mut whole = json!({ "type": "integer", "minimum": 1, "maximum": most });
-        if let Some(usual) = usual {
-            whole["default"] = usual.into();
+    let read = |id, summary| OperationBuilder::new(Scope::Read, id, "monitor", summary);
+    let up_to = |max: u64, default: Option<u64>| {
+        let mut schema = json!({ "type": "integer", "minimum": 1, "maximum": max });
+        if let Some(default) = default {
+            schema["default"] = default.into();
         }
-        whole
+        schema
     };
-    let name = json!({ "type": "string", "maxLength": NAME });
-    let this = || in_query("edge", "The edge; this host if absent.", &name);
-    let minutes = || in_query("minutes", "How far back, in minutes.", &up_to(MINUTES, Some(60)));
-    let limit = |(usual, most): (u64, u64)| in_query("limit", "How many at most.", &up_to(most, Some(usual)));
-    let summary = read("getMonitor", "Everything that is monitored, in a few figures");
-    let health = read("getHealth", "How an edge is, and why").parameters([this()]).answers(
-        200,
-        "How it is; `unknown` if nothing was heard of it lately.",
-        json_of("EdgeHealth"),
-    );
-    let metrics = read("listSamples", "What was measured, by time")
-        .about("Of more than `limit` the latest are told. Samples older than an hour are summed up.")
+    let name = json!({ "type": "string", "maxLength": MAX_NAME_CHARS });
+    let edge = || in_query("edge", "The edge; this host by default.", &name);
+    let minutes = || {
+        in_query("minutes", "The time window, in minutes before now.", &up_to(MAX_WINDOW_MINUTES, Some(60)))
+    };
+    let limit = |(default, max): (u64, u64)| {
+        in_query("limit", "The maximum number of results.", &up_to(max, Some(default)))
+    };
+    let summary = read("getMonitor", "Get a summary of everything that is monitored");
+    let health =
+        read("getHealth", "Get the health of an edge, with the reasons").parameters([edge()]).response(
+            200,
+            "The health; `unknown` if the edge has not reported recently.",
+            json_content("EdgeHealth"),
+        );
+    let metrics = read("listSamples", "List samples, ordered by time")
+        .description("If there are more than `limit`, the latest are returned. Samples older than an hour are aggregated.")
         .parameters([
             in_query("metric", "Only this metric.", &name),
             in_query("edge", "Only this edge.", &name),
             minutes(),
-            in_query("step_s", "Summed up in steps of so many seconds.", &up_to(STEP_S, None)),
-            limit(SAMPLES),
+            in_query("step_s", "Aggregate the samples in steps of this many seconds.", &up_to(MAX_STEP_S, None)),
+            limit(SAMPLE_LIMITS),
         ])
-        .answers(200, "The samples.", json_of("Samples"));
-    let analytics =
-        read("getAnalytics", "What the metrics of an edge say: trends, steps, forecasts, what to do")
-            .parameters([this(), minutes()])
-            .answers(200, "What they say.", json_of("Analytics"));
-    let alerts = read("listAlerts", "Alerts, the latest first")
-        .parameters([
-            in_query("active", "Only those that hold.", &json!({ "type": "boolean", "default": false })),
-            in_query("severity", "Only those that are so bad.", &severity()),
-            limit(ALERTS),
-        ])
-        .answers(200, "The alerts.", json_of("Alerts"));
-    let id = json!({ "type": "integer", "minimum": 1, "maximum": LARGEST });
-    let acknowledge = Operation::new(
-        Scope::Execute,
-        "acknowledgeAlert",
-        "monitor",
-        "Say that somebody takes care of an alert",
+        .response(200, "The samples.", json_content("Samples"));
+    let analytics = read(
+        "getAnalytics",
+        "Analyse the metrics of an edge: trends, level shifts, forecasts and recommendations",
     )
-    .about("The webhook hears nothing more of it until it ends.")
-    .parameters([in_path("id", "The alert: its `alert_id`.", &id)])
-    .answers(200, "The alert.", json_of("Alert"))
-    .refuses(404, "There is no such alert.")
-    .refuses(409, "It has ended.");
+    .parameters([edge(), minutes()])
+    .response(200, "The analysis.", json_content("Analytics"));
+    let alerts = read("listAlerts", "List alerts, latest first")
+        .parameters([
+            in_query("active", "Only active alerts.", &json!({ "type": "boolean", "default": false })),
+            in_query("severity", "Only alerts of this severity.", &severity()),
+            limit(ALERT_LIMITS),
+        ])
+        .response(200, "The alerts.", json_content("Alerts"));
+    let id = json!({ "type": "integer", "minimum": 1, "maximum": MAX_ALERT_ID });
+    let acknowledge =
+        OperationBuilder::new(Scope::Execute, "acknowledgeAlert", "monitor", "Acknowledge an alert")
+            .description("The webhook receives no further notifications about the alert until it ends.")
+            .parameters([in_path("id", "The `alert_id` of the alert.", &id)])
+            .response(200, "The alert.", json_content("Alert"))
+            .error_response(404, "There is no such alert.")
+            .error_response(409, "The alert has ended.");
     json!({
-        "/monitor": { "get": Json::from(summary.answers(200, "The figures.", json_of("MonitorSummary"))) },
+        "/monitor": { "get": Json::from(summary.response(200, "The summary.", json_content("MonitorSummary"))) },
         "/monitor/health": { "get": Json::from(health) },
         "/monitor/metrics": { "get": Json::from(metrics) },
         "/monitor/analytics": { "get": Json::from(analytics) },
@@ -76,8 +81,8 @@ fn severity() -> Json {
     json!({ "enum": Severity::ALL.map(Severity::name) })
 }
 
-/// A point in time that may not be there.
-fn maybe(description: &str) -> Json {
+/// Returns the schema of a timestamp that may be null.
+fn nullable_time(description: &str) -> Json {
     json!({ "type": ["string", "null"], "format": "date-time", "description": description })
 }
 
@@ -85,8 +90,8 @@ fn number(description: &str) -> Json {
     json!({ "type": "number", "description": description })
 }
 
-/// An object with any names whose members are alike.
-fn by_name(description: &str, member: &Json) -> Json {
+/// Returns the schema of an object with arbitrary keys and values of one schema.
+fn map_of(description: &str, member: &Json) -> Json {
     json!({ "type": "object", "additionalProperties": member, "description": description })
 }
 
@@ -96,126 +101,126 @@ fn list_of(description: &str, item: &Json) -> Json {
 
 pub(super) fn schemas() -> Json {
     let text = json!({ "type": "string" });
-    let tags = by_name("What else tells it from others.", &text);
+    let tags = map_of("Tags that distinguish the series from others.", &text);
     json!({
-        "MonitorSummary": object("Everything that is monitored, in a few figures.", &json!({
-            "monitoring_active": { "type": "boolean", "description": "Whether the machine is watched." },
-            "total_nodes": count("How many edges are known."),
-            "active_nodes": count("How many were heard lately."),
-            "health_summary": by_name("How many are how.", &count("")),
-            "recent_alerts": by_name("How many alerts began in the last hour, by severity.", &count("")),
-            "total_metrics": count("Samples taken since the start."),
-            "retention_period": number("How long samples are kept, in seconds."),
-            "anomaly_detection": { "type": "boolean", "description": "Whether unusual values are looked for." },
-            "waiting_notifications": count("Notices that wait for the webhook."),
-            "store": object("What is kept.", &json!({
-                "series": count("Series."),
-                "bytes": count("The memory that they take."),
-                "samples": count("Samples taken since the start."),
-                "refused": count("Samples refused since the start."),
-                "evicted": count("Silent series that made room for new ones."),
+        "MonitorSummary": object("A summary of everything that is monitored.", &json!({
+            "monitoring_active": { "type": "boolean", "description": "Whether the host's machine is monitored." },
+            "total_nodes": count("The number of known edges."),
+            "active_nodes": count("The number of edges that reported recently."),
+            "health_summary": map_of("The number of edges, by health status.", &count("")),
+            "recent_alerts": map_of("The number of alerts raised in the last hour, by severity.", &count("")),
+            "total_metrics": count("Samples recorded since the start."),
+            "retention_period": number("How long samples are retained, in seconds."),
+            "anomaly_detection": { "type": "boolean", "description": "Whether anomaly detection is enabled." },
+            "waiting_notifications": count("Notifications queued for the webhook."),
+            "store": object("Statistics of the sample store.", &json!({
+                "series": count("The number of series."),
+                "bytes": count("The memory that the series use, in bytes."),
+                "samples": count("Samples recorded since the start."),
+                "refused": count("Samples rejected since the start."),
+                "evicted": count("Inactive series that were evicted for new ones."),
             }), &[]),
         }), &[]),
-        "EdgeHealth": object("How an edge is.", &json!({
+        "EdgeHealth": object("The health of an edge.", &json!({
             "edge_node": text,
             "status": { "enum": ["unknown", "healthy", "degraded", "unhealthy"] },
-            "since": maybe("Since when; null if nothing was ever heard."),
-            "last_check": time("When this was found."),
-            "uptime_seconds": number("How long ago its first sample came."),
-            "metrics_summary": by_name("Its metrics in the last five minutes.", &object("", &json!({
-                "current": number("The latest value."), "avg": number("The mean."), "min": number("The lowest."),
-                "max": number("The highest."),
+            "since": nullable_time("When the edge entered this status; null if it has never reported."),
+            "last_check": time("When the health was evaluated."),
+            "uptime_seconds": number("Seconds since the first sample of the edge."),
+            "metrics_summary": map_of("The metrics of the edge in the last five minutes.", &object("", &json!({
+                "current": number("The latest value."), "avg": number("The mean."), "min": number("The minimum."),
+                "max": number("The maximum."),
             }), &[])),
-            "issues": list_of("The reasons, the worst first.", &text),
+            "issues": list_of("The reasons for the status, most severe first.", &text),
         }), &[]),
-        "Samples": object("What was measured.", &json!({
-            "metrics": list_of("By time.", &reference("Sample")),
-            "count": count("How many these are."),
-            "truncated": { "type": "boolean", "description": "Whether there are earlier ones beyond the limit." },
+        "Samples": object("A list of samples.", &json!({
+            "metrics": list_of("Ordered by time.", &reference("Sample")),
+            "count": count("The number of samples returned."),
+            "truncated": { "type": "boolean", "description": "Whether earlier samples were omitted because of the limit." },
         }), &[]),
-        "Sample": object("A sample, or several summed up.", &json!({
-            "timestamp": time("When; of several, when the first of them could come."),
+        "Sample": object("A sample, or an aggregate of several.", &json!({
+            "timestamp": time("The time of the sample; for an aggregate, the start of its interval."),
             "edge_node": text,
             "metric_type": { "type": "string", "examples": ["latency", "resource_usage"] },
-            "value": number("The value; of several, their mean."),
+            "value": number("The value; for an aggregate, the mean."),
             "tags": tags,
-            "count": count("How many they are, if several."),
-            "min": number("The lowest of several."),
-            "max": number("The highest of several."),
+            "count": count("The number of samples in an aggregate."),
+            "min": number("The minimum of an aggregate."),
+            "max": number("The maximum of an aggregate."),
         }), &["count", "min", "max"]),
         "Alerts": object("Alerts.", &json!({
-            "alerts": list_of("The latest first.", &reference("Alert")),
-            "count": count("How many there are, those beyond the limit among them."),
+            "alerts": list_of("Latest first.", &reference("Alert")),
+            "count": count("The number of matching alerts, including those beyond the limit."),
         }), &[]),
-        "Alert": object("Something that a person should know of.", &json!({
+        "Alert": object("A condition that needs an operator's attention.", &json!({
             "alert_id": { "type": "integer", "minimum": 1 },
-            "timestamp": time("When it was raised."),
+            "timestamp": time("When the alert was raised."),
             "edge_node": text,
             "severity": severity(),
             "metric_type": text,
-            "message": { "type": "string", "description": "What happened, for a person." },
+            "message": { "type": "string", "description": "A human-readable description." },
             "current_value": number("The latest value."),
             "threshold": { "type": ["number", "null"], "description": "The threshold that was reached; null for an anomaly." },
             "tags": tags,
             "cause": { "enum": ["threshold", "anomaly"] },
-            "occurrences": count("How many samples were as bad."),
-            "updated": time("When the latest of them came."),
-            "acknowledged": maybe("When somebody took it over."),
-            "resolved": { "description": "Its end.", "anyOf": [{ "type": "null" }, object("", &json!({
-                "at": time("When."),
-                "reason": { "enum": ["recovered", "silent"], "description": "`silent`: no more values come." },
+            "occurrences": count("The number of samples that met the alert's condition."),
+            "updated": time("The time of the latest such sample."),
+            "acknowledged": nullable_time("When the alert was acknowledged."),
+            "resolved": { "description": "When and why the alert ended.", "anyOf": [{ "type": "null" }, object("", &json!({
+                "at": time("When the alert ended."),
+                "reason": { "enum": ["recovered", "silent"], "description": "`silent`: the series stopped reporting." },
             }), &[])] },
-            "notified": { "type": "boolean", "description": "Whether a notice was made for the webhook." },
+            "notified": { "type": "boolean", "description": "Whether a notification was created for the webhook." },
         }), &[]),
-        "Analytics": object("What the metrics of an edge say.", &json!({
+        "Analytics": object("The analysis of an edge's metrics.", &json!({
             "edge_node": text,
-            "metrics_summary": by_name("By metric, over all its series.", &reference("Statistics")),
-            "trends": by_name("By series.", &reference("Trend")),
-            "anomalies": list_of("Alerts about unusual values.", &reference("Alert")),
-            "recommendations": list_of("What to do.", &text),
-            "omitted": count("Series that were not looked at because there are too many."),
+            "metrics_summary": map_of("By metric, over all its series.", &reference("Statistics")),
+            "trends": map_of("By series.", &reference("Trend")),
+            "anomalies": list_of("Alerts about anomalies.", &reference("Alert")),
+            "recommendations": list_of("Recommended actions.", &text),
+            "omitted": count("The number of series that were not analysed because there are too many."),
         }), &[]),
-        "Statistics": object("What the values of a metric are like. Quantiles are within 1 %.", &json!({
-            "count": count("How many samples."), "mean": number(""), "median": number(""), "std_dev": number(""),
-            "min": number(""), "max": number(""), "p95": number("95 % are below."), "p99": number("99 % are below."),
+        "Statistics": object("Statistics of a metric. Quantiles are accurate to 1 %.", &json!({
+            "count": count("The number of samples."), "mean": number(""), "median": number(""), "std_dev": number(""),
+            "min": number(""), "max": number(""), "p95": number("The 95th percentile."), "p99": number("The 99th percentile."),
         }), &[]),
-        "Trend": object("What the past of a series says: a line through it, and what else there is.", &json!({
+        "Trend": object("The trend of a series: a fitted line, level shifts, seasonality and a forecast.", &json!({
             "direction": { "enum": ["increasing", "decreasing", "stable"] },
-            "change_percent": { "type": ["number", "null"], "description": "Over the time looked at; null if it began at 0." },
+            "change_percent": { "type": ["number", "null"], "description": "The change over the analysed period; null if the series started at 0." },
             "slope": number("The change per second."),
             "slope_interval": { "type": "array", "items": { "type": "number" }, "minItems": 2, "maxItems": 2 },
-            "level": number("Where the line stands at the last sample."),
-            "stray": number("How far the values are from the line, on average."),
-            "chance": number("The probability that chance alone looks like this."),
-            "seconds": number("The time looked at."),
-            "changes": list_of("When its level changed, the oldest first.", &reference("Step")),
-            "season": { "description": "What repeats.", "anyOf": [{ "type": "null" }, reference("Season")] },
+            "level": number("The value of the fitted line at the last sample."),
+            "stray": number("The average distance of the values from the line."),
+            "chance": number("The probability that noise alone produces such a trend."),
+            "seconds": number("The length of the analysed period."),
+            "changes": list_of("Level shifts, oldest first.", &reference("Step")),
+            "season": { "description": "The seasonal pattern, if any.", "anyOf": [{ "type": "null" }, reference("Season")] },
             "exhaustion": {
-                "description": "When a resource is used up; null for other metrics.",
+                "description": "When a resource will be exhausted; null for other metrics.",
                 "anyOf": [{ "type": "null" }, reference("Forecast")],
             },
         }), &[]),
-        "Step": object("A step from one level to another.", &json!({
-            "at": time("When the new level began."),
+        "Step": object("A shift from one level to another.", &json!({
+            "at": time("When the new level started."),
             "before": number("The level before."),
             "after": number("The level after."),
-            "chance": number("The probability that chance alone looks like this."),
+            "chance": number("The probability that noise alone produces such a shift."),
         }), &[]),
         "Season": object("A pattern that repeats.", &json!({
-            "period": number("After how many seconds."),
-            "strength": number("How much one period resembles the next, 0 to 1."),
+            "period": number("The period, in seconds."),
+            "strength": number("The similarity of consecutive periods, from 0 to 1."),
         }), &[]),
         "Forecast": { "anyOf": [
             { "const": "reached" },
-            object("If it goes on as it did.", &json!({ "in": reference("Remaining") }), &[]),
-            object("Nobody can say.", &json!({
+            object("The time left if the trend continues.", &json!({ "in": reference("Remaining") }), &[]),
+            object("The reason why no forecast is possible.", &json!({
                 "none": { "enum": ["too_few_points", "no_trend", "goes_away", "too_far_ahead"] },
             }), &[]),
         ] },
         "Remaining": object("The time left, in seconds from the last sample.", &json!({
-            "seconds": number("Most likely."),
-            "earliest": number("Hardly before."),
-            "latest": { "type": ["number", "null"], "description": "Hardly after; null if it may take for ever." },
+            "seconds": number("The best estimate."),
+            "earliest": number("The lower bound of the estimate."),
+            "latest": { "type": ["number", "null"], "description": "The upper bound of the estimate; null if it is unbounded." },
         }), &[]),
     })
 }

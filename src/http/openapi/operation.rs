@@ -1,15 +1,15 @@
-//! One operation of the document: what is asked for, what is answered, what is refused.
+//! A builder for OpenAPI operations, and helpers for schemas and parameters.
 
 use serde_json::{Value as Json, json};
 
 use crate::host::keys::Scope;
 
-/// An operation.
-pub(super) struct Operation(Json);
+/// Builds one operation: its parameters, request body and responses.
+pub(super) struct OperationBuilder(Json);
 
-impl Operation {
-    /// An operation that anybody may use. Whatever it is, the guard may refuse it.
-    pub(super) fn open(id: &str, tag: &str, summary: &str) -> Self {
+impl OperationBuilder {
+    /// Creates an operation that needs no key, with the error responses that the guard can return on any route.
+    pub(super) fn unauthenticated(id: &str, tag: &str, summary: &str) -> Self {
         let response = |name: &str| json!({ "$ref": format!("#/components/responses/{name}") });
         Self(json!({
             "operationId": id, "tags": [tag], "summary": summary, "security": [], "parameters": [],
@@ -20,56 +20,60 @@ impl Operation {
         }))
     }
 
-    /// An operation that needs a scope.
+    /// Creates an operation that needs a scope.
     pub(super) fn new(scope: Scope, id: &str, tag: &str, summary: &str) -> Self {
-        let Self(mut json) = Self::open(id, tag, summary);
+        let Self(mut json) = Self::unauthenticated(id, tag, summary);
         let scope = scope.as_str();
         json["security"] = json!([{ "bearer": [scope] }, { "key": [scope] }]);
         json["description"] = format!("Scope: `{scope}`.").into();
         Self(json)
     }
 
-    /// It is answered whatever the load and whichever key a request brings.
-    pub(super) fn always(mut self) -> Self {
+    /// Marks the operation as served under any load and with any key, by removing 401 and 429.
+    pub(super) fn always_served(mut self) -> Self {
         if let Some(responses) = self.0["responses"].as_object_mut() {
             responses.retain(|status, _| !matches!(status.as_str(), "401" | "429"));
         }
         self
     }
 
-    /// Says more about it.
-    pub(super) fn about(mut self, text: &str) -> Self {
+    /// Sets the description, in front of the note on the scope.
+    pub(super) fn description(mut self, text: &str) -> Self {
         let scope = self.0["description"].as_str().map(|scope| format!("\n\n{scope}")).unwrap_or_default();
         self.0["description"] = format!("{text}{scope}").into();
         self
     }
 
-    /// Adds parameters. Parts of a path may be no UTF-8, and those of a query unknown or ill-formed.
+    /// Adds parameters and a 422 response. Path parameters may be invalid UTF-8, and query parameters unknown or
+    /// malformed.
     pub(super) fn parameters(mut self, parameters: impl IntoIterator<Item = Json>) -> Self {
         if let Some(list) = self.0["parameters"].as_array_mut() {
             list.extend(parameters);
         }
-        self.refuses(422, "A part of the path or a parameter is wrong.")
+        self.error_response(422, "A path or query parameter is invalid.")
     }
 
-    /// What is to be sent, by media type.
+    /// Sets the request body, by media type, and adds the error responses that a body can cause.
     pub(super) fn body(mut self, content: Json) -> Self {
         self.0["requestBody"] = json!({ "required": true });
         self.0["requestBody"]["content"] = content;
-        self.refuses(408, "The content did not arrive in time: `http.body_timeout_s`, 30 s by default.")
-            .refuses(413, "The content is too large: `http.max_body_bytes`, 4 MiB by default.")
-            .refuses(415, "The media type of the content is none of those that are taken.")
-            .refuses(422, "The content is wrong; `place` or `issues` say where.")
+        self.error_response(
+            408,
+            "The request body did not arrive in time: `http.body_timeout_s`, 30 s by default.",
+        )
+        .error_response(413, "The request body is too large: `http.max_body_bytes`, 4 MiB by default.")
+        .error_response(415, "The media type of the request body is not supported.")
+        .error_response(422, "The request body is invalid; `place` or `issues` give the location.")
     }
 
-    /// An answer without content.
-    pub(super) fn done(mut self, status: u16, description: &str) -> Self {
+    /// Adds a response without a body.
+    pub(super) fn empty_response(mut self, status: u16, description: &str) -> Self {
         self.0["responses"][status.to_string()] = json!({ "description": description });
         self
     }
 
-    /// An answer, by media type. Problems with the same status stay.
-    pub(super) fn answers(mut self, status: u16, description: &str, mut content: Json) -> Self {
+    /// Adds a response with content by media type. An error status can also return a problem.
+    pub(super) fn response(mut self, status: u16, description: &str, mut content: Json) -> Self {
         let response = &mut self.0["responses"][status.to_string()];
         if status >= 400 {
             content["application/problem+json"] = json!({ "schema": reference("Problem") });
@@ -78,13 +82,13 @@ impl Operation {
         self
     }
 
-    /// A problem.
-    pub(super) fn refuses(self, status: u16, description: &str) -> Self {
-        self.problem(status, description, "Problem")
+    /// Adds a problem response.
+    pub(super) fn error_response(self, status: u16, description: &str) -> Self {
+        self.error_response_with(status, description, "Problem")
     }
 
-    /// A problem of another schema.
-    pub(super) fn problem(mut self, status: u16, description: &str, schema: &str) -> Self {
+    /// Adds a problem response with the given schema.
+    pub(super) fn error_response_with(mut self, status: u16, description: &str, schema: &str) -> Self {
         self.0["responses"][status.to_string()] = json!({
             "description": description,
             "content": { "application/problem+json": { "schema": reference(schema) } },
@@ -95,38 +99,38 @@ impl Operation {
         self
     }
 
-    /// A header of the answer with `status`.
-    pub(super) fn header(mut self, status: u16, name: &str, always: bool, mut header: Json) -> Self {
-        header["required"] = always.into();
+    /// Adds a header to the response with `status`.
+    pub(super) fn header(mut self, status: u16, name: &str, required: bool, mut header: Json) -> Self {
+        header["required"] = required.into();
         self.0["responses"][status.to_string()]["headers"][name] = header;
         self
     }
 
-    /// Which operation goes on from the answer with `status`, and where its parameter comes from.
-    pub(super) fn leads(mut self, status: u16, operation: &str, parameter: &str, from: &str) -> Self {
+    /// Links the response with `status` to `operation`, whose `parameter` is taken from the expression `from`.
+    pub(super) fn link(mut self, status: u16, operation: &str, parameter: &str, from: &str) -> Self {
         self.0["responses"][status.to_string()]["links"][operation] =
             json!({ "operationId": operation, "parameters": { parameter: from } });
         self
     }
 }
 
-impl From<Operation> for Json {
-    fn from(operation: Operation) -> Self {
+impl From<OperationBuilder> for Json {
+    fn from(operation: OperationBuilder) -> Self {
         operation.0
     }
 }
 
-/// A schema among the components.
+/// Returns a reference to a component schema.
 pub(super) fn reference(name: &str) -> Json {
     json!({ "$ref": format!("#/components/schemas/{name}") })
 }
 
-/// Content in JSON of a schema among the components.
-pub(super) fn json_of(name: &str) -> Json {
+/// Returns JSON content with a component schema.
+pub(super) fn json_content(name: &str) -> Json {
     json!({ "application/json": { "schema": reference(name) } })
 }
 
-/// An object whose members are known; all but the `optional` ones are always there.
+/// Returns an object schema in which all properties but the `optional` ones are required.
 pub(super) fn object(description: &str, properties: &Json, optional: &[&str]) -> Json {
     let names = properties.as_object().into_iter().flat_map(|properties| properties.keys());
     let required: Vec<&String> = names.filter(|name| !optional.contains(&name.as_str())).collect();
@@ -137,17 +141,17 @@ pub(super) fn object(description: &str, properties: &Json, optional: &[&str]) ->
     object
 }
 
-/// A part of a path.
+/// Returns a path parameter.
 pub(super) fn in_path(name: &str, description: &str, schema: &Json) -> Json {
     json!({ "name": name, "in": "path", "required": true, "description": description, "schema": schema })
 }
 
-/// A part of a query.
+/// Returns a query parameter.
 pub(super) fn in_query(name: &str, description: &str, schema: &Json) -> Json {
     json!({ "name": name, "in": "query", "description": description, "schema": schema })
 }
 
-/// When to try again.
+/// Returns the `Retry-After` header.
 pub(super) fn retry_after() -> Json {
-    json!({ "description": "The seconds to wait, where they are known.", "schema": { "type": "integer", "minimum": 1 } })
+    json!({ "description": "The number of seconds to wait, if known.", "schema": { "type": "integer", "minimum": 1 } })
 }

@@ -1,37 +1,37 @@
-//! What operations share: problems, documents, names and ids.
+//! Shared OpenAPI components: problems, workflow documents, names and ids.
 
 use kailash_core::format;
 use serde_json::{Map as JsonMap, Value as Json, json};
 
 use super::operation::{object, reference, retry_after};
 
-/// The refusals that every operation shares.
+/// Returns the error responses that all operations share.
 pub(super) fn responses() -> Json {
     let content = json!({ "application/problem+json": { "schema": reference("Problem") } });
-    let waits = json!({ "Retry-After": retry_after() });
+    let retry_headers = json!({ "Retry-After": retry_after() });
     json!({
         "Unauthorized": {
-            "description": "A key is needed, or the one that was sent is unknown or has expired.", "content": content,
+            "description": "A key is required, or the key that was sent is unknown or has expired.", "content": content,
             "headers": {
-                "WWW-Authenticate": { "description": "The way to send one.", "required": true, "schema": { "const": "Bearer" } },
+                "WWW-Authenticate": { "description": "The authentication scheme.", "required": true, "schema": { "const": "Bearer" } },
             },
         },
         "Forbidden": {
-            "description": "The key lacks the scope or is restricted, the host is not called so, or a page of another origin asks.",
+            "description": "The key lacks the scope or is restricted, the Host header does not name this host, or the request is cross-origin.",
             "content": content,
         },
-        "TooMany": { "description": "Too much at a time, or too much altogether.", "content": content, "headers": waits },
-        "Defect": { "description": "A defect of the host.", "content": content },
+        "TooMany": { "description": "A rate, concurrency or capacity limit was reached.", "content": content, "headers": retry_headers },
+        "Defect": { "description": "An internal error of the host.", "content": content },
         "Unavailable": {
-            "description": "The host stops, or something that it needs cannot be reached.", "content": content, "headers": waits,
+            "description": "The host is shutting down, or a required service is unavailable.", "content": content, "headers": retry_headers,
         },
     })
 }
 
 pub(super) fn schemas() -> Json {
     let mut schemas = json!({
-        "Problem": object("A problem (RFC 9457). Members may be added.", &problem(), &OPTIONAL),
-        "Issue": object("One of several problems of a document.", &json!({
+        "Problem": object("A problem (RFC 9457). Fields may be added.", &problem_properties(), &OPTIONAL_PROBLEM_FIELDS),
+        "Issue": object("A validation issue of a document.", &json!({
             "code": { "type": "string" },
             "message": { "type": "string" },
             "node": { "type": ["string", "null"] },
@@ -46,7 +46,7 @@ pub(super) fn schemas() -> Json {
                 "internal",
             ],
         },
-        "Retry": { "description": "Whether trying again can help.", "enum": ["never", "now", "after"] },
+        "Retry": { "description": "Whether a retry can succeed.", "enum": ["never", "now", "after"] },
         "RunId": { "type": "string", "format": "uuid" },
         "Name": {
             "type": "string", "description": "The name of a registered workflow.",
@@ -54,44 +54,44 @@ pub(super) fn schemas() -> Json {
         },
         "SDKDocument": {
             "type": "object",
-            "description": "A document as the Kailash SDK for Python exports it, or as its builder takes it: one without `format`.",
+            "description": "A document as the Kailash SDK for Python exports it or its builder accepts it. It has no `format` field.",
             "required": ["nodes"], "not": { "required": ["format"] },
             "properties": {
                 "nodes": { "type": ["object", "array"] }, "connections": { "type": ["array", "null"] },
             },
         },
         "AnyDocument": {
-            "description": "A workflow. It must fit its node types, too; what does not is told as `issues`.",
+            "description": "A workflow document. It is also validated against its node types; violations are reported as `issues`.",
             "anyOf": [reference("Document"), reference("SDKDocument")],
         },
     });
-    if let (Json::Object(schemas), Json::Object(own)) = (&mut schemas, documents()) {
-        schemas.extend(own);
+    if let (Json::Object(schemas), Json::Object(document_parts)) = (&mut schemas, document_schemas()) {
+        schemas.extend(document_parts);
     }
     schemas
 }
 
-/// The members of a problem that are not always there.
-pub(super) const OPTIONAL: [&str; 3] = ["place", "hint", "issues"];
+/// The fields of a problem that may be absent.
+pub(super) const OPTIONAL_PROBLEM_FIELDS: [&str; 3] = ["place", "hint", "issues"];
 
-/// The members of a problem.
-pub(super) fn problem() -> Json {
+/// Returns the properties of the problem schema.
+pub(super) fn problem_properties() -> Json {
     json!({
         "type": { "type": "string", "format": "uri", "examples": ["urn:kailash:error:workflow.unknown"] },
-        "title": { "type": "string", "description": "What `kind` means." },
+        "title": { "type": "string", "description": "A short description of `kind`." },
         "status": { "type": "integer", "minimum": 400, "maximum": 599 },
         "detail": { "type": "string", "examples": ["there is no workflow `ad`"] },
         "kind": reference("ErrorKind"),
-        "code": { "type": "string", "description": "Stable, for programs.", "examples": ["workflow.unknown"] },
+        "code": { "type": "string", "description": "A stable, machine-readable code.", "examples": ["workflow.unknown"] },
         "retry": reference("Retry"),
-        "place": { "type": "string", "description": "Where it is." },
-        "hint": { "type": "string", "description": "What to change.", "examples": ["did you mean `add`?"] },
-        "issues": { "type": "array", "description": "All that is wrong with a document.", "items": reference("Issue") },
+        "place": { "type": "string", "description": "The location of the error." },
+        "hint": { "type": "string", "description": "How to fix the error.", "examples": ["did you mean `add`?"] },
+        "issues": { "type": "array", "description": "All validation issues of a document.", "items": reference("Issue") },
     })
 }
 
-/// The schema of documents, with its parts among the components.
-fn documents() -> Json {
+/// Returns the schema of workflow documents, with its definitions as separate components.
+fn document_schemas() -> Json {
     let mut root = format::schema();
     let mut schemas = JsonMap::new();
     if let Some(fields) = root.as_object_mut() {
@@ -100,31 +100,31 @@ fn documents() -> Json {
             schemas.extend(parts.into_iter().map(|(name, part)| (format!("Document{name}"), part)));
         }
     }
-    root["examples"] = json!([example()]);
+    root["examples"] = json!([example_document()]);
     schemas.insert("Document".to_owned(), root);
     let mut schemas = Json::Object(schemas);
-    refer(&mut schemas);
+    rewrite_references(&mut schemas);
     schemas
 }
 
-/// Lets references to parts of the schema of documents lead to the components.
-fn refer(schema: &mut Json) {
+/// Rewrites references into `$defs` so that they point to the components.
+fn rewrite_references(schema: &mut Json) {
     match schema {
         Json::Object(fields) => {
-            if let Some(Json::String(to)) = fields.get_mut("$ref")
-                && let Some(name) = to.strip_prefix("#/$defs/")
+            if let Some(Json::String(target)) = fields.get_mut("$ref")
+                && let Some(name) = target.strip_prefix("#/$defs/")
             {
-                *to = format!("#/components/schemas/Document{name}");
+                *target = format!("#/components/schemas/Document{name}");
             }
-            fields.values_mut().for_each(refer);
+            fields.values_mut().for_each(rewrite_references);
         }
-        Json::Array(items) => items.iter_mut().for_each(refer),
+        Json::Array(items) => items.iter_mut().for_each(rewrite_references),
         _ => {}
     }
 }
 
-/// A document.
-pub(super) fn example() -> Json {
+/// Returns an example workflow document.
+pub(super) fn example_document() -> Json {
     json!({
         "format": "1.0", "name": "add",
         "nodes": { "sum": { "type": "Expression", "config": { "expression": "a + b" } } },
@@ -132,12 +132,12 @@ pub(super) fn example() -> Json {
     })
 }
 
-/// A point in time.
+/// Returns the schema of a timestamp.
 pub(super) fn time(description: &str) -> Json {
     json!({ "type": "string", "format": "date-time", "description": description })
 }
 
-/// A number of things.
+/// Returns the schema of a non-negative integer.
 pub(super) fn count(description: &str) -> Json {
     json!({ "type": "integer", "minimum": 0, "description": description })
 }

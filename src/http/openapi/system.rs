@@ -1,37 +1,40 @@
-//! Operations on the host itself.
+//! OpenAPI operations and schemas for health, readiness, metrics and security findings.
 
 use serde_json::{Value as Json, json};
 
 use super::{
-    operation::{Operation, json_of, object},
+    operation::{OperationBuilder, json_content, object},
     schemas::count,
 };
 use crate::host::keys::Scope;
 
 pub(super) fn paths() -> Json {
-    let health = Operation::open("health", "system", "Whether the host lives").always();
-    let ready = Operation::open("ready", "system", "Whether the host takes runs").always();
-    let metrics = Operation::new(Scope::Read, "metrics", "system", "What the host counts");
-    let security = Operation::new(Scope::Read, "security", "system", "What the host leaves open");
-    let openapi = Operation::open("openapi", "system", "This document");
+    let health =
+        OperationBuilder::unauthenticated("health", "system", "Check that the host is alive").always_served();
+    let ready = OperationBuilder::unauthenticated("ready", "system", "Check that the host accepts runs")
+        .always_served();
+    let metrics = OperationBuilder::new(Scope::Read, "metrics", "system", "Get the host's metrics");
+    let security =
+        OperationBuilder::new(Scope::Read, "security", "system", "List the host's security findings");
+    let openapi = OperationBuilder::unauthenticated("openapi", "system", "Get this OpenAPI document");
     json!({
-        "/health": { "get": Json::from(health.answers(200, "It does.", json_of("Health"))) },
+        "/health": { "get": Json::from(health.response(200, "The host is alive.", json_content("Health"))) },
         "/ready": {
             "get": Json::from(
                 ready
-                    .answers(200, "It does.", json_of("Readiness"))
-                    .answers(503, "It stops, or runs wait because the journal takes nothing.", json_of("Readiness"))
+                    .response(200, "The host accepts runs.", json_content("Readiness"))
+                    .response(503, "The host is shutting down, or runs are blocked because the journal cannot be written.", json_content("Readiness"))
                     .header(503, "Retry-After", false, super::operation::retry_after()),
             ),
         },
         "/metrics": {
-            "get": Json::from(metrics.answers(200, "The metrics.", json!({
+            "get": Json::from(metrics.response(200, "The metrics.", json!({
                 "application/openmetrics-text": { "schema": { "type": "string" } },
             }))),
         },
-        "/security": { "get": Json::from(security.answers(200, "The findings, warnings first.", json_of("Security"))) },
+        "/security": { "get": Json::from(security.response(200, "The findings, warnings first.", json_content("Security"))) },
         "/openapi.json": {
-            "get": Json::from(openapi.answers(200, "The document, OpenAPI 3.1.", json!({
+            "get": Json::from(openapi.response(200, "The document, OpenAPI 3.1.", json!({
                 "application/json": { "schema": { "type": "object", "required": ["openapi", "info", "paths"] } },
             }))),
         },
@@ -40,27 +43,27 @@ pub(super) fn paths() -> Json {
 
 pub(super) fn schemas() -> Json {
     json!({
-        "Health": object("A host that lives.", &json!({
+        "Health": object("The response of a live host.", &json!({
             "status": { "const": "healthy" },
-            "version": { "type": "string", "description": "Its release." },
+            "version": { "type": "string", "description": "The release of the host." },
         }), &[]),
-        "Security": object("What a host leaves open.", &json!({
+        "Security": object("The security findings of a host.", &json!({
             "findings": { "type": "array", "items": object("", &json!({
-                "code": { "type": "string", "description": "Stable, for programs.", "examples": ["http.plain"] },
-                "warning": { "type": "boolean", "description": "Whether it calls for action." },
+                "code": { "type": "string", "description": "A stable, machine-readable code.", "examples": ["http.plain"] },
+                "warning": { "type": "boolean", "description": "Whether the finding requires action." },
                 "message": { "type": "string" },
-                "hint": { "type": "string", "description": "How to close it." },
+                "hint": { "type": "string", "description": "How to fix the finding." },
             }), &[]) },
         }), &[]),
-        "Readiness": object("Whether a host takes runs.", &json!({
+        "Readiness": object("Whether a host accepts runs.", &json!({
             "status": {
                 "enum": ["ready", "stopping", "waits_for_room"],
-                "description": "`waits_for_room`: runs wait because the journal takes nothing, most often because its disk is full.",
+                "description": "`waits_for_room`: runs are blocked because the journal cannot be written, usually because its disk is full.",
             },
-            "running": count("How many runs are under way."),
-            "pending": count("How many runs wait for their turn."),
-            "suspended": count("How many runs wait for a time or a signal."),
-            "unusable_files": count("How many files the host left out, if any. `GET /security` names them."),
+            "running": count("The number of running runs."),
+            "pending": count("The number of queued runs."),
+            "suspended": count("The number of runs that wait for a timer or a signal."),
+            "unusable_files": count("The number of files that the host skipped, if any. `GET /security` lists them."),
         }), &["unusable_files"]),
     })
 }

@@ -1,4 +1,4 @@
-//! The document and the router have the same routes, and the document hangs together.
+//! Checks that the OpenAPI document matches the router and is self-consistent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use super::{
     document::document,
 };
 
-/// Every operation of the document, with its path and method.
+/// Returns every operation of the document, with its path and method.
 fn operations(document: &Json) -> impl Iterator<Item = (&str, &str, &Json)> {
     document["paths"].as_object().unwrap().iter().flat_map(|(path, methods)| {
         let methods = methods.as_object().unwrap().iter();
@@ -18,20 +18,20 @@ fn operations(document: &Json) -> impl Iterator<Item = (&str, &str, &Json)> {
     })
 }
 
-/// Calls `seen` with every value in `json`.
-fn walk<'j>(json: &'j Json, seen: &mut impl FnMut(&'j Json)) {
-    seen(json);
+/// Calls `visit` with every value in `json`.
+fn walk<'j>(json: &'j Json, visit: &mut impl FnMut(&'j Json)) {
+    visit(json);
     match json {
-        Json::Object(fields) => fields.values().for_each(|value| walk(value, seen)),
-        Json::Array(items) => items.iter().for_each(|item| walk(item, seen)),
+        Json::Object(fields) => fields.values().for_each(|value| walk(value, visit)),
+        Json::Array(items) => items.iter().for_each(|item| walk(item, visit)),
         _ => {}
     }
 }
 
 #[test]
-fn the_document_has_every_route_of_the_router_and_no_other() {
+fn document_has_exactly_the_routes_of_the_router() {
     let document = document(true);
-    let told: BTreeSet<String> =
+    let documented: BTreeSet<String> =
         operations(&document).map(|(path, method, _)| format!("{path} {}", method.to_uppercase())).collect();
     let method = |filter| match filter {
         MethodFilter::GET => "GET",
@@ -43,11 +43,11 @@ fn the_document_has_every_route_of_the_router_and_no_other() {
     };
     let served: BTreeSet<String> =
         routes().iter().map(|route| format!("{} {}", route.path, method(route.method))).collect();
-    assert_eq!(told, served);
+    assert_eq!(documented, served);
 }
 
 #[test]
-fn an_operation_names_every_part_of_its_path() {
+fn operations_declare_all_their_path_parameters() {
     let document = document(true);
     for (path, method, operation) in operations(&document) {
         let parts: BTreeSet<&str> =
@@ -64,7 +64,7 @@ fn an_operation_names_every_part_of_its_path() {
 }
 
 #[test]
-fn every_reference_and_link_leads_somewhere_and_no_schema_is_left_over() {
+fn references_and_links_resolve_and_every_schema_is_used() {
     let document = document(true);
     let (mut used, mut linked) = (BTreeSet::new(), BTreeSet::new());
     walk(&document, &mut |json| {
@@ -75,33 +75,33 @@ fn every_reference_and_link_leads_somewhere_and_no_schema_is_left_over() {
     });
     for reference in &used {
         let pointer = reference.strip_prefix('#').unwrap();
-        assert!(document.pointer(pointer).is_some(), "{reference} leads nowhere");
+        assert!(document.pointer(pointer).is_some(), "{reference} does not resolve");
     }
     for name in document["components"]["schemas"].as_object().unwrap().keys() {
         assert!(used.contains(format!("#/components/schemas/{name}").as_str()), "nothing uses {name}");
     }
     let ids: Vec<&str> =
         operations(&document).map(|(_, _, operation)| operation["operationId"].as_str().unwrap()).collect();
-    let once: BTreeSet<&str> = ids.iter().copied().collect();
-    assert_eq!(once.len(), ids.len(), "an id is used twice: {ids:?}");
-    assert!(linked.is_subset(&once), "{linked:?}");
+    let unique: BTreeSet<&str> = ids.iter().copied().collect();
+    assert_eq!(unique.len(), ids.len(), "an id is used twice: {ids:?}");
+    assert!(linked.is_subset(&unique), "{linked:?}");
 }
 
 #[test]
-fn a_key_is_optional_only_where_the_host_needs_none() {
+fn key_is_optional_only_if_the_host_needs_none() {
     for needed in [true, false] {
         let document = document(needed);
         for (path, _, operation) in operations(&document) {
-            let ways = operation["security"].as_array().unwrap();
+            let requirements = operation["security"].as_array().unwrap();
             let open = matches!(path, "/health" | "/ready" | "/openapi.json" | "/flows/{name}/links");
-            assert_eq!(ways.is_empty(), open, "{path}");
-            assert_eq!(ways.contains(&serde_json::json!({})), !needed && !open, "{path}");
+            assert_eq!(requirements.is_empty(), open, "{path}");
+            assert_eq!(requirements.contains(&serde_json::json!({})), !needed && !open, "{path}");
         }
     }
 }
 
 #[test]
-fn the_security_guide_lists_every_route_with_its_scope() {
+fn security_guide_lists_every_route_with_its_scope() {
     let document = document(true);
     let mut table = String::from("| route | methods | scope | with `--workflows` |\n|---|---|---|---|\n");
     let mut rows = BTreeMap::<(&str, &str), Vec<String>>::new();

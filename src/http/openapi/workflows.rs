@@ -1,79 +1,80 @@
-//! Operations on registered workflows.
+//! OpenAPI operations and schemas for registered workflows.
 
 use serde_json::{Value as Json, json};
 
 use super::{
-    operation::{Operation, in_path, in_query, json_of, object, reference},
-    schemas::{count, example, time},
+    operation::{OperationBuilder, in_path, in_query, json_content, object, reference},
+    schemas::{count, example_document, time},
 };
 use crate::host::keys::Scope;
 
-const UNKNOWN: &str = "There is no such workflow or version.";
+const NOT_FOUND: &str = "There is no such workflow or version.";
 
-/// The name of a workflow in a path.
-pub(super) fn name() -> Json {
+/// Returns the path parameter for a workflow name.
+pub(super) fn name_parameter() -> Json {
     in_path("name", "The workflow's name.", &reference("Name"))
 }
 
-fn version() -> Json {
+fn version_parameter() -> Json {
     let schema = json!({ "type": "integer", "minimum": 1, "maximum": u32::MAX });
-    in_query("version", "The version; without it the newest, or for `DELETE` all of them.", &schema)
+    in_query("version", "The version. By default the latest, or all versions for `DELETE`.", &schema)
 }
 
 pub(super) fn paths() -> Json {
-    let read = |id, summary| Operation::new(Scope::Read, id, "workflows", summary);
-    let manage = |id, summary| Operation::new(Scope::Manage, id, "workflows", summary);
-    let list = read("listWorkflows", "The newest version of every workflow, by name")
+    let read = |id, summary| OperationBuilder::new(Scope::Read, id, "workflows", summary);
+    let manage = |id, summary| OperationBuilder::new(Scope::Manage, id, "workflows", summary);
+    let list = read("listWorkflows", "List the latest version of every workflow, ordered by name")
         .parameters([
             in_query(
                 "after",
-                "Only names behind this one: `next` of the page before.",
+                "Only names that sort after this one: `next` of the previous page.",
                 &json!({ "type": "string" }),
             ),
             in_query(
                 "limit",
-                "The most workflows of the page.",
+                "The maximum number of workflows in the page.",
                 &json!({ "type": "integer", "minimum": 1, "maximum": 1000, "default": 100 }),
             ),
         ])
-        .answers(200, "A page of workflows.", json_of("Workflows"));
-    let register =
-        kept(manage("registerWorkflow", "Register a workflow under the name in its document").body(json!({
-            "application/json": { "schema": reference("Registered"), "example": example() },
-            "application/yaml": { "schema": reference("Registered"), "example": example() },
-        })));
-    let put = kept(
+        .response(200, "A page of workflows.", json_content("Workflows"));
+    let register = with_register_responses(
+        manage("registerWorkflow", "Register a workflow under the name in its document").body(json!({
+            "application/json": { "schema": reference("Registered"), "example": example_document() },
+            "application/yaml": { "schema": reference("Registered"), "example": example_document() },
+        })),
+    );
+    let put = with_register_responses(
         manage("putWorkflow", "Register a workflow under this name")
-            .about("The document has this name, or none.")
-            .parameters([name()])
+            .description("The document must have this name or no name.")
+            .parameters([name_parameter()])
             .body(json!({
-                "application/json": { "schema": reference("AnyDocument"), "example": example() },
-                "application/yaml": { "schema": reference("AnyDocument"), "example": example() },
+                "application/json": { "schema": reference("AnyDocument"), "example": example_document() },
+                "application/yaml": { "schema": reference("AnyDocument"), "example": example_document() },
             })),
     );
-    let get = read("getWorkflow", "A workflow with its document")
-        .parameters([name(), version()])
-        .answers(200, "The workflow.", json_of("Workflow"))
-        .refuses(404, UNKNOWN);
-    let delete = manage("deleteWorkflow", "Forget a workflow, or one version of it")
-        .about("Runs that have begun go on.")
-        .parameters([name(), version()])
-        .done(204, "It is forgotten.")
-        .refuses(404, UNKNOWN);
-    let versions = read("listVersions", "The versions of a workflow, the oldest first")
-        .parameters([name()])
-        .answers(200, "The versions.", json_of("Versions"))
-        .refuses(404, UNKNOWN);
-    let schema = read("getInputSchema", "The JSON Schema of what a run may be given")
-        .about("An object with one object of inputs for each node.")
-        .parameters([name(), version()])
-        .answers(200, "The schema, draft 2020-12.", json_of("InputSchema"))
-        .refuses(404, UNKNOWN);
-    let graph = read("getGraph", "A picture of a workflow")
-        .about("Up to 500 nodes and 2000 connections.")
-        .parameters([name(), version()])
-        .answers(200, "The picture.", json!({ "image/svg+xml": { "schema": { "type": "string" } } }))
-        .refuses(404, UNKNOWN);
+    let get = read("getWorkflow", "Get a workflow with its document")
+        .parameters([name_parameter(), version_parameter()])
+        .response(200, "The workflow.", json_content("Workflow"))
+        .error_response(404, NOT_FOUND);
+    let delete = manage("deleteWorkflow", "Delete a workflow, or one version of it")
+        .description("Runs that have already started continue.")
+        .parameters([name_parameter(), version_parameter()])
+        .empty_response(204, "The workflow or version was deleted.")
+        .error_response(404, NOT_FOUND);
+    let versions = read("listVersions", "List the versions of a workflow, oldest first")
+        .parameters([name_parameter()])
+        .response(200, "The versions.", json_content("Versions"))
+        .error_response(404, NOT_FOUND);
+    let schema = read("getInputSchema", "Get the JSON Schema of a workflow's inputs")
+        .description("An object with one object of inputs for each node.")
+        .parameters([name_parameter(), version_parameter()])
+        .response(200, "The schema, draft 2020-12.", json_content("InputSchema"))
+        .error_response(404, NOT_FOUND);
+    let graph = read("getGraph", "Render a workflow as an SVG diagram")
+        .description("Up to 500 nodes and 2000 connections.")
+        .parameters([name_parameter(), version_parameter()])
+        .response(200, "The diagram.", json!({ "image/svg+xml": { "schema": { "type": "string" } } }))
+        .error_response(404, NOT_FOUND);
     json!({
         "/workflows": { "get": Json::from(list), "post": Json::from(register) },
         "/workflows/{name}": { "get": Json::from(get), "put": Json::from(put), "delete": Json::from(delete) },
@@ -83,35 +84,42 @@ pub(super) fn paths() -> Json {
     })
 }
 
-/// What registering answers.
-fn kept(operation: Operation) -> Operation {
-    let place = json!({
-        "description": "Where the version is.", "schema": { "type": "string", "examples": ["/workflows/add?version=2"] },
+/// Adds the responses of the operations that register a workflow.
+fn with_register_responses(operation: OperationBuilder) -> OperationBuilder {
+    let location = json!({
+        "description": "The URL of the new version.", "schema": { "type": "string", "examples": ["/workflows/add?version=2"] },
     });
     let operation = operation
-        .answers(200, "It is the same as the newest version: nothing was changed.", json_of("Workflow"))
-        .answers(201, "It is a new version.", json_of("Workflow"))
-        .header(201, "Location", true, place)
-        .refuses(429, "Too many requests, or there are 10 000 workflows already (then `retry` is `never`).");
+        .response(
+            200,
+            "The document equals the latest version; nothing was changed.",
+            json_content("Workflow"),
+        )
+        .response(201, "A new version was created.", json_content("Workflow"))
+        .header(201, "Location", true, location)
+        .error_response(
+            429,
+            "Too many requests, or there are 10 000 workflows already (then `retry` is `never`).",
+        );
     let next = ["getWorkflow", "listVersions", "getInputSchema", "deleteWorkflow"];
     next.into_iter()
-        .fold(operation, |operation, next| operation.leads(201, next, "name", "$response.body#/name"))
+        .fold(operation, |operation, next| operation.link(201, next, "name", "$response.body#/name"))
 }
 
 pub(super) fn schemas() -> Json {
-    let glance = json!({
+    let summary = json!({
         "name": reference("Name"),
         "version": { "type": "integer", "minimum": 1 },
-        "registered": time("When it was registered."),
-        "nodes": count("How many nodes it has."),
-        "connections": count("How many connections it has."),
+        "registered": time("When the version was registered."),
+        "nodes": count("The number of nodes."),
+        "connections": count("The number of connections."),
         "fingerprint": {
-            "type": "string", "pattern": "^[0-9a-f]{32}$", "description": "The same for documents that mean the same.",
+            "type": "string", "pattern": "^[0-9a-f]{32}$", "description": "A hash that is equal for equivalent documents.",
         },
     });
-    let mut all = glance.clone();
-    all["document"] = reference("Document");
-    all["warnings"] = json!({ "type": "array", "items": { "type": "string" } });
+    let mut details = summary.clone();
+    details["document"] = reference("Document");
+    details["warnings"] = json!({ "type": "array", "items": { "type": "string" } });
     json!({
         "Registered": {
             "description": "A document with a name under which it can be registered.",
@@ -120,14 +128,14 @@ pub(super) fn schemas() -> Json {
                 reference("SDKDocument"),
             ],
         },
-        "Version": object("A version of a workflow.", &glance, &[]),
-        "Workflow": object("A version of a workflow with its document.", &all, &[]),
+        "Version": object("A version of a workflow.", &summary, &[]),
+        "Workflow": object("A version of a workflow with its document.", &details, &[]),
         "Versions": object("The versions of a workflow.", &json!({
             "versions": { "type": "array", "items": reference("Version") },
         }), &[]),
         "Workflows": object("A page of workflows.", &json!({
             "workflows": { "type": "array", "items": reference("Version") },
-            "next": { "type": ["string", "null"], "description": "What `after` is for the next page; null if this is the last." },
+            "next": { "type": ["string", "null"], "description": "The value of `after` for the next page; null on the last page." },
         }), &[]),
         "InputSchema": object("The JSON Schema of a run's inputs.", &json!({
             "$schema": { "const": "https://json-schema.org/draft/2020-12/schema" },

@@ -1,9 +1,9 @@
-//! A small page for people at `/`: what the host does, and a way to execute workflows.
+//! The web UI at `/`, which shows the host's activity and executes workflows.
 //!
 //! ```text
-//! web/*.html, *.css, *.js ──(part of the binary)──> files ──> serve ──> browser ──> the same API as everybody's
+//! web/*.html, *.css, *.js ──(embedded in the binary)──> files ──> serve ──> browser ──> the public HTTP API
 //! ```
-//! The files are for anybody; what the page shows it asks from the API, with a key where one is needed.
+//! The files need no key. The page loads its data from the API, with a key if one is required.
 
 mod files;
 mod serve;

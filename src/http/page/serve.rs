@@ -1,4 +1,4 @@
-//! Serving the page: to anybody, under a policy that lets nothing in from elsewhere.
+//! Serves the web UI without a key, under a content security policy that forbids external resources.
 
 use axum::{
     extract::Path,
@@ -7,17 +7,17 @@ use axum::{
 };
 use kailash_core::Error;
 
-use super::files::{FILES, File};
+use super::files::{FILES, StaticFile};
 use crate::http::problem::Problem;
 
-/// Scripts, styles and connections of this host alone, pictures also from what a script holds; no script may make
-/// markup of text (Trusted Types), and no other page may frame this one.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob:; \
+/// Allows scripts, styles and connections only from this host, and images also from blobs. Scripts cannot turn text
+/// into markup (Trusted Types), and no other page may frame this one.
+const SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob:; \
     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
     require-trusted-types-for 'script'; trusted-types 'none'";
 
-const HEADERS: [(HeaderName, HeaderValue); 6] = [
-    (header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY)),
+const SECURITY_HEADERS: [(HeaderName, HeaderValue); 6] = [
+    (header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(SECURITY_POLICY)),
     (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
     (header::REFERRER_POLICY, HeaderValue::from_static("no-referrer")),
     (header::X_FRAME_OPTIONS, HeaderValue::from_static("DENY")),
@@ -25,28 +25,31 @@ const HEADERS: [(HeaderName, HeaderValue); 6] = [
     (HeaderName::from_static("cross-origin-resource-policy"), HeaderValue::from_static("same-origin")),
 ];
 
-/// `GET /`: for anybody.
+/// `GET /`: needs no key.
 pub(in crate::http) async fn index(headers: HeaderMap) -> Response {
-    answer(&FILES[0], &headers)
+    file_response(&FILES[0], &headers)
 }
 
-/// `GET /page/{file}`: for anybody.
+/// `GET /page/{file}`: needs no key.
 pub(in crate::http) async fn file(Path(name): Path<String>, headers: HeaderMap) -> Result<Response, Problem> {
     let found = FILES[1..].iter().find(|file| file.name == name);
     let file = found.ok_or_else(|| Error::missing("http.path", "the page has no such file"))?;
-    Ok(answer(file, &headers))
+    Ok(file_response(file, &headers))
 }
 
-/// The file, or that the client has it already.
-fn answer(file: &File, asked: &HeaderMap) -> Response {
+/// Returns the file, or 304 if the client's ETag matches.
+fn file_response(file: &StaticFile, request_headers: &HeaderMap) -> Response {
     let tag = format!("\"{}\"", &blake3::hash(file.text.as_bytes()).to_hex()[..16]);
-    let known = asked.get(header::IF_NONE_MATCH).is_some_and(|known| known.as_bytes() == tag.as_bytes());
-    let mut response = match known {
+    let is_cached =
+        request_headers.get(header::IF_NONE_MATCH).is_some_and(|etag| etag.as_bytes() == tag.as_bytes());
+    let mut response = match is_cached {
         true => StatusCode::NOT_MODIFIED.into_response(),
-        false => ([(header::CONTENT_TYPE, HeaderValue::from_static(file.media))], file.text).into_response(),
+        false => {
+            ([(header::CONTENT_TYPE, HeaderValue::from_static(file.media_type))], file.text).into_response()
+        }
     };
     let headers = response.headers_mut();
-    headers.extend(HEADERS);
+    headers.extend(SECURITY_HEADERS);
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     headers.extend(HeaderValue::try_from(tag).ok().map(|tag| (header::ETAG, tag)));
     response
@@ -57,12 +60,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_the_client_has_is_not_sent_again() {
-        let first = answer(&FILES[0], &HeaderMap::new());
+    fn cached_file_is_not_sent_again() {
+        let first = file_response(&FILES[0], &HeaderMap::new());
         assert_eq!(first.status(), StatusCode::OK);
         let tag = first.headers()[header::ETAG].clone();
-        let again = answer(&FILES[0], &HeaderMap::from_iter([(header::IF_NONE_MATCH, tag)]));
-        assert_eq!(again.status(), StatusCode::NOT_MODIFIED);
-        assert!(again.headers().contains_key(header::CONTENT_SECURITY_POLICY));
+        let second = file_response(&FILES[0], &HeaderMap::from_iter([(header::IF_NONE_MATCH, tag)]));
+        assert_eq!(second.status(), StatusCode::NOT_MODIFIED);
+        assert!(second.headers().contains_key(header::CONTENT_SECURITY_POLICY));
     }
 }

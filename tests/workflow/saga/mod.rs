@@ -1,5 +1,5 @@
-//! Sagas: what they do, and that they do it once whatever happens.
+//! Tests of sagas: their outcomes, and exactly-once effects across power losses.
 
-mod losses;
-mod ways;
-mod world;
+mod action_log;
+mod outcomes;
+mod power_loss;

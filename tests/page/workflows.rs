@@ -1,6 +1,6 @@
-//! The workflows that the page is tested with.
+//! Workflow fixtures for the web UI tests.
 
-/// Takes inputs of several kinds, takes its time, and has a branch that is skipped.
+/// Has inputs of several kinds, a delay and a branch that is skipped.
 pub(crate) const REPORT: (&str, &str) = (
     "report.yaml",
     r#"
@@ -51,7 +51,7 @@ connections:
 "#,
 );
 
-/// Turns in a cycle.
+/// Iterates in a cycle.
 pub(crate) const SEARCH: (&str, &str) = (
     "search.yaml",
     r#"
@@ -66,7 +66,7 @@ connections:
 "#,
 );
 
-/// Whose names are markup.
+/// Has node ids that are HTML markup.
 pub(crate) const HOSTILE: (&str, &str) = (
     "hostile.json",
     r#"{"format": "1.0", "name": "hostile", "nodes": {
@@ -76,7 +76,7 @@ pub(crate) const HOSTILE: (&str, &str) = (
         "to": {"node": "</title><script>hacked=1</script>", "input": "x"}}]}"#,
 );
 
-/// Whose failure is markup.
+/// Fails with a message that contains HTML markup.
 pub(crate) const HOSTILE_FAILURE: (&str, &str) = (
     "failure.json",
     r#"{"format": "1.0", "name": "hostile-failure", "nodes": {

@@ -1,25 +1,25 @@
-//! How wide a text will be, without a font at hand: by the usual widths of a sans-serif.
+//! Estimates text width from typical sans-serif glyph widths, without loading a font.
 
-/// The width of `text` at `size` pixels.
+/// Returns the width of `text` at a font size of `size` pixels.
 pub(super) fn width(text: &str, size: f64) -> f64 {
     text.chars().map(advance).sum::<f64>() * size
 }
 
-/// The part of `text` that is at most `most` pixels wide, with an ellipsis if that is not all.
-pub(super) fn cut(text: &str, size: f64, most: f64) -> String {
-    if width(text, size) <= most {
+/// Truncates `text` to at most `max_width` pixels, ending it with an ellipsis if it was shortened.
+pub(super) fn truncate(text: &str, size: f64, max_width: f64) -> String {
+    if width(text, size) <= max_width {
         return text.to_owned();
     }
-    let mut room = most - advance('…') * size;
-    let mut kept: String = text
+    let mut remaining = max_width - advance('…') * size;
+    let mut truncated: String = text
         .chars()
         .take_while(|c| {
-            room -= advance(*c) * size;
-            room >= 0.0
+            remaining -= advance(*c) * size;
+            remaining >= 0.0
         })
         .collect();
-    kept.push('…');
-    kept
+    truncated.push('…');
+    truncated
 }
 
 fn advance(c: char) -> f64 {

@@ -1,28 +1,28 @@
-//! How the page looks: light and dark, on a desk and on a phone, and for those who use the keyboard.
+//! Tests of appearance and accessibility: light and dark, desktop and phone, and keyboard navigation.
 
 use serde_json::json;
 
 use crate::{
     browser::Browser,
     execute,
-    flows::{APPROVAL, ORDERS, REPORT, SEARCH},
-    host::Host,
+    host::TestHost,
     open_workflow, press_execute,
+    workflows::{APPROVAL, ORDERS, REPORT, SEARCH},
 };
 
-/// Texts that stand too little apart from their ground (WCAG 2.2, 1.4.3), and what is wider than the window.
-const FAULTS: &str = r"(() => {
+/// A script that finds text with too little contrast (WCAG 2.2, 1.4.3) and content that is wider than the viewport.
+const FIND_LAYOUT_FAULTS: &str = r"(() => {
     const channels = (color) => color.match(/[\d.]+/g).map(Number);
     const luminance = ([r, g, b]) => [r, g, b].map((v) => v / 255).map((v) => (v <= 0.04045 ? v / 12.92 : ((v + 0.055) / 1.055) ** 2.4))
         .reduce((sum, v, at) => sum + v * [0.2126, 0.7152, 0.0722][at], 0);
     const canvas = document.createElement('canvas').getContext('2d', { willReadFrequently: true });
     const flat = (color) => { canvas.clearRect(0, 0, 1, 1); canvas.fillStyle = color; canvas.fillRect(0, 0, 1, 1); return [...canvas.getImageData(0, 0, 1, 1).data]; };
-    const ground = (element) => { for (let at = element; at; at = at.parentElement) { const color = flat(getComputedStyle(at).backgroundColor); if (color[3] === 255) return color; } return [255, 255, 255]; };
+    const background = (element) => { for (let at = element; at; at = at.parentElement) { const color = flat(getComputedStyle(at).backgroundColor); if (color[3] === 255) return color; } return [255, 255, 255]; };
     const faults = [];
     for (const element of document.querySelectorAll('body *')) {
         const own = [...element.childNodes].some((node) => node.nodeType === 3 && node.data.trim());
         if (!own || !element.checkVisibility() || element.closest('.away, .skip')) continue;
-        const [a, b] = [luminance(flat(getComputedStyle(element).color)), luminance(ground(element))];
+        const [a, b] = [luminance(flat(getComputedStyle(element).color)), luminance(background(element))];
         const contrast = (Math.max(a, b) + 0.05) / (Math.min(a, b) + 0.05);
         if (contrast < 4.5) faults.push(`${contrast.toFixed(2)} ${element.outerHTML.slice(0, 80)}`);
     }
@@ -41,12 +41,12 @@ const FAULTS: &str = r"(() => {
 })()";
 
 #[test]
-fn every_page_can_be_read_in_the_light_and_in_the_dark_on_a_desk_and_on_a_phone() {
-    let host = Host::with(&[REPORT, APPROVAL, ORDERS, SEARCH]);
+fn every_page_is_readable_in_both_themes_on_desktop_and_phone() {
+    let host = TestHost::with(&[REPORT, APPROVAL, ORDERS, SEARCH]);
     let mut browser = Browser::start();
     open_workflow(&mut browser, &host, "approval");
     press_execute(&mut browser, "suspended");
-    let waits = browser.js("location.hash").as_str().unwrap().to_owned();
+    let suspended = browser.js("location.hash").as_str().unwrap().to_owned();
     open_workflow(&mut browser, &host, "import-orders");
     press_execute(&mut browser, "failed");
     let failed = browser.js("location.hash").as_str().unwrap().to_owned();
@@ -58,36 +58,36 @@ fn every_page_can_be_read_in_the_light_and_in_the_dark_on_a_desk_and_on_a_phone(
         ("home", "#/", ".runs tbody tr"),
         ("workflow", "#/workflows/daily-report", "#picture"),
         ("run", &run, ".tree"),
-        ("waits", &waits, ".notice form"),
+        ("waits", &suspended, ".notice form"),
         ("failed", &failed, ".problem"),
         ("runs", "#/runs", ".runs tbody tr"),
         ("events", "#/events", ".happening time"),
     ];
-    for (form, width, height) in [("desk", 1200, 900), ("phone", 360, 740)] {
-        browser.size(width, height);
+    for (device, width, height) in [("desk", 1200, 900), ("phone", 360, 740)] {
+        browser.set_viewport(width, height);
         for dark in [false, true] {
-            browser.dark(dark);
-            for (name, place, sign) in pages {
-                browser.js(&format!("location.hash = {}", json!(place)));
-                browser.until(&format!("document.querySelector('{sign}')"));
-                browser.until("[...document.images].every((image) => image.complete)");
+            browser.set_dark_mode(dark);
+            for (name, fragment, selector) in pages {
+                browser.js(&format!("location.hash = {}", json!(fragment)));
+                browser.wait_until(&format!("document.querySelector('{selector}')"));
+                browser.wait_until("[...document.images].every((image) => image.complete)");
                 let scheme = if dark { "dark" } else { "light" };
-                browser.keep(&format!("{form}-{scheme}-{name}"));
-                assert_eq!(browser.js(FAULTS), json!([]), "{form} {scheme} {name}");
+                browser.screenshot(&format!("{device}-{scheme}-{name}"));
+                assert_eq!(browser.js(FIND_LAYOUT_FAULTS), json!([]), "{device} {scheme} {name}");
             }
-            let ground = browser.js("getComputedStyle(document.body).backgroundColor");
-            assert_eq!(ground == "rgb(14, 19, 24)", dark, "{ground}");
+            let background = browser.js("getComputedStyle(document.body).backgroundColor");
+            assert_eq!(background == "rgb(14, 19, 24)", dark, "{background}");
         }
     }
-    assert_eq!(browser.complaints(), [""; 0]);
+    assert_eq!(browser.take_errors(), [""; 0]);
 }
 
 #[test]
-fn the_keyboard_alone_leads_from_the_first_page_to_a_run() {
-    let host = Host::with(&[SEARCH]);
+fn workflow_can_be_executed_with_the_keyboard_alone() {
+    let host = TestHost::with(&[SEARCH]);
     let mut browser = Browser::start();
     browser.open(&host.url(""));
-    browser.until("document.querySelector('.card')");
+    browser.wait_until("document.querySelector('.card')");
     browser.press("Tab", 9);
     assert_eq!(browser.js("document.activeElement.id"), "skip");
     browser.press("Enter", 13);
@@ -95,11 +95,11 @@ fn the_keyboard_alone_leads_from_the_first_page_to_a_run() {
     browser.press("Tab", 9);
     assert_eq!(browser.js("document.activeElement.className"), "card");
     let outline = browser.js("getComputedStyle(document.activeElement).outlineStyle");
-    assert_eq!(outline, "solid", "one sees where one is");
+    assert_eq!(outline, "solid", "the focus is visible");
     browser.press("Enter", 13);
-    browser.until("document.querySelector('#picture').naturalWidth > 0");
-    assert_eq!(browser.js("document.activeElement.tagName"), "H1", "who listens hears the new page");
-    browser.until("document.activeElement.innerText === 'threshold-search'");
+    browser.wait_until("document.querySelector('#picture').naturalWidth > 0");
+    assert_eq!(browser.js("document.activeElement.tagName"), "H1", "a screen reader announces the new page");
+    browser.wait_until("document.activeElement.innerText === 'threshold-search'");
     for _ in 0..40 {
         browser.press("Tab", 9);
         if browser.js("document.activeElement.innerText") == "Execute" {
@@ -107,6 +107,6 @@ fn the_keyboard_alone_leads_from_the_first_page_to_a_run() {
         }
     }
     browser.press("Enter", 13);
-    browser.until("document.querySelector('#status').innerText === 'completed'");
-    assert_eq!(browser.complaints(), [""; 0]);
+    browser.wait_until("document.querySelector('#status').innerText === 'completed'");
+    assert_eq!(browser.take_errors(), [""; 0]);
 }
