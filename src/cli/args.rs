@@ -1,32 +1,32 @@
-//! The commands and the options that all of them share.
+//! The top-level argument parser: subcommands and global options.
 
 use clap::{ArgAction, Parser, Subcommand};
 
 use super::{
     audit, cluster, completions, convert, detect, flow, forecast, graph, keys, man, monitor, new, nodes,
-    resume, run, runs, schema, serve, validate, warm,
+    resume, run, runs, schema, serve, simulate_warming, validate,
 };
 #[cfg(feature = "redis")]
 use super::{fleet, worker};
 
 const EXAMPLES: &str = "\
 Examples:
-  kailash new demo                                  a project that runs at once
+  kailash new demo                                  create a ready-to-run project
   kailash run demo/workflow.yaml --dir demo         run it
   kailash run flow.json --param read.file_path=today.csv --json
-  kailash validate flow.json                        every problem, with line and hint
-  kailash nodes CSVReader                           what a node type takes and gives
-  kailash graph flow.json -o flow.svg               a picture of it
+  kailash validate flow.json                        list all problems, with lines and hints
+  kailash nodes CSVReader                           show the parameters and outputs of a node type
+  kailash graph flow.json -o flow.svg               draw the workflow
 
-Exit status: 0 done, 1 the run failed or was cancelled, 2 refused before anything began.
-Data goes to stdout, talk to stderr. NO_COLOR turns colours off, RUST_LOG turns logs on.";
+Exit status: 0 success, 1 the run failed or was cancelled, 2 refused before anything started.
+Data is written to stdout, diagnostics to stderr. NO_COLOR disables colours, RUST_LOG enables logs.";
 
-/// Build, validate and run workflows that keep working.
+/// Build, validate and run fault-tolerant workflows.
 #[derive(Debug, Parser)]
 #[command(name = "kailash", version, about, after_help = EXAMPLES, propagate_version = true)]
 #[command(arg_required_else_help = true, max_term_width = 110)]
 pub(super) struct Cli {
-    /// Log what is done, on stderr: -v what an operator cares about, -vv details, -vvv all that Kailash logs
+    /// Log to stderr: -v for operational events, -vv for debug details, -vvv for all Kailash logs
     #[arg(short, long, global = true, action = ArgAction::Count)]
     pub(super) verbose: u8,
     #[command(subcommand)]
@@ -48,7 +48,7 @@ pub(super) enum Command {
     #[cfg(feature = "redis")]
     Queues(fleet::Queues),
     #[cfg(feature = "redis")]
-    Dlq(fleet::Letters),
+    Dlq(fleet::DlqArgs),
     Cluster(cluster::Args),
     Monitor(monitor::Args),
     Keys(keys::Args),
@@ -61,14 +61,15 @@ pub(super) enum Command {
     New(new::Args),
     Detect(detect::Args),
     Forecast(forecast::Args),
-    WarmPolicy(warm::Args),
+    #[command(name = "simulate-warming", visible_alias = "warm-policy")]
+    SimulateWarming(simulate_warming::Args),
     Completions(completions::Args),
     Man(man::Args),
 }
 
 impl Command {
-    /// Whether it serves others until it is stopped.
-    pub(super) fn serves(&self) -> bool {
+    /// Returns whether the command is a server that runs until it is stopped.
+    pub(super) fn is_server(&self) -> bool {
         match self {
             Self::Serve(_) => true,
             #[cfg(feature = "redis")]

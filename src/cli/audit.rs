@@ -11,7 +11,7 @@ use kailash_core::{RunId, exec::Timestamp, validate::Issue};
 
 use super::{
     refusal::Refusal,
-    term::{Paint, clean, err, out},
+    term::{TermPainter, err, out, sanitize},
     time_argument,
 };
 
@@ -22,28 +22,28 @@ Examples:
   kailash audit --run 01920000-0000-7000-8000-000000000000
   kailash audit --json | jq 'select(.status == 403)'
 
-The oldest entry comes first. The host may be running.";
+Entries are printed oldest first. The host may be running.";
 
-/// Show who changed and ran what on a host
+/// Show the audit log of a host: who changed and ran what
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
-    /// The data folder of the host
+    /// Data folder of the host
     #[arg(long, value_name = "FOLDER", env = "KAILASH_HOST__DATA", default_value = "kailash-data")]
     data: PathBuf,
-    /// Only changes of workflows, flows, members and keys
+    /// Show only changes to workflows, flows, members and keys
     #[arg(long)]
     changes: bool,
-    /// Only entries of this key, by id or name
+    /// Show only entries of this key (id or name)
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
-    /// Only entries of this run
+    /// Show only entries of this run
     #[arg(long, value_name = "RUN")]
     run: Option<RunId>,
-    /// Only entries from this time on, such as `2026-07-01` (UTC), or from this long ago, such as `12h` or `7d`
+    /// Show only entries since a time, such as `2026-07-01` (UTC), or within a duration, such as `12h` or `7d`
     #[arg(long, value_name = "TIME", value_parser = time_argument::past)]
     since: Option<Timestamp>,
-    /// Print one JSON object a line
+    /// Print one JSON object per line
     #[arg(long)]
     json: bool,
 }
@@ -52,8 +52,8 @@ pub(super) struct Args {
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
     if !args.data.is_dir() {
         let issue =
-            Issue::error("audit.folder", format!("there is no data folder `{}`", args.data.display()));
-        return Err(Refusal::of(issue.hint("give the host's folder with --data")).into());
+            Issue::error("audit.folder", format!("data folder `{}` does not exist", args.data.display()));
+        return Err(Refusal::from_issue(issue.hint("pass the host's data folder with --data")).into());
     }
     let keys = Keys::open(&args.data).and_then(|keys| keys.list()).map_err(Refusal::from)?;
     let names: HashMap<&str, &str> = keys.iter().map(|key| (key.id.as_str(), key.name.as_str())).collect();
@@ -64,27 +64,27 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
         let entry = match entry {
             Ok(entry) => entry,
             Err(error) if error.code() == "audit.line" => {
-                writeln!(err(), "{}: {error}", Paint::stderr().yellow("warning"))?;
+                writeln!(err(), "{}: {error}", TermPainter::stderr().yellow("warning"))?;
                 continue;
             }
             Err(error) => return Err(error.into()),
         };
         let name = entry.key.as_deref().and_then(|id| names.get(id).copied());
-        let is_wanted =
+        let is_match =
             args.key.as_deref().is_none_or(|key| [entry.key.as_deref(), name].contains(&Some(key)))
                 && args.run.is_none_or(|run| entry.run == Some(run))
                 && args.since.is_none_or(|since| entry.at >= since);
-        if is_wanted && args.json {
+        if is_match && args.json {
             writeln!(out, "{}", serde_json::to_string(&entry)?)?;
-        } else if is_wanted {
-            writeln!(out, "{}", clean(&line(&entry, name)))?;
+        } else if is_match {
+            writeln!(out, "{}", sanitize(&format_entry(&entry, name)))?;
         }
     }
     out.flush()?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn line(entry: &AuditEntry<'_>, key_name: Option<&str>) -> String {
+fn format_entry(entry: &AuditEntry<'_>, key_name: Option<&str>) -> String {
     let second = Timestamp::from_unix_millis(entry.at.unix_millis() / 1000 * 1000);
     let key = entry.key.as_deref().unwrap_or("-");
     let address = entry.address.map_or("-".to_owned(), |address| address.to_string());

@@ -1,44 +1,45 @@
-//! Where drivers and workers meet: the options that say which Redis, and under which prefix.
+//! The `--redis` and `--prefix` options, which select the broker that drivers and workers share.
 
 use std::fmt;
 
 use kailash_core::{Error, Result};
 
-/// Which Redis, and what everything begins with there.
+/// The Redis URL and the key prefix.
 #[derive(Debug, clap::Args)]
-pub(super) struct Place {
-    /// The Redis over which drivers and workers meet: redis://[USER:PASSWORD@]HOST[:PORT]
+pub(super) struct BrokerOptions {
+    /// URL of the Redis that drivers and workers share: redis://[USER:PASSWORD@]HOST[:PORT]
     #[arg(long, global = true, value_name = "URL", env = "KAILASH_REDIS", hide_env_values = true)]
-    redis: Option<Address>,
-    /// What everything begins with there: drivers and workers of one prefix work together
+    redis: Option<RedisUrl>,
+    /// Prefix of all keys in Redis; drivers and workers need the same one to work together
     #[arg(long, global = true, value_name = "NAME", env = "KAILASH_REDIS_PREFIX", default_value = "kailash")]
     pub(super) prefix: String,
 }
 
-/// An address that may hold a password, and is not shown.
+/// A Redis URL. `Debug` hides it because it may contain a password.
 #[derive(Clone)]
-struct Address(String);
+struct RedisUrl(String);
 
-impl From<String> for Address {
+impl From<String> for RedisUrl {
     fn from(url: String) -> Self {
         Self(url)
     }
 }
 
-impl fmt::Debug for Address {
+impl fmt::Debug for RedisUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Address")
+        f.write_str("RedisUrl")
     }
 }
 
-impl Place {
-    /// The address.
+impl BrokerOptions {
+    /// Returns the Redis URL.
     ///
     /// # Errors
-    /// None was given.
+    /// Fails if no URL was passed.
     pub(super) fn url(&self) -> Result<&str> {
         let error = || {
-            Error::invalid("broker.none", "which Redis?").with_hint("give --redis URL, or set KAILASH_REDIS")
+            Error::invalid("broker.none", "no Redis URL given")
+                .with_hint("pass --redis URL, or set KAILASH_REDIS")
         };
         self.redis.as_ref().map(|address| address.0.as_str()).ok_or_else(error)
     }

@@ -18,14 +18,14 @@ Examples:
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
-    /// The shell
+    /// Shell to generate the script for
     #[arg(value_enum)]
     shell: Shell,
 }
 
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
-    // Into memory first: the generator panics where a pipe is closed.
+    // Generate into a buffer, because the generator panics on a broken pipe.
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "kailash", &mut script);
     file::write(None, &String::from_utf8_lossy(&script))?;

@@ -1,4 +1,4 @@
-//! `kailash convert`: a document in another form, with nothing lost.
+//! `kailash convert`: lossless conversion of a document to another form.
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -18,31 +18,31 @@ Examples:
   kailash convert flow.yaml --to export > export.json
 
 Forms:
-  own      Kailash's own form (`kailash schema`)
-  export   what the Kailash SDK for Python exports
+  own      Kailash's native form (see `kailash schema`)
+  export   the export format of the Kailash SDK for Python
   builder  nodes as {id, type, config}, connections as {from_node, from_output, to_node, to_input}
 
-Fields that a form does not know are kept under `extra`, so that the way back gives the same document.";
+Fields that a form does not support are stored under `extra`, so converting back restores the document.";
 
-/// Write a document in another form
+/// Convert a document to another form
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
-    /// The document, JSON or YAML; `-` reads stdin
+    /// Workflow document, JSON or YAML; `-` reads stdin
     file: PathBuf,
-    /// The form to write
+    /// Form to convert to
     #[arg(long, value_name = "FORM")]
-    to: Form,
-    /// Write YAML; also chosen by an output file that ends in .yaml or .yml
+    to: OutputDialect,
+    /// Write YAML; implied by an output file that ends in .yaml or .yml
     #[arg(long)]
     yaml: bool,
-    /// The file to write, instead of stdout
+    /// Output file [default: stdout]
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
-enum Form {
+enum OutputDialect {
     Own,
     Export,
     Builder,
@@ -52,9 +52,9 @@ enum Form {
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let (source, mut document) = load::document(&args.file)?;
     let dialect = match args.to {
-        Form::Own => Dialect::Own,
-        Form::Export => Dialect::Export,
-        Form::Builder => Dialect::Builder,
+        OutputDialect::Own => Dialect::Own,
+        OutputDialect::Export => Dialect::Export,
+        OutputDialect::Builder => Dialect::Builder,
     };
     let syntax = match &args.output {
         _ if args.yaml => Syntax::Yaml,
@@ -62,7 +62,7 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
         None => Syntax::Json,
     };
     if dialect == Dialect::Own {
-        // What has no counterpart stays in the text, so that nothing is lost; running it is refused.
+        // Untranslatable parts stay in the document so that nothing is lost. `kailash run` rejects them.
         let mut issues = translate(&mut document, &load::registry()?);
         issues.iter_mut().for_each(|issue| issue.severity = Severity::Warning);
         if !issues.is_empty() {

@@ -1,4 +1,4 @@
-//! From the process's arguments to its exit status.
+//! The entry point: parses the arguments, runs the command and maps its result to an exit status.
 
 use std::{
     ffi::OsString,
@@ -10,32 +10,31 @@ use clap::Parser;
 use kailash_core::validate::Issue;
 
 use super::{
-    answer,
     args::{Cli, Command},
-    audit, cluster, completions, convert, detect, flow, forecast, graph, keys, logs, man, monitor, new,
-    nodes,
+    audit, cluster, completions, convert, detect, flow, forecast, graph, json_output, keys, logs, man,
+    monitor, new, nodes,
     refusal::Refusal,
-    resume, run, runs, schema, serve,
-    term::{Paint, err},
-    validate, warm,
+    resume, run, runs, schema, serve, simulate_warming,
+    term::{TermPainter, err},
+    validate,
 };
 #[cfg(feature = "redis")]
 use super::{fleet, worker};
 
-/// Refused: nothing was begun.
-pub(super) const REFUSED: u8 = 2;
+/// The exit status of a command that was refused before it started anything.
+pub(super) const EXIT_REFUSED: u8 = 2;
 
-/// Runs the command that the process's arguments name.
+/// Runs the command named by the process arguments.
 pub(crate) fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
-        Err(error) => return usage(&error),
+        Err(error) => return report_usage(&error),
     };
-    // What serves logs without being asked.
-    if !cli.command.serves() {
-        logs::begin(cli.verbose);
+    // Servers set up their own logging, which is on by default.
+    if !cli.command.is_server() {
+        logs::init(cli.verbose);
     }
-    let done = match &cli.command {
+    let result = match &cli.command {
         Command::Run(args) => run::main(args),
         Command::Resume(args) => resume::main(args),
         Command::Runs(args) => runs::main(args),
@@ -48,7 +47,7 @@ pub(crate) fn main() -> ExitCode {
         #[cfg(feature = "redis")]
         Command::Queues(args) => fleet::queues(args),
         #[cfg(feature = "redis")]
-        Command::Dlq(args) => fleet::letters(args),
+        Command::Dlq(args) => fleet::dlq(args),
         Command::Cluster(args) => cluster::main(args),
         Command::Monitor(args) => monitor::main(args),
         Command::Keys(args) => keys::main(args),
@@ -61,63 +60,63 @@ pub(crate) fn main() -> ExitCode {
         Command::New(args) => new::main(args),
         Command::Detect(args) => detect::main(args),
         Command::Forecast(args) => forecast::main(args),
-        Command::WarmPolicy(args) => warm::main(args),
+        Command::SimulateWarming(args) => simulate_warming::main(args),
         Command::Completions(args) => completions::main(args),
         Command::Man(args) => man::main(args),
     };
-    done.unwrap_or_else(|error| failed(&error))
+    result.unwrap_or_else(|error| report_error(&error))
 }
 
-/// Help and version go to stdout; wrong arguments are refused, in JSON too where that was asked for.
-fn usage(error: &clap::Error) -> ExitCode {
+/// Prints help and version to stdout. Reports invalid arguments as a refusal, also in JSON if `--json` was passed.
+fn report_usage(error: &clap::Error) -> ExitCode {
     let printed = error.print();
     if !error.use_stderr() {
-        return printed.map_or_else(|error| failed(&error.into()), |()| ExitCode::SUCCESS);
+        return printed.map_or_else(|error| report_error(&error.into()), |()| ExitCode::SUCCESS);
     }
     let arguments: Vec<OsString> = std::env::args_os().collect();
-    let given = |name: &str| arguments.iter().any(|argument| argument == name);
-    if given("--json") {
+    let has_argument = |name: &str| arguments.iter().any(|argument| argument == name);
+    if has_argument("--json") {
         let text = error.to_string();
         let message = text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned();
-        let refusal = Refusal::of(Issue::error("cli.usage", message).hint("`kailash help` tells more"));
-        let answered = match (given("run"), given("validate")) {
-            (true, _) => answer::refused(&refusal),
+        let refusal = Refusal::from_issue(Issue::error("cli.usage", message).hint("see `kailash help`"));
+        let json_printed = match (has_argument("run"), has_argument("validate")) {
+            (true, _) => json_output::print_refused(&refusal),
             (_, true) => validate::print_json(&refusal, None),
             _ => Ok(()),
         };
-        if let Err(error) = answered {
-            return failed(&error);
+        if let Err(error) = json_printed {
+            return report_error(&error);
         }
     }
-    ExitCode::from(REFUSED)
+    ExitCode::from(EXIT_REFUSED)
 }
 
-/// What a command answers once it is decided, whether or not anybody reads what it `printed`.
-pub(super) fn decided(printed: anyhow::Result<()>, code: ExitCode) -> anyhow::Result<ExitCode> {
+/// Returns `code`, unless printing failed with an error other than a broken pipe.
+pub(super) fn exit_with(printed: anyhow::Result<()>, code: ExitCode) -> anyhow::Result<ExitCode> {
     match printed {
-        Err(error) if !is_gone(&error) => Err(error),
+        Err(error) if !is_broken_pipe(&error) => Err(error),
         _ => Ok(code),
     }
 }
 
-fn is_gone(error: &anyhow::Error) -> bool {
+fn is_broken_pipe(error: &anyhow::Error) -> bool {
     let io = error.chain().find_map(|cause| cause.downcast_ref::<io::Error>());
     io.is_some_and(|io| io.kind() == io::ErrorKind::BrokenPipe)
 }
 
-/// Tells of a failure. A reader that went away (`kailash nodes | head -1`) had what it wanted.
-pub(super) fn failed(error: &anyhow::Error) -> ExitCode {
+/// Reports an error and returns its exit status. A broken pipe (`kailash nodes | head -1`) counts as success.
+pub(super) fn report_error(error: &anyhow::Error) -> ExitCode {
     if let Some(refusal) = error.downcast_ref::<Refusal>() {
         return match refusal.print() {
-            Ok(()) => ExitCode::from(REFUSED),
+            Ok(()) => ExitCode::from(EXIT_REFUSED),
             Err(_) => ExitCode::FAILURE,
         };
     }
-    if is_gone(error) {
+    if is_broken_pipe(error) {
         return ExitCode::SUCCESS;
     }
-    let told = writeln!(err(), "{}: {error:#}", Paint::stderr().red("error"));
-    // Where stderr is closed too, the exit status alone has to tell.
-    drop(told);
+    let written = writeln!(err(), "{}: {error:#}", TermPainter::stderr().red("error"));
+    // If stderr is closed too, only the exit status reports the failure.
+    drop(written);
     ExitCode::FAILURE
 }

@@ -1,4 +1,4 @@
-//! Output of a command to stdout or to a file, which is whole or not there.
+//! Writes the output of a command to stdout, or atomically to a file.
 
 use std::{
     fs::{self, OpenOptions},
@@ -11,20 +11,20 @@ use kailash_nodes::AtomicFile;
 
 use super::term::out;
 
-/// Writes `text` to `path`, through a file beside it that takes its place when it is complete; to stdout without one.
+/// Writes `text` to a temporary file and renames it to `path`. Writes to stdout if there is no path.
 pub(super) fn write(path: Option<&Path>, text: &str) -> Result<()> {
     let Some(path) = path.filter(|path| path.as_os_str() != "-") else {
         let mut out = out();
         out.write_all(text.as_bytes())?;
         return Ok(out.flush()?);
     };
-    let place = || format!("cannot write `{}`", path.display());
-    if fs::metadata(path).is_ok_and(|there| !there.is_file() && !there.is_dir()) {
-        // A device or a pipe is written to, never replaced.
-        let mut device = OpenOptions::new().write(true).open(path).with_context(place)?;
-        return device.write_all(text.as_bytes()).with_context(place);
+    let context = || format!("cannot write `{}`", path.display());
+    if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir()) {
+        // Write to a device or pipe directly; never replace it.
+        let mut device = OpenOptions::new().write(true).open(path).with_context(context)?;
+        return device.write_all(text.as_bytes()).with_context(context);
     }
     let mut file = AtomicFile::create(path)?;
-    file.write_all(text.as_bytes()).with_context(place)?;
+    file.write_all(text.as_bytes()).with_context(context)?;
     Ok(file.commit()?)
 }

@@ -1,10 +1,10 @@
-//! The journal of a folder: opened, and its runs found by what people call them.
+//! Opens the journal in a folder and looks up its runs by full or partial id.
 
 use std::{future::Future, path::Path, sync::Arc};
 
 use anyhow::{Context, Result};
 use kailash_core::{
-    Map, Result as Done, RunId,
+    Map, Result as CoreResult, RunId,
     log::{Folder, FolderBlobStore, LogSettings, SegmentRunLog},
     validate::Issue,
 };
@@ -12,55 +12,60 @@ use kailash_runtime::Journal;
 
 use super::refusal::Refusal;
 
-/// The label with the folder in which a run began.
-pub(super) const FOLDER: &str = "folder";
+/// The label that records the working directory in which a run started.
+pub(super) const FOLDER_LABEL: &str = "folder";
 
-/// How many runs are looked at at a time.
-const PAGE: usize = 1000;
+/// The number of runs to list per journal request.
+const PAGE_SIZE: usize = 1000;
 
-/// Opens the journal in `folder`, which is made if it is missing.
-pub(super) fn open(folder: &Path) -> Done<Journal, Refusal> {
+/// Opens the journal in `folder`, creating the folder if necessary.
+pub(super) fn open(folder: &Path) -> CoreResult<Journal, Refusal> {
     let open = || {
         let log = SegmentRunLog::open(Folder::open(folder.join("log"))?, LogSettings::default())?;
         let blobs = FolderBlobStore::open(folder.join("blobs"))?;
         Ok(Journal::new(Arc::new(log), Arc::new(blobs)))
     };
     open().map_err(|error: kailash_core::Error| {
-        Refusal::named(&folder.display().to_string(), Issue::from_error(&error))
+        Refusal::in_file(&folder.display().to_string(), Issue::from_error(&error))
     })
 }
 
-/// Opens the journal in `folder`, which has to be there: whoever asks for a run mistyped it.
-pub(super) fn open_existing(folder: &Path) -> Done<Journal, Refusal> {
-    is_there(folder)?;
+/// Opens the journal in `folder`, which must exist. When looking up a run, a missing folder is a typo.
+pub(super) fn open_existing(folder: &Path) -> CoreResult<Journal, Refusal> {
+    ensure_exists(folder)?;
     open(folder)
 }
 
-/// Refuses a folder that is not there.
-pub(super) fn is_there(folder: &Path) -> Done<(), Refusal> {
+/// Fails if `folder` does not exist.
+pub(super) fn ensure_exists(folder: &Path) -> CoreResult<(), Refusal> {
     if folder.exists() {
         return Ok(());
     }
-    Err(Refusal::of(Issue::error("journal.missing", format!("there is no folder `{}`", folder.display()))))
+    Err(Refusal::from_issue(Issue::error(
+        "journal.missing",
+        format!("folder `{}` does not exist", folder.display()),
+    )))
 }
 
-/// What is noted of a run: the folder that it begins in.
-pub(super) fn labels() -> Map {
-    let here = std::env::current_dir().ok().map(|here| kailash_core::path_text::encode(&here).into_owned());
-    here.map(|here| (FOLDER.into(), here.into())).into_iter().collect()
+/// Returns the labels of a new run: its working directory.
+pub(super) fn run_labels() -> Map {
+    let current_dir = std::env::current_dir()
+        .ok()
+        .map(|current_dir| kailash_core::path_text::encode(&current_dir).into_owned());
+    current_dir.map(|current_dir| (FOLDER_LABEL.into(), current_dir.into())).into_iter().collect()
 }
 
-/// Waits for `work` on this thread.
-pub(super) fn wait<T>(work: impl Future<Output = T>) -> Result<T> {
+/// Runs `future` to completion on the current thread.
+pub(super) fn block_on<T>(future: impl Future<Output = T>) -> Result<T> {
     let executor = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    Ok(executor.context("cannot make an executor")?.block_on(work))
+    Ok(executor.context("cannot start the async runtime")?.block_on(future))
 }
 
-/// Every run, in the order in which they began.
-pub(super) async fn all(journal: &Journal) -> Done<Vec<RunId>> {
+/// Returns all runs in start order.
+pub(super) async fn list_runs(journal: &Journal) -> CoreResult<Vec<RunId>> {
     let mut runs: Vec<RunId> = Vec::new();
     loop {
-        let page = journal.runs(runs.last().copied(), PAGE).await?;
+        let page = journal.runs(runs.last().copied(), PAGE_SIZE).await?;
         if page.is_empty() {
             return Ok(runs);
         }
@@ -68,27 +73,29 @@ pub(super) async fn all(journal: &Journal) -> Done<Vec<RunId>> {
     }
 }
 
-/// The run that is called `name`: by its id, by how that begins or ends, or `last`.
-pub(super) async fn find(journal: &Journal, name: &str) -> Done<RunId, Refusal> {
-    let runs = all(journal).await?;
-    let called = |run: &&RunId| {
+/// Looks up a run by its id, a prefix or suffix of the id, or `last`.
+pub(super) async fn find_run(journal: &Journal, name: &str) -> CoreResult<RunId, Refusal> {
+    let runs = list_runs(journal).await?;
+    let is_match = |run: &&RunId| {
         let id = run.to_string();
         id.starts_with(name) || id.ends_with(name)
     };
-    let found: Vec<&RunId> = match name {
+    let matches: Vec<&RunId> = match name {
         "last" => runs.last().into_iter().collect(),
         "" => Vec::new(),
-        _ => runs.iter().filter(called).collect(),
+        _ => runs.iter().filter(is_match).collect(),
     };
-    match found.as_slice() {
-        [one] => Ok(**one),
+    match matches.as_slice() {
+        [run] => Ok(**run),
         [] => {
-            let issue = Issue::error("run.unknown", format!("there is no run `{name}` in the journal"));
-            Err(Refusal::of(issue.hint("`kailash runs` lists them")))
+            let issue = Issue::error("run.unknown", format!("the journal has no run `{name}`"));
+            Err(Refusal::from_issue(issue.hint("`kailash runs` lists the runs")))
         }
         several => {
-            let message = format!("{} runs are called `{name}`", several.len());
-            Err(Refusal::of(Issue::error("run.ambiguous", message).hint("give more of the id")))
+            let message = format!("{} runs match `{name}`", several.len());
+            Err(Refusal::from_issue(
+                Issue::error("run.ambiguous", message).hint("use a longer part of the id"),
+            ))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `kailash keys`: who may use the HTTP API.
+//! `kailash keys`: manages the API keys of a host.
 
 use std::{
     io::Write,
@@ -18,7 +18,7 @@ use serde_json::{Value as Json, json};
 
 use super::{
     refusal::Refusal,
-    term::{Paint, clean, err, out},
+    term::{TermPainter, err, out, sanitize},
     time_argument,
 };
 
@@ -30,15 +30,15 @@ Examples:
   kailash keys list
   kailash keys revoke dashboard
 
-Scopes: read (look), execute (execute registered workflows, signal, cancel), manage (change workflows, execute documents
-that come with a request, forget runs). A running host sees changes at its next request.
-From the first key on, callers on a loopback address need one, too.";
+Scopes: read (read only), execute (execute registered workflows, signal, cancel), manage (change workflows,
+execute documents sent with a request, delete runs). A running host applies changes at its next request.
+Once the first key has been created, clients on a loopback address need a key too.";
 
-/// Make, list and revoke API keys
+/// Create, list and revoke API keys
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
-    /// The data folder of the host
+    /// Data folder of the host
     #[arg(
         long,
         value_name = "FOLDER",
@@ -51,16 +51,16 @@ pub(super) struct Args {
     #[arg(long, global = true)]
     json: bool,
     #[command(subcommand)]
-    command: Command,
+    command: KeysCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
-    /// Make a key and print its token, which is kept nowhere
+enum KeysCommand {
+    /// Create a key and print its token, which is not stored
     Add {
-        /// What people call it
+        /// Name of the key
         name: String,
-        /// What it allows
+        /// Scopes of the key, separated by commas
         #[arg(long, default_value = "read,execute")]
         scopes: String,
         #[command(flatten)]
@@ -70,7 +70,7 @@ enum Command {
     List,
     /// Revoke a key
     Revoke {
-        /// Its name or id
+        /// Name or id of the key
         key: String,
     },
 }
@@ -78,25 +78,25 @@ enum Command {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Restrictions")]
 struct RestrictionArgs {
-    /// The time from which it is rejected, such as `2027-01-31` (UTC), or a duration such as `90d`
+    /// Expiry time, such as `2027-01-31` (UTC), or a duration from now, such as `90d`
     #[arg(long, value_name = "TIME", value_parser = time_argument::future)]
     expires: Option<Timestamp>,
-    /// The only workflows that it sees and runs; a name that ends in `*` is a prefix
+    /// Workflows that the key may read and run; a name that ends in `*` is a prefix
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     workflows: Option<Vec<String>>,
-    /// Leave outputs and error messages of runs and flows out of what it reads
+    /// Omit outputs and error messages of runs and flows from responses
     #[arg(long)]
     hide_outputs: bool,
-    /// Deny it reading entries and leases of the cluster
+    /// Deny reading the entries and leases of the cluster
     #[arg(long)]
     hide_entries: bool,
-    /// The most requests a second [default: `http.rate_per_s`]
+    /// Maximum requests per second [default: `http.rate_per_s`]
     #[arg(long, value_name = "NUMBER")]
     rate: Option<NonZeroU32>,
-    /// The most runs that have not ended, suspended ones included
+    /// Maximum number of unfinished runs, including suspended ones
     #[arg(long, value_name = "NUMBER")]
     max_runs: Option<NonZeroUsize>,
-    /// The most open event streams [default: `http.max_streams_per_client`]
+    /// Maximum number of open event streams [default: `http.max_streams_per_client`]
     #[arg(long, value_name = "NUMBER")]
     max_streams: Option<NonZeroUsize>,
 }
@@ -117,24 +117,24 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let keys = Keys::open(&args.data).map_err(Refusal::from)?;
     let mut out = out();
     match &args.command {
-        Command::Add { name, scopes, restrictions } => {
+        KeysCommand::Add { name, scopes, restrictions } => {
             let scopes: Scopes = scopes.parse().map_err(Refusal::from)?;
             let (key, token) =
                 keys.add_restricted(name, scopes, restrictions.into()).map_err(Refusal::from)?;
-            audit(&args.data, "keys add", &key)?;
+            record_audit(&args.data, "keys add", &key)?;
             if args.json {
-                let mut made = told(&key);
-                made["token"] = token.into();
-                writeln!(out, "{made:#}")?;
+                let mut created = key_json(&key);
+                created["token"] = token.into();
+                writeln!(out, "{created:#}")?;
             } else {
                 writeln!(out, "{token}")?;
-                writeln!(err(), "keep it: it is shown only now")?;
+                writeln!(err(), "save this token: it is shown only once")?;
             }
         }
-        Command::List => {
+        KeysCommand::List => {
             let keys = keys.list().map_err(Refusal::from)?;
             if args.json {
-                writeln!(out, "{:#}", keys.iter().map(told).collect::<Json>())?;
+                writeln!(out, "{:#}", keys.iter().map(key_json).collect::<Json>())?;
             } else {
                 for key in keys {
                     writeln!(
@@ -143,19 +143,19 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
                         key.id,
                         key.created,
                         key.scopes.to_string(),
-                        clean(&key.name),
-                        options(&key.restrictions)
+                        sanitize(&key.name),
+                        format_restrictions(&key.restrictions)
                     )?;
                 }
             }
         }
-        Command::Revoke { key } => {
-            let gone = keys.revoke(key).map_err(Refusal::from)?;
-            audit(&args.data, "keys revoke", &gone)?;
+        KeysCommand::Revoke { key } => {
+            let revoked = keys.revoke(key).map_err(Refusal::from)?;
+            record_audit(&args.data, "keys revoke", &revoked)?;
             if args.json {
-                writeln!(out, "{:#}", told(&gone))?;
+                writeln!(out, "{:#}", key_json(&revoked))?;
             } else {
-                writeln!(out, "{} revoked", gone.id)?;
+                writeln!(out, "{} revoked", revoked.id)?;
             }
         }
     }
@@ -163,24 +163,24 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Writes the change to the audit log. The key is made or revoked already, so a failure is only a warning.
-fn audit(data: &Path, command: &'static str, key: &Key) -> Result<()> {
+/// Writes the change to the audit log. The key is already created or revoked, so a failure is only a warning.
+fn record_audit(data: &Path, command: &'static str, key: &Key) -> Result<()> {
     let target = format!("{} ({}; {})", key.id, key.name, key.scopes);
     if let Err(error) = AuditLog::append_change(data, &AuditEntry::new(command, target)) {
-        writeln!(err(), "{}: cannot write the audit log: {error}", Paint::stderr().yellow("warning"))?;
+        writeln!(err(), "{}: cannot write the audit log: {error}", TermPainter::stderr().yellow("warning"))?;
     }
     Ok(())
 }
 
-fn told(key: &Key) -> Json {
+fn key_json(key: &Key) -> Json {
     json!({
         "id": key.id, "name": key.name, "scopes": key.scopes.to_string(), "created": key.created,
         "restrictions": key.restrictions,
     })
 }
 
-/// The restrictions of a key, as the options that make them.
-fn options(restrictions: &Restrictions) -> String {
+/// Formats the restrictions of a key as command-line options.
+fn format_restrictions(restrictions: &Restrictions) -> String {
     let now = SystemClock::default().now();
     let state = if restrictions.is_expired(now) { " (expired)" } else { "" };
     let options = [

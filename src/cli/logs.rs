@@ -1,4 +1,4 @@
-//! Logs on stderr: where they are asked for, warnings about data, and always those of a host, which sends its spans away too.
+//! Sets up logging to stderr, and span export for hosts and workers.
 
 use kailash::host::config::{LogFormat, TelemetrySection};
 use kailash_core::{Error, Result};
@@ -9,17 +9,18 @@ use tracing_subscriber::{
     util::SubscriberInitExt,
 };
 
-use super::term::{Paint, err};
+use super::term::{TermPainter, err};
 
-/// What `-v` and `-vv` log.
-const INFO: &str = "info,openraft=error";
-const DETAILS: &str = "info,openraft=error,kailash=debug,kailash_core=debug,kailash_runtime=debug,kailash_nodes=debug,kailash_edge=debug";
+/// The filters for `-v` and `-vv`.
+const INFO_FILTER: &str = "info,openraft=error";
+const DEBUG_FILTER: &str = "info,openraft=error,kailash=debug,kailash_core=debug,kailash_runtime=debug,kailash_nodes=debug,kailash_edge=debug";
 
-/// What `-vvv` logs. A target is a prefix, so this covers all crates of Kailash; libraries would drown them out.
-const EVERYTHING: &str = "info,openraft=error,kailash=trace";
+/// The filter for `-vvv`. A target is a prefix, so this covers all Kailash crates. Traces of libraries would drown them
+/// out.
+const TRACE_FILTER: &str = "info,openraft=error,kailash=trace";
 
-/// What is logged by default: that data is probably not what a workflow expects.
-const DATA: &str = "off,kailash::data=warn";
+/// The default filter: only warnings that data is probably not what a workflow expects.
+const DEFAULT_FILTER: &str = "off,kailash::data=warn";
 
 /// OpenTelemetry's variables for the address of a collector.
 const OTLP_ENDPOINTS: [&str; 3] = [
@@ -28,57 +29,59 @@ const OTLP_ENDPOINTS: [&str; 3] = [
     "OTEL_EXPORTER_OTLP_METRICS_ENDPOINT",
 ];
 
-/// Logs what `-v` or RUST_LOG ask for, or else only warnings about data.
-pub(super) fn begin(verbose: u8) {
-    let filter = asked(verbose).unwrap_or_else(|| DATA.to_owned());
+/// Starts logging with the filter from RUST_LOG or `-v`. Without either, logs only warnings about data.
+pub(super) fn init(verbose: u8) {
+    let filter = requested_filter(verbose).unwrap_or_else(|| DEFAULT_FILTER.to_owned());
     let logs = tracing_subscriber::fmt().with_env_filter(EnvFilter::builder().parse_lossy(filter));
-    logs.with_writer(err).with_ansi(Paint::stderr().is_on()).init();
+    logs.with_writer(err).with_ansi(TermPainter::stderr().is_enabled()).init();
 }
 
-/// The filter that RUST_LOG or `-v` ask for.
-fn asked(verbose: u8) -> Option<String> {
+/// Returns the filter selected by RUST_LOG or `-v`, if any.
+fn requested_filter(verbose: u8) -> Option<String> {
     match (std::env::var("RUST_LOG"), verbose) {
         (Ok(filter), _) if !filter.is_empty() => Some(filter),
         (_, 0) => None,
-        (_, 1) => Some(INFO.to_owned()),
-        (_, 2) => Some(DETAILS.to_owned()),
-        _ => Some(EVERYTHING.to_owned()),
+        (_, 1) => Some(INFO_FILTER.to_owned()),
+        (_, 2) => Some(DEBUG_FILTER.to_owned()),
+        _ => Some(TRACE_FILTER.to_owned()),
     }
 }
 
-/// The filter that the config asks for.
+/// Parses the log filter of the config.
 ///
 /// # Errors
-/// Kind `Invalid`, code `config.log`, for what is no filter.
+/// Kind `Invalid`, code `config.log`, for an invalid filter.
 pub(super) fn filter(section: &TelemetrySection) -> Result<EnvFilter> {
     EnvFilter::builder().parse(&section.log).map_err(|error| {
-        Error::invalid("config.log", format!("`{}` is no filter: {error}", section.log))
+        Error::invalid("config.log", format!("`{}` is not a valid log filter: {error}", section.log))
             .at("telemetry.log")
-            .with_hint("`info`, `warn`, or levels for parts: `warn,kailash=debug`")
+            .with_hint("use a level such as `info` or `warn`, or levels per target: `warn,kailash=debug`")
     })
 }
 
-/// Logs of a host, and where its spans go; ended when everything else has.
+/// Owns the span exporter of a host. Shut it down after everything else.
 #[must_use = "spans that are not flushed are lost"]
-pub(super) struct Telemetry {
+pub(super) struct TelemetryGuard {
     #[cfg(feature = "otlp")]
     exporter: Option<kailash::host::trace::Exporter>,
 }
 
-impl Telemetry {
-    /// Logs what RUST_LOG or `-v` ask for, else what the config does.
+impl TelemetryGuard {
+    /// Starts logging with the filter from RUST_LOG or `-v`, or else from the config.
     ///
     /// # Errors
-    /// As [`filter`].
-    pub(super) fn begin(section: &TelemetrySection, verbose: u8) -> Result<Self> {
-        let filter = match asked(verbose) {
+    /// Same as [`filter`].
+    pub(super) fn init(section: &TelemetrySection, verbose: u8) -> Result<Self> {
+        let filter = match requested_filter(verbose) {
             Some(filter) => EnvFilter::builder().parse_lossy(filter),
             None => filter(section)?,
         };
-        // Spans are lines too, when they end, if the filter lets them through.
+        // A span that passes the filter is also logged as a line when it closes.
         let lines = tracing_subscriber::fmt::layer().with_writer(err).with_span_events(FmtSpan::CLOSE);
         let lines: Box<dyn Layer<Registry> + Send + Sync> = match section.log_format {
-            LogFormat::Text => lines.with_ansi(Paint::stderr().is_on()).with_filter(filter).boxed(),
+            LogFormat::Text => {
+                lines.with_ansi(TermPainter::stderr().is_enabled()).with_filter(filter).boxed()
+            }
             LogFormat::Json => {
                 let lines = lines.json().flatten_event(true).with_span_list(false);
                 lines.fmt_fields(JsonFields::new()).with_filter(filter).boxed()
@@ -107,13 +110,13 @@ impl Telemetry {
         }
     }
 
-    /// Sends the last spans.
-    pub(super) fn end(self) {
+    /// Flushes the remaining spans.
+    pub(super) fn shutdown(self) {
         #[cfg(feature = "otlp")]
         if let Some(exporter) = self.exporter
             && let Err(error) = exporter.shut_down()
         {
-            tracing::warn!(%error, "the last spans are lost");
+            tracing::warn!(%error, "cannot flush the remaining spans");
         }
     }
 }
@@ -127,7 +130,11 @@ fn warn_of_ignored_endpoint(section: &TelemetrySection) {
             }
             false => "build Kailash with the feature `otlp`",
         };
-        tracing::warn!(hint, "{variable} is ignored: neither spans nor metrics are sent");
+        tracing::warn!(
+            variable,
+            hint,
+            "the OTLP endpoint variable is ignored: neither spans nor metrics are sent"
+        );
     }
 }
 
@@ -136,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_filter_of_the_config_is_refused_if_it_is_none() {
+    fn invalid_config_filter_is_rejected() {
         let section = |log: &str| TelemetrySection { log: log.into(), ..TelemetrySection::default() };
         assert!(filter(&section("warn,kailash_runtime=debug")).is_ok());
         let error = filter(&section("kailash=loud")).unwrap_err();

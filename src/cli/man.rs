@@ -1,4 +1,4 @@
-//! `kailash man`: manual pages, made from the help of each command.
+//! `kailash man`: generates manual pages from the help of each command.
 
 use std::{fs, path::PathBuf, process::ExitCode};
 
@@ -15,7 +15,7 @@ Examples:
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
-    /// The folder; it is created if it does not exist
+    /// Output folder; created if it does not exist
     folder: PathBuf,
 }
 

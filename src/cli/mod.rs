@@ -1,12 +1,11 @@
-//! The command line: one file or folder for each command, and what they share.
+//! The `kailash` command line: one module per command, plus shared helpers.
 //!
 //! ```text
-//! arguments ──> command ──> stdout: data, what a script or a reader asked for
-//!                     └───> stderr: talk: progress, warnings, errors with file, place and hint
-//! exit 0 done · 1 the work failed or was cancelled · 2 refused: nothing was begun
+//! arguments ──> command ──> stdout: the requested data
+//!                     └───> stderr: progress, warnings, and errors with file, location and hint
+//! exit 0 success · 1 failed or cancelled · 2 refused before anything started
 //! ```
 
-mod answer;
 mod args;
 mod audit;
 #[cfg(feature = "redis")]
@@ -15,7 +14,7 @@ mod cluster;
 mod completions;
 mod convert;
 mod detect;
-mod diagnose;
+mod diagnostics;
 mod entry;
 mod file;
 #[cfg(feature = "redis")]
@@ -24,6 +23,7 @@ mod flow;
 mod forecast;
 mod graph;
 mod journal;
+mod json_output;
 mod keys;
 mod load;
 mod logs;
@@ -42,13 +42,13 @@ mod schema;
 mod series;
 mod serve;
 mod signals;
+mod simulate_warming;
 mod source;
 #[cfg(feature = "redis")]
 mod telemetry;
 mod term;
 mod time_argument;
 mod validate;
-mod warm;
 #[cfg(feature = "redis")]
 mod worker;
 

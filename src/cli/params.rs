@@ -11,16 +11,16 @@ use kailash_core::{
     workflow::{InputType, Params},
 };
 
-use super::{refusal::Refusal, source::Source};
+use super::{refusal::Refusal, source::SourceText};
 
-/// Values for inputs. What comes first in `--param`, `--params`, the document's `parameters` wins.
+/// Values for inputs. Precedence, highest first: `--param`, `--params`, the document's `parameters`.
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct ParamArgs {
-    /// A value for an input: `node.name=value` for one node, `name=value` for every node that has it. The value is
-    /// JSON, else text
+    /// Value for an input: `node.name=value` for one node, `name=value` for every node with that input. Parsed as JSON,
+    /// or else used as text
     #[arg(long, value_name = "[NODE.]NAME=VALUE", value_parser = text_with_paths())]
     param: Vec<String>,
-    /// A JSON or YAML file of values: `{node: {name: value}}` or `{name: value}`
+    /// JSON or YAML file of input values: `{node: {name: value}}` or `{name: value}`
     #[arg(long, value_name = "FILE")]
     params: Option<PathBuf>,
 }
@@ -33,54 +33,54 @@ pub(super) fn text_with_paths() -> impl TypedValueParser<Value = String> {
     })
 }
 
-/// Parameters whose files were read.
-pub(super) struct Given<'a> {
+/// Parameter arguments with the `--params` file read, but not yet resolved against a workflow.
+pub(super) struct LoadedParams<'a> {
     param: &'a [String],
-    file: Option<Source>,
+    file: Option<SourceText>,
 }
 
 impl ParamArgs {
     /// Reads the parameters for `workflow`.
     ///
     /// # Errors
-    /// A file that cannot be read or holds no map, and a `--param` without `=`.
+    /// Fails if the file cannot be read or does not contain a map, or if a `--param` has no `=`.
     pub(super) fn read(&self, workflow: &Workflow) -> Result<Params, Refusal> {
-        self.files()?.of(workflow)
+        self.load_files()?.resolve(workflow)
     }
 
-    /// Reads the files.
+    /// Reads the `--params` file.
     ///
     /// # Errors
-    /// A file that cannot be read.
-    pub(super) fn files(&self) -> Result<Given<'_>, Refusal> {
-        let file = self.params.as_deref().map(Source::read).transpose()?;
-        Ok(Given { param: &self.param, file })
+    /// Fails if the file cannot be read.
+    pub(super) fn load_files(&self) -> Result<LoadedParams<'_>, Refusal> {
+        let file = self.params.as_deref().map(SourceText::read).transpose()?;
+        Ok(LoadedParams { param: &self.param, file })
     }
 }
 
-impl Given<'_> {
-    /// The parameters for `workflow`.
+impl LoadedParams<'_> {
+    /// Resolves the parameters for `workflow`.
     ///
     /// # Errors
-    /// A file that holds no map, and a `--param` without `=`.
-    pub(super) fn of(self, workflow: &Workflow) -> Result<Params, Refusal> {
+    /// Fails if the file does not contain a map, or if a `--param` has no `=`.
+    pub(super) fn resolve(self, workflow: &Workflow) -> Result<Params, Refusal> {
         let mut params = match self.file {
             Some(file) => from_file(file, workflow)?,
             None => Params::new(),
         };
         let mut flags = Params::new();
         for text in self.param {
-            let (name, value) = split(text)?;
-            let value = value_of(name, value, workflow);
-            match end(name, workflow) {
+            let (name, value) = split_assignment(text)?;
+            let value = parse_value(name, value, workflow);
+            match split_target(name, workflow) {
                 Some((node, name)) => flags.set(node, name, value),
                 None => flags.set_everywhere(name, value),
             }
         }
         let flags = workflow.translate_params(&flags).into_owned();
-        // A name for all nodes also goes before what the file gives to single nodes.
-        let single: Vec<_> = params.nodes().map(|(node, inputs)| (node.clone(), inputs.clone())).collect();
-        for (node, inputs) in single {
+        // A `--param` for all nodes also overrides the per-node values of the file.
+        let per_node: Vec<_> = params.nodes().map(|(node, inputs)| (node.clone(), inputs.clone())).collect();
+        for (node, inputs) in per_node {
             for name in inputs.keys() {
                 if let Some(value) = flags.everywhere().get(name) {
                     params.set(node.clone(), name.clone(), value.clone());
@@ -91,34 +91,34 @@ impl Given<'_> {
     }
 }
 
-/// The value that `text` stands for: JSON, else text. For a declared input of type string, `007` is text too.
-fn value_of(name: &str, text: &str, workflow: &Workflow) -> Value {
+/// Parses `text` as JSON, falling back to plain text. For a declared input of type string, `007` stays text too.
+fn parse_value(name: &str, text: &str, workflow: &Workflow) -> Value {
     let is_text = workflow.input(name).is_some_and(|input| input.draft.kind == InputType::String);
-    let read = Value::from_json(text).ok().filter(|value| !is_text || value.as_str().is_some());
-    read.unwrap_or_else(|| text.into())
+    let parsed = Value::from_json(text).ok().filter(|value| !is_text || value.as_str().is_some());
+    parsed.unwrap_or_else(|| text.into())
 }
 
-fn split(text: &str) -> Result<(&str, &str), Refusal> {
+fn split_assignment(text: &str) -> Result<(&str, &str), Refusal> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name, value)),
         _ => {
             let issue = Issue::error("param.form", format!("`--param {text}` is not of the form name=value"));
-            Err(Refusal::of(
-                issue.hint("write node.name=value for one node, name=value for all that have it"),
+            Err(Refusal::from_issue(
+                issue.hint("use node.name=value for one node, or name=value for every node with that input"),
             ))
         }
     }
 }
 
-/// The node and the input that `name` is made of: the longest node id that it begins with. A first part that is no node
-/// is taken for one all the same, so that the message names it.
-fn end<'n>(name: &'n str, workflow: &Workflow) -> Option<(&'n str, &'n str)> {
+/// Splits `name` into node and input, using the longest node id that is a prefix of it. If no node matches, the first
+/// segment counts as the node, so that the error message names it.
+fn split_target<'n>(name: &'n str, workflow: &Workflow) -> Option<(&'n str, &'n str)> {
     let dots = name.match_indices('.').map(|(at, _)| (&name[..at], &name[at + 1..]));
-    let mut known = dots.filter(|(node, input)| !input.is_empty() && workflow.position(node).is_some());
-    known.next_back().or_else(|| name.split_once('.'))
+    let mut candidates = dots.filter(|(node, input)| !input.is_empty() && workflow.position(node).is_some());
+    candidates.next_back().or_else(|| name.split_once('.'))
 }
 
-fn from_file(source: Source, workflow: &Workflow) -> Result<Params, Refusal> {
+fn from_file(source: SourceText, workflow: &Workflow) -> Result<Params, Refusal> {
     let value = match source.syntax {
         Syntax::Json => Value::from_json(&source.text),
         Syntax::Yaml => {
@@ -133,7 +133,7 @@ fn from_file(source: Source, workflow: &Workflow) -> Result<Params, Refusal> {
     match value.map(Value::into_map) {
         Ok(Ok(map)) => Ok(workflow.params(map)),
         Ok(Err(other)) => {
-            let message = format!("run parameters are a map, not {}", other.kind());
+            let message = format!("run parameters must be a map, not {}", other.kind());
             let issue =
                 Issue::error("params.shape", message).hint("write {node: {name: value}} or {name: value}");
             Err(Refusal::in_source(source, Issues(vec![issue])))

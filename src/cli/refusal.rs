@@ -1,4 +1,4 @@
-//! Why a command was refused before it began anything.
+//! The error of a command that was refused before it started anything (exit status 2).
 
 use std::{fmt, io};
 
@@ -7,49 +7,49 @@ use kailash_core::{
     validate::{Issue, Issues},
 };
 
-use super::{diagnose, source::Source, term::Paint};
+use super::{diagnostics, source::SourceText, term::TermPainter};
 
-/// The problems, and the text that they are problems of.
+/// The issues that caused a refusal, and the source text that they refer to.
 #[derive(Debug)]
 pub(super) struct Refusal {
-    /// What messages call the text, where it could not be read.
+    /// The file name to show if the text could not be read.
     pub(super) name: Option<String>,
-    /// The text.
-    pub(super) source: Option<Box<Source>>,
-    /// The problems, warnings included.
+    /// The source text.
+    pub(super) source: Option<Box<SourceText>>,
+    /// The issues, including warnings.
     pub(super) issues: Vec<Issue>,
 }
 
 impl Refusal {
-    /// For a problem that is not one of a text.
-    pub(super) fn of(issue: Issue) -> Self {
+    /// Creates a refusal for an issue that does not refer to a source text.
+    pub(super) fn from_issue(issue: Issue) -> Self {
         Self { name: None, source: None, issues: vec![issue] }
     }
 
-    /// For a problem with the file `name` as a whole.
-    pub(super) fn named(name: &str, issue: Issue) -> Self {
+    /// Creates a refusal for an issue with the file `name` as a whole.
+    pub(super) fn in_file(name: &str, issue: Issue) -> Self {
         Self { name: Some(name.to_owned()), source: None, issues: vec![issue] }
     }
 
-    /// For problems of `source`.
-    pub(super) fn in_source(source: Source, issues: Issues) -> Self {
+    /// Creates a refusal for issues in `source`.
+    pub(super) fn in_source(source: SourceText, issues: Issues) -> Self {
         Self { name: None, source: Some(Box::new(source)), issues: issues.0 }
     }
 
-    /// What the text is called.
+    /// Returns the display name of the source text.
     pub(super) fn name(&self) -> Option<&str> {
         self.source.as_ref().map(|source| source.name.as_str()).or(self.name.as_deref())
     }
 
-    /// Prints every problem for people, on stderr.
+    /// Prints the issues to stderr as diagnostics.
     pub(super) fn print(&self) -> io::Result<()> {
-        diagnose::print(&mut super::term::err(), self, Paint::stderr())
+        diagnostics::print(&mut super::term::err(), self, TermPainter::stderr())
     }
 }
 
 impl From<Error> for Refusal {
     fn from(error: Error) -> Self {
-        Self::of(Issue::from_error(&error))
+        Self::from_issue(Issue::from_error(&error))
     }
 }
 

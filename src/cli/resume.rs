@@ -1,4 +1,4 @@
-//! `kailash resume`: goes on with a run after a crash.
+//! `kailash resume`: resumes a journaled run after a crash.
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -12,78 +12,82 @@ use kailash_core::{
 
 use super::{
     journal,
-    load::{self, go_to},
+    load::{self, change_dir},
     refusal::Refusal,
-    run::{How, Work, out, refuse},
-    source::Source,
+    run::{RunOptions, RunRequest, execute_and_report, report_refusal},
+    source::SourceText,
 };
 
 const EXAMPLES: &str = "\
 Examples:
-  kailash runs --journal runs                 which runs there are, and which have not ended
+  kailash runs --journal runs                 list the runs and their status
   kailash resume last --journal runs
   kailash resume 01a1fe70 --journal runs --json
 
-What was answered is not run again. What was under way is, with the same idempotency keys; a node that acts on the
-world and does not send its key is not repeated but fails: nobody knows whether it did what it does.
-Exit status: as of `kailash run`; 2 for a run that has ended.";
+Finished nodes do not run again. Nodes that were in flight run again with the same idempotency keys. A node
+with side effects that does not send its key fails instead, because its outcome is unknown.
+Exit status: as for `kailash run`; 2 if the run has already ended.";
 
-/// Go on with a run that did not come to its end
+/// Resume an interrupted run
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
-    /// The run: its id, how that begins or ends, or `last`
+    /// Run id, a prefix or suffix of it, or `last`
     run: String,
-    /// The folder that relative paths of nodes start from; that in which the run began is the default
+    /// Base folder for relative paths in nodes [default: the folder in which the run started]
     #[arg(long, value_name = "FOLDER")]
     dir: Option<PathBuf>,
     #[command(flatten)]
-    how: How,
+    options: RunOptions,
 }
 
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let refused = match prepare(args)? {
-        Ok((source, workflow, work)) => match out(&args.how, source, &workflow, work)? {
-            Ok(code) => return Ok(code),
-            Err(refusal) => refusal,
-        },
+        Ok((source, workflow, request)) => {
+            match execute_and_report(&args.options, source, &workflow, request)? {
+                Ok(code) => return Ok(code),
+                Err(refusal) => refusal,
+            }
+        }
         Err(refusal) => refusal,
     };
-    refuse(&refused, args.how.json)
+    report_refusal(&refused, args.options.json)
 }
 
-fn prepare(args: &Args) -> Result<Result<(Source, Workflow, Work), Refusal>> {
-    let Some(folder) = &args.how.journal else {
-        let issue = Issue::error("journal.none", "which journal?");
-        return Ok(Err(Refusal::of(issue.hint("give --journal FOLDER, or set KAILASH_JOURNAL"))));
+fn prepare(args: &Args) -> Result<Result<(SourceText, Workflow, RunRequest), Refusal>> {
+    let Some(folder) = &args.options.journal else {
+        let issue = Issue::error("journal.none", "no journal folder given");
+        return Ok(Err(Refusal::from_issue(issue.hint("pass --journal FOLDER, or set KAILASH_JOURNAL"))));
     };
     let journal = match journal::open_existing(folder) {
         Ok(journal) => journal,
         Err(refusal) => return Ok(Err(refusal)),
     };
-    let past = journal::wait(async {
-        let run = journal::find(&journal, &args.run).await?;
+    let journaled = journal::block_on(async {
+        let run = journal::find_run(&journal, &args.run).await?;
         journal.load(run).await.map_err(Refusal::from)
     })?;
-    let past = match past {
-        Ok(past) => past,
+    let journaled = match journaled {
+        Ok(journaled) => journaled,
         Err(refusal) => return Ok(Err(refusal)),
     };
-    let began_in = past
+    let original_dir = journaled
         .labels()
-        .get(journal::FOLDER)
+        .get(journal::FOLDER_LABEL)
         .and_then(|folder| folder.as_str())
         .map(kailash_core::path_text::decode);
-    if let Some(folder) = args.dir.clone().or(began_in)
-        && let Err(refusal) = go_to(&folder)
+    if let Some(folder) = args.dir.clone().or(original_dir)
+        && let Err(refusal) = change_dir(&folder)
     {
         return Ok(Err(refusal));
     }
-    let text = to_text(past.document(), Dialect::Own, Syntax::Json)?;
-    let source = Source { name: format!("run {}", past.run()), text, syntax: Syntax::Json };
-    let document = past.document().clone();
+    let text = to_text(journaled.document(), Dialect::Own, Syntax::Json)?;
+    let source = SourceText { name: format!("run {}", journaled.run()), text, syntax: Syntax::Json };
+    let document = journaled.document().clone();
     Ok(load::workflow(source, document)
-        .map(|(source, workflow)| (source, workflow, Work::Resume { past: Box::new(past), journal }))
+        .map(|(source, workflow)| {
+            (source, workflow, RunRequest::Resume { journaled: Box::new(journaled), journal })
+        })
         .map_err(|refusal| Refusal { issues: Issues(refusal.issues).0, ..refusal }))
 }

@@ -8,21 +8,21 @@ use super::{file, load, refusal::Refusal};
 
 const EXAMPLES: &str = "\
 Examples:
-  kailash schema > kailash.schema.json              for an editor: completion and checks while writing
-  kailash schema --node CSVReader                   what the config of one node type may hold
-  kailash schema --inputs flow.yaml                 what a run of this workflow may be given
+  kailash schema > kailash.schema.json              enable completion and validation in an editor
+  kailash schema --node CSVReader                   the config schema of one node type
+  kailash schema --inputs flow.yaml                 the input schema of one workflow
 
-In an editor with the YAML language server, begin a document with
+In an editor with the YAML language server, start a document with
   # yaml-language-server: $schema=kailash.schema.json";
 
 /// Print the JSON Schema of workflow documents
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
-    /// The schema of this node type's config instead
+    /// Print the config schema of this node type instead
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
-    /// The schema of the inputs of the workflow in this file instead
+    /// Print the input schema of the workflow in this file instead
     #[arg(long, value_name = "FILE", conflicts_with = "node")]
     inputs: Option<PathBuf>,
 }

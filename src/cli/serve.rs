@@ -1,4 +1,4 @@
-//! `kailash serve`: a host with its HTTP API, until a signal.
+//! `kailash serve`: runs a host with its HTTP API until a stop signal arrives.
 
 use std::{path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
@@ -17,10 +17,10 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    logs::{self, Telemetry},
+    logs::{self, TelemetryGuard},
     refusal::Refusal,
     signals::StopSignals,
-    term::{Paint, clean, err},
+    term::{TermPainter, err, sanitize},
 };
 
 const EXAMPLES: &str = "\
@@ -29,53 +29,53 @@ Examples:
   kailash serve --config host.toml
   kailash serve --workflows flows --listen 127.0.0.1:9000
   kailash serve --set runs.max_running=8 --set journal.keep_days=7
-  kailash serve --check --config host.toml           print the whole config and what it leaves open
+  kailash serve --check --config host.toml           print the effective config and its security findings
 
-Logs go to stderr: `telemetry.log` says what, `info` at first; RUST_LOG and -v go before it. `telemetry.log_format=json`
-makes each an object.
+Logs are written to stderr. `telemetry.log` sets the filter (default `info`); RUST_LOG and -v override it.
+`telemetry.log_format=json` writes one JSON object per line.
 
-Settings come from defaults, then the file, then variables like KAILASH_HTTP__LISTEN, then flags.
-An address that others can reach needs an API key first: `kailash keys add NAME`.
+Flags override variables such as KAILASH_HTTP__LISTEN, which override the file, which overrides the defaults.
+Listening on a non-loopback address requires an API key: `kailash keys add NAME`.
 
-A host starts without the files that it cannot use, and reports them; --check fails on them.
+At startup the host skips and reports files that it cannot use; --check fails on them.
 
-SIGTERM, SIGHUP or Ctrl-C: new runs are rejected; running ones end, or are suspended until the next start. A second
-SIGTERM or Ctrl-C ends the process at once.
-Exit status: 0 stopped by a signal, 1 failed, 2 refused: nothing was begun.";
+SIGTERM, SIGHUP or Ctrl-C: new runs are rejected; active runs finish or are suspended until the next start.
+A second SIGTERM or Ctrl-C exits immediately.
+Exit status: 0 stopped by a signal, 1 failed, 2 refused before anything started.";
 
-/// How long answers under way may take when everything else has stopped.
-const LAST_ANSWERS: Duration = Duration::from_secs(5);
+/// The time that in-flight responses get to complete after everything else has stopped.
+const RESPONSE_DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serve workflows over HTTP
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
-    /// The config file, TOML
+    /// Config file, TOML
     #[arg(long, value_name = "FILE", env = "KAILASH_CONFIG")]
     config: Option<PathBuf>,
-    /// The address: `http.listen`
+    /// Address to listen on (`http.listen`)
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<String>,
-    /// The folder of everything that the host keeps: `host.data`
+    /// Folder for all data that the host stores (`host.data`)
     #[arg(long, value_name = "FOLDER")]
     data: Option<PathBuf>,
-    /// A folder of documents that are registered at the start: `workflows.folder`
+    /// Folder of documents to register at startup (`workflows.folder`)
     #[arg(long, value_name = "FOLDER")]
     workflows: Option<PathBuf>,
-    /// The folder that relative paths of nodes start from: `host.folder`
+    /// Base folder for relative paths in nodes (`host.folder`)
     #[arg(long, value_name = "FOLDER")]
     dir: Option<PathBuf>,
-    /// Any setting
+    /// Override any config key
     #[arg(long, value_name = "SECTION.KEY=VALUE", value_parser = super::params::text_with_paths())]
     set: Vec<String>,
-    /// Print the config that all layers make, and on stderr what it leaves open; begin nothing
+    /// Print the effective config, and its security findings on stderr, without starting the host
     #[arg(long)]
     check: bool,
 }
 
 impl Args {
     fn config(&self) -> kailash_core::Result<Config> {
-        // In quotes, so that a folder called `2026` is no number.
+        // Quote the path so that a folder named `2026` is not parsed as a number.
         let quoted = |path: &PathBuf| toml::Value::from(&*path_text::encode(path)).to_string();
         let flags = [
             ("http.listen", self.listen.clone()),
@@ -89,12 +89,12 @@ impl Args {
         if let Some(file) = &self.config {
             layers = layers.file(file)?;
         }
-        layers.variables(variables())?.settings(settings.iter().map(String::as_str))?.config()
+        layers.variables(env_variables())?.settings(settings.iter().map(String::as_str))?.config()
     }
 }
 
-/// The variables whose names are valid UTF-8. No other name can be a setting.
-pub(super) fn variables() -> impl Iterator<Item = (String, String)> {
+/// Returns the environment variables whose names are valid UTF-8. No other name can be a setting.
+pub(super) fn env_variables() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, path_text::encode(&value).into_owned())))
 }
@@ -114,52 +114,55 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
         if !issues.is_empty() {
             return Err(Refusal { name: None, source: None, issues }.into());
         }
-        let text = toml::to_string(&config).context("the config has no text")?;
+        let text = toml::to_string(&config).context("cannot serialize the config")?;
         super::term::out().write_all(text.as_bytes())?;
         let findings =
             Keys::open(&config.host.data).and_then(|keys| exposure::findings(&config, &keys, tls.as_ref()));
         for finding in findings.map_err(Refusal::from)? {
-            let head =
-                if finding.warning { Paint::stderr().red("warning") } else { Paint::stderr().yellow("open") };
+            let label = if finding.warning {
+                TermPainter::stderr().red("warning")
+            } else {
+                TermPainter::stderr().yellow("open")
+            };
             writeln!(
                 err(),
-                "{head}[{}]: {}\n  hint: {}",
+                "{label}[{}]: {}\n  hint: {}",
                 finding.code,
-                clean(&finding.message),
+                sanitize(&finding.message),
                 finding.hint
             )?;
         }
         return Ok(ExitCode::SUCCESS);
     }
     raise_file_limit();
-    let telemetry = Telemetry::begin(&config.telemetry, verbose).map_err(Refusal::from)?;
+    let telemetry = TelemetryGuard::init(&config.telemetry, verbose).map_err(Refusal::from)?;
     let executor = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let executor = executor.context("cannot make an executor")?;
+    let executor = executor.context("cannot start the async runtime")?;
     let served = executor.block_on(serve(config));
-    // What was given up does not keep the process.
+    // Abandoned tasks must not keep the process alive.
     executor.shutdown_timeout(Duration::from_secs(1));
-    telemetry.end();
+    telemetry.shutdown();
     served
 }
 
 /// Raises the soft limit on open files: the usual 1,024 are fewer than the connections that a host accepts.
 fn raise_file_limit() {
     // Not the hard limit itself: it may be a billion, and some child processes close every descriptor up to the limit.
-    const WANTED: u64 = 65_536;
+    const TARGET_LIMIT: u64 = 65_536;
     let limit = getrlimit(Resource::Nofile);
-    let raised = Some(limit.maximum.map_or(WANTED, |maximum| maximum.min(WANTED)));
+    let raised = Some(limit.maximum.map_or(TARGET_LIMIT, |maximum| maximum.min(TARGET_LIMIT)));
     if limit.current.is_some() && limit.current < raised {
         // With the lower limit, the listener closes idle connections earlier.
         setrlimit(Resource::Nofile, Rlimit { current: raised, ..limit }).unwrap_or_default();
     }
 }
 
-/// Says what goes on, in the form of the log.
-fn say(format: LogFormat, what: &str) -> Result<()> {
+/// Writes a status message in the configured log format.
+fn log_status(format: LogFormat, message: &str) -> Result<()> {
     use std::io::Write;
     match format {
-        LogFormat::Text => writeln!(err(), "{what}")?,
-        LogFormat::Json => tracing::info!("{what}"),
+        LogFormat::Text => writeln!(err(), "{message}")?,
+        LogFormat::Json => tracing::info!("{message}"),
     }
     Ok(())
 }
@@ -171,30 +174,30 @@ async fn serve(mut config: Config) -> Result<ExitCode> {
     }
     let format = config.telemetry.log_format;
     let mut signals = StopSignals::new()?;
-    // Runs go on as soon as the host is up: what refuses the start comes first.
+    // Runs resume as soon as the host starts, so first do everything that can refuse the start.
     let keys = Keys::open_unchecked(&config.host.data);
     let socket = Socket::bind(&config.http, &keys).await.map_err(Refusal::from)?;
     let host = Arc::new(Host::start(config).await.map_err(Refusal::from)?);
     let listener = Listener::on(socket, Arc::clone(&host)).map_err(Refusal::from)?;
-    say(format, &format!("kailash serves {}", listener.url()))?;
+    log_status(format, &format!("kailash serves {}", listener.url()))?;
     let stop = CancellationToken::new();
-    let serving = tokio::spawn(listener.serve(stop.clone(), LAST_ANSWERS));
+    let serving = tokio::spawn(listener.serve(stop.clone(), RESPONSE_DRAIN_TIMEOUT));
     let failed = tokio::select! {
         _ = signals.next() => false,
         () = host.failed() => true,
     };
-    // Runs are brought to rest also if nobody reads what is said.
-    drop(say(format, "stopping: runs end or are put aside"));
-    let resting = async {
+    // Shut down gracefully even if stderr is closed.
+    drop(log_status(format, "stopping: active runs finish or are suspended"));
+    let shutdown = async {
         host.shutdown().await;
         stop.cancel();
         let served = serving.await;
-        // Also if an answer that is stuck still has the host.
+        // Stop explicitly, because a stuck response may still hold a reference to the host.
         host.stop().await;
         served
     };
     tokio::select! {
-        served = resting => served.context("the listener")?,
+        served = shutdown => served.context("the HTTP listener failed")?,
         () = signals.forced() => return Ok(ExitCode::FAILURE),
     }
     Ok(if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })

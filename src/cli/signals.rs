@@ -1,7 +1,8 @@
-//! The signals that stop a command.
+//! Handles the signals that stop a command.
 //!
-//! The first Ctrl-C or SIGTERM stops the work in good order, the second ends the process. SIGHUP stops the work too, but never
-//! counts towards the second signal: a terminal that closes sends it twice, and systemd sends it together with SIGTERM.
+//! The first Ctrl-C or SIGTERM stops the work gracefully, the second exits the process. SIGHUP stops the work too, but
+//! never counts towards the second signal: a closing terminal sends it twice, and systemd sends it together with
+//! SIGTERM.
 
 use std::{
     io::{self, IsTerminal},
@@ -19,14 +20,14 @@ use tokio::{
     signal::unix::{Signal, SignalKind, signal},
 };
 
-/// What a signal asks for.
+/// The kind of stop that a signal requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cli) enum Stop {
-    /// SIGHUP: the terminal is gone.
+pub(in crate::cli) enum StopRequest {
+    /// SIGHUP: the terminal was closed.
     HangUp,
     /// The first Ctrl-C or SIGTERM.
     Graceful,
-    /// A further one.
+    /// Any further Ctrl-C or SIGTERM.
     Forced,
 }
 
@@ -36,11 +37,11 @@ pub(in crate::cli) struct StopSignals {
     terminate: Signal,
     /// None under `nohup`.
     hang_up: Option<Signal>,
-    was_asked: bool,
+    stop_requested: bool,
 }
 
 impl StopSignals {
-    /// Installs the handlers. Needs an executor.
+    /// Installs the handlers. Requires a Tokio runtime.
     pub(in crate::cli) fn new() -> io::Result<Self> {
         // With a handler, a write beyond `ulimit -f` fails as on a full disk. Without one it kills the process.
         drop(signal(SignalKind::from_raw(Number::XFSZ.as_raw()))?);
@@ -48,23 +49,27 @@ impl StopSignals {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
             hang_up: (!may_ignore_hang_up()).then(|| signal(SignalKind::hangup())).transpose()?,
-            was_asked: false,
+            stop_requested: false,
         })
     }
 
     /// Waits for the next signal.
-    pub(in crate::cli) async fn next(&mut self) -> Stop {
+    pub(in crate::cli) async fn next(&mut self) -> StopRequest {
         tokio::select! {
             _ = self.interrupt.recv() => {}
             _ = self.terminate.recv() => {}
-            Some(()) = async { self.hang_up.as_mut()?.recv().await } => return Stop::HangUp,
+            Some(()) = async { self.hang_up.as_mut()?.recv().await } => return StopRequest::HangUp,
         }
-        if std::mem::replace(&mut self.was_asked, true) { Stop::Forced } else { Stop::Graceful }
+        if std::mem::replace(&mut self.stop_requested, true) {
+            StopRequest::Forced
+        } else {
+            StopRequest::Graceful
+        }
     }
 
-    /// Waits until the process is to end at once.
+    /// Waits for a signal that demands an immediate exit.
     pub(in crate::cli) async fn forced(&mut self) {
-        while self.next().await != Stop::Forced {}
+        while self.next().await != StopRequest::Forced {}
     }
 }
 
@@ -81,49 +86,49 @@ fn may_ignore_hang_up() -> bool {
     }
 }
 
-type Handler = OnceLock<Box<dyn Fn() + Send + Sync>>;
+type SignalHandler = OnceLock<Box<dyn Fn() + Send + Sync>>;
 
 #[derive(Default)]
-struct Handlers {
-    cancel: Handler,
-    hang_up: Handler,
+struct SignalHandlers {
+    cancel: SignalHandler,
+    hang_up: SignalHandler,
 }
 
-/// The handle of a thread that listens for signals, because the thread of a run may be busy with a node that computes.
-pub(in crate::cli) struct Signals(Arc<Handlers>);
+/// The handle of the signal thread. It is a separate thread because a CPU-bound node may block the thread of the run.
+pub(in crate::cli) struct SignalListener(Arc<SignalHandlers>);
 
-impl Signals {
-    /// Says how the run is cancelled.
-    pub(in crate::cli) fn cancel_with(&self, cancel: impl Fn() + Send + Sync + 'static) {
-        // Called once for each process; a second way to cancel would not be needed.
+impl SignalListener {
+    /// Sets the callback that cancels the run.
+    pub(in crate::cli) fn on_cancel(&self, cancel: impl Fn() + Send + Sync + 'static) {
+        // Called once per process, so a second callback can be ignored.
         drop(self.0.cancel.set(Box::new(cancel)));
     }
 
-    /// Sets what SIGHUP does instead of cancelling.
-    pub(in crate::cli) fn hang_up_with(&self, stop: impl Fn() + Send + Sync + 'static) {
+    /// Sets the callback that SIGHUP invokes instead of cancelling.
+    pub(in crate::cli) fn on_hang_up(&self, stop: impl Fn() + Send + Sync + 'static) {
         drop(self.0.hang_up.set(Box::new(stop)));
     }
 }
 
-/// Begins to listen. A signal before the run can be cancelled ends the process.
-pub(in crate::cli) fn install() -> io::Result<Signals> {
-    let handlers = Arc::new(Handlers::default());
+/// Starts the signal thread. A signal that arrives before a cancel callback is set exits the process.
+pub(in crate::cli) fn install() -> io::Result<SignalListener> {
+    let handlers = Arc::new(SignalHandlers::default());
     let (ready, installed) = channel();
     let shared = Arc::clone(&handlers);
     thread::Builder::new().name("kailash-signals".into()).spawn(move || listen(&shared, &ready))?;
     match installed.recv() {
-        Ok(done) => done.map(|()| Signals(handlers)),
-        Err(_) => Err(io::Error::other("the thread that listens for signals ended")),
+        Ok(result) => result.map(|()| SignalListener(handlers)),
+        Err(_) => Err(io::Error::other("the signal thread exited unexpectedly")),
     }
 }
 
-fn listen(handlers: &Handlers, ready: &Sender<io::Result<()>>) {
-    let made = Builder::new_current_thread().enable_io().build().and_then(|executor| {
-        let _inside = executor.enter();
+fn listen(handlers: &SignalHandlers, ready: &Sender<io::Result<()>>) {
+    let setup = Builder::new_current_thread().enable_io().build().and_then(|executor| {
+        let _guard = executor.enter();
         Ok((StopSignals::new()?, executor))
     });
-    let (mut signals, executor) = match made {
-        Ok(made) => made,
+    let (mut signals, executor) = match setup {
+        Ok(parts) => parts,
         Err(error) => return drop(ready.send(Err(error))),
     };
     if ready.send(Ok(())).is_err() {
@@ -131,9 +136,9 @@ fn listen(handlers: &Handlers, ready: &Sender<io::Result<()>>) {
     }
     loop {
         let handler = match executor.block_on(signals.next()) {
-            Stop::HangUp => handlers.hang_up.get().or(handlers.cancel.get()),
-            Stop::Graceful => handlers.cancel.get(),
-            Stop::Forced => None,
+            StopRequest::HangUp => handlers.hang_up.get().or(handlers.cancel.get()),
+            StopRequest::Graceful => handlers.cancel.get(),
+            StopRequest::Forced => None,
         };
         match handler {
             Some(handler) => handler(),

@@ -1,4 +1,4 @@
-//! The terminal: handles to write through, its width, and colours where somebody sees them.
+//! Terminal helpers: output handles, width, colours and text fitting.
 
 use std::{
     borrow::Cow,
@@ -8,17 +8,17 @@ use std::{
 
 use unicode_width::UnicodeWidthStr;
 
-/// Stdout, to be flushed when done.
+/// Returns buffered stdout. The caller must flush it.
 pub(super) fn out() -> BufWriter<StdoutLock<'static>> {
     BufWriter::new(io::stdout().lock())
 }
 
-/// Stderr. Writing to it never fails.
+/// Returns stderr. Writing to it never fails.
 pub(super) fn err() -> LossyStderr {
     LossyStderr(io::stderr().lock())
 }
 
-/// Drops what cannot be written: a full disk or a closed terminal under the log must not end the work.
+/// Stderr that ignores write errors. A full disk or a closed terminal must not stop the work.
 pub(super) struct LossyStderr(StderrLock<'static>);
 
 impl io::Write for LossyStderr {
@@ -32,15 +32,15 @@ impl io::Write for LossyStderr {
     }
 }
 
-/// The width of the terminal that stdout is, in columns; 100 where it is none.
+/// Returns the width of the terminal in columns, or 100 if stdout is not a terminal.
 pub(super) fn width() -> usize {
     let size = terminal_size::terminal_size_of(io::stdout());
     size.map_or(100, |(width, _)| usize::from(width.0)).clamp(40, 400)
 }
 
-/// Colours, or none: only on a terminal, and not where NO_COLOR is set (no-color.org).
+/// Applies colours, but only on a terminal and only if NO_COLOR is not set (no-color.org).
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Paint(bool);
+pub(super) struct TermPainter(bool);
 
 macro_rules! styles {
     ($($(#[$doc:meta])* $name:ident $code:literal;)*) => {$(
@@ -51,83 +51,83 @@ macro_rules! styles {
     )*};
 }
 
-impl Paint {
-    /// For text on stdout.
+impl TermPainter {
+    /// Returns a painter for stdout.
     pub(super) fn stdout() -> Self {
-        Self(io::stdout().is_terminal() && wanted())
+        Self(io::stdout().is_terminal() && colours_allowed())
     }
 
-    /// For text on stderr.
+    /// Returns a painter for stderr.
     pub(super) fn stderr() -> Self {
-        Self(io::stderr().is_terminal() && wanted())
+        Self(io::stderr().is_terminal() && colours_allowed())
     }
 
-    /// No colours.
+    /// Returns a painter without colours.
     #[cfg(test)]
     pub(super) const fn none() -> Self {
         Self(false)
     }
 
-    /// Whether there are colours.
-    pub(super) fn is_on(self) -> bool {
+    /// Returns whether colours are enabled.
+    pub(super) fn is_enabled(self) -> bool {
         self.0
     }
 
     styles! {
         /// Bold.
         bold "1";
-        /// For what matters less.
+        /// For secondary text.
         dim "2";
         /// For errors.
         red "1;31";
-        /// For what went well.
+        /// For success.
         green "32";
         /// For warnings.
         yellow "33";
-        /// For places and names.
+        /// For locations and names.
         cyan "36";
     }
 }
 
-fn wanted() -> bool {
+fn colours_allowed() -> bool {
     let set = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
     set("NO_COLOR").is_none() && set("TERM").is_none_or(|term| term != "dumb")
 }
 
-/// `text` with its control characters made visible, so that no document can steer a terminal. Newlines and tabs stay.
-pub(super) fn clean(text: &str) -> Cow<'_, str> {
+/// Escapes the control characters in `text`, so that a document cannot control the terminal. Keeps newlines and tabs.
+pub(super) fn sanitize(text: &str) -> Cow<'_, str> {
     let harmless = |c: char| !c.is_control() || c == '\n' || c == '\t';
     if text.chars().all(harmless) {
         return text.into();
     }
-    let mut cleaned = String::with_capacity(text.len() + 8);
+    let mut sanitized = String::with_capacity(text.len() + 8);
     for c in text.chars() {
         if harmless(c) {
-            cleaned.push(c);
+            sanitized.push(c);
         } else {
-            let written = write!(cleaned, "{}", c.escape_unicode());
-            debug_assert!(written.is_ok(), "a string takes everything");
+            let written = write!(sanitized, "{}", c.escape_unicode());
+            debug_assert!(written.is_ok(), "writing to a string cannot fail");
         }
     }
-    cleaned.into()
+    sanitized.into()
 }
 
-/// How many columns of a terminal `text` takes: two for most characters of East Asia, none for a combining accent.
+/// Returns the display width of `text`: two columns for most East Asian characters, none for a combining accent.
 pub(super) fn columns(text: &str) -> usize {
     text.width()
 }
 
-/// `text` with spaces behind it, up to `width` columns. The widths of `format!` count characters instead.
+/// Pads `text` with trailing spaces to `width` columns. The widths of `format!` count characters instead.
 pub(super) fn padded(text: &str, width: usize) -> String {
     format!("{text}{:1$}", "", width.saturating_sub(columns(text)))
 }
 
-/// `text` in one line of at most `width` columns.
+/// Fits `text` into one line of at most `width` columns.
 pub(super) fn one_line(text: &str, width: usize) -> String {
-    // Characters without a width must not make the line endless.
+    // Bounds the length of a line of zero-width characters.
     const MAX_CHARACTERS_PER_COLUMN: usize = 8;
-    let cleaned = clean(text);
-    let mut characters = cleaned.chars().map(|c| if c.is_whitespace() { ' ' } else { c });
+    let sanitized = sanitize(text);
+    let mut characters = sanitized.chars().map(|c| if c.is_whitespace() { ' ' } else { c });
     let mut line: String = characters.by_ref().take((width + 1) * MAX_CHARACTERS_PER_COLUMN).collect();
     if characters.next().is_some() || columns(&line) > width {
         let starts: Vec<usize> = line.char_indices().map(|(start, _)| start).collect();
@@ -143,8 +143,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn control_characters_are_shown_and_not_obeyed() {
-        assert_eq!(clean("a\x1b[31mb\tc"), "a\\u{1b}[31mb\tc");
+    fn control_characters_are_escaped() {
+        assert_eq!(sanitize("a\x1b[31mb\tc"), "a\\u{1b}[31mb\tc");
         assert_eq!(one_line("a\nb\u{7}", 80), "a b\\u{7}");
     }
 

@@ -1,15 +1,15 @@
-//! Arguments that name a time, by itself (`2026-07-01`) or by its distance from now (`90d`).
+//! Parses time arguments, either absolute (`2026-07-01`) or relative to now (`90d`).
 
 use jiff::{Span, tz::TimeZone};
 use kailash_core::exec::Timestamp;
 use kailash_nodes::data::table::DateFormat;
 
-/// A time, or a duration from now.
+/// Parses a time, or a duration after now.
 pub(super) fn future(text: &str) -> Result<Timestamp, String> {
     parse(text, |span| span)
 }
 
-/// A time, or a duration before now.
+/// Parses a time, or a duration before now.
 pub(super) fn past(text: &str) -> Result<Timestamp, String> {
     parse(text, Span::negate)
 }
@@ -21,6 +21,6 @@ fn parse(text: &str, direction: fn(Span) -> Span) -> Result<Timestamp, String> {
     };
     let micros = from_now().or_else(|| DateFormat::YearFirst.read(text));
     micros.map(Timestamp::from_unix_micros).ok_or_else(|| {
-        "give a duration such as `12h` or `90d`, or a time such as `2026-07-01` or `2026-07-01T12:00:00+02:00`".to_owned()
+        "expected a duration such as `12h` or `90d`, or a time such as `2026-07-01` or `2026-07-01T12:00:00+02:00`".to_owned()
     })
 }

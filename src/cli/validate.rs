@@ -1,4 +1,4 @@
-//! `kailash validate`: what `run` or `flow run` with the same arguments would refuse, without running anything.
+//! `kailash validate`: reports the issues that `run` or `flow run` would report, without running anything.
 
 use std::{
     io::{self, Write},
@@ -15,12 +15,12 @@ use kailash_runtime::{FlowRuntime, LocalRuntime, RunError, Runtime};
 use serde::Serialize;
 
 use super::{
-    diagnose::{self, plural},
-    entry::{REFUSED, decided},
+    diagnostics::{self, plural},
+    entry::{EXIT_REFUSED, exit_with},
     load, params,
     refusal::Refusal,
-    source::Source,
-    term::{Paint, out},
+    source::SourceText,
+    term::{TermPainter, out},
 };
 
 const EXAMPLES: &str = "\
@@ -31,22 +31,22 @@ Examples:
   kailash validate flow.json --json | jq '.issues[] | select(.severity == \"error\")'
 
 A document is valid if `kailash run` or `kailash flow run` accepts it.
-Every problem is shown at once, with line, column and hint. Warnings do not make a document invalid.
-Names that Python code uses freely can only be known when it runs.
+All problems are reported together, with line, column and hint. Warnings do not make a document invalid.
+Free variables in Python code can only be checked at run time.
 Exit status: 0 valid, 2 invalid.";
 
-/// Problems whose line and column are looked for in the JSON answer.
-const MAX_LOCATED: usize = 200;
+/// The maximum number of issues whose line and column are looked up for the JSON output.
+const MAX_LOCATED_ISSUES: usize = 200;
 
 /// Check a workflow without running it
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
-    /// The document, JSON or YAML; `-` reads stdin
+    /// Workflow document, JSON or YAML; `-` reads stdin
     file: PathBuf,
     #[command(flatten)]
     params: params::ParamArgs,
-    /// Check it as a flow, even if `kailash run` accepts it
+    /// Check the document as a flow, even if `kailash run` accepts it
     #[arg(long)]
     flow: bool,
     /// Print one JSON object: `{"valid", "issues": [{"severity", "code", "node", "message", "hint", "place", "line",
@@ -55,9 +55,9 @@ pub(super) struct Args {
     json: bool,
 }
 
-/// A document that can run, and the problems that do not stop it.
-struct Valid {
-    source: Source,
+/// A document that can run, with its warnings.
+struct ValidDocument {
+    source: SourceText,
     nodes: usize,
     connections: usize,
     /// Whether it was accepted as a flow, not as a run.
@@ -69,36 +69,36 @@ struct Valid {
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let (refusal, valid) = match check(args) {
         Ok(valid) => {
-            let Valid { source, nodes, connections, is_flow, warnings } = valid;
-            let how = if is_flow { "; for `kailash flow run`" } else { "" };
-            let counted = format!("{}, {}{how}", plural(nodes, "node"), plural(connections, "connection"));
-            (Refusal::in_source(source, Issues(warnings)), Some(counted))
+            let ValidDocument { source, nodes, connections, is_flow, warnings } = valid;
+            let suffix = if is_flow { "; for `kailash flow run`" } else { "" };
+            let summary = format!("{}, {}{suffix}", plural(nodes, "node"), plural(connections, "connection"));
+            (Refusal::in_source(source, Issues(warnings)), Some(summary))
         }
         Err(refusal) => (refusal, None),
     };
-    let code = if valid.is_some() { ExitCode::SUCCESS } else { ExitCode::from(REFUSED) };
+    let code = if valid.is_some() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_REFUSED) };
     let printed =
         if args.json { print_json(&refusal, valid.as_deref()) } else { print(&refusal, valid.as_deref()) };
-    decided(printed, code)
+    exit_with(printed, code)
 }
 
 fn print(refusal: &Refusal, valid: Option<&str>) -> Result<()> {
     refusal.print()?;
-    if let Some(counted) = valid {
+    if let Some(summary) = valid {
         let name = refusal.name().unwrap_or_default();
         let mut out = out();
-        writeln!(out, "{name}: {} ({counted})", Paint::stdout().green("valid"))?;
+        writeln!(out, "{name}: {} ({summary})", TermPainter::stdout().green("valid"))?;
         out.flush()?;
     }
     Ok(())
 }
 
-fn check(args: &Args) -> Result<Valid, Refusal> {
+fn check(args: &Args) -> Result<ValidDocument, Refusal> {
     let (source, document) = load::document(&args.file)?;
     let (source, workflow) = load::workflow(source, document)?;
     let params = args.params.read(&workflow)?;
     let services = kailash_nodes::default_services()?;
-    // No folder has an empty path, so the answer does not depend on what an earlier start has stored.
+    // No folder has an empty path, so the result does not depend on the stored state of an earlier start.
     let flows = FlowRuntime::new(services.clone()).in_folder("");
     let as_flow = || flows.check(&workflow, &params).map(|()| true).map_err(RunError::Refused);
     let needs_flow = |edge: &Edge| edge.stream.is_some_and(|link| link.qos != Qos::Reliable);
@@ -111,7 +111,7 @@ fn check(args: &Args) -> Result<Valid, Refusal> {
     match checked {
         Ok(is_flow) => {
             let (nodes, connections) = (workflow.nodes().len(), workflow.edges().len());
-            Ok(Valid { source, nodes, connections, is_flow, warnings: workflow.warnings().to_vec() })
+            Ok(ValidDocument { source, nodes, connections, is_flow, warnings: workflow.warnings().to_vec() })
         }
         Err(RunError::Refused(Issues(mut issues))) => {
             issues.extend_from_slice(workflow.warnings());
@@ -120,19 +120,19 @@ fn check(args: &Args) -> Result<Valid, Refusal> {
         Err(RunError::Unfinished(unfinished)) => Err(unfinished.error.into()),
         Err(RunError::Lost { error, .. }) => Err(error.into()),
         Err(suspended @ RunError::Suspended { .. }) => {
-            Err(Refusal::of(Issue::error("internal", suspended.to_string())))
+            Err(Refusal::from_issue(Issue::error("internal", suspended.to_string())))
         }
     }
 }
 
 #[derive(Serialize)]
-struct Answer<'a> {
+struct ValidationJson<'a> {
     valid: bool,
-    issues: Vec<Told<'a>>,
+    issues: Vec<IssueJson<'a>>,
 }
 
 #[derive(Serialize)]
-struct Told<'a> {
+struct IssueJson<'a> {
     severity: Severity,
     code: &'a str,
     node: Option<&'a str>,
@@ -143,12 +143,12 @@ struct Told<'a> {
     column: Option<usize>,
 }
 
-/// Prints the JSON object; `valid` is there for a document that can run.
+/// Prints the JSON object. `valid` is `Some` for a document that can run.
 pub(super) fn print_json(refusal: &Refusal, valid: Option<&str>) -> Result<()> {
-    let told = refusal.issues.iter().enumerate().map(|(index, issue)| {
-        let source = refusal.source.as_deref().filter(|_| index < MAX_LOCATED);
-        let position = diagnose::position(issue, source);
-        Told {
+    let issues = refusal.issues.iter().enumerate().map(|(index, issue)| {
+        let source = refusal.source.as_deref().filter(|_| index < MAX_LOCATED_ISSUES);
+        let position = diagnostics::position(issue, source);
+        IssueJson {
             severity: issue.severity,
             code: &issue.code,
             node: issue.node.as_deref(),
@@ -159,9 +159,9 @@ pub(super) fn print_json(refusal: &Refusal, valid: Option<&str>) -> Result<()> {
             column: position.map(|at| at.column),
         }
     });
-    let answer = Answer { valid: valid.is_some(), issues: told.collect() };
+    let output = ValidationJson { valid: valid.is_some(), issues: issues.collect() };
     let mut out = out();
-    serde_json::to_writer(&mut out, &answer).map_err(io::Error::from)?;
+    serde_json::to_writer(&mut out, &output).map_err(io::Error::from)?;
     out.write_all(b"\n")?;
     Ok(out.flush()?)
 }

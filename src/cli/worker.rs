@@ -1,4 +1,4 @@
-//! `kailash worker`: runs the bodies of nodes for drivers elsewhere, until a signal.
+//! `kailash worker`: executes nodes for remote drivers until a stop signal arrives.
 
 use std::{io::Write, net::SocketAddr, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
@@ -17,8 +17,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     broker,
-    load::{confined, go_to},
-    logs::{self, Telemetry},
+    load::{change_dir, confined_nodes},
+    logs::{self, TelemetryGuard},
     refusal::Refusal,
     signals::StopSignals,
     telemetry,
@@ -28,67 +28,67 @@ use super::{
 const EXAMPLES: &str = "\
 Examples:
   kailash worker --redis redis://10.0.0.5
-  kailash worker --queues default:8,images:2         of each queue so many tasks at a time
-  kailash worker --capabilities gpu --concurrency 1  also takes what asks for a gpu
-  kailash worker --listen                            tells Prometheus what it does, on 127.0.0.1:8471
+  kailash worker --queues default:8,images:2         set the concurrency of each queue
+  kailash worker --capabilities gpu --concurrency 1  also run nodes that require a gpu
+  kailash worker --listen                            serve Prometheus metrics on 127.0.0.1:8471
 
-The address may hold a password: give it in KAILASH_REDIS then, where other users of the machine do not see it.
-Relative paths of nodes start from the worker's own folder, and services such as caches are its own.
+If the URL contains a password, pass it in KAILASH_REDIS, where other users of the machine cannot see it.
+Relative paths in nodes resolve against the worker's folder. Services such as caches are local to the worker.
 
-SIGTERM, SIGHUP or Ctrl-C: the worker finishes its running tasks and leaves the rest to other workers. A second SIGTERM
-or Ctrl-C ends the process at once: its tasks are taken over when their lease has ended.
-Exit status: 0 stopped by a signal, 1 failed, 2 refused: nothing was begun.";
+SIGTERM, SIGHUP or Ctrl-C: the worker finishes its running tasks and leaves the rest to other workers. A second
+SIGTERM or Ctrl-C exits immediately; other workers take over its tasks when their leases expire.
+Exit status: 0 stopped by a signal, 1 failed, 2 refused before anything started.";
 
-/// Run nodes for runs elsewhere (`kailash run --runtime distributed`)
+/// Execute nodes for distributed runs (`kailash run --runtime distributed`)
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
     #[command(flatten)]
-    broker: broker::Place,
-    /// The queues that it takes tasks from, each with how many of its tasks run at a time
-    #[arg(long, value_name = "NAME[:N],...", value_delimiter = ',', default_value = "default", value_parser = asked)]
-    queues: Vec<Asked>,
-    /// What nodes may ask for that it has
-    #[arg(long, value_name = "NAME,...", value_delimiter = ',', value_parser = name)]
+    broker: broker::BrokerOptions,
+    /// Queues to take tasks from, each with an optional number of concurrent tasks
+    #[arg(long, value_name = "NAME[:N],...", value_delimiter = ',', default_value = "default", value_parser = parse_queue)]
+    queues: Vec<QueueArg>,
+    /// Capabilities that this worker offers to nodes
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', value_parser = parse_queue_name)]
     capabilities: Vec<String>,
-    /// How many tasks of a queue run at a time if it does not say; as many as there are cores if this is not given either
+    /// Concurrent tasks per queue, for queues without a number of their own [default: number of cores]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     concurrency: Option<u16>,
-    /// How long others leave its tasks to it when it is not heard of any more; the same for all workers
-    #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = super::run::seconds)]
+    /// Time after which other workers take over the tasks of an unresponsive worker; use the same value for all workers
+    #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = super::run::parse_seconds)]
     lease: Duration,
-    /// The folder that relative paths of nodes start from
+    /// Base folder for relative paths in nodes
     #[arg(long, value_name = "FOLDER")]
     dir: Option<PathBuf>,
-    /// The config file of a host, whose section `[nodes]` confines the nodes of this worker
+    /// Host config file whose `[nodes]` section confines the nodes of this worker
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Serve `/health` and `/metrics`, on 127.0.0.1:8471 or at this address, to anybody who reaches it
+    /// Serve `/health` and `/metrics` without authentication, on 127.0.0.1:8471 or on this address
     #[arg(long, value_name = "ADDRESS", num_args = 0..=1, default_missing_value = "127.0.0.1:8471")]
     listen: Option<SocketAddr>,
     #[command(flatten)]
-    telemetry: telemetry::Options,
+    telemetry: telemetry::TelemetryOptions,
 }
 
-/// A queue that is asked for.
+/// One entry of `--queues`.
 #[derive(Clone, Debug)]
-struct Asked {
+struct QueueArg {
     name: String,
     concurrency: Option<u16>,
 }
 
-fn asked(text: &str) -> Result<Asked, String> {
+fn parse_queue(text: &str) -> Result<QueueArg, String> {
     let (queue, concurrency) = match text.split_once(':') {
         Some((queue, count)) => {
             let count = count.parse().ok().filter(|count| *count > 0);
-            (queue, Some(count.ok_or("how many tasks run at a time is a number from 1 to 65535")?))
+            (queue, Some(count.ok_or("the concurrency must be a number from 1 to 65535")?))
         }
         None => (text, None),
     };
-    Ok(Asked { name: name(queue)?, concurrency })
+    Ok(QueueArg { name: parse_queue_name(queue)?, concurrency })
 }
 
-fn name(text: &str) -> Result<String, String> {
+fn parse_queue_name(text: &str) -> Result<String, String> {
     check_queue(text).map_err(|error| error.message().to_owned())?;
     Ok(text.to_owned())
 }
@@ -106,17 +106,19 @@ impl Args {
 
     fn settings(&self) -> WorkerSettings {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let usual = self.concurrency.map_or(cores, usize::from);
+        let default_concurrency = self.concurrency.map_or(cores, usize::from);
         let named = self.queues.iter().map(|queue| Queue {
             name: queue.name.clone(),
-            concurrency: queue.concurrency.map_or(usual, usize::from),
+            concurrency: queue.concurrency.map_or(default_concurrency, usize::from),
         });
-        let having =
-            self.capabilities.iter().map(|name| Queue { name: capability_queue(name), concurrency: usual });
+        let capability_queues = self
+            .capabilities
+            .iter()
+            .map(|name| Queue { name: capability_queue(name), concurrency: default_concurrency });
         WorkerSettings {
             host: rustix::system::uname().nodename().to_string_lossy().into_owned(),
             prefix: self.broker.prefix.clone(),
-            queues: named.chain(having).collect(),
+            queues: named.chain(capability_queues).collect(),
             lease: self.lease,
             tracer: Some(Arc::new(Spans::default())),
             ..WorkerSettings::default()
@@ -128,23 +130,23 @@ impl Args {
 pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
     let section = args.telemetry.section().map_err(Refusal::from)?;
     logs::filter(&section).map_err(Refusal::from)?;
-    let telemetry = Telemetry::begin(&section, verbose).map_err(Refusal::from)?;
+    let telemetry = TelemetryGuard::init(&section, verbose).map_err(Refusal::from)?;
     let policy = args.policy().map_err(Refusal::from)?;
     if let Some(folder) = &args.dir {
-        go_to(folder)?;
+        change_dir(folder)?;
     }
     let executor = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let executor = executor.context("cannot make an executor")?;
-    let worked = executor.block_on(work(args, policy));
-    // What was given up does not keep the process.
+    let executor = executor.context("cannot start the async runtime")?;
+    let result = executor.block_on(run_worker(args, policy));
+    // Abandoned tasks must not keep the process alive.
     executor.shutdown_timeout(Duration::from_secs(1));
-    telemetry.end();
-    worked
+    telemetry.shutdown();
+    result
 }
 
-async fn work(args: &Args, policy: NodePolicy) -> Result<ExitCode> {
+async fn run_worker(args: &Args, policy: NodePolicy) -> Result<ExitCode> {
     let mut signals = StopSignals::new()?;
-    let (registry, services) = confined(policy).map_err(Refusal::from)?;
+    let (registry, services) = confined_nodes(policy).map_err(Refusal::from)?;
     let settings = args.settings();
     let queues = settings.queues.iter().map(|queue| format!("{} ({})", queue.name, queue.concurrency));
     let queues = queues.collect::<Vec<_>>().join(", ");
@@ -159,16 +161,16 @@ async fn work(args: &Args, policy: NodePolicy) -> Result<ExitCode> {
         tokio::spawn(listener.serve(ended, Duration::ZERO));
     }
     writeln!(err(), "kailash works as {}: {queues}", worker.name())?;
-    let mut working = tokio::spawn(worker.run(stop.clone()));
+    let mut worker_task = tokio::spawn(worker.run(stop.clone()));
     tokio::select! {
-        ended = &mut working => return Ok(ended?.map(|()| ExitCode::FAILURE)?),
+        ended = &mut worker_task => return Ok(ended?.map(|()| ExitCode::FAILURE)?),
         _ = signals.next() => {}
     }
-    // Tasks are brought to their end also if nobody reads what is said.
-    drop(writeln!(err(), "stopping: tasks under way end, the rest is left to others"));
+    // Finish the running tasks even if stderr is closed.
+    drop(writeln!(err(), "stopping: running tasks finish, the rest is left to other workers"));
     stop.cancel();
     tokio::select! {
-        ended = working => ended??,
+        ended = worker_task => ended??,
         () = signals.forced() => return Ok(ExitCode::FAILURE),
     }
     Ok(ExitCode::SUCCESS)

@@ -1,8 +1,8 @@
-//! `kailash cluster`: the hosts that act together.
+//! `kailash cluster`: inspects and changes a cluster of hosts.
 //!
 //! ```text
 //! status, events, step-down, remove ──HTTP──> a host of the cluster
-//! demo ──processes──> hosts on loopback, to try out what happens when one goes
+//! demo ──processes──> hosts on loopback, for trying out failover
 //! ```
 
 mod demo;
@@ -16,46 +16,46 @@ use clap::Subcommand;
 use reqwest::Method;
 
 use super::{
-    journal::wait,
+    journal::block_on,
     refusal::Refusal,
-    remote::{Place, part_of_path},
-    term::{clean, err},
+    remote::{HostOptions, encode_segment},
+    term::{err, sanitize},
 };
 
 const EXAMPLES: &str = "\
 Examples:
-  kailash cluster demo --hosts 3                     three hosts on loopback, until Ctrl-C
-  kailash cluster status                             of the cluster of the host at 127.0.0.1:8470
+  kailash cluster demo --hosts 3                     run three hosts on loopback until Ctrl-C
+  kailash cluster status                             query the host at 127.0.0.1:8470
   kailash cluster status --url https://edge-7:8470 --key env:KAILASH_KEY --json
-  kailash cluster events                             who leads, who is cut off, as it happens
-  kailash cluster step-down                          let another host lead, before maintenance
-  kailash cluster remove edge-3                      a host that will not come back
+  kailash cluster events                             follow leader changes and lost peers
+  kailash cluster step-down                          transfer leadership before maintenance
+  kailash cluster remove edge-3                      remove a host permanently
 
-Exit status of `status`: 0 a majority is there, 1 none is, 2 the host could not be asked.";
+Exit status of `status`: 0 the cluster has a quorum, 1 it has none, 2 the request to the host failed.";
 
-/// Show and change a cluster of hosts, or try one out
+/// Inspect and change a cluster of hosts, or run a demo cluster
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
     #[command(subcommand)]
-    command: Command,
+    command: ClusterCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+enum ClusterCommand {
     Status(status::Args),
     Events(events::Args),
-    /// Let another host lead
+    /// Transfer leadership to another host
     StepDown {
         #[command(flatten)]
-        host: Place,
+        host: HostOptions,
     },
-    /// Let a host go for good: it counts no longer, and its data is of no use to the cluster any more
+    /// Remove a host permanently: it no longer counts towards the majority, and the cluster cannot use its data again
     Remove {
-        /// Its name, or its number as `kailash cluster status --json` tells it
+        /// Name of the host, or its member id from `kailash cluster status --json`
         member: String,
         #[command(flatten)]
-        host: Place,
+        host: HostOptions,
     },
     Demo(demo::Args),
 }
@@ -63,21 +63,31 @@ enum Command {
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
     match &args.command {
-        Command::Status(args) => status::main(args),
-        Command::Events(args) => events::main(args),
-        Command::StepDown { host } => tell(host, &Method::POST, "cluster/step-down", "another host leads"),
-        Command::Remove { member, host } => {
-            let path = format!("cluster/members/{}", part_of_path(member));
-            tell(host, &Method::DELETE, &path, &format!("{} takes part no longer", clean(member)))
+        ClusterCommand::Status(args) => status::main(args),
+        ClusterCommand::Events(args) => events::main(args),
+        ClusterCommand::StepDown { host } => send_command(
+            host,
+            &Method::POST,
+            "cluster/step-down",
+            "leadership was transferred to another host",
+        ),
+        ClusterCommand::Remove { member, host } => {
+            let path = format!("cluster/members/{}", encode_segment(member));
+            send_command(
+                host,
+                &Method::DELETE,
+                &path,
+                &format!("{} was removed from the cluster", sanitize(member)),
+            )
         }
-        Command::Demo(args) => demo::main(args),
+        ClusterCommand::Demo(args) => demo::main(args),
     }
 }
 
-fn tell(host: &Place, method: &Method, path: &str, done: &str) -> Result<ExitCode> {
+fn send_command(host: &HostOptions, method: &Method, path: &str, confirmation: &str) -> Result<ExitCode> {
     use std::io::Write;
     let client = host.client()?;
-    wait(client.tell(method.clone(), path))?.map_err(Refusal::from)?;
-    writeln!(err(), "{done}")?;
+    block_on(client.send_empty(method.clone(), path))?.map_err(Refusal::from)?;
+    writeln!(err(), "{confirmation}")?;
     Ok(ExitCode::SUCCESS)
 }

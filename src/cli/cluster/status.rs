@@ -8,28 +8,28 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use crate::cli::{
-    journal::wait,
+    journal::block_on,
     refusal::Refusal,
-    remote::{Client, Place, Trouble},
-    term::{Paint, clean, columns, out, padded},
+    remote::{ClientError, HostClient, HostOptions},
+    term::{TermPainter, columns, out, padded, sanitize},
 };
 
-/// How many leases are shown.
-const LEASES: usize = 100;
+/// The maximum number of leases to show.
+const MAX_LEASES: usize = 100;
 
-/// Show how a cluster stands, as one of its hosts sees it
+/// Show the status of a cluster as one of its hosts sees it
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     #[command(flatten)]
-    host: Place,
+    host: HostOptions,
     /// Print JSON
     #[arg(long)]
     json: bool,
 }
 
-/// How a cluster stands: what the command needs of it.
+/// The fields of the `GET /cluster` response that this command uses.
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Standing {
+pub(super) struct ClusterStatus {
     pub(super) cluster: Option<String>,
     pub(super) term: u64,
     pub(super) quorum: bool,
@@ -39,22 +39,22 @@ pub(super) struct Standing {
     log_bytes: u64,
     #[serde(default)]
     disk_full: bool,
-    snapshot: Option<Snapshot>,
+    snapshot: Option<SnapshotInfo>,
     member: String,
     role: String,
-    pub(super) members: Vec<Member>,
+    pub(super) members: Vec<MemberStatus>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
-struct Snapshot {
+struct SnapshotInfo {
     last: u64,
     at_ms: u64,
     bytes: u64,
 }
 
-/// Somebody who takes part.
+/// A member of the cluster.
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Member {
+pub(super) struct MemberStatus {
     id: String,
     pub(super) host: String,
     address: String,
@@ -65,17 +65,17 @@ pub(super) struct Member {
     silent_ms: Option<u64>,
 }
 
-/// A lease that somebody holds.
+/// A lease that is currently held.
 #[derive(Clone, Debug, Deserialize)]
-struct Lease {
+struct LeaseInfo {
     lease: String,
     holder: String,
     token: u64,
     since_ms: u64,
 }
 
-impl Standing {
-    /// The host that leads.
+impl ClusterStatus {
+    /// Returns the name of the leader, if the cluster has a quorum.
     pub(super) fn leader(&self) -> Option<&str> {
         self.members.iter().find(|member| member.leader && self.quorum).map(|member| member.host.as_str())
     }
@@ -84,132 +84,134 @@ impl Standing {
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let client = args.host.client()?;
-    let (standing, leases) = wait(ask(&client))?.map_err(Refusal::from)?;
-    let has_quorum = standing["quorum"] == true;
+    let (status, leases) = block_on(fetch_status_and_leases(&client))?.map_err(Refusal::from)?;
+    let has_quorum = status["quorum"] == true;
     let mut out = out();
     if args.json {
-        let mut whole = standing;
-        whole["leases"] = leases["leases"].clone();
-        writeln!(out, "{whole:#}")?;
+        let mut document = status;
+        document["leases"] = leases["leases"].clone();
+        writeln!(out, "{document:#}")?;
     } else {
-        let mut standing: Standing = serde_json::from_value(standing)?;
-        standing.members.sort_by(|one, other| one.host.cmp(&other.host));
-        let leases: Vec<Lease> = serde_json::from_value(leases["leases"].clone())?;
+        let mut status: ClusterStatus = serde_json::from_value(status)?;
+        status.members.sort_by(|left, right| left.host.cmp(&right.host));
+        let leases: Vec<LeaseInfo> = serde_json::from_value(leases["leases"].clone())?;
         let now = u64::try_from(SystemClock::default().now().unix_millis()).unwrap_or_default();
-        out.write_all(picture(&standing, &leases, now, Paint::stdout()).as_bytes())?;
+        out.write_all(render_status(&status, &leases, now, TermPainter::stdout()).as_bytes())?;
     }
     out.flush()?;
     Ok(if has_quorum { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// How the cluster stands and who holds which lease, as the host has it.
-async fn ask(client: &Client) -> Result<(Json, Json), Trouble> {
-    let standing: Json = client.read("cluster", &[]).await?;
-    let query = [("limit", LEASES.to_string()), ("stale_ok", "true".to_owned())];
-    let leases: Json = client.read("cluster/leases", &query).await?;
-    match (standing.is_object(), leases["leases"].is_array()) {
-        (true, true) => Ok((standing, leases)),
-        _ => Err(Trouble::stranger(client.url(), "it tells of no cluster")),
+/// Fetches the cluster status and the leases as raw JSON.
+async fn fetch_status_and_leases(client: &HostClient) -> Result<(Json, Json), ClientError> {
+    let status: Json = client.get_json("cluster", &[]).await?;
+    let query = [("limit", MAX_LEASES.to_string()), ("stale_ok", "true".to_owned())];
+    let leases: Json = client.get_json("cluster/leases", &query).await?;
+    match (status.is_object(), leases["leases"].is_array()) {
+        (true, true) => Ok((status, leases)),
+        _ => Err(ClientError::not_a_host(client.url(), "its response is not a cluster status")),
     }
 }
 
-/// How the cluster stands.
-pub(super) async fn standing(client: &Client) -> Result<Standing, Trouble> {
-    client.read("cluster", &[]).await
+/// Fetches the cluster status.
+pub(super) async fn fetch_status(client: &HostClient) -> Result<ClusterStatus, ClientError> {
+    client.get_json("cluster", &[]).await
 }
 
-/// Everything for people.
-fn picture(standing: &Standing, leases: &[Lease], now: u64, paint: Paint) -> String {
-    let mut picture = String::new();
-    let written = draw(&mut picture, standing, leases, now, paint);
-    debug_assert!(written.is_ok(), "a string takes everything");
-    picture
+/// Renders the status and the leases as text.
+fn render_status(status: &ClusterStatus, leases: &[LeaseInfo], now: u64, paint: TermPainter) -> String {
+    let mut text = String::new();
+    let written = write_status(&mut text, status, leases, now, paint);
+    debug_assert!(written.is_ok(), "writing to a string cannot fail");
+    text
 }
 
-fn draw(
-    into: &mut String,
-    standing: &Standing,
-    leases: &[Lease],
+fn write_status(
+    out: &mut String,
+    status: &ClusterStatus,
+    leases: &[LeaseInfo],
     now: u64,
-    paint: Paint,
+    paint: TermPainter,
 ) -> std::fmt::Result {
     let index = |index: Option<u64>| index.map_or("none".to_owned(), |index| index.to_string());
-    let quorum = if standing.quorum { paint.green("a majority is there") } else { paint.red("no majority") };
-    let leader = standing.leader().map_or("nobody".to_owned(), |host| clean(host).into_owned());
-    writeln!(into, "cluster   {}", standing.cluster.as_deref().unwrap_or("none yet"))?;
-    writeln!(into, "term      {}, {leader} leads, {quorum}", standing.term)?;
+    let quorum = if status.quorum { paint.green("quorum reached") } else { paint.red("no quorum") };
+    let leader = status.leader().map_or("unknown".to_owned(), |host| sanitize(host).into_owned());
+    writeln!(out, "cluster   {}", status.cluster.as_deref().unwrap_or("none yet"))?;
+    writeln!(out, "term      {}, leader {leader}, {quorum}", status.term)?;
     writeln!(
-        into,
-        "log       entry {}, committed {}, carried out {}, {}",
-        index(standing.last_log),
-        index(standing.committed),
-        index(standing.applied),
-        bytes(standing.log_bytes)
+        out,
+        "log       entry {}, committed {}, applied {}, {}",
+        index(status.last_log),
+        index(status.committed),
+        index(status.applied),
+        format_bytes(status.log_bytes)
     )?;
-    if standing.disk_full {
-        writeln!(into, "disk      {}", paint.red("full: the log waits for room"))?;
+    if status.disk_full {
+        writeln!(out, "disk      {}", paint.red("full: the log is waiting for free space"))?;
     }
-    if let Some(Snapshot { last, at_ms, bytes: size }) = &standing.snapshot {
-        let age = age(now.saturating_sub(*at_ms));
-        writeln!(into, "snapshot  to entry {last}, {}, of {age} ago", bytes(*size))?;
+    if let Some(SnapshotInfo { last, at_ms, bytes: size }) = &status.snapshot {
+        let age = format_age(now.saturating_sub(*at_ms));
+        writeln!(out, "snapshot  up to entry {last}, {}, {age} ago", format_bytes(*size))?;
     }
-    writeln!(into)?;
-    let wide = |cells: &[&str]| cells.iter().map(|cell| columns(cell)).max().unwrap_or(0);
-    let hosts: Vec<String> = standing.members.iter().map(|member| clean(&member.host).into_owned()).collect();
-    let host_width = wide(&hosts.iter().map(String::as_str).chain(["host"]).collect::<Vec<_>>());
-    let places: Vec<String> =
-        standing.members.iter().map(|member| clean(&member.address).into_owned()).collect();
-    let place_width = wide(&places.iter().map(String::as_str).chain(["address"]).collect::<Vec<_>>());
-    let head = format!(
-        "  {:<host_width$}  {:<9}  {:<11}  {:<place_width$}  {:>8}  heard",
+    writeln!(out)?;
+    let max_width = |cells: &[&str]| cells.iter().map(|cell| columns(cell)).max().unwrap_or(0);
+    let hosts: Vec<String> =
+        status.members.iter().map(|member| sanitize(&member.host).into_owned()).collect();
+    let host_width = max_width(&hosts.iter().map(String::as_str).chain(["host"]).collect::<Vec<_>>());
+    let addresses: Vec<String> =
+        status.members.iter().map(|member| sanitize(&member.address).into_owned()).collect();
+    let address_width =
+        max_width(&addresses.iter().map(String::as_str).chain(["address"]).collect::<Vec<_>>());
+    let header = format!(
+        "  {:<host_width$}  {:<9}  {:<11}  {:<address_width$}  {:>8}  last seen",
         "host", "role", "lifecycle", "address", "lag"
     );
-    writeln!(into, "{}", paint.dim(head))?;
-    for ((member, host), place) in standing.members.iter().zip(&hosts).zip(&places) {
-        let own = member.id == standing.member;
+    writeln!(out, "{}", paint.dim(header))?;
+    for ((member, host), address) in status.members.iter().zip(&hosts).zip(&addresses) {
+        let is_self = member.id == status.member;
         let role = match member {
-            _ if own => standing.role.as_str(),
-            Member { leader: true, .. } if standing.quorum => "leader",
-            // It was when it was heard last.
-            Member { leader: true, .. } => "leader?",
-            Member { voter: true, .. } => "follower",
+            _ if is_self => status.role.as_str(),
+            MemberStatus { leader: true, .. } if status.quorum => "leader",
+            // The last known leader; without a quorum it may have been replaced.
+            MemberStatus { leader: true, .. } => "leader?",
+            MemberStatus { voter: true, .. } => "follower",
             _ => "learner",
         };
         let role = format!("{role:<9}");
-        let role = if member.leader && standing.quorum { paint.bold(role) } else { role };
-        let lifecycle = format!("{:<11}", clean(&member.lifecycle));
+        let role = if member.leader && status.quorum { paint.bold(role) } else { role };
+        let lifecycle = format!("{:<11}", sanitize(&member.lifecycle));
         let lifecycle = if member.lifecycle == "gone" { paint.red(lifecycle) } else { lifecycle };
         let lag = member.lag.map_or("?".to_owned(), |lag| lag.to_string());
-        let heard = match member.silent_ms {
+        let last_seen = match member.silent_ms {
             _ if member.leader => String::new(),
             None => paint.dim("?"),
-            Some(silent) if silent >= 1000 => paint.red(format!("{} ago", age(silent))),
-            Some(silent) => format!("{} ago", age(silent)),
+            Some(silent) if silent >= 1000 => paint.red(format!("{} ago", format_age(silent))),
+            Some(silent) => format!("{} ago", format_age(silent)),
         };
-        let mark = if own { "*" } else { " " };
-        let (host, place) = (padded(host, host_width), padded(place, place_width));
-        let line = format!("{mark} {host}  {role}  {lifecycle}  {place}  {lag:>8}  {heard}");
-        writeln!(into, "{}", line.trim_end())?;
+        let mark = if is_self { "*" } else { " " };
+        let (host, address) = (padded(host, host_width), padded(address, address_width));
+        let line = format!("{mark} {host}  {role}  {lifecycle}  {address}  {lag:>8}  {last_seen}");
+        writeln!(out, "{}", line.trim_end())?;
     }
     if !leases.is_empty() {
-        writeln!(into)?;
-        let names: Vec<String> = leases.iter().map(|lease| clean(&lease.lease).into_owned()).collect();
-        let width = wide(&names.iter().map(String::as_str).chain(["lease"]).collect::<Vec<_>>());
+        writeln!(out)?;
+        let names: Vec<String> = leases.iter().map(|lease| sanitize(&lease.lease).into_owned()).collect();
+        let width = max_width(&names.iter().map(String::as_str).chain(["lease"]).collect::<Vec<_>>());
         writeln!(
-            into,
+            out,
             "{}",
             paint.dim(format!("  {:<width$}  {:>8}  {:>7}  holder", "lease", "token", "since"))
         )?;
         for (lease, name) in leases.iter().zip(&names) {
-            let since = age(now.saturating_sub(lease.since_ms));
+            let since = format_age(now.saturating_sub(lease.since_ms));
             let name = padded(name, width);
-            writeln!(into, "  {name}  {:>8}  {since:>7}  {}", lease.token, clean(&lease.holder))?;
+            writeln!(out, "  {name}  {:>8}  {since:>7}  {}", lease.token, sanitize(&lease.holder))?;
         }
     }
     Ok(())
 }
 
-fn bytes(bytes: u64) -> String {
+fn format_bytes(bytes: u64) -> String {
     #[expect(clippy::cast_precision_loss, reason = "it is shown to three digits")]
     let size = bytes as f64;
     match bytes {
@@ -219,7 +221,7 @@ fn bytes(bytes: u64) -> String {
     }
 }
 
-fn age(millis: u64) -> String {
+fn format_age(millis: u64) -> String {
     let seconds = Duration::from_millis(millis).as_secs();
     match seconds {
         0 => format!("{millis} ms"),
@@ -236,10 +238,10 @@ mod tests {
 
     use super::*;
 
-    fn member(id: &str, host: &str, leader: bool, lag: Option<u64>, silent_ms: Option<u64>) -> Member {
+    fn member(id: &str, host: &str, leader: bool, lag: Option<u64>, silent_ms: Option<u64>) -> MemberStatus {
         let address = format!("10.0.0.{id}:7470");
         let lifecycle = if silent_ms.is_some_and(|silent| silent > 5000) { "gone" } else { "active" }.into();
-        Member {
+        MemberStatus {
             id: id.into(),
             host: host.into(),
             address,
@@ -251,8 +253,8 @@ mod tests {
         }
     }
 
-    fn standing(quorum: bool) -> Standing {
-        Standing {
+    fn cluster_status(quorum: bool) -> ClusterStatus {
+        ClusterStatus {
             cluster: Some("5f2c9a0e6f7d4b1c8a3e2d1c0b9a8f7e".into()),
             term: 3,
             quorum,
@@ -261,7 +263,7 @@ mod tests {
             applied: Some(1203),
             log_bytes: 131_072,
             disk_full: !quorum,
-            snapshot: Some(Snapshot { last: 1000, at_ms: 1_000_000, bytes: 3 << 20 }),
+            snapshot: Some(SnapshotInfo { last: 1000, at_ms: 1_000_000, bytes: 3 << 20 }),
             member: "2".into(),
             role: if quorum { "follower" } else { "candidate" }.into(),
             members: vec![
@@ -274,18 +276,18 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_works() {
-        let leases = [Lease {
+    fn healthy_cluster_is_rendered() {
+        let leases = [LeaseInfo {
             lease: "group/edge_cluster".into(),
             holder: "edge-1".into(),
             token: 17,
             since_ms: 1_000_000,
         }];
-        assert_snapshot!(picture(&standing(true), &leases, 1_200_000, Paint::none()));
+        assert_snapshot!(render_status(&cluster_status(true), &leases, 1_200_000, TermPainter::none()));
     }
 
     #[test]
-    fn a_host_that_is_cut_off() {
-        assert_snapshot!(picture(&standing(false), &[], 1_002_500, Paint::none()));
+    fn partitioned_host_is_rendered() {
+        assert_snapshot!(render_status(&cluster_status(false), &[], 1_002_500, TermPainter::none()));
     }
 }

@@ -1,4 +1,4 @@
-//! The alarms of a file, for people.
+//! Batch mode of `kailash detect`: scores a file and reports its alarms.
 
 use std::{fmt::Write, path::Path};
 
@@ -10,93 +10,93 @@ use serde_json::json;
 use super::Args;
 use crate::cli::{
     file,
-    plot::{self, BLUE, Line, Panel, RED},
-    series::{self, Point},
-    term::Paint,
+    plot::{self, BLUE, PlotLine, PlotPanel, RED},
+    series::{self, SeriesPoint},
+    term::TermPainter,
 };
 
-/// Judges the rows of a file, tells of the alarms, and writes what else was asked for.
+/// Scores the rows of a file, prints the alarms, and writes the CSV and the plot if requested.
 pub(super) fn detect(args: &Args, path: &Path) -> Result<()> {
     let points = series::read(path, &args.columns)?;
     let mut detector = args.grade.detector();
-    let judged: Vec<_> =
+    let scored: Vec<_> =
         points.into_iter().map(|point| (point, detector.observe(point.at, point.value))).collect();
     if let Some(out) = &args.out {
-        file::write(Some(out), &scores(&judged)?)?;
+        file::write(Some(out), &render_csv(&scored)?)?;
     }
-    if let Some(picture) = &args.plot {
-        file::write(Some(picture), &drawn(path, &judged)?)?;
+    if let Some(plot_path) = &args.plot {
+        file::write(Some(plot_path), &render_plot(path, &scored)?)?;
     }
-    file::write(None, &if args.json { document(&judged) } else { table(&judged) })
+    file::write(None, &if args.json { render_json(&scored) } else { render_table(&scored) })
 }
 
-type Judged = (Point, Judgement);
+type ScoredPoint = (SeriesPoint, Judgement);
 
-fn alarms(judged: &[Judged]) -> impl Iterator<Item = &Judged> {
-    judged.iter().filter(|(_, judgement)| judgement.is_alarm())
+fn alarms(scored: &[ScoredPoint]) -> impl Iterator<Item = &ScoredPoint> {
+    scored.iter().filter(|(_, judgement)| judgement.is_alarm())
 }
 
 fn reason(judgement: &Judgement) -> String {
     judgement.reason.as_ref().map(ToString::to_string).unwrap_or_default()
 }
 
-fn time(at: i64) -> String {
+fn format_time(at: i64) -> String {
     Timestamp::from_microsecond(at).map(|time| time.to_string()).unwrap_or_default()
 }
 
-fn scores(judged: &[Judged]) -> Result<String> {
+fn render_csv(scored: &[ScoredPoint]) -> Result<String> {
     let mut rows = csv::Writer::from_writer(Vec::new());
     rows.write_record(["timestamp", "value", "anomaly_score"])?;
-    for (point, judgement) in judged {
-        rows.write_record([time(point.at), point.value.to_string(), judgement.score.to_string()])?;
+    for (point, judgement) in scored {
+        rows.write_record([format_time(point.at), point.value.to_string(), judgement.score.to_string()])?;
     }
     Ok(String::from_utf8(rows.into_inner()?)?)
 }
 
-fn document(judged: &[Judged]) -> String {
-    let alarms = alarms(judged).map(|(point, judgement)| {
+fn render_json(scored: &[ScoredPoint]) -> String {
+    let alarms = alarms(scored).map(|(point, judgement)| {
         json!({
-            "time": time(point.at), "value": point.value, "score": judgement.score, "reason": reason(judgement),
+            "time": format_time(point.at), "value": point.value, "score": judgement.score, "reason": reason(judgement),
         })
     });
     let alarms: Vec<_> = alarms.collect();
-    format!("{}\n", json!({ "values": judged.len(), "alarms": alarms }))
+    format!("{}\n", json!({ "values": scored.len(), "alarms": alarms }))
 }
 
-fn table(judged: &[Judged]) -> String {
-    let (paint, mut text, mut count) = (Paint::stdout(), String::new(), 0);
-    for (point, judgement) in alarms(judged) {
+fn render_table(scored: &[ScoredPoint]) -> String {
+    let (paint, mut text, mut count) = (TermPainter::stdout(), String::new(), 0);
+    for (point, judgement) in alarms(scored) {
         count += 1;
-        let (time, score) = (time(point.at), format!("{:.3}", judgement.score));
-        // Into a string, which has room.
+        let (time, score) = (format_time(point.at), format!("{:.3}", judgement.score));
+        // Writing to a `String` cannot fail.
         let _written = writeln!(text, "{}  {}  {}", time, paint.red(score), reason(judgement));
     }
-    let _written = writeln!(text, "{count} alarms in {} values", judged.len());
+    let _written = writeln!(text, "{count} alarms in {} values", scored.len());
     text
 }
 
-fn drawn(path: &Path, judged: &[Judged]) -> Result<String> {
-    let line = |name, colour, value: fn(&Judged) -> f64| Line {
+fn render_plot(path: &Path, scored: &[ScoredPoint]) -> Result<String> {
+    let line = |name, colour, value: fn(&ScoredPoint) -> f64| PlotLine {
         name,
         colour,
-        points: judged.iter().map(|row| (row.0.at, value(row))).collect(),
+        points: scored.iter().map(|row| (row.0.at, value(row))).collect(),
     };
-    let values = Panel {
+    let values = PlotPanel {
         lines: vec![line("value", BLUE, |(point, _)| point.value)],
-        marks: alarms(judged).map(|(point, _)| (point.at, point.value)).collect(),
+        marks: alarms(scored).map(|(point, _)| (point.at, point.value)).collect(),
         weight: 3,
-        ..Panel::default()
+        ..PlotPanel::default()
     };
-    let scores = Panel {
+    let scores = PlotPanel {
         title: "score",
         lines: vec![line("score", RED, |(_, judgement)| judgement.score)],
         limit: Some(ALARM),
         weight: 1,
-        ..Panel::default()
+        ..PlotPanel::default()
     };
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     plot::svg(
-        &format!("{name}: {} alarms in {} values", alarms(judged).count(), judged.len()),
+        &format!("{name}: {} alarms in {} values", alarms(scored).count(), scored.len()),
         &[values, scores],
     )
 }

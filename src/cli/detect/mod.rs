@@ -1,4 +1,4 @@
-//! `kailash detect`: what is out of the ordinary in a time series.
+//! `kailash detect`: detects anomalies in a time series.
 
 mod file;
 mod online;
@@ -8,7 +8,7 @@ use std::{path::PathBuf, process::ExitCode};
 use anyhow::Result;
 use kailash_edge::anomaly::{Detector, DetectorQuality};
 
-use super::series::Columns;
+use super::series::SeriesColumns;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -17,47 +17,47 @@ Examples:
   kailash detect metrics.csv --time when --value cpu --json
   sensor | kailash detect --online
 
-Each value is judged by those before it alone, as if it came just now. A value with a score of 0.9 or more is an alarm;
-what follows an alarm belongs to it.
-With --online each line `TIME,VALUE` is answered with its score, from 0 to 1, before the next one is read.
-Exit status: 0 done, also with alarms; 1 a file that cannot be read.";
+Each value is scored against earlier values only, as in a live stream. A score of 0.9 or more raises an alarm;
+anomalies that directly follow an alarm count as part of it.
+With --online, the score (0 to 1) of each `TIME,VALUE` line is printed before the next line is read.
+Exit status: 0 success, with or without alarms; 1 the file cannot be read.";
 
-/// Find what is out of the ordinary in a time series
+/// Detect anomalies in a time series
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
-    /// A CSV file with a header; `-` reads stdin
+    /// CSV file with a header; `-` reads stdin
     #[arg(required_unless_present = "online")]
     file: Option<PathBuf>,
     #[command(flatten)]
-    columns: Columns,
-    /// How much is spent on each value
+    columns: SeriesColumns,
+    /// Trade-off between accuracy and cost per value
     #[arg(long, value_enum, default_value_t)]
-    grade: Depth,
+    grade: DetectorGrade,
     /// Write the rows with their scores to this file, as CSV
     #[arg(long, value_name = "CSV", conflicts_with = "online")]
     out: Option<PathBuf>,
-    /// Draw the series, its scores and its alarms
+    /// Plot the series, its scores and its alarms to this file
     #[arg(long, value_name = "SVG", conflicts_with = "online")]
     plot: Option<PathBuf>,
     /// Print one JSON object: `{"values", "alarms": [{"time", "value", "score", "reason"}]}`
     #[arg(long, conflicts_with = "online")]
     json: bool,
-    /// Answer each line of stdin with its score
+    /// Print a score for each line of stdin
     #[arg(long, conflicts_with = "file")]
     online: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, clap::ValueEnum)]
-enum Depth {
-    /// The best judgement
+enum DetectorGrade {
+    /// Most accurate
     #[default]
     Deep,
-    /// Small and quick, for very many series
+    /// Small and fast, for very many series
     Fast,
 }
 
-impl Depth {
+impl DetectorGrade {
     fn detector(self) -> Detector {
         Detector::new(match self {
             Self::Deep => DetectorQuality::Deep,

@@ -1,4 +1,4 @@
-//! A score for each line, before the next one is read.
+//! Online mode of `kailash detect`: prints a score for each line before reading the next.
 
 use std::io::{BufRead, Write, stdin};
 
@@ -6,22 +6,23 @@ use anyhow::Result;
 use kailash_edge::anomaly::Detector;
 
 use crate::cli::{
-    series::{micros, number},
+    series::{parse_micros, parse_number},
     term::{err, out},
 };
 
-/// Answers the lines of stdin until it ends. What is no reading is told on stderr, and answered with 0: whoever asks waits for an answer.
+/// Scores the lines of stdin until it ends. An invalid line is reported on stderr and scores 0, because the caller
+/// waits for one response per line.
 pub(super) fn detect(mut detector: Detector) -> Result<()> {
     let mut out = out();
-    // Lines of bytes: a disturbance on a serial line must not end it.
+    // Read bytes, not text: noise on a serial line must not stop the command.
     for line in stdin().lock().split(b'\n') {
         let line = line?;
         let line = String::from_utf8_lossy(&line);
         let line = line.trim_end();
         let reading =
-            line.split_once(',').and_then(|(time, value)| Some((micros(time.trim())?, value.trim())));
+            line.split_once(',').and_then(|(time, value)| Some((parse_micros(time.trim())?, value.trim())));
         let score = match reading {
-            Some((at, value)) => detector.observe(at, number(value)).score,
+            Some((at, value)) => detector.observe(at, parse_number(value)).score,
             None => {
                 writeln!(err(), "`{line}` is not TIME,VALUE")?;
                 0.0

@@ -1,6 +1,6 @@
-//! What stands in Redis for drivers and workers: `kailash workers`, `kailash queues` and `kailash dlq`.
+//! Commands that inspect the distributed state in Redis: `kailash workers`, `kailash queues` and `kailash dlq`.
 
-mod letters;
+mod dead_letters;
 mod queues;
 mod workers;
 
@@ -15,74 +15,74 @@ use kailash_runtime::Fleet;
 use serde::Serialize;
 
 pub(super) use self::{
-    letters::{Args as Letters, main as letters},
+    dead_letters::{Args as DlqArgs, main as dlq},
     queues::{Args as Queues, main as queues},
     workers::{Args as Workers, main as workers},
 };
 use super::{
-    broker::Place,
-    entry::decided,
+    broker::BrokerOptions,
+    entry::exit_with,
     refusal::Refusal,
     term::{err, out},
 };
 
-/// What is asked by all of them: whom, and how the answer is wanted.
+/// The options that these commands share: the broker and the output format.
 #[derive(Debug, clap::Args)]
-struct Question {
+struct BrokerCommand {
     #[command(flatten)]
-    broker: Place,
+    broker: BrokerOptions,
     /// Print JSON
     #[arg(long, global = true)]
     json: bool,
 }
 
-impl Question {
-    /// Asks a broker something, on an executor of its own.
-    fn ask<T, F: Future<Output = kailash_core::Result<T>>>(
+impl BrokerCommand {
+    /// Connects to the broker and runs `operation` on a new executor.
+    fn execute<T, F: Future<Output = kailash_core::Result<T>>>(
         &self,
-        question: impl FnOnce(Fleet) -> F,
+        operation: impl FnOnce(Fleet) -> F,
     ) -> Result<T> {
         let executor = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let answered = executor.block_on(async {
+        let result = executor.block_on(async {
             let fleet = Fleet::connect(self.broker.url()?, &self.broker.prefix).await?;
-            question(fleet).await
+            operation(fleet).await
         });
-        Ok(answered.map_err(Refusal::from)?)
+        Ok(result.map_err(Refusal::from)?)
     }
 
-    /// Prints a list: as JSON, or for people as `write` has it. Those are told of `nothing` if it is empty.
-    fn list<T: Serialize>(
+    /// Prints a list as JSON, or as text with `write`. In text mode, an empty list prints `empty_message`.
+    fn print_list<T: Serialize>(
         &self,
         items: &[T],
-        nothing: &str,
+        empty_message: &str,
         write: impl FnOnce(&mut dyn Write, &[T]) -> io::Result<()>,
     ) -> Result<ExitCode> {
         if self.json {
-            return print(items);
+            return print_json(items);
         }
         if items.is_empty() {
-            return say(nothing);
+            return print_message(empty_message);
         }
         let mut out = out();
         let written = write(&mut out, items).and_then(|()| out.flush());
-        decided(written.map_err(Into::into), ExitCode::SUCCESS)
+        exit_with(written.map_err(Into::into), ExitCode::SUCCESS)
     }
 }
 
-/// Prints an answer as JSON.
-fn print<T: Serialize + ?Sized>(answer: &T) -> Result<ExitCode> {
-    let (mut out, text) = (out(), serde_json::to_string_pretty(answer)?);
+/// Prints a value as JSON.
+fn print_json<T: Serialize + ?Sized>(value: &T) -> Result<ExitCode> {
+    let (mut out, text) = (out(), serde_json::to_string_pretty(value)?);
     let written = writeln!(out, "{text}").and_then(|()| out.flush());
-    decided(written.map_err(Into::into), ExitCode::SUCCESS)
+    exit_with(written.map_err(Into::into), ExitCode::SUCCESS)
 }
 
-/// Tells people what was done, or that there is nothing.
-fn say(text: &str) -> Result<ExitCode> {
-    decided(writeln!(err(), "{text}").map_err(Into::into), ExitCode::SUCCESS)
+/// Prints a status message to stderr.
+fn print_message(text: &str) -> Result<ExitCode> {
+    exit_with(writeln!(err(), "{text}").map_err(Into::into), ExitCode::SUCCESS)
 }
 
-/// How long something has lasted, as one would say it.
-fn lasted(ms: u64) -> String {
+/// Formats a duration in a suitable unit.
+fn format_duration(ms: u64) -> String {
     match ms / 1000 {
         0 => format!("{ms} ms"),
         s @ 1..=119 => format!("{s} s"),
@@ -95,8 +95,8 @@ fn lasted(ms: u64) -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn times_are_said_in_a_unit_that_fits() {
-        let said = [5, 61_000, 130_000, 8_000_000, 200_000_000].map(super::lasted);
-        assert_eq!(said, ["5 ms", "61 s", "2 min", "2 h", "2 days"]);
+    fn durations_use_a_suitable_unit() {
+        let formatted = [5, 61_000, 130_000, 8_000_000, 200_000_000].map(super::format_duration);
+        assert_eq!(formatted, ["5 ms", "61 s", "2 min", "2 h", "2 days"]);
     }
 }

@@ -1,4 +1,4 @@
-//! `kailash queues`: how long queues are, and how fast they may be worked off.
+//! `kailash queues`: shows queue depths and sets rate limits.
 
 use std::{
     io::{self, Write},
@@ -10,116 +10,118 @@ use clap::Subcommand;
 use kailash_core::exec::Priority;
 use kailash_runtime::{QueueState, RateLimit};
 
-use super::{Question, lasted, say};
-use crate::cli::term::{Paint, clean, columns, padded};
+use super::{BrokerCommand, format_duration, print_message};
+use crate::cli::term::{TermPainter, columns, padded, sanitize};
 
 const ABOUT: &str = "\
-waiting    tasks that no worker holds (the lag)
-under way  tasks that a worker holds
-again      those of them that were taken more than once, because a worker was lost or gave them back
-oldest     how long the oldest task has been there
+waiting      tasks that no worker has taken yet (the lag)
+in flight    tasks that a worker holds
+redelivered  in-flight tasks that were delivered more than once, because a worker was lost or released them
+oldest       age of the oldest task
 
-A queue in which tasks are more or less urgent than usual has a line for each priority.";
+A queue with high- or low-priority tasks has one row per priority.";
 
-/// List the queues: what waits, what is under way, for how long, and the limits
+/// List the queues with their waiting and in-flight tasks, ages and rate limits
 #[derive(Debug, clap::Args)]
 #[command(after_help = ABOUT)]
 pub(in crate::cli) struct Args {
     #[command(flatten)]
-    question: Question,
+    broker: BrokerCommand,
     #[command(subcommand)]
-    command: Option<Command>,
+    command: Option<QueuesCommand>,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
-    /// Limit how many tasks of a queue begin in a time, over all workers together
+enum QueuesCommand {
+    /// Limit the rate at which tasks of a queue start, across all workers
     ///
-    /// What is over the limit stays in the queue. Workers hear of a new limit within two seconds.
+    /// Tasks above the limit stay in the queue. Workers apply a new limit within two seconds.
     Limit {
-        /// The queue; that of a capability is called `@` and its name
+        /// Name of the queue; the queue of a capability is `@` followed by its name
         queue: String,
-        /// 10/s, 100/min or 5/h; `none` lifts the limit
-        #[arg(value_parser = rate)]
-        rate: Rate,
+        /// Rate, such as 10/s, 100/min or 5/h; `none` removes the limit
+        #[arg(value_parser = parse_rate)]
+        rate: RateArg,
     },
 }
 
-/// A limit, or none.
+/// A rate limit, or `None` to remove the limit.
 #[derive(Clone, Copy, Debug)]
-struct Rate(Option<RateLimit>);
+struct RateArg(Option<RateLimit>);
 
-fn rate(text: &str) -> Result<Rate, String> {
+fn parse_rate(text: &str) -> Result<RateArg, String> {
     match text {
-        "none" => Ok(Rate(None)),
+        "none" => Ok(RateArg(None)),
         _ => text
             .parse()
-            .map(|limit| Rate(Some(limit)))
+            .map(|limit| RateArg(Some(limit)))
             .map_err(|error: kailash_core::Error| error.message().to_owned()),
     }
 }
 
 /// Runs the command.
-pub(in crate::cli) fn main(Args { question, command }: &Args) -> Result<ExitCode> {
-    if let Some(Command::Limit { queue, rate: Rate(limit) }) = command {
-        question.ask(|fleet| async move { fleet.limit(queue, *limit).await })?;
-        return say(&match limit {
-            Some(limit) => format!("{queue}: {limit} from now on, over all workers together"),
-            None => format!("{queue}: as fast as workers can"),
+pub(in crate::cli) fn main(Args { broker, command }: &Args) -> Result<ExitCode> {
+    if let Some(QueuesCommand::Limit { queue, rate: RateArg(limit) }) = command {
+        broker.execute(|fleet| async move { fleet.limit(queue, *limit).await })?;
+        return print_message(&match limit {
+            Some(limit) => format!("{queue}: limited to {limit} across all workers"),
+            None => format!("{queue}: no rate limit"),
         });
     }
-    let queues = question.ask(|fleet| async move { fleet.queues().await })?;
-    question.list(&queues, "there is no queue yet: `kailash worker` serves one", |out, queues| {
-        table(out, queues, Paint::stdout())
+    let queues = broker.execute(|fleet| async move { fleet.queues().await })?;
+    broker.print_list(&queues, "no queues yet: `kailash worker` serves one", |out, queues| {
+        write_table(out, queues, TermPainter::stdout())
     })
 }
 
-/// A line of the table.
-struct Line<'q> {
+/// A row of the table.
+struct QueueRow<'q> {
     name: &'q str,
     counts: [u64; 3],
     oldest_ms: Option<u64>,
     limit: Option<RateLimit>,
-    /// Whether it is a part of the one above.
-    is_part: bool,
+    /// Whether this row shows one priority of the queue above it.
+    is_priority_row: bool,
 }
 
-fn lines(queue: &QueueState) -> impl Iterator<Item = Line<'_>> {
-    let whole = Line {
+fn rows(queue: &QueueState) -> impl Iterator<Item = QueueRow<'_>> {
+    let total = QueueRow {
         name: &queue.name,
         counts: [queue.waiting, queue.under_way, queue.again],
         oldest_ms: queue.oldest_ms,
         limit: queue.limit,
-        is_part: false,
+        is_priority_row: false,
     };
     let tasks = |priority: Priority| {
-        let of_it = queue.priorities.iter().filter(move |state| state.priority == priority);
-        of_it.map(|state| state.waiting + state.under_way).sum::<u64>()
+        let states = queue.priorities.iter().filter(move |state| state.priority == priority);
+        states.map(|state| state.waiting + state.under_way).sum::<u64>()
     };
     let is_mixed = tasks(Priority::High) + tasks(Priority::Low) > 0;
-    let parts = queue.priorities.iter().filter(move |_| is_mixed).map(|state| Line {
+    let priority_rows = queue.priorities.iter().filter(move |_| is_mixed).map(|state| QueueRow {
         name: state.priority.as_str(),
         counts: [state.waiting, state.under_way, state.again],
         oldest_ms: state.oldest_ms,
         limit: None,
-        is_part: true,
+        is_priority_row: true,
     });
-    std::iter::once(whole).chain(parts)
+    std::iter::once(total).chain(priority_rows)
 }
 
-fn table(out: &mut dyn Write, queues: &[QueueState], paint: Paint) -> io::Result<()> {
-    let names = queues.iter().map(|queue| columns(&clean(&queue.name))).max().unwrap_or(0).max(10);
-    let head = format!(
-        "{:names$}  {:>9}  {:>9}  {:>6}  {:>8}  limit",
-        "queue", "waiting", "under way", "again", "oldest"
+fn write_table(out: &mut dyn Write, queues: &[QueueState], paint: TermPainter) -> io::Result<()> {
+    let name_width = queues.iter().map(|queue| columns(&sanitize(&queue.name))).max().unwrap_or(0).max(10);
+    let header = format!(
+        "{:name_width$}  {:>9}  {:>9}  {:>11}  {:>8}  limit",
+        "queue", "waiting", "in flight", "redelivered", "oldest"
     );
-    writeln!(out, "{}", paint.dim(head))?;
-    for line in queues.iter().flat_map(lines) {
-        let name = if line.is_part { format!("  {}", line.name) } else { clean(line.name).into_owned() };
-        let (name, oldest) = (padded(&name, names), line.oldest_ms.map_or_else(|| "-".to_owned(), lasted));
-        let [waiting, under_way, again] = line.counts;
-        let counts = format!("{waiting:>9}  {under_way:>9}  {again:>6}  {oldest:>8}");
-        match (line.is_part, line.limit) {
+    writeln!(out, "{}", paint.dim(header))?;
+    for row in queues.iter().flat_map(rows) {
+        let name =
+            if row.is_priority_row { format!("  {}", row.name) } else { sanitize(row.name).into_owned() };
+        let (name, oldest) =
+            (padded(&name, name_width), row.oldest_ms.map_or_else(|| "-".to_owned(), format_duration));
+        let [waiting, in_flight, redelivered] = row.counts;
+        let counts = format!("{waiting:>9}  {in_flight:>9}  {redelivered:>11}  {oldest:>8}");
+        match (row.is_priority_row, row.limit) {
             (true, _) => writeln!(out, "{name}  {}", paint.dim(counts))?,
             (false, Some(limit)) => writeln!(out, "{}  {counts}  {limit}", paint.bold(name))?,
             (false, None) => writeln!(out, "{}  {counts}  -", paint.bold(name))?,
@@ -154,11 +156,12 @@ mod tests {
     }
 
     #[test]
-    fn queues_stand_in_columns_and_their_priorities_below_them_where_there_are_some() {
-        let mut usual = queue("default", [0, 12, 0], None);
-        usual.priorities.iter_mut().for_each(|state| state.under_way = 0);
+    fn table_has_a_row_per_queue_and_per_priority_when_mixed() {
+        let mut normal = queue("default", [0, 12, 0], None);
+        normal.priorities.iter_mut().for_each(|state| state.under_way = 0);
         let mut text = Vec::new();
-        table(&mut text, &[usual, queue("@gpu", [2, 0, 90], Some("10/s"))], Paint::none()).unwrap();
+        write_table(&mut text, &[normal, queue("@gpu", [2, 0, 90], Some("10/s"))], TermPainter::none())
+            .unwrap();
         insta::assert_snapshot!(String::from_utf8(text).unwrap());
     }
 }

@@ -1,4 +1,4 @@
-//! How the nodes of a flow stand, drawn anew in place on stderr.
+//! A table of node statistics that is redrawn in place on stderr.
 
 use std::{
     io::IsTerminal,
@@ -9,20 +9,20 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use kailash_runtime::NodeStats;
 
 use super::table;
-use crate::cli::term::{Paint, width};
+use crate::cli::term::{TermPainter, width};
 
-/// How often people see how it stands.
-pub(super) const TICK: Duration = Duration::from_secs(1);
+/// The interval between redraws.
+pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A table that changes; it is gone when this is dropped.
-pub(super) struct Live {
+/// A table that updates in place. Dropping it clears the table.
+pub(super) struct LiveTable {
     bar: ProgressBar,
-    before: Vec<NodeStats>,
-    looked: Instant,
+    previous: Vec<NodeStats>,
+    updated_at: Instant,
 }
 
-impl Live {
-    /// One on this terminal, if stderr is one.
+impl LiveTable {
+    /// Creates a table, or returns `None` if stderr is not a terminal.
     pub(super) fn new() -> Option<Self> {
         if !std::io::stderr().is_terminal() {
             return None;
@@ -30,21 +30,22 @@ impl Live {
         let style =
             ProgressStyle::with_template("{msg}").unwrap_or_else(|_| ProgressStyle::default_spinner());
         let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr()).with_style(style);
-        Some(Self { bar, before: Vec::new(), looked: Instant::now() })
+        Some(Self { bar, previous: Vec::new(), updated_at: Instant::now() })
     }
 
-    /// Shows how they stand, below `head` if there is one.
-    pub(super) fn show(&mut self, now: Vec<NodeStats>, head: &str) {
-        let mut lines = table::lines(&now, &self.before, self.looked.elapsed(), Paint::stderr(), width());
-        if !head.is_empty() {
-            lines.insert(0, head.to_owned());
+    /// Redraws the table, below `heading` unless that is empty.
+    pub(super) fn show(&mut self, current: Vec<NodeStats>, heading: &str) {
+        let mut lines =
+            table::lines(&current, &self.previous, self.updated_at.elapsed(), TermPainter::stderr(), width());
+        if !heading.is_empty() {
+            lines.insert(0, heading.to_owned());
         }
         self.bar.set_message(lines.join("\n"));
-        (self.before, self.looked) = (now, Instant::now());
+        (self.previous, self.updated_at) = (current, Instant::now());
     }
 }
 
-impl Drop for Live {
+impl Drop for LiveTable {
     fn drop(&mut self) {
         self.bar.finish_and_clear();
     }

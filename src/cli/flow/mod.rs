@@ -1,14 +1,14 @@
-//! `kailash flow`: workflows that run without end.
+//! `kailash flow`: runs workflows as continuous streams.
 //!
 //! ```text
-//! run ──> in this process, or each node in one of its own
+//! run ──> in this process, or with one process per node
 //! deploy, list, stop, restart, remove, logs, top ──HTTP──> a host, which keeps flows running
 //! ```
 
 mod host;
+mod launch;
 mod live;
 mod run;
-mod started;
 mod table;
 
 use std::process::ExitCode;
@@ -16,52 +16,52 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::Subcommand;
 
-/// Run workflows without end: every node works all the time, every connection is a link
+/// Run workflows as continuous streams: all nodes run concurrently, and every connection is a link
 #[derive(Debug, clap::Args)]
 #[command(arg_required_else_help = true)]
 pub(super) struct Args {
     #[command(subcommand)]
-    command: Command,
+    command: FlowCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+enum FlowCommand {
     Run(run::Args),
-    Deploy(host::Deploy),
-    List(host::List),
-    /// Stop a flow of a host until it is started again; what its durable links hold stays
-    Stop(host::One),
-    /// Stop a flow of a host if it runs, and start it
-    Restart(host::One),
-    /// Stop a flow of a host and forget it, with all that its durable links hold
-    Remove(host::One),
-    /// Show what happened to a flow of a host
-    Logs(host::One),
-    /// Watch how the nodes of a flow of a host stand
-    Top(host::One),
-    /// Work as one node of a flow
+    Deploy(host::DeployArgs),
+    List(host::ListArgs),
+    /// Stop a flow on a host until it is restarted; its durable links keep their items
+    Stop(host::FlowArgs),
+    /// Start a flow on a host, stopping it first if it is running
+    Restart(host::FlowArgs),
+    /// Stop a flow on a host and delete it, including all items in its durable links
+    Remove(host::FlowArgs),
+    /// Show the log of a flow on a host
+    Logs(host::FlowArgs),
+    /// Show live statistics for the nodes of a flow on a host
+    Top(host::FlowArgs),
+    /// Run one node of an isolated flow
     #[command(hide = true)]
     Part,
 }
 
-/// How nodes are kept apart.
+/// The isolation between the nodes of a flow.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
-enum Isolate {
-    /// Each has a process
+enum IsolationMode {
+    /// One process per node
     Process,
 }
 
 /// Runs the command.
 pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
     match &args.command {
-        Command::Run(args) => run::main(args, verbose),
-        Command::Part => started::part(),
-        Command::Deploy(args) => host::deploy(args),
-        Command::List(args) => host::list(args),
-        Command::Stop(args) => host::change(args, "stop"),
-        Command::Restart(args) => host::change(args, "restart"),
-        Command::Remove(args) => host::change(args, "remove"),
-        Command::Logs(args) => host::logs(args),
-        Command::Top(args) => host::top(args),
+        FlowCommand::Run(args) => run::main(args, verbose),
+        FlowCommand::Part => launch::run_part(),
+        FlowCommand::Deploy(args) => host::deploy(args),
+        FlowCommand::List(args) => host::list(args),
+        FlowCommand::Stop(args) => host::change(args, "stop"),
+        FlowCommand::Restart(args) => host::change(args, "restart"),
+        FlowCommand::Remove(args) => host::change(args, "remove"),
+        FlowCommand::Logs(args) => host::logs(args),
+        FlowCommand::Top(args) => host::top(args),
     }
 }

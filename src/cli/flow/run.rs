@@ -1,4 +1,4 @@
-//! `kailash flow run`: a flow until its sources end or it is stopped.
+//! `kailash flow run`: runs a flow until its sources end or it is stopped.
 
 use std::{
     cell::Cell,
@@ -15,81 +15,81 @@ use kailash_runtime::{FlowCompletion, FlowRuntime, NodeStats};
 use serde_json::json;
 
 use super::{
-    Isolate,
-    live::{Live, TICK},
-    started::Started,
+    IsolationMode,
+    launch::RunningFlow,
+    live::{LiveTable, REFRESH_INTERVAL},
     table,
 };
 use crate::cli::{
-    entry::decided,
-    load::Runnable,
+    entry::exit_with,
+    load::WorkflowArgs,
     refusal::Refusal,
-    run::refuse,
+    run::report_refusal,
     signals,
-    source::Source,
-    term::{Paint, clean, err, one_line, out, width},
+    source::SourceText,
+    term::{TermPainter, err, one_line, out, sanitize, width},
 };
 
 const EXAMPLES: &str = "\
 Examples:
   kailash flow run camera.yaml
   kailash flow run readings.yaml --param read.file_path=today.jsonl --json
-  kailash flow run camera.yaml --isolate process     what crashes is started again, and takes nothing with it
+  kailash flow run camera.yaml --isolate process     restart a crashed node without affecting the others
 
-Connections say how items travel: `stream: durable` (every item, kept on disk until it was processed), `true` (every
-item), `balanced` (the newest ones), `realtime` (the newest one).
+`stream` sets the delivery of a connection: `durable` (every item, stored on disk until processed), `true`
+(every item), `balanced` (the newest items), `realtime` (only the newest item).
 
-Ctrl-C, SIGTERM or SIGHUP stops the sources; items in flight arrive, or wait on disk for the next start. A second
-Ctrl-C exits at once.
-Exit status: 0 ended or stopped, 1 failed, 2 refused: nothing was begun.";
+Ctrl-C, SIGTERM or SIGHUP stops the sources; items in flight are delivered or stay on disk for the next start.
+A second Ctrl-C exits immediately.
+Exit status: 0 ended or stopped, 1 failed, 2 refused before anything started.";
 
 /// Run a flow until its sources end or it is stopped
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
     #[command(flatten)]
-    what: Runnable,
-    /// Where durable links lie; by default `kailash-flows/NAME`
+    workflow: WorkflowArgs,
+    /// Folder that stores the durable links [default: `kailash-flows/NAME`]
     #[arg(long, value_name = "FOLDER")]
     keep: Option<PathBuf>,
-    /// Have each node work in a process of its own, which is started again if it dies
-    #[arg(long, value_enum, value_name = "HOW")]
-    isolate: Option<Isolate>,
+    /// Run each node in its own process, which is restarted if it dies
+    #[arg(long, value_enum, value_name = "MODE")]
+    isolate: Option<IsolationMode>,
     /// Print one JSON object at the end
     #[arg(long)]
     json: bool,
-    /// Nothing on stderr while it runs
+    /// Do not show progress on stderr
     #[arg(short, long)]
     quiet: bool,
 }
 
 /// Runs the command.
 pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
-    let prepared = args.what.prepare(|document| {
-        let keep = args.keep.clone().unwrap_or_else(|| kept_of(&document.name));
-        // From here, wherever the paths in the document begin.
-        std::path::absolute(&keep).map_err(|error| Refusal::from(Error::io(&keep, error)))
+    let prepared = args.workflow.prepare(|document| {
+        let state_dir = args.keep.clone().unwrap_or_else(|| default_state_dir(&document.name));
+        // Resolve against the current directory, before `--dir` changes it.
+        std::path::absolute(&state_dir).map_err(|error| Refusal::from(Error::io(&state_dir, error)))
     });
     let refused = match prepared {
-        Ok((source, workflow, params, keep)) => {
-            match carry(args, verbose, source, (&workflow, &params), &keep)? {
+        Ok((source, workflow, params, state_dir)) => {
+            match execute(args, verbose, source, (&workflow, &params), &state_dir)? {
                 Ok(code) => return Ok(code),
                 Err(refused) => refused,
             }
         }
         Err(refused) => refused,
     };
-    refuse(&refused, args.json)
+    report_refusal(&refused, args.json)
 }
 
-fn carry(
+fn execute(
     args: &Args,
     verbose: u8,
-    source: Source,
+    source: SourceText,
     (workflow, params): (&Workflow, &Params),
-    keep: &Path,
+    state_dir: &Path,
 ) -> Result<Result<ExitCode, Refusal>> {
-    match FlowCompletion::find(keep, workflow, params) {
+    match FlowCompletion::find(state_dir, workflow, params) {
         Ok(None) => {}
         Ok(Some(completion)) => {
             if !args.quiet {
@@ -103,132 +103,135 @@ fn carry(
         }
         Err(error) => return Ok(Err(Refusal::in_source(source, error.into()))),
     }
-    let executor = tokio::runtime::Runtime::new().context("cannot make an executor")?;
+    let executor = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
     let signals = signals::install().context("cannot listen for signals")?;
-    let began = Instant::now();
+    let started = Instant::now();
     let flow = {
-        let _inside = executor.enter();
+        let _guard = executor.enter();
         let services = kailash_nodes::default_services().map_err(Issues::from);
         services.and_then(|services| {
-            let runtime = FlowRuntime::new(services).in_folder(keep).retain_ledgers();
+            let runtime = FlowRuntime::new(services).in_folder(state_dir).retain_ledgers();
             match args.isolate {
-                None => Started::here(&runtime, workflow, params),
-                Some(Isolate::Process) => Started::isolated(runtime, workflow, params, verbose),
+                None => RunningFlow::in_process(&runtime, workflow, params),
+                Some(IsolationMode::Process) => RunningFlow::isolated(runtime, workflow, params, verbose),
             }
         })
     };
-    let Started { ended, figures, stop, has_ended } = match flow {
+    let RunningFlow { finished, stats, stop, has_ended } = match flow {
         Ok(flow) => flow,
         Err(issues) => return Ok(Err(Refusal::in_source(source, issues))),
     };
-    signals.cancel_with(move || stop());
-    let ended = executor.block_on(watched(ended, &*figures, !args.quiet && !args.json));
-    let took = began.elapsed();
+    signals.on_cancel(move || stop());
+    let result = executor.block_on(wait_with_progress(finished, &*stats, !args.quiet && !args.json));
+    let elapsed = started.elapsed();
     let mut completion = None;
-    let ended = ended.and_then(|results| {
+    let result = result.and_then(|results| {
         if has_ended() {
-            completion = FlowCompletion::record(keep, workflow, params, &results)?;
+            completion = FlowCompletion::record(state_dir, workflow, params, &results)?;
         }
         Ok(results)
     });
-    let printed = report(args, &ended, &figures(), took);
-    executor.shutdown_timeout(TICK);
+    let printed = report(args, &result, &stats(), elapsed);
+    executor.shutdown_timeout(REFRESH_INTERVAL);
     match completion {
         Some(completion) => exit_after(&completion, printed).map(Ok),
-        None => decided(printed, if ended.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }).map(Ok),
+        None => {
+            exit_with(printed, if result.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }).map(Ok)
+        }
     }
 }
 
 /// Acknowledges the end of a flow whose results were `printed`, and exits. Returns only errors.
 fn exit_after(completion: &FlowCompletion, printed: Result<()>) -> Result<ExitCode> {
-    decided(printed, ExitCode::SUCCESS)?;
+    exit_with(printed, ExitCode::SUCCESS)?;
     completion.acknowledge()?;
-    // No destructors: a process that is killed from here on looks as if it had failed, yet its next start is from scratch.
+    // Skip destructors to exit promptly. A process killed from here on appears to have failed, yet its next start is
+    // from scratch.
     std::process::exit(0)
 }
 
 fn report(
     args: &Args,
-    ended: &kailash_core::Result<Map>,
-    figures: &[NodeStats],
-    took: Duration,
+    result: &kailash_core::Result<Map>,
+    stats: &[NodeStats],
+    elapsed: Duration,
 ) -> Result<()> {
-    if args.json { print_json(ended, figures, took) } else { print(ended, figures, took) }
+    if args.json { print_json(result, stats, elapsed) } else { print(result, stats, elapsed) }
 }
 
-/// Where the durable links of a workflow lie unless somebody says otherwise.
-fn kept_of(name: &str) -> PathBuf {
-    let sign = |sign: char| if sign.is_alphanumeric() || matches!(sign, '-' | '_') { sign } else { '_' };
-    let name: String = name.chars().take(100).map(sign).collect();
+/// Returns the default folder for the durable links of a workflow.
+fn default_state_dir(name: &str) -> PathBuf {
+    let c = |c: char| if c.is_alphanumeric() || matches!(c, '-' | '_') { c } else { '_' };
+    let name: String = name.chars().take(100).map(c).collect();
     PathBuf::from("kailash-flows").join(if name.is_empty() { "flow" } else { &name })
 }
 
-/// Waits for the end, and shows meanwhile how it stands if somebody looks on.
-async fn watched(
-    mut ended: BoxFuture<'static, kailash_core::Result<Map>>,
-    figures: &(dyn Fn() -> Vec<NodeStats> + Send + Sync),
-    shown: bool,
+/// Waits for the flow to end. Shows live statistics meanwhile if `show_progress` is set and stderr is a terminal.
+async fn wait_with_progress(
+    mut finished: BoxFuture<'static, kailash_core::Result<Map>>,
+    stats: &(dyn Fn() -> Vec<NodeStats> + Send + Sync),
+    show_progress: bool,
 ) -> kailash_core::Result<Map> {
-    let mut live = Live::new().filter(|_| shown);
+    let mut live = LiveTable::new().filter(|_| show_progress);
     loop {
         tokio::select! {
-            ended = &mut ended => return ended,
-            () = tokio::time::sleep(TICK), if live.is_some() => {}
+            result = &mut finished => return result,
+            () = tokio::time::sleep(REFRESH_INTERVAL), if live.is_some() => {}
         }
         if let Some(live) = &mut live {
-            live.show(figures(), "");
+            live.show(stats(), "");
         }
     }
 }
 
-/// Prints how it went: a table, the results, and what ended it.
-fn print(ended: &kailash_core::Result<Map>, figures: &[NodeStats], took: Duration) -> Result<()> {
+/// Prints the statistics table, the results, and the error that ended the flow, if any.
+fn print(result: &kailash_core::Result<Map>, stats: &[NodeStats], elapsed: Duration) -> Result<()> {
     let mut out = out();
-    for line in table::lines(figures, &[], took, Paint::stdout(), width()) {
+    for line in table::lines(stats, &[], elapsed, TermPainter::stdout(), width()) {
         writeln!(out, "{line}")?;
     }
-    for (node, outputs) in ended.iter().flatten() {
-        let shown = serde_json::to_string(&Lenient(outputs, &Cell::new(0)))?;
-        writeln!(out, "{}", one_line(&format!("{node}: {shown}"), width()))?;
+    for (node, outputs) in result.iter().flatten() {
+        let text = serde_json::to_string(&Lenient(outputs, &Cell::new(0)))?;
+        writeln!(out, "{}", one_line(&format!("{node}: {text}"), width()))?;
     }
     out.flush()?;
-    ended.as_ref().map_or_else(tell, |_| Ok(()))?;
+    result.as_ref().map_or_else(print_error, |_| Ok(()))?;
     Ok(())
 }
 
-fn tell(error: &Error) -> std::io::Result<()> {
-    let (mut err, paint) = (err(), Paint::stderr());
+fn print_error(error: &Error) -> std::io::Result<()> {
+    let (mut err, paint) = (err(), TermPainter::stderr());
     let place = error.place().map(|place| format!("{place}: ")).unwrap_or_default();
     let text = format!("{place}{}", error.message());
-    writeln!(err, "{}: {}", paint.red(format!("error[{}]", error.code())), clean(&text))?;
+    writeln!(err, "{}: {}", paint.red(format!("error[{}]", error.code())), sanitize(&text))?;
     match error.hint() {
-        Some(hint) => writeln!(err, "   {} {}: {}", paint.cyan("="), paint.green("help"), clean(hint)),
+        Some(hint) => writeln!(err, "   {} {}: {}", paint.cyan("="), paint.green("help"), sanitize(hint)),
         None => Ok(()),
     }
 }
 
 /// Prints one object: `{status, results, nodes, error?, duration_ms}`.
-fn print_json(ended: &kailash_core::Result<Map>, figures: &[NodeStats], took: Duration) -> Result<()> {
-    let failure = |error: &Error| {
+fn print_json(result: &kailash_core::Result<Map>, stats: &[NodeStats], elapsed: Duration) -> Result<()> {
+    let error_json = |error: &Error| {
         json!({"kind": error.kind().as_str(), "code": error.code(),
         "message": error.message(), "place": error.place()})
     };
-    let nodes = figures.iter().map(|node| {
+    let nodes = stats.iter().map(|node| {
         json!({
             "node": node.node, "taken": node.taken, "given": node.given, "missed": node.missed,
             "failed": node.failed, "waiting": node.waiting,
-            "age_ms": node.age.map(|age| age.as_secs_f64() * 1e3), "error": node.error.as_ref().map(failure),
+            "age_ms": node.age.map(|age| age.as_secs_f64() * 1e3), "error": node.error.as_ref().map(error_json),
         })
     });
-    let results = Value::from(ended.as_ref().ok().cloned().unwrap_or_default());
-    let answer = json!({
-        "status": if ended.is_ok() { "ended" } else { "failed" },
+    let results = Value::from(result.as_ref().ok().cloned().unwrap_or_default());
+    let output = json!({
+        "status": if result.is_ok() { "ended" } else { "failed" },
         "results": serde_json::to_value(Lenient(&results, &Cell::new(0)))?,
         "nodes": nodes.collect::<Vec<_>>(),
-        "error": ended.as_ref().err().map(failure),
-        "duration_ms": (took.as_secs_f64() * 1e6).round() / 1e3,
+        "error": result.as_ref().err().map(error_json),
+        "duration_ms": (elapsed.as_secs_f64() * 1e6).round() / 1e3,
     });
     let mut out = out();
-    writeln!(out, "{answer}")?;
+    writeln!(out, "{output}")?;
     Ok(out.flush()?)
 }

@@ -1,45 +1,50 @@
-//! How the nodes of a flow stand, as a table for people.
+//! Formats the node statistics of a flow as a table.
 
 use std::time::Duration;
 
 use kailash_runtime::NodeStats;
 
-use crate::cli::term::{Paint, clean, columns, one_line, padded};
+use crate::cli::term::{TermPainter, columns, one_line, padded, sanitize};
 
-/// What the columns are called.
-const HEAD: [&str; 8] = ["node", "taken", "/s", "given", "missed", "failed", "waiting", "age p50 / p99"];
+/// The column headers.
+const HEADERS: [&str; 8] =
+    ["node", "received", "/s", "emitted", "dropped", "failed", "waiting", "age p50 / p99"];
 
-/// The lines of the table for whoever looks once: without rates.
-pub(super) fn totals(now: &[NodeStats], paint: Paint, width: usize) -> Vec<String> {
-    lines(now, now, Duration::ZERO, paint, width)
+/// Returns the lines of a one-off table, without rates.
+pub(super) fn totals(current: &[NodeStats], paint: TermPainter, width: usize) -> Vec<String> {
+    lines(current, current, Duration::ZERO, paint, width)
 }
 
-/// The lines of the table. Rates are those since `before`, which was `since` ago.
+/// Returns the lines of the table. Rates are relative to `previous`, which was sampled `elapsed` ago.
 pub(super) fn lines(
-    now: &[NodeStats],
-    before: &[NodeStats],
-    since: Duration,
-    paint: Paint,
+    current: &[NodeStats],
+    previous: &[NodeStats],
+    elapsed: Duration,
+    paint: TermPainter,
     width: usize,
 ) -> Vec<String> {
-    let ids = now.iter().map(|node| columns(&node.node)).max().unwrap_or(0).clamp(4, 28);
+    let id_width = current.iter().map(|node| columns(&node.node)).max().unwrap_or(0).clamp(4, 28);
     let row = |cells: &[String; 8]| {
-        let [node, taken, rate, given, missed, failed, waiting, age] = cells;
-        let node = padded(node, ids);
-        format!("{node} {taken:>11} {rate:>9} {given:>11} {missed:>9} {failed:>7} {waiting:>8}  {age}")
+        let [node, received, rate, emitted, dropped, failed, waiting, age] = cells;
+        let node = padded(node, id_width);
+        format!("{node} {received:>11} {rate:>9} {emitted:>11} {dropped:>9} {failed:>7} {waiting:>8}  {age}")
     };
-    let mut lines = vec![paint.dim(row(&HEAD.map(str::to_owned)).trim_end())];
-    for (at, node) in now.iter().enumerate() {
-        let moved = |node: &NodeStats| if node.taken > 0 { node.taken } else { node.given };
-        let earlier = before.get(at).map_or(0, moved);
+    let mut lines = vec![paint.dim(row(&HEADERS.map(str::to_owned)).trim_end())];
+    for (index, node) in current.iter().enumerate() {
+        let item_count = |node: &NodeStats| if node.taken > 0 { node.taken } else { node.given };
+        let earlier = previous.get(index).map_or(0, item_count);
         let age = match node.age {
             [Duration::ZERO, Duration::ZERO] => String::new(),
-            [half, most] => format!("{} / {}", time(half), time(most)),
+            [p50, p99] => format!("{} / {}", format_duration(p50), format_duration(p99)),
         };
         let line = row(&[
-            one_line(&node.node, ids),
+            one_line(&node.node, id_width),
             node.taken.to_string(),
-            if since.is_zero() { String::new() } else { rate(moved(node).saturating_sub(earlier), since) },
+            if elapsed.is_zero() {
+                String::new()
+            } else {
+                format_rate(item_count(node).saturating_sub(earlier), elapsed)
+            },
             node.given.to_string(),
             node.missed.to_string(),
             node.failed.to_string(),
@@ -49,21 +54,21 @@ pub(super) fn lines(
         lines.push(if node.ended { paint.dim(line) } else { line });
         if let Some(error) = node.error.as_ref().filter(|_| node.failed > 0 || !node.ended) {
             let text = format!("{}: {}", error.code(), error.message());
-            lines.push(paint.red(clean(&one_line(&format!("{:ids$} {text}", ""), width))));
+            lines.push(paint.red(sanitize(&one_line(&format!("{:id_width$} {text}", ""), width))));
         }
     }
     lines
 }
 
-/// How many a second.
-fn rate(count: u64, time: Duration) -> String {
-    #[expect(clippy::cast_precision_loss, reason = "a rate for people")]
-    let rate = count as f64 / time.as_secs_f64().max(1e-3);
+/// Formats a rate per second.
+fn format_rate(count: u64, elapsed: Duration) -> String {
+    #[expect(clippy::cast_precision_loss, reason = "the rate is only displayed")]
+    let rate = count as f64 / elapsed.as_secs_f64().max(1e-3);
     if rate < 100.0 { format!("{rate:.1}") } else { format!("{rate:.0}") }
 }
 
-/// A duration as one would say it.
-fn time(duration: Duration) -> String {
+/// Formats a duration in a suitable unit.
+fn format_duration(duration: Duration) -> String {
     match duration.as_micros() {
         micros @ 0..1000 => format!("{micros} µs"),
         micros @ 1000..10_000 => format!("{}.{} ms", micros / 1000, micros % 1000 / 100),
@@ -79,11 +84,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_those_since_the_last_look_and_the_last_error_stands_below() {
-        let node = |name: &str, taken, given| NodeStats {
+    fn table_shows_rates_since_the_last_sample_and_the_last_error() {
+        let node = |name: &str, received, emitted| NodeStats {
             node: name.into(),
-            taken,
-            given,
+            taken: received,
+            given: emitted,
             failed: 0,
             missed: 0,
             waiting: 3,
@@ -93,9 +98,9 @@ mod tests {
         };
         let mut store = node("store", 1500, 0);
         (store.failed, store.error) = (2, Some(Error::node("test.no", "not\u{1b}[2J that")));
-        let now = [node("camera", 0, 2000), store];
-        let before = [node("camera", 0, 1000), node("store", 900, 0)];
-        let lines = lines(&now, &before, Duration::from_secs(2), Paint::none(), 80);
+        let current = [node("camera", 0, 2000), store];
+        let previous = [node("camera", 0, 1000), node("store", 900, 0)];
+        let lines = lines(&current, &previous, Duration::from_secs(2), TermPainter::none(), 80);
         insta::assert_snapshot!(lines.join("\n"));
     }
 }

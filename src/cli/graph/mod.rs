@@ -1,4 +1,4 @@
-//! `kailash graph`: a picture of a workflow, or lines of text.
+//! `kailash graph`: renders a workflow as a diagram or as text.
 
 mod text;
 
@@ -11,7 +11,7 @@ use kailash_core::validate::Issue;
 use super::{
     file, load,
     refusal::Refusal,
-    term::{Paint, err},
+    term::{TermPainter, err},
 };
 
 const EXAMPLES: &str = "\
@@ -21,61 +21,66 @@ Examples:
   kailash graph flow.yaml --format dot | dot -Tpng -o flow.png
   kailash graph flow.yaml --format text
 
-Thick lines are streams, dashed lines lead back in a cycle. Names of ports stand at a line where a node has several.";
+Thick lines are streams, dashed lines are the back edges of cycles. Ports are labelled if a node has several.";
 
 /// Draw a workflow
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
-    /// The document, JSON or YAML; `-` reads stdin
+    /// Workflow document, JSON or YAML; `-` reads stdin
     file: PathBuf,
-    /// The format; without it the output file's ending decides, else Mermaid
+    /// Output format [default: from the extension of the output file, or else Mermaid]
     #[arg(long, value_name = "FORMAT")]
-    format: Option<Format>,
-    /// The file to write, instead of stdout
+    format: Option<GraphFormat>,
+    /// Output file [default: stdout]
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
-enum Format {
-    /// Mermaid flowchart, which GitHub shows in Markdown
+enum GraphFormat {
+    /// Mermaid flowchart, which GitHub renders in Markdown
     Mermaid,
     /// Graphviz
     Dot,
-    /// A picture
+    /// SVG image
     Svg,
-    /// Lines of text
+    /// Plain text
     Text,
 }
 
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let (_, document) = load::document(&args.file)?;
-    let (picture, lost) = Picture::of(&document, &load::registry()?);
-    if lost > 0 {
-        let head = Paint::stderr().yellow("warning");
-        let what = if lost == 1 { "connection leads" } else { "connections lead" };
-        writeln!(err(), "{head}: {lost} {what} to no node and cannot be drawn: see `kailash validate`")?;
+    let (picture, dangling) = Picture::of(&document, &load::registry()?);
+    if dangling > 0 {
+        let label = TermPainter::stderr().yellow("warning");
+        let subject = if dangling == 1 { "connection leads" } else { "connections lead" };
+        writeln!(
+            err(),
+            "{label}: {dangling} {subject} to no node and cannot be drawn: see `kailash validate`"
+        )?;
     }
-    let ending = args.output.as_ref().and_then(|path| path.extension()).and_then(|ending| ending.to_str());
-    let format = args.format.unwrap_or(match ending {
-        Some("svg") => Format::Svg,
-        Some("dot" | "gv") => Format::Dot,
-        Some("txt") => Format::Text,
-        _ => Format::Mermaid,
+    let extension =
+        args.output.as_ref().and_then(|path| path.extension()).and_then(|extension| extension.to_str());
+    let format = args.format.unwrap_or(match extension {
+        Some("svg") => GraphFormat::Svg,
+        Some("dot" | "gv") => GraphFormat::Dot,
+        Some("txt") => GraphFormat::Text,
+        _ => GraphFormat::Mermaid,
     });
-    let drawn = match format {
-        Format::Mermaid => picture.mermaid(),
-        Format::Dot => picture.dot(),
-        Format::Text => text::draw(&picture),
-        Format::Svg if picture.nodes.len() > MAX_DRAWN => {
-            let message = format!("a picture of {} nodes could not be read", picture.nodes.len());
-            let hint = format!("up to {MAX_DRAWN} nodes are drawn; --format dot or text takes any number");
-            return Err(Refusal::of(Issue::error("graph.limit", message).hint(hint)).into());
+    let rendered = match format {
+        GraphFormat::Mermaid => picture.mermaid(),
+        GraphFormat::Dot => picture.dot(),
+        GraphFormat::Text => text::draw(&picture),
+        GraphFormat::Svg if picture.nodes.len() > MAX_DRAWN => {
+            let message = format!("an image of {} nodes would be unreadable", picture.nodes.len());
+            let hint =
+                format!("SVG supports up to {MAX_DRAWN} nodes; --format dot and --format text have no limit");
+            return Err(Refusal::from_issue(Issue::error("graph.limit", message).hint(hint)).into());
         }
-        Format::Svg => picture.svg(),
+        GraphFormat::Svg => picture.svg(),
     };
-    file::write(args.output.as_deref(), &drawn)?;
+    file::write(args.output.as_deref(), &rendered)?;
     Ok(ExitCode::SUCCESS)
 }

@@ -1,24 +1,24 @@
-//! Lines of text: each node with what leads out of it.
+//! Renders a workflow as plain text: each node with its outgoing connections.
 
 use kailash::graph::Picture;
 
-use crate::cli::term::{clean, columns, padded};
+use crate::cli::term::{columns, padded, sanitize};
 
-/// Draws `picture`.
+/// Renders `picture` as text.
 pub(super) fn draw(picture: &Picture) -> String {
-    let mut leaving: Vec<Vec<usize>> = vec![Vec::new(); picture.nodes.len()];
-    for (at, line) in picture.lines.iter().enumerate() {
-        leaving[line.from].push(at);
+    let mut outgoing: Vec<Vec<usize>> = vec![Vec::new(); picture.nodes.len()];
+    for (index, line) in picture.lines.iter().enumerate() {
+        outgoing[line.from].push(index);
     }
     let mut text = String::new();
     if !picture.title.is_empty() {
-        text.push_str(&format!("{}\n\n", clean(&picture.title)));
+        text.push_str(&format!("{}\n\n", sanitize(&picture.title)));
     }
-    for (node, leaving) in picture.nodes.iter().zip(&leaving) {
-        text.push_str(&format!("{} ({})\n", clean(&node.id), clean(&node.kind)));
-        let longest = leaving.iter().map(|at| columns(&picture.lines[*at].output)).max().unwrap_or(0);
-        for at in leaving {
-            let line = &picture.lines[*at];
+    for (node, outgoing) in picture.nodes.iter().zip(&outgoing) {
+        text.push_str(&format!("{} ({})\n", sanitize(&node.id), sanitize(&node.kind)));
+        let longest = outgoing.iter().map(|index| columns(&picture.lines[*index].output)).max().unwrap_or(0);
+        for index in outgoing {
+            let line = &picture.lines[*index];
             let arrow = match (&line.back, line.stream) {
                 (Some(_), _) => "-->>",
                 (None, true) => "====>",
@@ -26,8 +26,8 @@ pub(super) fn draw(picture: &Picture) -> String {
             };
             let back = line.back.as_ref().map(|ending| format!("   back, {ending}")).unwrap_or_default();
             let (to, input) = (&picture.nodes[line.to].id, &line.input);
-            let drawn = format!("    {} {arrow} {to}.{input}{back}", padded(&line.output, longest));
-            text.push_str(&format!("{}\n", clean(&drawn)));
+            let row = format!("    {} {arrow} {to}.{input}{back}", padded(&line.output, longest));
+            text.push_str(&format!("{}\n", sanitize(&row)));
         }
     }
     text

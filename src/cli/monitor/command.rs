@@ -1,4 +1,4 @@
-//! The command: whom it asks, how often, and in which form it answers.
+//! The arguments and the polling loop of `kailash monitor`.
 
 use std::{
     io::{self, IsTerminal, Write},
@@ -10,80 +10,80 @@ use anyhow::{Result, bail};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use tokio::{signal::ctrl_c, time::sleep};
 
-use super::{host, look::Look, machine::Machine, picture};
+use super::{host, machine::LocalMachine, render, snapshot::MachineSnapshot};
 use crate::cli::{
-    journal::wait,
+    journal::block_on,
     refusal::Refusal,
-    remote::{Client, Trouble},
-    term::{Paint, clean, out, width},
+    remote::{ClientError, HostClient},
+    term::{TermPainter, out, sanitize, width},
 };
 
 const EXAMPLES: &str = "\
 Examples:
   kailash monitor                                    this machine; no host is needed
   kailash monitor --every 10
-  kailash monitor --once                             print it once and end
-  kailash monitor --json | jq '.alerts[].message'    a document a line, every 2 s
+  kailash monitor --once                             print one snapshot and exit
+  kailash monitor --json | jq '.alerts[].message'    one JSON document per line, every 2 s
   kailash monitor --url https://edge-7:8470 --key env:KAILASH_KEY
 
-On a terminal the picture changes in place until Ctrl-C; elsewhere it is printed once. Beside each value stand the last 5
-minutes. A full bar is all that there is, 100 °C, or the most traffic of these minutes, 1 MB/s at least.
-Exit status: 0 done or stopped, 1 the host was lost, 2 refused: nothing was shown.";
+On a terminal the view updates in place until Ctrl-C; otherwise it is printed once. Each value has a 5-minute
+history. A full bar means full capacity, 100 °C, or the peak traffic of these minutes (at least 1 MB/s).
+Exit status: 0 success or stopped, 1 the connection to the host was lost, 2 refused before anything was shown.";
 
-/// Watch a machine: processors, memory, disks, network, temperatures, and what is wrong
+/// Monitor a machine: CPU, memory, disks, network, temperatures and alerts
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(in crate::cli) struct Args {
-    /// The host that tells of its machine; this machine without one
+    /// URL of the host whose machine to monitor [default: this machine]
     #[arg(long, value_name = "URL")]
     url: Option<String>,
-    /// Where the API key is found: env:NAME or file:PATH
+    /// Reference to the API key: env:NAME or file:PATH
     #[arg(long, value_name = "REFERENCE", requires = "url")]
     key: Option<String>,
-    /// How often it looks
-    #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = seconds)]
+    /// Refresh interval in seconds
+    #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = parse_interval)]
     every: Duration,
-    /// Look once and end
+    /// Print one snapshot and exit
     #[arg(long)]
     once: bool,
-    /// Print JSON: a document each time
+    /// Print one JSON document per refresh
     #[arg(long)]
     json: bool,
 }
 
-fn seconds(text: &str) -> Result<Duration, String> {
+fn parse_interval(text: &str) -> Result<Duration, String> {
     let seconds = text.parse::<f64>().ok().filter(|seconds| (0.5..=3600.0).contains(seconds));
-    seconds.map(Duration::from_secs_f64).ok_or_else(|| "it is from 0.5 to 3600".to_owned())
+    seconds.map(Duration::from_secs_f64).ok_or_else(|| "must be a number from 0.5 to 3600".to_owned())
 }
 
-/// Who tells of a machine.
-enum Source {
-    Machine(Box<Machine>),
-    Host(Client),
+/// The source of snapshots: this machine or a host.
+enum SnapshotSource {
+    Machine(Box<LocalMachine>),
+    Host(HostClient),
 }
 
-impl Source {
-    async fn of(args: &Args) -> Result<Self, Trouble> {
+impl SnapshotSource {
+    async fn open(args: &Args) -> Result<Self, ClientError> {
         if let Some(url) = &args.url {
-            return Ok(Self::Host(Client::new(url, args.key.as_deref())?));
+            return Ok(Self::Host(HostClient::new(url, args.key.as_deref())?));
         }
-        let machine = Box::new(Machine::new()?);
-        sleep(Machine::WARM).await;
+        let machine = Box::new(LocalMachine::new()?);
+        sleep(LocalMachine::WARMUP_DELAY).await;
         Ok(Self::Machine(machine))
     }
 
-    async fn look(&mut self) -> Result<Look, Trouble> {
+    async fn snapshot(&mut self) -> Result<MachineSnapshot, ClientError> {
         match self {
-            Self::Machine(machine) => Ok(machine.look()),
-            Self::Host(client) => host::look(client).await,
+            Self::Machine(machine) => Ok(machine.snapshot()),
+            Self::Host(client) => host::fetch_snapshot(client).await,
         }
     }
 }
 
-/// Lines that change in place; they are gone when this is dropped.
-struct Live(ProgressBar);
+/// Lines that update in place. Dropping the view clears them.
+struct LiveView(ProgressBar);
 
-impl Live {
+impl LiveView {
     fn new() -> Self {
         let style =
             ProgressStyle::with_template("{msg}").unwrap_or_else(|_| ProgressStyle::default_spinner());
@@ -95,7 +95,7 @@ impl Live {
     }
 }
 
-impl Drop for Live {
+impl Drop for LiveView {
     fn drop(&mut self) {
         self.0.finish_and_clear();
     }
@@ -103,48 +103,50 @@ impl Drop for Live {
 
 /// Runs the command.
 pub(in crate::cli) fn main(args: &Args) -> Result<ExitCode> {
-    // A terminal that takes no colours may take no other commands either.
+    // A terminal without colours may not support other escape sequences either.
     let dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb");
-    let live = (!args.json && !args.once && !dumb && io::stdout().is_terminal()).then(Live::new);
-    let lasts = live.is_some() || args.json && !args.once;
-    wait(async {
+    let live = (!args.json && !args.once && !dumb && io::stdout().is_terminal()).then(LiveView::new);
+    let repeat = live.is_some() || args.json && !args.once;
+    block_on(async {
         tokio::select! {
-            watched = watch(args, live, lasts) => watched,
-            _ = ctrl_c(), if lasts => Ok(()),
+            result = watch(args, live, repeat) => result,
+            _ = ctrl_c(), if repeat => Ok(()),
         }
     })?
     .map(|()| ExitCode::SUCCESS)
 }
 
-/// Shows how the machine is, again and again if it `lasts`.
-async fn watch(args: &Args, live: Option<Live>, lasts: bool) -> Result<()> {
-    let mut source = Source::of(args).await.map_err(Refusal::from)?;
-    let mut begun = false;
+/// Shows one snapshot, or keeps refreshing if `repeat` is set.
+async fn watch(args: &Args, live: Option<LiveView>, repeat: bool) -> Result<()> {
+    let mut source = SnapshotSource::open(args).await.map_err(Refusal::from)?;
+    let mut has_snapshot = false;
     loop {
-        match (source.look().await, &live) {
-            (Ok(look), Some(live)) => live.show(&picture::lines(&look, Paint::stdout(), width())),
-            (Ok(look), None) => print(&look, args.json)?,
-            // A host that is started again is asked again.
-            (Err(trouble), Some(live)) if begun && trouble.passing => {
-                live.show(&[Paint::stdout().yellow(clean(&trouble.issue.message))]);
+        match (source.snapshot().await, &live) {
+            (Ok(snapshot), Some(live)) => {
+                live.show(&render::lines(&snapshot, TermPainter::stdout(), width()))
             }
-            (Err(trouble), _) if begun => bail!("{}", clean(&trouble.issue.message)),
-            (Err(trouble), _) => return Err(Refusal::from(trouble).into()),
+            (Ok(snapshot), None) => print(&snapshot, args.json)?,
+            // Keep polling, because the host may be restarting.
+            (Err(error), Some(live)) if has_snapshot && error.transient => {
+                live.show(&[TermPainter::stdout().yellow(sanitize(&error.issue.message))]);
+            }
+            (Err(error), _) if has_snapshot => bail!("{}", sanitize(&error.issue.message)),
+            (Err(error), _) => return Err(Refusal::from(error).into()),
         }
-        if !lasts {
+        if !repeat {
             return Ok(());
         }
-        begun = true;
+        has_snapshot = true;
         sleep(args.every).await;
     }
 }
 
-fn print(look: &Look, as_json: bool) -> Result<()> {
+fn print(snapshot: &MachineSnapshot, as_json: bool) -> Result<()> {
     let mut out = out();
     if as_json {
-        writeln!(out, "{}", look.document())?;
+        writeln!(out, "{}", snapshot.to_json())?;
     } else {
-        for line in picture::lines(look, Paint::stdout(), width()) {
+        for line in render::lines(snapshot, TermPainter::stdout(), width()) {
             writeln!(out, "{line}")?;
         }
     }
@@ -156,10 +158,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_machine_is_looked_at_neither_all_the_time_nor_never() {
-        assert_eq!(seconds("0.5"), Ok(Duration::from_millis(500)));
-        for wrong in ["0", "-1", "nan", "inf", "1e9", "often"] {
-            assert!(seconds(wrong).is_err(), "{wrong}");
+    fn interval_must_be_within_bounds() {
+        assert_eq!(parse_interval("0.5"), Ok(Duration::from_millis(500)));
+        for invalid in ["0", "-1", "nan", "inf", "1e9", "often"] {
+            assert!(parse_interval(invalid).is_err(), "{invalid}");
         }
     }
 }

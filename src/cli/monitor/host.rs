@@ -1,43 +1,43 @@
-//! Another machine, as the host there sees it.
+//! Fetches the snapshot of a remote machine from its host.
 
 use serde::Deserialize;
 
 use super::{
-    look::{Alert, Look, MINUTES, Sample},
-    rows::STEP_S,
+    rows::COLUMN_SECONDS,
+    snapshot::{ActiveAlert, HISTORY_MINUTES, MachineSnapshot, MetricSample},
 };
-use crate::cli::remote::{Client, Trouble};
+use crate::cli::remote::{ClientError, HostClient};
 
-/// The most samples and alerts that are asked for.
-const SAMPLES: usize = 10_000;
-const ALERTS: usize = 100;
+/// The maximum numbers of samples and alerts to request.
+const MAX_SAMPLES: usize = 10_000;
+const MAX_ALERTS: usize = 100;
 
 #[derive(Deserialize)]
-struct Health {
+struct HealthResponse {
     edge_node: String,
 }
 
 #[derive(Deserialize)]
-struct Samples {
-    metrics: Vec<Sample>,
+struct MetricsResponse {
+    metrics: Vec<MetricSample>,
 }
 
 #[derive(Deserialize)]
-struct Alerts {
-    alerts: Vec<Alert>,
+struct AlertsResponse {
+    alerts: Vec<ActiveAlert>,
 }
 
-/// Asks the host.
-pub(super) async fn look(client: &Client) -> Result<Look, Trouble> {
-    let Health { edge_node } = client.read("monitor/health", &[]).await?;
+/// Fetches the metrics and the active alerts of the host.
+pub(super) async fn fetch_snapshot(client: &HostClient) -> Result<MachineSnapshot, ClientError> {
+    let HealthResponse { edge_node } = client.get_json("monitor/health", &[]).await?;
     let query = [
         ("edge", edge_node.clone()),
-        ("minutes", MINUTES.to_string()),
-        ("step_s", STEP_S.to_string()),
-        ("limit", SAMPLES.to_string()),
+        ("minutes", HISTORY_MINUTES.to_string()),
+        ("step_s", COLUMN_SECONDS.to_string()),
+        ("limit", MAX_SAMPLES.to_string()),
     ];
-    let Samples { metrics } = client.read("monitor/metrics", &query).await?;
-    let query = [("active", "true".to_owned()), ("limit", ALERTS.to_string())];
-    let Alerts { alerts } = client.read("monitor/alerts", &query).await?;
-    Ok(Look { edge_node, metrics, processes: Vec::new(), alerts })
+    let MetricsResponse { metrics } = client.get_json("monitor/metrics", &query).await?;
+    let query = [("active", "true".to_owned()), ("limit", MAX_ALERTS.to_string())];
+    let AlertsResponse { alerts } = client.get_json("monitor/alerts", &query).await?;
+    Ok(MachineSnapshot { edge_node, metrics, processes: Vec::new(), alerts })
 }

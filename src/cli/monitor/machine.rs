@@ -1,4 +1,4 @@
-//! This machine, read by this process alone.
+//! Samples the local machine in this process, without a host.
 
 use std::time::Duration;
 
@@ -9,66 +9,66 @@ use kailash_edge::monitor::{
     series::Selector,
 };
 
-use super::look::{Alert, Look, MINUTES, Sample};
+use super::snapshot::{ActiveAlert, HISTORY_MINUTES, MachineSnapshot, MetricSample};
 
-/// How many processes are shown.
-const PROCESSES: usize = 8;
+/// The maximum number of processes to show.
+const MAX_PROCESSES: usize = 8;
 
-/// The most samples of the last minutes.
-const SAMPLES: usize = 100_000;
+/// The maximum number of samples in a snapshot.
+const MAX_SAMPLES: usize = 100_000;
 
-/// This machine.
-pub(super) struct Machine {
+/// The metrics collector and in-memory history of the local machine.
+pub(super) struct LocalMachine {
     collector: Collector,
     monitoring: Monitoring,
     name: String,
 }
 
-impl Machine {
-    /// How long until the first look tells how busy it is.
-    pub(super) const WARM: Duration = Duration::from_millis(500);
+impl LocalMachine {
+    /// The delay before the first snapshot, which needs an earlier reading to compute the load.
+    pub(super) const WARMUP_DELAY: Duration = Duration::from_millis(500);
 
-    /// Begins to measure.
+    /// Starts measuring.
     ///
     /// # Errors
-    /// A system that cannot be read.
+    /// Fails if the system statistics cannot be read.
     pub(super) fn new() -> Result<Self> {
         let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let monitoring = Monitoring::temporary(MonitorSettings::default(), None);
         let mut machine = Self { collector: Collector::new()?, monitoring, name };
-        machine.look();
+        machine.snapshot();
         Ok(machine)
     }
 
-    /// Reads it. Blocks for some milliseconds.
-    pub(super) fn look(&mut self) -> Look {
+    /// Takes a snapshot. Blocks for a few milliseconds.
+    pub(super) fn snapshot(&mut self) -> MachineSnapshot {
         let readings = self.collector.read(self.monitoring.now());
-        let processes = self.collector.processes(PROCESSES);
+        let processes = self.collector.processes(MAX_PROCESSES);
         let (metrics, alerts) = self.monitoring.with(|monitor, now| {
             for Reading { metric, tags, value } in &readings {
                 let tags: Vec<_> = tags.iter().map(|(tag, value)| (*tag, value.as_str())).collect();
-                let measured =
+                let measurement =
                     Measurement { edge_node: &self.name, metric, tags: &tags, value: *value, at: Some(now) };
-                if let Err(error) = monitor.record_metric(now, &measured) {
-                    tracing::debug!(metric, %error, "what the machine says is left out");
+                if let Err(error) = monitor.record_metric(now, &measurement) {
+                    tracing::debug!(metric, %error, "cannot record a metric of the machine");
                 }
             }
             monitor.tick(now);
             let series = Selector { edge: Some(&self.name), ..Selector::default() };
-            let from = now.saturating_sub(MINUTES * 60_000_000);
-            let query = Query { series, from, to: now.saturating_add(1), step: None, limit: SAMPLES };
-            let metrics: Vec<_> = monitor.query_metrics(&query).metrics.iter().map(sample).collect();
-            let asked = alerts::AlertFilter { active_only: true, ..alerts::AlertFilter::default() };
-            let alerts: Vec<_> = monitor.get_alerts(&asked).into_iter().map(alert).collect();
+            let from = now.saturating_sub(HISTORY_MINUTES * 60_000_000);
+            let query = Query { series, from, to: now.saturating_add(1), step: None, limit: MAX_SAMPLES };
+            let metrics: Vec<_> = monitor.query_metrics(&query).metrics.iter().map(to_sample).collect();
+            let filter = alerts::AlertFilter { active_only: true, ..alerts::AlertFilter::default() };
+            let alerts: Vec<_> = monitor.get_alerts(&filter).into_iter().map(to_alert).collect();
             (metrics, alerts)
         });
-        Look { edge_node: self.name.clone(), metrics, processes, alerts }
+        MachineSnapshot { edge_node: self.name.clone(), metrics, processes, alerts }
     }
 }
 
-fn sample(value: &MetricValue) -> Sample {
+fn to_sample(value: &MetricValue) -> MetricSample {
     let tags = value.series.tags().map(|(name, value)| (name.to_owned(), value.to_owned()));
-    Sample {
+    MetricSample {
         timestamp: Timestamp::from_unix_micros(value.samples.at),
         metric_type: value.series.metric().to_owned(),
         value: value.samples.last,
@@ -76,8 +76,8 @@ fn sample(value: &MetricValue) -> Sample {
     }
 }
 
-fn alert(alert: &alerts::Alert) -> Alert {
-    Alert {
+fn to_alert(alert: &alerts::Alert) -> ActiveAlert {
+    ActiveAlert {
         timestamp: Timestamp::from_unix_micros(alert.timestamp),
         severity: alert.severity,
         message: alert.message.clone(),

@@ -1,16 +1,16 @@
-//! `kailash monitor`: how this machine is, or another one as its host sees it.
+//! `kailash monitor`: shows the resource usage of this machine, or of the machine of a host.
 //!
 //! ```text
-//! this machine ──Machine──┐
-//! a host ──GET /monitor───┴──> Look ──> rows ──> picture (pure) ──> the terminal
-//!                                └──> a document, with --json
+//! this machine ──LocalMachine──┐
+//! a host ──GET /monitor────────┴──> MachineSnapshot ──> rows ──> render (pure) ──> the terminal
+//!                                     └──> a JSON document, with --json
 //! ```
 
 mod command;
 mod host;
-mod look;
 mod machine;
-mod picture;
+mod render;
 mod rows;
+mod snapshot;
 
 pub(super) use command::{Args, main};

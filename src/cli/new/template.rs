@@ -1,11 +1,11 @@
 //! The files of each template.
 
-/// What a new workflow does.
+/// The template of a new workflow.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
-pub(super) enum Template {
+pub(super) enum ProjectTemplate {
     /// Read a CSV file, filter it, aggregate it, write JSON
     Pipeline,
-    /// Two ways for two kinds of values, and together again
+    /// Take one of two branches by a condition, then merge them
     Branch,
     /// Repeat until the result has converged
     Cycle,
@@ -14,8 +14,9 @@ pub(super) enum Template {
 const SENSORS: (&str, &str) = ("sensors.csv", include_str!("pipeline/sensors.csv"));
 const README: (&str, &str) = ("README.md", include_str!("README.md"));
 
-impl Template {
-    /// The files with their texts, in which `{{name}}` and `{{folder}}` stand for the folder.
+impl ProjectTemplate {
+    /// Returns the name and content of each file. `{{name}}` and `{{folder}}` are placeholders for the folder's name
+    /// and path.
     pub(super) fn files(self) -> Vec<(&'static str, &'static str)> {
         match self {
             Self::Pipeline => {

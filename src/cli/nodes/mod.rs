@@ -1,4 +1,4 @@
-//! `kailash nodes`: the node types of this build, and all about one of them.
+//! `kailash nodes`: lists the node types of this build, or describes one.
 
 mod detail;
 mod markdown;
@@ -16,7 +16,7 @@ use serde_json::{Value as Json, json};
 use super::{
     load,
     refusal::Refusal,
-    term::{Paint, one_line, out, width},
+    term::{TermPainter, one_line, out, width},
 };
 
 const EXAMPLES: &str = "\
@@ -26,20 +26,20 @@ Examples:
   kailash nodes CSVReader             parameters, outputs, effect
   kailash nodes --json | jq -r '.[].name'";
 
-/// List the node types, or tell all about one
+/// List the node types, or describe one
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
-    /// The type to tell about, with or without the suffix Node
+    /// Node type to describe, with or without the suffix Node
     #[arg(conflicts_with = "category")]
     name: Option<String>,
-    /// Only the types of this category
+    /// List only the types of this category
     #[arg(long)]
     category: Option<String>,
-    /// Print JSON: a list of types with their schemas, or with NAME one of them
+    /// Print JSON: a list of types with their schemas, or a single type with NAME
     #[arg(long)]
     json: bool,
-    /// Print the catalog as a page of Markdown
+    /// Print the catalog as a Markdown page
     #[arg(long, conflicts_with_all = ["json", "name"])]
     markdown: bool,
 }
@@ -51,45 +51,45 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
     if let Some(name) = &args.name {
         let registered = registry.get(name).map_err(Refusal::from)?;
         if args.json {
-            writeln!(out, "{:#}", described(registered))?;
+            writeln!(out, "{:#}", describe(registered))?;
         } else {
-            detail::print(&mut out, registered, Paint::stdout(), width())?;
+            detail::print(&mut out, registered, TermPainter::stdout(), width())?;
         }
         out.flush()?;
         return Ok(ExitCode::SUCCESS);
     }
     let mut types = registry.types();
     if let Some(category) = &args.category {
-        let known: Vec<&str> = types.iter().map(|registered| registered.spec().category).collect();
-        if !known.contains(&category.as_str()) {
-            return Err(unknown_category(category, known).into());
+        let categories: Vec<&str> = types.iter().map(|registered| registered.spec().category).collect();
+        if !categories.contains(&category.as_str()) {
+            return Err(unknown_category(category, categories).into());
         }
         types.retain(|registered| registered.spec().category == category);
     }
     let types: Vec<&RegisteredType> = types.into_iter().map(AsRef::as_ref).collect();
     if args.json {
-        let all: Vec<Json> = types.iter().map(|registered| described(registered)).collect();
+        let all: Vec<Json> = types.iter().map(|registered| describe(registered)).collect();
         writeln!(out, "{:#}", Json::from(all))?;
     } else if args.markdown {
         markdown::print(&mut out, &types)?;
     } else {
-        table(&mut out, &types)?;
+        write_table(&mut out, &types)?;
     }
     out.flush()?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn unknown_category(category: &str, mut known: Vec<&str>) -> Refusal {
-    known.dedup();
-    let issue = Issue::error("node.category.unknown", format!("there is no category `{category}`"));
-    Refusal::of(match nearest(category, known.iter().copied()) {
-        Some(near) => issue.hint(format!("did you mean `{near}`?")),
-        None => issue.hint(format!("there are: {}", known.join(", "))),
+fn unknown_category(category: &str, mut categories: Vec<&str>) -> Refusal {
+    categories.dedup();
+    let issue = Issue::error("node.category.unknown", format!("unknown category `{category}`"));
+    Refusal::from_issue(match nearest(category, categories.iter().copied()) {
+        Some(similar) => issue.hint(format!("did you mean `{similar}`?")),
+        None => issue.hint(format!("available categories: {}", categories.join(", "))),
     })
 }
 
-/// Everything about a type that a program may want.
-fn described(registered: &RegisteredType) -> Json {
+/// Returns the machine-readable description of a node type.
+fn describe(registered: &RegisteredType) -> Json {
     let spec = registered.spec();
     let inputs = spec.ports.inputs.iter().map(|input| {
         json!({
@@ -119,9 +119,9 @@ fn described(registered: &RegisteredType) -> Json {
     })
 }
 
-fn table(out: &mut impl Write, types: &[&RegisteredType]) -> io::Result<()> {
-    let (paint, width) = (Paint::stdout(), width());
-    let column = types.iter().map(|registered| registered.spec().name.len()).max().unwrap_or(0);
+fn write_table(out: &mut impl Write, types: &[&RegisteredType]) -> io::Result<()> {
+    let (paint, width) = (TermPainter::stdout(), width());
+    let name_width = types.iter().map(|registered| registered.spec().name.len()).max().unwrap_or(0);
     let mut category = "";
     for registered in types {
         let spec = registered.spec();
@@ -129,8 +129,8 @@ fn table(out: &mut impl Write, types: &[&RegisteredType]) -> io::Result<()> {
             writeln!(out, "{}{}", if category.is_empty() { "" } else { "\n" }, paint.bold(spec.category))?;
             category = spec.category;
         }
-        let summary = one_line(spec.summary, width.saturating_sub(column + 4).max(20));
-        writeln!(out, "  {}  {summary}", paint.cyan(format!("{:column$}", spec.name)))?;
+        let summary = one_line(spec.summary, width.saturating_sub(name_width + 4).max(20));
+        writeln!(out, "  {}  {summary}", paint.cyan(format!("{:name_width$}", spec.name)))?;
     }
     Ok(())
 }

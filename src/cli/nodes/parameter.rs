@@ -1,29 +1,29 @@
-//! The parameters of a node type in one list: inputs as the spec has them, static ones as the schema has them.
+//! Lists the parameters of a node type: inputs from its spec, static parameters from its schema.
 
 use kailash_core::RegisteredType;
 use serde_json::Value as Json;
 
-/// A parameter.
-pub(super) struct Parameter {
-    /// Its name.
+/// An input or static parameter of a node type.
+pub(super) struct ParameterInfo {
+    /// The name of the parameter.
     pub(super) name: String,
-    /// What it takes: `text`, `list`, or the names of a choice.
+    /// The accepted kind: `text`, `list`, or the values of an enum.
     pub(super) kind: String,
-    /// Whether there is no run without it.
+    /// Whether a run requires a value.
     pub(super) required: bool,
-    /// The value when nothing else gives one, as JSON.
+    /// The default value, as JSON.
     pub(super) default: Option<String>,
     /// Whether it is read when the workflow is built, and not at each run.
     pub(super) is_static: bool,
     /// Whether items may arrive over a stream connection.
     pub(super) streams: bool,
-    /// What it means.
+    /// The description.
     pub(super) doc: String,
 }
 
-impl Parameter {
-    /// `required`, `default X` or `optional`.
-    pub(super) fn need(&self) -> String {
+impl ParameterInfo {
+    /// Returns `required`, `default X` or `optional`.
+    pub(super) fn requirement(&self) -> String {
         match (&self.default, self.required) {
             (Some(default), _) => format!("default {default}"),
             (None, true) => "required".to_owned(),
@@ -31,8 +31,8 @@ impl Parameter {
         }
     }
 
-    /// `static` or `input`, and whether it streams.
-    pub(super) fn way(&self) -> &'static str {
+    /// Returns `static` or `input`, and whether it streams.
+    pub(super) fn binding(&self) -> &'static str {
         match (self.is_static, self.streams) {
             (true, _) => "static",
             (false, true) => "input, streams",
@@ -41,10 +41,10 @@ impl Parameter {
     }
 }
 
-/// The parameters of `registered`: inputs in their order, then static ones.
-pub(super) fn parameters(registered: &RegisteredType) -> Vec<Parameter> {
+/// Returns the parameters of `registered`: inputs in declaration order, then static parameters.
+pub(super) fn parameters(registered: &RegisteredType) -> Vec<ParameterInfo> {
     let ports = &registered.spec().ports;
-    let inputs = ports.inputs.iter().map(|input| Parameter {
+    let inputs = ports.inputs.iter().map(|input| ParameterInfo {
         name: input.name.to_string(),
         kind: input.kind.to_string(),
         required: input.required,
@@ -57,8 +57,8 @@ pub(super) fn parameters(registered: &RegisteredType) -> Vec<Parameter> {
     let required: Vec<&str> =
         schema["required"].as_array().into_iter().flatten().filter_map(Json::as_str).collect();
     let properties = schema["properties"].as_object().into_iter().flatten();
-    let fixed =
-        properties.filter(|(name, _)| ports.input(name).is_none()).map(|(name, property)| Parameter {
+    let statics =
+        properties.filter(|(name, _)| ports.input(name).is_none()).map(|(name, property)| ParameterInfo {
             name: name.clone(),
             kind: kind(property),
             required: required.contains(&name.as_str()),
@@ -67,10 +67,10 @@ pub(super) fn parameters(registered: &RegisteredType) -> Vec<Parameter> {
             streams: false,
             doc: property["description"].as_str().unwrap_or_default().replace('\n', " "),
         });
-    inputs.chain(fixed).collect()
+    inputs.chain(statics).collect()
 }
 
-/// What a property takes, in Kailash's names of kinds.
+/// Returns the type of a schema property, using Kailash's kind names.
 fn kind(property: &Json) -> String {
     let name = |name: &str| match name {
         "string" => "text".to_owned(),
@@ -91,7 +91,7 @@ fn kind(property: &Json) -> String {
         return value.to_owned();
     }
     match &property["type"] {
-        Json::String(one) => return name(one),
+        Json::String(single) => return name(single),
         Json::Array(several) => {
             let kinds = several.iter().filter_map(Json::as_str).filter(|kind| *kind != "null");
             return kinds.map(name).collect::<Vec<_>>().join(" | ");
@@ -114,25 +114,25 @@ mod tests {
     use crate::cli::load;
 
     #[test]
-    fn a_choice_that_may_be_left_out_says_what_holds_then() {
+    fn optional_enum_parameters_declare_a_default() {
         let registry = load::registry().unwrap();
         for registered in registry.types() {
             let schema = registered.schema();
             for (name, property) in schema["properties"].as_object().into_iter().flatten() {
                 let required =
                     schema["required"].as_array().is_some_and(|names| names.contains(&json!(name)));
-                let chosen = property["enum"].is_array()
+                let is_enum = property["enum"].is_array()
                     || property["oneOf"]
                         .as_array()
-                        .is_some_and(|all| all.iter().all(|one| one["const"].is_string()));
-                let said = required || property.get("default").is_some();
-                assert!(!chosen || said, "{} of {}", name, registered.spec().name);
+                        .is_some_and(|variants| variants.iter().all(|variant| variant["const"].is_string()));
+                let is_documented = required || property.get("default").is_some();
+                assert!(!is_enum || is_documented, "{} of {}", name, registered.spec().name);
             }
         }
     }
 
     #[test]
-    fn kinds_are_said_in_kailash_names() {
+    fn schema_types_map_to_kailash_kinds() {
         assert_eq!(kind(&json!({"type": "string"})), "text");
         assert_eq!(kind(&json!({"type": ["integer", "null"]})), "int");
         assert_eq!(kind(&json!({"anyOf": [{"enum": ["a", "b"]}, {"type": "null"}]})), "a | b");

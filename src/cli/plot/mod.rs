@@ -1,8 +1,8 @@
-//! Pictures of time series, as SVG.
+//! Plots time series as SVG.
 //!
 //! ```text
-//! Panel: lines, marks, a limit ──┐
-//! Panel: ...                   ──┴──> one below the other, over the same time
+//! PlotPanel: lines, marks, a limit ──┐
+//! PlotPanel: ...                   ──┴──> stacked vertically, with the same time range
 //! ```
 
 mod axis;
@@ -10,25 +10,25 @@ mod draw;
 
 pub(super) use draw::svg;
 
-/// One value after the other over time, each with its time in microseconds since 1970.
-pub(super) struct Line<'a> {
+/// A series of values, each with its time in microseconds since 1970.
+pub(super) struct PlotLine<'a> {
     pub(super) name: &'a str,
     pub(super) points: Vec<(i64, f64)>,
     pub(super) colour: (u8, u8, u8),
 }
 
-/// Lines over time, with what is worth a look.
+/// A chart of lines over time, with optional annotations.
 #[derive(Default)]
-pub(super) struct Panel<'a> {
+pub(super) struct PlotPanel<'a> {
     pub(super) title: &'a str,
-    pub(super) lines: Vec<Line<'a>>,
-    /// What lies between two lines, such as an interval of a forecast: time, lower and upper value.
+    pub(super) lines: Vec<PlotLine<'a>>,
+    /// A shaded band, such as a prediction interval: time, lower value and upper value.
     pub(super) band: Vec<(i64, f64, f64)>,
-    /// Points with a ring around them.
+    /// Points to highlight with a ring.
     pub(super) marks: Vec<(i64, f64)>,
-    /// A value that matters.
+    /// A threshold, drawn as a horizontal line.
     pub(super) limit: Option<f64>,
-    /// How much of the height it takes beside the others.
+    /// The height relative to the other panels.
     pub(super) weight: u32,
 }
 

@@ -1,4 +1,4 @@
-//! The requests to a host.
+//! Sends HTTP requests to a host.
 
 use std::{io::Write, time::Duration};
 
@@ -16,112 +16,118 @@ use reqwest::{
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 
-use super::trouble::Trouble;
-use crate::cli::term::{Paint, err};
+use super::error::ClientError;
+use crate::cli::term::{TermPainter, err};
 
-/// How long a connection may take to be made, an answer to begin, and a stream to be silent: a host says every 15 s that
-/// it is alive.
-const CONNECT: Duration = Duration::from_secs(5);
-const SILENCE: Duration = Duration::from_secs(45);
+/// The timeouts for connecting and for each read. A host sends a keepalive on a stream every 15 s.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// The most bytes of an answer that is no stream.
-const MAX: usize = 16 << 20;
+/// The maximum size of a response that is not a stream.
+const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
-/// Asks a host.
-pub(in crate::cli) struct Client {
+/// An HTTP client for one host.
+pub(in crate::cli) struct HostClient {
     http: Http,
     base: Url,
     token: Option<HeaderValue>,
 }
 
-impl Client {
-    /// A client of the host at `url`.
+impl HostClient {
+    /// Creates a client for the host at `url`.
     ///
     /// # Errors
-    /// What is no URL of a host; a key that cannot be read.
-    pub(in crate::cli) fn new(url: &str, key: Option<&str>) -> Result<Self, Trouble> {
-        let wrong = |message: &str| {
+    /// Fails if `url` is not a valid host URL, or if the key cannot be read.
+    pub(in crate::cli) fn new(url: &str, key: Option<&str>) -> Result<Self, ClientError> {
+        let invalid_url = |message: &str| {
             let issue = Issue::error("url.invalid", message);
-            Trouble::of(issue.hint("it looks like `http://127.0.0.1:8470`"), false)
+            ClientError::new(issue.hint("use a URL such as `http://127.0.0.1:8470`"), false)
         };
-        let mut base: Url = url.parse().map_err(|_| wrong("that is no URL"))?;
+        let mut base: Url = url.parse().map_err(|_| invalid_url("the URL of the host is invalid"))?;
         if !matches!(base.scheme(), "http" | "https") || base.host_str().is_none() {
-            return Err(wrong("the URL of a host begins with http:// or https://"));
+            return Err(invalid_url("the URL of a host must start with http:// or https://"));
         }
         if !base.username().is_empty() || base.password().is_some() || base.query().is_some() {
-            return Err(wrong(
-                "the URL of a host has neither user, password nor query; `--key` gives the key",
+            return Err(invalid_url(
+                "the URL of a host must not contain a user, password or query; pass the key with `--key`",
             ));
         }
         if !base.path().ends_with('/') {
             base.set_path(&format!("{}/", base.path()));
         }
-        let token = key.map(token).transpose()?;
+        let token = key.map(bearer_header).transpose()?;
         if token.is_some() && is_plain_and_remote(&base) {
-            let head = Paint::stderr().yellow("warning");
-            // A closed stderr is no reason not to ask the host.
-            drop(writeln!(err(), "{head}: the API key travels to {base} without TLS; use an https:// URL"));
+            let label = TermPainter::stderr().yellow("warning");
+            // A closed stderr must not prevent the request.
+            drop(writeln!(err(), "{label}: the API key is sent to {base} without TLS; use an https:// URL"));
         }
         let mut http = client_builder(None, false)?
-            .connect_timeout(CONNECT)
-            .read_timeout(SILENCE)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .read_timeout(READ_TIMEOUT)
             .redirect(Policy::none());
         if is_loopback(&base) {
-            // What runs here is not asked for elsewhere.
+            // Never send a loopback request through a proxy.
             http = http.no_proxy();
         }
-        let http = http.build().map_err(|error| Error::internal(format!("no HTTP client: {error}")))?;
+        let http = http
+            .build()
+            .map_err(|error| Error::internal(format!("cannot create the HTTP client: {error}")))?;
         Ok(Self { http, base, token })
     }
 
-    /// The host, for people.
+    /// Returns the URL of the host for display.
     pub(in crate::cli) fn url(&self) -> &str {
         self.base.as_str().trim_end_matches('/')
     }
 
-    /// A stream of events.
+    /// Opens a stream of server-sent events.
     pub(in crate::cli) async fn stream(
         &self,
         path: &str,
         query: &[(&str, String)],
-    ) -> Result<Response, Trouble> {
+    ) -> Result<Response, ClientError> {
         let response = self.get(path, query, "text/event-stream").await?;
-        let media = response.headers().get(CONTENT_TYPE).and_then(|media| media.to_str().ok());
-        match media {
-            Some(media) if media.starts_with("text/event-stream") => Ok(response),
-            _ => Err(Trouble::stranger(self.url(), "it sends no events")),
+        let media_type = response.headers().get(CONTENT_TYPE).and_then(|media_type| media_type.to_str().ok());
+        match media_type {
+            Some(media_type) if media_type.starts_with("text/event-stream") => Ok(response),
+            _ => Err(ClientError::not_a_host(self.url(), "its response is not an event stream")),
         }
     }
 
-    /// What is read at `path`.
-    pub(in crate::cli) async fn read<T: DeserializeOwned>(
+    /// Sends a GET request to `path` and parses the JSON response.
+    pub(in crate::cli) async fn get_json<T: DeserializeOwned>(
         &self,
         path: &str,
         query: &[(&str, String)],
-    ) -> Result<T, Trouble> {
-        let content = self.content(self.get(path, query, "application/json").await?).await?;
-        serde_json::from_slice(&content).map_err(|error| Trouble::stranger(self.url(), &error.to_string()))
+    ) -> Result<T, ClientError> {
+        let body = self.read_body(self.get(path, query, "application/json").await?).await?;
+        serde_json::from_slice(&body).map_err(|error| ClientError::not_a_host(self.url(), &error.to_string()))
     }
 
-    /// Does what `method` of `path` does.
-    pub(in crate::cli) async fn tell(&self, method: Method, path: &str) -> Result<(), Trouble> {
+    /// Sends a request without a body and discards the response.
+    pub(in crate::cli) async fn send_empty(&self, method: Method, path: &str) -> Result<(), ClientError> {
         self.send(method, path, &[], "application/json").await.map(drop)
     }
 
-    /// Sends `content` to `path`, and gives what is answered.
-    pub(in crate::cli) async fn give<T: DeserializeOwned>(
+    /// Sends `body` as JSON to `path` and parses the JSON response.
+    pub(in crate::cli) async fn send_json<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
-        content: &Json,
-    ) -> Result<T, Trouble> {
-        let request = self.request(method, path, "application/json")?.json(content);
-        let content = self.content(self.answered(request).await?).await?;
-        serde_json::from_slice(&content).map_err(|error| Trouble::stranger(self.url(), &error.to_string()))
+        body: &Json,
+    ) -> Result<T, ClientError> {
+        let request = self.request(method, path, "application/json")?.json(body);
+        let body = self.read_body(self.execute(request).await?).await?;
+        serde_json::from_slice(&body).map_err(|error| ClientError::not_a_host(self.url(), &error.to_string()))
     }
 
-    async fn get(&self, path: &str, query: &[(&str, String)], media: &str) -> Result<Response, Trouble> {
-        self.send(Method::GET, path, query, media).await
+    async fn get(
+        &self,
+        path: &str,
+        query: &[(&str, String)],
+        media_type: &str,
+    ) -> Result<Response, ClientError> {
+        self.send(Method::GET, path, query, media_type).await
     }
 
     async fn send(
@@ -129,56 +135,61 @@ impl Client {
         method: Method,
         path: &str,
         query: &[(&str, String)],
-        media: &str,
-    ) -> Result<Response, Trouble> {
-        self.answered(self.request(method, path, media)?.query(query)).await
+        media_type: &str,
+    ) -> Result<Response, ClientError> {
+        self.execute(self.request(method, path, media_type)?.query(query)).await
     }
 
-    fn request(&self, method: Method, path: &str, media: &str) -> Result<RequestBuilder, Trouble> {
-        let url = self.base.join(path).map_err(|_| Trouble::stranger(self.url(), "its URL takes no path"))?;
-        let request = self.http.request(method, url).header(ACCEPT, media);
+    fn request(&self, method: Method, path: &str, media_type: &str) -> Result<RequestBuilder, ClientError> {
+        let url = self.base.join(path).map_err(|_| {
+            ClientError::not_a_host(self.url(), "the request path cannot be appended to its URL")
+        })?;
+        let request = self.http.request(method, url).header(ACCEPT, media_type);
         Ok(match &self.token {
             Some(token) => request.header(AUTHORIZATION, token),
             None => request,
         })
     }
 
-    /// What is answered to `request`, if it is not refused.
-    async fn answered(&self, request: RequestBuilder) -> Result<Response, Trouble> {
-        let response = request.send().await.map_err(|error| Trouble::unreachable(self.url(), &error))?;
+    /// Sends `request` and converts an error status into an error.
+    async fn execute(&self, request: RequestBuilder) -> Result<Response, ClientError> {
+        let response = request.send().await.map_err(|error| ClientError::unreachable(self.url(), &error))?;
         let status = response.status();
         if status.is_success() {
             return Ok(response);
         }
-        let content = self.content(response).await?;
-        Err(Trouble::refused(self.url(), status, &content))
+        let body = self.read_body(response).await?;
+        Err(ClientError::from_response(self.url(), status, &body))
     }
 
-    async fn content(&self, mut response: Response) -> Result<Vec<u8>, Trouble> {
-        let mut content = Vec::new();
-        while let Some(part) =
-            response.chunk().await.map_err(|error| Trouble::unreachable(self.url(), &error))?
+    async fn read_body(&self, mut response: Response) -> Result<Vec<u8>, ClientError> {
+        let mut body = Vec::new();
+        while let Some(chunk) =
+            response.chunk().await.map_err(|error| ClientError::unreachable(self.url(), &error))?
         {
-            if content.len() + part.len() > MAX {
-                return Err(Trouble::stranger(self.url(), "its answer has no end"));
+            if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
+                return Err(ClientError::not_a_host(self.url(), "its response exceeds the size limit"));
             }
-            content.extend_from_slice(&part);
+            body.extend_from_slice(&chunk);
         }
-        Ok(content)
+        Ok(body)
     }
 }
 
-/// The header that carries the key which `text` refers to.
-fn token(text: &str) -> Result<HeaderValue, Trouble> {
-    // What stands here may be a key, so it is not shown.
+/// Builds the `Authorization` header from the key reference in `text`.
+fn bearer_header(text: &str) -> Result<HeaderValue, ClientError> {
+    // `text` may be the key itself, so the error must not contain it.
     let reference = SecretRef::parse(text).ok_or_else(|| {
-        let issue =
-            Issue::error("key.reference", "a key is given as `env:NAME` or `file:PATH`, never by itself");
-        Trouble::of(issue.hint("arguments can be seen by others on this machine"), false)
+        let issue = Issue::error(
+            "key.reference",
+            "`--key` must be a reference, `env:NAME` or `file:PATH`, not the key itself",
+        );
+        ClientError::new(issue.hint("other users of this machine can see command-line arguments"), false)
     })?;
     let token = reference.read_blocking("key.missing")?;
-    let mut header = HeaderValue::try_from(format!("Bearer {token}"))
-        .map_err(|_| Error::invalid("key.invalid", format!("what is at {reference} is no key")))?;
+    let mut header = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| {
+        Error::invalid("key.invalid", format!("the value of {reference} is not a valid API key"))
+    })?;
     header.set_sensitive(true);
     Ok(header)
 }
@@ -187,45 +198,46 @@ fn token(text: &str) -> Result<HeaderValue, Trouble> {
 mod tests {
     use super::*;
 
-    fn refused(url: &str, key: Option<&str>) -> Issue {
-        match Client::new(url, key) {
-            Ok(_) => panic!("{url} {key:?} are taken"),
-            Err(trouble) => *trouble.issue,
+    fn rejection(url: &str, key: Option<&str>) -> Issue {
+        match HostClient::new(url, key) {
+            Ok(_) => panic!("{url} {key:?} were accepted"),
+            Err(error) => *error.issue,
         }
     }
 
     #[test]
-    fn a_url_that_names_no_host_is_refused() {
+    fn invalid_host_url_is_rejected() {
         for url in ["here", "ftp://host", "http://ada:hunter2@host", "http://host?x=1", "unix:/tmp/x"] {
-            let issue = refused(url, None);
+            let issue = rejection(url, None);
             assert_eq!(issue.code, "url.invalid", "{url}");
             assert!(!format!("{issue:?}").contains("hunter2"));
         }
         assert_eq!(
-            Client::new("https://proxy.example/kailash", None).unwrap().url(),
+            HostClient::new("https://proxy.example/kailash", None).unwrap().url(),
             "https://proxy.example/kailash"
         );
     }
 
     #[test]
-    fn a_key_is_a_reference_and_is_never_shown() {
-        let issue = refused("http://127.0.0.1:1", Some("hunter2"));
+    fn key_must_be_a_reference_and_is_never_shown() {
+        let issue = rejection("http://127.0.0.1:1", Some("hunter2"));
         assert_eq!(issue.code, "key.reference");
         assert!(!format!("{issue:?}").contains("hunter2"));
-        assert_eq!(refused("http://127.0.0.1:1", Some("env:KAILASH_TEST_NO_SUCH_KEY")).code, "key.missing");
+        assert_eq!(rejection("http://127.0.0.1:1", Some("env:KAILASH_TEST_NO_SUCH_KEY")).code, "key.missing");
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("key");
         std::fs::write(&file, "hunter2\n").unwrap();
-        let client = Client::new("http://127.0.0.1:1", Some(&format!("file:{}", file.display()))).unwrap();
+        let client =
+            HostClient::new("http://127.0.0.1:1", Some(&format!("file:{}", file.display()))).unwrap();
         let token = client.token.unwrap();
         assert_eq!(token.to_str().unwrap(), "Bearer hunter2");
         assert!(!format!("{token:?}").contains("hunter2"));
     }
 
     #[test]
-    fn only_what_is_on_this_machine_is_asked_without_a_proxy() {
-        let here = |url: &str| is_loopback(&url.parse().unwrap());
-        assert!(here("http://127.0.0.1:1") && here("http://[::1]:1") && here("http://localhost"));
-        assert!(!here("http://10.0.0.1") && !here("http://localhost.example"));
+    fn only_loopback_urls_bypass_the_proxy() {
+        let is_local = |url: &str| is_loopback(&url.parse().unwrap());
+        assert!(is_local("http://127.0.0.1:1") && is_local("http://[::1]:1") && is_local("http://localhost"));
+        assert!(!is_local("http://10.0.0.1") && !is_local("http://localhost.example"));
     }
 }

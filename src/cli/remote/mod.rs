@@ -1,42 +1,42 @@
-//! A host that runs somewhere, asked over HTTP.
+//! The HTTP client that commands use to access a running host.
 
 mod client;
+mod error;
 mod path;
 mod sse;
-mod trouble;
 
-pub(super) use client::Client;
-pub(super) use path::part_of_path;
-pub(super) use sse::{Message, Parser, TooLong};
-pub(super) use trouble::Trouble;
+pub(super) use client::HostClient;
+pub(super) use error::ClientError;
+pub(super) use path::encode_segment;
+pub(super) use sse::{MessageTooLong, SseMessage, SseParser};
 
 use super::refusal::Refusal;
 
-/// Which host is asked, and with which key.
+/// The options that select a host and its API key.
 #[derive(Debug, Default, clap::Args)]
-pub(super) struct Place {
-    /// The host
+pub(super) struct HostOptions {
+    /// URL of the host
     #[arg(long, value_name = "URL", env = "KAILASH_URL", default_value = "http://127.0.0.1:8470")]
     url: String,
-    /// Where the API key is found: env:NAME or file:PATH
+    /// Reference to the API key: env:NAME or file:PATH
     #[arg(long, value_name = "REFERENCE")]
     key: Option<String>,
 }
 
-impl Place {
-    /// A client of that host.
-    pub(super) fn client(&self) -> Result<Client, Refusal> {
+impl HostOptions {
+    /// Returns a client for the selected host.
+    pub(super) fn client(&self) -> Result<HostClient, Refusal> {
         self.client_at(&self.url)
     }
 
-    /// A client of another host with the same key.
-    pub(super) fn client_at(&self, url: &str) -> Result<Client, Refusal> {
-        Ok(Client::new(url, self.key.as_deref())?)
+    /// Returns a client for another host, with the same key.
+    pub(super) fn client_at(&self, url: &str) -> Result<HostClient, Refusal> {
+        Ok(HostClient::new(url, self.key.as_deref())?)
     }
 }
 
-impl From<Trouble> for Refusal {
-    fn from(trouble: Trouble) -> Self {
-        Self::of(*trouble.issue)
+impl From<ClientError> for Refusal {
+    fn from(error: ClientError) -> Self {
+        Self::from_issue(*error.issue)
     }
 }

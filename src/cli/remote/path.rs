@@ -1,15 +1,15 @@
-//! Names in paths.
+//! Percent-encodes names for use in URL paths.
 
 use std::fmt::Write;
 
-/// `name` as a part of a path (RFC 3986, section 2).
-pub(in crate::cli) fn part_of_path(name: &str) -> String {
+/// Percent-encodes `name` as one path segment (RFC 3986, section 2).
+pub(in crate::cli) fn encode_segment(name: &str) -> String {
     name.bytes().fold(String::new(), |mut path, byte| {
         if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
             path.push(char::from(byte));
         } else {
             let written = write!(path, "%{byte:02X}");
-            debug_assert!(written.is_ok(), "a string takes everything");
+            debug_assert!(written.is_ok(), "writing to a string cannot fail");
         }
         path
     })
@@ -20,8 +20,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_one_part_of_a_path() {
-        assert_eq!(part_of_path("edge-3"), "edge-3");
-        assert_eq!(part_of_path("../a b?ä"), "..%2Fa%20b%3F%C3%A4");
+    fn name_is_encoded_as_one_segment() {
+        assert_eq!(encode_segment("edge-3"), "edge-3");
+        assert_eq!(encode_segment("../a b?ä"), "..%2Fa%20b%3F%C3%A4");
     }
 }

@@ -1,57 +1,57 @@
-//! Server-sent events out of bytes, as the HTML standard ("9.2 Server-sent events") reads them. Pure.
+//! An incremental parser for server-sent events (HTML standard, "9.2 Server-sent events"). Performs no I/O.
 
-/// The most bytes of one message: a host's are far below.
-const MAX: usize = 1 << 20;
+/// The maximum size of one message. The messages of a host are far smaller.
+const MAX_MESSAGE_BYTES: usize = 1 << 20;
 
-/// One message.
+/// One server-sent event.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct Message {
-    /// Its type; `message` if it names none.
+pub(in crate::cli) struct SseMessage {
+    /// The event type; `message` if the event names none.
     pub(in crate::cli) event: String,
-    /// Its lines of data.
+    /// The data lines, joined with newlines.
     pub(in crate::cli) data: String,
 }
 
-/// A message has more bytes than is allowed.
+/// A message exceeds the size limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct TooLong;
+pub(in crate::cli) struct MessageTooLong;
 
-/// Takes bytes as they come and gives messages.
+/// Parses chunks of bytes into messages.
 #[derive(Default)]
-pub(in crate::cli) struct Parser {
+pub(in crate::cli) struct SseParser {
     line: Vec<u8>,
     event: String,
     data: String,
-    /// Whether a line has been read: a mark of byte order may stand before the first.
-    begun: bool,
-    /// Whether the last byte was a carriage return, so that a line feed behind it says nothing.
-    returned: bool,
+    /// Whether a line has been read. A byte order mark may precede only the first line.
+    past_first_line: bool,
+    /// Whether the last byte was a carriage return, so that a following line feed is skipped.
+    last_was_cr: bool,
 }
 
-impl Parser {
-    /// The messages that `bytes` complete.
+impl SseParser {
+    /// Consumes `bytes` and returns the messages that they complete.
     ///
     /// # Errors
-    /// A message that is too long; the parser is of no more use then.
-    pub(in crate::cli) fn feed(&mut self, bytes: &[u8]) -> Result<Vec<Message>, TooLong> {
+    /// Fails if a message is too long. The parser is unusable afterwards.
+    pub(in crate::cli) fn feed(&mut self, bytes: &[u8]) -> Result<Vec<SseMessage>, MessageTooLong> {
         let mut messages = Vec::new();
         for &byte in bytes {
-            let after_return = std::mem::replace(&mut self.returned, byte == b'\r');
+            let after_cr = std::mem::replace(&mut self.last_was_cr, byte == b'\r');
             match byte {
-                b'\n' if after_return => {}
+                b'\n' if after_cr => {}
                 b'\n' | b'\r' => messages.extend(self.end_line()),
-                _ if self.line.len() + self.data.len() >= MAX => return Err(TooLong),
+                _ if self.line.len() + self.data.len() >= MAX_MESSAGE_BYTES => return Err(MessageTooLong),
                 _ => self.line.push(byte),
             }
         }
         Ok(messages)
     }
 
-    fn end_line(&mut self) -> Option<Message> {
+    fn end_line(&mut self) -> Option<SseMessage> {
         let line = std::mem::take(&mut self.line);
         let line = String::from_utf8_lossy(&line);
-        let line = if self.begun { &*line } else { line.trim_start_matches('\u{feff}') };
-        self.begun = true;
+        let line = if self.past_first_line { &*line } else { line.trim_start_matches('\u{feff}') };
+        self.past_first_line = true;
         if line.is_empty() {
             return self.dispatch();
         }
@@ -63,19 +63,19 @@ impl Parser {
                 self.data.push_str(value);
                 self.data.push('\n');
             }
-            // Comments keep the connection alive. A host does not send what was missed again, so ids say nothing here.
+            // Comments are keepalives. Ids are ignored because a host does not replay missed events.
             _ => {}
         }
         None
     }
 
-    fn dispatch(&mut self) -> Option<Message> {
+    fn dispatch(&mut self) -> Option<SseMessage> {
         let (mut event, mut data) = (std::mem::take(&mut self.event), std::mem::take(&mut self.data));
         data.pop()?;
         if event.is_empty() {
             "message".clone_into(&mut event);
         }
-        Some(Message { event, data })
+        Some(SseMessage { event, data })
     }
 }
 
@@ -83,60 +83,63 @@ impl Parser {
 mod tests {
     use super::*;
 
-    fn message(event: &str, data: &str) -> Message {
-        Message { event: event.into(), data: data.into() }
+    fn message(event: &str, data: &str) -> SseMessage {
+        SseMessage { event: event.into(), data: data.into() }
     }
 
-    fn read(text: &str) -> Vec<Message> {
-        Parser::default().feed(text.as_bytes()).unwrap()
+    fn parse(text: &str) -> Vec<SseMessage> {
+        SseParser::default().feed(text.as_bytes()).unwrap()
     }
 
     #[test]
-    fn a_message_has_a_type_and_lines_of_data() {
+    fn message_has_a_type_and_data_lines() {
         let text = "id: 7\nevent: run.started\ndata: {\"a\":1}\n\ndata: one\ndata:two\ndata:  three\n\n";
-        assert_eq!(read(text), [message("run.started", "{\"a\":1}"), message("message", "one\ntwo\n three")]);
+        assert_eq!(
+            parse(text),
+            [message("run.started", "{\"a\":1}"), message("message", "one\ntwo\n three")]
+        );
     }
 
     #[test]
-    fn comments_unknown_fields_and_messages_without_data_say_nothing() {
+    fn comments_unknown_fields_and_messages_without_data_are_ignored() {
         assert_eq!(
-            read(": alive\n\nretry: 10\nevent: lost\n\nnonsense\ndata: kept\n\n"),
+            parse(": alive\n\nretry: 10\nevent: lost\n\nnonsense\ndata: kept\n\n"),
             [message("message", "kept")]
         );
-        assert_eq!(read("data\n\n"), [message("message", "")], "a field without a colon has an empty value");
+        assert_eq!(parse("data\n\n"), [message("message", "")], "a field without a colon has an empty value");
     }
 
     #[test]
-    fn lines_may_end_in_each_of_three_ways_and_a_mark_of_byte_order_is_skipped() {
-        assert_eq!(read("\u{feff}data: a\r\ndata: b\rdata: c\n\r\n"), [message("message", "a\nb\nc")]);
+    fn all_line_endings_are_accepted_and_a_bom_is_skipped() {
+        assert_eq!(parse("\u{feff}data: a\r\ndata: b\rdata: c\n\r\n"), [message("message", "a\nb\nc")]);
     }
 
     #[test]
-    fn it_makes_no_difference_where_the_bytes_are_cut() {
+    fn chunk_boundaries_do_not_affect_the_result() {
         let text = "event: é\r\ndata: Grüße\r\n\r\ndata: 2\n\n: x\n\n";
-        let whole = read(text);
-        assert_eq!(whole.len(), 2);
+        let expected = parse(text);
+        assert_eq!(expected.len(), 2);
         for size in 1..text.len() {
-            let mut parser = Parser::default();
+            let mut parser = SseParser::default();
             let parts = text.as_bytes().chunks(size).flat_map(|part| parser.feed(part).unwrap());
-            assert_eq!(parts.collect::<Vec<_>>(), whole, "pieces of {size} bytes");
+            assert_eq!(parts.collect::<Vec<_>>(), expected, "pieces of {size} bytes");
         }
     }
 
     #[test]
-    fn what_is_not_ended_by_an_empty_line_is_no_message_yet() {
-        let mut parser = Parser::default();
+    fn message_is_incomplete_until_an_empty_line() {
+        let mut parser = SseParser::default();
         assert_eq!(parser.feed(b"data: 1\n").unwrap(), []);
         assert_eq!(parser.feed(b"\n").unwrap(), [message("message", "1")]);
     }
 
     #[test]
-    fn a_message_without_end_is_an_error_and_takes_no_more_memory() {
-        let mut parser = Parser::default();
+    fn oversized_message_is_an_error_and_memory_stays_bounded() {
+        let mut parser = SseParser::default();
         let line = format!("data: {}\n", "x".repeat(1000));
-        let refused = (0..2000).find_map(|_| parser.feed(line.as_bytes()).err());
-        assert_eq!(refused, Some(TooLong));
-        assert!(parser.data.len() <= MAX);
-        assert_eq!(Parser::default().feed(&vec![b'x'; MAX + 1]), Err(TooLong));
+        let error = (0..2000).find_map(|_| parser.feed(line.as_bytes()).err());
+        assert_eq!(error, Some(MessageTooLong));
+        assert!(parser.data.len() <= MAX_MESSAGE_BYTES);
+        assert_eq!(SseParser::default().feed(&vec![b'x'; MAX_MESSAGE_BYTES + 1]), Err(MessageTooLong));
     }
 }

@@ -1,12 +1,12 @@
-//! `kailash run`: runs a workflow and prints what it gave.
+//! `kailash run`: runs a workflow and prints its results.
 
-#[cfg(feature = "redis")]
-mod away;
-mod carry;
-mod how;
+mod execute;
 mod inputs;
-mod listen;
+mod listener;
+mod options;
 mod progress;
+#[cfg(feature = "redis")]
+mod remote;
 mod runtime;
 mod summary;
 mod values;
@@ -21,115 +21,116 @@ use kailash_core::{
 };
 
 #[cfg(feature = "redis")]
-pub(super) use self::how::seconds;
+pub(super) use self::options::parse_seconds;
 pub(super) use self::{
-    carry::{Work, out},
-    how::How,
+    execute::{RunRequest, execute_and_report},
+    options::RunOptions,
 };
 use super::{
-    answer,
-    entry::{REFUSED, decided},
-    journal,
-    load::Runnable,
+    entry::{EXIT_REFUSED, exit_with},
+    journal, json_output,
+    load::WorkflowArgs,
     refusal::Refusal,
-    source::Source,
+    source::SourceText,
 };
 
 const EXAMPLES: &str = "\
 Examples:
   kailash run flow.yaml
-  kailash run flow.yaml --inputs           what it takes
+  kailash run flow.yaml --inputs           list its inputs
   kailash run flow.yaml --param read.file_path=today.csv --param limit=10
   kailash run flow.yaml --params values.json --runtime parallel
   kailash run flow.yaml --runtime distributed --redis redis://10.0.0.5    on workers: `kailash worker`
   kailash run flow.yaml --json | jq .results
   cat flow.json | kailash run - --json --events 2>events.jsonl
-  kailash run flow.yaml --journal runs     keep what is done: `kailash resume` goes on after a crash
+  kailash run flow.yaml --journal runs     journal the run, so that `kailash resume` can continue it
 
-Parameters: --param goes before --params, which goes before the document's own `parameters`. A value is read as JSON
-(42, true, [1, 2], \"text\"), else taken as text.
+Parameters: --param overrides --params, which overrides the document's `parameters`. A value is parsed as JSON
+(42, true, [1, 2], \"text\"), or else used as text.
 
 --json prints one object: run_id, status (completed, failed, cancelled, refused), results by node and output,
-errors (node, kind, code, message, retry), skipped, duration_ms. Numbers that JSON does not know (NaN) become null.
+errors (node, kind, code, message, retry), skipped, duration_ms. Non-finite numbers (NaN) become null.
 
-Ctrl-C cancels the run: what is done is printed. A second Ctrl-C exits at once. SIGHUP cancels it too, but suspends a
-run that has a journal.
-Exit status: 0 completed, 1 failed or cancelled, 2 refused: nothing was begun.";
+Ctrl-C cancels the run and prints the partial results. A second Ctrl-C exits immediately. SIGHUP suspends a
+run that has a journal, and cancels any other run.
+Exit status: 0 completed, 1 failed or cancelled, 2 refused before anything started.";
 
 /// Run a workflow
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
     #[command(flatten)]
-    what: Runnable,
-    /// What a failed node means for the rest; goes before the document's
+    workflow: WorkflowArgs,
+    /// Effect of a failed node on the rest of the run; overrides the document
     #[arg(long, value_name = "POLICY")]
-    on_failure: Option<OnFailure>,
-    /// How urgent its nodes are where they wait for workers, unless they say so themselves
-    #[arg(long, default_value = "normal", value_parser = urgency())]
+    on_failure: Option<FailurePolicyArg>,
+    /// Priority of the run's tasks in worker queues; a node can override it
+    #[arg(long, default_value = "normal", value_parser = priority_parser())]
     priority: Priority,
-    /// List the inputs that the workflow takes, and run nothing; with --json as a JSON Schema
+    /// List the inputs of the workflow instead of running it; with --json, print them as a JSON Schema
     #[arg(long)]
     inputs: bool,
     #[command(flatten)]
-    how: How,
+    options: RunOptions,
 }
 
-/// Reads a priority.
-fn urgency() -> impl TypedValueParser<Value = Priority> {
+/// Returns the parser for `--priority`.
+fn priority_parser() -> impl TypedValueParser<Value = Priority> {
     let names = PossibleValuesParser::new(Priority::ALL.map(Priority::as_str));
     names.map(|name| Priority::named(&name).unwrap_or_default())
 }
 
-/// What a failed node means for the rest of the run. The run is failed in every case.
+/// The effect of a failed node on the rest of the run. The run fails in every case.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
-enum OnFailure {
-    /// Nothing more is started
+enum FailurePolicyArg {
+    /// Start no further nodes
     FailFast,
-    /// What depends on it is skipped
+    /// Skip the nodes that depend on the failed node
     SkipDependents,
-    /// What depends on it runs wherever its required inputs are there
+    /// Run dependent nodes whose required inputs are available
     Continue,
 }
 
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
     if args.inputs {
-        return match args.what.prepare(|_| Ok(())) {
-            Ok((_, workflow, ..)) => inputs::list(&workflow, args.how.json).map(|()| ExitCode::SUCCESS),
-            Err(refusal) => refuse(&refusal, args.how.json),
+        return match args.workflow.prepare(|_| Ok(())) {
+            Ok((_, workflow, ..)) => inputs::list(&workflow, args.options.json).map(|()| ExitCode::SUCCESS),
+            Err(refusal) => report_refusal(&refusal, args.options.json),
         };
     }
     let refused = match prepare(args) {
-        Ok((source, workflow, work)) => match out(&args.how, source, &workflow, work)? {
-            Ok(code) => return Ok(code),
-            Err(refusal) => refusal,
-        },
+        Ok((source, workflow, request)) => {
+            match execute_and_report(&args.options, source, &workflow, request)? {
+                Ok(code) => return Ok(code),
+                Err(refusal) => refusal,
+            }
+        }
         Err(refusal) => refusal,
     };
-    refuse(&refused, args.how.json)
+    report_refusal(&refused, args.options.json)
 }
 
-/// Tells why a run did not begin.
-pub(super) fn refuse(refused: &Refusal, json: bool) -> Result<ExitCode> {
-    let answered = if json { answer::refused(refused) } else { Ok(()) };
-    let printed = answered.and_then(|()| Ok(refused.print()?));
-    decided(printed, ExitCode::from(REFUSED))
+/// Reports why a run was refused, and returns the exit status.
+pub(super) fn report_refusal(refusal: &Refusal, json: bool) -> Result<ExitCode> {
+    let json_printed = if json { json_output::print_refused(refusal) } else { Ok(()) };
+    let printed = json_printed.and_then(|()| Ok(refusal.print()?));
+    exit_with(printed, ExitCode::from(EXIT_REFUSED))
 }
 
-fn prepare(args: &Args) -> Result<(Source, Workflow, Work), Refusal> {
-    let (source, workflow, params, journal) = args.what.prepare(|document| {
+fn prepare(args: &Args) -> Result<(SourceText, Workflow, RunRequest), Refusal> {
+    let (source, workflow, params, journal) = args.workflow.prepare(|document| {
         if let Some(policy) = args.on_failure {
             document.on_failure = Some(match policy {
-                OnFailure::FailFast => FailurePolicy::FailFast,
-                OnFailure::SkipDependents => FailurePolicy::SkipDependents,
-                OnFailure::Continue => FailurePolicy::Continue,
+                FailurePolicyArg::FailFast => FailurePolicy::FailFast,
+                FailurePolicyArg::SkipDependents => FailurePolicy::SkipDependents,
+                FailurePolicyArg::Continue => FailurePolicy::Continue,
             });
         }
-        if args.how.timeout.is_some() {
+        if args.options.timeout.is_some() {
             document.timeout_ms = None;
         }
-        args.how.journal.as_deref().map(journal::open).transpose()
+        args.options.journal.as_deref().map(journal::open).transpose()
     })?;
-    Ok((source, workflow, Work::Begin { params, priority: args.priority, journal }))
+    Ok((source, workflow, RunRequest::Start { params, priority: args.priority, journal }))
 }

@@ -1,4 +1,4 @@
-//! How far a run is, on a terminal: nodes done of all, and which are under way.
+//! The progress bar of a run: finished nodes out of all, and the running ones.
 
 use std::{
     collections::HashSet,
@@ -9,41 +9,41 @@ use std::{
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use kailash_core::{Event, Text, event::EventKind};
 
-use super::listen::outermost;
+use super::listener::outermost;
 
-/// A run shorter than this shows nothing.
-const QUIET: Duration = Duration::from_millis(200);
-const TICK: Duration = Duration::from_millis(100);
+/// A run shorter than this shows no progress bar.
+const DISPLAY_DELAY: Duration = Duration::from_millis(200);
+const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 const TEMPLATE: &str = "{spinner} {pos}/{len} nodes [{bar:24}] {elapsed}  {wide_msg}";
 
 /// Shows progress until the run ends.
 pub(super) fn show(events: &Receiver<Event>, ids: &HashSet<Text>) {
-    let began = Instant::now();
-    let mut state = State::default();
+    let started = Instant::now();
+    let mut state = ProgressState::default();
     let mut bar: Option<ProgressBar> = None;
     loop {
-        match events.recv_timeout(TICK) {
+        match events.recv_timeout(REFRESH_INTERVAL) {
             Ok(Event { what: EventKind::RunFinished { .. }, .. }) | Err(RecvTimeoutError::Disconnected) => {
                 break;
             }
             Ok(event) => {
-                state.hear(&event, ids);
+                state.apply(&event, ids);
                 if bar.is_some() {
                     for event in events.try_iter().take(10_000) {
                         if matches!(event.what, EventKind::RunFinished { .. }) {
                             return finish(bar);
                         }
-                        state.hear(&event, ids);
+                        state.apply(&event, ids);
                     }
                 }
             }
             Err(RecvTimeoutError::Timeout) => {}
         }
-        if bar.is_none() && began.elapsed() > QUIET {
-            let made = ProgressBar::with_draw_target(Some(ids.len() as u64), ProgressDrawTarget::stderr());
+        if bar.is_none() && started.elapsed() > DISPLAY_DELAY {
+            let new_bar = ProgressBar::with_draw_target(Some(ids.len() as u64), ProgressDrawTarget::stderr());
             let style =
                 ProgressStyle::with_template(TEMPLATE).unwrap_or_else(|_| ProgressStyle::default_bar());
-            bar = Some(made.with_style(style.progress_chars("=> ")).with_elapsed(began.elapsed()));
+            bar = Some(new_bar.with_style(style.progress_chars("=> ")).with_elapsed(started.elapsed()));
         }
         if let Some(bar) = &bar {
             bar.set_position(state.done.len() as u64);
@@ -61,38 +61,38 @@ fn finish(bar: Option<ProgressBar>) {
 }
 
 #[derive(Default)]
-struct State {
+struct ProgressState {
     done: HashSet<Text>,
     running: Vec<Text>,
-    said: Option<String>,
+    status: Option<String>,
 }
 
-impl State {
-    fn hear(&mut self, event: &Event, ids: &HashSet<Text>) {
+impl ProgressState {
+    fn apply(&mut self, event: &Event, ids: &HashSet<Text>) {
         let Some(unit) = &event.unit else { return };
         match &event.what {
             EventKind::NodeStarted if !self.running.contains(unit) => self.running.push(unit.clone()),
             EventKind::NodeFinished { .. } | EventKind::NodeFailed { .. } | EventKind::NodeSkipped => {
                 self.running.retain(|running| running != unit);
-                self.said = None;
+                self.status = None;
                 if let Some(id) = outermost(unit, ids) {
                     self.done.insert(id.clone());
                 }
             }
             EventKind::NodeRetrying { message, .. } => {
-                self.said = Some(format!("{unit} again after: {message}"))
+                self.status = Some(format!("{unit} is retrying after: {message}"))
             }
             EventKind::NodeProgress { message, done, total } => {
-                let of = total.map(|total| format!("/{total}")).unwrap_or_default();
-                self.said = Some(format!("{unit}: {message} {done}{of}"));
+                let total_suffix = total.map(|total| format!("/{total}")).unwrap_or_default();
+                self.status = Some(format!("{unit}: {message} {done}{total_suffix}"));
             }
             _ => {}
         }
     }
 
     fn message(&self) -> String {
-        if let Some(said) = &self.said {
-            return crate::cli::term::one_line(said, 120);
+        if let Some(status) = &self.status {
+            return crate::cli::term::one_line(status, 120);
         }
         let names: Vec<&str> = self.running.iter().take(3).map(Text::as_str).collect();
         let more = self.running.len().saturating_sub(3);

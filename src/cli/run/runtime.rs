@@ -1,4 +1,4 @@
-//! The runtime that a command's options choose.
+//! Creates the runtime that `--runtime` selects.
 
 use std::time::Duration;
 
@@ -7,74 +7,74 @@ use kailash_core::{Result, Services};
 use kailash_runtime::DistributedRuntime;
 use kailash_runtime::{Runtime, Settings, runtime_by_name};
 
-use super::How;
+use super::RunOptions;
 
-/// A runtime, and how it is left.
-pub(super) enum Chosen {
-    /// It runs everything in this process.
-    Here(Box<dyn Runtime>),
-    /// Workers run its nodes.
+/// The selected runtime. A distributed one needs an explicit shutdown.
+pub(super) enum SelectedRuntime {
+    /// Runs all nodes in this process.
+    InProcess(Box<dyn Runtime>),
+    /// Runs the nodes on workers.
     #[cfg(feature = "redis")]
-    Away(DistributedRuntime),
+    Distributed(DistributedRuntime),
 }
 
-impl Chosen {
-    /// The settings that the runtime begins with.
-    pub(super) fn settings(how: &How) -> Settings {
-        match how.runtime.as_str() {
+impl SelectedRuntime {
+    /// Returns the default settings of the selected runtime.
+    pub(super) fn default_settings(options: &RunOptions) -> Settings {
+        match options.runtime.as_str() {
             #[cfg(feature = "redis")]
             "distributed" => DistributedRuntime::settings(),
             _ => Settings::default(),
         }
     }
 
-    /// Makes the runtime.
+    /// Creates the runtime.
     ///
     /// # Errors
-    /// Settings that cannot work, and a broker that cannot be reached.
-    pub(super) async fn make(how: &How, services: Services, settings: Settings) -> Result<Self> {
-        match how.runtime.as_str() {
+    /// Fails if the settings are invalid, or if the broker is unreachable.
+    pub(super) async fn create(options: &RunOptions, services: Services, settings: Settings) -> Result<Self> {
+        match options.runtime.as_str() {
             #[cfg(feature = "redis")]
-            "distributed" => how.away.runtime(services, settings).await.map(Self::Away),
-            name => runtime_by_name(name, services, settings).map(Self::Here),
+            "distributed" => options.distributed.connect(services, settings).await.map(Self::Distributed),
+            name => runtime_by_name(name, services, settings).map(Self::InProcess),
         }
     }
 
     pub(super) fn runtime(&self) -> &dyn Runtime {
         match self {
-            Self::Here(runtime) => &**runtime,
+            Self::InProcess(runtime) => &**runtime,
             #[cfg(feature = "redis")]
-            Self::Away(runtime) => runtime,
+            Self::Distributed(runtime) => runtime,
         }
     }
 
-    /// Says that the run waits, if there is no worker yet.
-    pub(super) fn warn(&self) -> std::io::Result<()> {
+    /// Prints a note if the run has to wait because there is no worker yet.
+    pub(super) fn warn_if_no_workers(&self) -> std::io::Result<()> {
         match self {
-            Self::Here(_) => Ok(()),
+            Self::InProcess(_) => Ok(()),
             #[cfg(feature = "redis")]
-            Self::Away(runtime) if runtime.workers().is_empty() => {
+            Self::Distributed(runtime) if runtime.workers().is_empty() => {
                 use std::io::Write;
-                let head = crate::cli::term::Paint::stderr().yellow("note");
+                let label = crate::cli::term::TermPainter::stderr().yellow("note");
                 writeln!(
                     crate::cli::term::err(),
-                    "{head}: the run waits for a worker: `kailash worker` starts one"
+                    "{label}: the run waits for a worker: `kailash worker` starts one"
                 )
             }
             #[cfg(feature = "redis")]
-            Self::Away(_) => Ok(()),
+            Self::Distributed(_) => Ok(()),
         }
     }
 
-    /// Lets workers know that nobody waits for them any more, if they can be told in time.
-    #[cfg_attr(not(feature = "redis"), expect(unused_variables, reason = "nobody is to be told"))]
-    pub(super) async fn leave(self, patience: Duration) {
+    /// Notifies the workers that this driver is leaving. Gives up after `timeout`.
+    #[cfg_attr(not(feature = "redis"), expect(unused_variables, reason = "there are no workers to notify"))]
+    pub(super) async fn shutdown(self, timeout: Duration) {
         match self {
-            Self::Here(_) => {}
+            Self::InProcess(_) => {}
             #[cfg(feature = "redis")]
-            Self::Away(runtime) => {
-                if tokio::time::timeout(patience, runtime.leave()).await.is_err() {
-                    tracing::warn!("workers were not told that the run has ended");
+            Self::Distributed(runtime) => {
+                if tokio::time::timeout(timeout, runtime.leave()).await.is_err() {
+                    tracing::warn!("timed out notifying the workers that the run has ended");
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! What a run gave, for people: each node with its status, its time and its outputs, shortened.
+//! The human-readable summary of a run: the status, duration and abbreviated outputs of each node.
 
 use std::{
     io::{self, Write},
@@ -8,113 +8,119 @@ use std::{
 use kailash_core::{RunStatus, Workflow};
 use kailash_runtime::{NodeError, NodeStatus, Results, Unfinished};
 
-use super::{listen::Durations, values::lines};
+use super::{listener::NodeDurations, values::lines};
 use crate::cli::{
-    answer,
-    term::{Paint, clean, columns, err, one_line, out, padded, width},
+    json_output,
+    term::{TermPainter, columns, err, one_line, out, padded, sanitize, width},
 };
 
-/// Nodes that are listed; `--json` has all.
+/// The maximum number of nodes to list. `--json` includes all of them.
 const MAX_NODES: usize = 200;
 
 /// Prints a completed run.
-pub(super) fn completed(
+pub(super) fn print_completed(
     workflow: &Workflow,
     results: &Results,
-    durations: &Durations,
-    took: Duration,
+    durations: &NodeDurations,
+    elapsed: Duration,
 ) -> io::Result<()> {
-    nodes(workflow, results, &[], durations)?;
-    end(RunStatus::Completed, workflow, results, took)
+    print_nodes(workflow, results, &[], durations)?;
+    print_totals(RunStatus::Completed, workflow, results, elapsed)
 }
 
-/// Prints how far a run came; on stderr, why no further.
-pub(super) fn unfinished(
+/// Prints the partial results of an unfinished run, and its errors to stderr.
+pub(super) fn print_unfinished(
     workflow: &Workflow,
     unfinished: &Unfinished,
-    durations: &Durations,
-    took: Duration,
+    durations: &NodeDurations,
+    elapsed: Duration,
 ) -> io::Result<()> {
-    nodes(workflow, &unfinished.results, &unfinished.errors, durations)?;
-    end(unfinished.status, workflow, &unfinished.results, took)?;
-    let (mut err, paint) = (err(), Paint::stderr());
-    for (node, error) in answer::failures(unfinished) {
-        let head = paint.red(format!("error[{}]", error.code()));
+    print_nodes(workflow, &unfinished.results, &unfinished.errors, durations)?;
+    print_totals(unfinished.status, workflow, &unfinished.results, elapsed)?;
+    let (mut err, paint) = (err(), TermPainter::stderr());
+    for (node, error) in json_output::failures(unfinished) {
+        let label = paint.red(format!("error[{}]", error.code()));
         let node = node.map(|node| format!("node `{node}`: ")).unwrap_or_default();
-        writeln!(err, "{head}: {}", paint.bold(clean(&format!("{node}{}", error.message()))))?;
+        writeln!(err, "{label}: {}", paint.bold(sanitize(&format!("{node}{}", error.message()))))?;
         if let Some(place) = error.place() {
-            writeln!(err, "  {} {}", paint.cyan("-->"), clean(place))?;
+            writeln!(err, "  {} {}", paint.cyan("-->"), sanitize(place))?;
         }
         if let Some(hint) = error.hint() {
-            writeln!(err, "   {} {}: {}", paint.cyan("="), paint.green("help"), clean(hint))?;
+            writeln!(err, "   {} {}: {}", paint.cyan("="), paint.green("help"), sanitize(hint))?;
         }
     }
     Ok(())
 }
 
-fn nodes(
+fn print_nodes(
     workflow: &Workflow,
     results: &Results,
     failed: &[NodeError],
-    durations: &Durations,
+    durations: &NodeDurations,
 ) -> io::Result<()> {
-    let (mut out, paint, width) = (out(), Paint::stdout(), width());
+    let (mut out, paint, width) = (out(), TermPainter::stdout(), width());
     let longest = workflow.nodes().iter().take(MAX_NODES).map(|node| columns(&node.id)).max();
-    let column = longest.unwrap_or(0).min(28);
+    let id_width = longest.unwrap_or(0).min(28);
     for node in workflow.nodes().iter().take(MAX_NODES) {
-        let id = one_line(&node.id, column.max(8));
-        let id = paint.bold(padded(&id, column));
-        let lasted = durations.get(&node.id).map(|ms| time(*ms)).unwrap_or_default();
+        let id = one_line(&node.id, id_width.max(8));
+        let id = paint.bold(padded(&id, id_width));
+        let duration = durations.get(&node.id).map(|ms| format_millis(*ms)).unwrap_or_default();
         match results.status(&node.id) {
-            Some(NodeStatus::Done) => writeln!(out, "{} {id}  {}", paint.green("✓"), paint.dim(lasted))?,
+            Some(NodeStatus::Done) => writeln!(out, "{} {id}  {}", paint.green("✓"), paint.dim(duration))?,
             Some(NodeStatus::Failed) => {
-                let why = one_line(&why(failed, &node.id), width.saturating_sub(column + 14).max(20));
-                writeln!(out, "{} {id}  {} {why}", paint.red("✗"), paint.red("failed:"))?;
+                let reason =
+                    one_line(&failure_reason(failed, &node.id), width.saturating_sub(id_width + 14).max(20));
+                writeln!(out, "{} {id}  {} {reason}", paint.red("✗"), paint.red("failed:"))?;
             }
             _ => writeln!(out, "{} {id}  {}", paint.dim("-"), paint.dim("skipped"))?,
         }
         let Some(outputs) = results.node(&node.id) else { continue };
-        let names = outputs.keys().map(|name| columns(name)).max().unwrap_or(0).min(24);
+        let name_width = outputs.keys().map(|name| columns(name)).max().unwrap_or(0).min(24);
         for (name, value) in &outputs {
-            let name = padded(&one_line(name, names.max(8)), names);
-            let shown = lines(value, width.saturating_sub(names + 6).max(20));
+            let name = padded(&one_line(name, name_width.max(8)), name_width);
+            let value_lines = lines(value, width.saturating_sub(name_width + 6).max(20));
             writeln!(
                 out,
                 "    {}  {}",
                 paint.cyan(&name),
-                shown.join(&format!("\n{:indent$}", "", indent = names + 6))
+                value_lines.join(&format!("\n{:indent$}", "", indent = name_width + 6))
             )?;
         }
     }
     if workflow.nodes().len() > MAX_NODES {
-        writeln!(out, "... and {} more nodes: --json has all", workflow.nodes().len() - MAX_NODES)?;
+        writeln!(out, "... and {} more nodes: --json lists all of them", workflow.nodes().len() - MAX_NODES)?;
     }
     out.flush()
 }
 
-/// Why a node failed: what it said itself, else what something inside it did.
-fn why(failed: &[NodeError], id: &str) -> String {
-    if let Some(itself) = failed.iter().find(|failed| failed.node == id) {
-        return itself.error.message().to_owned();
+/// Returns the error message of a node, or else that of a unit nested in it.
+fn failure_reason(failed: &[NodeError], id: &str) -> String {
+    if let Some(own) = failed.iter().find(|failed| failed.node == id) {
+        return own.error.message().to_owned();
     }
-    let within = failed.iter().find(|failed| failed.concerns(id));
-    within.map(|failed| format!("{}: {}", failed.node, failed.error.message())).unwrap_or_default()
+    let nested = failed.iter().find(|failed| failed.concerns(id));
+    nested.map(|failed| format!("{}: {}", failed.node, failed.error.message())).unwrap_or_default()
 }
 
-fn end(status: RunStatus, workflow: &Workflow, results: &Results, took: Duration) -> io::Result<()> {
-    let (mut out, paint) = (out(), Paint::stdout());
+fn print_totals(
+    status: RunStatus,
+    workflow: &Workflow,
+    results: &Results,
+    elapsed: Duration,
+) -> io::Result<()> {
+    let (mut out, paint) = (out(), TermPainter::stdout());
     let (done, skipped) = (results.to_map().len(), results.skipped().count());
     let counts = [done, workflow.nodes().len().saturating_sub(done + skipped), skipped];
     let parts = counts.iter().zip(["done", "failed", "skipped"]).filter(|(count, _)| **count > 0);
-    let parts: Vec<String> = parts.map(|(count, what)| format!("{count} {what}")).collect();
+    let parts: Vec<String> = parts.map(|(count, label)| format!("{count} {label}")).collect();
     let name = status.as_str();
     let word = if status == RunStatus::Completed { paint.green(name) } else { paint.red(name) };
-    writeln!(out, "{word} in {}: {}", time(took.as_secs_f64() * 1e3), parts.join(", "))?;
+    writeln!(out, "{word} in {}: {}", format_millis(elapsed.as_secs_f64() * 1e3), parts.join(", "))?;
     out.flush()
 }
 
-/// Milliseconds as one would say them.
-fn time(ms: f64) -> String {
+/// Formats milliseconds in a suitable unit.
+fn format_millis(ms: f64) -> String {
     match ms {
         ms if ms < 1.0 => format!("{:.0} µs", ms * 1e3),
         ms if ms < 1e3 => format!("{ms:.1} ms"),
@@ -129,20 +135,20 @@ mod tests {
     use kailash_runtime::NodeError;
 
     #[test]
-    fn a_node_failed_with_what_it_says_or_what_something_inside_it_says() {
+    fn failure_reason_falls_back_to_a_nested_unit() {
         let failed = |node: &str, message: &str| NodeError {
             node: node.into(),
             error: Error::node("test.no", message.to_owned()),
         };
         let errors =
             [failed("a", "itself"), failed("a/x", "no"), failed("each[3]/y", "third"), failed("t#2", "turn")];
-        let said = ["a", "each", "t", "b", "eac"].map(|id| super::why(&errors, id));
-        assert_eq!(said, ["itself", "each[3]/y: third", "t#2: turn", "", ""]);
+        let actual = ["a", "each", "t", "b", "eac"].map(|id| super::failure_reason(&errors, id));
+        assert_eq!(actual, ["itself", "each[3]/y: third", "t#2: turn", "", ""]);
     }
 
     #[test]
-    fn times_are_said_in_their_own_unit() {
-        let said = [0.012, 3.25, 1500.0, 123_456.0].map(super::time);
-        assert_eq!(said, ["12 µs", "3.2 ms", "1.50 s", "2 min 03 s"]);
+    fn durations_use_a_suitable_unit() {
+        let actual = [0.012, 3.25, 1500.0, 123_456.0].map(super::format_millis);
+        assert_eq!(actual, ["12 µs", "3.2 ms", "1.50 s", "2 min 03 s"]);
     }
 }

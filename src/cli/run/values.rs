@@ -1,75 +1,75 @@
-//! Values for people: the first few items, in the width there is.
+//! Abbreviates values for display: the first few items, within the available width.
 
 use kailash_core::Value;
 
 use crate::cli::term::one_line;
 
-/// Items of a list or map that are shown.
-const ITEMS: usize = 3;
-/// Lines of a text that are shown.
-const LINES: usize = 12;
-/// Nesting that is shown.
-const DEPTH: usize = 3;
+/// The maximum number of items to show of a list or map.
+const MAX_ITEMS: usize = 3;
+/// The maximum number of lines to show of a text.
+const MAX_LINES: usize = 12;
+/// The maximum nesting depth to show.
+const MAX_DEPTH: usize = 3;
 
-/// `value` in lines of at most `width` characters: a text as it is written, anything else in one line.
+/// Formats `value` in lines of at most `width` characters. A text keeps its line breaks; any other value uses one line.
 pub(super) fn lines(value: &Value, width: usize) -> Vec<String> {
     let Value::Str(text) = value else { return vec![shorten(value, width)] };
-    let mut shown: Vec<String> = text.lines().take(LINES).map(|line| one_line(line, width)).collect();
-    if text.lines().count() > LINES {
-        shown.push(format!("… {} more lines", grouped(text.lines().count() - LINES)));
+    let mut shown: Vec<String> = text.lines().take(MAX_LINES).map(|line| one_line(line, width)).collect();
+    if text.lines().count() > MAX_LINES {
+        shown.push(format!("… {} more lines", group_digits(text.lines().count() - MAX_LINES)));
     }
     shown
 }
 
-/// `value` in one line of at most `width` characters.
+/// Formats `value` in one line of at most `width` characters.
 fn shorten(value: &Value, width: usize) -> String {
     let mut text = String::new();
     match value {
-        Value::List(items) if items.len() > ITEMS => {
-            text.push_str(&format!("{} items: ", grouped(items.len())));
-            show(value, 0, width, &mut text);
+        Value::List(items) if items.len() > MAX_ITEMS => {
+            text.push_str(&format!("{} items: ", group_digits(items.len())));
+            write_value(value, 0, width, &mut text);
         }
-        Value::Str(long) => text.push_str(long),
-        other => show(other, 0, width, &mut text),
+        Value::Str(string) => text.push_str(string),
+        other => write_value(other, 0, width, &mut text),
     }
     one_line(&text, width)
 }
 
-fn show(value: &Value, depth: usize, width: usize, text: &mut String) {
+fn write_value(value: &Value, depth: usize, width: usize, text: &mut String) {
     if text.len() > 4 * width {
         return;
     }
     match value {
-        Value::List(items) if depth < DEPTH => {
+        Value::List(items) if depth < MAX_DEPTH => {
             text.push('[');
-            for (at, item) in items.iter().take(ITEMS).enumerate() {
-                text.push_str(if at > 0 { ", " } else { "" });
-                show(item, depth + 1, width, text);
+            for (index, item) in items.iter().take(MAX_ITEMS).enumerate() {
+                text.push_str(if index > 0 { ", " } else { "" });
+                write_value(item, depth + 1, width, text);
             }
-            more(items.len().saturating_sub(ITEMS), text);
+            write_omitted(items.len().saturating_sub(MAX_ITEMS), text);
             text.push(']');
         }
-        Value::Map(map) if depth < DEPTH => {
-            // A row is worth seeing whole: the width bounds it, not a count.
+        Value::Map(map) if depth < MAX_DEPTH => {
+            // A map is usually a row and most useful in full, so its limit is high and the width bounds it.
             text.push('{');
-            for (at, (key, item)) in map.iter().take(8 * ITEMS).enumerate() {
-                text.push_str(if at > 0 { ", " } else { "" });
+            for (index, (key, item)) in map.iter().take(8 * MAX_ITEMS).enumerate() {
+                text.push_str(if index > 0 { ", " } else { "" });
                 text.push_str(key);
                 text.push_str(": ");
-                show(item, depth + 1, width, text);
+                write_value(item, depth + 1, width, text);
             }
-            more(map.len().saturating_sub(8 * ITEMS), text);
+            write_omitted(map.len().saturating_sub(8 * MAX_ITEMS), text);
             text.push('}');
         }
-        Value::List(items) => text.push_str(&format!("[{} items]", grouped(items.len()))),
-        Value::Map(map) => text.push_str(&format!("{{{} keys}}", grouped(map.len()))),
-        Value::Bytes(bytes) => text.push_str(&format!("<{} bytes>", grouped(bytes.len()))),
+        Value::List(items) => text.push_str(&format!("[{} items]", group_digits(items.len()))),
+        Value::Map(map) => text.push_str(&format!("{{{} keys}}", group_digits(map.len()))),
+        Value::Bytes(bytes) => text.push_str(&format!("<{} bytes>", group_digits(bytes.len()))),
         Value::Array(array) => {
             let shape: Vec<String> = array.shape().iter().map(ToString::to_string).collect();
             text.push_str(&format!("<{} {}>", shape.join("x"), array.numbers().dtype()));
         }
-        Value::Str(long) => {
-            let quoted: String = long.chars().take(width).collect();
+        Value::Str(string) => {
+            let quoted: String = string.chars().take(width).collect();
             text.push_str(&format!("{quoted:?}"));
         }
         Value::Float(number) => text.push_str(&format!("{number:?}")),
@@ -77,18 +77,18 @@ fn show(value: &Value, depth: usize, width: usize, text: &mut String) {
     }
 }
 
-fn more(count: usize, text: &mut String) {
+fn write_omitted(count: usize, text: &mut String) {
     if count > 0 {
-        text.push_str(&format!(", … {} more", grouped(count)));
+        text.push_str(&format!(", … {} more", group_digits(count)));
     }
 }
 
-/// A number with its digits in groups of three.
-fn grouped(number: usize) -> String {
+/// Formats a number with thousands separators.
+fn group_digits(number: usize) -> String {
     let digits = number.to_string();
     let mut text = String::new();
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
             text.push(',');
         }
         text.push(digit);
@@ -103,11 +103,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_lists_are_counted_and_begun() {
+    fn long_list_shows_its_length_and_first_items() {
         let rows: Value = (0..1200).map(|i| value!({"i": (i as i64), "t": "x"})).collect();
         let text = shorten(&rows, 100);
-        let want = r#"1,200 items: [{i: 0, t: "x"}, {i: 1, t: "x"}, {i: 2, t: "x"}, … 1,197 more]"#;
-        assert_eq!(text, want);
+        let expected = r#"1,200 items: [{i: 0, t: "x"}, {i: 1, t: "x"}, {i: 2, t: "x"}, … 1,197 more]"#;
+        assert_eq!(text, expected);
     }
 
     #[test]

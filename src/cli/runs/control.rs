@@ -10,26 +10,27 @@ use serde_json::{Value as Json, json};
 use crate::cli::{
     journal,
     refusal::Refusal,
-    remote::Place,
-    term::{clean, out},
+    remote::HostOptions,
+    term::{out, sanitize},
 };
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// The id of the run
+    /// Id of the run
     run: RunId,
     #[command(flatten)]
-    host: Place,
+    host: HostOptions,
 }
 
 /// Posts `action`, which is `resume` or `cancel`, and prints the status of the run.
 pub(super) fn main(args: &Args, action: &str, as_json: bool) -> Result<ExitCode> {
     let (client, path) = (args.host.client()?, format!("runs/{}/{action}", args.run));
-    let run: Json = journal::wait(client.give(Method::POST, &path, &json!({})))?.map_err(Refusal::from)?;
+    let run: Json =
+        journal::block_on(client.send_json(Method::POST, &path, &json!({})))?.map_err(Refusal::from)?;
     let mut out = out();
     match as_json {
         true => writeln!(out, "{run:#}")?,
-        false => writeln!(out, "{} {}", args.run, clean(run["status"].as_str().unwrap_or_default()))?,
+        false => writeln!(out, "{} {}", args.run, sanitize(run["status"].as_str().unwrap_or_default()))?,
     }
     out.flush()?;
     Ok(ExitCode::SUCCESS)

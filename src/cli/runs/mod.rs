@@ -1,4 +1,4 @@
-//! `kailash runs`: the runs of a journal, and those of a host as they happen.
+//! `kailash runs`: inspects the runs in a journal, and watches or controls the runs of a host.
 
 mod control;
 mod prune;
@@ -17,10 +17,10 @@ use kailash_runtime::{Journal, Summary};
 use serde_json::{Value as Json, json};
 
 use super::{
-    entry::decided,
+    entry::exit_with,
     journal,
     refusal::Refusal,
-    term::{Paint, clean, out},
+    term::{TermPainter, out, sanitize},
 };
 
 const EXAMPLES: &str = "\
@@ -30,30 +30,30 @@ Examples:
   kailash runs --journal runs show last
   kailash runs --journal runs events last
   kailash runs --journal runs prune --ended-days 30
-  kailash runs --journal runs salvage --to saved     what a damaged journal still holds
-  kailash runs watch                                 the runs of a host that serves, as they happen
+  kailash runs --journal runs salvage --to saved     recover runs from a damaged journal
+  kailash runs watch                                 watch the runs of a running host
 
-A run is `open` until it has ended: under way elsewhere, or cut off. `kailash resume` goes on with one. One that is
-`suspended` was put aside until a time comes or a signal is sent to it.";
+An `open` run has not ended: it is running in another process, or was interrupted. `kailash resume` resumes
+an interrupted run. A `suspended` run waits for a time or for a signal.";
 
-/// List, show and forget the runs of a journal, or watch, resume and cancel those of a host
+/// List, show and delete the runs of a journal, or watch, resume and cancel those of a host
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
-    /// The folder of the journal
+    /// Folder of the journal
     #[arg(long, value_name = "FOLDER", env = "KAILASH_JOURNAL", global = true)]
     journal: Option<PathBuf>,
     /// Print JSON
     #[arg(long, global = true)]
     json: bool,
     #[command(subcommand)]
-    command: Option<Command>,
+    command: Option<RunsCommand>,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+enum RunsCommand {
     #[command(flatten)]
-    Sound(Sound),
+    Journal(JournalCommand),
     Salvage(salvage::Args),
     Watch(watch::Args),
     /// Resume a run that a host quarantined after repeated crashes
@@ -62,17 +62,17 @@ enum Command {
     Cancel(control::Args),
 }
 
-/// Commands for a journal that can be opened.
+/// The commands that need an undamaged journal.
 #[derive(Debug, Subcommand)]
-enum Sound {
-    /// Show one run: when, how it ended, what it did
+enum JournalCommand {
+    /// Show the times, outcome and history of one run
     Show {
-        /// The run: its id, how that begins or ends, or `last`
+        /// Run id, a prefix or suffix of it, or `last`
         run: String,
     },
-    /// Print what the journal knows, one JSON object a line
+    /// Print the journaled history of a run, one JSON object per line
     Events {
-        /// The run: its id, how that begins or ends, or `last`
+        /// Run id, a prefix or suffix of it, or `last`
         run: String,
     },
     Prune(prune::Args),
@@ -80,48 +80,48 @@ enum Sound {
 
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
-    // A host is asked, and not the journal that it keeps.
+    // These commands send requests to a host and do not open its journal.
     match &args.command {
-        Some(Command::Watch(watch)) => return watch::main(watch, args.json),
-        Some(Command::Resume(run)) => return control::main(run, "resume", args.json),
-        Some(Command::Cancel(run)) => return control::main(run, "cancel", args.json),
+        Some(RunsCommand::Watch(watch)) => return watch::main(watch, args.json),
+        Some(RunsCommand::Resume(run)) => return control::main(run, "resume", args.json),
+        Some(RunsCommand::Cancel(run)) => return control::main(run, "cancel", args.json),
         _ => {}
     }
     let Some(folder) = &args.journal else {
-        let issue = Issue::error("journal.none", "which journal?");
-        return Err(Refusal::of(issue.hint("give --journal FOLDER, or set KAILASH_JOURNAL")).into());
+        let issue = Issue::error("journal.none", "no journal folder given");
+        return Err(Refusal::from_issue(issue.hint("pass --journal FOLDER, or set KAILASH_JOURNAL")).into());
     };
-    journal::is_there(folder)?;
+    journal::ensure_exists(folder)?;
     let command = match &args.command {
-        Some(Command::Salvage(salvage)) => return salvage::main(folder, salvage, args.json),
-        Some(Command::Sound(command)) => Some(command),
+        Some(RunsCommand::Salvage(salvage)) => return salvage::main(folder, salvage, args.json),
+        Some(RunsCommand::Journal(command)) => Some(command),
         _ => None,
     };
     let journal = journal::open(folder)?;
-    let printed = journal::wait(async {
+    let printed = journal::block_on(async {
         match command {
             None => list(&journal, args.json).await,
-            Some(Sound::Show { run }) => show::show(&journal, run, args.json).await,
-            Some(Sound::Events { run }) => show::events(&journal, run).await,
-            Some(Sound::Prune(prune)) => prune::main(&journal, prune, args.json).await,
+            Some(JournalCommand::Show { run }) => show::show(&journal, run, args.json).await,
+            Some(JournalCommand::Events { run }) => show::events(&journal, run).await,
+            Some(JournalCommand::Prune(prune)) => prune::main(&journal, prune, args.json).await,
         }
     })?;
-    decided(printed, ExitCode::SUCCESS)
+    exit_with(printed, ExitCode::SUCCESS)
 }
 
-/// The status of a run: `open` until it has ended or was put aside.
-fn status(run: &Summary) -> &'static str {
+/// Returns the status of a run, which is `open` until it ends or is suspended.
+fn status_name(run: &Summary) -> &'static str {
     match run.status() {
         RunStatus::Running => "open",
         status => status.as_str(),
     }
 }
 
-fn summary(run: &Summary) -> Json {
+fn summary_json(run: &Summary) -> Json {
     json!({
         "run_id": run.run.to_string(),
         "workflow": run.workflow.as_str(),
-        "status": status(run),
+        "status": status_name(run),
         "began": run.began,
         "ended": run.end.as_ref().map(|end| end.at),
         "records": run.records,
@@ -134,25 +134,25 @@ fn summary(run: &Summary) -> Json {
 }
 
 async fn list(journal: &Journal, as_json: bool) -> Result<()> {
-    let mut listed = Vec::new();
-    for run in journal::all(journal).await? {
-        listed.push(journal.summary(run).await?);
+    let mut summaries = Vec::new();
+    for run in journal::list_runs(journal).await? {
+        summaries.push(journal.summary(run).await?);
     }
     let mut out = out();
     if as_json {
-        writeln!(out, "{:#}", Json::from(listed.iter().map(summary).collect::<Vec<_>>()))?;
+        writeln!(out, "{:#}", Json::from(summaries.iter().map(summary_json).collect::<Vec<_>>()))?;
         return Ok(out.flush()?);
     }
-    let paint = Paint::stdout();
-    for run in &listed {
-        let status = status(run);
-        let shown = match status {
+    let paint = TermPainter::stdout();
+    for run in &summaries {
+        let status = status_name(run);
+        let painted = match status {
             "completed" => paint.green(format!("{status:<9}")),
             "open" | "suspended" => paint.yellow(format!("{status:<9}")),
             _ => paint.red(format!("{status:<9}")),
         };
-        let name = clean(&run.workflow).into_owned();
-        writeln!(out, "{}  {shown}  {}  {:>6} records  {name}", run.run, run.began, run.records)?;
+        let name = sanitize(&run.workflow).into_owned();
+        writeln!(out, "{}  {painted}  {}  {:>6} records  {name}", run.run, run.began, run.records)?;
     }
     Ok(out.flush()?)
 }

@@ -1,4 +1,4 @@
-//! Forgetting runs.
+//! `kailash runs prune`: deletes runs from a journal.
 
 use std::io::Write;
 
@@ -9,41 +9,41 @@ use serde_json::json;
 
 use crate::cli::{journal, term::out};
 
-/// Forget runs: those named, or those that ended long ago
+/// Delete runs, by id or by the time since they ended
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// Runs to forget, ended or not
+    /// Runs to delete, whether or not they have ended
     #[arg(required_unless_present = "ended_days")]
     runs: Vec<String>,
-    /// Forget every run that ended at least so many days ago
+    /// Delete every run that ended at least this many days ago
     #[arg(long, value_name = "DAYS")]
     ended_days: Option<u32>,
 }
 
-/// Forgets runs and tells how many.
+/// Deletes the selected runs and prints how many there were.
 pub(super) async fn main(journal: &Journal, args: &Args, as_json: bool) -> Result<()> {
-    let mut gone = Vec::new();
+    let mut pruned = Vec::new();
     for name in &args.runs {
-        gone.push(journal::find(journal, name).await?);
+        pruned.push(journal::find_run(journal, name).await?);
     }
     if let Some(days) = args.ended_days {
-        let before = SystemClock::default().now().unix_millis() - i64::from(days) * 24 * 60 * 60 * 1000;
-        for run in journal::all(journal).await? {
-            let known = journal.summary(run).await?;
-            if known.end.is_some_and(|end| end.at.unix_millis() <= before) && !gone.contains(&run) {
-                gone.push(run);
+        let cutoff = SystemClock::default().now().unix_millis() - i64::from(days) * 24 * 60 * 60 * 1000;
+        for run in journal::list_runs(journal).await? {
+            let summary = journal.summary(run).await?;
+            if summary.end.is_some_and(|end| end.at.unix_millis() <= cutoff) && !pruned.contains(&run) {
+                pruned.push(run);
             }
         }
     }
-    for run in &gone {
+    for run in &pruned {
         journal.prune(*run).await?;
     }
     let mut out = out();
     if as_json {
-        let ids: Vec<String> = gone.iter().map(ToString::to_string).collect();
+        let ids: Vec<String> = pruned.iter().map(ToString::to_string).collect();
         writeln!(out, "{}", json!({ "pruned": ids }))?;
     } else {
-        writeln!(out, "{} forgotten", gone.len())?;
+        writeln!(out, "{} deleted", pruned.len())?;
     }
     Ok(out.flush()?)
 }

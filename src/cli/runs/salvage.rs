@@ -1,4 +1,4 @@
-//! What a damaged journal still holds, copied into a new one.
+//! `kailash runs salvage`: copies the recoverable runs of a damaged journal into a new one.
 
 use std::{
     fs, io,
@@ -15,25 +15,25 @@ use kailash_core::{
 };
 use kailash_nodes::TemporaryFolder;
 
-use super::report::Report;
-use crate::cli::{entry::decided, journal, refusal::Refusal};
+use super::report::SalvageReport;
+use crate::cli::{entry::exit_with, journal, refusal::Refusal};
 
 const EXAMPLES: &str = "\
 Examples:
   kailash runs salvage --journal runs --to saved
   kailash runs salvage --journal runs --to saved --json | jq '.runs[] | select(.fate != \"whole\")'
 
-The damaged journal is only read. A run is `whole` if all its records are there. A run that lacks some, or may lack its
-last ones, or a large value, is `cut`: it is kept up to the first that is lost and marked as failed with the code
-`journal.salvaged`, so that it is not resumed: going on with it could repeat what it did. A run without a beginning is
-`lost`.
-Exit status: 0 everything was saved, 1 something is lost, 2 refused: nothing was begun.";
+The damaged journal is not modified. A run is `whole` if all its records are intact. It is `cut` if records or a
+large value are missing, or if its last records may be missing. Such a run is copied up to the first loss and
+marked as failed with the code `journal.salvaged`, because resuming it could repeat its side effects. A run
+whose start is missing is `lost`.
+Exit status: 0 everything was saved, 1 some data is lost, 2 refused before anything started.";
 
-/// Copy what a damaged journal still holds into a new folder
+/// Copy the recoverable runs of a damaged journal into a new folder
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
-    /// The folder of the new journal, which is made; an empty one may be there
+    /// Folder for the new journal; it must be empty or not exist
     #[arg(long, value_name = "NEW_FOLDER")]
     to: PathBuf,
 }
@@ -42,21 +42,23 @@ pub(super) struct Args {
 pub(super) fn main(from: &Path, args: &Args, as_json: bool) -> Result<ExitCode> {
     if !from.join("log").is_dir() {
         let issue = Issue::error("journal.missing", format!("there is no journal in `{}`", from.display()));
-        return Err(Refusal::of(issue).into());
+        return Err(Refusal::from_issue(issue).into());
     }
-    check(from, &args.to)?;
-    let found = ReadOnlyFolder::open(from.join("log")).and_then(|folder| Salvage::of(&folder));
-    let found =
-        found.map_err(|error| Refusal::named(&from.display().to_string(), Issue::from_error(&error)))?;
-    let runs = copy(from, &args.to, &found)?;
-    let report = Report { from, to: &args.to, found: &found, runs: &runs };
-    let printed = if as_json { report.json() } else { report.text() };
-    decided(printed, if report.lost_something() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    check_target(from, &args.to)?;
+    let salvage = ReadOnlyFolder::open(from.join("log")).and_then(|folder| Salvage::of(&folder));
+    let salvage =
+        salvage.map_err(|error| Refusal::in_file(&from.display().to_string(), Issue::from_error(&error)))?;
+    let runs = copy(from, &args.to, &salvage)?;
+    let report = SalvageReport { from, to: &args.to, salvage: &salvage, runs: &runs };
+    let printed = if as_json { report.print_json() } else { report.print_text() };
+    exit_with(printed, if report.has_losses() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-/// Refuses a folder that holds something, or that lies in the damaged journal.
-fn check(from: &Path, to: &Path) -> Result<()> {
-    let refuse = |message: String| Refusal::of(Issue::error("journal.to", message).hint("name a new folder"));
+/// Rejects a target folder that is not empty, or that is inside the damaged journal.
+fn check_target(from: &Path, to: &Path) -> Result<()> {
+    let refuse = |message: String| {
+        Refusal::from_issue(Issue::error("journal.to", message).hint("pass a new folder with --to"))
+    };
     TemporaryFolder::remove_abandoned(to);
     let empty = match fs::read_dir(to) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => true,
@@ -67,31 +69,32 @@ fn check(from: &Path, to: &Path) -> Result<()> {
         return Err(refuse(format!("`{}` is not empty", to.display())).into());
     }
     let from = from.canonicalize()?;
-    // What is missing of the path cannot lead out of what is there.
-    let there = std::path::absolute(to)?.ancestors().find_map(|folder| folder.canonicalize().ok());
-    if there.is_some_and(|there| there.starts_with(&from)) {
-        return Err(refuse(format!("`{}` lies in the damaged journal", to.display())).into());
+    // Check the nearest existing ancestor: the missing components cannot lead out of it.
+    let existing = std::path::absolute(to)?.ancestors().find_map(|folder| folder.canonicalize().ok());
+    if existing.is_some_and(|existing| existing.starts_with(&from)) {
+        return Err(refuse(format!("`{}` is inside the damaged journal", to.display())).into());
     }
     Ok(())
 }
 
-/// Copies the runs. The new journal is in its place only when it is complete: before, its runs may lack their marks.
-fn copy(from: &Path, to: &Path, found: &Salvage) -> Result<Vec<kailash_runtime::Salvaged>> {
-    let place = || format!("`{}`", to.display());
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(to).with_context(place)?;
+/// Copies the runs. The new journal is moved into place only when complete, because until then truncated runs may not
+/// be marked as failed.
+fn copy(from: &Path, to: &Path, salvage: &Salvage) -> Result<Vec<kailash_runtime::Salvaged>> {
+    let context = || format!("`{}`", to.display());
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(to).with_context(context)?;
     let partial = TemporaryFolder::new_in(to)?;
     let blobs = FolderBlobStore::to_read(from.join("blobs"));
-    let new = journal::open(partial.path())?;
+    let new_journal = journal::open(partial.path())?;
     let now = SystemClock::default().now();
-    let runs = journal::wait(new.salvage(found, &blobs, now))??;
-    drop(new);
-    // The log last: without it there is no journal.
+    let runs = journal::block_on(new_journal.salvage(salvage, &blobs, now))??;
+    drop(new_journal);
+    // Move the log last: without it, the folder is not a journal.
     for part in ["blobs", "log"] {
-        fs::rename(partial.path().join(part), to.join(part)).with_context(place)?;
+        fs::rename(partial.path().join(part), to.join(part)).with_context(context)?;
     }
     drop(partial);
     for folder in [to, &to.join("..")] {
-        fs::File::open(folder).and_then(|folder| folder.sync_all()).with_context(place)?;
+        fs::File::open(folder).and_then(|folder| folder.sync_all()).with_context(context)?;
     }
     Ok(runs)
 }

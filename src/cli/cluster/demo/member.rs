@@ -1,4 +1,4 @@
-//! The hosts of a demo: processes of this program, each with a folder of its own.
+//! The hosts of a demo: child processes of this program, each with its own folder.
 
 use std::{
     fs::File,
@@ -17,22 +17,22 @@ use tokio::{
 };
 
 use super::{
-    super::status::{Standing, standing},
-    LOOK, PATIENCE, say,
+    super::status::{ClusterStatus, fetch_status},
+    POLL_INTERVAL, START_STOP_TIMEOUT, print_line,
 };
-use crate::cli::{refusal::Refusal, remote::Client, term::clean};
+use crate::cli::{refusal::Refusal, remote::HostClient, term::sanitize};
 
 /// A host of the demo.
-pub(super) struct Member {
+pub(super) struct DemoMember {
     pub(super) name: String,
     data: PathBuf,
-    /// Where peers reach it, and the first one.
+    /// The peer addresses of this host and of the first host.
     peers: (String, String),
     pub(super) http: String,
     child: Child,
 }
 
-impl Member {
+impl DemoMember {
     pub(super) fn start(root: &Path, number: u8, first: &str, peers: &str) -> Result<Self> {
         let name = format!("edge-{number}");
         let (data, http) = (root.join(&name), free_address()?);
@@ -42,39 +42,39 @@ impl Member {
         Ok(Self { name, data, peers, http, child })
     }
 
-    pub(super) fn start_again(&mut self) -> Result<()> {
+    pub(super) fn restart(&mut self) -> Result<()> {
         self.child = spawn(&self.name, &self.data, &self.peers, &self.http)?;
         Ok(())
     }
 
-    pub(super) fn client(&self) -> Result<Client> {
-        Ok(Client::new(&format!("http://{}", self.http), None).map_err(Refusal::from)?)
+    pub(super) fn client(&self) -> Result<HostClient> {
+        Ok(HostClient::new(&format!("http://{}", self.http), None).map_err(Refusal::from)?)
     }
 
     pub(super) fn pid(&self) -> u32 {
         self.child.id().unwrap_or_default()
     }
 
-    /// How it ended, if it has.
-    pub(super) fn ended(&mut self) -> Result<Option<ExitStatus>> {
+    /// Returns the exit status if the process has exited.
+    pub(super) fn exit_status(&mut self) -> Result<Option<ExitStatus>> {
         Ok(self.child.try_wait()?)
     }
 
-    fn log(&self) -> PathBuf {
+    fn log_path(&self) -> PathBuf {
         self.data.join("log")
     }
 }
 
 fn spawn(name: &str, data: &Path, (own, first): &(String, String), http: &str) -> Result<Child> {
     let log = File::options().create(true).append(true).open(data.join("log"));
-    let log = log.with_context(|| format!("the log of {name}"))?;
-    let mut command = Command::new(std::env::current_exe().context("where this program is")?);
+    let log = log.with_context(|| format!("cannot open the log of {name}"))?;
+    let mut command = Command::new(std::env::current_exe().context("cannot find the path of this program")?);
     command.arg("serve").arg("--data").arg(data).args(["--listen", http]);
     command.args(["--set", &format!("identity.id={name}"), "--set", &format!("cluster.listen={own}")]);
     if own != first {
         command.args(["--set", &format!("cluster.join=[\"{first}\"]")]);
     }
-    // Ctrl-C is for the demo: it stops its hosts itself.
+    // A separate process group keeps Ctrl-C from reaching the host; the demo stops its hosts itself.
     command.process_group(0).kill_on_drop(true);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
     command.spawn().with_context(|| format!("cannot start {name}"))
@@ -84,7 +84,7 @@ fn free_address() -> Result<String> {
     Ok(TcpListener::bind("127.0.0.1:0").context("no free port")?.local_addr()?.to_string())
 }
 
-/// Where the peers of each host reach it: as before, if there was a demo in this folder.
+/// Returns the peer address of each host. Reuses the addresses of an earlier demo in this folder.
 pub(super) fn addresses(root: &Path, hosts: u8) -> Result<Vec<String>> {
     let file = root.join("addresses.json");
     let mut addresses: Vec<String> = match std::fs::read(&file) {
@@ -94,8 +94,9 @@ pub(super) fn addresses(root: &Path, hosts: u8) -> Result<Vec<String>> {
     };
     if addresses.len() > usize::from(hosts) {
         let message = format!("the demo in this folder has {} hosts", addresses.len());
-        let issue = Issue::error("demo.hosts", message).hint("ask for as many, or give another folder");
-        return Err(Refusal::of(issue).into());
+        let issue = Issue::error("demo.hosts", message)
+            .hint("pass at least that number with --hosts, or use another folder");
+        return Err(Refusal::from_issue(issue).into());
     }
     while addresses.len() < usize::from(hosts) {
         addresses.push(free_address()?);
@@ -105,62 +106,64 @@ pub(super) fn addresses(root: &Path, hosts: u8) -> Result<Vec<String>> {
     Ok(addresses)
 }
 
-/// Waits until all take part.
-pub(super) async fn begin(members: &mut [Member]) -> Result<Standing> {
-    let began = Instant::now();
+/// Waits until all hosts have joined the cluster.
+pub(super) async fn wait_for_cluster(members: &mut [DemoMember]) -> Result<ClusterStatus> {
+    let started = Instant::now();
     loop {
         for member in &mut *members {
-            if let Some(status) = member.ended()? {
-                let log = std::fs::read_to_string(member.log()).unwrap_or_default();
+            if let Some(status) = member.exit_status()? {
+                let log = std::fs::read_to_string(member.log_path()).unwrap_or_default();
                 let last = log.lines().last().unwrap_or_default();
-                bail!("{} did not begin ({}): {}", member.name, status, clean(last));
+                bail!("{} failed to start ({}): {}", member.name, status, sanitize(last));
             }
         }
-        if let Some(standing) = together(members).await? {
-            return Ok(standing);
+        if let Some(cluster_status) = formed_status(members).await? {
+            return Ok(cluster_status);
         }
-        if began.elapsed() > PATIENCE {
+        if started.elapsed() > START_STOP_TIMEOUT {
             bail!(
-                "the hosts did not become a cluster in {} s; their logs are in their folders",
-                PATIENCE.as_secs()
+                "the hosts did not form a cluster within {} s; see the logs in their folders",
+                START_STOP_TIMEOUT.as_secs()
             );
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-/// How the cluster stands, once every host knows all of them and who leads.
-async fn together(members: &[Member]) -> Result<Option<Standing>> {
-    let mut told = None;
+/// Returns the cluster status once every host reports all members and a leader.
+async fn formed_status(members: &[DemoMember]) -> Result<Option<ClusterStatus>> {
+    let mut last_status = None;
     for member in members {
-        match standing(&member.client()?).await {
-            Ok(standing) if standing.members.len() >= members.len() && standing.leader().is_some() => {
-                told = Some(standing);
+        match fetch_status(&member.client()?).await {
+            Ok(cluster_status)
+                if cluster_status.members.len() >= members.len() && cluster_status.leader().is_some() =>
+            {
+                last_status = Some(cluster_status);
             }
             _ => return Ok(None),
         }
     }
-    Ok(told)
+    Ok(last_status)
 }
 
-/// Asks every host to stop, and ends those that do not.
-pub(super) async fn stop(members: Vec<Member>) -> Result<()> {
+/// Sends SIGTERM to every host, and kills those that do not exit in time.
+pub(super) async fn stop(members: Vec<DemoMember>) -> Result<()> {
     let mut stopping = JoinSet::new();
     for mut member in members {
         if let Some(pid) = member.child.id().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?))
             && let Err(error) = kill_process(pid, Signal::TERM)
         {
-            tracing::debug!(%error, host = member.name, "it has gone by itself");
+            tracing::debug!(%error, host = member.name, "the host has already exited");
         }
         stopping.spawn(async move {
-            let ended = timeout(PATIENCE, member.child.wait()).await;
-            (member.name, ended.is_ok())
+            let exited = timeout(START_STOP_TIMEOUT, member.child.wait()).await;
+            (member.name, exited.is_ok())
         });
     }
     while let Some(stopped) = stopping.join_next().await {
-        let (name, ended) = stopped?;
-        if !ended {
-            say(&format!("{name} did not stop and is ended"))?;
+        let (name, exited) = stopped?;
+        if !exited {
+            print_line(&format!("{name} did not stop in time and was killed"))?;
         }
     }
     Ok(())

@@ -1,7 +1,7 @@
-//! `kailash cluster demo`: hosts on loopback, each a process, to try out what happens when one goes.
+//! `kailash cluster demo`: runs hosts as processes on loopback, for trying out failover.
 
 mod member;
-mod story;
+mod output;
 
 use std::{
     io::Write,
@@ -14,34 +14,34 @@ use anyhow::{Context, Result, bail};
 use tokio::time::{Instant, sleep};
 
 use self::{
-    member::{Member, addresses, begin, stop},
-    story::Story,
+    member::{DemoMember, addresses, stop, wait_for_cluster},
+    output::DemoReporter,
 };
-use super::status::{Standing, standing};
+use super::status::{ClusterStatus, fetch_status};
 use crate::cli::{
-    journal::wait,
-    term::{Paint, clean, out},
+    journal::block_on,
+    term::{TermPainter, out, sanitize},
 };
 
-/// How often the cluster is looked at.
-const LOOK: Duration = Duration::from_millis(100);
-/// How long until a host that has gone is started again, so that one sees what the others do meanwhile.
-const AGAIN: Duration = Duration::from_secs(5);
-/// How long the cluster may take to begin, and hosts to stop.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The interval between status polls.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The delay before an exited host is restarted, so that the user can see how the other hosts react.
+const RESTART_DELAY: Duration = Duration::from_secs(5);
+/// The time limit for the cluster to form, and for each host to stop.
+const START_STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 const EXAMPLES: &str = "\
-Each host is a process of `kailash serve` with a folder of its own, and its log in it. Kill one (`kill -9 PID`) and see who
-leads then; it is started again after 5 s. Ctrl-C stops all; with --data the next demo goes on with what was kept.";
+Each host is a `kailash serve` process with its own folder and log. Kill one (`kill -9 PID`) to see a failover;
+it is restarted after 5 s. Ctrl-C stops all hosts. With --data, the next demo resumes from the stored state.";
 
-/// Begin a cluster of hosts on loopback and tell what happens, until Ctrl-C
+/// Run a cluster of hosts on loopback and report its events until Ctrl-C
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Args {
-    /// How many hosts
+    /// Number of hosts
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
     hosts: u8,
-    /// Where they keep their data; a temporary folder if it is not given
+    /// Folder for the data of the hosts [default: a temporary folder]
     #[arg(long, value_name = "FOLDER")]
     data: Option<PathBuf>,
 }
@@ -50,14 +50,14 @@ pub(super) struct Args {
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let temporary = match args.data {
         Some(_) => None,
-        None => Some(tempfile::tempdir().context("a temporary folder")?),
+        None => Some(tempfile::tempdir().context("cannot create a temporary folder")?),
     };
     let root = match (&args.data, &temporary) {
         (Some(data), _) => std::path::absolute(data)?,
         (None, Some(temporary)) => temporary.path().to_owned(),
-        (None, None) => bail!("no folder"),
+        (None, None) => bail!("no data folder"),
     };
-    wait(demo(&root, args.hosts))??;
+    block_on(demo(&root, args.hosts))??;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -67,65 +67,71 @@ async fn demo(root: &Path, hosts: u8) -> Result<()> {
     let first = &addresses[0];
     let mut members = Vec::new();
     for (number, address) in (1..).zip(&addresses) {
-        members.push(Member::start(root, number, first, address)?);
+        members.push(DemoMember::start(root, number, first, address)?);
     }
-    let watched = tokio::select! {
+    let result = tokio::select! {
         watched = watch(root, &mut members) => watched,
         _ = signals.next() => Ok(()),
     };
-    say(&Paint::stdout().dim("stopping"))?;
+    print_line(&TermPainter::stdout().dim("stopping"))?;
     stop(members).await?;
-    watched
+    result
 }
 
-fn say(line: &str) -> Result<()> {
+fn print_line(line: &str) -> Result<()> {
     let mut out = out();
     writeln!(out, "{line}")?;
     Ok(out.flush()?)
 }
 
-/// Tells what happens, and starts again whoever has gone.
-async fn watch(root: &Path, members: &mut [Member]) -> Result<()> {
-    say(&format!("data in {}", clean(&root.display().to_string())))?;
-    let first = begin(members).await?;
+/// Reports changes in the cluster and restarts hosts that have exited.
+async fn watch(root: &Path, members: &mut [DemoMember]) -> Result<()> {
+    print_line(&format!("data in {}", sanitize(&root.display().to_string())))?;
+    let initial = wait_for_cluster(members).await?;
     for member in &*members {
-        say(&format!("{}  http://{}  pid {}", member.name, member.http, member.pid()))?;
+        print_line(&format!("{}  http://{}  pid {}", member.name, member.http, member.pid()))?;
     }
     let url = &members[0].http;
-    say(&format!("{}; `kailash cluster status --url http://{url}`", story::leads(&first)))?;
-    let mut story = Story::new(first, Paint::stdout());
-    let mut gone: Vec<(usize, Instant)> = Vec::new();
+    print_line(&format!(
+        "{}; `kailash cluster status --url http://{url}`",
+        output::describe_leader(&initial)
+    ))?;
+    let mut reporter = DemoReporter::new(initial, TermPainter::stdout());
+    let mut exited: Vec<(usize, Instant)> = Vec::new();
     loop {
-        sleep(LOOK).await;
-        for (at, member) in members.iter_mut().enumerate() {
-            if gone.iter().all(|(of, _)| *of != at)
-                && let Some(status) = member.ended()?
+        sleep(POLL_INTERVAL).await;
+        for (index, member) in members.iter_mut().enumerate() {
+            if exited.iter().all(|(exited_index, _)| *exited_index != index)
+                && let Some(status) = member.exit_status()?
             {
-                gone.push((at, Instant::now()));
-                say(&story.gone(&member.name, status))?;
+                exited.push((index, Instant::now()));
+                print_line(&reporter.host_exited(&member.name, status))?;
             }
         }
-        while let Some((at, since)) = gone.first().copied()
-            && since.elapsed() >= AGAIN
+        while let Some((index, since)) = exited.first().copied()
+            && since.elapsed() >= RESTART_DELAY
         {
-            gone.remove(0);
-            members[at].start_again()?;
-            say(&format!("{} is started again, pid {}", members[at].name, members[at].pid()))?;
+            exited.remove(0);
+            members[index].restart()?;
+            print_line(&format!("{} restarted, pid {}", members[index].name, members[index].pid()))?;
         }
-        let alive = members.iter().enumerate().filter(|(at, _)| gone.iter().all(|(of, _)| of != at));
-        if let Some(line) = story.stands(best(alive.map(|(_, member)| member)).await?) {
-            say(&line)?;
+        let alive = members
+            .iter()
+            .enumerate()
+            .filter(|(index, _)| exited.iter().all(|(exited_index, _)| exited_index != index));
+        if let Some(line) = reporter.update(quorum_status(alive.map(|(_, member)| member)).await?) {
+            print_line(&line)?;
         }
     }
 }
 
-/// How the cluster stands, as a host sees it that is with a majority.
-async fn best(members: impl Iterator<Item = &Member>) -> Result<Option<Standing>> {
+/// Returns the cluster status from the first host that has a quorum and a leader.
+async fn quorum_status(members: impl Iterator<Item = &DemoMember>) -> Result<Option<ClusterStatus>> {
     for member in members {
-        if let Ok(standing) = standing(&member.client()?).await
-            && standing.leader().is_some()
+        if let Ok(status) = fetch_status(&member.client()?).await
+            && status.leader().is_some()
         {
-            return Ok(Some(standing));
+            return Ok(Some(status));
         }
     }
     Ok(None)

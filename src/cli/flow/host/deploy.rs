@@ -1,4 +1,4 @@
-//! `kailash flow deploy`: a flow that one host keeps running, or several together.
+//! `kailash flow deploy`: deploys a flow to one host, or across several hosts.
 
 use std::{
     io::Write,
@@ -15,172 +15,176 @@ use reqwest::Method;
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use super::{super::Isolate, engines::Engines, tell, told::Flow};
+use super::{super::IsolationMode, engines::EngineOptions, print_status, response::FlowDetails};
 use crate::cli::{
-    entry::failed,
-    journal::wait,
+    entry::report_error,
+    journal::block_on,
     load, params,
     refusal::Refusal,
-    remote::{Client, Trouble, part_of_path},
+    remote::{ClientError, HostClient, encode_segment},
     term::err,
 };
 
 const EXAMPLES: &str = "\
 Examples:
   kailash flow deploy camera.yaml
-  kailash flow deploy camera.yaml --watch              and again with each change of the file
+  kailash flow deploy camera.yaml --watch              redeploy whenever the file changes
   kailash flow deploy camera.yaml --engines edge-1:8470,edge-2:8470 --at detect=edge-2:8470
 
-Of a flow that runs only those nodes begin anew that do something else, if the links are the same.
+If the flow is already running and its links are unchanged, only the changed nodes restart.
 
-Several engines reach each other at the addresses given here. What a durable link holds waits while one of them is away.";
+Engines connect to each other at the given addresses. Durable links keep their items while an engine is down.";
 
-/// Have one host, or several, keep a flow running: without this command, and after a restart
+/// Deploy a flow to one or more hosts, which keep it running after this command exits and across restarts
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
-pub(in crate::cli::flow) struct Deploy {
-    /// The document, JSON or YAML; `-` reads stdin
+pub(in crate::cli::flow) struct DeployArgs {
+    /// Workflow document, JSON or YAML; `-` reads stdin
     file: PathBuf,
     #[command(flatten)]
     params: params::ParamArgs,
     #[command(flatten)]
-    engines: Engines,
-    /// The engine at which a node works; the other nodes are spread evenly
-    #[arg(long, value_name = "NODE=URL", value_parser = placed)]
+    engines: EngineOptions,
+    /// Place a node on an engine; the other nodes are spread evenly
+    #[arg(long, value_name = "NODE=URL", value_parser = parse_placement)]
     at: Vec<(String, String)>,
-    /// Connect the engines through the Redis that their configs name, for those that firewalls separate
+    /// Connect the engines through the Redis in their configs, for engines that a firewall separates
     #[arg(long)]
     over_redis: bool,
-    /// Have each node work in a process of its own, which is started again if it dies
-    #[arg(long, value_enum, value_name = "HOW", conflicts_with = "engines")]
-    isolate: Option<Isolate>,
-    /// Deploy it again whenever the file changes, until Ctrl-C
+    /// Run each node in its own process, which is restarted if it dies
+    #[arg(long, value_enum, value_name = "MODE", conflicts_with = "engines")]
+    isolate: Option<IsolationMode>,
+    /// Redeploy whenever the file changes, until Ctrl-C
     #[arg(long)]
     watch: bool,
 }
 
-fn placed(text: &str) -> Result<(String, String), String> {
-    let (node, host) = text.split_once('=').ok_or("it looks like `detect=edge-2:8470`")?;
+fn parse_placement(text: &str) -> Result<(String, String), String> {
+    let (node, host) = text.split_once('=').ok_or("expected NODE=URL, such as `detect=edge-2:8470`")?;
     Ok((node.to_owned(), host.to_owned()))
 }
 
-/// How often a file is looked at that may change.
-const LOOK: Duration = Duration::from_millis(200);
+/// The interval at which `--watch` checks the file for changes.
+const WATCH_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long after a failure that may pass it is tried again.
-const AGAIN: Duration = Duration::from_secs(5);
+/// The delay before a retry after a transient failure.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// Whether a failure is one of a host that may be back soon.
-fn passes(error: &anyhow::Error) -> bool {
+/// Returns whether the error means that a host is temporarily unavailable.
+fn is_transient(error: &anyhow::Error) -> bool {
     let issues = error.downcast_ref::<Refusal>().map_or(&[][..], |refusal| &refusal.issues);
     issues.iter().any(|issue| issue.kind == ErrorKind::Unavailable)
 }
 
 /// Runs the command.
-pub(in crate::cli::flow) fn main(args: &Deploy) -> Result<ExitCode> {
-    let mut seen = changed(args);
+pub(in crate::cli::flow) fn main(args: &DeployArgs) -> Result<ExitCode> {
+    let mut deployed_at = modified_time(args);
     deploy(args)?;
     if !args.watch {
         return Ok(ExitCode::SUCCESS);
     }
     loop {
-        pause(LOOK)?;
-        let now = changed(args);
-        if now.is_none() || now == seen {
+        pause(WATCH_POLL_INTERVAL)?;
+        let modified = modified_time(args);
+        if modified.is_none() || modified == deployed_at {
             continue;
         }
-        seen = now;
+        deployed_at = modified;
         while let Err(error) = deploy(args) {
-            failed(&error);
-            if !passes(&error) {
-                writeln!(err(), "the next change of the file may mend it")?;
+            report_error(&error);
+            if !is_transient(&error) {
+                writeln!(err(), "waiting for the next change of the file")?;
                 break;
             }
-            pause(AGAIN)?;
+            pause(RETRY_DELAY)?;
         }
     }
 }
 
-fn pause(time: Duration) -> Result<()> {
-    wait(async move { tokio::time::sleep(time).await })
+fn pause(duration: Duration) -> Result<()> {
+    block_on(async move { tokio::time::sleep(duration).await })
 }
 
-/// When the file was changed last; none while it is not there, as when an editor replaces it.
-fn changed(args: &Deploy) -> Option<SystemTime> {
+/// Returns the modification time of the file, or `None` while it is missing, as when an editor replaces it.
+fn modified_time(args: &DeployArgs) -> Option<SystemTime> {
     std::fs::metadata(&args.file).and_then(|file| file.modified()).ok()
 }
 
-fn deploy(args: &Deploy) -> Result<()> {
+fn deploy(args: &DeployArgs) -> Result<()> {
     let (source, mut document) = load::document(&args.file)?;
     if document.name.is_empty() {
         document.name = args.file.file_stem().unwrap_or_default().to_string_lossy().as_ref().into();
     }
-    let given = args.params.files()?;
+    let loaded = args.params.load_files()?;
     let (_, workflow) = load::workflow(source, document)?;
-    let params = given.of(&workflow)?;
-    let of_nodes = params.nodes().map(|(node, inputs)| (node.clone(), inputs.clone().into()));
-    let every = params.everywhere().iter().map(|(name, value)| (name.clone(), value.clone()));
-    let parameters: Map = every.chain(of_nodes).collect();
+    let params = loaded.resolve(&workflow)?;
+    let per_node = params.nodes().map(|(node, inputs)| (node.clone(), inputs.clone().into()));
+    let global = params.everywhere().iter().map(|(name, value)| (name.clone(), value.clone()));
+    let parameters: Map = global.chain(per_node).collect();
     let document = serde_json::to_value(write(workflow.document(), Dialect::Own)?)?;
 
     let nodes: Vec<Text> = workflow.nodes().iter().map(|node| node.id.clone()).collect();
-    let shared =
-        args.engines.share(&nodes, &FlowRuntime::cycle_groups(&workflow), &args.at).map_err(Refusal::from)?;
+    let placement = args
+        .engines
+        .assign_nodes(&nodes, &FlowRuntime::cycle_groups(&workflow), &args.at)
+        .map_err(Refusal::from)?;
     let (clients, secret) = (args.engines.clients()?, random_hex::<32>().map_err(Refusal::from)?);
-    let name = part_of_path(workflow.name());
+    let name = encode_segment(workflow.name());
     let deployed = async {
-        // What a host cannot do is known before any of them begins.
+        // Register the workflow on all hosts first, so that an unsupported one fails before any host starts the flow.
         for client in &clients {
-            let _: IgnoredAny = client.give(Method::PUT, &format!("workflows/{name}"), &document).await?;
+            let _: IgnoredAny =
+                client.send_json(Method::PUT, &format!("workflows/{name}"), &document).await?;
         }
         let path = format!("flows/{name}");
-        let go_on = forget_ended(&clients, &path).await?;
-        let mut flows: Vec<Flow> = Vec::new();
-        for (at, client) in clients.iter().enumerate() {
-            if !shared.contains(&at) {
-                if go_on[at] {
+        let active = remove_if_ended(&clients, &path).await?;
+        let mut flows: Vec<FlowDetails> = Vec::new();
+        for (index, client) in clients.iter().enumerate() {
+            if !placement.contains(&index) {
+                if active[index] {
                     let _: IgnoredAny =
-                        client.give(Method::POST, &format!("{path}/stop"), &json!({})).await?;
+                        client.send_json(Method::POST, &format!("{path}/stop"), &json!({})).await?;
                 }
                 continue;
             }
-            let mut wanted = json!({ "parameters": parameters });
-            let mut elsewhere = args.engines.elsewhere(at, &nodes, &shared);
+            let mut request = json!({ "parameters": parameters });
+            let mut remote_nodes = args.engines.remote_nodes(index, &nodes, &placement);
             if args.over_redis {
-                elsewhere.values_mut().for_each(|url| "redis".clone_into(url));
+                remote_nodes.values_mut().for_each(|url| "redis".clone_into(url));
             }
-            if let Some(Isolate::Process) = args.isolate {
-                wanted["isolate"] = json!("process");
+            if let Some(IsolationMode::Process) = args.isolate {
+                request["isolate"] = json!("process");
             }
-            if !elsewhere.is_empty() {
-                (wanted["hosts"], wanted["secret"]) = (json!(elsewhere), json!(secret));
+            if !remote_nodes.is_empty() {
+                (request["hosts"], request["secret"]) = (json!(remote_nodes), json!(secret));
             }
-            flows.push(client.give(Method::PUT, &path, &wanted).await?);
+            flows.push(client.send_json(Method::PUT, &path, &request).await?);
         }
-        Ok::<_, Trouble>(flows)
+        Ok::<_, ClientError>(flows)
     };
-    for flow in wait(deployed)?.map_err(Refusal::from)? {
-        tell(&flow.glance)?;
+    for flow in block_on(deployed)?.map_err(Refusal::from)? {
+        print_status(&flow.overview)?;
     }
     Ok(())
 }
 
-/// Removes a flow that has ended at all engines, so that it begins anew: what some of them still have to do is not lost. Returns at which
-/// of them it has not ended.
-async fn forget_ended(clients: &[Client], path: &str) -> Result<Vec<bool>, Trouble> {
+/// Removes the flow if it has ended on all engines, so that it restarts from scratch. Otherwise keeps it, so that no
+/// pending work is lost. Returns for each engine whether the flow is still active there.
+async fn remove_if_ended(clients: &[HostClient], path: &str) -> Result<Vec<bool>, ClientError> {
     let mut flows = Vec::new();
     for client in clients {
-        flows.push(match client.read::<Flow>(path, &[]).await {
-            Err(trouble) if trouble.issue.code == "flow.unknown" => None,
-            read => Some(read?),
+        flows.push(match client.get_json::<FlowDetails>(path, &[]).await {
+            Err(error) if error.issue.code == "flow.unknown" => None,
+            response => Some(response?),
         });
     }
-    let goes_on = |flow: &Option<Flow>| flow.as_ref().is_some_and(|flow| flow.glance.status != "ended");
-    let go_on: Vec<bool> = flows.iter().map(goes_on).collect();
-    if !go_on.contains(&true) {
+    let is_active =
+        |flow: &Option<FlowDetails>| flow.as_ref().is_some_and(|flow| flow.overview.status != "ended");
+    let active: Vec<bool> = flows.iter().map(is_active).collect();
+    if !active.contains(&true) {
         for (client, _) in clients.iter().zip(&flows).filter(|(_, flow)| flow.is_some()) {
-            client.tell(Method::DELETE, path).await?;
+            client.send_empty(Method::DELETE, path).await?;
         }
     }
-    Ok(go_on)
+    Ok(active)
 }

@@ -1,8 +1,8 @@
-//! Flows that hosts keep running: `deploy`, `list`, `stop`, `restart`, `remove`, `logs` and `top`.
+//! Commands for flows that run on hosts: `deploy`, `list`, `stop`, `restart`, `remove`, `logs` and `top`.
 
 mod deploy;
 mod engines;
-mod told;
+mod response;
 
 use std::{io::Write, process::ExitCode};
 
@@ -11,109 +11,110 @@ use kailash_runtime::NodeStats;
 use reqwest::Method;
 use serde_json::json;
 
-pub(super) use self::deploy::{Deploy, main as deploy};
+pub(super) use self::deploy::{DeployArgs, main as deploy};
 use self::{
-    engines::Engines,
-    told::{Flow, Flows, Glance, Note},
+    engines::EngineOptions,
+    response::{FlowDetails, FlowListResponse, FlowNote, FlowOverview},
 };
 use super::{
-    live::{Live, TICK},
+    live::{LiveTable, REFRESH_INTERVAL},
     table,
 };
 use crate::cli::{
-    journal::wait,
+    journal::block_on,
     refusal::Refusal,
-    remote::{Client, Place, Trouble, part_of_path},
-    term::{Paint, clean, columns, err, one_line, out, padded, width},
+    remote::{ClientError, HostClient, HostOptions, encode_segment},
+    term::{TermPainter, columns, err, one_line, out, padded, sanitize, width},
 };
 
-/// A flow of a host.
+/// The arguments that select a deployed flow.
 #[derive(Debug, clap::Args)]
-pub(super) struct One {
-    /// The flow: the name of its workflow
+pub(super) struct FlowArgs {
+    /// Name of the flow, which is the name of its workflow
     name: String,
     #[command(flatten)]
-    engines: Engines,
+    engines: EngineOptions,
 }
 
-impl One {
-    /// The flow as each of its hosts has it; none where a host is away, if another is not.
-    async fn read(&self, clients: &[Client]) -> Result<Vec<Option<Flow>>, Trouble> {
-        let (path, mut trouble) = (format!("flows/{}", part_of_path(&self.name)), None);
+impl FlowArgs {
+    /// Fetches the flow from each host, with `None` for a host whose request fails. Fails only if all requests fail.
+    async fn fetch(&self, clients: &[HostClient]) -> Result<Vec<Option<FlowDetails>>, ClientError> {
+        let (path, mut last_error) = (format!("flows/{}", encode_segment(&self.name)), None);
         let mut flows = Vec::new();
         for client in clients {
-            let read = client.read(&path, &[]).await;
-            flows.push(read.map_err(|error| trouble = Some(error)).ok());
+            let response = client.get_json(&path, &[]).await;
+            flows.push(response.map_err(|error| last_error = Some(error)).ok());
         }
-        match trouble {
-            Some(trouble) if flows.iter().all(Option::is_none) => Err(trouble),
+        match last_error {
+            Some(error) if flows.iter().all(Option::is_none) => Err(error),
             _ => Ok(flows),
         }
     }
 }
 
-/// Show the flows of a host
+/// List the flows of a host
 #[derive(Debug, clap::Args)]
-pub(super) struct List {
+pub(super) struct ListArgs {
     #[command(flatten)]
-    host: Place,
+    host: HostOptions,
     /// Print JSON
     #[arg(long)]
     json: bool,
 }
 
-/// Runs `kailash flow stop`, `restart` and `remove`. Of several hosts each does it, also if another does not.
-pub(super) fn change(args: &One, what: &str) -> Result<ExitCode> {
-    let (path, mut trouble) = (format!("flows/{}", part_of_path(&args.name)), None);
+/// Runs `kailash flow stop`, `restart` or `remove`. Sends the request to every host, even if one of them fails.
+pub(super) fn change(args: &FlowArgs, action: &str) -> Result<ExitCode> {
+    let (path, mut first_error) = (format!("flows/{}", encode_segment(&args.name)), None);
     for client in args.engines.clients()? {
-        let changed = if what == "remove" {
-            let removed = wait(client.tell(Method::DELETE, &path))?;
-            removed.map(|()| writeln!(err(), "{} is forgotten", clean(&args.name)))
+        let changed = if action == "remove" {
+            let removed = block_on(client.send_empty(Method::DELETE, &path))?;
+            removed.map(|()| writeln!(err(), "{} was removed", sanitize(&args.name)))
         } else {
-            let change = format!("{path}/{what}");
-            let changed = wait(client.give::<Flow>(Method::POST, &change, &json!({})))?;
-            changed.map(|flow| tell(&flow.glance))
+            let action_path = format!("{path}/{action}");
+            let changed = block_on(client.send_json::<FlowDetails>(Method::POST, &action_path, &json!({})))?;
+            changed.map(|flow| print_status(&flow.overview))
         };
         match changed {
-            Ok(said) => said?,
-            Err(refused) => drop(trouble.get_or_insert(refused)),
+            Ok(printed) => printed?,
+            Err(error) => drop(first_error.get_or_insert(error)),
         }
     }
-    trouble.map_or(Ok(ExitCode::SUCCESS), |trouble| Err(Refusal::from(trouble).into()))
+    first_error.map_or(Ok(ExitCode::SUCCESS), |error| Err(Refusal::from(error).into()))
 }
 
-/// Says how a flow stands.
-fn tell(flow: &Glance) -> std::io::Result<()> {
-    writeln!(err(), "{} (version {}) is {}", clean(&flow.name), flow.version, clean(&flow.status))
+/// Prints the status of a flow.
+fn print_status(flow: &FlowOverview) -> std::io::Result<()> {
+    writeln!(err(), "{} (version {}) is {}", sanitize(&flow.name), flow.version, sanitize(&flow.status))
 }
 
 /// Runs `kailash flow list`.
-pub(super) fn list(args: &List) -> Result<ExitCode> {
+pub(super) fn list(args: &ListArgs) -> Result<ExitCode> {
     let client = args.host.client()?;
-    let Flows { flows } = wait(client.read("flows", &[]))?.map_err(Refusal::from)?;
-    let (mut out, paint) = (out(), Paint::stdout());
+    let FlowListResponse { flows } = block_on(client.get_json("flows", &[]))?.map_err(Refusal::from)?;
+    let (mut out, paint) = (out(), TermPainter::stdout());
     if args.json {
         writeln!(out, "{}", serde_json::to_string(&flows)?)?;
     } else if flows.is_empty() {
-        writeln!(err(), "the host keeps no flow running: `kailash flow deploy FILE`")?;
+        writeln!(err(), "the host has no flows: deploy one with `kailash flow deploy FILE`")?;
     }
-    let column = flows.iter().map(|flow| columns(&flow.name)).max().unwrap_or(0);
+    let name_width = flows.iter().map(|flow| columns(&flow.name)).max().unwrap_or(0);
     for flow in flows.iter().filter(|_| !args.json) {
-        let status = format!("{:8}", clean(&flow.status));
+        let status = format!("{:8}", sanitize(&flow.status));
         let status = match flow.status.as_str() {
             "running" => paint.green(status),
             "failed" => paint.red(status),
             _ => paint.dim(status),
         };
-        let again = if flow.restarts > 0 { format!("  {} restarts", flow.restarts) } else { String::new() };
+        let restarts =
+            if flow.restarts > 0 { format!("  {} restarts", flow.restarts) } else { String::new() };
         let note = flow.note.as_deref().filter(|note| *note != flow.status).unwrap_or_default();
-        let line = format!("version {}  since {}{again}  {note}", flow.version, flow.since);
-        let name = padded(&clean(&flow.name), column);
+        let line = format!("version {}  since {}{restarts}  {note}", flow.version, flow.since);
+        let name = padded(&sanitize(&flow.name), name_width);
         writeln!(
             out,
             "{}  {status}  {}",
             paint.bold(name),
-            one_line(&line, width().saturating_sub(column + 12))
+            one_line(&line, width().saturating_sub(name_width + 12))
         )?;
     }
     out.flush()?;
@@ -121,25 +122,25 @@ pub(super) fn list(args: &List) -> Result<ExitCode> {
 }
 
 /// Runs `kailash flow logs`.
-pub(super) fn logs(args: &One) -> Result<ExitCode> {
+pub(super) fn logs(args: &FlowArgs) -> Result<ExitCode> {
     let clients = args.engines.clients()?;
-    let flows = wait(args.read(&clients))?.map_err(Refusal::from)?;
+    let flows = block_on(args.fetch(&clients))?.map_err(Refusal::from)?;
     let mut out = out();
     for (client, flow) in clients.iter().zip(flows) {
         if clients.len() > 1 {
-            writeln!(out, "{}", clean(client.url()))?;
+            writeln!(out, "{}", sanitize(client.url()))?;
         }
         let Some(flow) = flow else {
-            writeln!(out, "no answer")?;
+            writeln!(out, "no response")?;
             continue;
         };
-        for Note { at, what } in flow.notes {
-            writeln!(out, "{}  {}", clean(&at), clean(&what))?;
+        for FlowNote { at, what: message } in flow.notes {
+            writeln!(out, "{}  {}", sanitize(&at), sanitize(&message))?;
         }
         for node in flow.nodes {
             if let Some(error) = node.error {
-                let (node, failed) = (clean(&node.node), node.failed);
-                writeln!(out, "node {node}: {failed} items failed, the last with {}", clean(&error))?;
+                let (node, failed) = (sanitize(&node.node), node.failed);
+                writeln!(out, "node {node}: {failed} items failed, the last with {}", sanitize(&error))?;
             }
         }
     }
@@ -147,32 +148,34 @@ pub(super) fn logs(args: &One) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Runs `kailash flow top`: a table that changes in place until Ctrl-C, or once where stderr is no terminal.
-pub(super) fn top(args: &One) -> Result<ExitCode> {
+/// Runs `kailash flow top`: updates a table in place until Ctrl-C, or prints it once if stderr is not a terminal.
+pub(super) fn top(args: &FlowArgs) -> Result<ExitCode> {
     let clients = args.engines.clients()?;
-    let mut live = Live::new();
-    wait(async {
+    let mut live = LiveTable::new();
+    block_on(async {
         loop {
-            let flows = args.read(&clients).await.map_err(Refusal::from)?;
-            let stands = |flow: &Option<Flow>| match flow {
-                Some(Flow { glance, .. }) => format!("{} since {}", clean(&glance.status), glance.since),
-                None => "away".to_owned(),
+            let flows = args.fetch(&clients).await.map_err(Refusal::from)?;
+            let describe = |flow: &Option<FlowDetails>| match flow {
+                Some(FlowDetails { overview: glance, .. }) => {
+                    format!("{} since {}", sanitize(&glance.status), glance.since)
+                }
+                None => "unreachable".to_owned(),
             };
-            let standing: Vec<String> = flows.iter().map(stands).collect();
-            let head = format!("{}: {}", clean(&args.name), standing.join(", "));
+            let statuses: Vec<String> = flows.iter().map(describe).collect();
+            let heading = format!("{}: {}", sanitize(&args.name), statuses.join(", "));
             let nodes: Vec<_> =
                 flows.into_iter().flatten().flat_map(|flow| flow.nodes).map(NodeStats::from).collect();
             let Some(live) = &mut live else {
                 let mut out = out();
-                writeln!(out, "{head}")?;
-                for line in table::totals(&nodes, Paint::stdout(), width()) {
+                writeln!(out, "{heading}")?;
+                for line in table::totals(&nodes, TermPainter::stdout(), width()) {
                     writeln!(out, "{line}")?;
                 }
                 return Ok(out.flush()?);
             };
-            live.show(nodes, &head);
+            live.show(nodes, &heading);
             tokio::select! {
-                () = tokio::time::sleep(TICK) => {}
+                () = tokio::time::sleep(REFRESH_INTERVAL) => {}
                 _ = tokio::signal::ctrl_c() => return Ok(()),
             }
         }

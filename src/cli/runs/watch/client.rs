@@ -1,17 +1,17 @@
-//! The requests to a host that a watcher makes.
+//! The host requests that `kailash runs watch` uses.
 
 use kailash_core::{RunId, RunStatus, Text, exec::Timestamp, validate::Issue};
 use reqwest::Response;
 use serde::Deserialize;
 
-use crate::cli::remote::{Client, Trouble};
+use crate::cli::remote::{ClientError, HostClient};
 
-/// The most runs of a page.
-pub(super) const PAGE: usize = 1000;
+/// The maximum number of runs per page.
+pub(super) const PAGE_SIZE: usize = 1000;
 
-/// A run at a glance.
+/// One entry of the `GET /runs` response.
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Head {
+pub(super) struct RunListEntry {
     pub(super) run_id: RunId,
     pub(super) workflow_id: Text,
     pub(super) status: RunStatus,
@@ -20,11 +20,11 @@ pub(super) struct Head {
     pub(super) ended: Option<Timestamp>,
 }
 
-/// What the journal knows of a unit.
+/// One entry of a run's journaled history.
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Past {
+pub(super) struct UnitHistoryEntry {
     #[serde(rename = "type")]
-    pub(super) what: String,
+    pub(super) kind: String,
     #[serde(default)]
     pub(super) unit: Option<Text>,
     #[serde(default)]
@@ -36,74 +36,83 @@ pub(super) struct Past {
 }
 
 #[derive(Deserialize)]
-struct Runs {
-    runs: Vec<Head>,
+struct RunsResponse {
+    runs: Vec<RunListEntry>,
 }
 
 #[derive(Deserialize)]
-struct History {
-    history: Vec<Past>,
+struct HistoryResponse {
+    history: Vec<UnitHistoryEntry>,
     next: Option<u64>,
 }
 
-impl Client {
-    /// The events from now on, of `run` or of all.
-    pub(super) async fn events(&self, run: Option<RunId>) -> Result<Response, Trouble> {
+impl HostClient {
+    /// Subscribes to new events of `run`, or of all runs.
+    pub(super) async fn events(&self, run: Option<RunId>) -> Result<Response, ClientError> {
         let query = run.map(|run| ("run", run.to_string()));
         self.stream("events", query.as_slice()).await
     }
 
-    /// Up to `limit` runs, the newest first.
-    pub(super) async fn runs(&self, limit: usize, status: Option<RunStatus>) -> Result<Vec<Head>, Trouble> {
+    /// Fetches up to `limit` runs, newest first.
+    pub(super) async fn runs(
+        &self,
+        limit: usize,
+        status: Option<RunStatus>,
+    ) -> Result<Vec<RunListEntry>, ClientError> {
         let mut query = vec![("limit", limit.to_string())];
         query.extend(status.map(|status| ("status", status.as_str().to_owned())));
-        Ok(self.read::<Runs>("runs", &query).await?.runs)
+        Ok(self.get_json::<RunsResponse>("runs", &query).await?.runs)
     }
 
-    /// One run. The list is asked, because a run by itself comes with everything that it gave.
-    pub(super) async fn head(&self, run: RunId) -> Result<Head, Trouble> {
-        let behind = RunId::from_u128(u128::from_be_bytes(*run.as_bytes()).saturating_add(1));
-        let query = [("before", behind.to_string()), ("limit", "1".to_owned())];
-        let found = self.read::<Runs>("runs", &query).await?.runs.pop().filter(|head| head.run_id == run);
-        found.ok_or_else(|| unknown(&run.to_string()))
+    /// Fetches one run. Uses the list route, because the route of a single run also returns all its outputs.
+    pub(super) async fn run_entry(&self, run: RunId) -> Result<RunListEntry, ClientError> {
+        let next_id = RunId::from_u128(u128::from_be_bytes(*run.as_bytes()).saturating_add(1));
+        let query = [("before", next_id.to_string()), ("limit", "1".to_owned())];
+        let found = self
+            .get_json::<RunsResponse>("runs", &query)
+            .await?
+            .runs
+            .pop()
+            .filter(|entry| entry.run_id == run);
+        found.ok_or_else(|| unknown_run(&run.to_string()))
     }
 
-    /// The run that is called `name`: by its id, by how that begins or ends, or `last`.
-    pub(super) async fn find(&self, name: &str) -> Result<Head, Trouble> {
+    /// Looks up a run by its id, a prefix or suffix of the id, or `last`.
+    pub(super) async fn find(&self, name: &str) -> Result<RunListEntry, ClientError> {
         if let Ok(run) = name.parse::<RunId>() {
-            return self.head(run).await;
+            return self.run_entry(run).await;
         }
-        let limit = if name == "last" { 1 } else { PAGE };
+        let limit = if name == "last" { 1 } else { PAGE_SIZE };
         let mut runs = self.runs(limit, None).await?;
         if name != "last" {
-            runs.retain(|head| {
-                let id = head.run_id.to_string();
+            runs.retain(|entry| {
+                let id = entry.run_id.to_string();
                 !name.is_empty() && (id.starts_with(name) || id.ends_with(name))
             });
         }
         if runs.len() > 1 {
-            let message = format!("{} runs are called `{name}`", runs.len());
-            return Err(Trouble::of(
-                Issue::error("run.ambiguous", message).hint("give more of the id"),
+            let message = format!("{} runs match `{name}`", runs.len());
+            return Err(ClientError::new(
+                Issue::error("run.ambiguous", message).hint("use a longer part of the id"),
                 false,
             ));
         }
-        runs.pop().ok_or_else(|| unknown(name))
+        runs.pop().ok_or_else(|| unknown_run(name))
     }
 
-    /// What the journal knows of a run; nothing without one.
-    pub(super) async fn history(&self, run: RunId) -> Result<Vec<Past>, Trouble> {
-        let (path, mut past, mut from) = (format!("runs/{run}/history"), Vec::new(), Some(0));
+    /// Fetches the journaled history of a run. It is empty if the host has no journal.
+    pub(super) async fn history(&self, run: RunId) -> Result<Vec<UnitHistoryEntry>, ClientError> {
+        let (path, mut entries, mut from) = (format!("runs/{run}/history"), Vec::new(), Some(0));
         while let Some(position) = from {
-            let page = self.read::<History>(&path, &[("from", position.to_string())]).await?;
-            past.extend(page.history);
+            let page = self.get_json::<HistoryResponse>(&path, &[("from", position.to_string())]).await?;
+            entries.extend(page.history);
             from = page.next;
         }
-        Ok(past)
+        Ok(entries)
     }
 }
 
-fn unknown(name: &str) -> Trouble {
+fn unknown_run(name: &str) -> ClientError {
     let issue = Issue::error("run.unknown", format!("the host has no run `{name}`"));
-    Trouble::of(issue.hint("`kailash runs watch` shows those under way"), false)
+    ClientError::new(issue.hint("`kailash runs watch` shows the active runs"), false)
 }

@@ -1,4 +1,4 @@
-//! The command: what is watched, in which form, until when.
+//! The arguments and the main loops of `kailash runs watch`.
 
 use std::{
     io::{self, IsTerminal, Write},
@@ -20,83 +20,91 @@ use tokio::{
 };
 
 use super::{
-    board::Board,
-    feed::{Feed, Heard},
-    picture::Canvas,
-    screen::Screen,
+    feed::{EventFeed, FeedUpdate},
+    model::WatchModel,
+    render::WatchRenderer,
+    screen::AlternateScreen,
 };
 use crate::cli::{
-    journal::wait,
+    journal::block_on,
     refusal::Refusal,
-    remote::{Message, Place},
-    term::{Paint, clean, err, out, width},
+    remote::{HostOptions, SseMessage},
+    term::{TermPainter, err, out, sanitize, width},
 };
 
 const EXAMPLES: &str = "\
 Examples:
   kailash runs watch                                 every run of the host at 127.0.0.1:8470
-  kailash runs watch last                            the nodes of the newest one, until it ends
+  kailash runs watch last                            the nodes of the newest run, until it ends
   kailash runs watch --url https://edge-7:8470 --key env:KAILASH_KEY
   kailash runs watch --json | jq -c 'select(.type == \"node.failed\")'
 
-On a terminal it is a picture that changes in place; else, or with --json, one event a line, as the host tells it.
-If the host goes away it is asked again, after 0.5 s to 15 s.
-Exit status: with a run 0 if it completed, 1 if it failed or was cancelled, 130 if watching was stopped before;
-without one 0 when it is stopped; 1 the host was lost for good, 2 refused: nothing was watched.";
+On a terminal the view updates in place. Otherwise, or with --json, each event is printed as one JSON line.
+If the connection is lost, the command reconnects after 0.5 s to 15 s.
+Exit status: with a run, 0 it completed, 1 it failed or was cancelled, 130 watching was interrupted. Without a
+run, 0 when interrupted. In both cases, 1 the host was lost permanently, 2 refused before watching started.";
 
-/// How often the picture is drawn at most.
-const FRAME: Duration = Duration::from_millis(200);
-/// How much is heard ahead; then the host is left to wait, and tells how much was missed.
-const AHEAD: usize = 1024;
-/// The exit status of whoever stopped watching before the end.
-const STOPPED: u8 = 130;
+/// The minimum interval between redraws.
+const FRAME_INTERVAL: Duration = Duration::from_millis(200);
+/// The number of updates to buffer. When the buffer is full, backpressure reaches the host, which reports how many
+/// events were missed.
+const UPDATE_BUFFER: usize = 1024;
+/// The exit status if watching is interrupted before the run ends.
+const EXIT_INTERRUPTED: u8 = 130;
 
-/// Watch the runs of a host as they happen
+/// Watch the runs of a host live
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(in crate::cli::runs) struct Args {
-    /// Only this run, with its nodes: its id, how that begins or ends, or `last`
+    /// Watch only this run and its nodes: its id, a prefix or suffix of it, or `last`
     run: Option<String>,
     #[command(flatten)]
-    host: Place,
+    host: HostOptions,
 }
 
 /// Runs the command.
 pub(in crate::cli::runs) fn main(args: &Args, as_json: bool) -> Result<ExitCode> {
     let client = args.host.client()?;
-    let paint = Paint::stdout();
-    // A terminal that takes no colours may take no other commands either.
+    let paint = TermPainter::stdout();
+    // A terminal without colours may not support other escape sequences either.
     let dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb");
     let live = !as_json && !dumb && io::stdout().is_terminal();
-    wait(async {
+    block_on(async {
         let run = match &args.run {
             Some(name) => Some(client.find(name).await.map_err(Refusal::from)?.run_id),
             None => None,
         };
         let url = client.url().to_owned();
-        let (sender, heard) = channel(AHEAD);
-        let feed = tokio::spawn(Feed { client, run, whole: live, sender }.run());
-        let signals = Signals::new()?;
-        let watched = if live {
-            Live { url, board: Board::new(run), heard, signals, paint }.watch().await
+        let (sender, updates) = channel(UPDATE_BUFFER);
+        let feed = tokio::spawn(EventFeed { client, run, with_snapshots: live, sender }.run());
+        let signals = WatchSignals::new()?;
+        let result = if live {
+            ScreenWatcher { url, model: WatchModel::new(run), updates, signals, paint }.watch().await
         } else {
-            Lines { url, board: Board::new(run), heard, signals, begun: false, connected: false }
-                .watch()
-                .await
+            JsonWatcher {
+                url,
+                model: WatchModel::new(run),
+                updates,
+                signals,
+                has_connected: false,
+                connected: false,
+            }
+            .watch()
+            .await
         };
         feed.abort();
-        watched
+        result
     })?
 }
 
-/// What ends watching from outside.
-struct Signals {
+/// The signals that interrupt watching.
+struct WatchSignals {
     interrupt: Signal,
     terminate: Signal,
     hang_up: Signal,
 }
 
-impl Signals {
+impl WatchSignals {
     fn new() -> io::Result<Self> {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
@@ -105,7 +113,7 @@ impl Signals {
         })
     }
 
-    async fn stop(&mut self) {
+    async fn recv(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}
             _ = self.terminate.recv() => {}
@@ -114,149 +122,151 @@ impl Signals {
     }
 }
 
-/// The exit status of watching that was stopped.
-fn stopped(only: Option<RunId>) -> ExitCode {
-    if only.is_some() { ExitCode::from(STOPPED) } else { ExitCode::SUCCESS }
+/// Returns the exit status for interrupted watching.
+fn interrupted_exit_code(selected: Option<RunId>) -> ExitCode {
+    if selected.is_some() { ExitCode::from(EXIT_INTERRUPTED) } else { ExitCode::SUCCESS }
 }
 
-fn over(status: RunStatus) -> ExitCode {
+fn run_exit_code(status: RunStatus) -> ExitCode {
     if status == RunStatus::Completed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// What is answered when the host cannot be watched: a refusal, if nothing was watched before.
-fn ended(issue: Issue, begun: bool) -> Result<ExitCode> {
-    let refusal = Refusal::of(issue);
-    if !begun {
+/// Reports that the host cannot be watched. This is a refusal if the watcher never connected.
+fn report_failure(issue: Issue, has_connected: bool) -> Result<ExitCode> {
+    let refusal = Refusal::from_issue(issue);
+    if !has_connected {
         return Err(refusal.into());
     }
     refusal.print()?;
     Ok(ExitCode::FAILURE)
 }
 
-/// A picture on the terminal.
-struct Live {
+/// Shows a live view on the terminal.
+struct ScreenWatcher {
     url: String,
-    board: Board,
-    heard: Receiver<Heard>,
-    signals: Signals,
-    paint: Paint,
+    model: WatchModel,
+    updates: Receiver<FeedUpdate>,
+    signals: WatchSignals,
+    paint: TermPainter,
 }
 
-impl Live {
+impl ScreenWatcher {
     async fn watch(mut self) -> Result<ExitCode> {
         let (clock, mut resized) = (SystemClock::default(), signal(SignalKind::window_change())?);
-        // Nothing is drawn before there is something to see.
-        let Some(first) = self.heard.recv().await else { return Ok(ExitCode::FAILURE) };
-        if let Heard::Refused(issue) = first {
-            return ended(issue, false);
+        // Open the screen only after the first update.
+        let Some(first) = self.updates.recv().await else { return Ok(ExitCode::FAILURE) };
+        if let FeedUpdate::Refused(issue) = first {
+            return report_failure(issue, false);
         }
-        self.take(first, &clock);
-        let mut screen = Some(Screen::open()?);
-        let mut frames = tokio::time::interval(FRAME);
+        self.apply(first, &clock);
+        let mut screen = Some(AlternateScreen::open()?);
+        let mut frames = tokio::time::interval(FRAME_INTERVAL);
         frames.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut refused, mut stop) = (None, false);
-        while self.board.over().is_none() && refused.is_none() && !stop {
+        while self.model.final_status().is_none() && refused.is_none() && !stop {
             tokio::select! {
                 biased;
-                () = self.signals.stop() => stop = true,
-                _ = resized.recv() => screen.iter_mut().for_each(Screen::resized),
+                () = self.signals.recv() => stop = true,
+                _ = resized.recv() => screen.iter_mut().for_each(AlternateScreen::resized),
                 _ = frames.tick() => {
                     if let Some(screen) = &mut screen {
                         let (width, height) = screen.size();
-                        let canvas = Canvas { width, height, paint: self.paint };
-                        screen.draw(&canvas.lines(&self.board, &self.url, clock.now()))?;
+                        let renderer = WatchRenderer { width, height, paint: self.paint };
+                        screen.draw(&renderer.lines(&self.model, &self.url, clock.now()))?;
                     }
                 }
-                heard = self.heard.recv() => match heard {
-                    Some(Heard::Refused(issue)) => refused = Some(issue),
-                    Some(heard) => self.take(heard, &clock),
+                update = self.updates.recv() => match update {
+                    Some(FeedUpdate::Refused(issue)) => refused = Some(issue),
+                    Some(update) => self.apply(update, &clock),
                     None => stop = true,
                 }
             }
         }
-        // What was on the terminal before comes back; of a run that was watched the end is left below it.
+        // Restore the previous screen. For a selected run, print its final state below.
         screen.take();
-        if self.board.only.is_some() {
-            let canvas = Canvas { width: width(), height: usize::MAX, paint: self.paint };
+        if self.model.selected.is_some() {
+            let renderer = WatchRenderer { width: width(), height: usize::MAX, paint: self.paint };
             let mut out = out();
-            for line in canvas.lines(&self.board, &self.url, clock.now()) {
+            for line in renderer.lines(&self.model, &self.url, clock.now()) {
                 writeln!(out, "{line}")?;
             }
             out.flush()?;
         }
-        match (refused, self.board.over()) {
-            (Some(issue), _) => ended(issue, true),
-            (None, Some(status)) => Ok(over(status)),
-            (None, None) => Ok(stopped(self.board.only)),
+        match (refused, self.model.final_status()) {
+            (Some(issue), _) => report_failure(issue, true),
+            (None, Some(status)) => Ok(run_exit_code(status)),
+            (None, None) => Ok(interrupted_exit_code(self.model.selected)),
         }
     }
 
-    fn take(&mut self, heard: Heard, clock: &SystemClock) {
-        match heard {
-            Heard::Stands(standing) => self.board.stands(&standing),
-            Heard::Message(message) => self.board.hear(&message, clock.now()),
-            Heard::Lost(issue, wait) => self.board.lose(&issue.message, clock.now(), wait),
-            Heard::Refused(_) => {}
+    fn apply(&mut self, update: FeedUpdate, clock: &SystemClock) {
+        match update {
+            FeedUpdate::Snapshot(snapshot) => self.model.apply_snapshot(&snapshot),
+            FeedUpdate::Message(message) => self.model.apply_message(&message, clock.now()),
+            FeedUpdate::Disconnected(issue, retry_delay) => {
+                self.model.record_disconnect(&issue.message, clock.now(), retry_delay)
+            }
+            FeedUpdate::Refused(_) => {}
         }
     }
 }
 
-/// One event a line.
-struct Lines {
+/// Prints one JSON event per line.
+struct JsonWatcher {
     url: String,
-    board: Board,
-    heard: Receiver<Heard>,
-    signals: Signals,
-    /// Whether the host has answered.
-    begun: bool,
-    /// Whether it is there.
+    model: WatchModel,
+    updates: Receiver<FeedUpdate>,
+    signals: WatchSignals,
+    /// Whether the host has responded at least once.
+    has_connected: bool,
+    /// Whether the host is currently connected.
     connected: bool,
 }
 
-impl Lines {
+impl JsonWatcher {
     async fn watch(mut self) -> Result<ExitCode> {
         let clock = SystemClock::default();
         loop {
-            let heard = tokio::select! {
-                () = self.signals.stop() => return Ok(stopped(self.board.only)),
-                heard = self.heard.recv() => heard,
+            let update = tokio::select! {
+                () = self.signals.recv() => return Ok(interrupted_exit_code(self.model.selected)),
+                update = self.updates.recv() => update,
             };
-            match heard {
+            match update {
                 None => return Ok(ExitCode::FAILURE),
-                Some(Heard::Refused(issue)) => return ended(issue, self.begun),
-                Some(Heard::Lost(issue, wait)) => {
-                    let wait = wait.as_secs_f64();
-                    writeln!(err(), "{}: again in {wait} s", clean(&issue.message))?;
+                Some(FeedUpdate::Refused(issue)) => return report_failure(issue, self.has_connected),
+                Some(FeedUpdate::Disconnected(issue, retry_delay)) => {
+                    let retry_delay = retry_delay.as_secs_f64();
+                    writeln!(err(), "{}: retrying in {retry_delay} s", sanitize(&issue.message))?;
                     self.connected = false;
                 }
-                Some(Heard::Stands(standing)) => {
-                    self.board.stands(&standing);
+                Some(FeedUpdate::Snapshot(snapshot)) => {
+                    self.model.apply_snapshot(&snapshot);
                     if !std::mem::replace(&mut self.connected, true) {
-                        writeln!(err(), "watching {}", clean(&self.url))?;
+                        writeln!(err(), "watching {}", sanitize(&self.url))?;
                     }
                 }
-                Some(Heard::Message(message)) => {
+                Some(FeedUpdate::Message(message)) => {
                     print(&message)?;
-                    // Only how the run stands is of interest here.
-                    if self.board.only.is_some() {
-                        self.board.hear(&message, clock.now());
+                    // The model is needed only to detect the end of the selected run.
+                    if self.model.selected.is_some() {
+                        self.model.apply_message(&message, clock.now());
                     }
                 }
             }
-            self.begun = true;
-            if let Some(status) = self.board.over() {
-                return Ok(over(status));
+            self.has_connected = true;
+            if let Some(status) = self.model.final_status() {
+                return Ok(run_exit_code(status));
             }
         }
     }
 }
 
-/// Prints an event as it came, in one line. What is no JSON is none of a host's events.
-fn print(message: &Message) -> io::Result<()> {
+/// Prints an event unchanged, on one line. Skips data that is not JSON, because it cannot be a host event.
+fn print(message: &SseMessage) -> io::Result<()> {
     if serde_json::from_str::<IgnoredAny>(&message.data).is_err() {
         return Ok(());
     }
-    // No line ends inside a text of JSON.
+    // A JSON string cannot contain a raw newline, so the replacement is safe.
     let event = message.data.replace('\n', " ");
     let mut out = out();
     if message.event == "lagged" {

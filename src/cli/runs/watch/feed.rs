@@ -1,4 +1,4 @@
-//! What a host tells, on and on: connected, followed, lost, connected again after a while that grows.
+//! Follows the event stream of a host, and reconnects with exponential backoff.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -10,11 +10,11 @@ use kailash_core::{
 use reqwest::Response;
 use tokio::{sync::mpsc::Sender, time::Instant};
 
-use super::client::{Head, PAGE, Past};
-use crate::cli::remote::{Client, Message, Parser, TooLong, Trouble};
+use super::client::{PAGE_SIZE, RunListEntry, UnitHistoryEntry};
+use crate::cli::remote::{ClientError, HostClient, MessageTooLong, SseMessage, SseParser};
 
-/// The waits before a host is asked again.
-const AGAIN: RetryPolicy = RetryPolicy {
+/// The backoff between connection attempts.
+const RECONNECT_POLICY: RetryPolicy = RetryPolicy {
     max_attempts: u32::MAX,
     delay_ms: 500,
     max_delay_ms: 15_000,
@@ -22,139 +22,146 @@ const AGAIN: RetryPolicy = RetryPolicy {
     jitter: Jitter::None,
 };
 
-/// How many runs are taken up that began before, whether or not they have ended.
-const NEWEST: usize = 20;
+/// The number of recent runs to include in a snapshot, whether or not they have ended.
+const RECENT_RUNS: usize = 20;
 
-/// The least time between two looks at everything, for a watcher that keeps missing events.
-const BETWEEN_LOOKS: Duration = Duration::from_secs(2);
+/// The minimum interval between snapshots, for a watcher that keeps missing events.
+const MIN_SNAPSHOT_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What is heard of a host.
-pub(super) enum Heard {
-    /// How everything stands. Events that happened before may come after it.
-    Stands(Standing),
+/// An update from the feed to the watcher.
+pub(super) enum FeedUpdate {
+    /// The current state of the runs. Older events may still arrive after it.
+    Snapshot(RunsSnapshot),
     /// An event.
-    Message(Message),
-    /// The host was lost, and is asked again after a while.
-    Lost(Issue, Duration),
+    Message(SseMessage),
+    /// The connection was lost, and is retried after the delay.
+    Disconnected(Issue, Duration),
     /// The host cannot be watched.
     Refused(Issue),
 }
 
-/// How runs stand.
-pub(super) struct Standing {
-    /// The runs under way and the newest ones; the one that is watched.
-    pub(super) runs: Vec<Head>,
-    /// What the journal knows of the one that is watched.
-    pub(super) past: Vec<Past>,
+/// The state of the runs at one moment.
+pub(super) struct RunsSnapshot {
+    /// The active and the most recent runs, or only the selected run.
+    pub(super) runs: Vec<RunListEntry>,
+    /// The journaled history of the selected run.
+    pub(super) history: Vec<UnitHistoryEntry>,
 }
 
-/// Watches a host.
-pub(super) struct Feed {
-    pub(super) client: Client,
-    /// The one run that is watched.
+/// Sends the events and snapshots of a host to a channel.
+pub(super) struct EventFeed {
+    pub(super) client: HostClient,
+    /// The run to watch, or `None` to watch all runs.
     pub(super) run: Option<RunId>,
-    /// Whether more than events is wanted.
-    pub(super) whole: bool,
-    pub(super) sender: Sender<Heard>,
+    /// Whether to fetch run lists and history in addition to events.
+    pub(super) with_snapshots: bool,
+    pub(super) sender: Sender<FeedUpdate>,
 }
 
-/// Why nothing more is told.
-enum Over {
-    /// Nobody listens.
-    Unheard,
-    Trouble(Trouble),
+/// The reason why the feed stopped following the stream.
+enum FeedEnd {
+    /// The watcher dropped its receiver.
+    ReceiverClosed,
+    Failed(ClientError),
 }
 
-impl From<Trouble> for Over {
-    fn from(trouble: Trouble) -> Self {
-        Self::Trouble(trouble)
+impl From<ClientError> for FeedEnd {
+    fn from(error: ClientError) -> Self {
+        Self::Failed(error)
     }
 }
 
-impl Feed {
-    /// Tells until nobody listens or the host refuses. That there is no host is a refusal only at first.
+impl EventFeed {
+    /// Sends updates until the receiver closes or the host rejects a request. An unreachable host is fatal only before
+    /// the first connection.
     pub(super) async fn run(self) {
-        let (mut failures, mut known) = (0, false);
+        let (mut failures, mut has_connected) = (0, false);
         loop {
             let mut connected = false;
-            let Err(over) = self.follow(&mut connected).await;
-            let Over::Trouble(Trouble { issue, passing }) = over else { return };
-            known |= connected;
+            let Err(end) = self.follow(&mut connected).await;
+            let FeedEnd::Failed(ClientError { issue, transient }) = end else { return };
+            has_connected |= connected;
             failures = if connected { 1 } else { failures + 1 };
-            let error = Error::internal("the host was lost").with_retry(Retry::Now);
-            let wait = AGAIN.next_delay(failures, &error, 0.0).filter(|_| passing && known);
-            let told = match wait {
-                Some(wait) => Heard::Lost(*issue, wait),
-                None => Heard::Refused(*issue),
+            let error = Error::internal("the connection to the host was lost").with_retry(Retry::Now);
+            let retry_delay =
+                RECONNECT_POLICY.next_delay(failures, &error, 0.0).filter(|_| transient && has_connected);
+            let update = match retry_delay {
+                Some(retry_delay) => FeedUpdate::Disconnected(*issue, retry_delay),
+                None => FeedUpdate::Refused(*issue),
             };
-            if self.sender.send(told).await.is_err() {
+            if self.sender.send(update).await.is_err() {
                 return;
             }
-            let Some(wait) = wait else { return };
+            let Some(retry_delay) = retry_delay else { return };
             tokio::select! {
-                () = tokio::time::sleep(wait) => {}
+                () = tokio::time::sleep(retry_delay) => {}
                 () = self.sender.closed() => return,
             }
         }
     }
 
-    async fn follow(&self, connected: &mut bool) -> Result<Infallible, Over> {
-        // Events first, so that nothing is missed between them and the standing.
+    async fn follow(&self, connected: &mut bool) -> Result<Infallible, FeedEnd> {
+        // Subscribe first, so that no event is missed between the snapshot and the stream.
         let mut events = self.client.events(self.run).await?;
-        self.look().await?;
+        self.send_snapshot().await?;
         *connected = true;
-        let (mut parser, mut looked, mut missed) = (Parser::default(), Instant::now(), false);
+        let (mut parser, mut snapshot_at, mut missed) = (SseParser::default(), Instant::now(), false);
         loop {
             for message in self.messages(&mut events, &mut parser).await? {
                 missed |= message.event == "lagged";
-                self.tell(Heard::Message(message)).await?;
+                self.send(FeedUpdate::Message(message)).await?;
             }
-            if missed && looked.elapsed() >= BETWEEN_LOOKS {
-                self.look().await?;
-                (missed, looked) = (false, Instant::now());
+            if missed && snapshot_at.elapsed() >= MIN_SNAPSHOT_INTERVAL {
+                self.send_snapshot().await?;
+                (missed, snapshot_at) = (false, Instant::now());
             }
         }
     }
 
-    /// The messages of the next bytes.
-    async fn messages(&self, events: &mut Response, parser: &mut Parser) -> Result<Vec<Message>, Over> {
+    /// Reads the next chunk and returns the messages that it completes.
+    async fn messages(
+        &self,
+        events: &mut Response,
+        parser: &mut SseParser,
+    ) -> Result<Vec<SseMessage>, FeedEnd> {
         let bytes = tokio::select! {
             bytes = events.chunk() => bytes,
-            () = self.sender.closed() => return Err(Over::Unheard),
+            () = self.sender.closed() => return Err(FeedEnd::ReceiverClosed),
         };
         match bytes {
-            Ok(Some(bytes)) => parser.feed(&bytes).map_err(|TooLong| {
-                Over::Trouble(Trouble::stranger(self.client.url(), "it sends an event without end"))
+            Ok(Some(bytes)) => parser.feed(&bytes).map_err(|MessageTooLong| {
+                FeedEnd::Failed(ClientError::not_a_host(self.client.url(), "an event exceeds the size limit"))
             }),
-            Ok(None) => Err(Trouble::gone("the host ended the stream of events").into()),
-            Err(_) => Err(Trouble::gone("the connection to the host broke off").into()),
+            Ok(None) => Err(ClientError::disconnected("the host closed the event stream").into()),
+            Err(_) => Err(ClientError::disconnected("the connection to the host was lost").into()),
         }
     }
 
-    /// Tells how everything stands.
-    async fn look(&self) -> Result<(), Over> {
-        let standing = match self.run {
+    /// Fetches a snapshot and sends it to the watcher.
+    async fn send_snapshot(&self) -> Result<(), FeedEnd> {
+        let snapshot = match self.run {
             Some(run) => {
-                let past = if self.whole { self.client.history(run).await } else { Ok(Vec::new()) };
-                // Without it the run is shown from here on.
-                let past = past.unwrap_or_default();
-                Standing { runs: vec![self.client.head(run).await?], past }
+                let history =
+                    if self.with_snapshots { self.client.history(run).await } else { Ok(Vec::new()) };
+                // Without a history, the run is shown from this point on.
+                let history = history.unwrap_or_default();
+                RunsSnapshot { runs: vec![self.client.run_entry(run).await?], history }
             }
-            None if self.whole => {
-                let mut runs = self.client.runs(PAGE, Some(RunStatus::Running)).await?;
-                for head in self.client.runs(NEWEST, None).await? {
-                    if runs.iter().all(|known| known.run_id != head.run_id) {
-                        runs.push(head);
+            None if self.with_snapshots => {
+                let mut runs = self.client.runs(PAGE_SIZE, Some(RunStatus::Running)).await?;
+                for entry in self.client.runs(RECENT_RUNS, None).await? {
+                    if runs.iter().all(|listed| listed.run_id != entry.run_id) {
+                        runs.push(entry);
                     }
                 }
-                Standing { runs, past: Vec::new() }
+                RunsSnapshot { runs, history: Vec::new() }
             }
-            None => Standing { runs: Vec::new(), past: Vec::new() },
+            None => RunsSnapshot { runs: Vec::new(), history: Vec::new() },
         };
-        self.tell(Heard::Stands(standing)).await
+        self.send(FeedUpdate::Snapshot(snapshot)).await
     }
 
-    async fn tell(&self, heard: Heard) -> Result<(), Over> {
-        self.sender.send(heard).await.map_err(|_| Over::Unheard)
+    async fn send(&self, update: FeedUpdate) -> Result<(), FeedEnd> {
+        self.sender.send(update).await.map_err(|_| FeedEnd::ReceiverClosed)
     }
 }

@@ -1,17 +1,17 @@
-//! `kailash runs watch`: a host's runs as they happen.
+//! `kailash runs watch`: a live view of the runs of a host.
 //!
 //! ```text
-//! host ──GET /runs, /events──> Client ──> Feed ──Heard──> Board (pure) ──> picture ──> Screen
-//!                                (again after a loss)└──────────────────> lines of JSON
+//! host ──GET /runs, /events──> EventFeed ──FeedUpdate──> WatchModel (pure) ──> render ──> AlternateScreen
+//!                                (reconnects)  └───────> JSON lines
 //! ```
 
-mod board;
 mod client;
 mod command;
 mod feed;
+mod model;
 mod node;
-mod picture;
-mod row;
+mod render;
+mod run;
 mod screen;
 #[cfg(test)]
 mod tests;

@@ -1,88 +1,91 @@
-//! One node of a run that is watched. Pure.
+//! The state of one node of a watched run. Performs no I/O.
 
 use kailash_core::{Event, Text, event::EventKind, exec::Timestamp};
 
-/// How a node stands.
+/// The execution state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum State {
+pub(super) enum NodeState {
     Running,
     Done,
     Failed,
     Skipped,
-    /// It failed and is tried again.
+    /// The node failed and will be retried.
     Retrying,
     Suspended,
-    /// It was under way when its run ended.
-    GivenUp,
+    /// The node was still active when its run ended.
+    Abandoned,
 }
 
-impl State {
-    /// Whether it is under way or will go on.
-    pub(super) fn is_open(self) -> bool {
+impl NodeState {
+    /// Returns whether the node is running or will continue.
+    pub(super) fn is_active(self) -> bool {
         matches!(self, Self::Running | Self::Retrying | Self::Suspended)
     }
 }
 
-/// A node of the outermost workflow, with everything inside it.
+/// A top-level node, including all units nested in it.
 #[derive(Clone, Debug)]
-pub(super) struct Node {
+pub(super) struct WatchedNode {
     pub(super) id: Text,
-    pub(super) state: State,
-    /// The attempt, from 1.
+    pub(super) state: NodeState,
+    /// The attempt, counted from 1.
     pub(super) attempt: u32,
-    /// The turn of its cycle, from 0.
-    pub(super) turn: u32,
-    /// When it began what it is at, or went to sleep.
+    /// The iteration of its cycle, counted from 0.
+    pub(super) iteration: u32,
+    /// The time at which the node last started, began to wait for a retry, or was suspended.
     pub(super) since: Option<Timestamp>,
-    /// How long all its turns took, in milliseconds, as far as it is known.
-    pub(super) took_ms: Option<f64>,
-    /// How many units inside it are done.
-    pub(super) inside: u64,
-    /// What it says of its progress: done, of all, and a message.
+    /// The total duration of all observed iterations, in milliseconds.
+    pub(super) duration_ms: Option<f64>,
+    /// The number of nested units that have finished.
+    pub(super) nested_done: u64,
+    /// The last reported progress: done, total and message.
     pub(super) progress: Option<(u64, Option<u64>, String)>,
-    /// Why it failed, or what it waits for.
-    pub(super) said: Option<String>,
+    /// The reason for a failure, or the condition that the node waits for.
+    pub(super) detail: Option<String>,
 }
 
-impl Node {
+impl WatchedNode {
     pub(super) fn new(id: Text) -> Self {
         Self {
             id,
-            state: State::Running,
+            state: NodeState::Running,
             attempt: 1,
-            turn: 0,
+            iteration: 0,
             since: None,
-            took_ms: None,
-            inside: 0,
+            duration_ms: None,
+            nested_done: 0,
             progress: None,
-            said: None,
+            detail: None,
         }
     }
 
-    /// Takes an event of the node itself, at turn `turn`.
-    pub(super) fn hear(&mut self, event: &Event, turn: u32) {
+    /// Applies an event of the node itself, in `iteration`.
+    pub(super) fn apply(&mut self, event: &Event, iteration: u32) {
         match &event.what {
             EventKind::NodeStarted => {
-                (self.state, self.turn, self.since) = (State::Running, turn, Some(event.at));
+                (self.state, self.iteration, self.since) = (NodeState::Running, iteration, Some(event.at));
                 self.attempt = event.attempt.unwrap_or(1);
-                (self.said, self.progress) = (None, None);
+                (self.detail, self.progress) = (None, None);
             }
             EventKind::NodeFinished { duration_ms } => {
-                self.state = State::Done;
-                *self.took_ms.get_or_insert(0.0) += duration_ms;
-                (self.said, self.progress) = (None, None);
+                self.state = NodeState::Done;
+                *self.duration_ms.get_or_insert(0.0) += duration_ms;
+                (self.detail, self.progress) = (None, None);
             }
             EventKind::NodeFailed { code, message, .. } => {
                 self.fail(Some(code), Some(message));
-                self.took_ms = self.since.map(|since| event.at.saturating_since(since).as_secs_f64() * 1e3);
+                self.duration_ms =
+                    self.since.map(|since| event.at.saturating_since(since).as_secs_f64() * 1e3);
             }
             EventKind::NodeRetrying { message, .. } => {
-                (self.state, self.since) = (State::Retrying, Some(event.at));
-                (self.attempt, self.said) = (event.attempt.unwrap_or(1) + 1, Some(message.clone()));
+                (self.state, self.since) = (NodeState::Retrying, Some(event.at));
+                (self.attempt, self.detail) = (event.attempt.unwrap_or(1) + 1, Some(message.clone()));
             }
-            EventKind::NodeSkipped => self.state = State::Skipped,
-            EventKind::NodeSuspended { until, signal } => self.sleep(Some(event.at), *until, signal.as_ref()),
-            EventKind::NodeWoken { .. } => (self.state, self.said) = (State::Running, None),
+            EventKind::NodeSkipped => self.state = NodeState::Skipped,
+            EventKind::NodeSuspended { until, signal } => {
+                self.suspend(Some(event.at), *until, signal.as_ref())
+            }
+            EventKind::NodeWoken { .. } => (self.state, self.detail) = (NodeState::Running, None),
             EventKind::NodeProgress { message, done, total } => {
                 self.progress = Some((*done, *total, message.clone()));
             }
@@ -90,49 +93,49 @@ impl Node {
         }
     }
 
-    /// It failed.
+    /// Marks the node as failed.
     pub(super) fn fail(&mut self, code: Option<&Text>, message: Option<&str>) {
-        self.state = State::Failed;
+        self.state = NodeState::Failed;
         let parts = [code.map(Text::as_str), message];
-        self.said = Some(parts.into_iter().flatten().collect::<Vec<_>>().join(": "));
+        self.detail = Some(parts.into_iter().flatten().collect::<Vec<_>>().join(": "));
     }
 
-    /// It waits.
-    pub(super) fn sleep(
+    /// Marks the node as suspended.
+    pub(super) fn suspend(
         &mut self,
         since: Option<Timestamp>,
         until: Option<Timestamp>,
         signal: Option<&Text>,
     ) {
-        (self.state, self.since) = (State::Suspended, since);
+        (self.state, self.since) = (NodeState::Suspended, since);
         let signal = signal.map(|signal| format!("for signal `{signal}`"));
         let until = until.map(|until| format!("until {until}"));
-        self.said = Some([signal, until].into_iter().flatten().collect::<Vec<_>>().join(", "));
+        self.detail = Some([signal, until].into_iter().flatten().collect::<Vec<_>>().join(", "));
     }
 }
 
-/// The node of the outermost workflow that `unit` belongs to, the turn it is at, and whether `unit` stands inside it.
-pub(super) fn place(unit: &str) -> (&str, u32, bool) {
-    let (outer, inside) = match unit.split_once('/') {
+/// Splits `unit` into its top-level node, that node's iteration, and whether `unit` is nested in the node.
+pub(super) fn parse_unit(unit: &str) -> (&str, u32, bool) {
+    let (outer, is_nested) = match unit.split_once('/') {
         Some((outer, _)) => (outer, true),
         None => (unit, false),
     };
-    match outer.rsplit_once('#').map(|(id, turn)| (id, turn.parse())) {
-        Some((id, Ok(turn))) => (id, turn, inside),
-        _ => (outer, 0, inside),
+    match outer.rsplit_once('#').map(|(id, iteration)| (id, iteration.parse())) {
+        Some((id, Ok(iteration))) => (id, iteration, is_nested),
+        _ => (outer, 0, is_nested),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::place;
+    use super::parse_unit;
 
     #[test]
-    fn a_unit_belongs_to_a_node_of_the_outermost_workflow() {
-        assert_eq!(place("read"), ("read", 0, false));
-        assert_eq!(place("inc#17"), ("inc", 17, false));
-        assert_eq!(place("each/item[3]#2"), ("each", 0, true));
-        assert_eq!(place("nest#2/inner"), ("nest", 2, true));
-        assert_eq!(place("issue#x"), ("issue#x", 0, false));
+    fn unit_maps_to_its_top_level_node() {
+        assert_eq!(parse_unit("read"), ("read", 0, false));
+        assert_eq!(parse_unit("inc#17"), ("inc", 17, false));
+        assert_eq!(parse_unit("each/item[3]#2"), ("each", 0, true));
+        assert_eq!(parse_unit("nest#2/inner"), ("nest", 2, true));
+        assert_eq!(parse_unit("issue#x"), ("issue#x", 0, false));
     }
 }

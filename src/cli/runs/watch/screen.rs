@@ -1,55 +1,55 @@
-//! A screen of the terminal's own, drawn anew in place; the one before comes back when it is closed.
+//! The alternate screen of the terminal, redrawn in place. Closing it restores the previous screen.
 
 use std::io::{self, Stdout, Write};
 
-/// The alternate screen, no cursor, and no line that runs over into the next.
+/// Enters the alternate screen, hides the cursor and disables line wrapping.
 const OPEN: &str = "\x1b[?1049h\x1b[?25l\x1b[?7l";
 const CLOSE: &str = "\x1b[?7h\x1b[?25h\x1b[?1049l";
-/// What stands between both is shown at once, where the terminal knows it (mode 2026).
-const BEGIN: &str = "\x1b[?2026h\x1b[H";
-const END: &str = "\x1b[J\x1b[?2026l";
+/// Synchronized output (mode 2026): a terminal that supports it shows the whole frame at once.
+const FRAME_START: &str = "\x1b[?2026h\x1b[H";
+const FRAME_END: &str = "\x1b[J\x1b[?2026l";
 
-/// The screen, as long as it lives.
-pub(super) struct Screen {
+/// Keeps the alternate screen open until it is dropped.
+pub(super) struct AlternateScreen {
     out: Stdout,
-    /// What is shown.
-    last: String,
+    /// The frame that is currently shown.
+    last_frame: String,
 }
 
-impl Screen {
-    /// Opens it.
+impl AlternateScreen {
+    /// Enters the alternate screen.
     ///
     /// # Errors
-    /// A terminal that is gone.
+    /// Fails if the terminal is closed.
     pub(super) fn open() -> io::Result<Self> {
-        let mut screen = Self { out: io::stdout(), last: String::new() };
+        let mut screen = Self { out: io::stdout(), last_frame: String::new() };
         screen.write(OPEN)?;
         Ok(screen)
     }
 
-    /// Its size in columns and lines.
+    /// Returns the size in columns and lines.
     pub(super) fn size(&self) -> (usize, usize) {
         let size = terminal_size::terminal_size_of(&self.out);
         size.map_or((100, 30), |(width, height)| (usize::from(width.0), usize::from(height.0)))
     }
 
-    /// Shows `lines` and nothing else. What was shown already is not written again.
+    /// Replaces the screen content with `lines`. Skips a frame that is unchanged.
     ///
     /// # Errors
-    /// A terminal that is gone.
+    /// Fails if the terminal is closed.
     pub(super) fn draw(&mut self, lines: &[String]) -> io::Result<()> {
         let frame = frame(lines);
-        if frame == self.last {
+        if frame == self.last_frame {
             return Ok(());
         }
         self.write(&frame)?;
-        self.last = frame;
+        self.last_frame = frame;
         Ok(())
     }
 
-    /// Forgets what is shown, because the terminal may have another size.
+    /// Forces the next frame to be drawn, because the terminal size may have changed.
     pub(super) fn resized(&mut self) {
-        self.last.clear();
+        self.last_frame.clear();
     }
 
     fn write(&mut self, text: &str) -> io::Result<()> {
@@ -58,24 +58,24 @@ impl Screen {
     }
 }
 
-impl Drop for Screen {
+impl Drop for AlternateScreen {
     fn drop(&mut self) {
-        // A terminal that is gone needs nothing.
+        // A closed terminal does not need to be restored.
         drop(self.write(CLOSE));
     }
 }
 
-/// What is written for `lines`. Each is cleared behind its end and not before it, so that nothing flickers.
+/// Builds the output for `lines`. Each line is cleared after its text, not before, to avoid flicker.
 fn frame(lines: &[String]) -> String {
-    let mut frame = BEGIN.to_owned();
-    for (at, line) in lines.iter().enumerate() {
-        if at > 0 {
+    let mut frame = FRAME_START.to_owned();
+    for (index, line) in lines.iter().enumerate() {
+        if index > 0 {
             frame.push_str("\r\n");
         }
         frame.push_str(line);
         frame.push_str("\x1b[K");
     }
-    frame.push_str(END);
+    frame.push_str(FRAME_END);
     frame
 }
 
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frame_is_drawn_in_place_and_clears_only_what_it_leaves_over() {
+    fn frame_overwrites_in_place_and_clears_only_the_remainder() {
         let frame = frame(&["one".into(), "two".into()]);
         assert_eq!(frame, "\x1b[?2026h\x1b[Hone\x1b[K\r\ntwo\x1b[K\x1b[J\x1b[?2026l");
     }

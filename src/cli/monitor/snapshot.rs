@@ -1,4 +1,4 @@
-//! What is known at one moment, wherever it comes from, by the names that the API of a host has.
+//! A snapshot of a local or remote machine, with the field names of the host API.
 
 use std::collections::BTreeMap;
 
@@ -7,45 +7,45 @@ use kailash_edge::monitor::{Severity, collect::ProcessUse};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-/// How far back the picture goes, in minutes.
-pub(super) const MINUTES: i64 = 5;
+/// The length of the history that is shown.
+pub(super) const HISTORY_MINUTES: i64 = 5;
 
-/// What is known at one moment.
+/// The metrics, processes and alerts of a machine at one moment.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Look {
-    /// The machine.
+pub(super) struct MachineSnapshot {
+    /// The name of the machine.
     pub(super) edge_node: String,
-    /// What was measured in the last minutes, by time.
-    pub(super) metrics: Vec<Sample>,
-    /// The busiest processes; none of another machine.
+    /// The samples of the last minutes, in time order.
+    pub(super) metrics: Vec<MetricSample>,
+    /// The busiest processes. Empty for a remote machine.
     pub(super) processes: Vec<ProcessUse>,
-    /// The alerts that hold, the latest first.
-    pub(super) alerts: Vec<Alert>,
+    /// The active alerts, newest first.
+    pub(super) alerts: Vec<ActiveAlert>,
 }
 
-/// A sample.
+/// One value of a metric.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
-pub(super) struct Sample {
+pub(super) struct MetricSample {
     pub(super) timestamp: Timestamp,
     pub(super) metric_type: String,
     pub(super) value: f64,
     pub(super) tags: BTreeMap<String, String>,
 }
 
-/// An alert.
+/// An active alert.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
-pub(super) struct Alert {
+pub(super) struct ActiveAlert {
     pub(super) timestamp: Timestamp,
     pub(super) severity: Severity,
     pub(super) message: String,
 }
 
-impl Look {
-    /// The document of `--json`: the latest sample of each series, processes and alerts.
-    pub(super) fn document(&self) -> Json {
+impl MachineSnapshot {
+    /// Returns the `--json` document: the latest sample of each series, the processes and the alerts.
+    pub(super) fn to_json(&self) -> Json {
         let series = self.metrics.iter().map(|sample| ((&sample.metric_type, &sample.tags), sample));
-        // Later ones take the place of those before.
-        let latest: BTreeMap<_, &Sample> = series.collect();
+        // Later samples replace earlier ones.
+        let latest: BTreeMap<_, &MetricSample> = series.collect();
         let process = |process: &ProcessUse| {
             let ProcessUse { pid, name, cores, memory } = process;
             json!({ "pid": pid, "name": name, "cores": cores, "memory": memory })

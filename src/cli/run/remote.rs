@@ -1,26 +1,26 @@
-//! Where a distributed run sends its nodes.
+//! The options of a distributed run: its broker and its default queue.
 
 use kailash_core::{Result, Services, exec::check_queue};
 use kailash_runtime::{DistributedRuntime, Route, Settings};
 
-use crate::cli::broker::Place;
+use crate::cli::broker::BrokerOptions;
 
 /// Options of `--runtime distributed`.
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Away {
+pub(in crate::cli) struct DistributedOptions {
     #[command(flatten)]
-    broker: Place,
-    /// The queue of nodes that ask for none
+    broker: BrokerOptions,
+    /// Queue for nodes that do not name one
     #[arg(long, value_name = "NAME", default_value = "default")]
     queue: String,
 }
 
-impl Away {
-    /// The runtime.
+impl DistributedOptions {
+    /// Connects to the broker and returns the distributed runtime.
     ///
     /// # Errors
-    /// No address, and what keeps the broker from being reached.
-    pub(super) async fn runtime(&self, services: Services, settings: Settings) -> Result<DistributedRuntime> {
+    /// Fails if no URL was passed, or if the broker is unreachable.
+    pub(super) async fn connect(&self, services: Services, settings: Settings) -> Result<DistributedRuntime> {
         check_queue(&self.queue)?;
         let route = Route { prefix: self.broker.prefix.clone(), queue: self.queue.clone() };
         DistributedRuntime::with_settings(self.broker.url()?, &route, services, settings).await

@@ -1,4 +1,4 @@
-//! What a host tells of its flows.
+//! The JSON responses of a host's `/flows` routes.
 
 use std::time::Duration;
 
@@ -7,13 +7,13 @@ use kailash_runtime::NodeStats;
 use serde::{Deserialize, Serialize};
 
 #[derive(Deserialize, Serialize)]
-pub(super) struct Flows {
-    pub(super) flows: Vec<Glance>,
+pub(super) struct FlowListResponse {
+    pub(super) flows: Vec<FlowOverview>,
 }
 
-/// A flow at a glance.
+/// The summary of a flow.
 #[derive(Deserialize, Serialize)]
-pub(super) struct Glance {
+pub(super) struct FlowOverview {
     pub(super) name: String,
     pub(super) version: u32,
     pub(super) status: String,
@@ -23,21 +23,21 @@ pub(super) struct Glance {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Flow {
+pub(super) struct FlowDetails {
     #[serde(flatten)]
-    pub(super) glance: Glance,
-    pub(super) nodes: Vec<Node>,
-    pub(super) notes: Vec<Note>,
+    pub(super) overview: FlowOverview,
+    pub(super) nodes: Vec<FlowNodeResponse>,
+    pub(super) notes: Vec<FlowNote>,
 }
 
 #[derive(Deserialize)]
-pub(super) struct Note {
+pub(super) struct FlowNote {
     pub(super) at: String,
     pub(super) what: String,
 }
 
 #[derive(Deserialize)]
-pub(super) struct Node {
+pub(super) struct FlowNodeResponse {
     pub(super) node: Text,
     pub(super) taken: u64,
     pub(super) given: u64,
@@ -50,11 +50,11 @@ pub(super) struct Node {
     pub(super) error: Option<String>,
 }
 
-impl From<Node> for NodeStats {
-    fn from(node: Node) -> Self {
-        let time = |ms: f64| Duration::try_from_secs_f64(ms / 1e3).unwrap_or_default();
-        let age = [time(node.age_p50_ms), time(node.age_p99_ms)];
-        let Node { node, taken, given, missed, failed, waiting, ended, error, .. } = node;
+impl From<FlowNodeResponse> for NodeStats {
+    fn from(node: FlowNodeResponse) -> Self {
+        let from_millis = |ms: f64| Duration::try_from_secs_f64(ms / 1e3).unwrap_or_default();
+        let age = [from_millis(node.age_p50_ms), from_millis(node.age_p99_ms)];
+        let FlowNodeResponse { node, taken, given, missed, failed, waiting, ended, error, .. } = node;
         let error = error.map(|message| Error::node("flow.node", message));
         Self { node, taken, given, failed, missed, waiting, age, error, ended }
     }

@@ -1,4 +1,4 @@
-//! Listening to a run: events as lines, progress on a terminal, and how long each node took.
+//! Consumes the events of a run: JSON lines, terminal progress and node durations.
 //!
 //! ```text
 //! run ──hook──> durations (a map)
@@ -21,101 +21,102 @@ use kailash_core::{Event, Text, Workflow, event::EventKind};
 use kailash_runtime::Hook;
 
 use super::progress;
-use crate::cli::term::{Paint, clean, err};
+use crate::cli::term::{TermPainter, err, sanitize};
 
-/// Milliseconds of each node, all its turns and attempts together.
-pub(super) type Durations = HashMap<Text, f64>;
+/// The duration of each node in milliseconds, summed over all iterations and attempts.
+pub(super) type NodeDurations = HashMap<Text, f64>;
 
-/// What listens to one run.
+/// The event hooks of one run, and the thread that displays its events.
 #[derive(Default)]
-pub(super) struct Listener {
+pub(super) struct RunListener {
     hooks: Vec<Hook>,
-    durations: Arc<Mutex<Durations>>,
+    durations: Arc<Mutex<NodeDurations>>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Listener {
-    /// Listens as the command's options ask for; with `--json` in a pipe nobody does.
+impl RunListener {
+    /// Creates the hooks that the options require. With `--json` in a pipe, no thread is started.
     pub(super) fn new(workflow: &Workflow, events: bool, json: bool, quiet: bool) -> Self {
         let mut listener = Self::default();
         if events {
-            listener.spawn(lines);
+            listener.spawn(write_json_lines);
         } else if !quiet && io::stderr().is_terminal() {
             let ids: HashSet<Text> = workflow.nodes().iter().map(|node| node.id.clone()).collect();
             listener.spawn(move |events| progress::show(events, &ids));
         }
         if !quiet && !events {
-            let told = AtomicBool::new(false);
-            listener.hooks.push(Arc::new(move |event| tell_of_waiting(event, &told)));
+            let reported = AtomicBool::new(false);
+            listener.hooks.push(Arc::new(move |event| report_signal_wait(event, &reported)));
         }
         if !json {
             let durations = Arc::clone(&listener.durations);
             let ids: HashSet<Text> = workflow.nodes().iter().map(|node| node.id.clone()).collect();
-            listener.hooks.push(Arc::new(move |event| note(event, &ids, &durations)));
+            listener.hooks.push(Arc::new(move |event| record_duration(event, &ids, &durations)));
         }
         listener
     }
 
     fn spawn(&mut self, body: impl FnOnce(&Receiver<Event>) + Send + 'static) {
         let (sender, receiver): (Sender<Event>, _) = channel();
-        let made = thread::Builder::new().name("kailash-events".into()).spawn(move || body(&receiver));
-        match made {
+        let spawned = thread::Builder::new().name("kailash-events".into()).spawn(move || body(&receiver));
+        match spawned {
             Ok(thread) => {
                 self.thread = Some(thread);
-                // An error says that the thread has stopped listening.
+                // A send error means that the thread has exited.
                 self.hooks.push(Arc::new(move |event| drop(sender.send(event.clone()))));
             }
-            Err(error) => tracing::warn!(%error, "nobody listens to the run: no thread"),
+            Err(error) => tracing::warn!(%error, "cannot start the event thread"),
         }
     }
 
-    /// The hooks for the run's settings.
+    /// Returns the hooks for the run's settings.
     pub(super) fn hooks(&self) -> Vec<Hook> {
         self.hooks.iter().cloned().chain(kailash::host::trace::log_hook()).collect()
     }
 
-    /// Waits until everything heard is written, and gives what each node took. The run has ended, or never began.
-    pub(super) fn end(self) -> io::Result<Durations> {
+    /// Waits until all events are written, and returns the node durations. Call it after the run has ended or failed to
+    /// start.
+    pub(super) fn finish(self) -> io::Result<NodeDurations> {
         let Self { hooks, durations, thread } = self;
         drop(hooks);
         if let Some(thread) = thread {
-            thread.join().map_err(|_| io::Error::other("the thread that listens to the run panicked"))?;
+            thread.join().map_err(|_| io::Error::other("the event thread panicked"))?;
         }
         Ok(std::mem::take(&mut durations.lock().unwrap_or_else(PoisonError::into_inner)))
     }
 }
 
-/// Says once that a node waits for a signal, which nobody can send to a run without a host.
-fn tell_of_waiting(event: &Event, told: &AtomicBool) {
+/// Reports once that a node waits for a signal, which a run without a host cannot receive.
+fn report_signal_wait(event: &Event, reported: &AtomicBool) {
     let (Some(unit), EventKind::NodeSuspended { signal: Some(signal), until }) = (&event.unit, &event.what)
     else {
         return;
     };
-    if told.swap(true, Ordering::Relaxed) {
+    if reported.swap(true, Ordering::Relaxed) {
         return;
     }
     let until = until.map(|until| format!(" until {until}")).unwrap_or_default();
     let text = format!(
-        "node `{unit}` waits for the signal `{signal}`{until}, and no signal reaches a run without a host"
+        "node `{unit}` waits for the signal `{signal}`{until}, but a run without a host cannot receive signals"
     );
-    let (head, help) = (Paint::stderr().yellow("note"), "`kailash serve` runs it where it can be sent one");
-    // Nobody may read what is said.
-    drop(writeln!(err(), "{head}: {}: {help}", clean(&text)));
+    let (label, help) = (TermPainter::stderr().yellow("note"), "run it with `kailash serve` to send it one");
+    // Stderr may be closed.
+    drop(writeln!(err(), "{label}: {}: {help}", sanitize(&text)));
 }
 
-fn note(event: &Event, ids: &HashSet<Text>, durations: &Mutex<Durations>) {
+fn record_duration(event: &Event, ids: &HashSet<Text>, durations: &Mutex<NodeDurations>) {
     let (Some(unit), EventKind::NodeFinished { duration_ms }) = (&event.unit, &event.what) else { return };
     let Some(id) = outermost(unit, ids) else { return };
     *durations.lock().unwrap_or_else(PoisonError::into_inner).entry(id.clone()).or_default() += duration_ms;
 }
 
-/// The node of the outermost workflow that `unit` is a turn of; none for a unit inside a nested workflow.
+/// Returns the top-level node of which `unit` is an iteration, or `None` for a unit inside a nested workflow.
 pub(super) fn outermost<'i>(unit: &str, ids: &'i HashSet<Text>) -> Option<&'i Text> {
     ids.get(unit).or_else(|| ids.get(unit.rsplit_once('#')?.0))
 }
 
 /// Writes every event as a line of JSON on stderr.
-fn lines(events: &Receiver<Event>) {
+fn write_json_lines(events: &Receiver<Event>) {
     let mut out = BufWriter::new(io::stderr());
     let mut open = true;
     loop {
@@ -136,7 +137,7 @@ fn lines(events: &Receiver<Event>) {
             break;
         }
     }
-    // A reader that went away does not want the rest.
+    // Ignore the error: the reader may have closed the pipe.
     drop(out.flush());
 }
 
@@ -145,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_turns_of_a_node_count_for_it_and_inner_nodes_for_none() {
+    fn iterations_map_to_their_node_and_nested_units_to_none() {
         let ids: HashSet<Text> = ["inc".into(), "a#1".into()].into();
         assert_eq!(outermost("inc#4", &ids).map(Text::as_str), Some("inc"));
         assert_eq!(outermost("a#1", &ids).map(Text::as_str), Some("a#1"));

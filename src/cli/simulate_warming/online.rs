@@ -1,4 +1,4 @@
-//! A decision for each line, before the next one is read.
+//! Online mode of `kailash simulate-warming`: prints a decision for each line before reading the next.
 
 use std::{
     io::{BufRead, Write, stdin},
@@ -11,13 +11,13 @@ use kailash_edge::warming::{Config, Decision, Policy};
 use super::{MINUTE, minutes};
 use crate::cli::term::{err, out};
 
-/// Answers the lines of stdin until it ends. What tells of no use is told on stderr, and answered with `0,0`: whoever asks
-/// waits for an answer.
+/// Prints a decision for each line of stdin until it ends. An invalid line is reported on stderr and gets `0,0`,
+/// because the caller waits for one response per line.
 pub(super) fn decide() -> Result<()> {
     let (mut policy, mut out) = (Policy::new(Config::default())?, out());
     for line in stdin().lock().lines() {
         let line = line?;
-        let decision = if let Some((key, minute, count)) = used(&line) {
+        let decision = if let Some((key, minute, count)) = parse_use(&line) {
             policy.record_use(&key.to_owned(), minute.saturating_mul(MINUTE), count)
         } else {
             writeln!(err(), "`{line}` is not I,KEY,MINUTE,COUNT,IDLE")?;
@@ -29,8 +29,8 @@ pub(super) fn decide() -> Result<()> {
     Ok(())
 }
 
-/// The key, the minute and the count that a line tells.
-fn used(line: &str) -> Option<(&str, i64, u64)> {
+/// Parses the key, the minute and the count of a line.
+fn parse_use(line: &str) -> Option<(&str, i64, u64)> {
     let mut fields = line.split(',');
     let (Some("I"), Some(key)) = (fields.next(), fields.next()) else { return None };
     Some((key, fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))

@@ -1,4 +1,4 @@
-//! What `kailash run --json` answers: one JSON object on one line, the same shape however the run ended.
+//! The output of `kailash run --json`: one JSON object on one line, with the same shape for every outcome.
 //!
 //! ```text
 //! {"run_id", "status": "completed" | "failed" | "cancelled" | "refused", "results": {node: {output: value}},
@@ -16,20 +16,20 @@ use serde::Serialize;
 
 use super::{refusal::Refusal, term::out};
 
-/// The object.
+/// The top-level JSON object.
 #[derive(Serialize)]
-struct Answer<'a> {
+struct RunJson<'a> {
     run_id: Option<String>,
     status: &'a str,
     results: Lenient<'a>,
-    errors: Vec<Failure<'a>>,
+    errors: Vec<ErrorJson<'a>>,
     skipped: Vec<&'a str>,
     duration_ms: f64,
 }
 
-/// An error that is not refused, or a problem that was.
+/// An entry of `errors`: a run-time error, or an issue that caused a refusal.
 #[derive(Serialize)]
-struct Failure<'a> {
+struct ErrorJson<'a> {
     node: Option<&'a str>,
     kind: &'a str,
     code: &'a str,
@@ -41,8 +41,8 @@ struct Failure<'a> {
     place: Option<&'a str>,
 }
 
-impl<'a> Failure<'a> {
-    fn of(node: Option<&'a str>, error: &'a Error) -> Self {
+impl<'a> ErrorJson<'a> {
+    fn new(node: Option<&'a str>, error: &'a Error) -> Self {
         Self {
             node,
             kind: error.kind().as_str(),
@@ -55,27 +55,27 @@ impl<'a> Failure<'a> {
     }
 }
 
-/// Every failure of a run that did not complete: those of its nodes, then its own, whose node is none.
+/// Returns the errors of an unfinished run: node errors first, then the run's own error, which has no node.
 pub(super) fn failures(unfinished: &Unfinished) -> impl Iterator<Item = (Option<&str>, &Error)> {
     let nodes = unfinished.errors.iter().map(|failed| (Some(failed.node.as_str()), &failed.error));
-    let of_run = unfinished.errors.is_empty() || unfinished.error.code().starts_with("run.");
-    nodes.chain(of_run.then_some((None, &unfinished.error)))
+    let include_run_error = unfinished.errors.is_empty() || unfinished.error.code().starts_with("run.");
+    nodes.chain(include_run_error.then_some((None, &unfinished.error)))
 }
 
-/// Prints what a run gave and returns how many numbers had no form in JSON and became null.
-pub(super) fn completed(run: RunId, results: &Results, took: Duration) -> Result<usize> {
-    print(Some(run), "completed", results, Vec::new(), took)
+/// Prints the results of a completed run. Returns how many non-finite numbers were written as null.
+pub(super) fn print_completed(run: RunId, results: &Results, elapsed: Duration) -> Result<usize> {
+    print(Some(run), "completed", results, Vec::new(), elapsed)
 }
 
-/// Prints how far a run came, and why no further.
-pub(super) fn unfinished(unfinished: &Unfinished, took: Duration) -> Result<usize> {
-    let errors = failures(unfinished).map(|(node, error)| Failure::of(node, error)).collect();
-    print(Some(unfinished.run), unfinished.status.as_str(), &unfinished.results, errors, took)
+/// Prints the partial results and the errors of an unfinished run.
+pub(super) fn print_unfinished(unfinished: &Unfinished, elapsed: Duration) -> Result<usize> {
+    let errors = failures(unfinished).map(|(node, error)| ErrorJson::new(node, error)).collect();
+    print(Some(unfinished.run), unfinished.status.as_str(), &unfinished.results, errors, elapsed)
 }
 
-/// Prints why a run did not begin.
-pub(super) fn refused(refusal: &Refusal) -> Result<()> {
-    let errors = refusal.issues.iter().filter(|issue| issue.is_error()).map(|issue| Failure {
+/// Prints the issues that prevented a run from starting.
+pub(super) fn print_refused(refusal: &Refusal) -> Result<()> {
+    let errors = refusal.issues.iter().filter(|issue| issue.is_error()).map(|issue| ErrorJson {
         node: issue.node.as_deref(),
         kind: "invalid",
         code: &issue.code,
@@ -84,11 +84,11 @@ pub(super) fn refused(refusal: &Refusal) -> Result<()> {
         hint: issue.hint.as_deref(),
         place: issue.place.as_deref(),
     });
-    let (nothing, lost) = (Value::from(Map::new()), Cell::new(0));
-    write(&Answer {
+    let (empty, non_finite) = (Value::from(Map::new()), Cell::new(0));
+    write(&RunJson {
         run_id: None,
         status: "refused",
-        results: Lenient(&nothing, &lost),
+        results: Lenient(&empty, &non_finite),
         errors: errors.collect(),
         skipped: Vec::new(),
         duration_ms: 0.0,
@@ -99,25 +99,25 @@ fn print(
     run: Option<RunId>,
     status: &str,
     results: &Results,
-    errors: Vec<Failure<'_>>,
-    took: Duration,
+    errors: Vec<ErrorJson<'_>>,
+    elapsed: Duration,
 ) -> Result<usize> {
-    let (values, lost) = (Value::from(results.to_map()), Cell::new(0));
-    write(&Answer {
+    let (values, non_finite) = (Value::from(results.to_map()), Cell::new(0));
+    write(&RunJson {
         run_id: run.map(|run| run.to_string()),
         status,
-        results: Lenient(&values, &lost),
+        results: Lenient(&values, &non_finite),
         errors,
         skipped: results.skipped().map(|id| id.as_str()).collect(),
-        duration_ms: (took.as_secs_f64() * 1e6).round() / 1e3,
+        duration_ms: (elapsed.as_secs_f64() * 1e6).round() / 1e3,
     })?;
-    Ok(lost.get())
+    Ok(non_finite.get())
 }
 
-fn write(answer: &Answer<'_>) -> Result<()> {
+fn write(output: &RunJson<'_>) -> Result<()> {
     let mut out = out();
-    // Not through `?` alone: a closed pipe must be seen as one.
-    serde_json::to_writer(&mut out, answer).map_err(std::io::Error::from)?;
+    // Convert to `io::Error` so that the caller can detect a broken pipe.
+    serde_json::to_writer(&mut out, output).map_err(std::io::Error::from)?;
     out.write_all(b"\n")?;
     Ok(out.flush()?)
 }

@@ -1,0 +1,96 @@
+//! `kailash dlq`: manages dead letters, the tasks during which too many workers were lost.
+
+use std::{
+    io::{self, Write},
+    process::ExitCode,
+};
+
+use anyhow::Result;
+use clap::Subcommand;
+use kailash_runtime::{DeadLetter, Fleet};
+
+use super::{BrokerCommand, print_json, print_message};
+use crate::cli::term::{TermPainter, sanitize};
+
+const ABOUT: &str = "\
+A task moves to the dead-letter queue after three workers were lost while running it. Its run is notified at
+once (error `task.poison`) and fails or continues without it. `retry` executes the node again for its side
+effect only; its outputs reach no run. To execute the rest of the workflow too, start a new run.";
+
+/// List, show, retry and drop tasks in the dead-letter queue
+#[derive(Debug, clap::Args)]
+#[command(after_help = ABOUT)]
+pub(in crate::cli) struct Args {
+    #[command(flatten)]
+    broker: BrokerCommand,
+    #[command(subcommand)]
+    command: DlqCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum DlqCommand {
+    /// List the dead letters, oldest first
+    List,
+    /// Show one, with the config and inputs of its node (may contain confidential data)
+    Show {
+        /// Id of the dead letter
+        id: String,
+    },
+    /// Move a dead letter back to its queue
+    Retry {
+        /// Id of the dead letter
+        id: String,
+    },
+    /// Delete a dead letter
+    Drop {
+        /// Id of the dead letter
+        id: String,
+    },
+}
+
+/// Runs the command.
+pub(in crate::cli) fn main(Args { broker, command }: &Args) -> Result<ExitCode> {
+    match command {
+        DlqCommand::List => {
+            broker.print_list(&broker.execute(fetch_all)?, "the dead-letter queue is empty", write_list)
+        }
+        DlqCommand::Show { id } => {
+            let (letter, task) = broker.execute(|fleet| async move { fleet.dead_letter(id).await })?;
+            let mut document = serde_json::to_value(&letter)?;
+            document["task"] = serde_json::from_str(&task.to_json()?)?;
+            print_json(&document)
+        }
+        DlqCommand::Retry { id } => {
+            broker.execute(|fleet| async move { fleet.retry(id).await })?;
+            print_message(&format!("{id} was requeued; its outputs reach no run"))
+        }
+        DlqCommand::Drop { id } => {
+            broker.execute(|fleet| async move { fleet.forget(id).await })?;
+            print_message(&format!("{id} was deleted"))
+        }
+    }
+}
+
+async fn fetch_all(fleet: Fleet) -> kailash_core::Result<Vec<DeadLetter>> {
+    let mut letters: Vec<DeadLetter> = Vec::new();
+    loop {
+        let page = fleet.dead_letters(letters.last().map(|last| last.id.as_str())).await?;
+        if page.is_empty() {
+            return Ok(letters);
+        }
+        letters.extend(page);
+    }
+}
+
+fn write_list(out: &mut dyn Write, letters: &[DeadLetter]) -> io::Result<()> {
+    let paint = TermPainter::stdout();
+    for DeadLetter { id, queue, run, unit, node_type, at, error, .. } in letters {
+        let (id, unit, error) = (paint.bold(id), sanitize(unit), sanitize(error));
+        if run.is_empty() {
+            writeln!(out, "{id}  {at}  cannot be read\n    {error}")?;
+            continue;
+        }
+        writeln!(out, "{id}  {at}  {queue}  run {run}  {unit} ({node_type})\n    {error}")?;
+    }
+    Ok(())
+}

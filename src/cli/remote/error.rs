@@ -1,0 +1,121 @@
+//! The errors of requests to a host, classified as transient or permanent.
+
+use kailash_core::{Error, validate::Issue};
+use reqwest::StatusCode;
+use serde::Deserialize;
+
+/// A failed request to a host.
+#[derive(Clone, Debug)]
+pub(in crate::cli) struct ClientError {
+    pub(in crate::cli) issue: Box<Issue>,
+    /// Whether a retry may succeed.
+    pub(in crate::cli) transient: bool,
+}
+
+/// Problem details (RFC 9457), as a host writes them.
+#[derive(Deserialize)]
+struct ProblemDetails {
+    code: String,
+    detail: String,
+    hint: Option<String>,
+}
+
+impl ClientError {
+    /// Creates an error from `issue`.
+    pub(in crate::cli) fn new(issue: Issue, transient: bool) -> Self {
+        Self { issue: Box::new(issue), transient }
+    }
+
+    /// Creates the error for a host that cannot be reached at `url`.
+    pub(in crate::cli) fn unreachable(url: &str, error: &reqwest::Error) -> Self {
+        let error = error.root_cause_text();
+        let issue = Issue::error("host.unreachable", format!("cannot reach a host at {url}: {error}"));
+        let hint = "check that `kailash serve` is running there, or select another host with `--url`";
+        Self::new(issue.hint(hint), true)
+    }
+
+    /// Creates the error for a lost connection.
+    pub(in crate::cli) fn disconnected(message: &str) -> Self {
+        Self::new(Issue::error("host.gone", message), true)
+    }
+
+    /// Creates the error for a server that does not respond like a Kailash host.
+    pub(in crate::cli) fn not_a_host(url: &str, reason: &str) -> Self {
+        let issue =
+            Issue::error("host.stranger", format!("the server at {url} is not a Kailash host: {reason}"));
+        Self::new(issue.hint("select the host with `--url`"), false)
+    }
+
+    /// Creates the error for a response with the error `status` and `body`.
+    pub(in crate::cli) fn from_response(url: &str, status: StatusCode, body: &[u8]) -> Self {
+        let transient = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
+        let Ok(problem) = serde_json::from_slice::<ProblemDetails>(body) else {
+            return Self { transient, ..Self::not_a_host(url, &format!("it responded with {status}")) };
+        };
+        let hint = match status {
+            StatusCode::UNAUTHORIZED => Some(
+                "pass a key with `--key env:NAME` or `--key file:PATH`; `kailash keys add` creates one"
+                    .into(),
+            ),
+            StatusCode::FORBIDDEN if problem.code == "key.scope" => {
+                Some("use a key with the scope `read`: `kailash keys add NAME --scopes read`".into())
+            }
+            _ => problem.hint,
+        };
+        let issue = Issue::error(&problem.code, problem.detail);
+        Self::new(hint.into_iter().fold(issue, Issue::hint), transient)
+    }
+}
+
+impl From<Error> for ClientError {
+    fn from(error: Error) -> Self {
+        Self::new(Issue::from_error(&error), false)
+    }
+}
+
+/// Describes an error of the HTTP client.
+trait ErrorText {
+    /// Returns the text of the root cause, which is more specific than the error itself and omits the URL.
+    fn root_cause_text(&self) -> String;
+}
+
+impl ErrorText for reqwest::Error {
+    fn root_cause_text(&self) -> String {
+        let mut root: &dyn std::error::Error = self;
+        while let Some(cause) = root.source() {
+            root = cause;
+        }
+        let text = root.to_string();
+        if self.is_timeout() { "the request timed out".to_owned() } else { text }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const URL: &str = "http://127.0.0.1:8470";
+
+    #[test]
+    fn problem_keeps_its_code_and_key_errors_get_a_cli_hint() {
+        let body = br#"{"code":"key.none","detail":"an API key is needed here","hint":"send a header"}"#;
+        let error = ClientError::from_response(URL, StatusCode::UNAUTHORIZED, body);
+        assert_eq!((error.issue.code.as_str(), error.transient), ("key.none", false));
+        assert!(error.issue.hint.unwrap().contains("--key env:NAME"));
+        let body = br#"{"code":"key.scope","detail":"the API key lacks the scope `read`"}"#;
+        let error = ClientError::from_response(URL, StatusCode::FORBIDDEN, body);
+        assert!(error.issue.hint.unwrap().contains("--scopes read"));
+    }
+
+    #[test]
+    fn overload_and_server_errors_are_transient_and_a_foreign_server_is_not() {
+        let body = br#"{"code":"http.requests","detail":"too many requests are under way"}"#;
+        assert!(ClientError::from_response(URL, StatusCode::TOO_MANY_REQUESTS, body).transient);
+        let error = ClientError::from_response(URL, StatusCode::NOT_FOUND, b"<html>");
+        assert_eq!((error.issue.code.as_str(), error.transient), ("host.stranger", false));
+        assert!(
+            ClientError::from_response(URL, StatusCode::BAD_GATEWAY, b"<html>").transient,
+            "a proxy in front of the host"
+        );
+    }
+}
