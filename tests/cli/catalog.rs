@@ -5,13 +5,13 @@ use serde_json::{Value, json};
 use crate::support::Folder;
 
 #[test]
-fn the_table_has_every_type_under_its_category() {
+fn table_lists_every_type_under_its_category() {
     let folder = Folder::new();
-    let said = folder.kailash(&["nodes"]);
-    assert_eq!(said.code, 0);
+    let output = folder.kailash(&["nodes"]);
+    assert_eq!(output.code, 0);
     let all = folder.kailash(&["nodes", "--json"]).json();
     for node in all.as_array().unwrap() {
-        assert!(said.out.contains(node["name"].as_str().unwrap()), "{node}");
+        assert!(output.out.contains(node["name"].as_str().unwrap()), "{node}");
     }
     let logic = folder.kailash(&["nodes", "--category", "logic"]).out;
     assert!(logic.contains("Switch") && !logic.contains("CSVReader"), "{logic}");
@@ -19,7 +19,7 @@ fn the_table_has_every_type_under_its_category() {
 }
 
 #[test]
-fn json_tells_everything_about_each_type() {
+fn json_describes_each_type_completely() {
     let all = Folder::new().kailash(&["nodes", "--json"]).json();
     let keys = [
         "name",
@@ -45,10 +45,10 @@ fn json_tells_everything_about_each_type() {
 }
 
 #[test]
-fn one_type_is_told_with_its_parameters_and_outputs() {
+fn single_type_is_shown_with_its_parameters_and_outputs() {
     let folder = Folder::new();
-    let said = folder.kailash(&["nodes", "CSVReaderNode"]);
-    assert_eq!(said.code, 0);
+    let output = folder.kailash(&["nodes", "CSVReaderNode"]);
+    assert_eq!(output.code, 0);
     for part in [
         "CSVReader",
         "(data)",
@@ -58,24 +58,24 @@ fn one_type_is_told_with_its_parameters_and_outputs() {
         "data  list, streams",
         "effect",
     ] {
-        assert!(said.out.contains(part), "{part}: {}", said.out);
+        assert!(output.out.contains(part), "{part}: {}", output.out);
     }
     assert_eq!(folder.kailash(&["nodes", "CSVReader", "--json"]).json()["name"], "CSVReader");
 }
 
 #[test]
-fn an_unknown_type_is_answered_with_the_nearest() {
-    let said = Folder::new().kailash(&["nodes", "CSVRaeder"]);
-    assert_eq!((said.code, said.out.as_str()), (2, ""));
-    assert!(said.err.contains("did you mean `CSVReader`?"), "{}", said.err);
+fn unknown_type_suggests_the_closest_name() {
+    let output = Folder::new().kailash(&["nodes", "CSVRaeder"]);
+    assert_eq!((output.code, output.out.as_str()), (2, ""));
+    assert!(output.err.contains("did you mean `CSVReader`?"), "{}", output.err);
 }
 
 #[test]
-fn the_catalog_is_a_page_of_markdown() {
-    let said = Folder::new().kailash(&["nodes", "--markdown"]);
-    assert_eq!(said.code, 0);
-    assert!(said.out.starts_with("# Node types\n") && said.out.contains("### CSVReader\n"));
-    assert!(said.out.contains("| `file_path` | text | input; required |"), "{}", said.out);
+fn catalog_renders_as_markdown() {
+    let output = Folder::new().kailash(&["nodes", "--markdown"]);
+    assert_eq!(output.code, 0);
+    assert!(output.out.starts_with("# Node types\n") && output.out.contains("### CSVReader\n"));
+    assert!(output.out.contains("| `file_path` | text | input; required |"), "{}", output.out);
 }
 
 #[test]
@@ -88,23 +88,23 @@ fn schemas_are_json_schemas() {
 }
 
 #[test]
-fn help_teaches_by_examples_and_the_version_is_known() {
+fn help_has_examples_and_version_is_printed() {
     let folder = Folder::new();
     for command in ["run", "validate", "nodes", "schema", "graph", "convert", "new", "completions"] {
-        let said = folder.kailash(&[command, "--help"]);
-        assert_eq!(said.code, 0);
-        assert!(said.out.contains("Examples:"), "{command}");
+        let output = folder.kailash(&[command, "--help"]);
+        assert_eq!(output.code, 0);
+        assert!(output.out.contains("Examples:"), "{command}");
     }
     let version = folder.kailash(&["--version"]);
     assert_eq!(version.out, format!("kailash {}\n", env!("CARGO_PKG_VERSION")));
 }
 
 #[test]
-fn there_are_completions_for_each_shell() {
+fn completions_exist_for_each_shell() {
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
-        let said = Folder::new().kailash(&["completions", shell]);
-        assert_eq!(said.code, 0);
-        assert!(said.out.contains("kailash") && said.out.contains("max-concurrency"), "{shell}");
+        let output = Folder::new().kailash(&["completions", shell]);
+        assert_eq!(output.code, 0);
+        assert!(output.out.contains("kailash") && output.out.contains("max-concurrency"), "{shell}");
     }
     assert_eq!(Folder::new().kailash(&["completions", "cmd"]).code, 2);
 }

@@ -1,4 +1,4 @@
-//! Which servers a host and its nodes trust: self-signed certificates, and machines without any trusted certificate.
+//! TLS trust of a host and its nodes: self-signed certificates, and machines without any trusted certificate.
 
 use std::{
     collections::BTreeSet,
@@ -20,9 +20,9 @@ use tokio_rustls::rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
 
-use crate::support::{Folder, KillOnDrop, Said};
+use crate::support::{CommandOutput, Folder, KillOnDrop};
 
-/// What a server reports for a connection that brought no request.
+/// Recorded instead of a path when a connection carries no request.
 const REFUSED: &str = "refused";
 
 /// The paths of alerts, metrics and spans.
@@ -36,13 +36,13 @@ fn folder() -> Folder {
             "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout {name}.key -out {name}.pem \
              -days 2 -subj /CN={name} -addext subjectAltName=IP:127.0.0.1"
         );
-        let made = Command::new("openssl").args(arguments.split(' ')).current_dir(folder.path("")).output();
-        assert!(made.unwrap().status.success());
+        let output = Command::new("openssl").args(arguments.split(' ')).current_dir(folder.path("")).output();
+        assert!(output.unwrap().status.success());
     }
     folder
 }
 
-/// A server that accepts every request: its URL, and the paths of the requests.
+/// Starts a server that accepts every request. Returns its URL and a receiver of the request paths.
 fn server(folder: &Folder, scheme: &'static str) -> (String, Receiver<String>) {
     let chain = vec![CertificateDer::from_pem_file(folder.path("server.pem")).unwrap()];
     let key = PrivateKeyDer::from_pem_file(folder.path("server.key")).unwrap();
@@ -54,10 +54,11 @@ fn server(folder: &Folder, scheme: &'static str) -> (String, Receiver<String>) {
     thread::spawn(move || {
         for stream in listener.incoming().map(Result::unwrap) {
             let path = match scheme {
-                "https" => {
-                    answer(StreamOwned::new(ServerConnection::new(Arc::clone(&config)).unwrap(), stream))
-                }
-                _ => answer(stream),
+                "https" => serve_request(StreamOwned::new(
+                    ServerConnection::new(Arc::clone(&config)).unwrap(),
+                    stream,
+                )),
+                _ => serve_request(stream),
             };
             drop(sender.send(path.unwrap_or_else(|| REFUSED.to_owned())));
         }
@@ -65,8 +66,8 @@ fn server(folder: &Folder, scheme: &'static str) -> (String, Receiver<String>) {
     (url, paths)
 }
 
-/// Answers one request, and returns its path.
-fn answer(stream: impl Read + Write) -> Option<String> {
+/// Serves one request and returns its path.
+fn serve_request(stream: impl Read + Write) -> Option<String> {
     let mut stream = BufReader::new(stream);
     let head: Vec<String> =
         stream.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
@@ -78,7 +79,7 @@ fn answer(stream: impl Read + Write) -> Option<String> {
     stream.flush().ok().map(|()| path)
 }
 
-/// The program on a machine that trusts only the certificates in `trusted`.
+/// Returns a `kailash` command that trusts only the certificates in `trusted`.
 fn command(folder: &Folder, trusted: &str, arguments: &[&str]) -> Command {
     let mut command = folder.command(arguments);
     command.env("SSL_CERT_FILE", trusted).env_remove("SSL_CERT_DIR");
@@ -87,7 +88,7 @@ fn command(folder: &Folder, trusted: &str, arguments: &[&str]) -> Command {
 
 /// Starts a host that sends an alert, metrics and spans to a server. Returns the paths that arrived, once all did or a
 /// connection was refused.
-async fn delivered(scheme: &'static str, trusted: &str, settings: &[&str]) -> Vec<String> {
+async fn delivered_paths(scheme: &'static str, trusted: &str, settings: &[&str]) -> Vec<String> {
     let folder = folder();
     let (url, paths) = server(&folder, scheme);
     let mut serve = command(&folder, trusted, &["serve", "--data", "data", "--listen", "127.0.0.1:0"]);
@@ -108,28 +109,30 @@ async fn delivered(scheme: &'static str, trusted: &str, settings: &[&str]) -> Ve
     let run = reqwest::Client::new().post(format!("{url}/execute")).json(&json!({"workflow": workflow}));
     let run = run.send().await.unwrap();
     assert_eq!(run.status(), 200, "{:?}", run.text().await);
-    let asked = Said::of(command(&folder, trusted, &["monitor", "--once", "--url", &url]).output().unwrap());
-    assert_eq!(asked.code, 0, "{asked:?}");
+    let output = CommandOutput::from_output(
+        command(&folder, trusted, &["monitor", "--once", "--url", &url]).output().unwrap(),
+    );
+    assert_eq!(output.code, 0, "{output:?}");
 
-    let (mut arrived, end) = (BTreeSet::new(), Instant::now() + Duration::from_secs(60));
-    while arrived.len() < PATHS.len() && !arrived.contains(REFUSED) && Instant::now() < end {
+    let (mut arrived, deadline) = (BTreeSet::new(), Instant::now() + Duration::from_secs(60));
+    while arrived.len() < PATHS.len() && !arrived.contains(REFUSED) && Instant::now() < deadline {
         arrived.extend(paths.recv_timeout(Duration::from_secs(1)).ok());
     }
     arrived.into_iter().collect()
 }
 
 #[tokio::test]
-async fn webhook_and_collector_with_a_self_signed_certificate_are_trusted_if_it_is_named() {
-    assert_eq!(delivered("https", "server.pem", &[]).await, PATHS);
+async fn self_signed_webhook_and_collector_are_trusted_if_their_certificate_is_configured() {
+    assert_eq!(delivered_paths("https", "server.pem", &[]).await, PATHS);
     let named = ["monitor.webhook_ca_file=server.pem", "telemetry.otlp_ca_file=server.pem"];
-    assert_eq!(delivered("https", "none.pem", &named).await, PATHS);
-    assert_eq!(delivered("https", "other.pem", &[]).await, [REFUSED]);
+    assert_eq!(delivered_paths("https", "none.pem", &named).await, PATHS);
+    assert_eq!(delivered_paths("https", "other.pem", &[]).await, [REFUSED]);
 }
 
 #[tokio::test]
 async fn a_host_needs_no_trusted_certificates_for_plain_http() {
-    assert_eq!(delivered("http", "none.pem", &[]).await, PATHS);
-    assert_eq!(delivered("https", "none.pem", &[]).await, [REFUSED]);
+    assert_eq!(delivered_paths("http", "none.pem", &[]).await, PATHS);
+    assert_eq!(delivered_paths("https", "none.pem", &[]).await, [REFUSED]);
 }
 
 #[test]
@@ -138,7 +141,9 @@ fn a_node_needs_no_trusted_certificates_for_plain_http() {
     let request = |scheme| {
         let node = json!({"type": "HTTPRequest", "config": {"url": server(&folder, scheme).0}});
         folder.write("w.json", json!({"format": "1.0", "nodes": {"get": node}}).to_string());
-        Said::of(command(&folder, "none.pem", &["run", "w.json", "--json"]).output().unwrap())
+        CommandOutput::from_output(
+            command(&folder, "none.pem", &["run", "w.json", "--json"]).output().unwrap(),
+        )
     };
     let (plain, secure) = (request("http"), request("https"));
     assert_eq!(plain.code, 0, "{plain:?}");

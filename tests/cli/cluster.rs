@@ -1,4 +1,4 @@
-//! `kailash cluster`: a demo of three hosts, looked at, changed, and robbed of its leader.
+//! `kailash cluster`: status, membership changes and leader failover in a demo cluster of three hosts.
 
 use std::{
     io::{BufRead, BufReader},
@@ -8,37 +8,40 @@ use std::{
 
 use crate::support::{Folder, signal};
 
-/// A demo that runs until it is dropped.
-struct Demo {
+/// A `kailash cluster demo` process, which stops when this is dropped.
+struct DemoCluster {
     child: Child,
-    told: BufReader<ChildStdout>,
+    stdout: BufReader<ChildStdout>,
 }
 
-impl Demo {
+impl DemoCluster {
     fn start(folder: &Folder) -> Self {
         let mut command = folder.command(&["cluster", "demo", "--hosts", "3", "--data", "demo"]);
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
-        let told = BufReader::new(child.stdout.take().unwrap());
-        Self { child, told }
+        let stdout = BufReader::new(child.stdout.take().unwrap());
+        Self { child, stdout }
     }
 
-    /// What it tells, up to the first line that has `end`.
-    fn until(&mut self, end: &str) -> Vec<String> {
+    /// Reads stdout up to and including the first line that contains `marker`.
+    fn read_until(&mut self, marker: &str) -> Vec<String> {
         let mut lines = Vec::new();
         loop {
             let mut line = String::new();
-            assert!(self.told.read_line(&mut line).unwrap() > 0, "it ended before `{end}`: {lines:#?}");
+            assert!(
+                self.stdout.read_line(&mut line).unwrap() > 0,
+                "the demo exited before it printed `{marker}`: {lines:#?}"
+            );
             lines.push(line.trim_end().to_owned());
-            if lines.last().is_some_and(|line| line.contains(end)) {
+            if lines.last().is_some_and(|line| line.contains(marker)) {
                 return lines;
             }
         }
     }
 }
 
-impl Drop for Demo {
+impl Drop for DemoCluster {
     fn drop(&mut self) {
-        // It ends its hosts, which would live on if it were killed.
+        // SIGTERM lets the demo stop its hosts. They would outlive it after SIGKILL.
         if let Ok(None) = self.child.try_wait() {
             signal(&self.child, "-TERM");
             self.child.wait().ok();
@@ -46,7 +49,7 @@ impl Drop for Demo {
     }
 }
 
-/// A host of the demo, as it tells of it: its address and process.
+/// Parses the URL and the process id of a host from the output of the demo.
 fn host(lines: &[String], name: &str) -> (String, u32) {
     let line = lines.iter().find(|line| line.starts_with(name) && line.contains("http://")).unwrap();
     let mut words = line.split_whitespace().skip(1);
@@ -54,15 +57,15 @@ fn host(lines: &[String], name: &str) -> (String, u32) {
 }
 
 #[test]
-fn a_demo_shows_who_leads_when_the_leader_is_killed() {
+fn demo_shows_the_new_leader_when_the_leader_is_killed() {
     let folder = Folder::new();
-    let mut demo = Demo::start(&folder);
-    let begun = demo.until("leads;");
-    let leader = begun.last().unwrap().split(' ').next().unwrap().to_owned();
+    let mut demo = DemoCluster::start(&folder);
+    let startup_lines = demo.read_until("leads;");
+    let leader = startup_lines.last().unwrap().split(' ').next().unwrap().to_owned();
     let hosts = ["edge-1", "edge-2", "edge-3"];
     let other = hosts.into_iter().find(|name| *name != leader).unwrap();
-    let (url, _) = host(&begun, other);
-    let cluster = |words: &[&str]| folder.kailash(&[&["cluster"], words, &["--url", &url]].concat());
+    let (url, _) = host(&startup_lines, other);
+    let cluster = |arguments: &[&str]| folder.kailash(&[&["cluster"], arguments, &["--url", &url]].concat());
 
     let status = cluster(&["status", "--json"]);
     assert_eq!(status.code, 0, "{status:?}");
@@ -74,22 +77,22 @@ fn a_demo_shows_who_leads_when_the_leader_is_killed() {
     let refused = cluster(&["remove", "edge-9"]);
     assert!(refused.code == 2 && refused.err.contains("cluster.member"), "{refused:?}");
 
-    let (_, pid) = host(&begun, &leader);
+    let (_, pid) = host(&startup_lines, &leader);
     let killed = Command::new("kill").args(["-9", &pid.to_string()]).status().unwrap();
     assert!(killed.success());
-    let gone = demo.until("has gone");
-    assert!(gone.last().unwrap().starts_with(&leader), "{gone:?}");
-    let follows = demo.until("term 2").pop().unwrap();
-    assert!(!follows.starts_with(&leader), "{follows}");
-    demo.until("is started again");
+    let lines = demo.read_until("has gone");
+    assert!(lines.last().unwrap().starts_with(&leader), "{lines:?}");
+    let new_leader_line = demo.read_until("term 2").pop().unwrap();
+    assert!(!new_leader_line.starts_with(&leader), "{new_leader_line}");
+    demo.read_until("is started again");
 
-    let asked = cluster(&["step-down"]);
-    assert_eq!(asked.code, 0, "{asked:?}");
-    demo.until("term 3");
-    let (_, pid) = host(&begun, other);
+    let step_down = cluster(&["step-down"]);
+    assert_eq!(step_down.code, 0, "{step_down:?}");
+    demo.read_until("term 3");
+    let (_, pid) = host(&startup_lines, other);
     signal(&demo.child, "-INT");
     assert!(demo.child.wait().unwrap().success());
-    assert!(!Path::new(&format!("/proc/{pid}")).exists(), "its hosts are gone with it");
+    assert!(!Path::new(&format!("/proc/{pid}")).exists(), "the hosts exit with the demo");
     let unreachable = cluster(&["status"]);
     assert!(unreachable.code == 2 && unreachable.err.contains("host.unreachable"), "{unreachable:?}");
     let fewer = folder.kailash(&["cluster", "demo", "--hosts", "2", "--data", "demo"]);

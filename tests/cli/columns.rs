@@ -1,7 +1,8 @@
-//! Columns and items give the same results, files, errors and warnings: seeded random tables and pipelines.
+//! Differential test of the columnar and the per-item path, on seeded random tables and pipelines.
 //!
-//! Over streams, an `Expression` behind the reader turns columns into items. Without streams, the rows of a small file are
-//! plain values, and a long blank line makes the same file large enough for columns.
+//! Both paths must produce the same results, files, errors and warnings. With streams, an `Expression` after the reader
+//! turns columns into items. Without streams, the rows of a small file are plain values, and a long blank line makes
+//! the same file large enough for columns.
 
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
@@ -44,9 +45,9 @@ const EXPRESSIONS: [&str; 8] = [
     "{'qty': qty}",
 ];
 
-struct Random(StdRng);
+struct CaseGenerator(StdRng);
 
-impl Random {
+impl CaseGenerator {
     fn pick<T: Clone>(&mut self, options: &[T]) -> T {
         options.choose(&mut self.0).unwrap().clone()
     }
@@ -57,15 +58,17 @@ impl Random {
 
     /// The rows of a table, without its header.
     fn rows(&mut self) -> String {
-        let is_odd = COLUMNS.map(|_| self.one_in(4));
+        let has_edge_cases = COLUMNS.map(|_| self.one_in(4));
         let has_short_rows = self.one_in(8);
         let mut text = String::new();
         for _ in 0..self.0.random_range(20..150) {
             let width = if has_short_rows && self.one_in(20) { 4 } else { COLUMNS.len() };
-            let cells = COLUMNS.iter().zip(is_odd).take(width).map(|((_, usual, odd), is_odd)| {
-                let cells = if is_odd && self.one_in(5) { odd } else { usual };
-                self.pick(cells)
-            });
+            let cells = COLUMNS.iter().zip(has_edge_cases).take(width).map(
+                |((_, usual, edge_cases), has_edge_cases)| {
+                    let cells = if has_edge_cases && self.one_in(5) { edge_cases } else { usual };
+                    self.pick(cells)
+                },
+            );
             text += &(cells.collect::<Vec<_>>().join(",") + "\n");
         }
         text
@@ -130,7 +133,7 @@ impl Random {
 /// A reader, steps with their outputs, and a last node.
 struct Pipeline(Value, Vec<(Value, &'static str)>, Value);
 
-/// What a run shows: its errors if it fails, else its results, its warnings and the file that it wrote.
+/// Runs the pipeline. Returns its errors if it fails, otherwise its results, its warnings and the file that it wrote.
 fn outcome(pipeline: &Pipeline, rows: &str, is_stream: bool, as_columns: bool) -> Value {
     let Pipeline(reader, steps, last) = pipeline;
     let (mut nodes, mut connections, mut from) =
@@ -143,35 +146,35 @@ fn outcome(pipeline: &Pipeline, rows: &str, is_stream: bool, as_columns: bool) -
     if is_stream && !as_columns {
         add("items", &json!({"type": "Expression", "config": {"expression": "row"}}), "row", "result");
     }
-    for (at, (step, output)) in steps.iter().enumerate() {
-        add(&format!("step{at}"), step, "data", output);
+    for (index, (step, output)) in steps.iter().enumerate() {
+        add(&format!("step{index}"), step, "data", output);
     }
     add("last", last, "data", "");
     let document = json!({"format": "1.0", "name": "w", "nodes": nodes, "connections": connections});
     let folder = Folder::with("w.json", document.to_string());
     let blank = " ".repeat(if as_columns && !is_stream { 1_100_000 } else { 0 });
     folder.write("in.csv", format!("{}\n{blank}\n{rows}", COLUMNS.map(|(name, ..)| name).join(",")));
-    let said = folder.kailash(&["run", "w.json", "--json"]);
-    let mut answer = said.json();
-    assert_ne!(answer["status"], "refused", "{document}: {answer}");
-    if said.code != 0 {
-        return json!({"errors": answer["errors"].to_string().replace(folder.path("").to_str().unwrap(), "")});
+    let output = folder.kailash(&["run", "w.json", "--json"]);
+    let mut response = output.json();
+    assert_ne!(response["status"], "refused", "{document}: {response}");
+    if output.code != 0 {
+        return json!({"errors": response["errors"].to_string().replace(folder.path("").to_str().unwrap(), "")});
     }
-    answer["results"].as_object_mut().unwrap().remove("items");
-    let warnings = said.err.lines().filter_map(|line| Some(line.split_once("no item has")?.1));
-    // The id of the run stands between the message and the hint.
+    response["results"].as_object_mut().unwrap().remove("items");
+    let warnings = output.err.lines().filter_map(|line| Some(line.split_once("no item has")?.1));
+    // The run id is between the message and the hint.
     let mut warnings: Vec<_> =
         warnings.map(|text| (text.split(" unit=").next(), text.split(" hint=").nth(1))).collect();
     warnings.sort_unstable();
     let file = std::fs::read_to_string(folder.path("out.csv")).ok();
-    json!({"results": answer["results"], "warnings": warnings, "file": file})
+    json!({"results": response["results"], "warnings": warnings, "file": file})
 }
 
-/// Compares both paths for `count` seeds, or for as many as `KAILASH_SEEDS` says.
+/// Compares both paths for `count` seeds. `KAILASH_SEEDS` overrides the count.
 fn compare(count: u64, is_stream: bool) -> Vec<Value> {
     let count = std::env::var("KAILASH_SEEDS").map_or(count, |count| count.parse().unwrap());
     let case = |seed| {
-        let mut random = Random(StdRng::seed_from_u64(seed));
+        let mut random = CaseGenerator(StdRng::seed_from_u64(seed));
         let steps = (0..random.0.random_range(0..3)).map(|_| random.step()).collect();
         let last = if random.one_in(2) { random.aggregate() } else { random.writer() };
         let (pipeline, rows) = (Pipeline(random.reader(), steps, last), random.rows());
@@ -187,13 +190,13 @@ fn compare(count: u64, is_stream: bool) -> Vec<Value> {
 }
 
 #[test]
-fn streams_of_columns_and_of_items_give_the_same() {
+fn streams_of_columns_and_of_items_are_equivalent() {
     let outcomes = compare(60, true);
     assert!(outcomes.iter().any(|outcome| outcome["warnings"].get(0).is_some()), "no run had a warning");
 }
 
 #[test]
-fn lists_of_shared_and_of_plain_rows_give_the_same() {
+fn lists_of_shared_and_of_plain_rows_are_equivalent() {
     compare(30, false);
 }
 

@@ -1,4 +1,5 @@
-//! A host starts whatever its files hold. It reports what it leaves out, keeps its API closed, and drops no Raft state silently.
+//! Startup of a host with damaged files. It reports what it skips, keeps its API closed, and drops no Raft state
+//! silently.
 
 use std::{fs, net::TcpListener, os::unix::fs::symlink, path::Path, process::Command};
 
@@ -7,36 +8,36 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::{
-    process::{Api, Process, SERVE, eventually},
+    process::{ApiClient, ChildProcess, SERVE, eventually},
     support::Folder,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Damage {
     Empty,
-    CutOff,
+    Truncated,
     Zeros,
     Garbage,
-    /// A link to itself, because permissions would not stop root.
+    /// A symlink to itself, because permissions would not stop root.
     Unreadable,
     Directory,
 }
 
-use Damage::{CutOff, Directory, Empty, Garbage, Unreadable, Zeros};
+use Damage::{Directory, Empty, Garbage, Truncated, Unreadable, Zeros};
 
-const ALL: &[Damage] = &[Empty, CutOff, Zeros, Garbage, Unreadable, Directory];
-/// Half an id is an id, and half a log looks like a write that a power loss interrupted.
-const NOT_CUT_OFF: &[Damage] = &[Empty, Zeros, Garbage, Unreadable, Directory];
+const ALL: &[Damage] = &[Empty, Truncated, Zeros, Garbage, Unreadable, Directory];
+/// A truncated id is still valid, and a truncated log looks like a write that a power loss interrupted.
+const EXCEPT_TRUNCATED: &[Damage] = &[Empty, Zeros, Garbage, Unreadable, Directory];
 /// For files whose content the start does not depend on.
-const NO_FILE: &[Damage] = &[Unreadable, Directory];
+const NOT_A_FILE: &[Damage] = &[Unreadable, Directory];
 
-/// What `GET /security` names after which damage, and whether `serve --check` reads the file.
+/// Each file, the kinds of damage that `GET /security` reports for it, and whether `serve --check` reads it.
 const REPORTED: [(&str, &[Damage], bool); 18] = [
     ("documents/broken.json", ALL, true),
     ("prices.toml", ALL, true),
     ("webhook.pem", ALL, true),
-    ("webhook.token", NO_FILE, false),
-    ("data/host-id", NOT_CUT_OFF, true),
+    ("webhook.token", NOT_A_FILE, false),
+    ("data/host-id", EXCEPT_TRUNCATED, true),
     ("data/workflows/good/1.json", ALL, true),
     ("data/flows/ticking/flow.json", ALL, true),
     ("data/warming/warming", ALL, false),
@@ -44,15 +45,15 @@ const REPORTED: [(&str, &[Damage], bool); 18] = [
     ("data/resources/analyzer", ALL, false),
     ("data/resources/scaler", ALL, false),
     ("data/resources/costs", ALL, false),
-    ("data/monitor/lock", NO_FILE, false),
-    ("data/monitor/0", NOT_CUT_OFF, false),
-    ("data/journal/log/lock", NO_FILE, false),
-    ("data/journal/log/0", NOT_CUT_OFF, false),
-    ("data/audit/changes.jsonl", NO_FILE, false),
-    ("data/audit/activity.jsonl", NO_FILE, false),
+    ("data/monitor/lock", NOT_A_FILE, false),
+    ("data/monitor/0", EXCEPT_TRUNCATED, false),
+    ("data/journal/log/lock", NOT_A_FILE, false),
+    ("data/journal/log/0", EXCEPT_TRUNCATED, false),
+    ("data/audit/changes.jsonl", NOT_A_FILE, false),
+    ("data/audit/activity.jsonl", NOT_A_FILE, false),
 ];
 
-/// Files that stay intact when all others are damaged: those with tests of their own, and those that lead to further files.
+/// Files that stay intact when all others are damaged: they have their own tests, or they refer to further files.
 const INTACT: [&str; 9] = [
     "host.toml",
     "documents/good.json",
@@ -79,9 +80,11 @@ impl Damage {
         fs::remove_file(path).unwrap();
         match self {
             Empty => fs::write(path, ""),
-            CutOff => fs::write(path, &content[..content.len() / 2]),
+            Truncated => fs::write(path, &content[..content.len() / 2]),
             Zeros => fs::write(path, vec![0; length]),
-            Garbage => fs::write(path, (0..length).map(|at| (at * 167 + 251) as u8).collect::<Vec<_>>()),
+            Garbage => {
+                fs::write(path, (0..length).map(|index| (index * 167 + 251) as u8).collect::<Vec<_>>())
+            }
             Unreadable => symlink(path.file_name().unwrap(), path),
             Directory => fs::create_dir(path),
         }
@@ -90,7 +93,7 @@ impl Damage {
 }
 
 /// The folder of a host that has run, with every kind of file.
-struct Site {
+struct HostFixture {
     folder: Folder,
     key: String,
     restricted_key: String,
@@ -100,7 +103,7 @@ fn one_node(name: &str, kind: &str, config: &Value) -> Value {
     json!({"format": "1.0", "name": name, "nodes": {"a": {"type": kind, "config": config}}})
 }
 
-impl Site {
+impl HostFixture {
     async fn new() -> Self {
         let folder = Folder::with("host.toml", CONFIG);
         fs::create_dir(folder.path("documents")).unwrap();
@@ -109,8 +112,8 @@ impl Site {
             folder.write(&format!("documents/{name}.json"), document.to_string());
         }
         folder.write("prices.toml", "version = 'v1'\ndate = '2026-01-01'\nsource = 'a test'\nprices = []");
-        let add = |more: &[&str]| {
-            folder.kailash(&[&["keys", "--data", "data", "add"], more].concat()).out.trim().to_owned()
+        let add = |extra_args: &[&str]| {
+            folder.kailash(&[&["keys", "--data", "data", "add"], extra_args].concat()).out.trim().to_owned()
         };
         let key = add(&["admin", "--scopes", "read,execute,manage"]);
         let restricted_key = add(&["guest", "--hide-outputs"]);
@@ -156,18 +159,20 @@ impl Site {
         files.map(|file| file.path().strip_prefix(&root).unwrap().display().to_string()).collect()
     }
 
-    fn start(&self, more: &[&str]) -> Process {
-        Process::start(&mut self.folder.command(&[&SERVE[..], &["--config", "host.toml"], more].concat()))
+    fn start(&self, extra_args: &[&str]) -> ChildProcess {
+        ChildProcess::start(
+            &mut self.folder.command(&[&SERVE[..], &["--config", "host.toml"], extra_args].concat()),
+        )
     }
 }
 
-async fn findings(api: &Api) -> String {
+async fn findings(api: &ApiClient) -> String {
     let (status, findings) = api.get("/security").await;
     assert_eq!(status, 200, "{findings}");
     findings.to_string()
 }
 
-async fn damage_all_files(site: Site, damage: Damage) {
+async fn damage_all_files(site: HostFixture, damage: Damage) {
     site.folder.write("webhook.pem", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n");
     site.folder.write("webhook.token", "token");
     fs::create_dir_all(site.folder.path("data/resumed")).unwrap();
@@ -218,13 +223,13 @@ async fn damage_all_files(site: Site, damage: Damage) {
 
 #[tokio::test]
 async fn a_host_starts_without_its_damaged_files_and_reports_each() {
-    let site = Site::new().await;
+    let site = HostFixture::new().await;
     join_all(ALL.iter().map(|damage| damage_all_files(site.copy(), *damage))).await;
 }
 
 #[tokio::test]
-async fn damaged_files_of_keys_never_open_the_api_and_are_read_again_once_repaired() {
-    let site = &Site::new().await;
+async fn damaged_key_files_never_open_the_api_and_are_reloaded_once_repaired() {
+    let site = &HostFixture::new().await;
     let cases = ["data/keys.json", "data/key-restrictions.json"]
         .map(|file| ALL.iter().map(move |damage| (file, *damage)));
     join_all(cases.into_iter().flatten().map(|(file, damage)| async move {
@@ -252,10 +257,10 @@ async fn damaged_files_of_keys_never_open_the_api_and_are_read_again_once_repair
 
 #[tokio::test]
 async fn damaged_raft_state_stops_the_start_or_is_reported() {
-    let site = &Site::new().await;
+    let site = &HostFixture::new().await;
     let files = site.files();
     for (prefix, damages) in
-        [("data/cluster/member", ALL), ("data/cluster/vote", ALL), ("data/cluster/0", NOT_CUT_OFF)]
+        [("data/cluster/member", ALL), ("data/cluster/vote", ALL), ("data/cluster/0", EXCEPT_TRUNCATED)]
     {
         let file = files.iter().find(|file| file.starts_with(prefix)).unwrap();
         join_all(damages.iter().map(|damage| async move {
@@ -276,12 +281,13 @@ async fn damaged_raft_state_stops_the_start_or_is_reported() {
 }
 
 #[tokio::test]
-async fn files_in_the_place_of_folders_are_renamed() {
+async fn files_where_folders_are_expected_are_renamed() {
     let folder = Folder::new();
     fs::create_dir(folder.path("data")).unwrap();
     let names = ["audit", "flows", "journal", "monitor", "resources", "resumed", "warming", "workflows"];
     names.iter().for_each(|name| folder.write(&format!("data/{name}"), name));
-    let mut host = Process::start(&mut folder.command(&[&SERVE[..], &["--workflows", "unmounted"]].concat()));
+    let mut host =
+        ChildProcess::start(&mut folder.command(&[&SERVE[..], &["--workflows", "unmounted"]].concat()));
     let api = host.api().await;
     api.post("/workflows", one_node("new", "Expression", &json!({"expression": "1"}))).await;
     api.post("/workflows/new/execute", json!({})).await;
@@ -290,9 +296,10 @@ async fn files_in_the_place_of_folders_are_renamed() {
 }
 
 #[tokio::test]
-async fn a_journal_with_a_wrong_byte_is_salvaged_unless_the_config_forbids_it() {
+async fn corrupt_journal_is_salvaged_unless_the_config_forbids_it() {
     let folder = Folder::new();
-    let start = |more: &[&str]| Process::start(&mut folder.command(&[&SERVE[..], more].concat()));
+    let start =
+        |extra_args: &[&str]| ChildProcess::start(&mut folder.command(&[&SERVE[..], extra_args].concat()));
     let waiting = json!({"workflow": one_node("waiting", "SignalWait", &json!({"signal_name": "go"}))});
     let mut host = start(&[]);
     let api = host.api().await;
@@ -326,5 +333,5 @@ async fn a_journal_with_a_wrong_byte_is_salvaged_unless_the_config_forbids_it() 
     api.post(&format!("/runs/{}/signal", runs[1]), json!({"name": "go"})).await;
     let status =
         async || (api.get(&format!("/status/{}", runs[1])).await.1["status"] == "completed").then_some(());
-    eventually("the end of the run that was whole", status).await;
+    eventually("the end of the intact run", status).await;
 }

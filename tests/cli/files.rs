@@ -1,10 +1,10 @@
-//! Files as devices have them: rotated, half-written, left behind by killed writers, and with names that are not UTF-8.
+//! Difficult files: rotated, half-written, left behind by killed writers, or with names that are not UTF-8.
 
 use std::{ffi::OsStr, fs, io::Write, os::unix::ffi::OsStrExt, path::Path, process::Stdio};
 
 use serde_json::json;
 
-use crate::support::{Folder, KillOnDrop, Said, wait_until};
+use crate::support::{CommandOutput, Folder, KillOnDrop, wait_until};
 
 const COPY: &str = r#"
 format: "1.0"
@@ -24,7 +24,7 @@ nodes:
 connections: [{ from: read.data, to: log.data, stream: durable }]
 "#;
 
-fn name(bytes: &[u8]) -> &OsStr {
+fn os_name(bytes: &[u8]) -> &OsStr {
     OsStr::from_bytes(bytes)
 }
 
@@ -41,19 +41,19 @@ fn a_flow_that_failed_at_a_half_written_line_resumes_after_the_rotation() {
     let folder = Folder::with("flow.yaml", FOLLOW);
     let run = || folder.kailash(&["flow", "run", "flow.yaml", "--keep", "kept", "--quiet"]);
     folder.write("app.log", lines(0..3000) + "[30");
-    let said = run();
-    assert!(said.code == 1 && said.err.contains("app.log line 3001"), "{said:?}");
+    let output = run();
+    assert!(output.code == 1 && output.err.contains("app.log line 3001"), "{output:?}");
     fs::rename(folder.path("app.log"), folder.path("app.log.1")).unwrap();
     folder.write("app.log", lines(3000..3010));
-    let said = run();
-    assert_eq!(said.code, 0, "{said:?}");
+    let output = run();
+    assert_eq!(output.code, 0, "{output:?}");
     let written: String =
         entries(&folder.path("out")).iter().map(|file| folder.read(&format!("out/{file}"))).collect();
     assert!(written == lines(0..3010), "{} lines", written.lines().count());
 }
 
 #[test]
-fn the_temporary_file_of_a_writer_is_removed_once_that_is_killed() {
+fn temporary_file_of_a_killed_writer_is_removed() {
     let folder = Folder::with("copy.yaml", COPY);
     fs::create_dir(folder.path("out")).unwrap();
     folder.write("in.jsonl", "1\n");
@@ -74,7 +74,7 @@ fn the_temporary_file_of_a_writer_is_removed_once_that_is_killed() {
 }
 
 #[test]
-fn what_a_listing_gives_can_be_read_and_written() {
+fn listed_paths_that_are_not_utf_8_can_be_read_and_written() {
     for (node, config, list, key) in [
         ("DirectoryReader", json!({"directory_path": "in"}), "discovered_files", "file_path"),
         ("FileDiscovery", json!({"directory_path": "in"}), "files", "path"),
@@ -92,24 +92,24 @@ fn what_a_listing_gives_can_be_read_and_written() {
         ]});
         let folder = Folder::with("names.json", document.to_string());
         fs::create_dir(folder.path("in")).unwrap();
-        fs::write(folder.path("in").join(name(b"M\xe4rz.txt")), "content").unwrap();
-        let said = folder.kailash(&["run", "names.json"]);
-        assert_eq!(said.code, 0, "{said:?}");
-        assert_eq!(fs::read(folder.path("in").join(name(b"M\xe4rz.txt.copy"))).unwrap(), b"content");
+        fs::write(folder.path("in").join(os_name(b"M\xe4rz.txt")), "content").unwrap();
+        let output = folder.kailash(&["run", "names.json"]);
+        assert_eq!(output.code, 0, "{output:?}");
+        assert_eq!(fs::read(folder.path("in").join(os_name(b"M\xe4rz.txt.copy"))).unwrap(), b"content");
     }
 }
 
 #[test]
 fn paths_on_the_command_line_need_not_be_utf_8() {
     let folder = Folder::with("copy.yaml", COPY);
-    let dir = folder.path("").join(name(b"Ger\xe4t"));
+    let dir = folder.path("").join(os_name(b"Ger\xe4t"));
     fs::create_dir_all(dir.join("out")).unwrap();
-    fs::write(dir.join(name(b"M\xe4rz.jsonl")), "1\n").unwrap();
+    fs::write(dir.join(os_name(b"M\xe4rz.jsonl")), "1\n").unwrap();
     let succeeds = |arguments: &[u8]| {
-        let arguments = arguments.split(|byte| *byte == b' ').map(name);
-        let said = Said::of(folder.command(&[]).args(arguments).output().unwrap());
-        assert_eq!(said.code, 0, "{said:?}");
-        said.out
+        let arguments = arguments.split(|byte| *byte == b' ').map(os_name);
+        let output = CommandOutput::from_output(folder.command(&[]).args(arguments).output().unwrap());
+        assert_eq!(output.code, 0, "{output:?}");
+        output.out
     };
     succeeds(b"run copy.yaml --dir Ger\xe4t --param read.file_path=M\xe4rz.jsonl");
     assert_eq!(fs::read(dir.join("out/copy.jsonl")).unwrap(), b"1\n");
@@ -124,14 +124,14 @@ fn paths_on_the_command_line_need_not_be_utf_8() {
 }
 
 #[test]
-fn a_data_folder_of_a_later_format_is_refused_untouched() {
+fn data_folder_of_a_newer_format_is_rejected_unchanged() {
     let folder = Folder::new();
     fs::create_dir(folder.path("data")).unwrap();
     folder.write("data/formats.json", r#"{"keys": "2.0"}"#);
     for arguments in [&["serve", "--listen", "127.0.0.1:0"][..], &["keys", "add", "ci"], &["audit"]] {
         let arguments = [&arguments[..1], &["--data", "data"], &arguments[1..]].concat();
-        let said = folder.kailash(&arguments);
-        assert!(said.code == 2 && said.err.contains("format.newer"), "{said:?}");
+        let output = folder.kailash(&arguments);
+        assert!(output.code == 2 && output.err.contains("format.newer"), "{output:?}");
     }
     assert_eq!(entries(&folder.path("data")), ["formats.json"]);
 }

@@ -1,4 +1,4 @@
-//! Flows whose nodes have processes or hosts of their own, and what becomes of them when those are killed.
+//! Recovery of flows whose nodes run in separate processes or on separate hosts, when those are killed.
 
 use std::{
     fs,
@@ -10,7 +10,8 @@ use serde_json::Value;
 
 use crate::support::{Folder, KillOnDrop, signal, wait_until};
 
-/// A clock, what passes its ticks on, and what logs them. It has no end, so a slow machine cannot miss the time to kill it.
+/// A timer, a filter that forwards its ticks, and a log. The flow never ends, so a slow machine cannot miss the time to
+/// kill it.
 const TICKS: &str = r#"
 format: "1.0"
 name: ticks
@@ -29,18 +30,18 @@ fn start(folder: &Folder) -> KillOnDrop {
     KillOnDrop(folder.command(&RUN).stdout(Stdio::null()).spawn().unwrap())
 }
 
-/// The process in which `node` of a flow works now.
+/// Returns the id of the process that currently runs `node` of a flow.
 fn process_of(flow: &Child, node: &str) -> Option<String> {
     let threads = fs::read_dir(format!("/proc/{}/task", flow.id())).ok()?;
     let children = threads.filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("children")).ok());
     let children: String = children.collect();
-    let works_for = |process: &&str| {
+    let runs_node = |process: &&str| {
         let variables = fs::read(format!("/proc/{process}/environ")).unwrap_or_default();
         variables
             .split(|byte| *byte == 0)
             .any(|variable| variable == format!("KAILASH_FLOW_NODE={node}").as_bytes())
     };
-    children.split_whitespace().find(works_for).map(str::to_owned)
+    children.split_whitespace().find(runs_node).map(str::to_owned)
 }
 
 /// The ticks that were logged.
@@ -49,14 +50,14 @@ fn logged_ticks(folder: &Folder) -> Vec<u64> {
 }
 
 /// Waits until more ticks were logged.
-fn more(folder: &Folder) {
+fn wait_for_more_ticks(folder: &Folder) {
     let before = logged_ticks(folder).len();
     wait_until("more ticks are logged", || logged_ticks(folder).len() > before + 50);
 }
 
 /// Kills the process of `node` once ticks arrive.
 fn kill_node(folder: &Folder, parent: &Child, node: &str) {
-    more(folder);
+    wait_for_more_ticks(folder);
     let mut process = None;
     wait_until("the node has a process", || {
         process = process_of(parent, node);
@@ -65,7 +66,7 @@ fn kill_node(folder: &Folder, parent: &Child, node: &str) {
     assert!(Command::new("kill").args(["-9", &process.unwrap()]).status().unwrap().success());
 }
 
-/// Gives the clock of the document a last tick, a little after those that were logged, and returns it.
+/// Sets a tick limit on the timer in the document, slightly above the logged count, and returns that limit.
 fn limit_ticks(folder: &Folder) -> usize {
     let count = logged_ticks(folder).len() + 50;
     let document =
@@ -75,7 +76,7 @@ fn limit_ticks(folder: &Folder) -> usize {
 }
 
 /// Checks that each tick was logged once. The clock may have been past `count` before it got that limit.
-fn all_are_logged(folder: &Folder, count: usize) {
+fn assert_all_logged(folder: &Folder, count: usize) {
     let ticks = logged_ticks(folder);
     assert!(ticks.len() >= count && ticks.iter().copied().eq(1..=ticks.len() as u64), "{count}: {ticks:?}");
 }
@@ -88,29 +89,30 @@ fn stop(mut flow: KillOnDrop) {
 /// Runs a flow that was stopped to its end.
 fn run_to_end(folder: &Folder) {
     let count = limit_ticks(folder);
-    let said = folder.kailash(&RUN);
-    assert_eq!(said.code, 0, "{said:?}");
-    all_are_logged(folder, count);
+    let output = folder.kailash(&RUN);
+    assert_eq!(output.code, 0, "{output:?}");
+    assert_all_logged(folder, count);
 }
 
 #[test]
-fn killed_nodes_are_started_again_and_every_item_arrives_once() {
+fn killed_nodes_are_restarted_and_every_item_arrives_once() {
     let folder = Folder::with("ticks.yaml", TICKS);
     let flow = start(&folder);
     for node in ["log", "clock", "pass", "log", "clock", "pass"] {
         kill_node(&folder, &flow.0, node);
     }
-    more(&folder);
+    wait_for_more_ticks(&folder);
     stop(flow);
     run_to_end(&folder);
 }
 
 #[test]
-fn a_flow_that_is_stopped_leaves_no_process_and_goes_on_where_it_was() {
+fn stopped_flow_leaves_no_process_and_resumes_from_its_position() {
     let folder = Folder::with("ticks.yaml", TICKS);
     let flow = start(&folder);
-    more(&folder);
-    let processes = ["clock", "pass", "log"].map(|node| process_of(&flow.0, node).expect("it works"));
+    wait_for_more_ticks(&folder);
+    let processes =
+        ["clock", "pass", "log"].map(|node| process_of(&flow.0, node).expect("the node has a process"));
     stop(flow);
     for process in processes {
         assert!(!fs::exists(format!("/proc/{process}")).unwrap());
@@ -118,14 +120,14 @@ fn a_flow_that_is_stopped_leaves_no_process_and_goes_on_where_it_was() {
     run_to_end(&folder);
 }
 
-/// An engine as a process, which is killed with this.
-struct Engine {
+/// An engine process, which is killed when this is dropped.
+struct EngineProcess {
     child: Child,
     address: String,
 }
 
-impl Engine {
-    /// Starts one at `address` that keeps its data in `data`, and knows the Redis at `redis`.
+impl EngineProcess {
+    /// Starts an engine at `address` that stores its data in `data` and uses the Redis at `redis`.
     fn start(folder: &Folder, data: &str, address: &str, redis: &str) -> Self {
         let arguments = ["engine", "--data", data, "--listen", address];
         let mut command = folder.command(&arguments);
@@ -133,13 +135,13 @@ impl Engine {
         let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
         let address =
             lines.find_map(|line| Some(line.unwrap().strip_prefix("kailash serves http://")?.to_owned()));
-        // Whoever writes to a pipe that nobody reads stops.
+        // Drain stderr, because a full pipe would block the process.
         std::thread::spawn(move || lines.for_each(drop));
         Self { child, address: address.expect("the engine starts") }
     }
 
-    /// Kills it, and starts it again.
-    fn again(mut self, folder: &Folder, data: &str, redis: &str) -> Self {
+    /// Kills the engine and restarts it at the same address.
+    fn restart(mut self, folder: &Folder, data: &str, redis: &str) -> Self {
         self.kill();
         Self::start(folder, data, &self.address, redis)
     }
@@ -150,16 +152,16 @@ impl Engine {
     }
 }
 
-impl Drop for Engine {
+impl Drop for EngineProcess {
     fn drop(&mut self) {
         self.kill();
     }
 }
 
 #[test]
-fn an_engine_starts_the_processes_of_nodes_again_that_die() {
+fn engine_restarts_node_processes_that_die() {
     let folder = Folder::with("ticks.yaml", TICKS);
-    let engine = Engine::start(&folder, "data", "127.0.0.1:0", "");
+    let engine = EngineProcess::start(&folder, "data", "127.0.0.1:0", "");
     let url = format!("http://{}", engine.address);
     let deploy = || folder.kailash(&["flow", "deploy", "ticks.yaml", "--url", &url, "--isolate", "process"]);
     let logs = || folder.kailash(&["flow", "logs", "ticks", "--url", &url]).out;
@@ -167,15 +169,15 @@ fn an_engine_starts_the_processes_of_nodes_again_that_die() {
     for node in ["pass", "clock", "log"] {
         kill_node(&folder, &engine.child, node);
     }
-    more(&folder);
+    wait_for_more_ticks(&folder);
     assert!(!logs().contains("failed"), "no other node was restarted: {}", logs());
     let count = limit_ticks(&folder);
     assert_eq!(deploy().code, 0);
     wait_until("the flow has ended", || logs().contains("ended"));
-    all_are_logged(&folder, count);
+    assert_all_logged(&folder, count);
 }
 
-/// Halves numbers until they are odd, and remembers how often the last one went round.
+/// Halves numbers in a cycle until they are odd, caches the last result and logs all results.
 const HALVES: &str = r#"
 format: "1.0"
 name: halves
@@ -200,7 +202,7 @@ connections:
 "#;
 
 #[test]
-fn nodes_on_a_cycle_share_a_process_and_some_work_where_the_flow_was_started() {
+fn nodes_on_a_cycle_share_a_process_and_host_local_nodes_run_in_the_parent() {
     let folder = Folder::with("halves.yaml", HALVES);
     let run = folder.kailash(&["flow", "run", "halves.yaml", "--isolate", "process", "--json"]);
     assert_eq!(run.code, 0, "{run:?}");
@@ -209,62 +211,63 @@ fn nodes_on_a_cycle_share_a_process_and_some_work_where_the_flow_was_started() {
 }
 
 #[test]
-fn a_changed_document_changes_its_nodes_and_not_the_others() {
+fn changed_document_reloads_only_the_changed_nodes() {
     let folder = Folder::with("ticks.yaml", TICKS);
-    let engine = Engine::start(&folder, "data", "127.0.0.1:0", "");
+    let engine = EngineProcess::start(&folder, "data", "127.0.0.1:0", "");
     let url = format!("http://{}", engine.address);
     let watch = ["flow", "deploy", "ticks.yaml", "--url", &url, "--watch"];
     let _watching = KillOnDrop(folder.command(&watch).stderr(Stdio::null()).spawn().unwrap());
     let logs = || folder.kailash(&["flow", "logs", "ticks", "--url", &url]).out;
-    more(&folder);
-    for (at, value) in ["-1", "nonsense: [", "-2"].into_iter().enumerate() {
+    wait_for_more_ticks(&folder);
+    for (index, value) in ["-1", "nonsense: [", "-2"].into_iter().enumerate() {
         folder.write("ticks.yaml", TICKS.replace("value: 0", &format!("value: {value}")));
-        more(&folder);
-        let version = format!("goes on as version {}", 2 + at / 2);
+        wait_for_more_ticks(&folder);
+        let version = format!("goes on as version {}", 2 + index / 2);
         wait_until(&version, || logs().contains(&version));
     }
     let count = limit_ticks(&folder);
     wait_until("the flow has ended", || logs().contains("ended"));
-    all_are_logged(&folder, count);
+    assert_all_logged(&folder, count);
 }
 
 #[test]
 fn engines_that_share_a_flow_may_be_killed_and_every_item_arrives_once() {
-    share("", &[]);
+    run_on_two_engines("", &[]);
 }
 
 #[cfg(feature = "redis")]
 #[test]
-fn engines_that_only_reach_a_redis_share_a_flow_as_well() {
-    let redis = crate::redis::Redis::start();
-    share(&redis.url(), &["--over-redis"]);
+fn engines_share_a_flow_over_redis() {
+    let redis = crate::redis::RedisServer::start();
+    run_on_two_engines(&redis.url(), &["--over-redis"]);
 }
 
-/// Has two engines share a flow, and kills each.
-fn share(redis: &str, how: &[&str]) {
+/// Deploys one flow across two engines, and kills each of them once.
+fn run_on_two_engines(redis: &str, extra_args: &[&str]) {
     let folder = Folder::with("ticks.yaml", TICKS);
     let [mut first, mut second] =
-        ["first", "second"].map(|data| Engine::start(&folder, data, "127.0.0.1:0", redis));
+        ["first", "second"].map(|data| EngineProcess::start(&folder, data, "127.0.0.1:0", redis));
     let engines = format!("{},{}", first.address, second.address);
     let flow = |command: &str| folder.kailash(&["flow", command, "ticks", "--engines", &engines]);
-    let placed = format!("clock={}", second.address);
-    let deploy = [&["flow", "deploy", "ticks.yaml", "--engines", &engines, "--at", &placed], how].concat();
+    let placement = format!("clock={}", second.address);
+    let deploy =
+        [&["flow", "deploy", "ticks.yaml", "--engines", &engines, "--at", &placement], extra_args].concat();
     let deployed = folder.kailash(&deploy);
     assert_eq!(deployed.code, 0, "{deployed:?}");
 
-    more(&folder);
-    first = first.again(&folder, "first", redis);
-    more(&folder);
-    second = second.again(&folder, "second", redis);
-    more(&folder);
-    let stood = flow("top");
-    assert!(["clock", "pass", "log"].iter().all(|node| stood.out.contains(node)), "{stood:?}");
+    wait_for_more_ticks(&folder);
+    first = first.restart(&folder, "first", redis);
+    wait_for_more_ticks(&folder);
+    second = second.restart(&folder, "second", redis);
+    wait_for_more_ticks(&folder);
+    let top = flow("top");
+    assert!(["clock", "pass", "log"].iter().all(|node| top.out.contains(node)), "{top:?}");
     let count = limit_ticks(&folder);
     let deployed = folder.kailash(&deploy);
     assert_eq!(deployed.code, 0, "{deployed:?}");
-    // Both have to say so: the first engine only has `pass`.
+    // Both engines must report the end: the first one only runs `pass`.
     wait_until("both parts have ended", || flow("top").out.matches("ended since").count() == 2);
-    all_are_logged(&folder, count);
+    assert_all_logged(&folder, count);
     assert_eq!(flow("remove").code, 0);
     drop((first, second));
 }

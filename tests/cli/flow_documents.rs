@@ -1,4 +1,4 @@
-//! Documents that are written for flows, given to `kailash run` and `kailash validate`.
+//! Documents with flow options in `kailash run` and `kailash validate`.
 
 use serde_json::json;
 
@@ -24,8 +24,8 @@ connections:
 fn a_run_ignores_flow_options_on_nodes_with_streams() {
     let folder = Folder::with("f.yaml", OPTIONS);
     folder.write("in.jsonl", "{\"n\": 1}\n{\"n\": 2}\n{\"n\": 2}\n");
-    let said = folder.kailash(&["run", "f.yaml"]);
-    assert_eq!(said.code, 0, "{said:?}");
+    let output = folder.kailash(&["run", "f.yaml"]);
+    assert_eq!(output.code, 0, "{output:?}");
     assert_eq!(folder.logged("out"), [json!({"n": 2}), json!({"n": 2})]);
 }
 
@@ -36,20 +36,20 @@ fn validate_accepts_what_only_a_flow_can_run() {
     for document in [durable, retried] {
         let folder = Folder::with("f.yaml", document);
         assert_eq!(folder.kailash(&["run", "f.yaml"]).code, 2);
-        let said = folder.kailash(&["validate", "f.yaml"]);
-        assert!(said.code == 0 && said.out.contains("for `kailash flow run`"), "{said:?}");
+        let output = folder.kailash(&["validate", "f.yaml"]);
+        assert!(output.code == 0 && output.out.contains("for `kailash flow run`"), "{output:?}");
         assert!(!folder.path("kailash-flows").exists());
     }
 }
 
 #[test]
-fn validate_reports_what_flow_run_refuses() {
-    let wrong = OPTIONS.replace("in.jsonl } }", "in.jsonl }, flow: { replicas: 2 } }");
-    let folder = Folder::with("reliable.yaml", &wrong);
-    folder.write("durable.yaml", wrong.replace("stream: true", "stream: durable"));
+fn validate_reports_what_flow_run_rejects() {
+    let invalid = OPTIONS.replace("in.jsonl } }", "in.jsonl }, flow: { replicas: 2 } }");
+    let folder = Folder::with("reliable.yaml", &invalid);
+    folder.write("durable.yaml", invalid.replace("stream: true", "stream: durable"));
     assert_eq!(folder.kailash(&["validate", "reliable.yaml"]).code, 0, "a run accepts it");
     for arguments in [&["reliable.yaml", "--flow"][..], &["durable.yaml"]] {
-        let said = folder.kailash(&[&["validate", "--json"], arguments].concat());
-        assert_eq!((said.code, said.codes()), (2, vec!["flow.replicas".to_owned()]));
+        let output = folder.kailash(&[&["validate", "--json"], arguments].concat());
+        assert_eq!((output.code, output.codes()), (2, vec!["flow.replicas".to_owned()]));
     }
 }

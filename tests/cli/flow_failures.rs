@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::support::{Folder, KillOnDrop, signal, wait_until};
 
-/// The address of a server that answers every request, which must have no body, with status 500.
+/// Starts a server that responds to every request with status 500, and returns its address. Requests must have no body.
 fn failing_server() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
@@ -23,8 +23,9 @@ fn failing_server() -> String {
     address
 }
 
-/// Sends an item three times to `input` of a node, and its output `linked` to a log. Returns the figures of the node.
-fn figures_of(node: &Value, (input, item): (&str, Value), linked: Option<&str>) -> Value {
+/// Sends an item three times to `input` of a node, and links its output `linked` to a second node. Returns the stats of
+/// the first node.
+fn node_stats(node: &Value, (input, item): (&str, Value), linked: Option<&str>) -> Value {
     let mut document = json!({
         "format": "1.0",
         "nodes": {"read": {"type": "JSONLinesReader", "config": {"file_path": "in.jsonl"}}, "sink": node},
@@ -39,9 +40,9 @@ fn figures_of(node: &Value, (input, item): (&str, Value), linked: Option<&str>) 
     }
     let folder = Folder::with("flow.json", document.to_string());
     folder.write("in.jsonl", format!("{item}\n").repeat(3));
-    let said = folder.kailash(&["flow", "run", "flow.json", "--json"]);
-    assert_eq!(said.code, 0, "{said:?}");
-    said.json()["nodes"].as_array().unwrap().iter().find(|node| node["node"] == "sink").unwrap().clone()
+    let result = folder.kailash(&["flow", "run", "flow.json", "--json"]);
+    assert_eq!(result.code, 0, "{result:?}");
+    result.json()["nodes"].as_array().unwrap().iter().find(|node| node["node"] == "sink").unwrap().clone()
 }
 
 #[test]
@@ -53,26 +54,22 @@ fn an_error_status_that_no_link_carries_fails_the_item() {
     let cases =
         [(&request, None), (&request, Some("response.content")), (&limited, None), (&rest, Some("data"))];
     for (node, linked) in cases {
-        let figures = figures_of(node, ("headers", json!({})), linked);
-        assert_eq!(
-            (&figures["failed"], &figures["error"]["code"]),
-            (&json!(3), &json!("http.status")),
-            "{node}"
-        );
+        let stats = node_stats(node, ("headers", json!({})), linked);
+        assert_eq!((&stats["failed"], &stats["error"]["code"]), (&json!(3), &json!("http.status")), "{node}");
     }
 }
 
 #[test]
-fn an_error_status_is_a_result_if_a_link_carries_it_or_the_config_says_so() {
+fn an_error_status_is_a_result_if_it_is_linked_or_raise_for_status_is_off() {
     let mut node = json!({"type": "HTTPRequest", "config": {"url": failing_server(), "method": "POST"}});
     for linked in ["success", "response", "response.status_code"] {
-        assert_eq!(figures_of(&node, ("headers", json!({})), Some(linked))["failed"], 0, "{linked}");
+        assert_eq!(node_stats(&node, ("headers", json!({})), Some(linked))["failed"], 0, "{linked}");
     }
     let run = json!({"format": "1.0", "nodes": {"post": node}});
-    let said = Folder::with("run.json", run.to_string()).kailash(&["run", "run.json", "--json"]);
-    assert_eq!((said.code, &said.json()["results"]["post"]["status_code"]), (0, &json!(500)));
+    let output = Folder::with("run.json", run.to_string()).kailash(&["run", "run.json", "--json"]);
+    assert_eq!((output.code, &output.json()["results"]["post"]["status_code"]), (0, &json!(500)));
     node["config"]["raise_for_status"] = json!(false);
-    assert_eq!(figures_of(&node, ("headers", json!({})), None)["failed"], 0);
+    assert_eq!(node_stats(&node, ("headers", json!({})), None)["failed"], 0);
 }
 
 #[test]
@@ -80,14 +77,14 @@ fn a_failure_in_an_output_of_an_edge_node_that_no_link_carries_fails_the_item() 
     // No usage was recorded, so there is no forecast.
     let config = json!({"operation": "get_forecast", "resource_type": "cpu"});
     let node = json!({"type": "ResourceScaler", "config": config});
-    let figures = |linked| figures_of(&node, ("edge_node", json!("a")), linked);
-    assert_eq!(figures(None)["error"]["code"], "edge.failed");
-    assert_eq!(figures(Some("status"))["failed"], 0);
+    let stats = |linked| node_stats(&node, ("edge_node", json!("a")), linked);
+    assert_eq!(stats(None)["error"]["code"], "edge.failed");
+    assert_eq!(stats(Some("status"))["failed"], 0);
 }
 
 #[test]
 fn durable_links_before_a_stalled_sink_hold_no_more_than_their_capacity() {
-    // A port whose connections are closed at once: the request is idempotent, and is retried for ever.
+    // This port closes every connection immediately. The request is idempotent, so it is retried indefinitely.
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     std::thread::spawn(move || listener.incoming().for_each(drop));

@@ -1,4 +1,4 @@
-//! What a flow reports about its MQTT messages and connections.
+//! Logs and counters of a flow for invalid MQTT messages and lost connections.
 
 use std::{
     io::{Read, Write},
@@ -7,13 +7,13 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::support::{Folder, Said};
+use crate::support::{CommandOutput, Folder};
 
 const CONNACK: &[u8] = &[0x20, 3, 0, 0, 0];
 const SUBACK: &[u8] = &[0x90, 4, 0, 1, 0, 0];
 
-/// The address of a broker that accepts one connection for each list of payloads, sends them to the subscriber, and closes
-/// all connections but the last.
+/// Starts a fake broker and returns its address. It accepts one connection for each list of payloads, sends them to the
+/// subscriber, and closes all connections but the last.
 fn broker(connections: &'static [&[&str]]) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("mqtt://{}", listener.local_addr().unwrap());
@@ -21,9 +21,9 @@ fn broker(connections: &'static [&[&str]]) -> String {
         for (index, payloads) in connections.iter().enumerate() {
             let (mut stream, _) = listener.accept().unwrap();
             let mut request = [0; 1024];
-            for answer in [CONNACK, SUBACK] {
+            for reply in [CONNACK, SUBACK] {
                 assert!(stream.read(&mut request).unwrap() > 0);
-                stream.write_all(answer).unwrap();
+                stream.write_all(reply).unwrap();
             }
             for payload in *payloads {
                 let head = [0x30, 4 + u8::try_from(payload.len()).unwrap(), 0, 1, b't', 0];
@@ -36,7 +36,7 @@ fn broker(connections: &'static [&[&str]]) -> String {
 }
 
 /// Runs a flow until it has logged one message from `broker`.
-fn subscribe(broker: &str, skip_invalid: bool, arguments: &[&str]) -> Said {
+fn subscribe(broker: &str, skip_invalid: bool, arguments: &[&str]) -> CommandOutput {
     let config = json!({
         "broker": broker, "topics": "t", "format": "json", "client_id": "hall", "max_messages": 1, "duration_s": 60,
         "skip_invalid": skip_invalid,
@@ -50,24 +50,24 @@ fn subscribe(broker: &str, skip_invalid: bool, arguments: &[&str]) -> Said {
         "connections": [{"from": "in.messages", "to": "log.data", "stream": "durable"}],
     });
     let folder = Folder::with("flow.json", document.to_string());
-    let said = folder.kailash(&[arguments, &["flow", "run", "flow.json", "--json"]].concat());
-    assert_eq!(said.code, 0, "{said:?}");
+    let output = folder.kailash(&[arguments, &["flow", "run", "flow.json", "--json"]].concat());
+    assert_eq!(output.code, 0, "{output:?}");
     let payloads: Vec<Value> =
         folder.logged("out").iter().map(|message| message["payload"].clone()).collect();
     assert_eq!(payloads, [json!(7)]);
-    said
+    output
 }
 
 #[test]
 fn an_unreadable_message_is_counted_or_logged_and_the_next_one_arrives() {
-    let said = subscribe(&broker(&[&["ERROR", "7"]]), false, &[]);
-    assert_eq!(said.json()["nodes"][0]["failed"], 1, "{said:?}");
-    let said = subscribe(&broker(&[&["ERROR", "7"]]), true, &[]);
-    assert!(said.err.contains("skipped an invalid message"), "{said:?}");
+    let output = subscribe(&broker(&[&["ERROR", "7"]]), false, &[]);
+    assert_eq!(output.json()["nodes"][0]["failed"], 1, "{output:?}");
+    let output = subscribe(&broker(&[&["ERROR", "7"]]), true, &[]);
+    assert!(output.err.contains("skipped an invalid message"), "{output:?}");
 }
 
 #[test]
-fn a_lost_connection_is_logged_with_the_hint_at_a_shared_client_id() {
-    let said = subscribe(&broker(&[&[], &["7"]]), false, &["-v"]);
-    assert!(said.err.contains("another client has the same `client_id`"), "{said:?}");
+fn lost_connection_is_logged_with_a_hint_about_a_shared_client_id() {
+    let output = subscribe(&broker(&[&[], &["7"]]), false, &["-v"]);
+    assert!(output.err.contains("another client has the same `client_id`"), "{output:?}");
 }

@@ -1,4 +1,4 @@
-//! What the nodes of a flow hold survives when `kailash flow run` is killed, at any time.
+//! The state of flow nodes survives a kill of `kailash flow run` at any time.
 
 use std::{fs, io::Read, process::Stdio};
 
@@ -8,7 +8,8 @@ use crate::support::{Folder, KillOnDrop, signal, wait_until};
 
 const RUN: [&str; 6] = ["flow", "run", "flow.yaml", "--keep", "keep", "--json"];
 
-/// A folder with `count` items in a file, and a flow from that through `node` to a log, over durable links of 40 items.
+/// Creates a folder with a file of `count` items and a flow from that file through `node` to a log. The durable links
+/// hold 40 items.
 fn folder_with(count: u64, node: &str, (input, output): (&str, &str)) -> Folder {
     let document = format!(
         r#"
@@ -37,9 +38,9 @@ fn start(folder: &Folder) -> KillOnDrop {
     KillOnDrop(folder.command(&RUN).stdout(Stdio::null()).spawn().unwrap())
 }
 
-/// Kills the flow each time it has read further, then lets it end. Returns what it logged.
-fn killed_and_finished(folder: &Folder) -> Vec<Value> {
-    // The source reads from a file and would end at some time. A second one, which ends when its config changes, prevents that.
+/// Kills the flow several times as it progresses, then runs it to its end. Returns the logged items.
+fn run_with_kills(folder: &Folder) -> Vec<Value> {
+    // The file source would eventually end the flow. A second source prevents that, and ends when its config changes.
     let document = folder.read("flow.yaml");
     let with_clock = |config: &str| {
         let clock = format!(
@@ -50,26 +51,26 @@ fn killed_and_finished(folder: &Folder) -> Vec<Value> {
     folder.write("flow.yaml", with_clock(""));
     for lines in [1, 150, 400, 750, 1000, 1300] {
         let _flow = start(folder);
-        wait_until("more is read", || folder.logged("progress").len() >= lines);
+        wait_until("more items are read", || folder.logged("progress").len() >= lines);
     }
     folder.write("flow.yaml", with_clock(", count: 1"));
-    let said = folder.kailash(&RUN);
-    assert_eq!(said.code, 0, "{said:?}");
+    let output = folder.kailash(&RUN);
+    assert_eq!(output.code, 0, "{output:?}");
     assert_eq!(folder.logged("progress"), (0..1500).map(item).collect::<Vec<_>>());
     folder.logged("out")
 }
 
 #[test]
-fn distinct_remembers_what_it_admitted() {
+fn distinct_persists_its_keys() {
     let node = "{ type: Expression, config: { expression: it }, flow: { distinct: key } }";
-    let logged = killed_and_finished(&folder_with(1500, node, ("it", "result")));
+    let logged = run_with_kills(&folder_with(1500, node, ("it", "result")));
     assert_eq!(logged, (0..700).map(item).collect::<Vec<_>>());
 }
 
 #[test]
-fn distinct_remembers_what_all_replicas_admitted() {
+fn distinct_persists_the_keys_of_all_replicas() {
     let node = "{ type: Expression, config: { expression: it }, flow: { distinct: key, replicas: 3 } }";
-    let logged = killed_and_finished(&folder_with(1500, node, ("it", "result")));
+    let logged = run_with_kills(&folder_with(1500, node, ("it", "result")));
     let mut keys: Vec<_> = logged.iter().map(|line| line["key"].as_u64().unwrap()).collect();
     keys.sort_unstable();
     assert_eq!(keys, (0..700).collect::<Vec<_>>());
@@ -77,11 +78,8 @@ fn distinct_remembers_what_all_replicas_admitted() {
 
 #[test]
 fn delay_releases_each_item_once_and_in_order() {
-    let logged = killed_and_finished(&folder_with(
-        1500,
-        "{ type: Delay, config: { seconds: 0.3 } }",
-        ("data", "data"),
-    ));
+    let logged =
+        run_with_kills(&folder_with(1500, "{ type: Delay, config: { seconds: 0.3 } }", ("data", "data")));
     assert_eq!(logged, (0..1500).map(item).collect::<Vec<_>>());
 }
 
@@ -89,15 +87,15 @@ fn delay_releases_each_item_once_and_in_order() {
 fn aggregate_counts_each_item_once() {
     let node = "{ type: Aggregate, config: { group_by: [key], metrics: { sum: { op: sum, field: n } } } }";
     let group = |key: u64| json!({"key": key, "sum": (key..1500).step_by(700).sum::<u64>()});
-    let logged = killed_and_finished(&folder_with(1500, node, ("data", "result")));
+    let logged = run_with_kills(&folder_with(1500, node, ("data", "result")));
     assert_eq!(logged, [(0..700).map(group).collect::<Value>()]);
 }
 
 #[test]
-fn window_cuts_the_same_windows() {
+fn window_emits_the_same_windows() {
     let node = "{ type: Window, config: { size: 170, step: 100 } }";
     let window = |index: u64| json!({"index": index, "items": (100 * index..1500).take(170).map(item).collect::<Value>()});
-    let logged = killed_and_finished(&folder_with(1500, node, ("data", "windows")));
+    let logged = run_with_kills(&folder_with(1500, node, ("data", "windows")));
     assert_eq!(logged, (0..15).map(window).collect::<Vec<_>>());
 }
 
@@ -112,13 +110,13 @@ fn a_flow_that_is_killed_after_its_end_is_not_run_again() {
     flow.0.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
     drop(flow);
 
-    let said = folder.kailash(&RUN);
-    assert!(said.code == 0 && said.err.contains("had ended"), "{}", said.err);
-    assert!(said.json()["results"]["node"]["result"][0]["text"] == text);
+    let output = folder.kailash(&RUN);
+    assert!(output.code == 0 && output.err.contains("had ended"), "{}", output.err);
+    assert!(output.json()["results"]["node"]["result"][0]["text"] == text);
     assert_eq!(folder.logged("progress").len(), 1);
-    let left: Vec<_> =
+    let remaining: Vec<_> =
         fs::read_dir(folder.path("keep")).unwrap().map(|entry| entry.unwrap().file_name()).collect();
-    assert_eq!(left, ["lock"]);
+    assert_eq!(remaining, ["lock"]);
 
     assert_eq!(folder.kailash(&RUN).code, 0);
     assert_eq!(
@@ -129,14 +127,14 @@ fn a_flow_that_is_killed_after_its_end_is_not_run_again() {
 }
 
 #[test]
-fn a_log_cuts_off_what_it_wrote_in_a_first_turn_that_was_not_recorded() {
+fn log_truncates_output_written_before_its_first_checkpoint() {
     let folder = folder_with(1, "{ type: Delay, config: { seconds: 3600 } }", ("data", "data"));
     let mut flow = start(&folder);
     wait_until("the log has a file", || folder.path("out/00000001.jsonl").exists());
     signal(&flow.0, "-TERM");
     assert!(flow.0.wait().unwrap().success());
-    // As if the process had been killed between this write and the record of its turn.
+    // Simulates a kill between this write and its checkpoint.
     folder.write("out/00000001.jsonl", "1\n");
     let _flow = start(&folder);
-    wait_until("the line is cut off", || folder.logged("out").is_empty());
+    wait_until("the line is truncated", || folder.logged("out").is_empty());
 }

@@ -1,10 +1,10 @@
-//! `kailash graph`: every format, whatever stands in the names.
+//! `kailash graph`: every output format, with special characters in names.
 
 use std::fmt::Write;
 
 use crate::support::Folder;
 
-const ODD: &str = r#"{"format": "1.0", "name": "a <b> & \"c\"", "nodes": {
+const SPECIAL_NAMES: &str = r#"{"format": "1.0", "name": "a <b> & \"c\"", "nodes": {
     "read": {"type": "CSVReader", "config": {"file_path": "x"}},
     "<script>\u0007 & ]]>": {"type": "Switch", "config": {"condition_field": "k", "value": 1}},
     "keep": {"type": "Filter", "config": {"field": "k", "value": 1}},
@@ -17,20 +17,20 @@ const ODD: &str = r#"{"format": "1.0", "name": "a <b> & \"c\"", "nodes": {
      "cycle": {"max_iterations": 5, "until": "result > 3 && \"x\""}},
     {"from": "back.result", "to": "who.x"}]}"#;
 
-fn drawn(document: &str, format: &str) -> String {
-    let said = Folder::with("f.json", document).kailash(&["graph", "f.json", "--format", format]);
-    assert_eq!(said.code, 0, "{said:?}");
-    said.out
+fn render(document: &str, format: &str) -> String {
+    let output = Folder::with("f.json", document).kailash(&["graph", "f.json", "--format", format]);
+    assert_eq!(output.code, 0, "{output:?}");
+    output.out
 }
 
-/// A small check that `text` is well-formed XML: tags nest, and `<`, `&` and control characters stand only as markup.
+/// Checks that `text` is well-formed XML: tags nest, and `<`, `&` and control characters occur only as markup.
 fn check_xml(text: &str) {
     let mut open: Vec<&str> = Vec::new();
     let mut rest = text;
-    while let Some(at) = rest.find('<') {
-        let (before, tag) = rest.split_at(at);
+    while let Some(offset) = rest.find('<') {
+        let (before, tag) = rest.split_at(offset);
         check_text(before);
-        let end = tag.find('>').expect("a tag ends");
+        let end = tag.find('>').expect("the tag is closed");
         let inner = &tag[1..end];
         assert!(!inner.contains('<'), "{inner}");
         match inner.strip_prefix('/') {
@@ -52,8 +52,8 @@ fn check_text(text: &str) {
 }
 
 #[test]
-fn a_picture_is_well_formed_whatever_the_names() {
-    let svg = drawn(ODD, "svg");
+fn svg_is_well_formed_with_special_characters_in_names() {
+    let svg = render(SPECIAL_NAMES, "svg");
     assert!(svg.starts_with("<svg xmlns=\"http://www.w3.org/2000/svg\""));
     check_xml(&svg);
     assert!(svg.contains("class=\"e stream\"") && svg.contains("class=\"e back\""));
@@ -62,52 +62,52 @@ fn a_picture_is_well_formed_whatever_the_names() {
 }
 
 #[test]
-fn mermaid_dot_and_text_are_as_they_were() {
-    insta::assert_snapshot!("mermaid", drawn(ODD, "mermaid"));
-    insta::assert_snapshot!("dot", drawn(ODD, "dot"));
-    insta::assert_snapshot!("text", drawn(ODD, "text"));
+fn mermaid_dot_and_text_match_their_snapshots() {
+    insta::assert_snapshot!("mermaid", render(SPECIAL_NAMES, "mermaid"));
+    insta::assert_snapshot!("dot", render(SPECIAL_NAMES, "dot"));
+    insta::assert_snapshot!("text", render(SPECIAL_NAMES, "text"));
 }
 
 #[test]
-fn the_output_file_decides_the_format() {
-    let folder = Folder::with("f.json", ODD);
-    let said = folder.kailash(&["graph", "f.json", "-o", "f.svg"]);
-    assert_eq!((said.code, said.out.as_str()), (0, ""));
+fn output_file_extension_selects_the_format() {
+    let folder = Folder::with("f.json", SPECIAL_NAMES);
+    let output = folder.kailash(&["graph", "f.json", "-o", "f.svg"]);
+    assert_eq!((output.code, output.out.as_str()), (0, ""));
     check_xml(&folder.read("f.svg"));
     assert_eq!(folder.kailash(&["graph", "f.json", "-o", "no/such/folder.svg"]).code, 1);
 }
 
 #[test]
-fn a_workflow_of_a_thousand_nodes_is_drawn_and_one_of_many_more_refused() {
+fn svg_renders_a_thousand_nodes_and_rejects_three_thousand() {
     let document = |count: usize| {
         let mut nodes = String::new();
         let mut connections = String::new();
-        for at in 0..count {
-            write!(nodes, "{}\"n{at}\": {{\"type\": \"Expression\"}}", if at > 0 { "," } else { "" })
+        for index in 0..count {
+            write!(nodes, "{}\"n{index}\": {{\"type\": \"Expression\"}}", if index > 0 { "," } else { "" })
                 .unwrap();
-            if at > 0 {
-                let comma = if at > 1 { "," } else { "" };
+            if index > 0 {
+                let comma = if index > 1 { "," } else { "" };
                 write!(
                     connections,
-                    "{comma}{{\"from\": \"n{}.result\", \"to\": \"n{at}.item\"}}",
-                    at * 7 / 9
+                    "{comma}{{\"from\": \"n{}.result\", \"to\": \"n{index}.item\"}}",
+                    index * 7 / 9
                 )
                 .unwrap();
             }
         }
         format!("{{\"format\": \"1.0\", \"nodes\": {{{nodes}}}, \"connections\": [{connections}]}}")
     };
-    check_xml(&drawn(&document(1000), "svg"));
+    check_xml(&render(&document(1000), "svg"));
     let folder = Folder::with("f.json", document(3000));
     assert_eq!(folder.kailash(&["graph", "f.json", "--format", "svg"]).code, 2);
     assert_eq!(folder.kailash(&["graph", "f.json", "--format", "dot"]).code, 0);
 }
 
 #[test]
-fn a_connection_to_nowhere_is_left_out_with_a_warning() {
+fn dangling_connection_is_omitted_with_a_warning() {
     let document = r#"{"format": "1.0", "nodes": {"a": {"type": "Expression"}},
         "connections": [{"from": "a.result", "to": "b.item"}]}"#;
-    let said = Folder::with("f.json", document).kailash(&["graph", "f.json", "--format", "svg"]);
-    assert_eq!(said.code, 0);
-    assert!(said.err.contains("1 connection leads to no node"), "{}", said.err);
+    let output = Folder::with("f.json", document).kailash(&["graph", "f.json", "--format", "svg"]);
+    assert_eq!(output.code, 0);
+    assert!(output.err.contains("1 connection leads to no node"), "{}", output.err);
 }

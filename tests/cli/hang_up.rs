@@ -1,39 +1,42 @@
-//! SIGHUP stops every long-running command in good order, unless it was started with `nohup`.
+//! SIGHUP stops every long-running command gracefully, unless it was started with `nohup`.
 
 use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
 use crate::{
-    process::{Process, SERVE, eventually},
+    process::{ChildProcess, SERVE, eventually},
     support::Folder,
 };
 
-/// The program with SIGHUP at its default, even if the tests run under `nohup`.
+/// Returns a `kailash` command with the default SIGHUP disposition, even if the tests run under `nohup`.
 fn in_terminal(folder: &Folder, arguments: &[&str]) -> Command {
-    through(&["env", "--default-signal=HUP"], folder, arguments)
+    via_launcher(&["env", "--default-signal=HUP"], folder, arguments)
 }
 
-fn through(launcher: &[&str], folder: &Folder, arguments: &[&str]) -> Command {
+fn via_launcher(launcher: &[&str], folder: &Folder, arguments: &[&str]) -> Command {
     let mut command = Command::new(launcher[0]);
     command.args(&launcher[1..]).arg(env!("CARGO_BIN_EXE_kailash")).args(arguments);
     command.current_dir(folder.path("")).env_remove("RUST_LOG").stdin(Stdio::null()).stdout(Stdio::null());
     command
 }
 
-fn waiting(config: &Value) -> Value {
+fn signal_wait_workflow(config: &Value) -> Value {
     json!({"format": "1.0", "nodes": {"wait": {"type": "SignalWait", "config": config}}})
 }
 
 #[tokio::test]
-async fn a_host_drains_and_further_hang_ups_or_one_sigterm_do_not_cut_that_short() {
+async fn host_keeps_draining_after_further_sighups_and_one_sigterm() {
     let folder = Folder::new();
     // Without a journal a waiting run stays in memory, and the drain waits for it.
     let arguments = [&SERVE[..], &["--set", "journal.enabled=false", "--set", "host.drain_s=600"]].concat();
-    let mut host = Process::start(&mut in_terminal(&folder, &arguments));
+    let mut host = ChildProcess::start(&mut in_terminal(&folder, &arguments));
     let api = host.api().await;
     let run = api
-        .post("/execute", json!({"workflow": waiting(&json!({"signal_name": "go"})), "mode": "async"}))
+        .post(
+            "/execute",
+            json!({"workflow": signal_wait_workflow(&json!({"signal_name": "go"})), "mode": "async"}),
+        )
         .await;
     host.signal("-HUP");
     assert!(host.line("stopping").await.is_some(), "{}", host.log());
@@ -47,7 +50,7 @@ async fn a_host_drains_and_further_hang_ups_or_one_sigterm_do_not_cut_that_short
 #[tokio::test]
 async fn a_host_under_nohup_keeps_serving() {
     let folder = Folder::new();
-    let mut host = Process::start(&mut through(&["nohup"], &folder, &SERVE));
+    let mut host = ChildProcess::start(&mut via_launcher(&["nohup"], &folder, &SERVE));
     let api = host.api().await;
     host.signal("-HUP");
     for _ in 0..20 {
@@ -61,8 +64,8 @@ async fn a_host_under_nohup_keeps_serving() {
 #[cfg(feature = "redis")]
 #[tokio::test]
 async fn a_worker_stops() {
-    let (folder, redis) = (Folder::new(), crate::redis::Redis::start());
-    let mut worker = Process::start(in_terminal(&folder, &["worker"]).env("KAILASH_REDIS", redis.url()));
+    let (folder, redis) = (Folder::new(), crate::redis::RedisServer::start());
+    let mut worker = ChildProcess::start(in_terminal(&folder, &["worker"]).env("KAILASH_REDIS", redis.url()));
     assert!(worker.line("kailash works").await.is_some(), "{}", worker.log());
     worker.signal("-HUP");
     assert_eq!(worker.exit_code().await, Some(0), "{}", worker.log());
@@ -75,7 +78,7 @@ async fn a_flow_stops() {
         "log": {"type": "JSONLinesLog", "config": {"folder": "ticks"}}},
         "connections": [{"from": "tick.ticks", "to": "log.data", "stream": true}]});
     let folder = Folder::with("flow.json", flow.to_string());
-    let mut flow = Process::start(&mut in_terminal(&folder, &["flow", "run", "flow.json"]));
+    let mut flow = ChildProcess::start(&mut in_terminal(&folder, &["flow", "run", "flow.json"]));
     let written = || std::fs::read_dir(folder.path("ticks")).ok()?.next()?.ok()?.metadata().ok();
     eventually("the first items", async || written().filter(|file| file.len() > 3)).await;
     flow.signal("-HUP");
@@ -84,11 +87,12 @@ async fn a_flow_stops() {
 
 #[tokio::test]
 async fn a_run_is_cancelled_or_with_a_journal_suspended() {
-    let folder = Folder::with("wait.json", waiting(&json!({"signal_name": "go"})).to_string());
+    let folder = Folder::with("wait.json", signal_wait_workflow(&json!({"signal_name": "go"})).to_string());
     let cases: [(&[&str], &str); 2] =
         [(&[], "run.cancelled"), (&["--journal", "journal"], "`kailash resume` continues")];
-    for (more, outcome) in cases {
-        let mut run = Process::start(&mut in_terminal(&folder, &[&["run", "wait.json"], more].concat()));
+    for (extra_args, outcome) in cases {
+        let mut run =
+            ChildProcess::start(&mut in_terminal(&folder, &[&["run", "wait.json"], extra_args].concat()));
         assert!(run.line("note: node `wait` waits").await.is_some(), "{}", run.log());
         run.signal("-HUP");
         assert!(run.exit_code().await == Some(1) && run.log().contains(outcome), "{}", run.log());

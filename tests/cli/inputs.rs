@@ -1,4 +1,4 @@
-//! What a workflow takes: listed, as a schema, and given by name.
+//! Declared inputs of a workflow: listing them, their schema, and setting them by name.
 
 use crate::support::{ADD, Folder};
 
@@ -12,7 +12,7 @@ nodes:
 "#;
 
 #[test]
-fn declared_inputs_are_listed_and_given_by_name() {
+fn declared_inputs_are_listed_and_set_by_name() {
     let folder = Folder::with("w.yaml", WEATHER);
     let listed = folder.kailash(&["run", "w.yaml", "--inputs"]);
     let expected = "zip   string     required     Where to look\nunit  \"C\" | \"F\"  default \"C\"\n";
@@ -25,9 +25,9 @@ fn declared_inputs_are_listed_and_given_by_name() {
         );
     }
     let run = |params: &[&str]| folder.kailash(&[&["run", "w.yaml", "--json"], params].concat());
-    // Digits of a declared text stay text; nodes can still be set directly.
-    let told = run(&["--param", "zip=0150", "--param", "find.unit=K"]).json();
-    assert_eq!(told["results"]["find"]["result"], serde_json::json!(["0150", "K"]));
+    // Digits stay a string if the input is declared as one. Node inputs can still be set directly.
+    let response = run(&["--param", "zip=0150", "--param", "find.unit=K"]).json();
+    assert_eq!(response["results"]["find"]["result"], serde_json::json!(["0150", "K"]));
     assert_eq!(run(&["--param", "zip=1010"]).json()["results"]["find"]["result"][0], "1010");
     let refused = run(&[]);
     assert_eq!((refused.code, refused.codes()), (2, vec!["input.missing".to_owned()]), "{refused:?}");
@@ -35,7 +35,7 @@ fn declared_inputs_are_listed_and_given_by_name() {
 }
 
 #[test]
-fn enum_limits_the_values_given_to_a_nested_workflow() {
+fn enum_limits_the_values_passed_to_a_nested_workflow() {
     let run = |kind: &str, config: &str| {
         let node = format!("{{ type: {kind}, config: {{ workflow_file: w.yaml, {config} }} }}");
         let folder = Folder::with("w.yaml", WEATHER);
@@ -72,7 +72,7 @@ fn without_a_declaration_open_inputs_are_listed() {
 }
 
 #[test]
-fn a_conversion_that_would_lose_inputs_is_refused() {
+fn conversion_that_would_lose_inputs_is_rejected() {
     let folder = Folder::with("w.yaml", WEATHER);
     let own = folder.kailash(&["convert", "w.yaml", "--to", "own", "-o", "own.json"]);
     assert_eq!(own.code, 0, "{own:?}");

@@ -1,20 +1,20 @@
-//! Runs that keep a journal, whose process is killed.
+//! Journaled runs: resuming after a kill, and the `kailash runs` commands.
 
 use std::{process::Stdio, time::Duration};
 
 use serde_json::{Value, json};
 
 use crate::{
-    sink::Sink,
-    support::{ADD, Folder, Said},
+    sink::EffectSink,
+    support::{ADD, CommandOutput, Folder},
 };
 
-/// About how long a request and what follows from it take.
-const STEP: Duration = Duration::from_millis(10);
+/// Approximate duration of one request and the expression after it.
+const STEP_DURATION: Duration = Duration::from_millis(10);
 
 const NODES: usize = 4;
 
-/// A chain of requests that act on the sink, with an expression between each two.
+/// Returns a workflow that sends a chain of requests to the sink, with an expression after each.
 fn chain(sink: &str, idempotent: bool) -> String {
     let mut nodes = serde_json::Map::new();
     let mut connections = Vec::new();
@@ -36,41 +36,41 @@ fn chain(sink: &str, idempotent: bool) -> String {
     json!({"format": "1.0", "name": "chain", "nodes": nodes, "connections": connections}).to_string()
 }
 
-/// What the journal knows as done, by node.
-fn done(folder: &Folder) -> Vec<String> {
-    let said = folder.kailash(&["runs", "--journal", "j", "events", "last"]);
-    let events = said.out.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
-    let done = events.filter(|event| event["type"] == "done");
-    done.map(|event| event["unit"].as_str().unwrap().to_owned()).collect()
+/// Returns the nodes that the journal records as completed.
+fn completed_nodes(folder: &Folder) -> Vec<String> {
+    let output = folder.kailash(&["runs", "--journal", "j", "events", "last"]);
+    let events = output.out.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let completed = events.filter(|event| event["type"] == "done");
+    completed.map(|event| event["unit"].as_str().unwrap().to_owned()).collect()
 }
 
 #[test]
-fn killed_at_any_moment_a_run_goes_on_and_every_effect_is_counted_once() {
+fn run_killed_at_any_point_resumes_and_every_effect_happens_once() {
     const ROUNDS: usize = 50;
-    let (mut within, mut kills) = (0, 0);
+    let (mut kills_during_node, mut kills) = (0, 0);
     for round in 0..ROUNDS {
-        let sink = Sink::default();
+        let sink = EffectSink::default();
         let (address, arrived) = sink.open();
         let folder = Folder::with("chain.json", chain(&address, true));
         let mut arguments = vec!["run", "chain.json", "--journal", "j", "--json"];
-        // Killed as each of these requests arrives; in some rounds a little later, between nodes.
-        let moments: &[usize] =
+        // The run is killed when each of these requests arrives; in some rounds slightly later, between nodes.
+        let kill_points: &[usize] =
             [&[0][..], &[1], &[2], &[3], &[0, 1], &[1, 0], &[2, 0], &[0, 0, 0]][round % 8];
-        for moment in moments {
+        for kill_point in kill_points {
             let between = round % 5 == 4;
             if !between {
-                sink.hold_after(*moment);
+                sink.hold_after(*kill_point);
             }
             let mut child =
                 folder.command(&arguments).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
             let seen: Vec<String> =
-                (0..=*moment).map_while(|_| arrived.recv_timeout(Duration::from_secs(20)).ok()).collect();
-            assert_eq!(seen.len(), moment + 1, "round {round}: the sink was asked");
+                (0..=*kill_point).map_while(|_| arrived.recv_timeout(Duration::from_secs(20)).ok()).collect();
+            assert_eq!(seen.len(), kill_point + 1, "round {round}: the sink received the requests");
             if between {
-                // Until the next request at most: the kill lands somewhere between two nodes.
-                drop(arrived.recv_timeout(STEP + Duration::from_millis(round as u64 % 3)));
+                // Wait for the next request at most, so that the kill happens between two nodes.
+                drop(arrived.recv_timeout(STEP_DURATION + Duration::from_millis(round as u64 % 3)));
             } else {
-                within += 1;
+                kills_during_node += 1;
             }
             kills += 1;
             child.kill().unwrap();
@@ -82,16 +82,16 @@ fn killed_at_any_moment_a_run_goes_on_and_every_effect_is_counted_once() {
                 break;
             }
         }
-        let (known, before) = (done(&folder), sink.requests());
-        let said = folder.kailash(&["resume", "last", "--journal", "j", "--json"]);
-        if said.code == 2 {
-            assert_eq!(said.codes(), ["run.ended"], "round {round}: {said:?}");
+        let (journaled, before) = (completed_nodes(&folder), sink.requests());
+        let output = folder.kailash(&["resume", "last", "--journal", "j", "--json"]);
+        if output.code == 2 {
+            assert_eq!(output.codes(), ["run.ended"], "round {round}: {output:?}");
         } else {
-            assert_eq!(said.code, 0, "round {round}: {said:?}");
-            assert_eq!(said.json()["results"][format!("e{}", NODES - 1)]["result"], 201);
+            assert_eq!(output.code, 0, "round {round}: {output:?}");
+            assert_eq!(output.json()["results"][format!("e{}", NODES - 1)]["result"], 201);
         }
         let after = sink.requests();
-        for node in known.iter().filter(|node| node.starts_with('n')) {
+        for node in journaled.iter().filter(|node| node.starts_with('n')) {
             let path = format!("/{node}");
             assert_eq!(before.get(&path), after.get(&path), "round {round}: `{node}` was journaled");
         }
@@ -99,13 +99,13 @@ fn killed_at_any_moment_a_run_goes_on_and_every_effect_is_counted_once() {
         let shown = folder.kailash(&["runs", "--journal", "j", "show", "last", "--json"]).json();
         assert_eq!(shown["status"], "completed");
     }
-    println!("{kills} kills, {within} of them while a node ran");
-    assert!(within >= 40, "{within} kills while a node ran are too few to tell");
+    println!("{kills} kills, {kills_during_node} of them while a node ran");
+    assert!(kills_during_node >= 40, "only {kills_during_node} kills happened while a node ran");
 }
 
 #[test]
-fn a_request_that_nobody_can_be_sure_of_is_reported_and_not_repeated() {
-    let sink = Sink::default();
+fn request_in_doubt_is_reported_and_not_repeated() {
+    let sink = EffectSink::default();
     let (address, arrived) = sink.open();
     let folder = Folder::with("chain.json", chain(&address, false));
     sink.hold_after(0);
@@ -114,16 +114,16 @@ fn a_request_that_nobody_can_be_sure_of_is_reported_and_not_repeated() {
     arrived.recv_timeout(Duration::from_secs(20)).unwrap();
     child.kill().unwrap();
     child.wait().unwrap();
-    let said = folder.kailash(&["resume", "last", "--journal", "j", "--json"]);
-    assert_eq!((said.code, said.codes()), (1, vec!["node.in_doubt".to_owned()]), "{said:?}");
-    assert_eq!(said.json()["errors"][0]["node"], "n0");
+    let output = folder.kailash(&["resume", "last", "--journal", "j", "--json"]);
+    assert_eq!((output.code, output.codes()), (1, vec!["node.in_doubt".to_owned()]), "{output:?}");
+    assert_eq!(output.json()["errors"][0]["node"], "n0");
     assert_eq!(sink.requests().values().sum::<u32>(), 1);
-    let again = folder.kailash(&["resume", "last", "--journal", "j", "--json"]);
-    assert_eq!((again.code, again.codes()), (2, vec!["run.ended".to_owned()]));
+    let second_resume = folder.kailash(&["resume", "last", "--journal", "j", "--json"]);
+    assert_eq!((second_resume.code, second_resume.codes()), (2, vec!["run.ended".to_owned()]));
 }
 
 #[test]
-fn the_runs_of_a_journal_are_listed_shown_and_forgotten() {
+fn journaled_runs_are_listed_shown_and_pruned() {
     let folder = Folder::with("add.json", ADD);
     folder.write("fails.json", ADD.replace("a + b", "a / 0"));
     assert_eq!(folder.kailash(&["run", "add.json", "--journal", "j", "--json"]).code, 0);
@@ -139,23 +139,23 @@ fn the_runs_of_a_journal_are_listed_shown_and_forgotten() {
         "{}",
         shown.out
     );
-    let people = folder.kailash(&["runs", "--journal", "j"]);
-    assert!(people.out.lines().count() == 2 && people.out.contains("failed"), "{}", people.out);
+    let table = folder.kailash(&["runs", "--journal", "j"]);
+    assert!(table.out.lines().count() == 2 && table.out.contains("failed"), "{}", table.out);
     assert_eq!(folder.kailash(&["runs", "--journal", "j", "prune", "last"]).code, 0);
     assert_eq!(folder.kailash(&["runs", "--journal", "j", "prune", "--ended-days", "0"]).code, 0);
     assert_eq!(folder.kailash(&["runs", "--journal", "j", "--json"]).json(), json!([]));
 }
 
 #[test]
-fn what_is_wrong_with_a_journal_is_said_with_a_way_out() {
+fn journal_errors_include_a_hint() {
     let folder = Folder::with("add.json", ADD);
-    let codes = |said: &Said| (said.code, said.err.clone());
+    let codes = |output: &CommandOutput| (output.code, output.err.clone());
     let (code, err) = codes(&folder.kailash(&["resume", "last"]));
     assert!(code == 2 && err.contains("KAILASH_JOURNAL"), "{err}");
-    for asked in [&["runs"][..], &["resume", "last"]] {
-        let (code, err) = codes(&folder.kailash(&[asked, &["--journal", "nowhere"]].concat()));
+    for arguments in [&["runs"][..], &["resume", "last"]] {
+        let (code, err) = codes(&folder.kailash(&[arguments, &["--journal", "nowhere"]].concat()));
         assert!(code == 2 && err.contains("journal.missing"), "{err}");
-        assert!(!folder.path("nowhere").exists(), "{asked:?} makes no journal");
+        assert!(!folder.path("nowhere").exists(), "{arguments:?} creates no journal");
     }
     for _ in 0..3 {
         assert_eq!(folder.kailash(&["run", "add.json", "--journal", "j"]).code, 0);
@@ -163,7 +163,10 @@ fn what_is_wrong_with_a_journal_is_said_with_a_way_out() {
     let (code, err) = codes(&folder.kailash(&["runs", "--journal", "j", "show", "zzz"]));
     assert!(code == 2 && err.contains("run.unknown"), "{err}");
     let segment = std::fs::read_dir(folder.path("j/log")).unwrap().map(|entry| entry.unwrap().path());
-    let segment = segment.into_iter().find(|path| path.extension().is_some_and(|end| end == "log")).unwrap();
+    let segment = segment
+        .into_iter()
+        .find(|path| path.extension().is_some_and(|extension| extension == "log"))
+        .unwrap();
     let mut bytes = std::fs::read(&segment).unwrap();
     bytes[60] ^= 1;
     std::fs::write(&segment, bytes).unwrap();

@@ -1,20 +1,20 @@
-//! What a log filter covers, and that a log which cannot be written ends nothing.
+//! Log filters, and commands whose log cannot be written.
 
 use serde_json::json;
 
 use crate::{
-    process::{Process, SERVE},
+    process::{ChildProcess, SERVE},
     support::Folder,
 };
 
 #[tokio::test]
 async fn the_filter_kailash_edge_covers_the_cluster_and_the_insights() {
     let folder = Folder::new();
-    // The insights log a damaged state, and a lone member logs that no other can lead when it stops.
+    // The insights log a damaged state file. A single member logs at shutdown that no other member can lead.
     std::fs::create_dir_all(folder.path("data/warming")).unwrap();
     folder.write("data/warming/policy", "");
     let settings = ["--set", "telemetry.log=kailash_edge=debug", "--set", "cluster.listen=127.0.0.1:0"];
-    let mut host = Process::start(&mut folder.command(&[&SERVE[..], &settings].concat()));
+    let mut host = ChildProcess::start(&mut folder.command(&[&SERVE[..], &settings].concat()));
     let api = host.api().await;
     assert_eq!(api.send(reqwest::Method::PUT, "/cluster/map/a", Some(json!({"value": 1}))).await.0, 200);
     let log = host.stop().await;
@@ -30,9 +30,9 @@ mod unwritable {
     use std::{fs::File, net::TcpListener, os::fd::OwnedFd, process::Stdio};
 
     use super::*;
-    use crate::process::{Api, eventually};
+    use crate::process::{ApiClient, eventually};
 
-    /// A full disk, and a pipe whose reader has left.
+    /// Returns a full disk and a pipe without a reader.
     fn outputs() -> [File; 2] {
         [File::create("/dev/full").unwrap(), OwnedFd::from(std::io::pipe().unwrap().1).into()]
     }
@@ -41,8 +41,8 @@ mod unwritable {
         TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
     }
 
-    async fn healthy(address: &str) -> Api {
-        let api = Api::at(format!("http://{address}"));
+    async fn wait_until_healthy(address: &str) -> ApiClient {
+        let api = ApiClient::at(format!("http://{address}"));
         eventually("health", async || (api.get("/health").await.0 == 200).then_some(())).await;
         api
     }
@@ -52,9 +52,10 @@ mod unwritable {
         for output in outputs() {
             let (folder, address) = (Folder::new(), free_address());
             let mut command = folder.command(&["-vvv", "serve", "--listen", &address]);
-            let host = Process::with_stderr(command.stdout(output.try_clone().unwrap()), output);
+            let host = ChildProcess::with_stderr(command.stdout(output.try_clone().unwrap()), output);
             let sum = json!({"format": "1.0", "nodes": {"a": {"type": "Expression", "config": {"expression": "1 + 1"}}}});
-            let response = healthy(&address).await.post("/execute", json!({"workflow": sum})).await;
+            let response =
+                wait_until_healthy(&address).await.post("/execute", json!({"workflow": sum})).await;
             assert_eq!(response["outputs"]["a"]["result"], 2);
             host.stop().await;
         }
@@ -62,22 +63,23 @@ mod unwritable {
 
     #[cfg(feature = "redis")]
     #[tokio::test]
-    async fn a_worker_works() {
-        let (folder, redis) = (Folder::with("add.json", crate::support::ADD), crate::redis::Redis::start());
+    async fn a_worker_runs_tasks() {
+        let (folder, redis) =
+            (Folder::with("add.json", crate::support::ADD), crate::redis::RedisServer::start());
         for output in outputs() {
             let address = free_address();
             let mut command = folder.command(&["-vv", "worker", "--listen", &address]);
-            let worker = Process::with_stderr(command.env("KAILASH_REDIS", redis.url()), output);
-            healthy(&address).await;
+            let worker = ChildProcess::with_stderr(command.env("KAILASH_REDIS", redis.url()), output);
+            wait_until_healthy(&address).await;
             let mut run = folder.command(&["run", "add.json", "--runtime", "distributed"]);
-            let mut run = Process::start(run.env("KAILASH_REDIS", redis.url()).stdout(Stdio::null()));
+            let mut run = ChildProcess::start(run.env("KAILASH_REDIS", redis.url()).stdout(Stdio::null()));
             assert_eq!(run.exit_code().await, Some(0), "{}", run.log());
             worker.stop().await;
         }
     }
 
     #[tokio::test]
-    async fn a_flow_and_a_run_come_to_their_end() {
+    async fn a_flow_and_a_run_complete() {
         // The flow logs each item that fails.
         let flow = json!({"format": "1.0", "nodes": {
             "tick": {"type": "Timer", "config": {"every": 0.01, "count": 2}},
@@ -89,7 +91,7 @@ mod unwritable {
         for arguments in [&["run", "add.json"][..], &isolated[..3], &isolated] {
             for output in outputs() {
                 let mut command = folder.command(&[&["-vvv"], arguments].concat());
-                let code = Process::with_stderr(command.stdout(Stdio::null()), output).exit_code().await;
+                let code = ChildProcess::with_stderr(command.stdout(Stdio::null()), output).exit_code().await;
                 assert_eq!(code, Some(0), "{arguments:?}");
             }
         }

@@ -1,4 +1,4 @@
-//! The command line, as its users see it: the real binary in a folder of its own.
+//! End-to-end tests of the command line. Each test runs the real binary in a temporary folder.
 
 #![expect(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
 
@@ -27,6 +27,7 @@ mod graph;
 #[cfg(target_os = "linux")]
 mod hang_up;
 mod inputs;
+mod invalid_documents;
 mod journal;
 mod logs;
 #[cfg(feature = "redis")]
@@ -38,7 +39,6 @@ mod pipes;
 mod process;
 #[cfg(feature = "redis")]
 mod redis;
-mod refused;
 mod run;
 mod salvage;
 mod sdk_documents;

@@ -1,4 +1,4 @@
-//! What Prometheus reads of workers, and of a host about their queues.
+//! Prometheus metrics of workers, and the queue metrics of a host.
 
 use std::{
     io::Write,
@@ -9,41 +9,45 @@ use std::{
 use serde_json::{Value, json};
 
 use crate::{
-    redis::{Hosting, Redis, Working},
-    support::{Folder, Said},
+    redis::{HostProcess, RedisServer, WorkerProcess},
+    support::{CommandOutput, Folder},
 };
 
-/// The longest time for a scrape, far below that of Prometheus: 10 s.
-const SCRAPE: Duration = Duration::from_secs(5);
+/// Limit on the duration of a scrape, well below the Prometheus timeout of 10 s.
+const MAX_SCRAPE_DURATION: Duration = Duration::from_secs(5);
 
-/// The metrics at `url` by name and labels, answered in time.
+/// Scrapes `url`, checks the duration, and returns the samples by name and labels.
 async fn scrape(url: &str) -> Vec<(String, f64)> {
-    let began = Instant::now();
-    let answer = reqwest::get(url).await.unwrap();
-    assert_eq!(answer.status(), 200);
-    let text = answer.text().await.unwrap();
-    assert!(began.elapsed() < SCRAPE, "{:?}", began.elapsed());
+    let started = Instant::now();
+    let response = reqwest::get(url).await.unwrap();
+    assert_eq!(response.status(), 200);
+    let text = response.text().await.unwrap();
+    assert!(started.elapsed() < MAX_SCRAPE_DURATION, "{:?}", started.elapsed());
     assert!(text.ends_with("# EOF\n"), "{text}");
-    let told = text.lines().filter(|line| !line.starts_with('#'));
-    told.map(|line| line.rsplit_once(' ').unwrap())
+    let samples = text.lines().filter(|line| !line.starts_with('#'));
+    samples
+        .map(|line| line.rsplit_once(' ').unwrap())
         .map(|(name, value)| (name.to_owned(), value.parse().unwrap()))
         .collect()
 }
 
 fn value(metrics: &[(String, f64)], name: &str) -> f64 {
-    let found = metrics.iter().find(|(known, _)| known == name);
+    let found = metrics.iter().find(|(metric, _)| metric == name);
     found.unwrap_or_else(|| panic!("no {name} in {metrics:#?}")).1
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn queues_and_workers_are_told_and_a_broker_that_is_gone_is_a_metric_too() {
-    let (folder, redis, server) = (Folder::new(), Redis::start(), TcpListener::bind("127.0.0.1:0").unwrap());
-    let worker = Working::start(&folder, &redis, &["--listen", "127.0.0.1:0"]);
+async fn metrics_report_queues_workers_and_an_unreachable_broker() {
+    let (folder, redis, server) =
+        (Folder::new(), RedisServer::start(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let worker = WorkerProcess::start(&folder, &redis, &["--listen", "127.0.0.1:0"]);
     let workers = || {
-        Said::of(folder.command(&["workers", "--json"]).env("KAILASH_REDIS", redis.url()).output().unwrap())
+        CommandOutput::from_output(
+            folder.command(&["workers", "--json"]).env("KAILASH_REDIS", redis.url()).output().unwrap(),
+        )
     };
     while workers().json() == json!([]) {}
-    let host = Hosting::start(&folder, &redis, &[]);
+    let host = HostProcess::start(&folder, &redis, &[]);
     let run = async |node: Value| {
         let workflow = json!({"format": "1.0", "name": "one", "nodes": {"node": node}});
         let url = format!("{}/execute", host.url);
@@ -54,30 +58,34 @@ async fn queues_and_workers_are_told_and_a_broker_that_is_gone_is_a_metric_too()
     assert_eq!(run(expression("1 + 1")).await, 200);
     assert_ne!(run(expression("nothing.there")).await, 200);
 
-    // One is under way, and stays so.
-    let asks = json!({"type": "HTTPRequest", "config": {"url": format!("http://{}/", server.local_addr().unwrap())}});
-    let mut asked = None;
-    let asking = async {
+    // One task stays in flight.
+    let request_node = json!({"type": "HTTPRequest", "config": {"url": format!("http://{}/", server.local_addr().unwrap())}});
+    let mut connection = None;
+    let check_metrics = async {
         let accepted = tokio::task::spawn_blocking(move || server.accept().unwrap().0);
-        asked = Some(accepted.await.unwrap());
-        let (own, metrics) = (worker.metrics.as_deref().unwrap(), format!("{}/metrics", host.url));
-        let told = scrape(own).await;
-        let health =
-            reqwest::get(own.replace("/metrics", "/health")).await.unwrap().json::<Value>().await.unwrap();
+        connection = Some(accepted.await.unwrap());
+        let (worker_url, metrics) = (worker.metrics.as_deref().unwrap(), format!("{}/metrics", host.url));
+        let samples = scrape(worker_url).await;
+        let health = reqwest::get(worker_url.replace("/metrics", "/health"))
+            .await
+            .unwrap()
+            .json::<Value>()
+            .await
+            .unwrap();
         assert_eq!(health["status"], "healthy");
-        for (name, wanted) in [
+        for (name, expected) in [
             (r#"kailash_worker_tasks_total{queue="default",outcome="finished"}"#, 2.0),
             (r#"kailash_worker_tasks_total{queue="default",outcome="failed"}"#, 1.0),
             (r#"kailash_worker_in_flight{queue="default"}"#, 1.0),
             (r#"kailash_worker_taken_over_total{queue="default"}"#, 0.0),
         ] {
-            assert_eq!(value(&told, name), wanted, "{name}");
+            assert_eq!(value(&samples, name), expected, "{name}");
         }
-        assert!(value(&told, r#"kailash_worker_busy_seconds_total{queue="default"}"#) > 0.0);
-        assert!(value(&told, "process_resident_memory_bytes") > 1e6);
+        assert!(value(&samples, r#"kailash_worker_busy_seconds_total{queue="default"}"#) > 0.0);
+        assert!(value(&samples, "process_resident_memory_bytes") > 1e6);
 
-        let told = scrape(&metrics).await;
-        for (name, wanted) in [
+        let samples = scrape(&metrics).await;
+        for (name, expected) in [
             ("kailash_broker_up", 1.0),
             ("kailash_workers", 1.0),
             ("kailash_dead_letters", 0.0),
@@ -87,46 +95,46 @@ async fn queues_and_workers_are_told_and_a_broker_that_is_gone_is_a_metric_too()
             (r#"kailash_queue_redelivered{queue="default"}"#, 0.0),
             (r#"kailash_queue_workers{queue="default"}"#, 1.0),
         ] {
-            assert_eq!(value(&told, name), wanted, "{name}");
+            assert_eq!(value(&samples, name), expected, "{name}");
         }
-        assert!(value(&told, r#"kailash_queue_oldest_age_seconds{queue="default"}"#) > 0.0);
-        let looks = || {
+        assert!(value(&samples, r#"kailash_queue_oldest_age_seconds{queue="default"}"#) > 0.0);
+        let xlen_calls = || {
             redis
-                .ask(&["INFO", "commandstats"])
+                .command(&["INFO", "commandstats"])
                 .lines()
                 .find(|line| line.starts_with("cmdstat_xlen"))
-                .map(calls)
+                .map(parse_calls)
         };
-        let (before, began) = (looks(), Instant::now());
+        let (before, started) = (xlen_calls(), Instant::now());
         for _ in 0..20 {
             scrape(&metrics).await;
         }
         assert!(
-            began.elapsed() > Duration::from_secs(4) || looks() == before,
-            "Redis is asked for each scrape"
+            started.elapsed() > Duration::from_secs(4) || xlen_calls() == before,
+            "every scrape queries Redis"
         );
-        asked.as_mut().unwrap().write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").unwrap();
+        connection.as_mut().unwrap().write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").unwrap();
     };
-    assert_eq!(tokio::join!(run(asks), asking).0, 200);
+    assert_eq!(tokio::join!(run(request_node), check_metrics).0, 200);
 
     drop(redis);
     let metrics = format!("{}/metrics", host.url);
-    let began = Instant::now();
-    let told = loop {
-        let told = scrape(&metrics).await;
-        if value(&told, "kailash_broker_up") == 0.0 {
-            break told;
+    let started = Instant::now();
+    let samples = loop {
+        let samples = scrape(&metrics).await;
+        if value(&samples, "kailash_broker_up") == 0.0 {
+            break samples;
         }
-        assert!(began.elapsed() < Duration::from_secs(20), "nobody notices that Redis is gone");
+        assert!(started.elapsed() < Duration::from_secs(20), "the host does not detect that Redis is down");
         tokio::time::sleep(Duration::from_millis(100)).await;
     };
     assert!(
-        !told.iter().any(|(name, _)| name.starts_with("kailash_queue_")),
-        "what is not known is not told"
+        !samples.iter().any(|(name, _)| name.starts_with("kailash_queue_")),
+        "queue metrics are omitted while Redis is down"
     );
 }
 
-/// How often a command was called, of a line of `INFO commandstats`.
-fn calls(line: &str) -> u64 {
+/// Parses the call count from a line of `INFO commandstats`.
+fn parse_calls(line: &str) -> u64 {
     line.split(['=', ',']).nth(1).unwrap().parse().unwrap()
 }

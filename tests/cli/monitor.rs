@@ -1,4 +1,4 @@
-//! `kailash monitor`: this machine without a host, and another one through its host.
+//! `kailash monitor`: the local machine without a host, and a remote machine through its host.
 
 use std::{
     io::{BufRead, BufReader},
@@ -8,13 +8,13 @@ use std::{
 use serde_json::Value;
 
 use crate::{
-    serve::{Serving, folder},
+    serve::{ServeProcess, folder},
     support::{Folder, KillOnDrop},
 };
 
-/// Whether a document tells how much of `resource` is in use.
-fn tells_of(told: &Value, resource: &str) -> bool {
-    let metrics = told["metrics"].as_array().unwrap();
+/// Returns whether a report contains the usage of `resource`.
+fn has_usage(report: &Value, resource: &str) -> bool {
+    let metrics = report["metrics"].as_array().unwrap();
     metrics.iter().any(|metric| {
         metric["tags"]["resource"] == resource
             && metric["value"].as_f64().is_some_and(|used| (0.0..=1.0).contains(&used))
@@ -22,54 +22,58 @@ fn tells_of(told: &Value, resource: &str) -> bool {
 }
 
 #[test]
-fn this_machine_is_shown_once_where_nobody_could_watch_it() {
+fn local_machine_is_shown_once_without_a_terminal() {
     for arguments in [&["monitor"][..], &["monitor", "--once"]] {
-        let said = Folder::new().kailash(arguments);
-        assert_eq!(said.code, 0, "{said:?}");
+        let output = Folder::new().kailash(arguments);
+        assert_eq!(output.code, 0, "{output:?}");
         for row in ["cpu ", "memory "] {
-            assert!(said.out.lines().any(|line| line.starts_with(row) && line.contains(" %")), "{said:?}");
+            assert!(
+                output.out.lines().any(|line| line.starts_with(row) && line.contains(" %")),
+                "{output:?}"
+            );
         }
-        assert!(said.out.contains(" cores    memory  process"), "{said:?}");
+        assert!(output.out.contains(" cores    memory  process"), "{output:?}");
     }
 }
 
 #[test]
-fn as_json_it_is_told_again_and_again() {
+fn json_reports_are_printed_periodically() {
     let folder = Folder::new();
     let mut command = folder.command(&["monitor", "--json", "--every", "0.5"]);
-    let mut watching = KillOnDrop(command.stdout(Stdio::piped()).spawn().unwrap());
-    let lines = BufReader::new(watching.0.stdout.take().unwrap()).lines();
-    let told: Vec<Value> = lines.take(3).map(|line| serde_json::from_str(&line.unwrap()).unwrap()).collect();
-    assert_eq!(told.len(), 3);
-    for told in &told {
-        assert!(tells_of(told, "cpu") && tells_of(told, "memory"), "{told}");
-        assert!(told["processes"][0]["pid"].is_u64() && told["alerts"].is_array(), "{told}");
+    let mut monitor = KillOnDrop(command.stdout(Stdio::piped()).spawn().unwrap());
+    let lines = BufReader::new(monitor.0.stdout.take().unwrap()).lines();
+    let reports: Vec<Value> =
+        lines.take(3).map(|line| serde_json::from_str(&line.unwrap()).unwrap()).collect();
+    assert_eq!(reports.len(), 3);
+    for report in &reports {
+        assert!(has_usage(report, "cpu") && has_usage(report, "memory"), "{report}");
+        assert!(report["processes"][0]["pid"].is_u64() && report["alerts"].is_array(), "{report}");
     }
 }
 
 #[test]
-fn another_machine_is_told_by_its_host() {
+fn remote_machine_is_reported_by_its_host() {
     let folder = folder();
-    let Serving { child, url, .. } =
-        Serving::with(&folder, &reqwest::Client::new(), &["--set", "monitor.every_s=1"]);
+    let ServeProcess { child, url, .. } =
+        ServeProcess::with(&folder, &reqwest::Client::new(), &["--set", "monitor.every_s=1"]);
     let host = KillOnDrop(child);
-    // How busy it is, is known after the second look.
-    let told = loop {
-        let said = folder.kailash(&["monitor", "--once", "--json", "--url", &url]);
-        assert_eq!(said.code, 0, "{said:?}");
-        let told = said.json();
-        if tells_of(&told, "cpu") {
-            break told;
+    // CPU usage is available after the second sample.
+    let report = loop {
+        let output = folder.kailash(&["monitor", "--once", "--json", "--url", &url]);
+        assert_eq!(output.code, 0, "{output:?}");
+        let report = output.json();
+        if has_usage(&report, "cpu") {
+            break report;
         }
     };
-    assert_eq!(told["edge_node"], "local");
+    assert_eq!(report["edge_node"], "local");
     let mut command = folder.command(&["monitor", "--json", "--every", "0.5", "--url", &url]);
-    let mut watching = KillOnDrop(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap());
-    let mut lines = BufReader::new(watching.0.stdout.take().unwrap()).lines();
+    let mut monitor = KillOnDrop(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap());
+    let mut lines = BufReader::new(monitor.0.stdout.take().unwrap()).lines();
     lines.next().unwrap().unwrap();
     drop(host);
     lines.for_each(|line| drop(line.unwrap()));
-    assert_eq!(watching.0.wait().unwrap().code(), Some(1), "the host was lost");
-    let said = folder.kailash(&["monitor", "--once", "--url", &url]);
-    assert!(said.code == 2 && said.err.contains("host.unreachable"), "{said:?}");
+    assert_eq!(monitor.0.wait().unwrap().code(), Some(1), "the host was lost");
+    let output = folder.kailash(&["monitor", "--once", "--url", &url]);
+    assert!(output.code == 2 && output.err.contains("host.unreachable"), "{output:?}");
 }

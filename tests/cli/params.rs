@@ -1,20 +1,21 @@
-//! Run parameters: where they come from, and which goes first.
+//! Run parameters: their sources and precedence.
 
 use serde_json::{Value, json};
 
-use crate::support::{ADD, Folder, Said};
+use crate::support::{ADD, CommandOutput, Folder};
 
-fn result(said: &Said) -> Value {
-    assert_eq!(said.code, 0, "{said:?}");
-    said.json()["results"]["sum"]["result"].clone()
+fn result(output: &CommandOutput) -> Value {
+    assert_eq!(output.code, 0, "{output:?}");
+    output.json()["results"]["sum"]["result"].clone()
 }
 
 #[test]
-fn a_flag_goes_before_the_file_and_the_file_before_the_document() {
+fn flag_overrides_the_file_and_the_file_overrides_the_document() {
     let folder = Folder::with("add.json", ADD);
     folder.write("p.json", r#"{"sum": {"a": 10}}"#);
     folder.write("flat.yaml", "a: 100\nb: 200\n");
-    let run = |more: &[&str]| result(&folder.kailash(&[&["run", "add.json", "--json"], more].concat()));
+    let run =
+        |extra_args: &[&str]| result(&folder.kailash(&[&["run", "add.json", "--json"], extra_args].concat()));
     assert_eq!(run(&[]), 3);
     assert_eq!(run(&["--params", "p.json"]), 12);
     assert_eq!(run(&["--params", "flat.yaml"]), 300);
@@ -24,7 +25,7 @@ fn a_flag_goes_before_the_file_and_the_file_before_the_document() {
 }
 
 #[test]
-fn a_value_is_json_else_text() {
+fn value_is_parsed_as_json_or_else_as_a_string() {
     let document = r#"{"format": "1.0", "nodes": {
         "sum": {"type": "Expression", "config": {"expression": "[x]"}}}}"#;
     let folder = Folder::with("f.json", document);
@@ -41,23 +42,23 @@ fn a_value_is_json_else_text() {
 }
 
 #[test]
-fn a_node_id_with_dots_is_the_longest_that_fits() {
+fn dotted_parameter_matches_the_longest_node_id() {
     let document = r#"{"format": "1.0", "nodes": [
         {"id": "a", "type": "Expression", "config": {"expression": "0"}},
         {"id": "a.b", "type": "Expression", "config": {"expression": "c"}}]}"#;
-    let said = Folder::with("f.json", document).kailash(&["run", "f.json", "--json", "--param", "a.b.c=7"]);
-    assert_eq!(said.json()["results"]["a.b"]["result"], 7, "{said:?}");
+    let output = Folder::with("f.json", document).kailash(&["run", "f.json", "--json", "--param", "a.b.c=7"]);
+    assert_eq!(output.json()["results"]["a.b"]["result"], 7, "{output:?}");
 }
 
 #[test]
-fn what_no_node_takes_is_refused_with_a_hint() {
+fn invalid_parameters_are_rejected() {
     let document = r#"{"format": "1.0", "nodes": {
         "read": {"type": "TextReader", "config": {"file_path": "x"}}}}"#;
     let folder = Folder::with("f.json", document);
     let refused = |param: &str| {
-        let said = folder.kailash(&["run", "f.json", "--json", "--param", param]);
-        assert_eq!(said.code, 2, "{said:?}");
-        said.codes()
+        let output = folder.kailash(&["run", "f.json", "--json", "--param", param]);
+        assert_eq!(output.code, 2, "{output:?}");
+        output.codes()
     };
     assert_eq!(refused("raed.file_path=y"), ["param.node.unknown"]);
     assert_eq!(refused("read.file_pth=y"), ["param.unknown"]);
@@ -67,14 +68,14 @@ fn what_no_node_takes_is_refused_with_a_hint() {
 }
 
 #[test]
-fn a_broken_file_of_parameters_is_shown_with_its_line() {
+fn invalid_parameter_file_is_reported_with_its_line() {
     let folder = Folder::with("add.json", ADD);
     folder.write("p.json", "{\n  \"a\": }\n");
     folder.write("list.yaml", "- 1\n");
-    let said = folder.kailash(&["run", "add.json", "--params", "p.json"]);
-    assert_eq!(said.code, 2);
-    assert!(said.err.contains("--> p.json:2:"), "{}", said.err);
-    let said = folder.kailash(&["run", "add.json", "--json", "--params", "list.yaml"]);
-    assert_eq!((said.code, said.codes()), (2, vec!["params.shape".to_owned()]));
+    let output = folder.kailash(&["run", "add.json", "--params", "p.json"]);
+    assert_eq!(output.code, 2);
+    assert!(output.err.contains("--> p.json:2:"), "{}", output.err);
+    let output = folder.kailash(&["run", "add.json", "--json", "--params", "list.yaml"]);
+    assert_eq!((output.code, output.codes()), (2, vec!["params.shape".to_owned()]));
     assert_eq!(folder.kailash(&["run", "add.json", "--params", "none.json"]).code, 2);
 }

@@ -1,4 +1,4 @@
-//! A reader that goes away is no error: nothing panics, nothing is said.
+//! A closed stdout pipe is not an error: no command panics or prints a message.
 
 use std::{
     io::{BufRead, BufReader},
@@ -30,7 +30,7 @@ fn a_closed_pipe_ends_every_command_quietly() {
 }
 
 #[test]
-fn what_was_decided_is_the_exit_status_though_nobody_reads() {
+fn exit_status_is_preserved_when_stdout_is_closed() {
     let failing =
         r#"{"format": "1.0", "nodes": {"a": {"type": "Expression", "config": {"expression": "1 / 0"}}}}"#;
     let folder = Folder::with("fails.json", failing);
@@ -50,7 +50,7 @@ fn what_was_decided_is_the_exit_status_though_nobody_reads() {
 }
 
 #[test]
-fn a_pipe_that_was_never_open_is_closed_too() {
+fn pipe_closed_before_the_first_write_is_not_an_error() {
     let folder = Folder::with("add.json", ADD);
     let mut command = folder.command(&["run", "add.json", "--json"]);
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();

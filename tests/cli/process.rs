@@ -1,4 +1,4 @@
-//! A process of the test with its stderr in a file, and requests to one that is a host.
+//! Test helpers: a child process with its stderr in a file, and an HTTP client for a host.
 
 use std::{
     fs::{self, File},
@@ -15,31 +15,31 @@ use crate::support::{KillOnDrop, signal};
 /// The arguments of a host with its data in `data`.
 pub(crate) const SERVE: [&str; 5] = ["serve", "--data", "data", "--listen", "127.0.0.1:0"];
 
-/// Polls until `check` has a result, for a minute at most.
-pub(crate) async fn eventually<T>(what: &str, mut check: impl AsyncFnMut() -> Option<T>) -> T {
+/// Polls until `check` returns a value. Panics after one minute.
+pub(crate) async fn eventually<T>(description: &str, mut check: impl AsyncFnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         if let Some(result) = check().await {
             return result;
         }
-        assert!(Instant::now() < deadline, "timed out waiting for {what}");
+        assert!(Instant::now() < deadline, "timed out waiting for {description}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
 /// A process that is killed when it is dropped.
-pub(crate) struct Process {
+pub(crate) struct ChildProcess {
     child: KillOnDrop,
     log: NamedTempFile,
 }
 
-impl Process {
+impl ChildProcess {
     pub(crate) fn start(command: &mut Command) -> Self {
         let log = NamedTempFile::new().unwrap();
         Self { child: KillOnDrop(command.stderr(log.reopen().unwrap()).spawn().unwrap()), log }
     }
 
-    /// [`Process::start`] with stderr in `file`.
+    /// [`ChildProcess::start`] with stderr in `file`.
     pub(crate) fn with_stderr(command: &mut Command, file: File) -> Self {
         Self { child: KillOnDrop(command.stderr(file).spawn().unwrap()), log: NamedTempFile::new().unwrap() }
     }
@@ -48,7 +48,8 @@ impl Process {
         String::from_utf8_lossy(&fs::read(self.log.path()).unwrap()).into_owned()
     }
 
-    /// The rest of the first line of the log that begins with `prefix`; none if the process ends without one.
+    /// Waits for the first log line that starts with `prefix`, and returns the rest of it. Returns `None` if the
+    /// process exits first.
     pub(crate) async fn line(&mut self, prefix: &str) -> Option<String> {
         eventually(prefix, async || {
             let has_ended = self.child.0.try_wait().unwrap().is_some();
@@ -60,22 +61,22 @@ impl Process {
         .await
     }
 
-    /// The API of a host, once it serves.
-    pub(crate) async fn api(&mut self) -> Api {
+    /// Waits until the host serves, and returns a client for its API.
+    pub(crate) async fn api(&mut self) -> ApiClient {
         let url = self.line("kailash serves ").await;
-        Api::at(url.unwrap_or_else(|| panic!("the host does not start: {}", self.log())))
+        ApiClient::at(url.unwrap_or_else(|| panic!("the host does not start: {}", self.log())))
     }
 
     pub(crate) fn signal(&self, name: &str) {
         signal(&self.child.0, name);
     }
 
-    /// The exit code; none if a signal killed it.
+    /// Waits for the exit code. Returns `None` if a signal killed the process.
     pub(crate) async fn exit_code(&mut self) -> Option<i32> {
         eventually("the exit", async || self.child.0.try_wait().unwrap()).await.code()
     }
 
-    /// Stops it with SIGTERM, and returns its log.
+    /// Stops the process with SIGTERM and returns its log.
     pub(crate) async fn stop(mut self) -> String {
         self.signal("-TERM");
         assert_eq!(self.exit_code().await, Some(0), "{}", self.log());
@@ -83,15 +84,15 @@ impl Process {
     }
 }
 
-/// The HTTP API of a host.
+/// A client for the HTTP API of a host.
 #[derive(Clone)]
-pub(crate) struct Api {
+pub(crate) struct ApiClient {
     client: Client,
     url: String,
     key: Option<String>,
 }
 
-impl Api {
+impl ApiClient {
     pub(crate) fn at(url: String) -> Self {
         // Loading the system's certificates would take longer than the requests.
         Self { client: Client::builder().tls_certs_only([]).build().unwrap(), url, key: None }
@@ -101,7 +102,7 @@ impl Api {
         Self { key: Some(key.to_owned()), ..self.clone() }
     }
 
-    /// The status and the body, as JSON or else as text; status 0 if the host cannot be reached.
+    /// Returns the status and the body, as JSON or else as text. The status is 0 if the host is unreachable.
     pub(crate) async fn send(&self, method: Method, path: &str, body: Option<Value>) -> (u16, Value) {
         let request = self.client.request(method, format!("{}{path}", self.url));
         let request = self.key.iter().fold(request, |request, key| request.bearer_auth(key));
@@ -115,7 +116,7 @@ impl Api {
         self.send(Method::GET, path, None).await
     }
 
-    /// The body of a `POST` that succeeds.
+    /// Sends a `POST` that must succeed, and returns the response body.
     pub(crate) async fn post(&self, path: &str, body: Value) -> Value {
         let (status, body) = self.send(Method::POST, path, Some(body)).await;
         assert!((200..300).contains(&status), "{path}: {status} {body}");

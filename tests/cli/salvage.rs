@@ -1,4 +1,4 @@
-//! `kailash runs salvage`: journals that are damaged as a disk or a hand may do it.
+//! `kailash runs salvage`: recovery of journals that a disk fault or a manual edit has damaged.
 
 use std::{
     collections::BTreeMap,
@@ -31,22 +31,22 @@ fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 fn segment(folder: &Folder) -> PathBuf {
     let log = files(&folder.path("j/log"));
-    log.into_keys().find(|path| path.extension().is_some_and(|end| end == "log")).unwrap()
+    log.into_keys().find(|path| path.extension().is_some_and(|extension| extension == "log")).unwrap()
 }
 
-/// Where each record of the only segment begins and ends.
+/// Returns the start and end offsets of each record in the only segment.
 fn records(bytes: &[u8]) -> Vec<(usize, usize)> {
-    let (mut records, mut at) = (Vec::new(), 32);
-    while at < bytes.len() {
-        let length = u32::from_le_bytes(bytes[at + 4..at + 8].try_into().unwrap()) as usize;
-        records.push((at, at + 24 + length));
-        at += 24 + length;
+    let (mut records, mut offset) = (Vec::new(), 32);
+    while offset < bytes.len() {
+        let length = u32::from_le_bytes(bytes[offset + 4..offset + 8].try_into().unwrap()) as usize;
+        records.push((offset, offset + 24 + length));
+        offset += 24 + length;
     }
     records
 }
 
-/// Makes a byte in the body of record `n` wrong.
-fn spoil(folder: &Folder, n: usize) {
+/// Flips a bit in the body of record `n`.
+fn corrupt_record(folder: &Folder, n: usize) {
     let path = segment(folder);
     let mut bytes = fs::read(&path).unwrap();
     let (_, end) = records(&bytes)[n];
@@ -54,8 +54,8 @@ fn spoil(folder: &Folder, n: usize) {
     fs::write(path, bytes).unwrap();
 }
 
-/// A folder with a journal `j` of so many runs of one node.
-fn added(runs: usize) -> Folder {
+/// Creates a folder whose journal `j` has `runs` completed runs of one node.
+fn folder_with_runs(runs: usize) -> Folder {
     let folder = Folder::with("add.json", ADD);
     for _ in 0..runs {
         assert_eq!(folder.kailash(&["run", "add.json", "--journal", "j"]).code, 0);
@@ -63,24 +63,24 @@ fn added(runs: usize) -> Folder {
     folder
 }
 
-fn salvaged(folder: &Folder) -> (i32, Value) {
+fn salvage(folder: &Folder) -> (i32, Value) {
     let before = files(&folder.path("j"));
-    let said = folder.kailash(&["runs", "salvage", "--journal", "j", "--to", "new", "--json"]);
+    let output = folder.kailash(&["runs", "salvage", "--journal", "j", "--to", "new", "--json"]);
     assert_eq!(files(&folder.path("j")), before, "the damaged journal is not changed");
-    (said.code, said.json())
+    (output.code, output.json())
 }
 
-fn listed(folder: &Folder, journal: &str) -> Vec<Value> {
+fn list_runs(folder: &Folder, journal: &str) -> Vec<Value> {
     folder.kailash(&["runs", "--journal", journal, "--json"]).json().as_array().unwrap().clone()
 }
 
 #[test]
-fn a_damaged_journal_names_the_command_and_the_command_saves_all_other_runs() {
-    let folder = added(3);
-    let runs = listed(&folder, "j");
+fn damaged_journal_suggests_salvage_which_recovers_all_other_runs() {
+    let folder = folder_with_runs(3);
+    let runs = list_runs(&folder, "j");
     let bytes = fs::read(segment(&folder)).unwrap();
     let second = records(&bytes).len() / 3;
-    spoil(&folder, second);
+    corrupt_record(&folder, second);
     let refused = folder.kailash(&["runs", "--journal", "j"]);
     assert_eq!(refused.code, 2);
     assert!(
@@ -88,47 +88,54 @@ fn a_damaged_journal_names_the_command_and_the_command_saves_all_other_runs() {
         "{}",
         refused.err
     );
-    let (code, report) = salvaged(&folder);
+    let (code, report) = salvage(&folder);
     assert_eq!(code, 1);
     assert_eq!(report["fates"], json!({"whole": 2, "cut": 0, "lost": 1}), "{report:#}");
     assert_eq!(report["damages"][0]["byte"], records(&bytes)[second].0);
     assert_eq!(report["damages"][0]["lost"], 1);
     assert_eq!(report["runs"][1]["fate"], "lost");
     assert_eq!(report["runs"][1]["run_id"], runs[1]["run_id"]);
-    assert_eq!(listed(&folder, "new"), [runs[0].clone(), runs[2].clone()]);
-    assert_eq!(folder.kailash(&["run", "add.json", "--journal", "new"]).code, 0, "it goes on as a journal");
+    assert_eq!(list_runs(&folder, "new"), [runs[0].clone(), runs[2].clone()]);
+    assert_eq!(
+        folder.kailash(&["run", "add.json", "--journal", "new"]).code,
+        0,
+        "the salvaged journal accepts new runs"
+    );
 }
 
 #[test]
-fn a_sound_journal_is_copied_and_nothing_is_lost() {
-    let folder = added(2);
-    let (code, report) = salvaged(&folder);
+fn intact_journal_is_copied_without_loss() {
+    let folder = folder_with_runs(2);
+    let (code, report) = salvage(&folder);
     assert_eq!((code, &report["damages"]), (0, &json!([])), "{report:#}");
-    assert_eq!(listed(&folder, "new"), listed(&folder, "j"));
+    assert_eq!(list_runs(&folder, "new"), list_runs(&folder, "j"));
 }
 
 #[test]
-fn people_get_a_table_with_the_place_of_each_damage() {
-    let folder = added(3);
-    spoil(&folder, 1);
-    let said = folder.kailash(&["runs", "salvage", "--journal", "j", "--to", "new"]);
-    assert_eq!(said.code, 1);
+fn human_output_shows_the_location_of_each_damage() {
+    let folder = folder_with_runs(3);
+    corrupt_record(&folder, 1);
+    let output = folder.kailash(&["runs", "salvage", "--journal", "j", "--to", "new"]);
+    assert_eq!(output.code, 1);
     for part in
         ["segments  1 read", "1 lost", "runs      2 whole, 1 cut, 0 lost", "byte ", "record 1", "checksum"]
     {
-        assert!(said.out.contains(part), "{part}: {}", said.out);
+        assert!(output.out.contains(part), "{part}: {}", output.out);
     }
-    assert!(said.err.contains("kailash runs --journal new") && !said.out.contains("saved to"), "{said:?}");
+    assert!(
+        output.err.contains("kailash runs --journal new") && !output.out.contains("saved to"),
+        "{output:?}"
+    );
     let shown = folder.kailash(&["runs", "--journal", "new"]).out;
     assert_eq!(shown.lines().filter(|line| line.contains("failed")).count(), 1, "{shown}");
 }
 
 #[test]
-fn what_cannot_be_salvaged_is_refused_before_anything_is_made() {
-    let folder = added(1);
+fn invalid_source_or_target_is_rejected_before_anything_is_created() {
+    let folder = folder_with_runs(1);
     let refused = |arguments: &[&str], code: &str| {
-        let said = folder.kailash(&[&["runs", "salvage"], arguments].concat());
-        assert!(said.code == 2 && said.err.contains(code), "{arguments:?}: {said:?}");
+        let output = folder.kailash(&[&["runs", "salvage"], arguments].concat());
+        assert!(output.code == 2 && output.err.contains(code), "{arguments:?}: {output:?}");
     };
     refused(&["--journal", "nowhere", "--to", "new"], "journal.missing");
     refused(&["--journal", "j/blobs", "--to", "new"], "journal.missing");
@@ -156,17 +163,17 @@ fn crc32(bytes: &[u8]) -> u32 {
 #[test]
 fn a_journal_in_use_is_not_read() {
     let (address, arrived) = sink();
-    let folder = Folder::with("send.json", send(&address));
+    let folder = Folder::with("send.json", send_workflow(&address));
     let mut child = folder.command(&["run", "send.json", "--journal", "j"]);
     let mut child = child.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     arrived.recv_timeout(Duration::from_secs(20)).unwrap();
-    let said = folder.kailash(&["runs", "salvage", "--journal", "j", "--to", "new"]);
-    assert!(said.code == 2 && said.err.contains("log.locked"), "{said:?}");
+    let output = folder.kailash(&["runs", "salvage", "--journal", "j", "--to", "new"]);
+    assert!(output.code == 2 && output.err.contains("log.locked"), "{output:?}");
     child.kill().unwrap();
     child.wait().unwrap();
 }
 
-/// A server that tells of requests and answers none while whoever asked lives.
+/// Starts a server that reports each request and withholds the response until the client disconnects.
 fn sink() -> (String, Receiver<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
@@ -180,7 +187,7 @@ fn sink() -> (String, Receiver<()>) {
                 while reader.read_line(&mut line).is_ok_and(|length| length > 2) {
                     line.clear();
                 }
-                // Nobody listens any more once the test is over.
+                // The receiver is dropped when the test ends.
                 if sender.send(()).is_ok() {
                     reader.read_to_end(&mut Vec::new()).ok();
                 }
@@ -191,8 +198,8 @@ fn sink() -> (String, Receiver<()>) {
     (address, arrived)
 }
 
-/// A workflow that acts on the sink once its first node is done.
-fn send(sink: &str) -> String {
+/// Returns a workflow that sends a request to the sink after its first node.
+fn send_workflow(sink: &str) -> String {
     let config = json!({"url": sink, "method": "POST"});
     json!({
         "format": "1.0", "name": "send",
@@ -205,10 +212,10 @@ fn send(sink: &str) -> String {
     .to_string()
 }
 
-/// A folder in which a run was killed while it acted, and the sink's requests.
-fn killed() -> (Folder, Receiver<()>) {
+/// Kills a run during its request to the sink. Returns the folder and the receiver of the sink's requests.
+fn killed_run() -> (Folder, Receiver<()>) {
     let (address, arrived) = sink();
-    let folder = Folder::with("send.json", send(&address));
+    let folder = Folder::with("send.json", send_workflow(&address));
     let mut child = folder.command(&["run", "send.json", "--journal", "j"]);
     let mut child = child.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     arrived.recv_timeout(Duration::from_secs(20)).unwrap();
@@ -219,66 +226,70 @@ fn killed() -> (Folder, Receiver<()>) {
     (folder, arrived)
 }
 
-fn resumed(folder: &Folder, run: &Value) -> (i32, Vec<String>) {
+fn resume(folder: &Folder, run: &Value) -> (i32, Vec<String>) {
     let run = run["run_id"].as_str().unwrap();
-    let said = folder.kailash(&["resume", run, "--journal", "new", "--json"]);
-    (said.code, said.codes())
+    let output = folder.kailash(&["resume", run, "--journal", "new", "--json"]);
+    (output.code, output.codes())
 }
 
 #[test]
-fn a_run_whose_effect_was_lost_from_the_journal_is_not_gone_on_with() {
-    // Begun, Done of `sum`, Started of `send`, then the other run. Whichever is lost, nothing is sent again.
+fn run_that_lost_the_record_of_an_effect_is_not_resumed() {
+    // The records are Begun, Done of `sum`, Started of `send`, then the other run. No lost record causes a second
+    // request.
     for lost in 0..3 {
-        let (folder, arrived) = killed();
-        let open = listed(&folder, "j").remove(0);
+        let (folder, arrived) = killed_run();
+        let open = list_runs(&folder, "j").remove(0);
         assert_eq!(open["status"], "open");
-        spoil(&folder, lost);
-        let (code, report) = salvaged(&folder);
+        corrupt_record(&folder, lost);
+        let (code, report) = salvage(&folder);
         assert_eq!((code, &report["damages"][0]["record"]), (1, &json!(lost)), "{report:#}");
         assert_eq!(report["runs"][1]["fate"], "whole", "{report:#}");
         if lost == 0 {
             assert_eq!(report["runs"][0]["fate"], "lost");
-            assert_eq!(listed(&folder, "new").len(), 1);
+            assert_eq!(list_runs(&folder, "new").len(), 1);
             continue;
         }
         assert_eq!((&report["runs"][0]["fate"], &report["runs"][0]["kept"]), (&json!("cut"), &json!(lost)));
-        let kept = listed(&folder, "new").remove(0);
-        assert_eq!((&kept["status"], &kept["error"]["code"]), (&json!("failed"), &json!("journal.salvaged")));
-        assert_eq!(resumed(&folder, &kept), (2, vec!["run.ended".to_owned()]));
+        let salvaged_run = list_runs(&folder, "new").remove(0);
+        assert_eq!(
+            (&salvaged_run["status"], &salvaged_run["error"]["code"]),
+            (&json!("failed"), &json!("journal.salvaged"))
+        );
+        assert_eq!(resume(&folder, &salvaged_run), (2, vec!["run.ended".to_owned()]));
         assert!(arrived.try_recv().is_err(), "nothing was sent again");
     }
 }
 
 #[test]
-fn an_open_run_that_lost_nothing_is_gone_on_with() {
-    let (folder, _arrived) = killed();
+fn open_run_that_lost_no_record_can_be_resumed() {
+    let (folder, _arrived) = killed_run();
     assert_eq!(folder.kailash(&["run", "add.json", "--journal", "j"]).code, 0);
-    // A record from the middle of the second run: it is clear whose it was.
-    spoil(&folder, 4);
-    let (code, report) = salvaged(&folder);
+    // A record from the middle of the second run, so the loss can be attributed to that run.
+    corrupt_record(&folder, 4);
+    let (code, report) = salvage(&folder);
     assert_eq!(code, 1);
     assert_eq!(report["fates"], json!({"whole": 2, "cut": 1, "lost": 0}), "{report:#}");
-    let open = listed(&folder, "new").remove(0);
+    let open = list_runs(&folder, "new").remove(0);
     assert_eq!(open["status"], "open");
     assert_eq!(
-        resumed(&folder, &open),
+        resume(&folder, &open),
         (1, vec!["node.in_doubt".to_owned()]),
-        "the journal knows that it acted"
+        "the journal records that the node started"
     );
 }
 
 #[test]
-fn large_values_are_copied_and_a_wrong_one_marks_its_run() {
+fn blobs_are_copied_and_a_damaged_blob_fails_its_run() {
     let folder = Folder::with("add.json", ADD);
     let large = ADD
         .replace("a + b", "text")
         .replace(r#"{"a": 1, "b": 2}"#, &json!({"text": "x".repeat(400_000)}).to_string());
     folder.write("large.json", large);
     for name in ["large.json", "add.json"] {
-        let said = folder.kailash(&["run", name, "--journal", "j"]);
-        assert_eq!(said.code, 0, "{said:?}");
+        let output = folder.kailash(&["run", name, "--journal", "j"]);
+        assert_eq!(output.code, 0, "{output:?}");
     }
-    let (code, _) = salvaged(&folder);
+    let (code, _) = salvage(&folder);
     assert_eq!(code, 0);
     let blobs = |journal: &str| -> Vec<_> {
         files(&folder.path(&format!("{journal}/blobs/content"))).into_values().collect()
@@ -294,10 +305,10 @@ fn large_values_are_copied_and_a_wrong_one_marks_its_run() {
                 fs::write(path, "no longer what it was").unwrap();
             }
         }
-        let (code, report) = salvaged(&folder);
+        let (code, report) = salvage(&folder);
         assert_eq!((code, &report["runs"][0]["fate"]), (1, &json!("cut")), "{report:#}");
         assert!(report["runs"][0]["problems"][0].as_str().unwrap().contains("blob"), "{report:#}");
-        assert_eq!(listed(&folder, "new")[0]["error"]["code"], "journal.salvaged");
-        assert_eq!(listed(&folder, "new")[1]["status"], "completed");
+        assert_eq!(list_runs(&folder, "new")[0]["error"]["code"], "journal.salvaged");
+        assert_eq!(list_runs(&folder, "new")[1]["status"], "completed");
     }
 }

@@ -1,9 +1,9 @@
-//! Documents of the Kailash SDK for Python give the results that the SDK gave for them.
+//! Documents of the Kailash SDK for Python produce the same results as in the SDK.
 
 use std::{path::Path, process::Command};
 
 #[test]
-fn documents_of_the_sdk_give_its_results() {
+fn sdk_documents_produce_the_results_of_the_sdk() {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/sdk");
     let mut compare = Command::new("python3");
     compare.arg(data.join("compare.py")).arg(env!("CARGO_BIN_EXE_kailash")).arg(data.join("documents"));

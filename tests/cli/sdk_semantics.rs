@@ -1,4 +1,4 @@
-//! What the runtime does differently for documents of the Kailash SDK for Python.
+//! Runtime behaviour that is specific to documents of the Kailash SDK for Python.
 
 use std::{
     io::{BufRead, BufReader},
@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::support::{Folder, Said};
+use crate::support::{CommandOutput, Folder};
 
 fn python(code: &str) -> Value {
     json!({"type": "PythonCodeNode", "config": {"code": code}})
@@ -22,14 +22,14 @@ fn folder(nodes: &Value, connections: &[Value]) -> Folder {
     Folder::with("f.json", json!({"nodes": nodes, "connections": connections}).to_string())
 }
 
-fn run(folder: &Folder, arguments: &[&str]) -> Said {
+fn run(folder: &Folder, arguments: &[&str]) -> CommandOutput {
     folder.kailash(&[&["run", "f.json", "--json"], arguments].concat())
 }
 
 fn results(folder: &Folder, arguments: &[&str]) -> Value {
-    let said = run(folder, arguments);
-    assert_eq!(said.code, 0, "{said:?}");
-    said.json()["results"].clone()
+    let output = run(folder, arguments);
+    assert_eq!(output.code, 0, "{output:?}");
+    output.json()["results"].clone()
 }
 
 /// A node that feeds itself up to 50 times under `limit`, and a node after it.
@@ -103,9 +103,9 @@ const SLOW_STEP: &str = "import time\ntime.sleep(0.1)\nresult = {'n': state['n']
 
 #[test]
 fn a_cycle_ends_at_its_timeout() {
-    let said = run(&cycle(SLOW_STEP, ("timeout", json!(0.25))), &[]);
-    assert!((1..=3).contains(&said.json()["results"]["z"]["result"].as_u64().unwrap()), "{said:?}");
-    assert!(said.code == 0 && said.err.contains("exceeds its `timeout`"), "{said:?}");
+    let output = run(&cycle(SLOW_STEP, ("timeout", json!(0.25))), &[]);
+    assert!((1..=3).contains(&output.json()["results"]["z"]["result"].as_u64().unwrap()), "{output:?}");
+    assert!(output.code == 0 && output.err.contains("exceeds its `timeout`"), "{output:?}");
 }
 
 #[test]
@@ -121,9 +121,9 @@ fn a_resumed_run_ends_a_cycle_after_the_same_iteration() {
     assert!(events.any(|line| line.contains("node.started") && line.contains("\"last\"")));
     child.kill().unwrap();
     child.wait().unwrap();
-    let said = folder.kailash(&["resume", "last", "--journal", "j", "--json"]);
-    let results = said.json()["results"].clone();
-    assert!(results["last"]["result"].is_u64(), "{said:?}");
+    let output = folder.kailash(&["resume", "last", "--journal", "j", "--json"]);
+    let results = output.json()["results"].clone();
+    assert!(results["last"]["result"].is_u64(), "{output:?}");
     assert_eq!(results["step"]["result"]["n"], results["last"]["result"]);
 }
 
@@ -147,8 +147,8 @@ fn nan_and_infinities_pass_between_python_nodes() {
 #[test]
 fn configured_fields_of_an_audit_entry_go_to_the_log_only() {
     let config = json!({"event_data": {"ip": "x"}, "event_type": "error", "user_id": "ada"});
-    let said = run(&folder(&json!({"a": {"type": "AuditLogNode", "config": config}}), &[]), &["-v"]);
-    let entry = said.json()["results"]["a"]["audit_entry"].clone();
+    let output = run(&folder(&json!({"a": {"type": "AuditLogNode", "config": config}}), &[]), &["-v"]);
+    let entry = output.json()["results"]["a"]["audit_entry"].clone();
     assert_eq!((&entry["event_type"], &entry["user_id"]), (&json!("info"), &Value::Null));
-    assert!(said.err.contains(r#""user_id":"ada""#), "{}", said.err);
+    assert!(output.err.contains(r#""user_id":"ada""#), "{}", output.err);
 }

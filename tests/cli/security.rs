@@ -1,4 +1,4 @@
-//! What an operator does with the commands: quarantined runs, keys, the audit log, `serve --check`.
+//! Operator commands for security: quarantined runs, keys, the audit log and `serve --check`.
 
 use std::time::{Duration, Instant};
 
@@ -6,17 +6,17 @@ use reqwest::{Client, Method};
 use serde_json::{Value, json};
 
 use crate::{
-    serve::Serving,
+    serve::ServeProcess,
     support::{ADD, Folder, signal},
 };
 
 /// A host that is killed when the test ends.
-struct Host(Serving);
+struct HostProcess(ServeProcess);
 
-impl Host {
+impl HostProcess {
     fn start(folder: &Folder, arguments: &[&str]) -> Self {
         std::fs::create_dir_all(folder.path("flows")).unwrap();
-        Self(Serving::with(folder, &Client::new(), arguments))
+        Self(ServeProcess::with(folder, &Client::new(), arguments))
     }
 
     async fn send(&self, method: Method, path: &str, key: Option<&str>, body: &str) -> String {
@@ -32,7 +32,7 @@ impl Host {
         self.send(Method::GET, path, None, "").await
     }
 
-    async fn until(&self, path: &str, text: &str) -> String {
+    async fn wait_for_text(&self, path: &str, text: &str) -> String {
         let deadline = Instant::now() + Duration::from_secs(60);
         loop {
             let body = self.get(path).await;
@@ -50,7 +50,7 @@ impl Host {
     }
 }
 
-impl Drop for Host {
+impl Drop for HostProcess {
     fn drop(&mut self) {
         drop(self.0.child.kill());
         drop(self.0.child.wait());
@@ -63,11 +63,11 @@ fn parse(text: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn runs_that_were_running_at_two_crashes_wait_to_be_resumed_or_cancelled() {
-    // A server that accepts and never answers keeps the runs running.
+    // A server that accepts connections and never responds keeps the runs in flight.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/", silent.local_addr().unwrap());
     let folder = Folder::new();
-    let start = || Host::start(&folder, &["--set", "runs.slow_start_s=0"]);
+    let start = || HostProcess::start(&folder, &["--set", "runs.slow_start_s=0"]);
     let host = start();
     let document = json!({"format": "1.0", "nodes": {"ask": {"type": "HTTPRequest", "config": {"url": url, "idempotent": true}}}});
     host.send(Method::PUT, "/workflows/hang", None, &document.to_string()).await;
@@ -78,27 +78,27 @@ async fn runs_that_were_running_at_two_crashes_wait_to_be_resumed_or_cancelled()
     }
     drop(host);
     let host = start();
-    host.until("/ready", r#""running":2"#).await;
+    host.wait_for_text("/ready", r#""running":2"#).await;
     drop(host);
 
     // A further restart changes nothing.
     start().stop();
     let host = start();
-    host.until("/metrics", "kailash_runs_quarantined 2").await;
+    host.wait_for_text("/metrics", "kailash_runs_quarantined 2").await;
     for run in &runs {
-        let status = parse(&host.until(&format!("/runs/{run}"), r#""quarantined":true"#).await);
+        let status = parse(&host.wait_for_text(&format!("/runs/{run}"), r#""quarantined":true"#).await);
         assert_eq!(status["status"], "suspended");
-        host.until("/security", &format!("kailash runs resume {run}")).await;
+        host.wait_for_text("/security", &format!("kailash runs resume {run}")).await;
     }
     let command = |action: &str, run: &str| folder.kailash(&["runs", action, run, "--url", &host.0.url]);
     assert_eq!(command("cancel", &runs[0]).out, format!("{} cancelled\n", runs[0]));
     assert!(command("resume", &runs[0]).err.contains("is not quarantined"));
     assert_eq!(command("resume", &runs[1]).code, 0);
-    host.until(&format!("/runs/{}", runs[1]), r#""status":"running""#).await;
+    host.wait_for_text(&format!("/runs/{}", runs[1]), r#""status":"running""#).await;
     assert!(host.get("/metrics").await.contains("kailash_runs_quarantined 0"));
 
     drop(host);
-    start().until(&format!("/runs/{}", runs[1]), r#""quarantined":true"#).await;
+    start().wait_for_text(&format!("/runs/{}", runs[1]), r#""quarantined":true"#).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -114,9 +114,9 @@ async fn the_audit_log_names_key_route_run_and_address_and_no_secret() {
         let printed = folder.kailash(&[&["audit", "--data", "data", "--json"], arguments].concat());
         printed.out.lines().map(parse).collect()
     };
-    let host = Host::start(&folder, &[]);
+    let host = HostProcess::start(&folder, &[]);
     host.send(Method::POST, "/workflows?token=hunter2", admin_token, ADD).await;
-    // A change is on the disk before its response.
+    // A change is persisted before its response is sent.
     drop(host);
     let changes = audit(&["--changes"]);
     assert_eq!(
@@ -128,7 +128,7 @@ async fn the_audit_log_names_key_route_run_and_address_and_no_secret() {
         (&admin["id"], &json!("/workflows/add?version=1"))
     );
 
-    let host = Host::start(&folder, &[]);
+    let host = HostProcess::start(&folder, &[]);
     let body = r#"{"inputs": {"a": "hunter2", "b": "!"}}"#;
     let run =
         parse(&host.send(Method::POST, "/workflows/add/execute", shop_token, body).await)["run_id"].clone();
@@ -144,7 +144,7 @@ async fn the_audit_log_names_key_route_run_and_address_and_no_secret() {
     assert_eq!((entries.len(), &entries[0]["run"], &entries[1]["status"]), (2, &run, &json!(403)));
     assert_eq!(audit(&["--run", run.as_str().unwrap()]), entries[..1]);
 
-    let host = Host::start(&folder, &[]);
+    let host = HostProcess::start(&folder, &[]);
     let status = host.send(Method::GET, &format!("/runs/{}", run.as_str().unwrap()), shop_token, "").await;
     assert_eq!(parse(&status)["started_by"], origin);
     let stored = folder.read("data/audit/changes.jsonl") + &folder.read("data/audit/activity.jsonl");
@@ -156,7 +156,7 @@ async fn the_audit_log_names_key_route_run_and_address_and_no_secret() {
 }
 
 #[test]
-fn a_check_lists_what_is_open_beside_the_config() {
+fn check_lists_open_settings_separately_from_the_config() {
     let folder = Folder::new();
     let check = |settings: &[&str]| {
         let settings = settings.iter().flat_map(|setting| ["--set", setting]);
@@ -192,7 +192,7 @@ fn a_short_cluster_token_is_rejected_for_a_new_cluster_only() {
 }
 
 #[test]
-fn the_most_verbose_log_is_about_kailash() {
+fn trace_level_log_has_details_only_from_kailash() {
     let document = r#"{"format": "1.0", "nodes": {"lead": {"type": "EdgeCoordination", "config": {"operation": "elect_leader"}}}}"#;
     let run = Folder::with("lead.json", document).kailash(&["-vvv", "run", "lead.json"]);
     assert_eq!(run.code, 0, "{run:?}");

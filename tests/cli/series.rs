@@ -1,9 +1,9 @@
-//! What learns from time series, with input as broken sensors, clocks and exports make it.
+//! The time series commands, with malformed input from broken sensors, clocks and exports.
 
 use crate::support::Folder;
 
 #[test]
-fn whatever_a_file_holds_it_is_judged_or_refused() {
+fn any_file_is_analysed_or_rejected() {
     let cases: [(&[u8], i32, i32); 14] = [
         (b"", 1, 1),
         (b"timestamp\n1\n", 1, 1),
@@ -11,7 +11,7 @@ fn whatever_a_file_holds_it_is_judged_or_refused() {
         (b"timestamp,value\nsoon,1\n", 1, 1),
         // Milliseconds.
         (b"timestamp,value\n1700000000000,1\n", 1, 1),
-        // Nothing to judge is fine, but nothing follows from it.
+        // An empty series is valid for `detect`, but not for `forecast`.
         (b"timestamp,value\n", 0, 1),
         (b"timestamp,value\n1,\n2,NaN\n3,inf\n4\n", 1, 1),
         (b"timestamp,value\n1700000000,5\n", 0, 0),
@@ -25,14 +25,14 @@ fn whatever_a_file_holds_it_is_judged_or_refused() {
     for (text, detected, forecast) in cases {
         let folder = Folder::with("series.csv", text);
         for (command, code) in [("detect", detected), ("forecast", forecast)] {
-            let said = folder.kailash(&[command, "series.csv", "--json", "--plot", "series.svg"]);
+            let output = folder.kailash(&[command, "series.csv", "--json", "--plot", "series.svg"]);
             let case = String::from_utf8_lossy(text);
-            assert_eq!(said.code, code, "{command} {case:?}: {said:?}");
+            assert_eq!(output.code, code, "{command} {case:?}: {output:?}");
             if code == 0 {
-                assert!(said.json().is_object());
+                assert!(output.json().is_object());
                 assert!(!folder.read("series.svg").contains("NaN"), "{command} {case:?}");
             } else {
-                assert!(said.err.starts_with("error: "), "{said:?}");
+                assert!(output.err.starts_with("error: "), "{output:?}");
             }
         }
     }
@@ -46,30 +46,30 @@ fn a_forecast_does_not_depend_on_the_order_of_the_rows() {
         rows.reverse();
         folder.kailash(&["forecast", "series.csv", "--json", "--minutes", "60"]).json()
     };
-    assert_eq!(forecast(), forecast(), "the newest first");
+    assert_eq!(forecast(), forecast(), "the second file has the newest row first");
     let limit = Folder::new().kailash(&["forecast", "series.csv", "--limit", "nan"]);
     assert!(limit.code == 2 && limit.err.contains("finite"), "{limit:?}");
 }
 
 #[test]
-fn each_reading_is_answered_and_a_spike_is_found_after_nonsense() {
-    let nonsense: &[u8] = b"1,2\nsoon,3\n\n\xff\xfe,3\n3\n1,nan\n1,\n9e99,1\n1,65535\n";
+fn online_detector_scores_each_line_and_finds_a_spike_after_garbage() {
+    let garbage: &[u8] = b"1,2\nsoon,3\n\n\xff\xfe,3\n3\n1,nan\n1,\n9e99,1\n1,65535\n";
     let usual = (0..1000).map(|row| format!("{},{}\n", row * 300, f64::from(row * 7919 % 101) / 10.0));
-    let input = [nonsense, usual.collect::<String>().as_bytes(), b"300000,100\n"].concat();
-    let said = Folder::new().kailash_with_stdin(&["detect", "--online"], &input);
-    let scores: Vec<f64> = said.out.lines().map(|score| score.parse().unwrap()).collect();
-    assert_eq!((said.code, scores.len()), (0, 1010), "{}", said.err);
+    let input = [garbage, usual.collect::<String>().as_bytes(), b"300000,100\n"].concat();
+    let output = Folder::new().kailash_with_stdin(&["detect", "--online"], &input);
+    let scores: Vec<f64> = output.out.lines().map(|score| score.parse().unwrap()).collect();
+    assert_eq!((output.code, scores.len()), (0, 1010), "{}", output.err);
     assert!(scores.iter().all(|score| (0.0..=1.0).contains(score)) && scores[1009] >= 0.9, "{scores:?}");
 }
 
 #[test]
-fn each_use_is_answered_and_a_timer_is_foreseen_after_nonsense() {
-    let nonsense =
+fn online_warming_responds_to_each_line_and_predicts_a_timer_after_garbage() {
+    let garbage =
         "I,a,9223372036854775807,1,0\nI,a,-9223372036854775808,18446744073709551615,0\nI,a,x,1,0\n\nI,,0,0\n";
     let timers = (0..720).map(|minute| format!("I,timer {},{minute},1,30\n", minute % 30));
-    let input = nonsense.to_owned() + &timers.collect::<String>();
-    let said = Folder::new().kailash_with_stdin(&["warm-policy", "--online"], input.as_bytes());
-    assert_eq!((said.code, said.out.lines().count()), (0, 725), "{}", said.err);
-    let prewarm = said.out.lines().last().unwrap().split(',').next().unwrap();
+    let input = garbage.to_owned() + &timers.collect::<String>();
+    let output = Folder::new().kailash_with_stdin(&["warm-policy", "--online"], input.as_bytes());
+    assert_eq!((output.code, output.out.lines().count()), (0, 725), "{}", output.err);
+    let prewarm = output.out.lines().last().unwrap().split(',').next().unwrap();
     assert!((25..=30).contains(&prewarm.parse::<u32>().unwrap()), "{prewarm}");
 }

@@ -1,4 +1,4 @@
-//! `kailash serve` as a process, stopped and killed while runs are under way.
+//! `kailash serve` as a process, stopped and killed while runs are in flight.
 
 use std::{
     collections::BTreeMap,
@@ -15,42 +15,42 @@ use reqwest::Client;
 use serde_json::{Value, json};
 
 use crate::{
-    sink::Sink,
+    sink::EffectSink,
     support::{Folder, signal},
 };
 
-/// Clients at a time.
+/// Number of concurrent clients.
 const CLIENTS: u32 = 24;
 
-/// The longest time for a stop, and for what was put aside to come to its end.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for a shutdown, and for suspended runs to complete.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A host as a process, with a workflow `act` that asks `url` and then computes something.
-pub(crate) struct Serving {
+/// A host process with a workflow `act`, which sends a request to `url` and then evaluates an expression.
+pub(crate) struct ServeProcess {
     pub(crate) child: Child,
     pub(crate) url: String,
     client: Client,
 }
 
-impl Serving {
+impl ServeProcess {
     fn start(folder: &Folder, client: &Client) -> Self {
         // These hosts are killed so often that innocent runs would be quarantined.
         Self::with(folder, client, &["--set", "runs.max_crashes=0"])
     }
 
-    /// Starts a host with more arguments.
+    /// Starts a host with additional arguments.
     pub(crate) fn with(folder: &Folder, client: &Client, arguments: &[&str]) -> Self {
-        let usual = ["serve", "--data", "data", "--listen", "127.0.0.1:0", "--workflows", "flows"];
-        let arguments = [&usual, arguments].concat();
-        Self::of(folder.command(&arguments), client)
+        let base_args = ["serve", "--data", "data", "--listen", "127.0.0.1:0", "--workflows", "flows"];
+        let arguments = [&base_args, arguments].concat();
+        Self::spawn(folder.command(&arguments), client)
     }
 
     /// Starts the host that `command` describes.
-    pub(crate) fn of(mut command: Command, client: &Client) -> Self {
+    pub(crate) fn spawn(mut command: Command, client: &Client) -> Self {
         let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
         let url = lines.find_map(|line| Some(line.unwrap().strip_prefix("kailash serves ")?.to_owned()));
-        // Whoever writes to a pipe that nobody reads stops.
+        // Drain stderr, because a full pipe would block the process.
         std::thread::spawn(move || lines.for_each(drop));
         Self { child, url: url.expect("the host starts"), client: client.clone() }
     }
@@ -61,7 +61,7 @@ impl Serving {
     }
 }
 
-/// A folder with a workflow `act`, which asks an address and then computes something.
+/// Creates a folder with a workflow `act`, which sends a request and then evaluates an expression.
 pub(crate) fn folder() -> Folder {
     let folder = Folder::new();
     std::fs::create_dir(folder.path("flows")).unwrap();
@@ -73,24 +73,25 @@ pub(crate) fn folder() -> Folder {
     folder
 }
 
-/// What clients asked for, by number: the run, if they were answered that it is kept or has ended.
+/// The requests of the clients by number, each with its run id if the host accepted or completed the run.
 #[derive(Clone, Default)]
-struct Asked(Arc<Mutex<BTreeMap<u32, Option<String>>>>);
+struct SubmittedRuns(Arc<Mutex<BTreeMap<u32, Option<String>>>>);
 
-impl Asked {
-    /// Asks for runs until the host answers no more, every other one in the background. `next` gives their numbers.
-    async fn load(self, client: Client, host: String, sink: String, next: Arc<AtomicU32>) {
+impl SubmittedRuns {
+    /// Submits runs until the host stops accepting them, every second one asynchronously. `next` supplies their
+    /// numbers.
+    async fn generate_load(self, client: Client, host: String, sink: String, next: Arc<AtomicU32>) {
         loop {
             let number = next.fetch_add(1, Ordering::Relaxed);
             self.0.lock().unwrap().insert(number, None);
-            if !self.ask(&client, &host, &sink, number).await {
+            if !self.submit(&client, &host, &sink, number).await {
                 return;
             }
         }
     }
 
-    /// Asks for run `number` under its key, and says whether it was taken.
-    async fn ask(&self, client: &Client, host: &str, sink: &str, number: u32) -> bool {
+    /// Submits run `number` with that number as idempotency key. Returns whether the host accepted it.
+    async fn submit(&self, client: &Client, host: &str, sink: &str, number: u32) -> bool {
         let mode = if number.is_multiple_of(2) { "sync" } else { "async" };
         let body = json!({"inputs": {"ask": {"url": format!("{sink}/{number}")}}, "mode": mode});
         let request = client.post(format!("{host}/workflows/act/execute")).json(&body);
@@ -98,34 +99,34 @@ impl Asked {
             return false;
         };
         let status = response.status().as_u16();
-        let Ok(told) = response.json::<Value>().await else { return false };
-        assert!([200, 202, 503].contains(&status), "{status} {told}");
-        let run = told["run_id"].as_str().filter(|_| status < 300).map(str::to_owned);
-        let taken = run.is_some();
+        let Ok(reply) = response.json::<Value>().await else { return false };
+        assert!([200, 202, 503].contains(&status), "{status} {reply}");
+        let run = reply["run_id"].as_str().filter(|_| status < 300).map(str::to_owned);
+        let accepted = run.is_some();
         self.0.lock().unwrap().insert(number, run);
-        taken
+        accepted
     }
 
     fn runs(&self) -> BTreeMap<u32, Option<String>> {
         self.0.lock().unwrap().clone()
     }
 
-    /// Waits until every run that was taken is completed, and fails if one comes to another end or is not known.
-    async fn all_complete(&self, serving: &Serving) {
-        let until = Instant::now() + PATIENCE;
+    /// Waits until every accepted run is completed. Fails if a run has another outcome or is unknown.
+    async fn assert_all_complete(&self, server: &ServeProcess) {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         for (number, run) in self.runs() {
             let Some(run) = run else { continue };
             loop {
-                let told = serving.status(&run).await;
-                if told["status"] == "completed" {
-                    assert_eq!(told["outputs"]["after"]["result"], 201, "run {number}: {told}");
+                let reply = server.status(&run).await;
+                if reply["status"] == "completed" {
+                    assert_eq!(reply["outputs"]["after"]["result"], 201, "run {number}: {reply}");
                     break;
                 }
                 assert!(
-                    ["pending", "running", "suspended"].contains(&told["status"].as_str().unwrap()),
-                    "{told}"
+                    ["pending", "running", "suspended"].contains(&reply["status"].as_str().unwrap()),
+                    "{reply}"
                 );
-                assert!(Instant::now() < until, "run {number} does not end: {told}");
+                assert!(Instant::now() < deadline, "run {number} does not end: {reply}");
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         }
@@ -134,9 +135,9 @@ impl Asked {
 
 /// Puts the host under load until `requests` more have reached the sink, calls `stop`, and waits for all clients.
 async fn under_load(
-    serving: &mut Serving,
-    (sink, address): (&Sink, &str),
-    (asked, next): (&Asked, &Arc<AtomicU32>),
+    server: &mut ServeProcess,
+    (sink, address): (&EffectSink, &str),
+    (submitted, next): (&SubmittedRuns, &Arc<AtomicU32>),
     requests: u32,
     stop: impl FnOnce(&mut Child),
 ) {
@@ -144,74 +145,74 @@ async fn under_load(
     let before = count();
     let clients: Vec<_> = (0..CLIENTS)
         .map(|_| {
-            let (client, host, sink) = (serving.client.clone(), serving.url.clone(), address.to_owned());
-            tokio::spawn(asked.clone().load(client, host, sink, Arc::clone(next)))
+            let (client, host, sink) = (server.client.clone(), server.url.clone(), address.to_owned());
+            tokio::spawn(submitted.clone().generate_load(client, host, sink, Arc::clone(next)))
         })
         .collect();
     while count() < before + requests {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    stop(&mut serving.child);
+    stop(&mut server.child);
     for client in clients {
         client.await.unwrap();
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sigterm_under_load_ends_or_puts_aside_every_run() {
-    let (folder, sink) = (folder(), Sink::default());
+async fn sigterm_under_load_completes_or_suspends_every_run() {
+    let (folder, sink) = (folder(), EffectSink::default());
     let (address, _arrived) = sink.open();
-    let (asked, next, client) = (Asked::default(), Arc::default(), Client::new());
-    let mut serving = Serving::start(&folder, &client);
-    let mut began = Instant::now();
+    let (submitted, next, client) = (SubmittedRuns::default(), Arc::default(), Client::new());
+    let mut server = ServeProcess::start(&folder, &client);
+    let mut started = Instant::now();
     let stop = |child: &mut Child| {
         signal(child, "-TERM");
-        began = Instant::now();
+        started = Instant::now();
     };
-    under_load(&mut serving, (&sink, &address), (&asked, &next), 200, stop).await;
-    let ended = tokio::task::spawn_blocking(move || serving.child.wait().unwrap()).await.unwrap();
-    println!("at rest after {:?}", began.elapsed());
-    assert!(ended.success(), "{ended}");
-    assert!(began.elapsed() < PATIENCE);
+    under_load(&mut server, (&sink, &address), (&submitted, &next), 200, stop).await;
+    let exit_status = tokio::task::spawn_blocking(move || server.child.wait().unwrap()).await.unwrap();
+    println!("stopped after {:?}", started.elapsed());
+    assert!(exit_status.success(), "{exit_status}");
+    assert!(started.elapsed() < WAIT_TIMEOUT);
 
-    let mut serving = Serving::start(&folder, &client);
-    asked.all_complete(&serving).await;
-    let taken = asked.runs().values().flatten().count();
-    assert!(taken >= 150, "{taken} runs are too few to tell");
+    let mut server = ServeProcess::start(&folder, &client);
+    submitted.assert_all_complete(&server).await;
+    let accepted = submitted.runs().values().flatten().count();
+    assert!(accepted >= 150, "only {accepted} runs were accepted");
     let effects = sink.effects_by_path();
     assert!(effects.values().all(|count| *count == 1), "{effects:?}");
-    signal(&serving.child, "-TERM");
-    assert!(serving.child.wait().unwrap().success());
+    signal(&server.child, "-TERM");
+    assert!(server.child.wait().unwrap().success());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_under_load_again_and_again_no_run_is_lost_and_no_effect_doubled() {
+async fn repeated_kills_under_load_lose_no_run_and_duplicate_no_effect() {
     const ROUNDS: u32 = 8;
-    let (folder, sink) = (folder(), Sink::default());
+    let (folder, sink) = (folder(), EffectSink::default());
     let (address, _arrived) = sink.open();
-    let (asked, next, client) = (Asked::default(), Arc::default(), Client::new());
+    let (submitted, next, client) = (SubmittedRuns::default(), Arc::default(), Client::new());
     for round in 0..ROUNDS {
-        let mut serving = Serving::start(&folder, &client);
-        under_load(&mut serving, (&sink, &address), (&asked, &next), 40 + 7 * round, |child| {
+        let mut server = ServeProcess::start(&folder, &client);
+        under_load(&mut server, (&sink, &address), (&submitted, &next), 40 + 7 * round, |child| {
             child.kill().unwrap();
         })
         .await;
-        serving.child.wait().unwrap();
+        server.child.wait().unwrap();
     }
-    let mut serving = Serving::start(&folder, &client);
-    asked.all_complete(&serving).await;
-    // Clients that were not answered ask again, under the same keys.
+    let mut server = ServeProcess::start(&folder, &client);
+    submitted.assert_all_complete(&server).await;
+    // Clients that received no response retry with the same keys.
     let unanswered: Vec<u32> =
-        asked.runs().into_iter().filter_map(|(number, run)| run.is_none().then_some(number)).collect();
+        submitted.runs().into_iter().filter_map(|(number, run)| run.is_none().then_some(number)).collect();
     for number in &unanswered {
-        assert!(asked.ask(&client, &serving.url, &address, *number).await, "run {number}");
+        assert!(submitted.submit(&client, &server.url, &address, *number).await, "run {number}");
     }
-    asked.all_complete(&serving).await;
-    let (effects, asked) = (sink.effects_by_path(), asked.runs());
-    println!("{ROUNDS} kills, {} runs, {} of them asked for twice", asked.len(), unanswered.len());
-    assert!(unanswered.len() as u32 >= ROUNDS, "requests were under way at the kills");
-    assert_eq!(effects.len(), asked.len(), "every run acted");
-    assert!(effects.values().all(|count| *count == 1), "and once: {effects:?}");
-    signal(&serving.child, "-TERM");
-    assert!(serving.child.wait().unwrap().success());
+    submitted.assert_all_complete(&server).await;
+    let (effects, submitted) = (sink.effects_by_path(), submitted.runs());
+    println!("{ROUNDS} kills, {} runs, {} of them submitted twice", submitted.len(), unanswered.len());
+    assert!(unanswered.len() as u32 >= ROUNDS, "requests were in flight at the kills");
+    assert_eq!(effects.len(), submitted.len(), "every run had its effect");
+    assert!(effects.values().all(|count| *count == 1), "each effect happened once: {effects:?}");
+    signal(&server.child, "-TERM");
+    assert!(server.child.wait().unwrap().success());
 }

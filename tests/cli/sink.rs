@@ -1,4 +1,4 @@
-//! A server that nodes act on.
+//! An HTTP server that records the side effects of nodes.
 
 use std::{
     collections::BTreeMap,
@@ -12,20 +12,20 @@ use std::{
 
 /// A server that counts requests, and effects by their idempotency keys.
 #[derive(Clone, Default)]
-pub(crate) struct Sink(Arc<Mutex<Counted>>);
+pub(crate) struct EffectSink(Arc<Mutex<SinkState>>);
 
 #[derive(Default)]
-struct Counted {
+struct SinkState {
     /// Requests by path.
     requests: BTreeMap<String, u32>,
-    /// Effects by key: what was done, once each.
+    /// The path of each effect, deduplicated by idempotency key.
     effects: BTreeMap<String, String>,
-    /// The request, counted from now, that is not answered while whoever sent it lives.
-    held: Option<usize>,
+    /// Number of requests before the one that is held until its client disconnects.
+    hold_countdown: Option<usize>,
 }
 
-impl Sink {
-    /// The sink's address, and the paths of requests as they arrive.
+impl EffectSink {
+    /// Starts the sink. Returns its address and a receiver of the request paths.
     pub(crate) fn open(&self) -> (String, Receiver<String>) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = format!("http://{}", listener.local_addr().unwrap());
@@ -40,7 +40,7 @@ impl Sink {
         (address, arrived)
     }
 
-    /// Answers one request, if whoever sent it lives long enough.
+    /// Serves one request. Returns `None` if the client disconnects first.
     fn serve(&self, stream: &TcpStream, arrived: &Sender<String>) -> Option<()> {
         let mut reader = BufReader::new(stream);
         let mut first = String::new();
@@ -59,38 +59,38 @@ impl Sink {
         }
         reader.read_exact(&mut vec![0; length]).ok()?;
         let hold = {
-            let mut counted = self.0.lock().unwrap();
-            *counted.requests.entry(path.clone()).or_default() += 1;
-            counted.effects.insert(key, path.clone());
-            let hold = counted.held == Some(0);
-            counted.held = counted.held.and_then(|to_go| to_go.checked_sub(1));
+            let mut state = self.0.lock().unwrap();
+            *state.requests.entry(path.clone()).or_default() += 1;
+            state.effects.insert(key, path.clone());
+            let hold = state.hold_countdown == Some(0);
+            state.hold_countdown = state.hold_countdown.and_then(|remaining| remaining.checked_sub(1));
             hold
         };
-        // Nobody listens any more once the test is over.
+        // The receiver is dropped when the test ends.
         arrived.send(path).ok()?;
         if hold {
-            // Ends when the connection does, with the process at its other end.
+            // Blocks until the client process exits and the connection closes.
             reader.read_to_end(&mut Vec::new()).ok()?;
         }
         let mut stream = stream;
         stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\nconnection: close\r\n\r\n{}").ok()
     }
 
-    /// Leaves one request without an answer, after so many others.
-    pub(crate) fn hold_after(&self, others: usize) {
-        self.0.lock().unwrap().held = Some(others);
+    /// Withholds the response to one request, after `count` further requests.
+    pub(crate) fn hold_after(&self, count: usize) {
+        self.0.lock().unwrap().hold_countdown = Some(count);
     }
 
     pub(crate) fn requests(&self) -> BTreeMap<String, u32> {
         self.0.lock().unwrap().requests.clone()
     }
 
-    /// How many effects there were.
+    /// Returns the number of distinct effects.
     pub(crate) fn effects(&self) -> usize {
         self.0.lock().unwrap().effects.len()
     }
 
-    /// How often what each path stands for was done.
+    /// Returns the number of distinct effects for each path.
     pub(crate) fn effects_by_path(&self) -> BTreeMap<String, u32> {
         let mut counts = BTreeMap::new();
         for path in self.0.lock().unwrap().effects.values() {

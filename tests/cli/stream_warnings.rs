@@ -29,17 +29,17 @@ fn a_field_that_no_item_of_a_stream_had_is_reported_once() {
         let late = row.repeat(2) + "{\"prise\": 1}\n";
         for (rows, warnings) in [(row.repeat(3), 1), (row.repeat(1100), 1), (late, 0), (String::new(), 0)] {
             for command in [&["run", "w.json", "--json"][..], &["flow", "run", "w.json", "--json"]] {
-                let said = streamed(&rows, &node, input).kailash(command);
+                let output = streamed(&rows, &node, input).kailash(command);
                 let counts = ["no item has a field `prise`", "did you mean `price`?"]
-                    .map(|text| said.err.matches(text).count());
-                assert_eq!((said.code, counts), (0, [warnings; 2]), "{command:?} {node}: {}", said.err);
+                    .map(|text| output.err.matches(text).count());
+                assert_eq!((output.code, counts), (0, [warnings; 2]), "{command:?} {node}: {}", output.err);
             }
         }
     }
 }
 
 #[test]
-fn items_that_fill_the_memory_are_reported_with_the_way_out() {
+fn items_that_fill_the_memory_are_reported_with_a_hint() {
     let large = json!({"type": "Map", "config": {"expression": "'x' * 1000000"}});
     assert!(!streamed("1\n", &large, "data").kailash(&["run", "w.json"]).err.contains("held in memory"));
     let folder = streamed(&"1\n".repeat(70), &large, "data");

@@ -1,4 +1,4 @@
-//! A folder, and the binary run in it.
+//! Test helpers: a temporary folder in which the binary runs, and its captured output.
 
 use std::{
     io::Write,
@@ -67,22 +67,23 @@ impl Folder {
         let limits = format!("ulimit -v {} && ulimit -t 120 && exec \"$@\"", mebibytes << 10);
         let mut command = Command::new("sh");
         command.args(["-c", &limits, "sh", env!("CARGO_BIN_EXE_kailash")]).args(arguments);
-        // Each thread and each arena of the allocator reserves address space, so their number must not follow the cores.
+        // Each thread and each allocator arena reserves address space, so their number must not depend on the core
+        // count.
         command.env("MALLOC_ARENA_MAX", "1").env("TOKIO_WORKER_THREADS", "2");
         command.current_dir(self.0.path()).env_remove("RUST_LOG").stdin(Stdio::null());
         command
     }
 
-    pub(crate) fn kailash(&self, arguments: &[&str]) -> Said {
-        Said::of(self.command(arguments).output().unwrap())
+    pub(crate) fn kailash(&self, arguments: &[&str]) -> CommandOutput {
+        CommandOutput::from_output(self.command(arguments).output().unwrap())
     }
 
-    pub(crate) fn kailash_with_stdin(&self, arguments: &[&str], input: &[u8]) -> Said {
+    pub(crate) fn kailash_with_stdin(&self, arguments: &[&str], input: &[u8]) -> CommandOutput {
         let mut command = self.command(arguments);
         let piped = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = piped.spawn().unwrap();
         child.stdin.take().unwrap().write_all(input).unwrap();
-        Said::of(child.wait_with_output().unwrap())
+        CommandOutput::from_output(child.wait_with_output().unwrap())
     }
 }
 
@@ -92,11 +93,11 @@ pub(crate) fn signal(child: &Child, name: &str) {
     assert!(sent.success());
 }
 
-/// Waits until `condition` holds, for a minute at most.
-pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let began = Instant::now();
+/// Waits until `condition` holds. Panics after one minute.
+pub(crate) fn wait_until(description: &str, mut condition: impl FnMut() -> bool) {
+    let started = Instant::now();
     while !condition() {
-        assert!(began.elapsed() < Duration::from_secs(60), "timed out waiting until {what}");
+        assert!(started.elapsed() < Duration::from_secs(60), "timed out waiting until {description}");
         std::thread::park_timeout(Duration::from_millis(2));
     }
 }
@@ -111,32 +112,32 @@ impl Drop for KillOnDrop {
     }
 }
 
-/// What the binary said, and how it ended.
+/// The exit code, stdout and stderr of a finished command.
 #[derive(Debug)]
-pub(crate) struct Said {
+pub(crate) struct CommandOutput {
     pub(crate) code: i32,
     pub(crate) out: String,
     pub(crate) err: String,
 }
 
-impl Said {
-    pub(crate) fn of(output: Output) -> Self {
+impl CommandOutput {
+    pub(crate) fn from_output(output: Output) -> Self {
         let text = |bytes| String::from_utf8(bytes).unwrap();
-        let said = Self {
+        let result = Self {
             code: output.status.code().unwrap_or(-1),
             out: text(output.stdout),
             err: text(output.stderr),
         };
-        assert!(!said.err.contains("panicked"), "{said:?}");
-        said
+        assert!(!result.err.contains("panicked"), "{result:?}");
+        result
     }
 
-    /// Stdout as the one JSON value that it must be.
+    /// Parses stdout, which must be a single JSON value.
     pub(crate) fn json(&self) -> Value {
         serde_json::from_str(&self.out).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
 
-    /// The codes of all errors or issues in the JSON answer.
+    /// Returns the codes of all errors or issues in the JSON output.
     pub(crate) fn codes(&self) -> Vec<String> {
         let json = self.json();
         let list = json["errors"].as_array().or_else(|| json["issues"].as_array()).cloned();

@@ -1,12 +1,12 @@
-//! One trace of a run whose nodes go to a worker: a real host, a real worker, and a stand-in for a collector.
+//! Distributed tracing across a real host and a real worker, exported to a fake collector.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
 use crate::{
-    process::{Process, SERVE},
-    redis::{Hosting, Redis, Working},
+    process::{ChildProcess, SERVE},
+    redis::{HostProcess, RedisServer, WorkerProcess},
     support::Folder,
 };
 
@@ -15,55 +15,55 @@ mod collector;
 
 use self::collector::{ExportRequest, ExportedSpan, collector};
 
-/// The span that asks for the runs. Each of them has a trace of its own.
+/// The parent span of the requests. Each run has a separate trace.
 const PARENT: u64 = 0xdef;
 
-/// How many runs there are: not in each of them nodes travel together, because they do only while that is quickly done.
+/// Number of runs. Nodes are chained into one task only while they are fast, so not every run chains them.
 const RUNS: u128 = 5;
 
 /// The spans of one trace, by service and name.
 type Trace = BTreeMap<(String, String), ExportedSpan>;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_worker_does_is_in_the_trace_of_whoever_asked_the_host_for_the_run() {
-    let (folder, redis, (url, received)) = (Folder::new(), Redis::start(), collector());
-    let worker = Working::start(&folder, &redis, &["--otlp-endpoint", &url, "--service-name", "far"]);
+async fn worker_spans_belong_to_the_trace_of_the_caller() {
+    let (folder, redis, (url, received)) = (Folder::new(), RedisServer::start(), collector());
+    let worker = WorkerProcess::start(&folder, &redis, &["--otlp-endpoint", &url, "--service-name", "far"]);
     let settings = [format!("telemetry.otlp_endpoint={url}"), "telemetry.service_name=near".to_owned()];
-    let host = Hosting::start(&folder, &redis, &settings);
+    let host = HostProcess::start(&folder, &redis, &settings);
     let workflow = json!({"format": "1.0", "name": "share", "on_failure": "continue", "nodes": {
         "one": {"type": "Sort", "config": {"data": ["hunter2", "hunter1"]}},
         "two": {"type": "Sort"},
         "bad": {"type": "Expression", "config": {"expression": "item.none.there", "item": "hunter2"}}},
         "connections": [{"from": "one.sorted_data", "to": "two.data"}]});
     for trace in 1..=RUNS {
-        let asked = reqwest::Client::new().post(format!("{}/execute", host.url));
-        let asked = asked.header("traceparent", format!("00-{trace:032x}-{PARENT:016x}-01"));
-        let told = asked.json(&json!({ "workflow": workflow })).send().await.unwrap();
-        assert!(told.text().await.unwrap().contains("\"two\""));
+        let request = reqwest::Client::new().post(format!("{}/execute", host.url));
+        let request = request.header("traceparent", format!("00-{trace:032x}-{PARENT:016x}-01"));
+        let response = request.json(&json!({ "workflow": workflow })).send().await.unwrap();
+        assert!(response.text().await.unwrap().contains("\"two\""));
     }
     host.stop();
     assert_eq!(worker.stop().code, 0);
 
-    let (mut traces, mut counted): (BTreeMap<Vec<u8>, Trace>, _) = (BTreeMap::new(), false);
+    let (mut traces, mut has_metrics): (BTreeMap<Vec<u8>, Trace>, _) = (BTreeMap::new(), false);
     for ExportRequest { path, content_type: media, resource, spans, metrics } in received.try_iter() {
         let expected = if metrics.is_empty() { "/v1/traces" } else { "/v1/metrics" };
         assert_eq!((path.as_str(), media.as_str()), (expected, "application/x-protobuf"));
-        counted |= metrics.iter().any(|metric| metric.text(1) == "kailash_runs_total");
+        has_metrics |= metrics.iter().any(|metric| metric.text(1) == "kailash_runs_total");
         for span in spans {
-            assert!(!format!("{span:?}").contains("hunter"), "no value is in a trace");
-            let place = (resource["service.name"].clone(), span.name.clone());
-            traces.entry(span.trace.clone()).or_default().insert(place, span);
+            assert!(!format!("{span:?}").contains("hunter"), "traces contain no values");
+            let key = (resource["service.name"].clone(), span.name.clone());
+            traces.entry(span.trace.clone()).or_default().insert(key, span);
         }
     }
-    assert!(counted, "the host sends its metrics too");
+    assert!(has_metrics, "the host sends its metrics too");
     assert!(traces.keys().cloned().eq((1..=RUNS).map(|trace| trace.to_be_bytes().to_vec())), "{traces:#?}");
-    let together = traces.values().filter(|trace| travelled_together(trace)).count();
-    println!("in {together} of {RUNS} runs two nodes travelled together");
-    assert!(together > 0);
+    let chained = traces.values().filter(|trace| check_trace(trace)).count();
+    println!("two nodes were chained in {chained} of {RUNS} runs");
+    assert!(chained > 0);
 }
 
-/// Checks a trace, and says whether the second node came to the worker with the first.
-fn travelled_together(trace: &Trace) -> bool {
+/// Checks a trace. Returns whether the second node was chained to the task of the first.
+fn check_trace(trace: &Trace) -> bool {
     let span = |service: &str, name: &str| -> &ExportedSpan {
         let found = trace.get(&(service.to_owned(), name.to_owned()));
         found.unwrap_or_else(|| panic!("{service} {name}: {trace:#?}"))
@@ -84,11 +84,11 @@ fn travelled_together(trace: &Trace) -> bool {
             ("default", "1")
         );
     }
-    let together = span("far", "two").parent == span("far", "one").id;
+    let chained = span("far", "two").parent == span("far", "one").id;
     inside(span("near", "two"), run);
-    inside(span("far", "two"), if together { span("far", "one") } else { span("near", "two") });
+    inside(span("far", "two"), if chained { span("far", "one") } else { span("near", "two") });
     assert_eq!(trace.len(), 7);
-    together
+    chained
 }
 
 #[tokio::test]
@@ -99,7 +99,7 @@ async fn the_standard_variables_name_the_collector() {
         let mut command = folder.command(&SERVE);
         command.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("{url}/otlp"));
         command.envs(traces_path.map(|path| ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", format!("{url}{path}"))));
-        let mut host = Process::start(&mut command);
+        let mut host = ChildProcess::start(&mut command);
         let workflow =
             json!({"format": "1.0", "nodes": {"a": {"type": "Expression", "config": {"expression": "1"}}}});
         host.api().await.post("/execute", json!({ "workflow": workflow })).await;

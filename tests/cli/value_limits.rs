@@ -4,13 +4,13 @@ use reqwest::Client;
 use serde_json::{Map, Value, json};
 
 use crate::{
-    serve::Serving,
-    support::{ADD, Folder, Said},
+    serve::ServeProcess,
+    support::{ADD, CommandOutput, Folder},
 };
 
-/// The address space of the processes, in MiB: a missing limit ends them instead of the machine.
-const ADDRESS_SPACE: u64 = 2048;
-const LIMIT: &str = "8388608";
+/// Address space limit of the processes. If a value limit is missing, the process dies instead of the machine.
+const ADDRESS_SPACE_MIB: u64 = 2048;
+const MAX_VALUE_BYTES: &str = "8388608";
 
 fn expression(source: &str) -> Value {
     json!({"type": "Expression", "config": {"expression": source}})
@@ -22,11 +22,11 @@ fn feeding(first: &str, last: &Value, input: &str) -> Value {
         "connections": [{"from": "first.result", "to": format!("last.{input}")}]})
 }
 
-/// A chain of `first` and `count` nodes that evaluate `step` for the `x` before them.
+/// A chain of `first` and `count` nodes that each evaluate `step`, with the previous result as `x`.
 fn chain(first: &str, step: &str, count: usize) -> Value {
-    let node = |at| (format!("n{at}"), expression(if at == 0 { first } else { step }));
+    let node = |index| (format!("n{index}"), expression(if index == 0 { first } else { step }));
     let nodes: Map<String, Value> = (0..=count).map(node).collect();
-    let link = |at| json!({"from": format!("n{at}.result"), "to": format!("n{}.x", at + 1)});
+    let link = |index| json!({"from": format!("n{index}.result"), "to": format!("n{}.x", index + 1)});
     json!({"format": "1.0", "nodes": nodes, "connections": (0..count).map(link).collect::<Vec<_>>()})
 }
 
@@ -35,38 +35,38 @@ fn for_each(inner: &str) -> Value {
         "workflow": {"format": "1.0", "nodes": {"one": expression(inner)}}}})
 }
 
-fn run(document: &Value) -> Said {
+fn run(document: &Value) -> CommandOutput {
     let folder = Folder::with("w.json", document.to_string());
     folder.write("rows.jsonl", "1\n".repeat(9999));
-    let arguments = ["run", "w.json", "--json", "--max-value-bytes", LIMIT];
-    Said::of(folder.limited(ADDRESS_SPACE, &arguments).output().unwrap())
+    let arguments = ["run", "w.json", "--json", "--max-value-bytes", MAX_VALUE_BYTES];
+    CommandOutput::from_output(folder.limited(ADDRESS_SPACE_MIB, &arguments).output().unwrap())
 }
 
 /// A host that is killed when the test ends.
-struct Host(Serving);
+struct LimitedHost(ServeProcess);
 
-impl Host {
+impl LimitedHost {
     fn start(folder: &Folder, settings: &[&str]) -> Self {
         let arguments = [&["serve", "--data", "data", "--listen", "127.0.0.1:0"], settings].concat();
-        Self(Serving::of(folder.limited(ADDRESS_SPACE, &arguments), &Client::new()))
+        Self(ServeProcess::spawn(folder.limited(ADDRESS_SPACE_MIB, &arguments), &Client::new()))
     }
 
-    /// Registers `document` and returns the answer to a run of it.
+    /// Registers `document`, runs it and returns the response.
     async fn execute(&self, name: &str, document: &Value) -> Value {
         let url = format!("{}/workflows/{name}", self.0.url);
         let registered = Client::new().put(&url).json(document).send().await.unwrap();
         assert!(registered.status().is_success(), "{name}: {}", registered.text().await.unwrap());
-        let answer = Client::new().post(format!("{url}/execute")).json(&json!({})).send().await.unwrap();
-        answer.json().await.unwrap()
+        let response = Client::new().post(format!("{url}/execute")).json(&json!({})).send().await.unwrap();
+        response.json().await.unwrap()
     }
 
-    async fn assert_answers(&self) {
-        let answer = self.execute("add", &serde_json::from_str(ADD).unwrap()).await;
-        assert_eq!(answer["outputs"]["sum"]["result"], 3, "{answer}");
+    async fn assert_responsive(&self) {
+        let response = self.execute("add", &serde_json::from_str(ADD).unwrap()).await;
+        assert_eq!(response["outputs"]["sum"]["result"], 3, "{response}");
     }
 }
 
-impl Drop for Host {
+impl Drop for LimitedHost {
     fn drop(&mut self) {
         drop(self.0.child.kill());
         drop(self.0.child.wait());
@@ -74,14 +74,14 @@ impl Drop for Host {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_fails_runs_that_would_exhaust_its_memory_and_keeps_answering() {
+async fn host_fails_runs_that_would_exhaust_its_memory_and_stays_responsive() {
     let looped = |body: &str| {
         let template =
             format!("{{% set ns = namespace(v='x') %}}{{% for i in range(9999) %}}{body}{{% endfor %}}");
         json!({"format": "1.0", "nodes": {"fill": {"type": "Template", "config": {"template": template}}}})
     };
     let folder = Folder::new();
-    let host = Host::start(&folder, &[]);
+    let host = LimitedHost::start(&folder, &[]);
     for (name, document, code) in [
         ("joined", looped("{% set ns.v = ns.v ~ ns.v %}"), "template.memory"),
         ("block", looped("{% set ns.v %}{{ ns.v }}{{ ns.v }}{% endset %}"), "template.text"),
@@ -90,33 +90,33 @@ async fn a_host_fails_runs_that_would_exhaust_its_memory_and_keeps_answering() {
         ("repeated", chain("[1] * 99999999", "", 0), "expression.memory"),
         ("doubled", chain("'x' * 1000", "[x, x]", 60), "value.repeated"),
     ] {
-        let answer = host.execute(name, &document).await;
-        let error = &answer["errors"][0];
+        let response = host.execute(name, &document).await;
+        let error = &response["errors"][0];
         assert_eq!((&error["kind"], &error["code"]), (&json!("limit"), &json!(code)), "{name}: {error}");
         assert!(error["node"].is_string() && error["hint"].is_string(), "{name}: {error}");
-        assert!(answer.to_string().len() < 10_000, "{name}");
-        host.assert_answers().await;
+        assert!(response.to_string().len() < 10_000, "{name}");
+        host.assert_responsive().await;
     }
     drop(host);
-    Host::start(&folder, &[]).assert_answers().await;
+    LimitedHost::start(&folder, &[]).assert_responsive().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_applies_its_limit_to_runs_and_to_their_answers() {
+async fn host_applies_its_limit_to_runs_and_their_responses() {
     let folder = Folder::new();
-    let host = Host::start(&folder, &["--set", &format!("runs.max_value_bytes={LIMIT}")]);
-    let answer = host.execute("copies", &chain("'x' * 3000000", "x ~ '!'", 5)).await;
-    let error = &answer["errors"][0];
+    let host = LimitedHost::start(&folder, &["--set", &format!("runs.max_value_bytes={MAX_VALUE_BYTES}")]);
+    let response = host.execute("copies", &chain("'x' * 3000000", "x ~ '!'", 5)).await;
+    let error = &response["errors"][0];
     assert_eq!((&error["node"], &error["code"]), (&json!("n2"), &json!("value.memory")), "{error}");
     assert!(error["message"].as_str().unwrap().contains("8 MiB"), "{error}");
     assert!(error["hint"].as_str().unwrap().contains("runs.max_value_bytes"), "{error}");
 
-    let answer = host.execute("passed", &chain("'x' * 3000000", "x", 5)).await;
+    let response = host.execute("passed", &chain("'x' * 3000000", "x", 5)).await;
     assert_eq!(
-        (&answer["status"], &answer["errors"][0]["code"]),
+        (&response["status"], &response["errors"][0]["code"]),
         (&json!("completed"), &json!("run.outputs"))
     );
-    assert!(answer.get("outputs").is_none());
+    assert!(response.get("outputs").is_none());
 }
 
 #[test]
@@ -126,8 +126,8 @@ fn shared_and_dropped_values_do_not_add_up() {
     let items = json!({"type": "ForEach", "config": {"item": "n0.x", "output": "n1.result", "max_concurrency": 2,
         "workflow": chain("('x' * 1000000) ~ x", "x|length", 1)}});
     for document in [chain("['x' * 1000] * 1000", "x", 20), cycle, feeding("range(40)", &items, "items")] {
-        let said = run(&document);
-        assert_eq!(said.code, 0, "{document}: {}", said.err);
+        let output = run(&document);
+        assert_eq!(output.code, 0, "{document}: {}", output.err);
     }
 }
 
@@ -152,14 +152,14 @@ fn nodes_that_multiply_their_input_stop_at_the_limit() {
         (streamed(&expression("'x' * 1000000"), "item"), "one batch of items"),
         (streamed(&expression("'x' * 2000"), "item"), "at the end of the stream"),
     ] {
-        let said = run(&document);
+        let output = run(&document);
         assert_eq!(
-            (said.code, said.codes()),
+            (output.code, output.codes()),
             (1, vec!["value.memory".to_owned()]),
             "{subject}: {}",
-            said.err
+            output.err
         );
-        let error = &said.json()["errors"][0];
+        let error = &output.json()["errors"][0];
         assert!(error["message"].as_str().unwrap().contains(subject), "{error}");
         assert!(error["node"].as_str().unwrap().starts_with("last"), "{error}");
     }

@@ -1,72 +1,72 @@
-//! Members that are killed while clients write: the leader, all one after the other, all at once (C1, C2).
+//! Members that are killed while clients write: the leader, each in turn, and all at once (C1, C2).
 
 use std::time::Duration;
 
 use super::{
-    harness::{Clients, Cluster},
+    harness::{TestCluster, Workload},
     rounds,
 };
 
-/// How long nobody may be served when a leader was killed: the target is 2.5 s.
-const GAP: Duration = Duration::from_millis(3 * 2500);
-/// How long a cluster may take to serve again when all were killed: the target is 5 s.
-const READY: Duration = Duration::from_secs(3 * 5);
+/// Limit on the time without a write after the leader is killed. The target is 2.5 s.
+const MAX_WRITE_GAP: Duration = Duration::from_millis(3 * 2500);
+/// Limit on the time until the cluster serves again after all members were killed. The target is 5 s.
+const MAX_RESTART_TIME: Duration = Duration::from_secs(3 * 5);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_killed_is_followed_by_another_and_no_answered_write_is_lost() {
-    let mut cluster = Cluster::of(3).await;
-    let clients = Clients::begin(cluster.hosts.iter().map(|host| host.url.clone()), 6);
+async fn killed_leader_is_replaced_and_no_acknowledged_write_is_lost() {
+    let mut cluster = TestCluster::new(3).await;
+    let clients = Workload::start(cluster.hosts.iter().map(|host| host.url.clone()), 6);
     let mut gaps = Vec::new();
     for _ in 0..rounds(3) {
-        clients.answered(100).await;
+        clients.wait_for_responses(100).await;
         let leader = cluster.leader().await;
         cluster.hosts[leader].kill().await;
-        let gap = clients.gap().await;
-        assert!(gap <= GAP, "{gap:?} without a write");
+        let gap = clients.time_to_next_write().await;
+        assert!(gap <= MAX_WRITE_GAP, "{gap:?} without a write");
         gaps.push(gap);
         cluster.start(leader);
-        clients.answered(50).await;
+        clients.wait_for_responses(50).await;
         cluster.converge().await;
     }
     gaps.sort_unstable();
     println!("gap p50 {:?}, max {:?}", gaps[gaps.len() / 2], gaps[gaps.len() - 1]);
     println!("{} operations, linearizable", clients.check().await);
-    cluster.content().await;
+    cluster.converged_entries().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_that_are_killed_one_after_the_other_and_all_at_once_have_everything_again() {
-    let mut cluster = Cluster::of(3).await;
-    let clients = Clients::begin(cluster.hosts.iter().map(|host| host.url.clone()), 6);
+async fn members_killed_in_turn_and_all_at_once_lose_no_data() {
+    let mut cluster = TestCluster::new(3).await;
+    let clients = Workload::start(cluster.hosts.iter().map(|host| host.url.clone()), 6);
     for _ in 0..rounds(1) {
-        for at in 0..3 {
-            clients.answered(100).await;
-            cluster.hosts[at].kill().await;
-            clients.gap().await;
-            cluster.start(at);
+        for index in 0..3 {
+            clients.wait_for_responses(100).await;
+            cluster.hosts[index].kill().await;
+            clients.time_to_next_write().await;
+            cluster.start(index);
             cluster.converge().await;
         }
-        clients.answered(100).await;
+        clients.wait_for_responses(100).await;
         cluster.kill_all().await;
-        for at in 0..3 {
-            cluster.start(at);
+        for index in 0..3 {
+            cluster.start(index);
         }
-        let ready = clients.gap().await;
-        println!("served {ready:?} after the whole cluster began again");
-        assert!(ready <= READY);
-        clients.answered(50).await;
+        let ready = clients.time_to_next_write().await;
+        println!("first write {ready:?} after the whole cluster restarted");
+        assert!(ready <= MAX_RESTART_TIME);
+        clients.wait_for_responses(50).await;
     }
     println!("{} operations, linearizable", clients.check().await);
-    cluster.content().await;
+    cluster.converged_entries().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_stopped_hands_the_lead_over() {
-    let mut cluster = Cluster::of(3).await;
-    let clients = Clients::begin(cluster.hosts.iter().map(|host| host.url.clone()), 6);
+async fn stopping_leader_transfers_leadership() {
+    let mut cluster = TestCluster::new(3).await;
+    let clients = Workload::start(cluster.hosts.iter().map(|host| host.url.clone()), 6);
     let mut gaps = Vec::new();
     for _ in 0..rounds(2) {
-        clients.answered(100).await;
+        clients.wait_for_responses(100).await;
         let leader = cluster.leader().await;
         let stopping = cluster.hosts[leader].terminate();
         let ((), gap) = tokio::join!(stopping, clients.longest_gap(Duration::from_secs(3)));
@@ -76,7 +76,7 @@ async fn a_leader_that_is_stopped_hands_the_lead_over() {
     }
     gaps.sort_unstable();
     println!("longest time without a write while the leader stops: {gaps:?}");
-    assert!(gaps[gaps.len() - 1] <= GAP);
+    assert!(gaps[gaps.len() - 1] <= MAX_WRITE_GAP);
     println!("{} operations, linearizable", clients.check().await);
-    cluster.content().await;
+    cluster.converged_entries().await;
 }

@@ -1,13 +1,13 @@
-//! Faults of real hosts: processes that are killed, stopped and started, links that break, disks that fill and fail.
+//! Fault injection with real host processes: kills, pauses and restarts, broken links, and full or failing disks.
 //!
-//! Each test makes sure that its fault really happened, and that clients were served before it. What clients were told is
-//! checked for linearizability. Times are asserted with three times the room of the target, and printed.
-//! `KAILASH_FAULT_ROUNDS` lets each fault happen as often (the short form is what is said beside each test).
+//! Each test verifies that its fault occurred and that clients were served before it. The history of the clients is
+//! checked for linearizability. Durations are printed, and asserted against three times their target.
+//! `KAILASH_FAULT_ROUNDS` sets how often each fault is injected; the default is the argument of `rounds` in each test.
 #![expect(
     clippy::expect_used,
     clippy::print_stdout,
     clippy::unwrap_used,
-    reason = "a test stops where something it needs is missing, and prints what it measured"
+    reason = "a test panics when its setup fails, and prints its measurements"
 )]
 
 mod clocks;
@@ -18,12 +18,13 @@ mod killed;
 mod links;
 mod membership;
 mod paused;
+mod rejections;
 mod schedules;
 mod snapshots;
-mod strangers;
 mod takeover;
 
-/// How often a fault happens: as the environment says, else `short`.
-fn rounds(short: u32) -> u32 {
-    std::env::var("KAILASH_FAULT_ROUNDS").map_or(short, |rounds| rounds.parse().expect("a number of rounds"))
+/// Returns how often a fault is injected: `KAILASH_FAULT_ROUNDS` if it is set, otherwise `default`.
+fn rounds(default: u32) -> u32 {
+    std::env::var("KAILASH_FAULT_ROUNDS")
+        .map_or(default, |rounds| rounds.parse().expect("a number of rounds"))
 }

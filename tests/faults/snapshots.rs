@@ -1,5 +1,4 @@
-//! Followers that were away until the log they need was given up: they take a snapshot, even if that is torn on the way
-//! (C11).
+//! A follower that lags behind the purged log installs a snapshot, even if the transfer is interrupted (C11).
 
 use std::time::Duration;
 
@@ -7,15 +6,15 @@ use futures_util::{StreamExt, stream};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::harness::{Cluster, Fault};
+use super::harness::{LinkFault, TestCluster};
 
-/// How long a follower may take to catch up: the target is 30 s.
-const CAUGHT_UP: Duration = Duration::from_secs(3 * 30);
-/// How many entries are written: more than a leader keeps behind a snapshot.
+/// Limit on the time for a follower to catch up. The target is 30 s.
+const MAX_CATCH_UP_TIME: Duration = Duration::from_secs(3 * 30);
+/// Number of entries to write: more than a leader retains before a snapshot.
 const ENTRIES: u32 = 1600;
 
-/// Writes more than the log keeps, and waits until the leader has given the beginning up.
-async fn outgrow(cluster: &Cluster, leader: usize, round: u32) {
+/// Writes more entries than the log retains, so that the leader purges its start.
+async fn outgrow_log(cluster: &TestCluster, leader: usize, round: u32) {
     let (http, url) = (reqwest::Client::new(), &cluster.hosts[leader].url);
     let puts = stream::iter(0..ENTRIES).map(|n| {
         let put = http.put(format!("{url}/cluster/map/e{n}"));
@@ -26,46 +25,48 @@ async fn outgrow(cluster: &Cluster, leader: usize, round: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_whose_log_is_gone_takes_a_snapshot_that_breaks_off_and_begins_again() {
-    let mut cluster = Cluster::of(3).await;
+async fn lagging_follower_installs_a_snapshot_after_interrupted_transfers() {
+    let mut cluster = TestCluster::new(3).await;
     for (round, kill) in [(0, false), (1, true)] {
         let leader = cluster.leader().await;
-        let (away, other) = ((leader + 1) % 3, (leader + 2) % 3);
-        let cut: Vec<_> = [leader, other].into_iter().flat_map(|at| [(at, away), (away, at)]).collect();
-        cluster.links.set(Fault::CUT, cut.clone());
-        let before = cluster.hosts[away].status().await.unwrap()["last_log"].as_u64().unwrap();
-        outgrow(&cluster, leader, round).await;
-        let newer = |status: &serde_json::Value| status["snapshot"]["last"].as_u64() > Some(before + 200);
-        let (status, _) = cluster.hosts[leader].until("a snapshot", newer).await;
-        // Half a snapshot arrives, twice.
-        for tear in 0..2 {
-            let slow = Fault { delay: Duration::from_millis(30), ..Fault::default() };
+        let (lagging, other) = ((leader + 1) % 3, (leader + 2) % 3);
+        let cut: Vec<_> =
+            [leader, other].into_iter().flat_map(|index| [(index, lagging), (lagging, index)]).collect();
+        cluster.links.set(LinkFault::CUT, cut.clone());
+        let before = cluster.hosts[lagging].status().await.unwrap()["last_log"].as_u64().unwrap();
+        outgrow_log(&cluster, leader, round).await;
+        let has_newer_snapshot =
+            |status: &serde_json::Value| status["snapshot"]["last"].as_u64() > Some(before + 200);
+        let (status, _) = cluster.hosts[leader].wait_for_status("a snapshot", has_newer_snapshot).await;
+        // Interrupt the snapshot transfer twice.
+        for attempt in 0..2 {
+            let slow = LinkFault { delay: Duration::from_millis(30), ..LinkFault::default() };
             cluster.links.set(slow, cut.clone());
-            let began = Instant::now();
-            while cluster.links.hit() < 300_000 {
-                assert!(began.elapsed().as_secs() < 60, "something is sent again");
+            let started = Instant::now();
+            while cluster.links.affected_bytes() < 300_000 {
+                assert!(started.elapsed().as_secs() < 60, "the leader sends data again");
                 sleep(Duration::from_millis(5)).await;
             }
-            cluster.links.set(Fault::CUT, cut.clone());
-            if kill && tear == 0 {
-                cluster.hosts[away].kill().await;
-                cluster.start(away);
+            cluster.links.set(LinkFault::CUT, cut.clone());
+            if kill && attempt == 0 {
+                cluster.hosts[lagging].kill().await;
+                cluster.start(lagging);
             }
             sleep(Duration::from_millis(500)).await;
-            println!("torn with {} bytes hit", cluster.links.mend());
-            cluster.links.set(Fault::CUT, cut.clone());
+            println!("transfer interrupted, {} bytes affected", cluster.links.heal());
+            cluster.links.set(LinkFault::CUT, cut.clone());
         }
-        let began = Instant::now();
-        cluster.links.mend();
+        let started = Instant::now();
+        cluster.links.heal();
         cluster.converge().await;
-        let took = began.elapsed();
-        let taken = cluster.hosts[away].status().await.unwrap();
+        let elapsed = started.elapsed();
+        let follower_status = cluster.hosts[lagging].status().await.unwrap();
         println!(
-            "the leader's snapshot reaches to {}, the follower was at {before}; it has one to {} and caught up in {took:?}",
-            status["snapshot"]["last"], taken["snapshot"]["last"]
+            "the leader's snapshot ends at {}, the follower was at {before}; its snapshot ends at {} and it caught up in {elapsed:?}",
+            status["snapshot"]["last"], follower_status["snapshot"]["last"]
         );
-        assert!(newer(&taken), "it took a snapshot: {taken}");
-        assert!(took <= CAUGHT_UP);
-        assert_eq!(cluster.content().await.len(), usize::try_from(ENTRIES).unwrap());
+        assert!(has_newer_snapshot(&follower_status), "the follower installed a snapshot: {follower_status}");
+        assert!(elapsed <= MAX_CATCH_UP_TIME);
+        assert_eq!(cluster.converged_entries().await.len(), usize::try_from(ENTRIES).unwrap());
     }
 }

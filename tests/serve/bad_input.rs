@@ -1,4 +1,4 @@
-//! What clients should not send: refused with a typed error, within limits, and the host goes on.
+//! Malformed, oversized and slow requests are rejected with a typed error, and the host keeps serving.
 
 use std::time::{Duration, Instant};
 
@@ -9,16 +9,16 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::support::{Served, inputs, read};
+use crate::support::{TestServer, inputs, read_response};
 
-async fn posted(served: &Served, body: impl Into<reqwest::Body>) -> (StatusCode, serde_json::Value) {
-    let post = served.request(Method::POST, "/workflows/count/execute");
-    read(post.header("content-type", "application/json").body(body).send().await.unwrap()).await
+async fn post_body(server: &TestServer, body: impl Into<reqwest::Body>) -> (StatusCode, serde_json::Value) {
+    let post = server.request(Method::POST, "/workflows/count/execute");
+    read_response(post.header("content-type", "application/json").body(body).send().await.unwrap()).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn content_that_is_no_json_of_the_right_shape_is_refused_with_its_place() {
-    let served = Served::new().await;
+async fn malformed_json_body_is_rejected_with_its_location() {
+    let server = TestServer::new().await;
     let deep = format!("{}1{}", "[".repeat(100_000), "]".repeat(100_000));
     let cases: [(&[u8], &str); 9] = [
         (b"", "http.json"),
@@ -32,36 +32,36 @@ async fn content_that_is_no_json_of_the_right_shape_is_refused_with_its_place() 
         (b"\xff\xfe", "http.json"),
     ];
     for (body, code) in cases {
-        let (status, told) = posted(&served, body.to_vec()).await;
+        let (status, problem) = post_body(&server, body.to_vec()).await;
         assert_eq!(
-            (status, told["code"].as_str()),
+            (status, problem["code"].as_str()),
             (StatusCode::UNPROCESSABLE_ENTITY, Some(code)),
             "{body:?}"
         );
-        assert!(told["place"].is_string() || told["detail"].is_string());
+        assert!(problem["place"].is_string() || problem["detail"].is_string());
     }
-    assert_eq!(posted(&served, deep).await.0, StatusCode::UNPROCESSABLE_ENTITY);
+    assert_eq!(post_body(&server, deep).await.0, StatusCode::UNPROCESSABLE_ENTITY);
     assert_eq!(
-        served.post("/workflows/count/execute", &inputs(1)).await.0,
+        server.post("/workflows/count/execute", &inputs(1)).await.0,
         StatusCode::OK,
-        "the host goes on"
+        "the host keeps serving"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn content_that_is_too_large_is_refused_whether_or_not_it_says_so() {
-    let served = Served::with(&["http.max_body_bytes=10000"]).await;
-    let (status, told) = posted(&served, vec![b' '; 10_001]).await;
-    assert_eq!((status, &told["code"]), (StatusCode::PAYLOAD_TOO_LARGE, &json!("http.body_size")));
+async fn oversized_body_is_rejected_with_or_without_content_length() {
+    let server = TestServer::with(&["http.max_body_bytes=10000"]).await;
+    let (status, problem) = post_body(&server, vec![b' '; 10_001]).await;
+    assert_eq!((status, &problem["code"]), (StatusCode::PAYLOAD_TOO_LARGE, &json!("http.body_size")));
     let chunks = (0..100).map(|_| Ok::<_, std::io::Error>(vec![b' '; 1000]));
     let endless = reqwest::Body::wrap_stream(futures_util::stream::iter(chunks));
-    let (status, told) = posted(&served, endless).await;
-    assert_eq!((status, &told["code"]), (StatusCode::PAYLOAD_TOO_LARGE, &json!("http.body_size")));
+    let (status, problem) = post_body(&server, endless).await;
+    assert_eq!((status, &problem["code"]), (StatusCode::PAYLOAD_TOO_LARGE, &json!("http.body_size")));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unknown_runs_and_paths_and_methods_are_told_apart() {
-    let served = Served::new().await;
+async fn unknown_runs_paths_and_methods_have_distinct_errors() {
+    let server = TestServer::new().await;
     let run = "01a1ff2a-b0ac-7747-ab65-825be754af2a";
     for (path, code) in [
         (format!("/status/{run}"), "run.unknown"),
@@ -70,36 +70,37 @@ async fn unknown_runs_and_paths_and_methods_are_told_apart() {
         ("/nowhere".into(), "http.path"),
         ("/workflows/none".into(), "workflow.unknown"),
     ] {
-        let (status, told) = served.get(&path).await;
-        assert_eq!((status, told["code"].as_str()), (StatusCode::NOT_FOUND, Some(code)), "{path}");
+        let (status, problem) = server.get(&path).await;
+        assert_eq!((status, problem["code"].as_str()), (StatusCode::NOT_FOUND, Some(code)), "{path}");
     }
     for path in ["/status/odd", "/runs/1", "/runs/%00"] {
-        assert_eq!(served.get(path).await.0, StatusCode::UNPROCESSABLE_ENTITY, "{path}");
+        assert_eq!(server.get(path).await.0, StatusCode::UNPROCESSABLE_ENTITY, "{path}");
     }
-    let (status, told) = served.post("/health", &json!({})).await;
-    assert_eq!((status, &told["code"]), (StatusCode::METHOD_NOT_ALLOWED, &json!("http.method")));
+    let (status, problem) = server.post("/health", &json!({})).await;
+    assert_eq!((status, &problem["code"]), (StatusCode::METHOD_NOT_ALLOWED, &json!("http.method")));
     for key in ["", &"x".repeat(256), "\u{1F600}"] {
-        let post = served.request(Method::POST, "/workflows/count/execute").json(&inputs(1));
+        let post = server.request(Method::POST, "/workflows/count/execute").json(&inputs(1));
         let value = reqwest::header::HeaderValue::from_bytes(key.as_bytes()).unwrap();
-        let (status, told) = read(post.header("idempotency-key", value).send().await.unwrap()).await;
-        assert_eq!((status, &told["code"]), (StatusCode::UNPROCESSABLE_ENTITY, &json!("submit.key")));
+        let (status, problem) =
+            read_response(post.header("idempotency-key", value).send().await.unwrap()).await;
+        assert_eq!((status, &problem["code"]), (StatusCode::UNPROCESSABLE_ENTITY, &json!("submit.key")));
     }
 }
 
-/// What the server answers to raw bytes until it closes the connection.
-async fn raw(served: &Served, bytes: &[u8]) -> String {
-    let mut stream = TcpStream::connect(served.address).await.unwrap();
+/// Sends raw bytes and returns the response, read until the server closes the connection.
+async fn send_raw(server: &TestServer, bytes: &[u8]) -> String {
+    let mut stream = TcpStream::connect(server.address).await.unwrap();
     // The server may close before it has read everything.
     drop(stream.write_all(bytes).await);
-    let mut answer = Vec::new();
-    let read = tokio::time::timeout(Duration::from_secs(20), stream.read_to_end(&mut answer)).await;
+    let mut response = Vec::new();
+    let read = tokio::time::timeout(Duration::from_secs(20), stream.read_to_end(&mut response)).await;
     drop(read.expect("the server closes the connection"));
-    String::from_utf8_lossy(&answer).into_owned()
+    String::from_utf8_lossy(&response).into_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn heads_without_end_and_floods_of_headers_are_cut_off() {
-    let served = Served::new().await;
+async fn oversized_request_heads_and_header_floods_are_rejected() {
+    let server = TestServer::new().await;
     let many: String = (0..1000).map(|n| format!("x-{n}: 1\r\n")).collect();
     let long = "x".repeat(1 << 20);
     for head in [
@@ -107,40 +108,40 @@ async fn heads_without_end_and_floods_of_headers_are_cut_off() {
         format!("GET /health HTTP/1.1\r\nhost: localhost\r\nx: {long}\r\n\r\n"),
         format!("GET /{long} HTTP/1.1\r\nhost: localhost\r\n\r\n"),
     ] {
-        let answer = raw(&served, head.as_bytes()).await;
-        let first = answer.lines().next().unwrap_or_default();
+        let response = send_raw(&server, head.as_bytes()).await;
+        let first = response.lines().next().unwrap_or_default();
         assert!(
-            answer.is_empty() || first.contains("431") || first.contains("414") || first.contains("400"),
+            response.is_empty() || first.contains("431") || first.contains("414") || first.contains("400"),
             "{first}"
         );
     }
     assert!(
-        raw(&served, b"\x16\x03\x01\x02\x00\x01\x00").await.starts_with("HTTP/1.1 400"),
-        "no HTTP at all"
+        send_raw(&server, b"\x16\x03\x01\x02\x00\x01\x00").await.starts_with("HTTP/1.1 400"),
+        "bytes that are not HTTP are rejected"
     );
-    assert_eq!(served.get("/health").await.0, StatusCode::OK);
+    assert_eq!(server.get("/health").await.0, StatusCode::OK);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_that_send_slowly_are_given_up_and_keep_nobody_out() {
+async fn slow_clients_time_out_and_do_not_block_others() {
     let settings = ["http.head_timeout_s=1", "http.body_timeout_s=1", "http.max_connections=20"];
-    let served = Served::with(&settings).await;
-    let began = Instant::now();
+    let server = TestServer::with(&settings).await;
+    let started = Instant::now();
     let head = b"GET /health HTTP/1.1\r\nhost: localhost\r\nx";
     let body = b"POST /workflows/count/execute HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\nconnection: close\r\ncontent-length: 100\r\n\r\n{";
-    let slow = (0..40).map(|n| raw(&served, if n % 2 == 0 { head.as_slice() } else { body.as_slice() }));
-    let answers = futures_util::future::join_all(slow).await;
-    println!("40 slow clients on 20 connections were given up after {:?}", began.elapsed());
-    assert!(began.elapsed() < Duration::from_secs(15));
-    let late = answers.iter().filter(|answer| answer.starts_with("HTTP/1.1 408")).count();
-    assert!(late >= 20, "{late} were told that they were late");
-    assert_eq!(served.get("/health").await.0, StatusCode::OK);
+    let slow = (0..40).map(|n| send_raw(&server, if n % 2 == 0 { head.as_slice() } else { body.as_slice() }));
+    let responses = futures_util::future::join_all(slow).await;
+    println!("40 slow clients on 20 connections timed out after {:?}", started.elapsed());
+    assert!(started.elapsed() < Duration::from_secs(15));
+    let timed_out = responses.iter().filter(|response| response.starts_with("HTTP/1.1 408")).count();
+    assert!(timed_out >= 20, "only {timed_out} clients received status 408");
+    assert_eq!(server.get("/health").await.0, StatusCode::OK);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_value_that_is_no_json_for_others_stays_one() {
-    let served = Served::new().await;
+async fn text_with_injection_payloads_passes_through_unchanged() {
+    let server = TestServer::new().await;
     let text = "'; DROP TABLE runs; -- \u{0} \u{202e} <script>alert(1)</script>";
-    let (status, told) = served.post("/workflows/count/execute", &inputs(text)).await;
-    assert_eq!((status, told["outputs"]["count"]["out"].as_str()), (StatusCode::OK, Some(text)));
+    let (status, body) = server.post("/workflows/count/execute", &inputs(text)).await;
+    assert_eq!((status, body["outputs"]["count"]["out"].as_str()), (StatusCode::OK, Some(text)));
 }

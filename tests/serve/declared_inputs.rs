@@ -1,11 +1,11 @@
-//! Workflows that declare their inputs: callers of a host set these and no others, on every way in.
+//! Workflows that declare their inputs: callers can set these and no others, however the run is started.
 
 use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 
 use crate::{
-    input_rights::{KEYED, execute, host},
-    support::{Served, read},
+    input_rights::{REQUIRE_KEY, execute, host_with_keys},
+    support::{TestServer, read_response},
 };
 
 fn weather() -> Json {
@@ -23,22 +23,26 @@ fn weather() -> Json {
     })
 }
 
-fn found(told: &Json) -> Json {
-    told["outputs"]["find"]["result"].clone()
+fn find_result(response: &Json) -> Json {
+    response["outputs"]["find"]["result"].clone()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_caller_sets_declared_inputs_and_no_others() {
-    let (served, key, manager) = host(KEYED, &[weather()]).await;
+    let (server, key, manager) = host_with_keys(REQUIRE_KEY, &[weather()]).await;
     for key in [&key, &manager] {
         let inputs = json!({"city": "Graz", "days": 2.0, "unit": "F"});
-        let (status, told) = execute(&served, key, "weather", &json!({ "inputs": inputs })).await;
-        assert_eq!((status, found(&told)), (StatusCode::OK, json!(["Graz", 2.0, "F"])), "{told}");
-        let (status, told) =
-            execute(&served, key, "weather", &json!({"parameters": {"city": "Graz", "unit": null}})).await;
-        assert_eq!((status, found(&told)), (StatusCode::OK, json!(["Graz", 1, ""])), "{told}");
-        assert_eq!(told["outputs"]["show"]["text"], "1", "a default reaches each target");
-        for (inputs, status, code, named) in [
+        let (status, response) = execute(&server, key, "weather", &json!({ "inputs": inputs })).await;
+        assert_eq!(
+            (status, find_result(&response)),
+            (StatusCode::OK, json!(["Graz", 2.0, "F"])),
+            "{response}"
+        );
+        let (status, response) =
+            execute(&server, key, "weather", &json!({"parameters": {"city": "Graz", "unit": null}})).await;
+        assert_eq!((status, find_result(&response)), (StatusCode::OK, json!(["Graz", 1, ""])), "{response}");
+        assert_eq!(response["outputs"]["show"]["text"], "1", "a default reaches each target");
+        for (inputs, status, code, mention) in [
             (json!({}), 422, "input.missing", "`city`"),
             (json!({"city": null}), 422, "input.missing", "`city`"),
             (json!({"city": 5}), 422, "param.kind", "`city`"),
@@ -51,11 +55,11 @@ async fn every_caller_sets_declared_inputs_and_no_others() {
         ] {
             for mode in ["sync", "async", "stream"] {
                 let body = json!({ "inputs": inputs, "mode": mode });
-                let (got, told) = execute(&served, key, "weather", &body).await;
-                let issue = &told["issues"][0];
-                assert_eq!((got.as_u16(), &issue["code"]), (status, &json!(code)), "{inputs} {told}");
+                let (actual, response) = execute(&server, key, "weather", &body).await;
+                let issue = &response["issues"][0];
+                assert_eq!((actual.as_u16(), &issue["code"]), (status, &json!(code)), "{inputs} {response}");
                 assert!(
-                    issue["message"].as_str().unwrap().contains(named) && issue["hint"].is_string(),
+                    issue["message"].as_str().unwrap().contains(mention) && issue["hint"].is_string(),
                     "{issue}"
                 );
             }
@@ -64,12 +68,12 @@ async fn every_caller_sets_declared_inputs_and_no_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_document_that_comes_with_the_request_keeps_its_own_rules() {
-    let served = Served::new().await;
+async fn inline_document_enforces_its_declared_inputs() {
+    let server = TestServer::new().await;
     let run =
-        async |inputs: Json| served.post("/execute", &json!({"workflow": weather(), "inputs": inputs})).await;
-    let (status, told) = run(json!({"city": "Graz"})).await;
-    assert_eq!((status, found(&told)), (StatusCode::OK, json!(["Graz", 1, ""])), "{told}");
+        async |inputs: Json| server.post("/execute", &json!({"workflow": weather(), "inputs": inputs})).await;
+    let (status, response) = run(json!({"city": "Graz"})).await;
+    assert_eq!((status, find_result(&response)), (StatusCode::OK, json!(["Graz", 1, ""])), "{response}");
     assert_eq!(run(json!({"city": "Graz", "find": {"unit": "K"}})).await.0, StatusCode::FORBIDDEN);
     for format in [json!("1.0"), Json::Null] {
         let mut document = weather();
@@ -77,9 +81,9 @@ async fn a_document_that_comes_with_the_request_keeps_its_own_rules() {
         if format.is_null() {
             document.as_object_mut().unwrap().remove("format");
         }
-        let (status, told) = served.post("/workflows", &document).await;
-        assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{told}");
-        assert_eq!(told["issues"][0]["code"], "document.format");
+        let (status, response) = server.post("/workflows", &document).await;
+        assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{response}");
+        assert_eq!(response["issues"][0]["code"], "document.format");
     }
 }
 
@@ -92,12 +96,14 @@ async fn schedules_flows_and_repeated_requests_follow_the_declaration() {
     };
     let good = schedule("good", r#"{city = "Wien"}"#);
     let bad = schedule("bad", r#"{city = "Graz", find = {days = 9}}"#);
-    let (served, _, _) = host(&[&good, &bad, "http.trust_loopback=true"], &[weather()]).await;
+    let (server, _, _) = host_with_keys(&[&good, &bad, "http.trust_loopback=true"], &[weather()]).await;
     let cities = async || {
-        let runs = served.get("/runs?workflow=weather&status=completed").await.1;
+        let runs = server.get("/runs?workflow=weather&status=completed").await.1;
         let mut cities = Vec::new();
         for run in runs["runs"].as_array().unwrap() {
-            cities.push(found(&served.get(&format!("/status/{}", run["run_id"].as_str().unwrap())).await.1));
+            cities.push(find_result(
+                &server.get(&format!("/status/{}", run["run_id"].as_str().unwrap())).await.1,
+            ));
         }
         cities
     };
@@ -109,29 +115,29 @@ async fn schedules_flows_and_repeated_requests_follow_the_declaration() {
         }
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
-    assert!(seen.len() > 1, "the schedule began no runs");
-    assert!(seen.iter().all(|found| *found == json!(["Wien", 1, ""])), "{seen:?}");
+    assert!(seen.len() > 1, "the schedule started no runs");
+    assert!(seen.iter().all(|result| *result == json!(["Wien", 1, ""])), "{seen:?}");
 
     let deploy = async |parameters: Json| {
-        let put = served.request(Method::PUT, "/flows/weather").json(&json!({ "parameters": parameters }));
-        read(put.send().await.unwrap()).await
+        let put = server.request(Method::PUT, "/flows/weather").json(&json!({ "parameters": parameters }));
+        read_response(put.send().await.unwrap()).await
     };
-    let (status, told) = deploy(json!({"find": {"city": "Graz"}})).await;
-    assert_eq!((status, &told["code"]), (StatusCode::CONFLICT, &json!("flow.unfit")), "{told}");
-    assert!(told["detail"].as_str().unwrap().contains("`find.city`"), "{told}");
+    let (status, response) = deploy(json!({"find": {"city": "Graz"}})).await;
+    assert_eq!((status, &response["code"]), (StatusCode::CONFLICT, &json!("flow.unfit")), "{response}");
+    assert!(response["detail"].as_str().unwrap().contains("`find.city`"), "{response}");
 
     let keyed = async |inputs: Json| {
-        let post = served.request(Method::POST, "/workflows/weather/execute").header("idempotency-key", "k");
-        read(post.json(&json!({ "inputs": inputs })).send().await.unwrap()).await
+        let post = server.request(Method::POST, "/workflows/weather/execute").header("idempotency-key", "k");
+        read_response(post.json(&json!({ "inputs": inputs })).send().await.unwrap()).await
     };
     assert_eq!(keyed(json!({"find": {"city": "Graz"}})).await.0, StatusCode::FORBIDDEN);
     let first = keyed(json!({"city": "Graz"})).await.1;
-    let again = keyed(json!({"city": "Graz"})).await.1;
-    assert_eq!((&first["run_id"], found(&first)), (&again["run_id"], json!(["Graz", 1, ""])));
+    let repeated = keyed(json!({"city": "Graz"})).await.1;
+    assert_eq!((&first["run_id"], find_result(&first)), (&repeated["run_id"], json!(["Graz", 1, ""])));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_nested_workflow_takes_its_declared_inputs_from_the_node_around_it() {
+async fn nested_workflow_receives_its_declared_inputs_from_the_enclosing_node() {
     let outer = json!({
         "format": "1.0", "name": "outer",
         "nodes": {
@@ -139,29 +145,29 @@ async fn a_nested_workflow_takes_its_declared_inputs_from_the_node_around_it() {
             "free": { "type": "Workflow", "config": { "workflow": weather() } },
         },
     });
-    let (served, key, _) = host(KEYED, &[outer]).await;
-    let (status, told) =
-        execute(&served, &key, "outer", &json!({"inputs": {"free": {"city": "Graz"}}})).await;
-    assert_eq!(status, StatusCode::OK, "{told}");
-    let result = |node: &str| told["outputs"][node]["find_result"].clone();
-    assert_eq!([&result("vienna")[0], &result("free")[0]], ["Wien", "Graz"], "{told}");
-    assert_eq!(result("free")[1], 1, "defaults hold there too");
-    let (status, told) =
-        execute(&served, &key, "outer", &json!({"inputs": {"vienna": {"city": "Graz"}}})).await;
-    assert_eq!((status, &told["code"]), (StatusCode::FORBIDDEN, &json!("param.closed")), "{told}");
-    let (status, told) = execute(&served, &key, "outer", &json!({})).await;
+    let (server, key, _) = host_with_keys(REQUIRE_KEY, &[outer]).await;
+    let (status, response) =
+        execute(&server, &key, "outer", &json!({"inputs": {"free": {"city": "Graz"}}})).await;
+    assert_eq!(status, StatusCode::OK, "{response}");
+    let result = |node: &str| response["outputs"][node]["find_result"].clone();
+    assert_eq!([&result("vienna")[0], &result("free")[0]], ["Wien", "Graz"], "{response}");
+    assert_eq!(result("free")[1], 1, "defaults apply to nested workflows too");
+    let (status, response) =
+        execute(&server, &key, "outer", &json!({"inputs": {"vienna": {"city": "Graz"}}})).await;
+    assert_eq!((status, &response["code"]), (StatusCode::FORBIDDEN, &json!("param.closed")), "{response}");
+    let (status, response) = execute(&server, &key, "outer", &json!({})).await;
     assert_eq!(
-        (status, &told["code"]),
+        (status, &response["code"]),
         (StatusCode::UNPROCESSABLE_ENTITY, &json!("input.missing")),
-        "{told}"
+        "{response}"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_types_are_in_the_schema_and_in_openapi_for_those_who_may_read() {
-    let (served, key, _) = host(KEYED, &[weather()]).await;
+async fn input_types_are_in_the_schema_and_in_openapi_for_keys_that_may_read() {
+    let (server, key, _) = host_with_keys(REQUIRE_KEY, &[weather()]).await;
     let get = async |path: &str| {
-        read(served.request(Method::GET, path).bearer_auth(&key).send().await.unwrap()).await.1
+        read_response(server.request(Method::GET, path).bearer_auth(&key).send().await.unwrap()).await.1
     };
     let schema = get("/workflows/weather/schema").await;
     assert_eq!((&schema["required"], &schema["additionalProperties"]), (&json!(["city"]), &json!(false)));
@@ -171,6 +177,6 @@ async fn the_types_are_in_the_schema_and_in_openapi_for_those_who_may_read() {
     let operation = &get("/openapi.json").await["paths"][path]["post"];
     let request = &operation["requestBody"]["content"]["application/json"]["schema"]["properties"];
     assert_eq!(request["inputs"]["properties"], schema["properties"], "{operation}");
-    let open = served.get("/openapi.json").await.1;
-    assert!(open["paths"].get(path).is_none(), "names of workflows are not for everybody");
+    let open = server.get("/openapi.json").await.1;
+    assert!(open["paths"].get(path).is_none(), "workflow names are hidden from anonymous callers");
 }

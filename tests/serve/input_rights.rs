@@ -1,15 +1,15 @@
-//! Which inputs a caller may set: keys that only execute never change what a document connects or configures.
+//! Which inputs a caller may set: an execute key never overrides what a document connects or configures.
 
 use kailash::host::keys::{Scope, Scopes};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 
-use crate::support::{Served, read};
+use crate::support::{TestServer, read_response};
 
-/// The settings of a host that asks every caller for a key.
-pub(crate) const KEYED: &[&str] = &["http.require_key=true"];
+/// The settings of a host that requires a key from every caller.
+pub(crate) const REQUIRE_KEY: &[&str] = &["http.require_key=true"];
 
-/// What a value is sent as: from `{"name": "value"}` to the configured expression of each workflow below.
+/// A workflow with a configured input, a connected input and open inputs.
 fn calc() -> Json {
     json!({
         "format": "1.0", "name": "calc",
@@ -22,34 +22,44 @@ fn calc() -> Json {
     })
 }
 
-/// A host with `documents`, and the tokens of two keys: one that executes and reads, one that also manages.
-pub(crate) async fn host(settings: &[&str], documents: &[Json]) -> (Served, String, String) {
-    let served = Served::with(settings).await;
+/// Starts a host with `documents`. Also returns the tokens of two keys: one that executes and reads, and one that also
+/// manages.
+pub(crate) async fn host_with_keys(settings: &[&str], documents: &[Json]) -> (TestServer, String, String) {
+    let server = TestServer::with(settings).await;
     for document in documents {
         let document =
             kailash::format::document_of(&kailash::Value::from_json(&document.to_string()).unwrap());
-        let workflow = served.host.workflows.build(document.unwrap()).unwrap();
-        served.host.workflows.register(workflow).await.unwrap();
+        let workflow = server.host.workflows.build(document.unwrap()).unwrap();
+        server.host.workflows.register(workflow).await.unwrap();
     }
     let key =
-        |name, scopes: &[Scope]| served.host.keys.add(name, Scopes::new(scopes.iter().copied())).unwrap().1;
+        |name, scopes: &[Scope]| server.host.keys.add(name, Scopes::new(scopes.iter().copied())).unwrap().1;
     let execute = key("execute", &[Scope::Read, Scope::Execute]);
     let manage = key("manage", &[Scope::Read, Scope::Execute, Scope::Manage]);
-    (served, execute, manage)
+    (server, execute, manage)
 }
 
-pub(crate) async fn execute(served: &Served, key: &str, workflow: &str, body: &Json) -> (StatusCode, Json) {
-    let post = served.request(Method::POST, &format!("/workflows/{workflow}/execute")).bearer_auth(key);
-    read(post.json(body).send().await.unwrap()).await
+pub(crate) async fn execute(
+    server: &TestServer,
+    key: &str,
+    workflow: &str,
+    body: &Json,
+) -> (StatusCode, Json) {
+    let post = server.request(Method::POST, &format!("/workflows/{workflow}/execute")).bearer_auth(key);
+    read_response(post.json(body).send().await.unwrap()).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_executes_sets_what_the_document_leaves_open() {
-    let (served, key, manager) = host(KEYED, &[calc()]).await;
-    let result = |told: &Json| told["outputs"]["calc"]["result"].clone();
+async fn execute_key_sets_only_open_inputs() {
+    let (server, key, manager) = host_with_keys(REQUIRE_KEY, &[calc()]).await;
+    let result = |response: &Json| response["outputs"]["calc"]["result"].clone();
     for open in [json!({"calc": {"free": "mine", "extra": 1}}), json!({"free": "mine", "extra": 1})] {
-        let (status, told) = execute(&served, &key, "calc", &json!({ "inputs": open })).await;
-        assert_eq!((status, result(&told)), (StatusCode::OK, json!(["configured", "mine", 1])), "{told}");
+        let (status, response) = execute(&server, &key, "calc", &json!({ "inputs": open })).await;
+        assert_eq!(
+            (status, result(&response)),
+            (StatusCode::OK, json!(["configured", "mine", 1])),
+            "{response}"
+        );
     }
     let closed = [
         (json!({"set": {"item": "mine"}}), "set", "in the config"),
@@ -59,38 +69,46 @@ async fn a_key_that_executes_sets_what_the_document_leaves_open() {
     ];
     for (inputs, node, reason) in closed {
         for mode in ["sync", "async", "stream"] {
-            let (status, told) =
-                execute(&served, &key, "calc", &json!({ "inputs": inputs, "mode": mode })).await;
-            assert_eq!((status, &told["code"]), (StatusCode::FORBIDDEN, &json!("param.closed")), "{told}");
-            let issue = &told["issues"][0];
+            let (status, response) =
+                execute(&server, &key, "calc", &json!({ "inputs": inputs, "mode": mode })).await;
+            assert_eq!(
+                (status, &response["code"]),
+                (StatusCode::FORBIDDEN, &json!("param.closed")),
+                "{response}"
+            );
+            let issue = &response["issues"][0];
             let message = issue["message"].as_str().unwrap();
             assert!(message.contains("`item`") && message.contains(reason), "{issue}");
             assert_eq!(issue["node"], node);
             assert!(issue["hint"].as_str().unwrap().contains("manage"), "{issue}");
         }
     }
-    let (status, told) =
-        execute(&served, &manager, "calc", &json!({"inputs": {"set": {"item": "mine"}}})).await;
-    assert_eq!((status, result(&told)), (StatusCode::OK, json!(["mine", "default", 0])), "{told}");
-    let runs = served.request(Method::GET, "/runs").bearer_auth(&key).send().await.unwrap();
-    assert_eq!(read(runs).await.1["runs"].as_array().unwrap().len(), 3, "a refused request begins no run");
+    let (status, response) =
+        execute(&server, &manager, "calc", &json!({"inputs": {"set": {"item": "mine"}}})).await;
+    assert_eq!((status, result(&response)), (StatusCode::OK, json!(["mine", "default", 0])), "{response}");
+    let runs = server.request(Method::GET, "/runs").bearer_auth(&key).send().await.unwrap();
+    assert_eq!(
+        read_response(runs).await.1["runs"].as_array().unwrap().len(),
+        3,
+        "a rejected request starts no run"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn loopback_without_a_key_and_a_setting_keep_the_earlier_rule() {
+async fn trusted_loopback_and_execute_overrides_config_allow_closed_inputs() {
     let closed = json!({"inputs": {"set": {"item": "mine"}}});
-    let (served, key, _) = host(&["http.trust_loopback=true"], &[calc()]).await;
-    let (status, told) = served.post("/workflows/calc/execute", &closed).await;
-    assert_eq!((status, &told["outputs"]["set"]["text"]), (StatusCode::OK, &json!("mine")), "{told}");
+    let (server, key, _) = host_with_keys(&["http.trust_loopback=true"], &[calc()]).await;
+    let (status, response) = server.post("/workflows/calc/execute", &closed).await;
+    assert_eq!((status, &response["outputs"]["set"]["text"]), (StatusCode::OK, &json!("mine")), "{response}");
     assert_eq!(
-        execute(&served, &key, "calc", &closed).await.0,
+        execute(&server, &key, "calc", &closed).await.0,
         StatusCode::FORBIDDEN,
-        "a key counts there too"
+        "the scopes of a key apply on loopback too"
     );
 
-    let (served, key, _) = host(&["http.execute_overrides_config=true"], &[calc()]).await;
-    let (status, told) = execute(&served, &key, "calc", &closed).await;
-    assert_eq!((status, &told["outputs"]["set"]["text"]), (StatusCode::OK, &json!("mine")), "{told}");
+    let (server, key, _) = host_with_keys(&["http.execute_overrides_config=true"], &[calc()]).await;
+    let (status, response) = execute(&server, &key, "calc", &closed).await;
+    assert_eq!((status, &response["outputs"]["set"]["text"]), (StatusCode::OK, &json!("mine")), "{response}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -102,14 +120,18 @@ async fn a_flat_name_reaches_only_open_inputs() {
             "set": { "type": "TextSplitter", "config": { "text": "configured", "chunk_overlap": 0 } },
         },
     });
-    let (served, key, _) = host(KEYED, &[document]).await;
-    let (status, told) = execute(&served, &key, "flat", &json!({"inputs": {"text": "mine"}})).await;
-    assert_eq!(status, StatusCode::FORBIDDEN, "{told}");
-    assert_eq!(told["issues"][0]["node"], "set");
-    assert!(told["issues"][0]["hint"].as_str().unwrap().contains(r#"{"open": {"text": ...}}"#), "{told}");
-    let (status, told) = execute(&served, &key, "flat", &json!({"inputs": {"open": {"text": "mine"}}})).await;
-    assert_eq!(status, StatusCode::OK, "{told}");
-    let outputs = told["outputs"].to_string();
+    let (server, key, _) = host_with_keys(REQUIRE_KEY, &[document]).await;
+    let (status, response) = execute(&server, &key, "flat", &json!({"inputs": {"text": "mine"}})).await;
+    assert_eq!(status, StatusCode::FORBIDDEN, "{response}");
+    assert_eq!(response["issues"][0]["node"], "set");
+    assert!(
+        response["issues"][0]["hint"].as_str().unwrap().contains(r#"{"open": {"text": ...}}"#),
+        "{response}"
+    );
+    let (status, response) =
+        execute(&server, &key, "flat", &json!({"inputs": {"open": {"text": "mine"}}})).await;
+    assert_eq!(status, StatusCode::OK, "{response}");
+    let outputs = response["outputs"].to_string();
     assert!(outputs.contains("mine") && outputs.contains("configured"), "{outputs}");
 }
 
@@ -135,45 +157,45 @@ async fn names_of_nested_workflows_and_builder_parameters_are_closed_too() {
         ],
         "connections": [],
     });
-    let (served, key, manager) = host(KEYED, &[outer]).await;
-    for (node, name, inside) in [
+    let (server, key, manager) = host_with_keys(REQUIRE_KEY, &[outer]).await;
+    for (node, name, mention) in [
         ("inner", "say_item", "`say.item`"),
         ("inner", "free_item", "in the config"),
         ("mapped", "text", "`say.item`"),
         ("twice", "deep_text", "`deep.say.item`"),
     ] {
         for inputs in [json!({ node: { name: "mine" } }), json!({ name: "mine" })] {
-            let (status, told) = execute(&served, &key, "outer", &json!({ "inputs": inputs })).await;
+            let (status, response) = execute(&server, &key, "outer", &json!({ "inputs": inputs })).await;
             assert_eq!(
-                (status, &told["code"]),
+                (status, &response["code"]),
                 (StatusCode::FORBIDDEN, &json!("param.closed")),
-                "{inputs} {told}"
+                "{inputs} {response}"
             );
-            assert!(told["detail"].as_str().unwrap().contains(inside), "{told}");
+            assert!(response["detail"].as_str().unwrap().contains(mention), "{response}");
         }
-        let (status, told) =
-            execute(&served, &manager, "outer", &json!({ "inputs": { node: { name: "mine" } } })).await;
-        assert_eq!(status, StatusCode::OK, "{told}");
-        assert!(told["outputs"][node].to_string().contains("mine"), "{told}");
+        let (status, response) =
+            execute(&server, &manager, "outer", &json!({ "inputs": { node: { name: "mine" } } })).await;
+        assert_eq!(status, StatusCode::OK, "{response}");
+        assert!(response["outputs"][node].to_string().contains("mine"), "{response}");
     }
-    let (status, told) =
-        execute(&served, &key, "outer", &json!({"inputs": {"open": {"free_item": "mine"}}})).await;
-    assert_eq!(status, StatusCode::OK, "{told}");
-    assert!(told["outputs"]["open"].to_string().contains("mine"), "{told}");
+    let (status, response) =
+        execute(&server, &key, "outer", &json!({"inputs": {"open": {"free_item": "mine"}}})).await;
+    assert_eq!(status, StatusCode::OK, "{response}");
+    assert!(response["outputs"]["open"].to_string().contains("mine"), "{response}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_idempotency_key_leads_nobody_to_a_run_that_they_may_not_begin() {
-    let (served, key, manager) = host(KEYED, &[calc()]).await;
+async fn idempotency_key_gives_no_access_to_a_run_that_the_caller_may_not_start() {
+    let (server, key, manager) = host_with_keys(REQUIRE_KEY, &[calc()]).await;
     let send = async |token: &str, inputs: &Json| {
-        let post = served.request(Method::POST, "/workflows/calc/execute").bearer_auth(token);
+        let post = server.request(Method::POST, "/workflows/calc/execute").bearer_auth(token);
         let post = post.header("idempotency-key", "one").json(&json!({ "inputs": inputs }));
-        read(post.send().await.unwrap()).await
+        read_response(post.send().await.unwrap()).await
     };
     let closed = json!({"set": {"item": "mine"}});
     assert_eq!(send(&key, &closed).await.0, StatusCode::FORBIDDEN);
     let (status, first) = send(&manager, &closed).await;
-    assert_eq!(status, StatusCode::OK, "the refused request has not used up the key: {first}");
+    assert_eq!(status, StatusCode::OK, "the rejected request did not consume the key: {first}");
     assert_eq!(send(&key, &closed).await.0, StatusCode::FORBIDDEN);
     assert_eq!(send(&manager, &closed).await.1["run_id"], first["run_id"]);
 }
@@ -191,24 +213,24 @@ async fn the_first_value_of_a_cycle_is_open_and_a_run_resumed_later_keeps_its_in
             { "from": "halve.result", "to": "wait.data" },
         ],
     });
-    let (served, key, _) = host(KEYED, &[document]).await;
-    let (status, told) = execute(&served, &key, "halving", &json!({"inputs": {"halve": {"x": 4}}})).await;
-    assert_eq!(status, StatusCode::ACCEPTED, "{told}");
-    let run = told["run_id"].as_str().unwrap().to_owned();
-    let served = served.restarted(KEYED).await;
-    let signal = served.request(Method::POST, &format!("/runs/{run}/signal")).bearer_auth(&key);
+    let (server, key, _) = host_with_keys(REQUIRE_KEY, &[document]).await;
+    let (status, response) = execute(&server, &key, "halving", &json!({"inputs": {"halve": {"x": 4}}})).await;
+    assert_eq!(status, StatusCode::ACCEPTED, "{response}");
+    let run = response["run_id"].as_str().unwrap().to_owned();
+    let server = server.restarted(REQUIRE_KEY).await;
+    let signal = server.request(Method::POST, &format!("/runs/{run}/signal")).bearer_auth(&key);
     let signalled = signal.json(&json!({"name": "go", "value": 1})).send().await.unwrap();
     assert!(signalled.status().is_success());
-    let ended = async || {
-        let get = served.request(Method::GET, &format!("/status/{run}")).bearer_auth(&key);
-        read(get.send().await.unwrap()).await.1
+    let run_status = async || {
+        let get = server.request(Method::GET, &format!("/status/{run}")).bearer_auth(&key);
+        read_response(get.send().await.unwrap()).await.1
     };
-    let mut told = ended().await;
-    while told["status"] != "completed" {
+    let mut response = run_status().await;
+    while response["status"] != "completed" {
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-        told = ended().await;
+        response = run_status().await;
     }
-    assert_eq!(told["outputs"]["halve"]["result"], json!({"x": 0.5}), "{told}");
+    assert_eq!(response["outputs"]["halve"]["result"], json!({"x": 0.5}), "{response}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -221,13 +243,17 @@ async fn an_input_that_replaces_a_configured_one_is_closed_too() {
             "publish": { "type": "MQTTPublish", "config": publish },
         },
     });
-    let (served, key, _) = host(KEYED, &[document]).await;
+    let (server, key, _) = host_with_keys(REQUIRE_KEY, &[document]).await;
     for (node, name, replaced) in [("list", "pattern", "`file_patterns`"), ("publish", "messages", "`topic`")]
     {
         let body = json!({ "inputs": { node: { name: ["x"] } } });
-        let (status, told) = execute(&served, &key, "replaced", &body).await;
-        assert_eq!((status, &told["code"]), (StatusCode::FORBIDDEN, &json!("param.closed")), "{told}");
-        assert!(told["issues"][0]["message"].as_str().unwrap().contains(replaced), "{told}");
+        let (status, response) = execute(&server, &key, "replaced", &body).await;
+        assert_eq!(
+            (status, &response["code"]),
+            (StatusCode::FORBIDDEN, &json!("param.closed")),
+            "{response}"
+        );
+        assert!(response["issues"][0]["message"].as_str().unwrap().contains(replaced), "{response}");
     }
 }
 
@@ -246,38 +272,39 @@ async fn variables_of_code_and_default_headers_are_closed() {
             "input_mapping": {"tenant": "i.tenant"},
         }}}}),
     ];
-    let (served, key, _) = host(KEYED, &documents).await;
+    let (server, key, _) = host_with_keys(REQUIRE_KEY, &documents).await;
     for (workflow, inputs) in [
         ("code", json!({"tenant": "other"})),
         ("rest", json!({"headers": {"X-Tenant": "other"}})),
         ("around", json!({"tenant": "other"})),
     ] {
-        let (status, told) = execute(&served, &key, workflow, &json!({"inputs": {"n": inputs}})).await;
+        let (status, response) = execute(&server, &key, workflow, &json!({"inputs": {"n": inputs}})).await;
         assert_eq!(
-            (status, &told["code"]),
+            (status, &response["code"]),
             (StatusCode::FORBIDDEN, &json!("param.closed")),
-            "{workflow}: {told}"
+            "{workflow}: {response}"
         );
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_executes_reaches_nothing_else_that_a_document_says() {
-    let (served, key, _) = host(KEYED, &[calc()]).await;
+async fn execute_key_cannot_change_workflows_flows_or_reserved_cluster_entries() {
+    let (server, key, _) = host_with_keys(REQUIRE_KEY, &[calc()]).await;
     for (method, path, status) in [
         (Method::PUT, "/workflows/calc", 403),
         (Method::DELETE, "/workflows/calc", 403),
         (Method::PUT, "/flows/calc", 403),
         (Method::POST, "/flows/calc/restart", 403),
         (Method::POST, "/cluster/step-down", 403),
-        // Entries by which hosts share out their schedules, and the leases of states and locks.
+        // Entries that hosts use to coordinate schedules, and the leases of states and locks.
         (Method::PUT, "/cluster/map/schedule%2Fnightly", 422),
         (Method::DELETE, "/cluster/map/state%2Fx", 422),
         (Method::POST, "/cluster/leases/owner%2Fx", 422),
     ] {
-        let request = served.request(method.clone(), path).bearer_auth(&key);
-        let answer = request.json(&json!({"value": 1, "holder": "x", "ttl_s": 1})).send().await.unwrap();
-        let (got, told) = read(answer).await;
-        assert_eq!(got.as_u16(), status, "{method} {path} {told}");
+        let request = server.request(method.clone(), path).bearer_auth(&key);
+        let raw_response =
+            request.json(&json!({"value": 1, "holder": "x", "ttl_s": 1})).send().await.unwrap();
+        let (actual, response) = read_response(raw_response).await;
+        assert_eq!(actual.as_u16(), status, "{method} {path} {response}");
     }
 }

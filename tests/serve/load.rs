@@ -1,4 +1,4 @@
-//! Many submits, clients that hang up, and a host that is stopped while it is busy.
+//! A host under load: many submissions, clients that disconnect, and a shutdown.
 
 use std::{
     collections::HashMap,
@@ -10,49 +10,52 @@ use reqwest::{Method, StatusCode};
 use serde_json::json;
 use tokio::{io::AsyncWriteExt, net::TcpStream};
 
-use crate::support::{Served, inputs, until};
+use crate::support::{TestServer, inputs, wait_until};
 
-/// How many runs a test submits, a multiple of 20. `tests/soak` asks for 10,000.
+/// Returns how many runs a test submits, a multiple of 20. `tests/soak` sets 10,000.
 fn run_count() -> usize {
     std::env::var("KAILASH_LOAD_RUNS").map_or(1000, |count| count.parse().unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_submits_at_a_time_are_all_kept_and_all_end() {
+async fn many_concurrent_submissions_are_all_accepted_and_complete() {
     let submits = run_count();
-    let served =
-        Served::with(&["http.max_requests=20000", "http.max_connections=20000", "http.head_timeout_s=120"])
-            .await;
-    let began = Instant::now();
+    let server = TestServer::with(&[
+        "http.max_requests=20000",
+        "http.max_connections=20000",
+        "http.head_timeout_s=120",
+    ])
+    .await;
+    let started = Instant::now();
     let mut body = inputs(1);
     body["mode"] = json!("async");
     // Each client sends 20 requests, one after the other.
     let clients = (0..submits / 20).map(|_| {
-        let (served, body) = (&served, &body);
+        let (server, body) = (&server, &body);
         async move {
-            let mut kept = 0;
+            let mut accepted = 0;
             for _ in 0..20 {
-                let (status, told) = served.post("/workflows/count/execute", body).await;
-                assert_eq!(status, StatusCode::ACCEPTED, "{told}");
-                kept += 1;
+                let (status, response) = server.post("/workflows/count/execute", body).await;
+                assert_eq!(status, StatusCode::ACCEPTED, "{response}");
+                accepted += 1;
             }
-            kept
+            accepted
         }
     });
-    let kept: usize = futures_util::future::join_all(clients).await.into_iter().sum();
-    assert_eq!(kept, submits);
-    until(|| served.host.runs.count(RunStatus::Completed) == submits).await;
-    println!("{submits} runs were kept and ended in {:?}", began.elapsed());
-    assert_eq!(served.world.calls(), submits, "each ran once");
+    let accepted: usize = futures_util::future::join_all(clients).await.into_iter().sum();
+    assert_eq!(accepted, submits);
+    wait_until(|| server.host.runs.count(RunStatus::Completed) == submits).await;
+    println!("{submits} runs were accepted and completed in {:?}", started.elapsed());
+    assert_eq!(server.probe.calls(), submits, "each ran once");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_runs_wait_for_their_turn_and_survive_a_restart() {
+async fn many_pending_runs_survive_a_restart() {
     let runs = run_count();
     let settings = ["runs.max_running=4", "runs.slow_start_s=0"];
-    let served = Served::with(&settings).await;
-    let workflow = served.host.workflows.newest("count").unwrap().workflow;
-    let hold = served.host.workflows.newest("hold").unwrap().workflow;
+    let server = TestServer::with(&settings).await;
+    let workflow = server.host.workflows.newest("count").unwrap().workflow;
+    let hold = server.host.workflows.newest("hold").unwrap().workflow;
     let submit = async |workflow: &kailash::Workflow, params: Params| {
         let request = Request {
             workflow: workflow.clone(),
@@ -63,13 +66,13 @@ async fn many_runs_wait_for_their_turn_and_survive_a_restart() {
             listened: false,
             parent: None,
         };
-        served.host.runs.submit(request).await.unwrap()
+        server.host.runs.submit(request).await.unwrap()
     };
     let (mut holding, mut waiting) = (Vec::new(), Vec::new());
     for _ in 0..4 {
         holding.push(submit(&hold, Params::new()).await);
     }
-    served.world.holding(4).await;
+    server.probe.wait_for_held(4).await;
     let mut params = Params::new();
     params.set_everywhere("x", 1);
     for _ in 0..runs {
@@ -78,37 +81,37 @@ async fn many_runs_wait_for_their_turn_and_survive_a_restart() {
     for submitted in &waiting {
         submitted.recorded().await.unwrap();
     }
-    assert_eq!(served.host.runs.count(RunStatus::Pending), runs);
-    served.world.open(4);
+    assert_eq!(server.host.runs.count(RunStatus::Pending), runs);
+    server.probe.release(4);
     drop((holding, waiting));
-    let served = served.restarted(&settings).await;
-    let began = Instant::now();
-    until(|| served.host.runs.count(RunStatus::Completed) == runs + 4).await;
-    println!("the rest of {runs} runs ended {:?} after the restart", began.elapsed());
+    let server = server.restarted(&settings).await;
+    let started = Instant::now();
+    wait_until(|| server.host.runs.count(RunStatus::Completed) == runs + 4).await;
+    println!("the rest of {runs} runs ended {:?} after the restart", started.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_hangs_up_loses_no_run() {
-    let served = Served::new().await;
+async fn client_disconnect_loses_no_run() {
+    let server = TestServer::new().await;
     let mut clients = Vec::new();
     for _ in 0..20 {
-        let mut stream = TcpStream::connect(served.address).await.unwrap();
+        let mut stream = TcpStream::connect(server.address).await.unwrap();
         let head =
             "POST /workflows/hold/execute HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n";
         stream.write_all(format!("{head}content-length: 2\r\n\r\n{{}}").as_bytes()).await.unwrap();
         clients.push(stream);
     }
-    served.world.holding(20).await;
+    server.probe.wait_for_held(20).await;
     drop(clients);
-    served.world.open(20);
-    until(|| served.host.runs.count(RunStatus::Completed) == 20).await;
-    assert_eq!(served.get("/health").await.0, StatusCode::OK);
+    server.probe.release(20);
+    wait_until(|| server.host.runs.count(RunStatus::Completed) == 20).await;
+    assert_eq!(server.get("/health").await.0, StatusCode::OK);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_that_is_stopped_under_load_ends_or_puts_aside_every_run_it_took() {
-    let served = Served::with(&["host.drain_s=1", "runs.max_running=8"]).await;
-    let taken = std::sync::Mutex::new(Vec::new());
+async fn shutdown_under_load_completes_or_suspends_every_accepted_run() {
+    let server = TestServer::with(&["host.drain_s=1", "runs.max_running=8"]).await;
+    let accepted = std::sync::Mutex::new(Vec::new());
     let submits = async {
         for n in 0_u64.. {
             let path = ["hold", "count", "wait"][usize::try_from(n % 3).unwrap()];
@@ -117,44 +120,47 @@ async fn a_host_that_is_stopped_under_load_ends_or_puts_aside_every_run_it_took(
                 body = json!({});
             }
             body["mode"] = json!("async");
-            let post = served.request(Method::POST, &format!("/workflows/{path}/execute")).json(&body);
+            let post = server.request(Method::POST, &format!("/workflows/{path}/execute")).json(&body);
             let Ok(response) = post.send().await else { break };
             if response.status() != StatusCode::ACCEPTED {
                 assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
                 break;
             }
-            let told: serde_json::Value = response.json().await.unwrap();
-            taken.lock().unwrap().push(told["run_id"].as_str().unwrap().to_owned());
+            let json: serde_json::Value = response.json().await.unwrap();
+            accepted.lock().unwrap().push(json["run_id"].as_str().unwrap().to_owned());
         }
     };
     let stopping = async {
-        until(|| taken.lock().unwrap().len() > 100).await;
-        served.host.shutdown().await;
+        wait_until(|| accepted.lock().unwrap().len() > 100).await;
+        server.host.shutdown().await;
     };
-    // Nodes that hold when the host stops are let go while it winds down.
-    let opening = async {
-        until(|| served.host.runs.is_draining()).await;
+    // Release the held nodes while the host drains.
+    let releasing = async {
+        wait_until(|| server.host.runs.is_draining()).await;
         tokio::time::sleep(Duration::from_millis(1500)).await;
-        served.world.open(1000);
+        server.probe.release(1000);
     };
-    tokio::join!(submits, stopping, opening);
-    assert_eq!(served.host.runs.count(RunStatus::Running) + served.host.runs.count(RunStatus::Pending), 0);
-    let taken = taken.into_inner().unwrap();
-    let served = served.restarted(&[]).await;
-    served.world.open(10_000);
-    let mut ends: HashMap<String, usize> = HashMap::new();
-    for run in &taken {
-        let mut told = served.get(&format!("/status/{run}")).await.1;
-        while !["completed", "suspended"].contains(&told["status"].as_str().unwrap())
-            || told["waits"]["until"].is_string()
+    tokio::join!(submits, stopping, releasing);
+    assert_eq!(server.host.runs.count(RunStatus::Running) + server.host.runs.count(RunStatus::Pending), 0);
+    let accepted = accepted.into_inner().unwrap();
+    let server = server.restarted(&[]).await;
+    server.probe.release(10_000);
+    let mut outcomes: HashMap<String, usize> = HashMap::new();
+    for run in &accepted {
+        let mut response = server.get(&format!("/status/{run}")).await.1;
+        while !["completed", "suspended"].contains(&response["status"].as_str().unwrap())
+            || response["waits"]["until"].is_string()
         {
-            assert_ne!(told["status"], "failed", "{told}");
+            assert_ne!(response["status"], "failed", "{response}");
             tokio::time::sleep(Duration::from_millis(10)).await;
-            told = served.get(&format!("/status/{run}")).await.1;
+            response = server.get(&format!("/status/{run}")).await.1;
         }
-        *ends.entry(format!("{} {}", told["workflow_id"], told["status"])).or_default() += 1;
+        *outcomes.entry(format!("{} {}", response["workflow_id"], response["status"])).or_default() += 1;
     }
-    println!("{} runs taken: {ends:?}", taken.len());
-    assert!(taken.len() > 20, "{} runs are too few to tell", taken.len());
-    assert!(ends.keys().all(|end| !end.contains("wait") || end.contains("suspended")), "{ends:?}");
+    println!("{} runs accepted: {outcomes:?}", accepted.len());
+    assert!(accepted.len() > 20, "only {} runs were accepted", accepted.len());
+    assert!(
+        outcomes.keys().all(|outcome| !outcome.contains("wait") || outcome.contains("suspended")),
+        "{outcomes:?}"
+    );
 }

@@ -1,9 +1,5 @@
-//! A host and its HTTP API, in this process, spoken to as clients do.
-#![expect(
-    clippy::expect_used,
-    clippy::unwrap_used,
-    reason = "a test stops where something it needs is missing"
-)]
+//! Tests of the HTTP API, with real clients against a host in this process.
+#![expect(clippy::expect_used, clippy::unwrap_used, reason = "a test panics when its setup fails")]
 
 mod availability;
 mod bad_input;

@@ -1,34 +1,34 @@
-//! What the host counts, and what its nodes do, as Prometheus reads it.
+//! Prometheus metrics of a host and of its nodes.
 
 use reqwest::{Method, header::CONTENT_TYPE};
 use serde_json::json;
 
-use crate::support::{Served, inputs};
+use crate::support::{TestServer, inputs};
 
-/// What `/metrics` answers.
-pub(crate) async fn metrics(served: &Served) -> String {
-    let response = served.request(Method::GET, "/metrics").send().await.unwrap();
+/// Returns the body of `/metrics`.
+pub(crate) async fn metrics(server: &TestServer) -> String {
+    let response = server.request(Method::GET, "/metrics").send().await.unwrap();
     let media = response.headers()[CONTENT_TYPE].to_str().unwrap().to_owned();
     assert!(media.starts_with("application/openmetrics-text"), "{media}");
     response.text().await.unwrap()
 }
 
-/// The value of a series, which is named with its labels.
+/// Returns the value of a series, given by its name and labels.
 pub(crate) fn value(text: &str, series: &str) -> f64 {
-    let told = text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok());
-    told.unwrap_or_else(|| panic!("no {series} in\n{text}"))
+    let sample = text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok());
+    sample.unwrap_or_else(|| panic!("no {series} in\n{text}"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn runs_nodes_and_requests_are_counted() {
-    let served = Served::new().await;
+    let server = TestServer::new().await;
     for n in 0..3 {
-        served.post("/workflows/count/execute", &inputs(n)).await;
+        server.post("/workflows/count/execute", &inputs(n)).await;
     }
-    served.post("/workflows/broken/execute", &json!({})).await;
-    let run = served.begin("wait").await;
-    served.until(&run, "suspended").await;
-    let text = metrics(&served).await;
+    server.post("/workflows/broken/execute", &json!({})).await;
+    let run = server.start_run("wait").await;
+    server.wait_for_status(&run, "suspended").await;
+    let text = metrics(&server).await;
     for line in [
         r#"kailash_runs_total{workflow="count",status="completed"} 3"#,
         r#"kailash_runs_total{workflow="broken",status="failed"} 1"#,
@@ -40,14 +40,14 @@ async fn runs_nodes_and_requests_are_counted() {
         "kailash_runs_running 0",
         "kailash_journal_waits_for_room 0",
     ] {
-        assert!(text.lines().any(|told| told == line), "{line} in\n{text}");
+        assert!(text.lines().any(|sample| sample == line), "{line} in\n{text}");
     }
     assert!(text.ends_with("# EOF\n"), "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_nodes_count_is_told_under_their_own_names() {
-    let served = Served::new().await;
+async fn node_metrics_are_exported_under_their_own_names() {
+    let server = TestServer::new().await;
     let node =
         |id: &str, config: serde_json::Value| json!({"id": id, "type": "MetricsCollector", "config": config});
     let workflow = json!({"workflow": {"format": "1.0", "name": "counts", "nodes": [
@@ -56,10 +56,10 @@ async fn what_nodes_count_is_told_under_their_own_names() {
         node("c", json!({"name": "press_seconds", "metric_type": "histogram", "value": 0.3, "buckets": [0.1, 0.5]})),
     ]}});
     for _ in 0..2 {
-        let (status, told) = served.post("/execute", &workflow).await;
-        assert!(status.is_success(), "{told}");
+        let (status, response) = server.post("/execute", &workflow).await;
+        assert!(status.is_success(), "{response}");
     }
-    let text = metrics(&served).await;
+    let text = metrics(&server).await;
     for line in [
         "# TYPE parts counter",
         r#"parts_total{line="a\"1"} 6.0"#,
@@ -70,6 +70,6 @@ async fn what_nodes_count_is_told_under_their_own_names() {
         r#"press_seconds_bucket{le="+Inf"} 2"#,
         "press_seconds_count 2",
     ] {
-        assert!(text.lines().any(|told| told == line), "{line} in\n{text}");
+        assert!(text.lines().any(|sample| sample == line), "{line} in\n{text}");
     }
 }

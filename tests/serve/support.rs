@@ -1,4 +1,4 @@
-//! A host on a free port, and node types that wait, fail and count as a test says.
+//! Test helpers: a host on a free port, and node types that block, fail and count under the control of a test.
 
 use std::{
     net::SocketAddr,
@@ -23,19 +23,19 @@ use tempfile::TempDir;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
-/// What the tests' nodes act on.
+/// State that a test shares with its nodes, to control and observe them.
 #[derive(Clone)]
-pub(crate) struct World(Arc<Inner>);
+pub(crate) struct NodeProbe(Arc<ProbeState>);
 
-struct Inner {
+struct ProbeState {
     gate: Semaphore,
     held: watch::Sender<usize>,
     calls: AtomicUsize,
 }
 
-impl Default for World {
+impl Default for NodeProbe {
     fn default() -> Self {
-        Self(Arc::new(Inner {
+        Self(Arc::new(ProbeState {
             gate: Semaphore::new(0),
             held: watch::Sender::new(0),
             calls: AtomicUsize::new(0),
@@ -43,77 +43,77 @@ impl Default for World {
     }
 }
 
-impl World {
-    /// Lets `count` nodes go on that hold.
-    pub(crate) fn open(&self, count: usize) {
+impl NodeProbe {
+    /// Releases `count` `Hold` nodes.
+    pub(crate) fn release(&self, count: usize) {
         self.0.gate.add_permits(count);
     }
 
-    /// Waits until `count` nodes hold.
-    pub(crate) async fn holding(&self, count: usize) {
+    /// Waits until `count` `Hold` nodes have started.
+    pub(crate) async fn wait_for_held(&self, count: usize) {
         self.0.held.subscribe().wait_for(|held| *held >= count).await.unwrap();
     }
 
-    /// How many `Count` nodes ran.
+    /// Returns how many `Count` nodes have run.
     pub(crate) fn calls(&self) -> usize {
         self.0.calls.load(Ordering::SeqCst)
     }
 }
 
-/// Holds until the test lets it go.
+/// Blocks until the test releases it.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Hold {}
+struct HoldNode {}
 
-impl NodeType for Hold {
+impl NodeType for HoldNode {
     fn spec() -> Spec {
         Spec::new("Hold", "test", "")
             .outputs([Output::new("out", Kind::Int, "")])
-            .requires::<World>("world")
+            .requires::<NodeProbe>("probe")
             .effect(Effect::Effectful)
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let world = cx.services.require::<World>("world")?.clone();
+        let probe = cx.services.require::<NodeProbe>("probe")?.clone();
         Ok(Body::future(move |_, _| {
-            let world = world.clone();
+            let probe = probe.clone();
             async move {
-                world.0.held.send_modify(|held| *held += 1);
-                world.0.gate.acquire().await.map_err(|_| Error::internal("closed"))?.forget();
+                probe.0.held.send_modify(|held| *held += 1);
+                probe.0.gate.acquire().await.map_err(|_| Error::internal("closed"))?.forget();
                 Ok(Outputs::one(1).into())
             }
         }))
     }
 }
 
-/// Counts how often it runs, and gives `x` on.
+/// Counts its calls and returns its input `x`.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Count {}
+struct CountNode {}
 
-impl NodeType for Count {
+impl NodeType for CountNode {
     fn spec() -> Spec {
         Spec::new("Count", "test", "")
             .inputs([Input::required("x", Kind::Any, "")])
             .outputs([Output::new("out", Kind::Any, "")])
-            .requires::<World>("world")
+            .requires::<NodeProbe>("probe")
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let world = cx.services.require::<World>("world")?.clone();
+        let probe = cx.services.require::<NodeProbe>("probe")?.clone();
         Ok(Body::inline(move |mut inputs, _| {
-            world.0.calls.fetch_add(1, Ordering::SeqCst);
+            probe.0.calls.fetch_add(1, Ordering::SeqCst);
             Ok(Outputs::one(inputs.value(0)?).into())
         }))
     }
 }
 
-/// Fails.
+/// Always fails.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Broken {}
+struct BrokenNode {}
 
-impl NodeType for Broken {
+impl NodeType for BrokenNode {
     fn spec() -> Spec {
         Spec::new("Broken", "test", "").outputs([Output::new("out", Kind::Any, "")])
     }
@@ -123,12 +123,12 @@ impl NodeType for Broken {
     }
 }
 
-/// Waits for a signal; another version of it means something else.
+/// Waits for a signal. Its versions are incompatible with each other.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Aging<const VERSION: u32> {}
+struct AgingNode<const VERSION: u32> {}
 
-impl<const VERSION: u32> NodeType for Aging<VERSION> {
+impl<const VERSION: u32> NodeType for AgingNode<VERSION> {
     fn spec() -> Spec {
         Spec::new("Aging", "test", "").outputs([Output::new("out", Kind::Int, "")]).version(VERSION)
     }
@@ -138,10 +138,10 @@ impl<const VERSION: u32> NodeType for Aging<VERSION> {
     }
 }
 
-/// How long answers under way may take when a host stops.
-pub(crate) const LAST_ANSWERS: Duration = Duration::from_secs(5);
+/// Time that in-flight responses may take when a host stops.
+pub(crate) const RESPONSE_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
-/// The workflows that every test finds: each a node of its type, called as the workflow.
+/// The workflows of every test host: name, node type and config. Each has one node, named after the workflow.
 const WORKFLOWS: [(&str, &str, &str); 5] = [
     ("count", "Count", "{}"),
     ("hold", "Hold", "{}"),
@@ -151,19 +151,19 @@ const WORKFLOWS: [(&str, &str, &str); 5] = [
 ];
 
 /// A host that serves on a free port.
-pub(crate) struct Served {
+pub(crate) struct TestServer {
     pub(crate) host: Arc<Host>,
     pub(crate) address: SocketAddr,
-    pub(crate) world: World,
+    pub(crate) probe: NodeProbe,
     client: reqwest::Client,
     stop: CancellationToken,
     data: Arc<TempDir>,
 }
 
-impl Served {
+impl TestServer {
     /// A host with these settings.
     pub(crate) async fn with(settings: &[&str]) -> Self {
-        Self::again::<1>(Arc::new(tempfile::tempdir().unwrap()), settings).await
+        Self::with_data::<1>(Arc::new(tempfile::tempdir().unwrap()), settings).await
     }
 
     /// A host with the default settings.
@@ -171,23 +171,23 @@ impl Served {
         Self::with(&[]).await
     }
 
-    /// A host on this data, with this version of the node type `Aging`.
-    pub(crate) async fn again<const VERSION: u32>(data: Arc<TempDir>, settings: &[&str]) -> Self {
+    /// Starts a host on an existing data folder, with this version of the node type `Aging`.
+    pub(crate) async fn with_data<const VERSION: u32>(data: Arc<TempDir>, settings: &[&str]) -> Self {
         let folder = format!("host.data={}", data.path().display());
-        // Every test holds with journals in the cluster too: CONTRIBUTING.md.
-        let place =
+        // Every test must also pass with journals in the cluster; see CONTRIBUTING.md.
+        let storage =
             format!("journal.place={}", std::env::var("KAILASH_JOURNAL_PLACE").unwrap_or("host".into()));
-        let basic = [folder.as_str(), "http.listen=127.0.0.1:0", "host.drain_s=20", place.as_str()];
-        let settings = basic.iter().chain(settings).copied();
+        let defaults = [folder.as_str(), "http.listen=127.0.0.1:0", "host.drain_s=20", storage.as_str()];
+        let settings = defaults.iter().chain(settings).copied();
         let config = Layers::new().settings(settings).unwrap().config().unwrap();
         let mut registry = Registry::new();
         kailash::register_all(&mut registry).unwrap();
-        registry.register::<Hold>().unwrap();
-        registry.register::<Count>().unwrap();
-        registry.register::<Broken>().unwrap();
-        registry.register::<Aging<VERSION>>().unwrap();
-        let world = World::default();
-        let services = Services::builder().with(world.clone()).unwrap();
+        registry.register::<HoldNode>().unwrap();
+        registry.register::<CountNode>().unwrap();
+        registry.register::<BrokenNode>().unwrap();
+        registry.register::<AgingNode<VERSION>>().unwrap();
+        let probe = NodeProbe::default();
+        let services = Services::builder().with(probe.clone()).unwrap();
         let services = services.with(kailash_nodes::ops::NodeMetrics::default()).unwrap().build();
         let host = Arc::new(Host::with(config, registry, services).await.unwrap());
         for (name, node, config) in WORKFLOWS {
@@ -199,8 +199,8 @@ impl Served {
         }
         let listener = Listener::bind(Arc::clone(&host)).await.unwrap();
         let (address, stop) = (listener.address(), CancellationToken::new());
-        tokio::spawn(listener.serve(stop.clone(), LAST_ANSWERS));
-        Self { host, address, world, client: reqwest::Client::new(), stop, data }
+        tokio::spawn(listener.serve(stop.clone(), RESPONSE_GRACE_PERIOD));
+        Self { host, address, probe, client: reqwest::Client::new(), stop, data }
     }
 
     /// Stops the host as SIGTERM does, and starts another one on the same data.
@@ -212,11 +212,11 @@ impl Served {
     pub(crate) async fn restarted_with_version<const VERSION: u32>(self, settings: &[&str]) -> Self {
         self.host.shutdown().await;
         self.stop.cancel();
-        until(|| Arc::strong_count(&self.host) == 1).await;
+        wait_until(|| Arc::strong_count(&self.host) == 1).await;
         self.host.stop().await;
         let data = Arc::clone(&self.data);
         drop(self);
-        Self::again::<VERSION>(data, settings).await
+        Self::with_data::<VERSION>(data, settings).await
     }
 
     pub(crate) fn url(&self, path: &str) -> String {
@@ -228,62 +228,62 @@ impl Served {
     }
 
     pub(crate) async fn get(&self, path: &str) -> (StatusCode, Json) {
-        read(self.request(Method::GET, path).send().await.unwrap()).await
+        read_response(self.request(Method::GET, path).send().await.unwrap()).await
     }
 
     pub(crate) async fn post(&self, path: &str, body: &Json) -> (StatusCode, Json) {
-        read(self.request(Method::POST, path).json(body).send().await.unwrap()).await
+        read_response(self.request(Method::POST, path).json(body).send().await.unwrap()).await
     }
 
-    /// Executes a workflow in the background and returns the run's id.
-    pub(crate) async fn begin(&self, workflow: &str) -> String {
-        let (status, told) =
+    /// Starts an asynchronous run of a workflow and returns the run id.
+    pub(crate) async fn start_run(&self, workflow: &str) -> String {
+        let (status, body) =
             self.post(&format!("/workflows/{workflow}/execute"), &json!({"mode": "async"})).await;
-        assert_eq!(status, StatusCode::ACCEPTED, "{told}");
-        told["run_id"].as_str().unwrap().to_owned()
+        assert_eq!(status, StatusCode::ACCEPTED, "{body}");
+        body["run_id"].as_str().unwrap().to_owned()
     }
 
-    /// Waits until a run stands as `status`.
-    pub(crate) async fn until(&self, run: &str, status: &str) -> Json {
-        let mut told = Json::Null;
+    /// Waits until a run has this `status`, and returns the status response.
+    pub(crate) async fn wait_for_status(&self, run: &str, status: &str) -> Json {
+        let mut body = Json::Null;
         for _ in 0..2000 {
-            told = self.get(&format!("/status/{run}")).await.1;
-            if told["status"] == status {
-                return told;
+            body = self.get(&format!("/status/{run}")).await.1;
+            if body["status"] == status {
+                return body;
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        panic!("the run is not {status}: {told}");
+        panic!("the run is not {status}: {body}");
     }
 }
 
-/// Waits until something holds that tells nobody when it does.
-pub(crate) async fn until(holds: impl Fn() -> bool) {
-    while !holds() {
+/// Polls until `condition` holds.
+pub(crate) async fn wait_until(condition: impl Fn() -> bool) {
+    while !condition() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
-/// The status and the JSON of an answer; a problem names its own status.
-pub(crate) async fn read(response: Response) -> (StatusCode, Json) {
+/// Returns the status and the JSON body of a response. Asserts that every error is a well-formed problem document.
+pub(crate) async fn read_response(response: Response) -> (StatusCode, Json) {
     let status = response.status();
-    let problem =
+    let is_problem =
         response.headers().get("content-type").is_some_and(|media| media == "application/problem+json");
     let text = response.text().await.unwrap();
-    let told: Json = if text.is_empty() { Json::Null } else { serde_json::from_str(&text).unwrap() };
-    if problem {
-        assert_eq!(told["status"], status.as_u16(), "a problem names its own status: {told}");
+    let body: Json = if text.is_empty() { Json::Null } else { serde_json::from_str(&text).unwrap() };
+    if is_problem {
+        assert_eq!(body["status"], status.as_u16(), "a problem document repeats its status: {body}");
         assert!(
-            told["code"].is_string() && told["detail"].is_string() && told["title"].is_string(),
-            "{told}"
+            body["code"].is_string() && body["detail"].is_string() && body["title"].is_string(),
+            "{body}"
         );
     } else {
-        assert!(status.is_success(), "what is no success is a problem: {status} {told}");
+        assert!(status.is_success(), "every error is a problem document: {status} {body}");
     }
-    (status, told)
+    (status, body)
 }
 
-/// A value as the API takes it.
+/// Returns a request body that sets the input `x`.
 pub(crate) fn inputs(x: impl Into<Value>) -> Json {
     let x: Value = x.into();
     json!({ "inputs": { "x": serde_json::to_value(x).unwrap() } })

@@ -1,4 +1,4 @@
-//! TLS: the host proves who it is, and takes a renewed certificate without a restart.
+//! TLS of the API: the host presents its certificate, and reloads a renewed one without a restart.
 
 use std::{fs, path::Path, sync::Arc};
 
@@ -16,22 +16,22 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     certificates::{self, client, openssl},
-    support::LAST_ANSWERS,
+    support::RESPONSE_GRACE_PERIOD,
 };
 
-/// Makes an authority `NAME.pem`, and a certificate with its key in `host.pem` and `host.key`.
+/// Creates an authority `NAME.pem`, and a certificate with its key in `host.pem` and `host.key`.
 fn certificate(folder: &Path, name: &str) {
     certificates::authority(folder, name);
     certificates::certificate(folder, name, "host", "IP:127.0.0.1", 2);
 }
 
 fn settings(folder: &Path) -> [String; 4] {
-    let at = |name: &str| folder.join(name).display().to_string();
+    let path = |name: &str| folder.join(name).display().to_string();
     [
-        format!("host.data={}", at("data")),
+        format!("host.data={}", path("data")),
         "http.listen=127.0.0.1:0".to_owned(),
-        format!("identity.tls.certificates={}", at("host.pem")),
-        format!("identity.tls.key={}", at("host.key")),
+        format!("identity.tls.certificates={}", path("host.pem")),
+        format!("identity.tls.key={}", path("host.key")),
     ]
 }
 
@@ -42,7 +42,7 @@ async fn host(folder: &Path) -> kailash::Result<Arc<Host>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_api_speaks_tls_and_takes_a_renewed_certificate() {
+async fn api_serves_tls_and_reloads_a_renewed_certificate() {
     let folder = TempDir::new().unwrap();
     certificate(folder.path(), "first");
     let host = host(folder.path()).await.unwrap();
@@ -50,35 +50,35 @@ async fn the_api_speaks_tls_and_takes_a_renewed_certificate() {
     let (url, address, stop) =
         (format!("{}/health", listener.url()), listener.address(), CancellationToken::new());
     assert!(url.starts_with("https://127.0.0.1:"), "{url}");
-    let serving = tokio::spawn(listener.serve(stop.clone(), LAST_ANSWERS));
+    let serving = tokio::spawn(listener.serve(stop.clone(), RESPONSE_GRACE_PERIOD));
 
     let first = client(folder.path(), "first");
     assert!(first.get(&url).send().await.unwrap().status().is_success());
     let mut plain = TcpStream::connect(address).await.unwrap();
     plain.write_all(b"GET /health HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // The connection may be reset.
-    drop(plain.read_to_end(&mut answer).await);
-    assert!(!answer.starts_with(b"HTTP"), "plain HTTP is not answered");
+    drop(plain.read_to_end(&mut response).await);
+    assert!(!response.starts_with(b"HTTP"), "plain HTTP gets no HTTP response");
 
     let tls = host.identity.tls.as_ref().unwrap();
     assert!(!tls.reload().unwrap(), "nothing changed");
     fs::write(folder.path().join("host.pem"), "half a file").unwrap();
     assert_eq!(tls.reload().unwrap_err().code(), "tls.files");
-    assert!(first.get(&url).send().await.unwrap().status().is_success(), "the old one stays");
+    assert!(first.get(&url).send().await.unwrap().status().is_success(), "the old certificate stays in use");
     certificate(folder.path(), "second");
     assert!(tls.reload().unwrap());
     assert!(client(folder.path(), "second").get(&url).send().await.unwrap().status().is_success());
-    // A client of its own: the other one may go on with the session it has.
+    // Use a new client, because the first one could resume its TLS session.
     let error = client(folder.path(), "first").get(&url).send().await.unwrap_err();
-    assert!(error.is_connect(), "the new certificate is of another authority: {error:?}");
+    assert!(error.is_connect(), "the new certificate has another issuer: {error:?}");
 
     stop.cancel();
     serving.await.unwrap();
 }
 
 #[tokio::test]
-async fn files_that_do_not_fit_are_refused_at_the_start() {
+async fn invalid_certificate_files_are_rejected_at_startup() {
     let folder = TempDir::new().unwrap();
     let error = host(folder.path()).await.err().unwrap();
     assert!(error.to_string().contains("host.pem"), "{error}");

@@ -1,4 +1,4 @@
-//! A host makes workflows ready, and measures what their next runs gain by it.
+//! A host warms workflows, and measures the benefit for their next runs.
 
 use std::path::Path;
 
@@ -17,7 +17,7 @@ async fn register(host: &Host, name: &str, node: &str, config: Value) {
     host.workflows.register(workflow).await.unwrap();
 }
 
-/// What the node of a workflow gives.
+/// Runs a workflow and returns the outputs of its node.
 async fn run(host: &Host, name: &str) -> Value {
     let version = host.workflows.newest(name).unwrap();
     let request = Request {
@@ -41,7 +41,7 @@ async fn start(data: &Path) -> Host {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_that_warms_by_itself_does_so_after_a_restart() {
+async fn automatic_warming_stays_active_after_a_restart() {
     let data = tempfile::tempdir().unwrap();
     let host = start(data.path()).await;
     register(&host, "auto", "EdgeWarming", value!({"operation": "start_auto"})).await;
@@ -51,9 +51,9 @@ async fn a_host_that_warms_by_itself_does_so_after_a_restart() {
     host.stop().await;
     drop(host);
     let host = start(data.path()).await;
-    let told = run(&host, "gains").await;
-    let active = told.get("metrics").and_then(|metrics| metrics.get("auto_warming_active"));
-    assert_eq!(active, Some(&value!(true)), "{told:?}");
+    let outputs = run(&host, "gains").await;
+    let active = outputs.get("metrics").and_then(|metrics| metrics.get("auto_warming_active"));
+    assert_eq!(active, Some(&value!(true)), "{outputs:?}");
     host.shutdown().await;
     host.stop().await;
 }
@@ -71,23 +71,27 @@ async fn the_next_run_of_a_warmed_workflow_is_measured() {
     register(&host, "prepare", "EdgeWarming", names).await;
     register(&host, "gains", "EdgeWarming", value!({"operation": "get_metrics"})).await;
 
-    let told = run(&host, "prepare").await;
-    assert_eq!((told.get("status"), told.get("warmed_count")), (Some(&value!("success")), Some(&value!(3))));
-    let each = told.get("warming").and_then(Value::as_list).unwrap();
-    let text = |index: usize, name: &str| each[index].get(name).and_then(Value::as_str).unwrap().to_owned();
-    assert!(text(0, "what").contains("1 Python process"), "{told:?}");
-    assert!(text(1, "what").ends_with(", 1 of at most 5 connections to sqlite::memory:"), "{told:?}");
+    let outputs = run(&host, "prepare").await;
+    assert_eq!(
+        (outputs.get("status"), outputs.get("warmed_count")),
+        (Some(&value!("success")), Some(&value!(3)))
+    );
+    let entries = outputs.get("warming").and_then(Value::as_list).unwrap();
+    let text =
+        |index: usize, name: &str| entries[index].get(name).and_then(Value::as_str).unwrap().to_owned();
+    assert!(text(0, "what").contains("1 Python process"), "{outputs:?}");
+    assert!(text(1, "what").ends_with(", 1 of at most 5 connections to sqlite::memory:"), "{outputs:?}");
     assert!(
         text(2, "what").contains(", without 1 of at most 5 connections to sqlite:/away/shop.db"),
-        "{told:?}"
+        "{outputs:?}"
     );
-    assert!(text(3, "error").contains("there is no workflow `nothing`"), "{told:?}");
+    assert!(text(3, "error").contains("there is no workflow `nothing`"), "{outputs:?}");
     assert_eq!(run(&host, "report").await.get("result"), Some(&value!(1)));
 
-    // The host records its runs itself, and lets none of them wait for that.
+    // The host records its runs asynchronously, so poll until the use is counted.
     loop {
-        let told = run(&host, "gains").await;
-        let uses = told.get("metrics").and_then(|metrics| metrics.get("warm_uses")).unwrap();
+        let outputs = run(&host, "gains").await;
+        let uses = outputs.get("metrics").and_then(|metrics| metrics.get("warm_uses")).unwrap();
         if uses == &value!(1) {
             break;
         }

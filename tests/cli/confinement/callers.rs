@@ -1,16 +1,17 @@
-//! What a key without `manage` can never set: code, and closed inputs under other names.
+//! A key without `manage` can never set code, nor set closed inputs under other names.
 
 use serde_json::{Value, json};
 
-use super::{Host, Server, denied, one, outputs};
+use super::{ConfinedHost, RecordingServer, assert_denied, outputs, single_node};
 
-/// A host with these workflows, which is asked with a key that only executes and reads.
-async fn executing(config: &str, workflows: &[(&str, Value)]) -> (Host, Option<String>) {
-    let mut host = Host::with(config);
+/// Starts a host with these workflows and switches to a key that can only execute and read. Also returns the `manage`
+/// key.
+async fn host_with_execute_key(config: &str, workflows: &[(&str, Value)]) -> (ConfinedHost, Option<String>) {
+    let mut host = ConfinedHost::with(config);
     host.use_key("operator", "read,execute,manage");
     for (name, document) in workflows {
-        let (status, answer) = host.register(name, document).await;
-        assert_eq!(status, 201, "{answer}");
+        let (status, response) = host.register(name, document).await;
+        assert_eq!(status, 201, "{response}");
     }
     let manager = host.key.clone();
     host.use_key("shop", "read,execute");
@@ -27,13 +28,13 @@ async fn code_never_comes_from_an_execute_key() {
     let mut saga_step = update();
     saga_step["inputs"] = json!({"update_fn": "inputs.f"});
     let workflows = [
-        ("batch", one("SDKBatchProcessor", &json!({"data_items": [1]}))),
+        ("batch", single_node("SDKBatchProcessor", &json!({"data_items": [1]}))),
         (
             "declared",
             json!({"format": "1.1", "inputs": {"f": {"type": "string", "to": "n.update_fn"}}, "nodes": {"n": update()}}),
         ),
-        ("nested", one("Workflow", &json!({"workflow": direct}))),
-        ("saga", one("SagaCoordinator", &json!({"steps": [{"id": "a", "action": saga_step}]}))),
+        ("nested", single_node("Workflow", &json!({"workflow": direct}))),
+        ("saga", single_node("SagaCoordinator", &json!({"steps": [{"id": "a", "action": saga_step}]}))),
         (
             "connected",
             json!({"format": "1.0", "nodes": {
@@ -43,7 +44,7 @@ async fn code_never_comes_from_an_execute_key() {
         ("direct", direct),
     ];
     for config in ["", "[http]\nexecute_overrides_config = true"] {
-        let (mut host, manager) = executing(config, &workflows).await;
+        let (mut host, manager) = host_with_execute_key(config, &workflows).await;
         let code = json!({"processing_code": "result = [7]"});
         for (name, inputs) in [
             ("direct", json!({"n": {"update_fn": "1"}})),
@@ -54,7 +55,7 @@ async fn code_never_comes_from_an_execute_key() {
             ("saga", json!({"f": "1"})),
             ("connected", json!({"item": "1"})),
         ] {
-            denied(host.execute(name, inputs).await, "param.closed", "code");
+            assert_denied(host.execute(name, inputs).await, "param.closed", "code");
         }
         assert_eq!(outputs(host.execute("batch", json!({"batch_size": 1})).await)["results"], json!([1]));
         host.key = manager;
@@ -67,14 +68,18 @@ async fn a_signal_of_an_execute_key_never_becomes_code() {
     let waiting = json!({"format": "1.0", "nodes": {
         "wait": {"type": "SignalWait", "config": {"signal_name": "go"}}, "n": update(),
     }, "connections": [{"from": "wait.signal_data", "to": "n.update_fn"}]});
-    let (mut host, mut manager) = executing("", &[("w", waiting.clone())]).await;
+    let (mut host, mut manager) = host_with_execute_key("", &[("w", waiting.clone())]).await;
     assert!(host.get("/security").await.to_string().contains("workflow.code"));
     for workflow in [json!("w"), waiting] {
         std::mem::swap(&mut host.key, &mut manager);
-        let (_, begun) = host.post("/execute", &json!({"workflow": workflow, "mode": "async"})).await;
+        let (_, started) = host.post("/execute", &json!({"workflow": workflow, "mode": "async"})).await;
         std::mem::swap(&mut host.key, &mut manager);
-        let path = format!("/runs/{}/signal", begun["run_id"].as_str().unwrap());
-        denied(host.post(&path, &json!({"name": "go", "value": "1"})).await, "param.closed", "n.update_fn");
+        let path = format!("/runs/{}/signal", started["run_id"].as_str().unwrap());
+        assert_denied(
+            host.post(&path, &json!({"name": "go", "value": "1"})).await,
+            "param.closed",
+            "n.update_fn",
+        );
     }
 }
 
@@ -83,9 +88,9 @@ async fn a_closed_input_stays_closed_under_the_name_of_the_sdk() {
     let switch =
         json!({"node_type": "SwitchNode", "config": {"input_data": 1, "operator": "==", "value": 1}});
     let (mut host, manager) =
-        executing("", &[("w", json!({"nodes": {"n": switch}, "connections": []}))]).await;
+        host_with_execute_key("", &[("w", json!({"nodes": {"n": switch}, "connections": []}))]).await;
     for inputs in [json!({"n": {"data": 2}}), json!({"data": 2})] {
-        denied(host.execute("w", inputs).await, "param.closed", "input_data");
+        assert_denied(host.execute("w", inputs).await, "param.closed", "input_data");
     }
     host.key = manager;
     assert_eq!(outputs(host.execute("w", json!({"data": 2})).await)["false_output"], 2);
@@ -93,9 +98,12 @@ async fn a_closed_input_stays_closed_under_the_name_of_the_sdk() {
 
 #[tokio::test]
 async fn a_literal_secret_closes_the_url_of_its_node() {
-    let server = Server::start();
-    let (host, _) =
-        executing("", &[("w", one("HTTPRequest", &json!({"headers": {"X-API-Key": "k"}})))]).await;
-    denied(host.execute("w", json!({"url": server.url("/")})).await, "param.closed", "secret");
+    let server = RecordingServer::start();
+    let (host, _) = host_with_execute_key(
+        "",
+        &[("w", single_node("HTTPRequest", &json!({"headers": {"X-API-Key": "k"}})))],
+    )
+    .await;
+    assert_denied(host.execute("w", json!({"url": server.url("/")})).await, "param.closed", "secret");
     assert_eq!(server.heads(), [""; 0]);
 }

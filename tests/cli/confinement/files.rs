@@ -4,13 +4,13 @@ use std::os::unix::fs::symlink;
 
 use serde_json::json;
 
-use super::{Host, denied, folder, one, outputs};
+use super::{ConfinedHost, assert_denied, folder, outputs, single_node};
 
 const FOLDERS: &str = "[nodes]\nread = ['in']\nwrite = ['out']";
 
 #[tokio::test]
 async fn paths_are_checked_after_links_are_resolved() {
-    let host = Host::with(FOLDERS);
+    let host = ConfinedHost::with(FOLDERS);
     for (target, link) in
         [("../outside", "out/away"), ("../outside/new", "out/dangling"), ("../in/a.txt", "out/a")]
     {
@@ -29,12 +29,12 @@ async fn paths_are_checked_after_links_are_resolved() {
     for path in
         ["outside/a.txt", "outside/none", "in/../outside/a.txt", "out/away/a.txt", "out/away/../host.toml"]
     {
-        denied(read(path).await, "policy.file", "nodes.read");
+        assert_denied(read(path).await, "policy.file", "nodes.read");
     }
     // Just short enough to be opened, but not with the working directory in front.
     let long = format!("{}out/{}", "out/../".repeat(570), "l".repeat(100));
     symlink("../outside/a.txt", host.folder.path(&long[7 * 570..])).unwrap();
-    denied(read(&long).await, "policy.file", "nodes.read");
+    assert_denied(read(&long).await, "policy.file", "nodes.read");
     for path in [
         "in/b.txt",
         "out/a",
@@ -44,14 +44,14 @@ async fn paths_are_checked_after_links_are_resolved() {
         "outside/new/../../out/b",
         "out2/b",
     ] {
-        denied(write(path).await, "policy.file", "nodes.write");
+        assert_denied(write(path).await, "policy.file", "nodes.write");
     }
     assert_eq!(std::fs::read_dir(host.folder.path("outside")).unwrap().count(), 1);
 }
 
 #[tokio::test]
-async fn every_type_with_a_path_is_refused_at_registration_and_at_a_run() {
-    let host = Host::with(FOLDERS);
+async fn every_type_with_a_path_is_checked_at_registration_and_at_run_time() {
+    let host = ConfinedHost::with(FOLDERS);
     let readers =
         ["CSVReader", "JSONReader", "JSONLinesReader", "TextReader", "FileReader", "DocumentProcessor"];
     let mut cases = readers.map(|kind| (kind, json!({"file_path": "outside/a.txt"}))).to_vec();
@@ -68,8 +68,8 @@ async fn every_type_with_a_path_is_refused_at_registration_and_at_a_run() {
         ("HealthCheck", json!({"targets": [{"pid_file": "outside/a.txt"}]})),
     ]);
     for (kind, values) in cases {
-        denied(host.register("w", &one(kind, &values)).await, "policy.file", "nodes.");
-        denied(host.run(kind, json!({}), values).await, "policy.file", "nodes.");
+        assert_denied(host.register("w", &single_node(kind, &values)).await, "policy.file", "nodes.");
+        assert_denied(host.run(kind, json!({}), values).await, "policy.file", "nodes.");
     }
     let mut only_configured = vec![
         ("Workflow", json!({"workflow_file": "outside/a.txt"})),
@@ -88,23 +88,27 @@ async fn every_type_with_a_path_is_refused_at_registration_and_at_a_run() {
         only_configured.push(("FaceDetector", json!({"model_path": "outside/a.txt"})));
     }
     for (kind, config) in only_configured {
-        denied(host.register("w", &one(kind, &config)).await, "policy.file", "nodes.");
+        assert_denied(host.register("w", &single_node(kind, &config)).await, "policy.file", "nodes.");
     }
     let append = host.run("AuditLog", json!({}), json!({"file_path": "in/log", "action": "x"}));
-    denied(append.await, "policy.file", "nodes.write");
+    assert_denied(append.await, "policy.file", "nodes.write");
 }
 
 #[tokio::test]
 async fn the_data_folder_and_secrets_stay_closed_inside_an_open_folder() {
-    let host = Host::with("[nodes]\nwrite = ['.']\nsecret_files = ['secrets']");
+    let host = ConfinedHost::with("[nodes]\nwrite = ['.']\nsecret_files = ['secrets']");
     symlink("../data/host-id", host.folder.path("in/id.txt")).unwrap();
     for (path, reason) in
         [("data/host-id", "data folder"), ("in/id.txt", "data folder"), ("secrets/token", "secret_files")]
     {
-        denied(host.run("TextReader", json!({}), json!({"file_path": path})).await, "policy.file", reason);
+        assert_denied(
+            host.run("TextReader", json!({}), json!({"file_path": path})).await,
+            "policy.file",
+            reason,
+        );
     }
     let write = host.run("TextWriter", json!({}), json!({"file_path": "data/keys.json", "text": "x"}));
-    denied(write.await, "policy.file", "data folder");
+    assert_denied(write.await, "policy.file", "data folder");
     for (kind, config, inputs) in [
         ("DirectoryReader", json!({}), json!({"directory_path": ".", "recursive": true})),
         ("FileDiscovery", json!({}), json!({"directory_path": "."})),
@@ -118,16 +122,16 @@ async fn the_data_folder_and_secrets_stay_closed_inside_an_open_folder() {
 
 #[tokio::test]
 async fn sqlite_opens_no_file_but_its_own() {
-    let host = Host::with(FOLDERS);
+    let host = ConfinedHost::with(FOLDERS);
     let query = |sql: &str| {
         host.run("SQLDatabase", json!({"connection_string": "sqlite:out/a.db"}), json!({"query": sql}))
     };
     outputs(query("CREATE TABLE t (id)").await);
     for sql in ["ATTACH 'outside/b.db' AS b", "/**/ vacuum into 'outside/b.db'"] {
-        denied(query(sql).await, "policy.sql", "nodes.write");
+        assert_denied(query(sql).await, "policy.sql", "nodes.write");
     }
     let in_parts = json!({"database_type": "sqlite", "database": "outside/b.db"});
-    denied(
+    assert_denied(
         host.run("AsyncSQLDatabase", in_parts, json!({"query": "SELECT 1"})).await,
         "policy.file",
         "nodes.write",
@@ -136,8 +140,8 @@ async fn sqlite_opens_no_file_but_its_own() {
 }
 
 #[tokio::test]
-async fn a_host_without_the_section_is_open_and_says_so() {
-    let host = Host::with("");
+async fn host_without_a_nodes_section_is_open_and_reports_it() {
+    let host = ConfinedHost::with("");
     assert_eq!(
         outputs(host.run("TextReader", json!({}), json!({"file_path": "outside/a.txt"})).await)["text"],
         "outside"
@@ -149,18 +153,18 @@ async fn a_host_without_the_section_is_open_and_says_so() {
 }
 
 #[test]
-fn check_lists_what_is_open_and_refuses_wrong_settings() {
+fn check_lists_open_settings_and_rejects_invalid_ones() {
     let check = |config: &str| folder(config).kailash(&["serve", "--check", "--config", "host.toml"]);
-    let said = check(&format!("{FOLDERS}\ntrusted_python = true"));
+    let output = check(&format!("{FOLDERS}\ntrusted_python = true"));
     for part in
         ["open[nodes.read]: nodes may read `in`", "open[nodes.types]", "warning[nodes.trusted_python]"]
     {
-        assert!(said.code == 0 && said.err.contains(part), "{said:?}");
+        assert!(output.code == 0 && output.err.contains(part), "{output:?}");
     }
     for setting in ["read = ['none']", "write = ['in/a.txt']", "hosts = ['http://a']", "types = ['Tempalte']"]
     {
-        let said = check(&format!("[nodes]\n{setting}"));
+        let output = check(&format!("[nodes]\n{setting}"));
         let name = setting.split(' ').next().unwrap();
-        assert!(said.code == 2 && said.err.contains(&format!("nodes.{name}")), "{said:?}");
+        assert!(output.code == 2 && output.err.contains(&format!("nodes.{name}")), "{output:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! What nodes and callers may reach on a host that runs as a process. Every server here is one that the test started.
+//! Confinement of nodes and callers on a host process. The tests start every server that they connect to.
 
 mod callers;
 mod files;
@@ -21,8 +21,8 @@ use crate::support::Folder;
 /// The value of the variables `SHOP_TOKEN` and `OTHER_TOKEN` of every host.
 const TOKEN: &str = "t0ken-of-the-host";
 
-/// A host in a folder with `in/a.txt`, `out`, `secrets/token` and `outside/a.txt`. It ends with its test.
-struct Host {
+/// A host in a folder with `in/a.txt`, `out`, `secrets/token` and `outside/a.txt`. It is killed on drop.
+struct ConfinedHost {
     child: Child,
     folder: Arc<Folder>,
     url: String,
@@ -42,7 +42,7 @@ fn folder(config: &str) -> Arc<Folder> {
     Arc::new(folder)
 }
 
-impl Host {
+impl ConfinedHost {
     fn with(config: &str) -> Self {
         Self::in_folder(folder(config))
     }
@@ -61,13 +61,13 @@ impl Host {
         Self { child, folder, url, key: None, log }
     }
 
-    /// Sends further requests with a new key of these scopes.
+    /// Creates a key with these scopes and uses it for further requests.
     fn use_key(&mut self, name: &str, scopes: &str) {
-        let said = self.folder.kailash(&["keys", "--data", "data", "add", name, "--scopes", scopes]);
-        self.key = Some(said.out.trim().to_owned());
+        let output = self.folder.kailash(&["keys", "--data", "data", "add", name, "--scopes", scopes]);
+        self.key = Some(output.out.trim().to_owned());
     }
 
-    async fn ask(&self, method: Method, path: &str, body: Option<&Value>) -> (u16, Value) {
+    async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> (u16, Value) {
         let client = reqwest::Client::builder().no_proxy().build().unwrap();
         let mut request = client.request(method, format!("{}{path}", self.url));
         if let Some(key) = &self.key {
@@ -83,15 +83,15 @@ impl Host {
     }
 
     async fn get(&self, path: &str) -> Value {
-        self.ask(Method::GET, path, None).await.1
+        self.send(Method::GET, path, None).await.1
     }
 
     async fn post(&self, path: &str, body: &Value) -> (u16, Value) {
-        self.ask(Method::POST, path, Some(body)).await
+        self.send(Method::POST, path, Some(body)).await
     }
 
     async fn register(&self, name: &str, document: &Value) -> (u16, Value) {
-        self.ask(Method::PUT, &format!("/workflows/{name}"), Some(document)).await
+        self.send(Method::PUT, &format!("/workflows/{name}"), Some(document)).await
     }
 
     async fn execute(&self, name: &str, inputs: Value) -> (u16, Value) {
@@ -100,44 +100,44 @@ impl Host {
 
     /// Runs one node with these inputs.
     async fn run(&self, kind: &str, config: Value, inputs: Value) -> (u16, Value) {
-        self.post("/execute", &json!({"workflow": one(kind, &config), "inputs": {"n": inputs}})).await
+        self.post("/execute", &json!({"workflow": single_node(kind, &config), "inputs": {"n": inputs}})).await
     }
 }
 
-impl Drop for Host {
+impl Drop for ConfinedHost {
     fn drop(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
 }
 
-/// A document with the one node `n`.
-fn one(kind: &str, config: &Value) -> Value {
+/// Returns a document with the single node `n`.
+fn single_node(kind: &str, config: &Value) -> Value {
     json!({"format": "1.0", "nodes": {"n": {"type": kind, "config": config}}})
 }
 
 /// The outputs of the node `n` of a run that succeeded.
 #[track_caller]
-fn outputs((status, mut answer): (u16, Value)) -> Value {
-    assert_eq!(status, 200, "{answer}");
-    answer["outputs"]["n"].take()
+fn outputs((status, mut response): (u16, Value)) -> Value {
+    assert_eq!(status, 200, "{response}");
+    response["outputs"]["n"].take()
 }
 
-/// Asserts a refusal that is not retried, with its code and a part of its message.
+/// Asserts a non-retryable 403 with this code and this part of the message.
 #[track_caller]
-fn denied((status, answer): (u16, Value), code: &str, part: &str) {
-    let text = answer.to_string();
+fn assert_denied((status, response): (u16, Value), code: &str, part: &str) {
+    let text = response.to_string();
     assert!(status == 403 && text.contains(&format!("\"{code}\"")) && text.contains(part), "{status} {text}");
-    assert_eq!(answer["retry"], "never", "{text}");
+    assert_eq!(response["retry"], "never", "{text}");
 }
 
-/// An HTTP server that keeps the heads of its requests. `/to?URL` redirects, `/page/PORT` links to a next page there.
-struct Server {
+/// An HTTP server that records request heads. `/to?URL` redirects, and `/page/PORT` links to a next page on that port.
+struct RecordingServer {
     port: u16,
     heads: Arc<Mutex<Vec<String>>>,
 }
 
-impl Server {
+impl RecordingServer {
     fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (port, heads) = (listener.local_addr().unwrap().port(), Arc::new(Mutex::new(Vec::new())));

@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::{Host, Server, TOKEN, denied, one, outputs};
+use super::{ConfinedHost, RecordingServer, TOKEN, assert_denied, outputs, single_node};
 
-/// Configs of every kind of node that connects, for `host:port`.
-fn connecting(endpoint: &str) -> Vec<(&'static str, Value)> {
+/// Returns a config for each node type that opens connections, with `endpoint` (`host:port`) as its target.
+fn network_nodes(endpoint: &str) -> Vec<(&'static str, Value)> {
     let url = format!("http://{endpoint}/");
     let mut nodes = vec![
         ("HTTPRequest", json!({"url": url, "retry_count": 3})),
@@ -27,30 +27,30 @@ fn connecting(endpoint: &str) -> Vec<(&'static str, Value)> {
 
 #[tokio::test]
 async fn a_host_that_is_not_listed_gets_no_connection() {
-    let (listed, other) = (Server::start(), Server::start());
-    let host = Host::with(&format!(
+    let (listed, other) = (RecordingServer::start(), RecordingServer::start());
+    let host = ConfinedHost::with(&format!(
         "[nodes]\nhosts = ['127.0.0.1:{}']\nprivate_addresses = true\nenv = ['SHOP_*']",
         listed.port
     ));
     let endpoint = format!("127.0.0.1:{}", other.port);
     let grant =
         json!({"oauth2": {"token_url": other.url("/"), "client_id": "a", "client_secret": "env:SHOP_TOKEN"}});
-    let mut configs = connecting(&endpoint);
+    let mut configs = network_nodes(&endpoint);
     configs.push(("HTTPRequest", json!({"url": listed.url("/"), "auth": grant})));
     configs.push(("HealthCheck", json!({"targets": [{"address": endpoint}]})));
     if cfg!(feature = "vision") {
         configs.push(("MJPEGCamera", json!({"url": other.url("/")})));
     }
     for (kind, config) in configs {
-        denied(host.register("w", &one(kind, &config)).await, "policy.host", "nodes.hosts");
+        assert_denied(host.register("w", &single_node(kind, &config)).await, "policy.host", "nodes.hosts");
     }
     let get = |url: String| host.run("HTTPRequest", json!({}), json!({"url": url}));
     assert_eq!(outputs(get(listed.url("/")).await)["status_code"], 200);
-    denied(get(other.url("/")).await, "policy.host", &endpoint);
-    denied(get(listed.url(&format!("/to?{}", other.url("/")))).await, "policy.host", &endpoint);
+    assert_denied(get(other.url("/")).await, "policy.host", &endpoint);
+    assert_denied(get(listed.url(&format!("/to?{}", other.url("/")))).await, "policy.host", &endpoint);
     let pages = json!({"base_url": listed.url(""), "pagination": {"type": "link", "allowed_origins": [other.url("")]}});
     let first = json!({"resource": format!("page/{}", other.port)});
-    denied(host.run("RESTClient", pages, first).await, "policy.host", &endpoint);
+    assert_denied(host.run("RESTClient", pages, first).await, "policy.host", &endpoint);
     let targets = json!({"targets": [{"address": endpoint}, {"url": other.url("/")}]});
     let checked = outputs(host.run("HealthCheck", json!({}), targets).await).to_string();
     assert_eq!(checked.matches("policy.host").count(), 2, "{checked}");
@@ -64,30 +64,30 @@ async fn a_host_that_is_not_listed_gets_no_connection() {
 
 #[tokio::test]
 async fn a_listed_name_is_checked_by_the_address_that_it_resolves_to() {
-    let server = Server::start();
+    let server = RecordingServer::start();
     let endpoint = format!("localhost:{}", server.port);
-    let host = Host::with("[nodes]\nhosts = ['*']");
-    for (kind, config) in connecting(&endpoint) {
-        denied(host.run(kind, config, json!({})).await, "policy.address", "nodes.private_addresses");
+    let host = ConfinedHost::with("[nodes]\nhosts = ['*']");
+    for (kind, config) in network_nodes(&endpoint) {
+        assert_denied(host.run(kind, config, json!({})).await, "policy.address", "nodes.private_addresses");
     }
-    denied(
-        host.register("w", &one("HTTPRequest", &json!({"url": server.url("/")}))).await,
+    assert_denied(
+        host.register("w", &single_node("HTTPRequest", &json!({"url": server.url("/")}))).await,
         "policy.address",
         "private",
     );
     assert_eq!(server.heads(), [""; 0]);
-    let host = Host::with("[nodes]\nhosts = ['localhost']\nprivate_addresses = true");
+    let host = ConfinedHost::with("[nodes]\nhosts = ['localhost']\nprivate_addresses = true");
     outputs(host.run("HTTPRequest", json!({"url": format!("http://{endpoint}/")}), json!({})).await);
     assert_eq!(server.heads().len(), 1);
 }
 
 #[tokio::test]
 async fn requests_go_through_the_proxy_of_the_section() {
-    let (proxy, server) = (Server::start(), Server::start());
-    let host = Host::with(&format!("[nodes]\nhosts = ['localhost']\nproxy = '{}'", proxy.url("")));
+    let (proxy, server) = (RecordingServer::start(), RecordingServer::start());
+    let host = ConfinedHost::with(&format!("[nodes]\nhosts = ['localhost']\nproxy = '{}'", proxy.url("")));
     let url = format!("http://localhost:{}/a", server.port);
     outputs(host.run("HTTPRequest", json!({}), json!({"url": url})).await);
-    denied(
+    assert_denied(
         host.run("HTTPRequest", json!({}), json!({"url": server.url("/")})).await,
         "policy.host",
         "nodes.hosts",
@@ -98,8 +98,8 @@ async fn requests_go_through_the_proxy_of_the_section() {
 
 #[tokio::test]
 async fn references_name_only_listed_variables_and_files() {
-    let server = Server::start();
-    let host = Host::with(
+    let server = RecordingServer::start();
+    let host = ConfinedHost::with(
         "[nodes]\nhosts = ['127.0.0.1']\nprivate_addresses = true\nread = ['in']\nenv = ['SHOP_*']\nsecret_files = ['secrets']",
     );
     let send = |secret: &str| {
@@ -107,20 +107,20 @@ async fn references_name_only_listed_variables_and_files() {
     };
     outputs(send("env:SHOP_TOKEN").await);
     outputs(send("file:secrets/token").await);
-    denied(send("env:OTHER_TOKEN").await, "policy.env", "`OTHER_TOKEN` is not listed in `nodes.env`");
-    denied(send("file:in/a.txt").await, "policy.file", "nodes.secret_files");
-    let database = one("SQLDatabase", &json!({"connection_string": "env:OTHER_TOKEN"}));
-    denied(host.register("w", &database).await, "policy.env", "nodes.env");
+    assert_denied(send("env:OTHER_TOKEN").await, "policy.env", "`OTHER_TOKEN` is not listed in `nodes.env`");
+    assert_denied(send("file:in/a.txt").await, "policy.file", "nodes.secret_files");
+    let database = single_node("SQLDatabase", &json!({"connection_string": "env:OTHER_TOKEN"}));
+    assert_denied(host.register("w", &database).await, "policy.env", "nodes.env");
     assert_eq!(server.heads().iter().map(|head| head.contains(TOKEN)).collect::<Vec<_>>(), [true, true]);
 }
 
 #[tokio::test]
 async fn a_flow_listens_and_replies_only_on_a_listed_address() {
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let host = Host::with(&format!("[nodes]\nlisten = ['127.0.0.1:{port}']"));
+    let host = ConfinedHost::with(&format!("[nodes]\nlisten = ['127.0.0.1:{port}']"));
     for kind in ["Gateway", "HTTPRequests"] {
-        denied(
-            host.register("w", &one(kind, &json!({"listen": "127.0.0.1:0"}))).await,
+        assert_denied(
+            host.register("w", &single_node(kind, &json!({"listen": "127.0.0.1:0"}))).await,
             "policy.listen",
             "nodes.listen",
         );
@@ -129,9 +129,9 @@ async fn a_flow_listens_and_replies_only_on_a_listed_address() {
         "in": {"type": "HTTPRequests", "config": {"listen": format!("127.0.0.1:{port}"), "path": "/echo"}},
         "out": {"type": "HTTPReply"},
     }, "connections": [{"from": "in.requests", "to": "out.data", "stream": true}]});
-    let (status, answer) = host.register("echo", &echo).await;
-    assert_eq!(status, 201, "{answer}");
-    host.ask(reqwest::Method::PUT, "/flows/echo", Some(&json!({}))).await;
+    let (status, response) = host.register("echo", &echo).await;
+    assert_eq!(status, 201, "{response}");
+    host.send(reqwest::Method::PUT, "/flows/echo", Some(&json!({}))).await;
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
     for _ in 0..1000 {
         if let Ok(response) =

@@ -1,4 +1,4 @@
-//! Clients that write and read entries through all hosts, and remember what they were told.
+//! Clients that read and write entries through all hosts and record a history for the linearizability check.
 
 use std::{
     sync::{
@@ -18,90 +18,93 @@ use reqwest::{Client as Http, StatusCode};
 use serde_json::{Value as Json, json};
 use tokio::{task::JoinSet, time::Instant};
 
-/// How long a client waits for an answer, and then knows nothing.
-pub(crate) const LIMIT: Duration = Duration::from_secs(7);
-/// How many entries are written.
-const KEYS: u64 = 8;
-/// How many orders of the operations on an entry are tried.
-const STEPS: u64 = 20_000_000;
-/// How many answered operations make a history that tells something.
-const ENOUGH: usize = 50;
+/// Timeout of a request, after which its outcome is unknown.
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
+/// Number of distinct keys that the clients use.
+const KEY_COUNT: u64 = 8;
+/// Limit on the orderings that the checker tries for the operations on one key.
+const MAX_CHECK_STEPS: u64 = 20_000_000;
+/// A history with fewer completed operations is not meaningful.
+const MIN_COMPLETED_OPERATIONS: usize = 50;
 
-/// Clients at work.
-pub(crate) struct Clients {
-    shared: Arc<Shared>,
+/// A set of running clients.
+pub(crate) struct Workload {
+    shared: Arc<WorkloadState>,
     tasks: JoinSet<()>,
 }
 
-struct Shared {
+struct WorkloadState {
     urls: Vec<String>,
-    began: Instant,
+    started: Instant,
     stop: AtomicBool,
     history: Mutex<History>,
-    /// When the last write was acknowledged, in nanoseconds since the beginning.
+    /// Start time of the latest acknowledged write, in nanoseconds since `started`.
     acknowledged: AtomicU64,
-    next: AtomicU64,
+    next_value: AtomicU64,
 }
 
-impl Clients {
-    /// Lets `count` clients work, on the hosts at `urls` in turn.
-    pub(crate) fn begin(urls: impl IntoIterator<Item = String>, count: u64) -> Self {
-        let shared = Arc::new(Shared {
+impl Workload {
+    /// Starts `count` clients, which rotate through the hosts at `urls`.
+    pub(crate) fn start(urls: impl IntoIterator<Item = String>, count: u64) -> Self {
+        let shared = Arc::new(WorkloadState {
             urls: urls.into_iter().collect(),
-            began: Instant::now(),
+            started: Instant::now(),
             stop: AtomicBool::new(false),
             history: Mutex::default(),
             acknowledged: AtomicU64::new(0),
-            next: AtomicU64::new(1),
+            next_value: AtomicU64::new(1),
         });
         let mut tasks = JoinSet::new();
         for client in 0..count {
-            tasks.spawn(Arc::clone(&shared).work(client));
+            tasks.spawn(Arc::clone(&shared).run_client(client));
         }
         Self { shared, tasks }
     }
 
-    /// Waits until as many more operations were answered.
-    pub(crate) async fn answered(&self, more: usize) {
-        let answered = || self.shared.history.lock().unwrap().completed_count();
-        let (before, began) = (answered(), Instant::now());
-        while answered() < before + more {
-            assert!(began.elapsed().as_secs() < 60, "clients are served");
+    /// Waits until `count` more operations have a response.
+    pub(crate) async fn wait_for_responses(&self, count: usize) {
+        let completed = || self.shared.history.lock().unwrap().completed_count();
+        let (before, started) = (completed(), Instant::now());
+        while completed() < before + count {
+            assert!(started.elapsed().as_secs() < 60, "timed out waiting for responses");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
 
-    /// Waits for the next write that is acknowledged, of those that begin from now on. Returns how long that took.
-    pub(crate) async fn gap(&self) -> Duration {
+    /// Waits until a write that starts after this call is acknowledged. Returns how long that took.
+    pub(crate) async fn time_to_next_write(&self) -> Duration {
         let from = Instant::now();
-        let after = self.shared.since(from);
+        let after = self.shared.nanos_since_start(from);
         while self.shared.acknowledged.load(Ordering::SeqCst) <= after {
-            assert!(from.elapsed().as_secs() < 60, "a write is acknowledged");
+            assert!(from.elapsed().as_secs() < 60, "timed out waiting for an acknowledged write");
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         from.elapsed()
     }
 
-    /// The longest time without an acknowledged write in the next `time`.
-    pub(crate) async fn longest_gap(&self, time: Duration) -> Duration {
-        let (until, mut longest) = (Instant::now() + time, Duration::ZERO);
-        while Instant::now() < until {
-            longest = longest.max(self.gap().await);
+    /// Returns the longest time without an acknowledged write during the next `window`.
+    pub(crate) async fn longest_gap(&self, window: Duration) -> Duration {
+        let (deadline, mut longest) = (Instant::now() + window, Duration::ZERO);
+        while Instant::now() < deadline {
+            longest = longest.max(self.time_to_next_write().await);
         }
         longest
     }
 
-    /// Ends the work and checks what was told. Returns how many operations were answered.
+    /// Stops the clients and checks their history for linearizability. Returns the number of completed operations.
     pub(crate) async fn check(mut self) -> usize {
         self.shared.stop.store(true, Ordering::SeqCst);
-        while let Some(ended) = self.tasks.join_next().await {
-            ended.unwrap();
+        while let Some(result) = self.tasks.join_next().await {
+            result.unwrap();
         }
         let history = self.shared.history.lock().unwrap().clone();
-        let answered = history.completed_count();
-        assert!(answered >= ENOUGH, "only {answered} operations were answered: they tell nothing");
-        match check(&history, STEPS) {
-            Verdict::Linearizable => answered,
+        let completed = history.completed_count();
+        assert!(
+            completed >= MIN_COMPLETED_OPERATIONS,
+            "only {completed} operations completed, too few for a meaningful check"
+        );
+        match check(&history, MAX_CHECK_STEPS) {
+            Verdict::Linearizable => completed,
             verdict => {
                 let file = std::env::temp_dir().join("kailash-history.json");
                 std::fs::write(&file, serde_json::to_vec(&history).unwrap()).unwrap();
@@ -111,93 +114,93 @@ impl Clients {
     }
 }
 
-impl Shared {
-    fn since(&self, at: Instant) -> u64 {
-        u64::try_from(at.duration_since(self.began).as_nanos()).unwrap()
+impl WorkloadState {
+    fn nanos_since_start(&self, instant: Instant) -> u64 {
+        u64::try_from(instant.duration_since(self.started).as_nanos()).unwrap()
     }
 
-    async fn work(self: Arc<Self>, client: u64) {
-        let http = Http::builder().timeout(LIMIT).build().unwrap();
-        let mut turn = usize::try_from(client).unwrap();
+    async fn run_client(self: Arc<Self>, client: u64) {
+        let http = Http::builder().timeout(REQUEST_TIMEOUT).build().unwrap();
+        let mut host_index = usize::try_from(client).unwrap();
         while !self.stop.load(Ordering::SeqCst) {
-            let url = &self.urls[turn % self.urls.len()];
-            if !self.once(&http, url, client).await {
-                turn += 1;
+            let url = &self.urls[host_index % self.urls.len()];
+            if !self.run_operation(&http, url, client).await {
+                host_index += 1;
             }
         }
     }
 
-    /// One operation. Returns whether it was answered.
-    async fn once(&self, http: &Http, url: &str, client: u64) -> bool {
-        let key = format!("k{}", rand::rng().random_range(0..KEYS));
-        let at = format!("{url}/cluster/map/{key}");
-        let asked = match rand::rng().random_range(0..10) {
+    /// Runs one random operation. Returns whether its outcome is known.
+    async fn run_operation(&self, http: &Http, url: &str, client: u64) -> bool {
+        let key = format!("k{}", rand::rng().random_range(0..KEY_COUNT));
+        let key_url = format!("{url}/cluster/map/{key}");
+        let operation = match rand::rng().random_range(0..10) {
             0..4 => MapRequest::Get,
-            4 => MapRequest::Put { value: self.value(), expect: Expect::Absent },
+            4 => MapRequest::Put { value: self.unique_value(), expect: Expect::Absent },
             5 => MapRequest::Put {
-                value: self.value(),
+                value: self.unique_value(),
                 expect: Expect::Version(rand::rng().random_range(1..20)),
             },
             6 => MapRequest::Delete { expect: Expect::Any },
-            _ => MapRequest::Put { value: self.value(), expect: Expect::Any },
+            _ => MapRequest::Put { value: self.unique_value(), expect: Expect::Any },
         };
-        let request = match &asked {
+        let request = match &operation {
             MapRequest::Put { value, expect } => {
                 let version = match expect {
                     Expect::Absent => Some(0),
                     Expect::Version(version) => Some(*version),
                     _ => None,
                 };
-                http.put(at).json(&json!({ "value": value, "if_version": version }))
+                http.put(key_url).json(&json!({ "value": value, "if_version": version }))
             }
-            MapRequest::Delete { .. } => http.delete(at),
-            _ => http.get(at),
+            MapRequest::Delete { .. } => http.delete(key_url),
+            _ => http.get(key_url),
         };
-        let place = {
+        let index = {
             let mut history = self.history.lock().unwrap();
-            let now = self.since(Instant::now());
-            history.call(client, key, asked.clone(), now)
+            let now = self.nanos_since_start(Instant::now());
+            history.call(client, key, operation.clone(), now)
         };
         let called = Instant::now();
-        let Ok(answer) = request.send().await else {
-            // A host that does not run refuses at once.
+        let Ok(response) = request.send().await else {
+            // A host that is down refuses the connection immediately.
             tokio::time::sleep(Duration::from_millis(5)).await;
             return false;
         };
-        let status = answer.status();
-        let Ok(content) = answer.json::<Json>().await else { return false };
-        let Some(told) = told(&asked, status, &content) else { return false };
-        if matches!(told, MapResponse::Written { .. } | MapResponse::Deleted { .. }) {
-            // Only one that began after a fault shows that it is over.
-            self.acknowledged.fetch_max(self.since(called), Ordering::SeqCst);
+        let status = response.status();
+        let Ok(body) = response.json::<Json>().await else { return false };
+        let Some(outcome) = parse_outcome(&operation, status, &body) else { return false };
+        if matches!(outcome, MapResponse::Written { .. } | MapResponse::Deleted { .. }) {
+            // Only a write that started after a fault shows that the cluster has recovered.
+            self.acknowledged.fetch_max(self.nanos_since_start(called), Ordering::SeqCst);
         }
         let mut history = self.history.lock().unwrap();
-        let now = self.since(Instant::now());
-        history.complete(place, told, now);
+        let now = self.nanos_since_start(Instant::now());
+        history.complete(index, outcome, now);
         true
     }
 
-    /// A value that nobody else writes.
-    fn value(&self) -> Value {
-        Value::from(i64::try_from(self.next.fetch_add(1, Ordering::SeqCst)).unwrap())
+    /// Returns a value that no other operation writes.
+    fn unique_value(&self) -> Value {
+        Value::from(i64::try_from(self.next_value.fetch_add(1, Ordering::SeqCst)).unwrap())
     }
 }
 
-/// What an answer tells; none if nobody knows what became of the operation.
-fn told(asked: &MapRequest, status: StatusCode, content: &Json) -> Option<MapResponse> {
-    let version = || content["version"].as_u64().unwrap();
-    match (asked, status.as_u16()) {
+/// Maps a response to the outcome of the operation. Returns `None` if the outcome is unknown.
+fn parse_outcome(operation: &MapRequest, status: StatusCode, body: &Json) -> Option<MapResponse> {
+    let version = || body["version"].as_u64().unwrap();
+    match (operation, status.as_u16()) {
         (MapRequest::Get, 200) => {
-            let value: Value = serde_json::from_value(content["value"].clone()).unwrap();
+            let value: Value = serde_json::from_value(body["value"].clone()).unwrap();
             Some(MapResponse::Found(Some(VersionedEntry { version: version(), value })))
         }
         (MapRequest::Get, 404) => Some(MapResponse::Found(None)),
         (MapRequest::Put { .. }, 200) => Some(MapResponse::Written { version: version(), length: None }),
         (MapRequest::Put { .. }, 409) => Some(MapResponse::Refused),
         (MapRequest::Delete { .. }, 200) => {
-            Some(MapResponse::Deleted { existed: content["existed"].as_bool().unwrap() })
+            Some(MapResponse::Deleted { existed: body["existed"].as_bool().unwrap() })
         }
         (_, 503 | 504 | 429) => None,
-        (asked, status) => panic!("{asked:?} is answered with {status}: {content}"),
+        (operation, status) => panic!("unexpected status {status} for {operation:?}: {body}"),
     }
 }

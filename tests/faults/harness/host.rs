@@ -1,4 +1,4 @@
-//! A host: a process of `kailash serve` with a folder of its own.
+//! A `kailash serve` process with its own data folder.
 
 use std::{
     fs::File,
@@ -17,63 +17,63 @@ use tokio::{
 
 use super::process::{self, state};
 
-/// How long a host may take to answer.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout of waits for a log line or a status.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A host, whether it runs or not.
-pub(crate) struct Host {
+/// A host whose process can be started, paused and killed.
+pub(crate) struct HostProcess {
     pub(crate) name: String,
     pub(crate) data: PathBuf,
     /// Its API, as `http://host:port`.
     pub(crate) url: String,
     pub(super) settings: Vec<String>,
-    /// How the process is begun: nothing, or a program that begins it with its environment.
-    pub(super) started: Started,
+    /// The wrapper program and the environment of the process.
+    pub(super) launcher: Launcher,
     pub(super) child: Option<Child>,
 }
 
-/// How a host's process is begun.
+/// Defines how the process of a host is started.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Started {
-    /// A program with arguments, before the host's own.
-    pub(crate) by: Vec<String>,
-    /// Variables.
-    pub(crate) with: Vec<(String, String)>,
+pub(crate) struct Launcher {
+    /// A wrapper program with its arguments, which precede the command of the host.
+    pub(crate) wrapper: Vec<String>,
+    /// Environment variables.
+    pub(crate) env: Vec<(String, String)>,
 }
 
-/// An address of loopback that is free.
+/// Returns a free loopback address.
 pub(super) fn free_address() -> String {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
 }
 
-impl Host {
-    pub(super) fn new(root: &Path, name: &str, settings: Vec<String>, started: Started) -> Self {
+impl HostProcess {
+    pub(super) fn new(root: &Path, name: &str, settings: Vec<String>, launcher: Launcher) -> Self {
         let data = root.join(name);
         std::fs::create_dir_all(&data).unwrap();
         let url = format!("http://{}", free_address());
-        Self { name: name.into(), data, url, settings, started, child: None }
+        Self { name: name.into(), data, url, settings, launcher, child: None }
     }
 
     /// A host without a cluster, not yet started.
-    pub(crate) fn alone(root: &Path, settings: &[&str], started: Started) -> Self {
-        Self::new(root, "alone", settings.iter().map(|setting| (*setting).to_owned()).collect(), started)
+    pub(crate) fn standalone(root: &Path, settings: &[&str], launcher: Launcher) -> Self {
+        Self::new(root, "alone", settings.iter().map(|setting| (*setting).to_owned()).collect(), launcher)
     }
 
-    /// Begins the process. Returns its id.
+    /// Starts the process and returns its id.
     pub(crate) fn start(&mut self) -> u32 {
-        assert!(self.child.is_none(), "{} runs", self.name);
+        assert!(self.child.is_none(), "{} is already running", self.name);
         let log = File::options().create(true).append(true).open(self.data.with_extension("log")).unwrap();
         let program = env!("CARGO_BIN_EXE_kailash").to_owned();
-        let words: Vec<String> = self.started.by.iter().cloned().chain([program]).collect();
-        let mut command = Command::new(&words[0]);
-        command.args(&words[1..]).arg("serve").arg("--data").arg(&self.data);
+        let arguments: Vec<String> = self.launcher.wrapper.iter().cloned().chain([program]).collect();
+        let mut command = Command::new(&arguments[0]);
+        command.args(&arguments[1..]).arg("serve").arg("--data").arg(&self.data);
         // Hosts are killed so often that innocent runs would be quarantined.
         command.args(["--set", "runs.max_crashes=0"]);
         command.args(["--listen", self.url.trim_start_matches("http://")]);
         for setting in &self.settings {
             command.args(["--set", setting]);
         }
-        command.envs(self.started.with.iter().cloned()).env_remove("RUST_LOG");
+        command.envs(self.launcher.env.iter().cloned()).env_remove("RUST_LOG");
         command.kill_on_drop(true).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         let child = command.spawn().unwrap();
         let pid = child.id().unwrap();
@@ -81,38 +81,38 @@ impl Host {
         pid
     }
 
-    /// The id of its process.
+    /// Returns the process id.
     pub(crate) fn pid(&self) -> u32 {
-        self.child.as_ref().and_then(Child::id).expect("it runs")
+        self.child.as_ref().and_then(Child::id).expect("the host is running")
     }
 
-    /// Whether its process is there.
-    pub(crate) fn runs(&mut self) -> bool {
+    /// Returns whether the process is alive.
+    pub(crate) fn is_running(&mut self) -> bool {
         self.child.as_mut().is_some_and(|child| child.try_wait().unwrap().is_none())
     }
 
-    /// Whether it was begun and not ended by the test.
-    pub(crate) fn child_runs(&self) -> bool {
+    /// Returns whether the test has started the process and not yet stopped it.
+    pub(crate) fn has_child(&self) -> bool {
         self.child.is_some()
     }
 
     /// Kills the process, as `kill -9` does.
     pub(crate) async fn kill(&mut self) {
-        let mut child = self.child.take().expect("it runs");
+        let mut child = self.child.take().expect("the host is running");
         child.start_kill().unwrap();
         let status = child.wait().await.unwrap();
         assert_eq!(std::os::unix::process::ExitStatusExt::signal(&status), Some(9), "{status}");
     }
 
-    /// Stops it as an operator would.
+    /// Stops the process with SIGTERM and asserts a clean exit.
     pub(crate) async fn terminate(&mut self) {
-        let mut child = self.child.take().expect("it runs");
+        let mut child = self.child.take().expect("the host is running");
         process::signal(child.id().unwrap(), Signal::TERM);
         let status = child.wait().await.unwrap();
         assert!(status.success(), "{} {status}\n{}", self.name, self.log());
     }
 
-    /// Lets the process stand still.
+    /// Pauses the process with SIGSTOP.
     pub(crate) fn pause(&self) {
         process::signal(self.pid(), Signal::STOP);
         while state(self.pid()) != 'T' {
@@ -120,58 +120,62 @@ impl Host {
         }
     }
 
-    /// Lets the process go on.
-    pub(crate) fn go_on(&self) {
-        assert_eq!(state(self.pid()), 'T', "it stood still");
+    /// Resumes the process with SIGCONT.
+    pub(crate) fn resume(&self) {
+        assert_eq!(state(self.pid()), 'T', "the process is paused");
         process::signal(self.pid(), Signal::CONT);
     }
 
-    /// Waits until the process has ended by itself. Returns whether it did in `time`.
-    pub(crate) async fn ends_within(&mut self, time: Duration) -> bool {
-        let child = self.child.as_mut().expect("it ran");
-        let ended = tokio::time::timeout(time, child.wait()).await.is_ok();
-        if ended {
+    /// Waits for the process to exit by itself. Returns whether it did within `limit`.
+    pub(crate) async fn exits_within(&mut self, limit: Duration) -> bool {
+        let child = self.child.as_mut().expect("the host was started");
+        let exited = tokio::time::timeout(limit, child.wait()).await.is_ok();
+        if exited {
             self.child = None;
         }
-        ended
+        exited
     }
 
-    /// What it has logged.
+    /// Returns the log of the host.
     pub(crate) fn log(&self) -> String {
         std::fs::read_to_string(self.data.with_extension("log")).unwrap_or_default()
     }
 
-    /// Waits until it has logged `text`. Returns all that it has logged.
-    pub(crate) async fn logged(&self, text: &str) -> String {
-        let began = Instant::now();
+    /// Waits until the log contains `text`, and returns the whole log.
+    pub(crate) async fn wait_for_log(&self, text: &str) -> String {
+        let started = Instant::now();
         loop {
             let log = self.log();
             if log.contains(text) {
                 return log;
             }
-            assert!(began.elapsed() < PATIENCE, "{}: `{text}` is not logged:\n{log}", self.name);
+            assert!(started.elapsed() < WAIT_TIMEOUT, "{}: `{text}` is not logged:\n{log}", self.name);
             sleep(Duration::from_millis(20)).await;
         }
     }
 
-    /// What it says of the cluster, if it answers.
+    /// Returns the cluster status that the host reports, or `None` if it does not respond.
     pub(crate) async fn status(&self) -> Option<Json> {
         let client = reqwest::Client::builder().timeout(Duration::from_secs(3)).build().unwrap();
-        let answer = client.get(format!("{}/cluster", self.url)).send().await.ok()?;
-        answer.json().await.ok()
+        let response = client.get(format!("{}/cluster", self.url)).send().await.ok()?;
+        response.json().await.ok()
     }
 
-    /// Waits until what it says of the cluster is as `wanted`. Returns it and how long that took.
-    pub(crate) async fn until(&self, what: &str, wanted: impl Fn(&Json) -> bool) -> (Json, Duration) {
-        let began = Instant::now();
+    /// Waits until the cluster status satisfies `condition`. Returns the status and how long that took.
+    pub(crate) async fn wait_for_status(
+        &self,
+        description: &str,
+        condition: impl Fn(&Json) -> bool,
+    ) -> (Json, Duration) {
+        let started = Instant::now();
         loop {
             let status = self.status().await;
-            if let Some(status) = status.as_ref().filter(|status| wanted(status)) {
-                return (status.clone(), began.elapsed());
+            if let Some(status) = status.as_ref().filter(|status| condition(status)) {
+                return (status.clone(), started.elapsed());
             }
             assert!(
-                began.elapsed() < PATIENCE,
-                "{}: {what} does not come: {status:#?}\n{}",
+                started.elapsed() < WAIT_TIMEOUT,
+                "{}: timed out waiting for {description}: {status:#?}\n{}",
                 self.name,
                 self.log()
             );

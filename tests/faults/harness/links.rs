@@ -1,5 +1,7 @@
-//! The links between hosts: a proxy before each host, which knows who speaks and lets each direction of each pair be cut
-//! off, slow or lossy.
+//! Fault-injecting proxies between hosts.
+//!
+//! Each host has a proxy, which identifies the sender of a connection. Each direction of each pair of hosts can be cut,
+//! delayed or made lossy.
 
 use std::{
     collections::BTreeMap,
@@ -23,116 +25,117 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::process::owner;
+use super::process::connection_owner;
 
-/// How many chunks of bytes are on their way in one direction of a connection.
-const ON_THE_WAY: usize = 256;
-/// How long it takes until TCP sends again what was lost: the smallest time of Linux.
-const AGAIN: Duration = Duration::from_millis(200);
+/// Limit on the chunks in flight in one direction of a connection.
+const MAX_CHUNKS_IN_FLIGHT: usize = 256;
+/// Delay before TCP retransmits a lost chunk: the minimum on Linux.
+const RETRANSMIT_DELAY: Duration = Duration::from_millis(200);
 
-/// What is wrong with one direction of a link.
+/// The fault of one direction of a link.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Fault {
-    /// Nothing arrives until it is mended.
+pub(crate) struct LinkFault {
+    /// Blocks all traffic until the link is healed.
     pub(crate) cut: bool,
-    /// Everything arrives so much later.
+    /// Latency added to every chunk.
     pub(crate) delay: Duration,
-    /// The share of chunks that are lost on the way, and arrive when TCP sends them again.
+    /// The fraction of chunks that are lost and arrive only after a retransmission.
     pub(crate) loss: f64,
 }
 
-impl Fault {
+impl LinkFault {
     pub(crate) const CUT: Self = Self { cut: true, delay: Duration::ZERO, loss: 0.0 };
 }
 
-/// By who speaks and who hears.
-type Faults = BTreeMap<(usize, usize), Fault>;
+/// Faults by sender and receiver.
+type FaultMap = BTreeMap<(usize, usize), LinkFault>;
 
-/// The links between all hosts. Clones are the same.
+/// The links between all hosts. Clones share their state.
 #[derive(Clone)]
-pub(crate) struct Links(Arc<Shared>);
+pub(crate) struct FaultyLinks(Arc<LinksState>);
 
-struct Shared {
-    faults: watch::Sender<Faults>,
-    /// The hosts by process.
+struct LinksState {
+    faults: watch::Sender<FaultMap>,
+    /// Host indexes by process id.
     pids: Mutex<BTreeMap<u32, usize>>,
-    /// How many bytes were held up, lost or delayed.
-    hit: AtomicU64,
+    /// Number of bytes that were blocked, lost or delayed.
+    affected_bytes: AtomicU64,
 }
 
-impl Links {
+impl FaultyLinks {
     pub(super) fn new() -> Self {
-        let shared = Shared {
-            faults: watch::Sender::new(Faults::new()),
+        let shared = LinksState {
+            faults: watch::Sender::new(FaultMap::new()),
             pids: Mutex::default(),
-            hit: AtomicU64::new(0),
+            affected_bytes: AtomicU64::new(0),
         };
         Self(Arc::new(shared))
     }
 
-    /// Notes which process a host is.
-    pub(super) fn is(&self, host: usize, pid: u32) {
+    /// Records the process id of a host.
+    pub(super) fn register_process(&self, host: usize, pid: u32) {
         let mut pids = self.0.pids.lock().unwrap();
-        pids.retain(|_, at| *at != host);
+        pids.retain(|_, index| *index != host);
         pids.insert(pid, host);
     }
 
-    /// Lets these directions have this fault, and all others none.
-    pub(crate) fn set(&self, fault: Fault, directions: impl IntoIterator<Item = (usize, usize)>) {
+    /// Applies `fault` to these directions and clears all other faults.
+    pub(crate) fn set(&self, fault: LinkFault, directions: impl IntoIterator<Item = (usize, usize)>) {
         self.0.faults.send_replace(directions.into_iter().map(|direction| (direction, fault)).collect());
     }
 
-    /// Mends everything. Returns how many bytes were hit by faults since they were mended before.
-    pub(crate) fn mend(&self) -> u64 {
-        self.0.faults.send_replace(Faults::new());
-        self.0.hit.swap(0, Ordering::SeqCst)
+    /// Clears all faults. Returns how many bytes they affected since the previous call.
+    pub(crate) fn heal(&self) -> u64 {
+        self.0.faults.send_replace(FaultMap::new());
+        self.0.affected_bytes.swap(0, Ordering::SeqCst)
     }
 
-    /// How many bytes were hit by faults since they were mended.
-    pub(crate) fn hit(&self) -> u64 {
-        self.0.hit.load(Ordering::SeqCst)
+    /// Returns how many bytes faults have affected since the links were last healed.
+    pub(crate) fn affected_bytes(&self) -> u64 {
+        self.0.affected_bytes.load(Ordering::SeqCst)
     }
 
-    /// Listens before host `at`, whose own listener is `behind`.
-    pub(super) async fn proxy(&self, at: usize, behind: SocketAddr) -> SocketAddr {
+    /// Starts the proxy for `host`, which listens on `backend`. Returns the address of the proxy.
+    pub(super) async fn proxy(&self, host: usize, backend: SocketAddr) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let links = self.clone();
         tokio::spawn(async move {
-            while let Ok((wire, from)) = listener.accept().await {
+            while let Ok((client, from)) = listener.accept().await {
                 let pids = links.0.pids.lock().unwrap().clone();
-                let Some(from) = owner(from.port(), address.port(), &pids) else { continue };
-                tokio::spawn(links.clone().carry(wire, (from, at), behind));
+                let Some(from) = connection_owner(from.port(), address.port(), &pids) else { continue };
+                tokio::spawn(links.clone().forward_connection(client, (from, host), backend));
             }
         });
         address
     }
 
-    /// Carries a connection between two hosts.
-    async fn carry(self, wire: TcpStream, (from, to): (usize, usize), behind: SocketAddr) {
-        self.passes((from, to), 0).await;
-        let Ok(server) = TcpStream::connect(behind).await else { return };
-        if wire.set_nodelay(true).and(server.set_nodelay(true)).is_err() {
+    /// Forwards a connection between two hosts.
+    async fn forward_connection(self, client: TcpStream, (from, to): (usize, usize), backend: SocketAddr) {
+        self.wait_while_cut((from, to), 0).await;
+        let Ok(server) = TcpStream::connect(backend).await else { return };
+        if client.set_nodelay(true).and(server.set_nodelay(true)).is_err() {
             return;
         }
-        let ((hear, say), (server_hear, server_say)) = (wire.into_split(), server.into_split());
-        let there = self.pump(hear, server_say, (from, to));
-        let back = self.pump(server_hear, say, (to, from));
-        // Whoever ends a connection ends both directions.
+        let ((client_read, client_write), (server_read, server_write)) =
+            (client.into_split(), server.into_split());
+        let upstream = self.forward_bytes(client_read, server_write, (from, to));
+        let downstream = self.forward_bytes(server_read, client_write, (to, from));
+        // When either side closes, both directions end.
         tokio::select! {
-            _ = there => {}
-            _ = back => {}
+            _ = upstream => {}
+            _ = downstream => {}
         }
     }
 
-    /// Carries the bytes of one direction, with its faults.
-    async fn pump(
+    /// Forwards the bytes of one direction and applies its fault.
+    async fn forward_bytes(
         &self,
         mut from: OwnedReadHalf,
         mut to: OwnedWriteHalf,
         direction: (usize, usize),
     ) -> io::Result<()> {
-        let (sender, mut under_way) = mpsc::channel::<(Instant, Vec<u8>)>(ON_THE_WAY);
+        let (sender, mut in_flight) = mpsc::channel::<(Instant, Vec<u8>)>(MAX_CHUNKS_IN_FLIGHT);
         let reading = async {
             let mut buffer = vec![0; 1 << 16];
             let mut last = Instant::now();
@@ -143,42 +146,42 @@ impl Links {
                 }
                 let fault = self.fault(direction);
                 let lost = fault.loss > 0.0 && rand::rng().random_bool(fault.loss);
-                let late = fault.delay + if lost { AGAIN } else { Duration::ZERO };
-                if !late.is_zero() {
-                    self.0.hit.fetch_add(count as u64, Ordering::SeqCst);
+                let delay = fault.delay + if lost { RETRANSMIT_DELAY } else { Duration::ZERO };
+                if !delay.is_zero() {
+                    self.0.affected_bytes.fetch_add(count as u64, Ordering::SeqCst);
                 }
                 // Bytes arrive in order.
-                last = last.max(Instant::now() + late);
+                last = last.max(Instant::now() + delay);
                 if sender.send((last, buffer[..count].to_vec())).await.is_err() {
                     return Ok(());
                 }
             }
         };
         let writing = async {
-            while let Some((at, bytes)) = under_way.recv().await {
-                sleep_until(at).await;
-                self.passes(direction, bytes.len() as u64).await;
+            while let Some((due, bytes)) = in_flight.recv().await {
+                sleep_until(due).await;
+                self.wait_while_cut(direction, bytes.len() as u64).await;
                 to.write_all(&bytes).await?;
             }
             Ok::<(), io::Error>(())
         };
         tokio::select! {
-            done = reading => done,
-            done = writing => done,
+            result = reading => result,
+            result = writing => result,
         }
     }
 
-    fn fault(&self, direction: (usize, usize)) -> Fault {
+    fn fault(&self, direction: (usize, usize)) -> LinkFault {
         self.0.faults.borrow().get(&direction).copied().unwrap_or_default()
     }
 
-    /// Waits until a direction is not cut.
-    async fn passes(&self, direction: (usize, usize), bytes: u64) {
+    /// Waits while a direction is cut.
+    async fn wait_while_cut(&self, direction: (usize, usize), bytes: u64) {
         if self.fault(direction).cut {
-            self.0.hit.fetch_add(bytes.max(1), Ordering::SeqCst);
+            self.0.affected_bytes.fetch_add(bytes.max(1), Ordering::SeqCst);
             let mut faults = self.0.faults.subscribe();
-            let mended = |faults: &Faults| !faults.get(&direction).is_some_and(|fault| fault.cut);
-            faults.wait_for(mended).await.unwrap();
+            let is_healed = |faults: &FaultMap| !faults.get(&direction).is_some_and(|fault| fault.cut);
+            faults.wait_for(is_healed).await.unwrap();
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Hosts that are processes, links between them that break, and clients that remember what they were told.
+//! The fault injection harness: host processes, faulty links between them, and clients that record a history.
 
 mod clients;
 mod cluster;
@@ -6,7 +6,7 @@ mod host;
 mod links;
 mod process;
 
-pub(crate) use clients::{Clients, LIMIT};
-pub(crate) use cluster::Cluster;
-pub(crate) use host::{Host, Started};
-pub(crate) use links::{Fault, Links};
+pub(crate) use clients::{REQUEST_TIMEOUT, Workload};
+pub(crate) use cluster::TestCluster;
+pub(crate) use host::{HostProcess, Launcher};
+pub(crate) use links::{FaultyLinks, LinkFault};

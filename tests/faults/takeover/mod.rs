@@ -1,31 +1,32 @@
-//! Runs whose host is gone go on at another one, where the cluster keeps their journals.
+//! Takeover of runs by another host when their host is lost, with the journals stored in the cluster.
 //!
-//! Every run that was acknowledged ends once, and what it did to the world was done once, or the run says that nobody knows.
+//! Every acknowledged run ends once. Each of its side effects happens once, or the run reports it as in doubt.
 
+mod effect_server;
 mod restart;
 mod workers;
-mod world;
 
 use std::time::Duration;
 
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 
-use self::{workers::Workers, world::World};
+use self::{effect_server::EffectServer, workers::WorkerFleet};
 use super::{
-    harness::{Cluster, Fault, Started},
+    harness::{Launcher, LinkFault, TestCluster},
     rounds,
 };
 
-/// How long until a host is taken for gone, and what its runs may take from then on, with three times the room.
-const LEASE: Duration = Duration::from_secs(5);
-const BOUND: Duration = Duration::from_secs((5 + 5) * 3);
+/// Time until a host is declared dead. The timeout adds the time that its runs may take after that, and triples the
+/// sum.
+const LEASE_TTL: Duration = Duration::from_secs(5);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs((5 + 5) * 3);
 
-/// How many runs act on the world, and as many wait for the time, and one for a signal.
+/// Number of runs with side effects. The same number wait for a delay, and one waits for a signal.
 const RUNS: u64 = 12;
 
-/// Two steps that act on the world, one after the other.
-fn acting(url: &str, n: u64) -> Json {
+/// Returns a workflow of two consecutive steps with side effects.
+fn effect_workflow(url: &str, n: u64) -> Json {
     let step = |name: &str| {
         let url = format!("{url}/{name}");
         json!({"type": "HTTPRequest", "config": {"url": url, "method": "POST", "raise_for_status": true}})
@@ -44,89 +45,91 @@ fn acting(url: &str, n: u64) -> Json {
     })
 }
 
-/// A run as a host was asked to begin it.
-struct Begun {
+/// A started run with side effects, and the number that its requests carry.
+struct EffectRun {
     run: String,
     n: u64,
 }
 
-/// Hosts with runs on one of them.
-struct Scene {
-    cluster: Cluster,
-    world: World,
+/// A cluster with runs in flight on one host.
+struct TakeoverScenario {
+    cluster: TestCluster,
+    server: EffectServer,
     /// The host that drives the runs.
     driver: usize,
-    acting: Vec<Begun>,
-    sleeping: Vec<String>,
-    waiting: String,
+    effect_runs: Vec<EffectRun>,
+    delayed_runs: Vec<String>,
+    signal_run: String,
     http: reqwest::Client,
 }
 
-impl Scene {
-    async fn set() -> Self {
-        Self::with(1, &Started::default(), &[]).await
+impl TakeoverScenario {
+    async fn new() -> Self {
+        Self::with(1, &Launcher::default(), &[]).await
     }
 
-    /// Hosts that are begun so, with runs on the one that comes so far behind the leader.
-    async fn with(behind: usize, started: &Started, settings: &[&str]) -> Self {
+    /// Starts the hosts with `launcher`, and the runs on the host at `leader_offset` from the leader.
+    async fn with(leader_offset: usize, launcher: &Launcher, settings: &[&str]) -> Self {
         let settings = [&["journal.place=cluster"], settings].concat();
-        let mut cluster = Cluster::with(3, |_| started.clone(), &settings).await;
-        let (world, http) = (World::new().await, reqwest::Client::new());
-        let driver = (cluster.leader().await + behind) % 3;
-        let mut scene = Self {
+        let mut cluster = TestCluster::with(3, |_| launcher.clone(), &settings).await;
+        let (server, http) = (EffectServer::new().await, reqwest::Client::new());
+        let driver = (cluster.leader().await + leader_offset) % 3;
+        let mut scenario = Self {
             cluster,
-            world,
+            server,
             driver,
-            acting: Vec::new(),
-            sleeping: Vec::new(),
-            waiting: String::new(),
+            effect_runs: Vec::new(),
+            delayed_runs: Vec::new(),
+            signal_run: String::new(),
             http,
         };
         let signal = json!({"name": "waiting", "nodes": {"n": {"type": "SignalWait", "config": {"signal_name": "go"}}}});
-        scene.waiting = scene.begin(driver, &signal, None).await;
+        scenario.signal_run = scenario.start_run(driver, &signal, None).await;
         let sleep = json!({"name": "sleeping", "nodes": {"n": {"type": "Delay", "config": {"seconds": 4}}}});
         for _ in 0..RUNS {
-            let run = scene.begin(driver, &sleep, None).await;
-            scene.sleeping.push(run);
+            let run = scenario.start_run(driver, &sleep, None).await;
+            scenario.delayed_runs.push(run);
         }
         for n in 0..RUNS {
-            let run = scene.begin(driver, &acting(&scene.world.url, n), Some(&format!("key-{n}"))).await;
-            scene.acting.push(Begun { run, n });
+            let run = scenario
+                .start_run(driver, &effect_workflow(&scenario.server.url, n), Some(&format!("key-{n}")))
+                .await;
+            scenario.effect_runs.push(EffectRun { run, n });
         }
-        scene.world.busy(usize::try_from(RUNS / 2).unwrap()).await;
-        scene
+        scenario.server.wait_for_effects(usize::try_from(RUNS / 2).unwrap()).await;
+        scenario
     }
 
-    /// Begins a run at a host, which answers when the cluster has it.
-    async fn begin(&self, at: usize, workflow: &Json, key: Option<&str>) -> String {
-        let url = format!("{}/execute", self.cluster.hosts[at].url);
-        let began = Instant::now();
+    /// Starts a run at a host, which responds once the cluster has stored it.
+    async fn start_run(&self, index: usize, workflow: &Json, key: Option<&str>) -> String {
+        let url = format!("{}/execute", self.cluster.hosts[index].url);
+        let started = Instant::now();
         loop {
             let mut request = self.http.post(&url).json(&json!({"workflow": workflow, "mode": "async"}));
             if let Some(key) = key {
                 request = request.header("idempotency-key", key);
             }
-            let answer = request.send().await.unwrap();
-            let (status, told): (_, Json) = (answer.status(), answer.json().await.unwrap());
+            let response = request.send().await.unwrap();
+            let (status, body): (_, Json) = (response.status(), response.json().await.unwrap());
             if status == 202 {
-                return told["run_id"].as_str().unwrap().to_owned();
+                return body["run_id"].as_str().unwrap().to_owned();
             }
-            assert!(status == 503 && began.elapsed() < BOUND, "{status} {told}");
+            assert!(status == 503 && started.elapsed() < TAKEOVER_TIMEOUT, "{status} {body}");
             sleep(Duration::from_millis(50)).await;
         }
     }
 
-    async fn status(&self, at: usize, run: &str) -> Json {
-        let url = format!("{}/runs/{run}", self.cluster.hosts[at].url);
+    async fn status(&self, index: usize, run: &str) -> Json {
+        let url = format!("{}/runs/{run}", self.cluster.hosts[index].url);
         self.http.get(url).send().await.unwrap().json().await.unwrap()
     }
 
-    /// Waits until a run has ended, as a host tells it.
-    async fn end(&self, at: usize, run: &str, began: Instant) -> Json {
+    /// Waits until a host reports that a run has ended.
+    async fn wait_for_end(&self, index: usize, run: &str, started: Instant) -> Json {
         loop {
-            let told = self.status(at, run).await;
-            if told["ended"].is_string() {
-                return told;
+            let body = self.status(index, run).await;
+            if body["ended"].is_string() {
+                return body;
             }
             let logs = || {
                 self.cluster
@@ -135,66 +138,71 @@ impl Scene {
                     .map(|host| format!("{}:\n{}", host.name, host.log()))
                     .collect::<String>()
             };
-            assert!(began.elapsed() < BOUND, "run {run} does not end: {told}\n{}", logs());
+            assert!(started.elapsed() < TAKEOVER_TIMEOUT, "run {run} does not end: {body}\n{}", logs());
             sleep(Duration::from_millis(20)).await;
         }
     }
 
-    /// Every run ends at the host `at`, which was there all the time. Returns how many were in doubt.
-    async fn ends(&self, at: usize, began: Instant) -> u32 {
-        let sent = self.http.post(format!("{}/runs/{}/signal", self.cluster.hosts[at].url, self.waiting));
+    /// Asserts that every run ends, as seen from the surviving host `index`. Returns how many runs were in doubt.
+    async fn assert_all_runs_end(&self, index: usize, started: Instant) -> u32 {
+        let sent =
+            self.http.post(format!("{}/runs/{}/signal", self.cluster.hosts[index].url, self.signal_run));
         let sent = sent.json(&json!({"name": "go", "value": 7})).send().await.unwrap();
+        assert_eq!(sent.status(), 204, "any host can resume a suspended run: {}", sent.text().await.unwrap());
         assert_eq!(
-            sent.status(),
-            204,
-            "a run that lies aside is woken at any host: {}",
-            sent.text().await.unwrap()
+            self.wait_for_end(index, &self.signal_run, started).await["outputs"]["n"]["signal_data"],
+            7
         );
-        assert_eq!(self.end(at, &self.waiting, began).await["outputs"]["n"]["signal_data"], 7);
-        let mut doubted = 0;
-        for Begun { run, n } in &self.acting {
-            let told = self.end(at, run, began).await;
-            let done = ["first", "second"].map(|what| self.world.done(what, *n));
-            match told["status"].as_str() {
-                Some("completed") => assert_eq!(done, [1, 1], "each step was done once: {told}"),
+        let mut in_doubt = 0;
+        for EffectRun { run, n } in &self.effect_runs {
+            let body = self.wait_for_end(index, run, started).await;
+            let counts = ["first", "second"].map(|step| self.server.effect_count(step, *n));
+            match body["status"].as_str() {
+                Some("completed") => assert_eq!(counts, [1, 1], "each step ran once: {body}"),
                 _ => {
-                    assert_eq!(told["errors"][0]["code"], "node.in_doubt", "{told}");
-                    assert!(done.iter().all(|count| *count <= 1), "nothing was done twice: {done:?}");
-                    doubted += 1;
+                    assert_eq!(body["errors"][0]["code"], "node.in_doubt", "{body}");
+                    assert!(counts.iter().all(|count| *count <= 1), "no step ran twice: {counts:?}");
+                    in_doubt += 1;
                 }
             }
         }
-        let acted = began.elapsed();
-        for run in &self.sleeping {
-            assert_eq!(self.end(at, run, began).await["status"], "completed");
+        let effects_elapsed = started.elapsed();
+        for run in &self.delayed_runs {
+            assert_eq!(self.wait_for_end(index, run, started).await["status"], "completed");
         }
         println!(
-            "{} runs ended {acted:?} after the fault, {doubted} of them in doubt, and {} that slept after {:?}",
-            self.acting.len(),
-            self.sleeping.len(),
-            began.elapsed()
+            "{} runs ended {effects_elapsed:?} after the fault, {in_doubt} of them in doubt, and {} delayed runs after {:?}",
+            self.effect_runs.len(),
+            self.delayed_runs.len(),
+            started.elapsed()
         );
-        doubted
+        in_doubt
     }
 
-    /// All hosts tell the same of every run, and the keys of requests hold at each.
-    async fn agree(&mut self) {
+    /// Asserts that all hosts report the same result for every run, and that each honours the idempotency keys.
+    async fn assert_hosts_agree(&mut self) {
         self.cluster.converge().await;
-        let (began, runs) =
-            (Instant::now(), self.acting.iter().map(|begun| &begun.run).chain(&self.sleeping));
+        let (started, runs) = (
+            Instant::now(),
+            self.effect_runs.iter().map(|effect_run| &effect_run.run).chain(&self.delayed_runs),
+        );
         for run in runs {
-            let told = self.end(0, run, began).await;
-            for at in 1..3 {
-                assert_eq!(self.end(at, run, began).await, told);
+            let body = self.wait_for_end(0, run, started).await;
+            for index in 1..3 {
+                assert_eq!(self.wait_for_end(index, run, started).await, body);
             }
         }
-        for at in 0..3 {
-            let Begun { run, n } = &self.acting[at];
-            assert_eq!(self.begin(at, &acting(&self.world.url, *n), Some(&format!("key-{n}"))).await, *run);
+        for index in 0..3 {
+            let EffectRun { run, n } = &self.effect_runs[index];
+            assert_eq!(
+                self.start_run(index, &effect_workflow(&self.server.url, *n), Some(&format!("key-{n}")))
+                    .await,
+                *run
+            );
         }
-        for begun in &self.acting {
-            let done = ["first", "second"].map(|what| self.world.done(what, begun.n));
-            assert!(done.iter().all(|count| *count <= 1), "nothing was done late: {done:?}");
+        for effect_run in &self.effect_runs {
+            let counts = ["first", "second"].map(|step| self.server.effect_count(step, effect_run.n));
+            assert!(counts.iter().all(|count| *count <= 1), "no step was repeated later: {counts:?}");
         }
     }
 }
@@ -202,84 +210,87 @@ impl Scene {
 #[tokio::test(flavor = "multi_thread")]
 async fn runs_of_a_host_that_is_killed_end_at_another_one() {
     for _ in 0..rounds(1) {
-        let mut scene = Scene::set().await;
-        let (driver, other) = (scene.driver, (scene.driver + 1) % 3);
-        scene.cluster.hosts[driver].kill().await;
-        scene.ends(other, Instant::now()).await;
-        scene.cluster.start(driver);
-        scene.agree().await;
+        let mut scenario = TakeoverScenario::new().await;
+        let (driver, other) = (scenario.driver, (scenario.driver + 1) % 3);
+        scenario.cluster.hosts[driver].kill().await;
+        scenario.assert_all_runs_end(other, Instant::now()).await;
+        scenario.cluster.start(driver);
+        scenario.assert_hosts_agree().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_that_stood_still_past_its_lease_finds_its_runs_elsewhere() {
+async fn host_paused_past_its_lease_loses_its_runs_to_another_host() {
     for _ in 0..rounds(1) {
-        let mut scene = Scene::with(0, &Started::default(), &[]).await;
-        let (driver, other) = (scene.driver, (scene.driver + 1) % 3);
-        scene.cluster.hosts[driver].pause();
-        let began = Instant::now();
-        scene.ends(other, began).await;
-        assert!(began.elapsed() > LEASE, "not before its lease had lapsed");
-        scene.cluster.hosts[driver].go_on();
-        scene.cluster.hosts[driver].logged("a run is left to the other hosts").await;
-        scene.agree().await;
+        let mut scenario = TakeoverScenario::with(0, &Launcher::default(), &[]).await;
+        let (driver, other) = (scenario.driver, (scenario.driver + 1) % 3);
+        scenario.cluster.hosts[driver].pause();
+        let started = Instant::now();
+        scenario.assert_all_runs_end(other, started).await;
+        assert!(started.elapsed() > LEASE_TTL, "no takeover before the lease expires");
+        scenario.cluster.hosts[driver].resume();
+        scenario.cluster.hosts[driver].wait_for_log("a run is left to the other hosts").await;
+        scenario.assert_hosts_agree().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_that_is_cut_off_lets_its_runs_go() {
+async fn isolated_host_gives_up_its_runs() {
     for _ in 0..rounds(1) {
-        let mut scene = Scene::set().await;
-        let (driver, other) = (scene.driver, (scene.driver + 1) % 3);
+        let mut scenario = TakeoverScenario::new().await;
+        let (driver, other) = (scenario.driver, (scenario.driver + 1) % 3);
         let others = [other, (other + 1) % 3];
-        scene.cluster.links.set(Fault::CUT, others.into_iter().flat_map(|at| [(driver, at), (at, driver)]));
-        scene.ends(other, Instant::now()).await;
-        scene.cluster.hosts[driver]
-            .logged("no majority of the cluster is heard: the run goes on elsewhere")
+        scenario
+            .cluster
+            .links
+            .set(LinkFault::CUT, others.into_iter().flat_map(|index| [(driver, index), (index, driver)]));
+        scenario.assert_all_runs_end(other, Instant::now()).await;
+        scenario.cluster.hosts[driver]
+            .wait_for_log("no majority of the cluster is heard: the run goes on elsewhere")
             .await;
-        assert!(scene.cluster.links.mend() > 0, "it was cut off");
-        scene.agree().await;
+        assert!(scenario.cluster.links.heal() > 0, "the host was isolated");
+        scenario.assert_hosts_agree().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn runs_go_on_when_all_hosts_were_killed_together() {
+async fn runs_resume_after_all_hosts_were_killed_together() {
     for _ in 0..rounds(1) {
-        let mut scene = Scene::set().await;
-        scene.cluster.kill_all().await;
-        let began = Instant::now();
-        for at in 0..3 {
-            scene.cluster.start(at);
+        let mut scenario = TakeoverScenario::new().await;
+        scenario.cluster.kill_all().await;
+        let started = Instant::now();
+        for index in 0..3 {
+            scenario.cluster.start(index);
         }
-        scene.cluster.converge().await;
-        scene.ends(scene.driver, began).await;
-        scene.agree().await;
+        scenario.cluster.converge().await;
+        scenario.assert_all_runs_end(scenario.driver, started).await;
+        scenario.assert_hosts_agree().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_that_is_stopped_hands_its_runs_on_and_none_is_in_doubt() {
+async fn stopping_host_hands_over_its_runs_and_none_is_in_doubt() {
     for _ in 0..rounds(1) {
-        let mut scene = Scene::with(1, &Started::default(), &["host.drain_s=0"]).await;
-        let (driver, other) = (scene.driver, (scene.driver + 1) % 3);
-        scene.cluster.hosts[driver].terminate().await;
-        assert_eq!(scene.ends(other, Instant::now()).await, 0);
-        scene.cluster.start(driver);
-        scene.agree().await;
+        let mut scenario = TakeoverScenario::with(1, &Launcher::default(), &["host.drain_s=0"]).await;
+        let (driver, other) = (scenario.driver, (scenario.driver + 1) % 3);
+        scenario.cluster.hosts[driver].terminate().await;
+        assert_eq!(scenario.assert_all_runs_end(other, Instant::now()).await, 0);
+        scenario.cluster.start(driver);
+        scenario.assert_hosts_agree().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_that_workers_had_of_a_host_that_is_killed_act_once() {
+async fn remote_nodes_of_a_killed_host_have_their_effect_once() {
     for _ in 0..rounds(1) {
-        let workers = Workers::of(2).await;
-        let started =
-            Started { with: vec![("KAILASH_REDIS".to_owned(), workers.url.clone())], ..Started::default() };
-        let mut scene = Scene::with(1, &started, &["runs.runtime=distributed"]).await;
-        let (driver, other) = (scene.driver, (scene.driver + 1) % 3);
-        scene.cluster.hosts[driver].kill().await;
-        scene.ends(other, Instant::now()).await;
-        scene.cluster.start(driver);
-        scene.agree().await;
+        let workers = WorkerFleet::start(2).await;
+        let launcher =
+            Launcher { env: vec![("KAILASH_REDIS".to_owned(), workers.url.clone())], ..Launcher::default() };
+        let mut scenario = TakeoverScenario::with(1, &launcher, &["runs.runtime=distributed"]).await;
+        let (driver, other) = (scenario.driver, (scenario.driver + 1) % 3);
+        scenario.cluster.hosts[driver].kill().await;
+        scenario.assert_all_runs_end(other, Instant::now()).await;
+        scenario.cluster.start(driver);
+        scenario.assert_hosts_agree().await;
     }
 }

@@ -8,16 +8,16 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::BOUND;
-use crate::harness::{Cluster, Fault, Started};
+use super::TAKEOVER_TIMEOUT;
+use crate::harness::{Launcher, LinkFault, TestCluster};
 
-/// Posts until the response is no 503.
+/// Repeats a `POST` while the response is 503.
 async fn post(url: &str, body: &Json) -> (u16, String) {
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
         let response = reqwest::Client::new().post(url).json(body).send().await.unwrap();
         let (status, text) = (response.status().as_u16(), response.text().await.unwrap());
-        if status != 503 || began.elapsed() > BOUND {
+        if status != 503 || started.elapsed() > TAKEOVER_TIMEOUT {
             return (status, text);
         }
         sleep(Duration::from_millis(50)).await;
@@ -26,7 +26,7 @@ async fn post(url: &str, body: &Json) -> (u16, String) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn signal_and_cancel_reach_a_run_whose_host_has_just_restarted() {
-    let mut cluster = Cluster::with(3, |_| Started::default(), &["journal.place=cluster"]).await;
+    let mut cluster = TestCluster::with(3, |_| Launcher::default(), &["journal.place=cluster"]).await;
     let leader = cluster.leader().await;
     let (driver, url) = ((leader + 1) % 3, cluster.hosts[(leader + 2) % 3].url.clone());
     // It never responds, so the runs stay with their host.
@@ -45,16 +45,17 @@ async fn signal_and_cancel_reach_a_run_whose_host_has_just_restarted() {
     }
     cluster.hosts[driver].kill().await;
     // Without the leader it does not learn which entries of its log are committed.
-    cluster.links.set(Fault::CUT, [(driver, leader), (leader, driver)]);
+    cluster.links.set(LinkFault::CUT, [(driver, leader), (leader, driver)]);
     cluster.start(driver);
-    cluster.hosts[driver].until("its start", |_| true).await;
+    cluster.hosts[driver].wait_for_status("its start", |_| true).await;
     let (signal, cancel) = (format!("{}/signal", runs[0]), format!("{}/cancel", runs[1]));
     let (go, nothing) = (json!({"name": "go"}), Json::Null);
-    let mend = async {
+    let heal = async {
         sleep(Duration::from_millis(500)).await;
-        cluster.links.mend()
+        cluster.links.heal()
     };
-    let (signalled, cancelled, held_up) = tokio::join!(post(&signal, &go), post(&cancel, &nothing), mend);
-    assert!(held_up > 0, "it was cut off");
+    let (signalled, cancelled, blocked_bytes) =
+        tokio::join!(post(&signal, &go), post(&cancel, &nothing), heal);
+    assert!(blocked_bytes > 0, "the host was cut off from the leader");
     assert_eq!((signalled.0, cancelled.0), (204, 200), "{signalled:?} {cancelled:?}");
 }

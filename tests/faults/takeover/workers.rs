@@ -1,4 +1,4 @@
-//! Workers that run the nodes, and the Redis between them and the hosts.
+//! Worker processes and their Redis, for takeover tests with distributed runs.
 
 use std::{os::unix::net::UnixStream, path::Path, process::Stdio};
 
@@ -8,26 +8,26 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-/// A Redis of a test's own with workers, which end with the test.
-pub(super) struct Workers {
+/// A private Redis and its workers, which are killed on drop.
+pub(super) struct WorkerFleet {
     pub(super) url: String,
     _processes: Vec<Child>,
     _folder: TempDir,
 }
 
-impl Workers {
-    /// As many workers, each for a lease of a second.
-    pub(super) async fn of(count: usize) -> Self {
+impl WorkerFleet {
+    /// Starts `count` workers, each with a lease of one second.
+    pub(super) async fn start(count: usize) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let socket = folder.path().join("socket");
         let server =
             ["--port", "0", "--save", "", "--appendonly", "no", "--unixsocket", "socket", "--dir", "."];
-        let mut processes = vec![begin(Command::new("redis-server").args(server), folder.path())];
-        let began = Instant::now();
+        let mut processes = vec![spawn(Command::new("redis-server").args(server), folder.path())];
+        let started = Instant::now();
         while UnixStream::connect(&socket).is_err() {
             assert!(
-                began.elapsed().as_secs() < 10,
-                "redis-server does not begin: the package redis-server has it"
+                started.elapsed().as_secs() < 10,
+                "redis-server does not start; install the package redis-server"
             );
             sleep(std::time::Duration::from_millis(10)).await;
         }
@@ -35,13 +35,13 @@ impl Workers {
         for _ in 0..count {
             let mut worker = Command::new(env!("CARGO_BIN_EXE_kailash"));
             worker.args(["worker", "--lease", "1", "--concurrency", "16"]).env("KAILASH_REDIS", &url);
-            processes.push(begin(&mut worker, folder.path()));
+            processes.push(spawn(&mut worker, folder.path()));
         }
         Self { url, _processes: processes, _folder: folder }
     }
 }
 
-fn begin(command: &mut Command, folder: &Path) -> Child {
+fn spawn(command: &mut Command, folder: &Path) -> Child {
     let command = command.current_dir(folder).kill_on_drop(true);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
 }

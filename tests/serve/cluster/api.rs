@@ -1,57 +1,57 @@
-//! The cluster over HTTP: entries, leases, watching, members.
+//! The cluster API over HTTP: entries, leases, watches and members.
 
 use futures_util::StreamExt;
 use reqwest::{Client, Method, StatusCode};
 use serde_json::{Value as Json, json};
 
-use super::{Member, stop, three};
+use super::{ClusterMember, start_three, stop};
 
-impl Member {
-    /// What is answered to a request, with its status.
-    pub(super) async fn ask(&self, method: Method, path: &str, content: Option<&Json>) -> (StatusCode, Json) {
+impl ClusterMember {
+    /// Sends a request to a path under `/cluster`. Returns the status and the body.
+    pub(super) async fn send(&self, method: Method, path: &str, body: Option<&Json>) -> (StatusCode, Json) {
         let request = self.client.request(method, format!("{}/cluster{path}", self.http));
-        let request = content.into_iter().fold(request, |request, content| request.json(content));
-        let answer = request.send().await.unwrap();
-        let status = answer.status();
-        (status, answer.json().await.unwrap_or_default())
+        let request = body.into_iter().fold(request, |request, body| request.json(body));
+        let response = request.send().await.unwrap();
+        let status = response.status();
+        (status, response.json().await.unwrap_or_default())
     }
 
     pub(super) async fn get(&self, path: &str) -> (StatusCode, Json) {
-        self.ask(Method::GET, path, None).await
+        self.send(Method::GET, path, None).await
     }
 
-    pub(super) async fn put(&self, path: &str, content: Json) -> (StatusCode, Json) {
-        self.ask(Method::PUT, path, Some(&content)).await
+    pub(super) async fn put(&self, path: &str, body: Json) -> (StatusCode, Json) {
+        self.send(Method::PUT, path, Some(&body)).await
     }
 
-    /// How the cluster stands, once that is as `wanted`.
-    pub(super) async fn status(&self, wanted: impl Fn(&Json) -> bool) -> Json {
-        let began = std::time::Instant::now();
+    /// Polls until the cluster status satisfies `condition`, and returns it.
+    pub(super) async fn wait_for_cluster(&self, condition: impl Fn(&Json) -> bool) -> Json {
+        let started = std::time::Instant::now();
         loop {
-            let (_, told) = self.get("").await;
-            if wanted(&told) {
-                return told;
+            let (_, body) = self.get("").await;
+            if condition(&body) {
+                return body;
             }
-            assert!(began.elapsed().as_secs() < 30, "{told:#}");
+            assert!(started.elapsed().as_secs() < 30, "{body:#}");
         }
     }
 
-    /// The events of a stream until they are `enough`.
+    /// Reads the events of a stream until `is_complete` accepts them.
     async fn events(
         &self,
         path: &str,
         last: Option<&str>,
-        enough: impl Fn(&[(String, Json)]) -> bool,
+        is_complete: impl Fn(&[(String, Json)]) -> bool,
     ) -> Vec<(String, Json)> {
         let request = self.client.get(format!("{}/cluster{path}", self.http));
         let request = last.into_iter().fold(request, |request, last| request.header("Last-Event-ID", last));
-        let mut content = request.send().await.unwrap().error_for_status().unwrap().bytes_stream();
+        let mut stream = request.send().await.unwrap().error_for_status().unwrap().bytes_stream();
         let (mut text, mut events) = (String::new(), Vec::new());
-        while !enough(&events) {
-            text += std::str::from_utf8(&content.next().await.unwrap().unwrap()).unwrap();
+        while !is_complete(&events) {
+            text += std::str::from_utf8(&stream.next().await.unwrap().unwrap()).unwrap();
             while let Some((event, rest)) = text.split_once("\n\n") {
                 let field = |name: &str| event.lines().find_map(|line| line.strip_prefix(name));
-                if let Some(data) = field("data: ").filter(|_| !enough(&events)) {
+                if let Some(data) = field("data: ").filter(|_| !is_complete(&events)) {
                     let id = field("id: ").unwrap_or_default().to_owned();
                     events.push((id, serde_json::from_str(data).unwrap()));
                 }
@@ -62,35 +62,35 @@ impl Member {
     }
 }
 
-fn problem(answered: &(StatusCode, Json)) -> (u16, String) {
-    (answered.0.as_u16(), answered.1["code"].as_str().unwrap_or_default().to_owned())
+fn problem(response: &(StatusCode, Json)) -> (u16, String) {
+    (response.0.as_u16(), response.1["code"].as_str().unwrap_or_default().to_owned())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_have_versions_and_are_the_same_on_every_host() {
     let data = tempfile::tempdir().unwrap();
-    let members = three(&data).await;
-    let (status, told) =
+    let members = start_three(&data).await;
+    let (status, body) =
         members[0].put("/map/doors%2Fa", json!({"value": {"open": true}, "if_version": 0})).await;
-    assert_eq!((status, &told["version"]), (StatusCode::OK, &json!(1)), "{told}");
+    assert_eq!((status, &body["version"]), (StatusCode::OK, &json!(1)), "{body}");
     for member in &members {
-        let (_, told) = member.get("/map/doors%2Fa").await;
-        assert_eq!((&told["value"], &told["stale"]), (&json!({"open": true}), &json!(false)), "{told}");
+        let (_, body) = member.get("/map/doors%2Fa").await;
+        assert_eq!((&body["value"], &body["stale"]), (&json!({"open": true}), &json!(false)), "{body}");
     }
-    let again = members[1].put("/map/doors%2Fa", json!({"value": 1, "if_version": 0})).await;
-    assert_eq!(problem(&again), (409, "map.version".into()));
-    let (_, told) = members[2].put("/map/doors%2Fa", json!({"value": null, "if_version": 1})).await;
-    assert_eq!(told["version"], 2, "{told}");
-    let (_, told) = members[2].put("/map/doors%2Fb", json!({"value": 1, "ttl_s": 0.05})).await;
-    assert_eq!(told["version"], 1, "{told}");
-    let began = std::time::Instant::now();
+    let conflict = members[1].put("/map/doors%2Fa", json!({"value": 1, "if_version": 0})).await;
+    assert_eq!(problem(&conflict), (409, "map.version".into()));
+    let (_, body) = members[2].put("/map/doors%2Fa", json!({"value": null, "if_version": 1})).await;
+    assert_eq!(body["version"], 2, "{body}");
+    let (_, body) = members[2].put("/map/doors%2Fb", json!({"value": 1, "ttl_s": 0.05})).await;
+    assert_eq!(body["version"], 1, "{body}");
+    let started = std::time::Instant::now();
     while members[0].get("/map/doors%2Fb").await.0 == StatusCode::OK {
-        assert!(began.elapsed().as_secs() < 10, "it ends by itself");
+        assert!(started.elapsed().as_secs() < 10, "the entry expires");
     }
-    let (_, told) = members[1].get("/map?prefix=doors/&limit=1&stale_ok=true").await;
-    assert_eq!((&told["entries"][0]["key"], &told["next"]), (&json!("doors/a"), &json!("doors/a")), "{told}");
-    let (_, told) = members[1].ask(Method::DELETE, "/map/doors%2Fa?if_version=2", None).await;
-    assert_eq!(told["existed"], true, "{told}");
+    let (_, body) = members[1].get("/map?prefix=doors/&limit=1&stale_ok=true").await;
+    assert_eq!((&body["entries"][0]["key"], &body["next"]), (&json!("doors/a"), &json!("doors/a")), "{body}");
+    let (_, body) = members[1].send(Method::DELETE, "/map/doors%2Fa?if_version=2", None).await;
+    assert_eq!(body["existed"], true, "{body}");
     assert_eq!(problem(&members[1].get("/map/doors%2Fa").await), (404, "map.key".into()));
     let reserved = members[0].put("/map/state%2Fx%2Fy", json!({"value": 1})).await;
     assert_eq!(problem(&reserved), (422, "cluster.reserved".into()));
@@ -99,35 +99,35 @@ async fn entries_have_versions_and_are_the_same_on_every_host() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_has_one_holder_and_its_token_fences_entries() {
     let data = tempfile::tempdir().unwrap();
-    let members = three(&data).await;
-    let take = |holder: &str| json!({"holder": holder, "ttl_s": 30});
-    let (_, first) = members[0].ask(Method::POST, "/leases/press", Some(&take("a"))).await;
+    let members = start_three(&data).await;
+    let lease_request = |holder: &str| json!({"holder": holder, "ttl_s": 30});
+    let (_, first) = members[0].send(Method::POST, "/leases/press", Some(&lease_request("a"))).await;
     let token = first["token"].as_u64().unwrap();
-    let second = members[1].ask(Method::POST, "/leases/press", Some(&take("b"))).await;
+    let second = members[1].send(Method::POST, "/leases/press", Some(&lease_request("b"))).await;
     assert_eq!(problem(&second), (409, "lease.held".into()));
     let fenced = |token: u64| json!({"value": 1, "fence": {"lease": "press", "token": token}});
     assert_eq!(members[2].put("/map/k", fenced(token)).await.0, StatusCode::OK);
     let (status, _) = members[1].put("/leases/press", json!({"token": token, "ttl_s": 30})).await;
     assert_eq!(status, StatusCode::OK);
-    let (_, told) = members[1].get("/leases/press").await;
-    assert_eq!((&told["holder"], &told["token"]), (&json!("a"), &json!(token)), "{told}");
-    let (_, told) = members[1].ask(Method::DELETE, &format!("/leases/press?token={token}"), None).await;
-    assert_eq!(told["released"], true, "{told}");
+    let (_, body) = members[1].get("/leases/press").await;
+    assert_eq!((&body["holder"], &body["token"]), (&json!("a"), &json!(token)), "{body}");
+    let (_, body) = members[1].send(Method::DELETE, &format!("/leases/press?token={token}"), None).await;
+    assert_eq!(body["released"], true, "{body}");
     assert_eq!(problem(&members[2].put("/map/k", fenced(token)).await), (409, "lease.lost".into()));
-    let (_, told) = members[1].ask(Method::POST, "/leases/press", Some(&take("b"))).await;
-    assert!(told["token"].as_u64().unwrap() > token, "{told}");
+    let (_, body) = members[1].send(Method::POST, "/leases/press", Some(&lease_request("b"))).await;
+    assert!(body["token"].as_u64().unwrap() > token, "{body}");
     let late = members[0].put("/leases/press", json!({"token": token, "ttl_s": 30})).await;
     assert_eq!(problem(&late), (409, "lease.lost".into()));
-    let (_, told) = members[0].get("/leases?prefix=pr").await;
-    assert_eq!(told["leases"][0]["holder"], "b", "{told}");
+    let (_, body) = members[0].get("/leases?prefix=pr").await;
+    assert_eq!(body["leases"][0]["holder"], "b", "{body}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changes_are_watched_in_order_and_go_on_at_another_host() {
+async fn watch_delivers_changes_in_order_and_resumes_at_another_host() {
     let data = tempfile::tempdir().unwrap();
-    let members = three(&data).await;
-    let (_, told) = members[0].put("/map/w%2F0", json!({"value": 0})).await;
-    let from = told["index"].as_u64().unwrap();
+    let members = start_three(&data).await;
+    let (_, body) = members[0].put("/map/w%2F0", json!({"value": 0})).await;
+    let from = body["index"].as_u64().unwrap();
     for n in 1..6 {
         members[n % 3].put("/map/w%2Fk", json!({"value": n})).await;
         members[n % 3].put("/map/other", json!({"value": n})).await;
@@ -146,22 +146,22 @@ async fn changes_are_watched_in_order_and_go_on_at_another_host() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_tells_how_it_stands_and_lets_members_go() {
+async fn cluster_reports_its_status_and_removes_members() {
     let data = tempfile::tempdir().unwrap();
-    let mut members = three(&data).await;
-    let whole = |told: &Json| {
-        let members = told["members"].as_array().unwrap();
-        told["quorum"] == true && members.len() == 3 && members.iter().all(|member| member["lag"] == 0)
+    let mut members = start_three(&data).await;
+    let is_converged = |body: &Json| {
+        let members = body["members"].as_array().unwrap();
+        body["quorum"] == true && members.len() == 3 && members.iter().all(|member| member["lag"] == 0)
     };
-    let told = members[2].status(whole).await;
+    let body = members[2].wait_for_cluster(is_converged).await;
     let hosts: std::collections::BTreeSet<&str> =
-        told["members"].as_array().unwrap().iter().map(|member| member["host"].as_str().unwrap()).collect();
+        body["members"].as_array().unwrap().iter().map(|member| member["host"].as_str().unwrap()).collect();
     assert_eq!(hosts, ["edge-1", "edge-2", "edge-3"].into());
-    let leader = told["leader"].clone();
-    let (status, told) = members[1].ask(Method::POST, "/step-down", None).await;
-    assert_eq!(status, StatusCode::OK, "{told}");
-    let told = members[0].status(|told| told["quorum"] == true && told["leader"] != leader).await;
-    assert_eq!(told["term"], 2, "{told}");
+    let leader = body["leader"].clone();
+    let (status, body) = members[1].send(Method::POST, "/step-down", None).await;
+    assert_eq!(status, StatusCode::OK, "{body}");
+    let body = members[0].wait_for_cluster(|body| body["quorum"] == true && body["leader"] != leader).await;
+    assert_eq!(body["term"], 2, "{body}");
     let metrics = Client::new().get(format!("{}/metrics", members[0].http)).send().await.unwrap();
     let metrics = metrics.text().await.unwrap();
     for line in ["kailash_cluster_term 2", "kailash_cluster_quorum 1", "kailash_cluster_voters 3"] {
@@ -169,36 +169,36 @@ async fn a_cluster_tells_how_it_stands_and_lets_members_go() {
     }
     assert!(metrics.contains("kailash_cluster_sync_duration_seconds_count"), "{metrics}");
     assert_eq!(
-        problem(&members[0].ask(Method::DELETE, "/members/edge-9", None).await),
+        problem(&members[0].send(Method::DELETE, "/members/edge-9", None).await),
         (404, "cluster.member".into())
     );
-    let (status, told) = members[0].ask(Method::DELETE, "/members/edge-3", None).await;
-    assert_eq!(status, StatusCode::NO_CONTENT, "{told}");
-    members[1].status(|told| told["members"].as_array().unwrap().len() == 2).await;
-    let gone = members.remove(2);
-    gone.stop.cancel();
-    gone.host.as_ref().unwrap().shutdown().await;
-    stop(gone.host.unwrap()).await;
+    let (status, body) = members[0].send(Method::DELETE, "/members/edge-3", None).await;
+    assert_eq!(status, StatusCode::NO_CONTENT, "{body}");
+    members[1].wait_for_cluster(|body| body["members"].as_array().unwrap().len() == 2).await;
+    let removed = members.remove(2);
+    removed.stop.cancel();
+    removed.host.as_ref().unwrap().shutdown().await;
+    stop(removed.host.unwrap()).await;
     assert_eq!(members[1].put("/map/after", json!({"value": 1})).await.0, StatusCode::OK);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_watches_the_cluster_is_told_when_a_majority_is_gone() {
+async fn event_stream_reports_the_loss_of_quorum() {
     let data = tempfile::tempdir().unwrap();
-    let mut members = three(&data).await;
-    members[0].status(|told| told["quorum"] == true).await;
-    let gone = members.split_off(1);
+    let mut members = start_three(&data).await;
+    members[0].wait_for_cluster(|body| body["quorum"] == true).await;
+    let others = members.split_off(1);
     let is_lost = |(_, event): &(String, Json)| event["type"] == "quorum.lost";
     let watched = members[0].events("/events", None, |events| events.iter().any(is_lost));
     let stopped = async {
-        for member in gone {
+        for member in others {
             member.stop.cancel();
             member.host.as_ref().unwrap().shutdown().await;
             stop(member.host.unwrap()).await;
         }
     };
     tokio::join!(watched, stopped);
-    members[0].status(|told| told["quorum"] == false).await;
+    members[0].wait_for_cluster(|body| body["quorum"] == false).await;
     let refused = members[0].put("/map/k", json!({"value": 1})).await;
     assert_eq!(problem(&refused), (503, "coordinate.no_quorum".into()));
 }

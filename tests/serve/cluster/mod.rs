@@ -1,4 +1,4 @@
-//! Hosts that are one cluster, over loopback.
+//! Tests of a cluster of hosts on loopback.
 
 mod api;
 mod lifecycle;
@@ -19,22 +19,23 @@ use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
-/// A host that takes part in a cluster.
-struct Member {
+/// A host in this process that is a member of a cluster.
+struct ClusterMember {
     host: Option<Arc<Host>>,
     http: String,
     client: Client,
     stop: CancellationToken,
 }
 
-impl Member {
+impl ClusterMember {
     async fn start(data: &TempDir, id: &str, settings: &[String]) -> Self {
         let folder = format!("host.data={}", data.path().join(id).display());
         let id = format!("identity.id={id}");
-        let basic = [folder.as_str(), id.as_str(), "http.listen=127.0.0.1:0"];
+        let defaults = [folder.as_str(), id.as_str(), "http.listen=127.0.0.1:0"];
         let listens = settings.iter().any(|setting| setting.starts_with("cluster.listen="));
-        let founds_at_once = listens.then_some("cluster.bootstrap_wait_ms=0");
-        let settings = basic.into_iter().chain(founds_at_once).chain(settings.iter().map(String::as_str));
+        let no_bootstrap_wait = listens.then_some("cluster.bootstrap_wait_ms=0");
+        let settings =
+            defaults.into_iter().chain(no_bootstrap_wait).chain(settings.iter().map(String::as_str));
         let host =
             Arc::new(Host::start(Layers::new().settings(settings).unwrap().config().unwrap()).await.unwrap());
         let listener = Listener::bind(Arc::clone(&host)).await.unwrap();
@@ -47,14 +48,14 @@ impl Member {
         self.run("EdgeCoordinationNode", config).await
     }
 
-    /// What a workflow of one such node gives.
+    /// Runs a workflow with one node of type `kind` and returns the outputs of that node.
     async fn run(&self, kind: &str, config: Json) -> Json {
         let nodes = json!({"n": {"type": kind, "config": config}});
-        let asked = self.client.post(format!("{}/execute", self.http));
-        let answer = asked.json(&json!({"workflow": {"nodes": nodes}})).send().await.unwrap();
-        let told: Json = answer.json().await.unwrap();
-        assert_eq!(told["status"], "completed", "{told}");
-        told["outputs"]["n"].clone()
+        let request = self.client.post(format!("{}/execute", self.http));
+        let response = request.json(&json!({"workflow": {"nodes": nodes}})).send().await.unwrap();
+        let body: Json = response.json().await.unwrap();
+        assert_eq!(body["status"], "completed", "{body}");
+        body["outputs"]["n"].clone()
     }
 }
 
@@ -66,29 +67,30 @@ fn listen(address: &str) -> String {
     format!("cluster.listen={address}")
 }
 
-/// Three hosts: edge-1, edge-2 and edge-3.
-async fn three(data: &TempDir) -> Vec<Member> {
-    three_with(data, &[]).await
+/// Starts three hosts: edge-1, edge-2 and edge-3.
+async fn start_three(data: &TempDir) -> Vec<ClusterMember> {
+    start_three_with(data, &[]).await
 }
 
-/// Three hosts with further settings.
-async fn three_with(data: &TempDir, settings: &[&str]) -> Vec<Member> {
+/// Starts three hosts with additional settings.
+async fn start_three_with(data: &TempDir, settings: &[&str]) -> Vec<ClusterMember> {
     let first = free_address();
-    let all =
+    let with_settings =
         |own: Vec<String>| [own, settings.iter().map(|setting| (*setting).to_owned()).collect()].concat();
-    let mut members = vec![Member::start(data, "edge-1", &all(vec![listen(&first)])).await];
+    let mut members = vec![ClusterMember::start(data, "edge-1", &with_settings(vec![listen(&first)])).await];
     for id in ["edge-2", "edge-3"] {
         let join = format!("cluster.join=[\"{first}\"]");
-        members.push(Member::start(data, id, &all(vec![listen(&free_address()), join])).await);
+        members
+            .push(ClusterMember::start(data, id, &with_settings(vec![listen(&free_address()), join])).await);
     }
     members
 }
 
-/// Stops a host that nobody else uses any more.
+/// Waits until all other references to a host are dropped, then stops it.
 async fn stop(mut host: Arc<Host>) {
     loop {
         match Arc::try_unwrap(host) {
-            Ok(alone) => return alone.stop().await,
+            Ok(owned) => return owned.stop().await,
             Err(shared) => {
                 host = shared;
                 tokio::task::yield_now().await;
@@ -98,8 +100,8 @@ async fn stop(mut host: Arc<Host>) {
 }
 
 #[test]
-fn a_cluster_that_strangers_could_reach_or_nobody_or_that_is_too_slow_is_refused() {
-    let refused = |settings: &[&str]| -> Error {
+fn exposed_unreachable_or_too_slow_cluster_config_is_rejected() {
+    let rejection = |settings: &[&str]| -> Error {
         Layers::new().settings(settings.iter().copied()).unwrap().config().unwrap_err()
     };
     for (settings, expected) in [
@@ -108,7 +110,7 @@ fn a_cluster_that_strangers_could_reach_or_nobody_or_that_is_too_slow_is_refused
         (&["cluster.listen=0.0.0.0:1", "identity.cluster_token=env:HOME"], "cluster.advertise"),
         (&["cluster.tls.authority=authority.pem"], "config.tls"),
         (&["cluster.heartbeat_ms=500"], "config.bounds"),
-        // An authority may sign for others too.
+        // An authority may also sign certificates for hosts outside the cluster.
         (
             &[
                 "cluster.listen=10.0.0.1:1",
@@ -119,6 +121,6 @@ fn a_cluster_that_strangers_could_reach_or_nobody_or_that_is_too_slow_is_refused
             "cluster.open",
         ),
     ] {
-        assert_eq!(refused(settings).code(), expected);
+        assert_eq!(rejection(settings).code(), expected);
     }
 }

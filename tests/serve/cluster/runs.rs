@@ -1,4 +1,4 @@
-//! Runs of three hosts whose cluster keeps the journals: each host tells of all of them, and reaches them.
+//! Runs on three hosts with the journals in the cluster: every host can report and control every run.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,12 +13,12 @@ use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 
-use super::{Member, free_address, listen, three_with};
-use crate::support::{Served, inputs, read};
+use super::{ClusterMember, free_address, listen, start_three_with};
+use crate::support::{TestServer, inputs, read_response};
 
 const CLUSTER: &[&str] = &["journal.place=cluster"];
 
-impl Member {
+impl ClusterMember {
     async fn call(&self, method: Method, path: &str, body: Json) -> (StatusCode, Json) {
         self.call_with(method, path, body, None).await
     }
@@ -34,29 +34,29 @@ impl Member {
         if let Some(key) = key {
             request = request.header("idempotency-key", key);
         }
-        let answer = request.send().await.unwrap();
-        let (status, text) = (answer.status(), answer.text().await.unwrap());
+        let response = request.send().await.unwrap();
+        let (status, text) = (response.status(), response.text().await.unwrap());
         (status, if text.is_empty() { Json::Null } else { serde_json::from_str(&text).unwrap() })
     }
 
-    /// Begins a run, when there is a majority to keep it.
-    async fn begin(&self, workflow: &Json) -> String {
+    /// Starts a run, and retries while the cluster has no quorum to store it.
+    async fn start_run(&self, workflow: &Json) -> String {
         loop {
             let body = json!({"workflow": workflow, "mode": "async"});
-            let (status, told) = self.call(Method::POST, "/execute", body).await;
+            let (status, response) = self.call(Method::POST, "/execute", body).await;
             if status == StatusCode::ACCEPTED {
-                return told["run_id"].as_str().unwrap().to_owned();
+                return response["run_id"].as_str().unwrap().to_owned();
             }
-            assert_eq!(told["code"], "journal.no_quorum", "{told}");
+            assert_eq!(response["code"], "journal.no_quorum", "{response}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
-    async fn until(&self, run: &str, status: &str) -> Json {
+    async fn wait_for_status(&self, run: &str, status: &str) -> Json {
         for _ in 0..1000 {
-            let told = self.call(Method::GET, &format!("/runs/{run}"), Json::Null).await.1;
-            if told["status"] == status {
-                return told;
+            let response = self.call(Method::GET, &format!("/runs/{run}"), Json::Null).await.1;
+            if response["status"] == status {
+                return response;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -64,15 +64,15 @@ impl Member {
     }
 }
 
-fn one(kind: &str, config: &Json) -> Json {
+fn single_node(kind: &str, config: &Json) -> Json {
     json!({"name": "one", "nodes": {"n": {"type": kind, "config": config}}})
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_run_is_told_of_signalled_and_cancelled_at_any_host() {
+async fn run_can_be_queried_signalled_and_cancelled_at_any_host() {
     let data = TempDir::new().unwrap();
-    let hosts = three_with(&data, CLUSTER).await;
-    // Nobody answers: the run is under way for as long as it is let.
+    let hosts = start_three_with(&data, CLUSTER).await;
+    // This server never responds, so the run stays in flight until it is cancelled.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());
     let workflow = json!({"name": "both", "nodes": {
@@ -80,16 +80,16 @@ async fn a_run_is_told_of_signalled_and_cancelled_at_any_host() {
         "wait": {"type": "SignalWait", "config": {"signal_name": "go"}},
         "then": {"type": "Expression", "config": {"expression": "item + 1"}},
     }, "connections": [{"from": "wait.signal_data", "to": "then.item"}]});
-    let run = hosts[0].begin(&workflow).await;
-    assert_eq!(hosts[1].until(&run, "running").await["workflow_id"], "both");
-    let (status, told) =
+    let run = hosts[0].start_run(&workflow).await;
+    assert_eq!(hosts[1].wait_for_status(&run, "running").await["workflow_id"], "both");
+    let (status, response) =
         hosts[1].call(Method::POST, &format!("/runs/{run}/signal"), json!({"name": "go", "value": 6})).await;
-    assert_eq!(status, StatusCode::NO_CONTENT, "{told}");
-    let (status, told) = hosts[2].call(Method::POST, &format!("/runs/{run}/cancel"), Json::Null).await;
-    assert_eq!((status, &told["status"]), (StatusCode::OK, &json!("cancelled")), "{told}");
-    assert_eq!(told["outputs"]["then"]["result"], 7, "the signal came there");
+    assert_eq!(status, StatusCode::NO_CONTENT, "{response}");
+    let (status, response) = hosts[2].call(Method::POST, &format!("/runs/{run}/cancel"), Json::Null).await;
+    assert_eq!((status, &response["status"]), (StatusCode::OK, &json!("cancelled")), "{response}");
+    assert_eq!(response["outputs"]["then"]["result"], 7, "the signal reached the run");
     for host in &hosts {
-        assert_eq!(host.until(&run, "cancelled").await["ended"], told["ended"]);
+        assert_eq!(host.wait_for_status(&run, "cancelled").await["ended"], response["ended"]);
         let (_, history) = host.call(Method::GET, &format!("/runs/{run}/history"), Json::Null).await;
         assert!(history["history"].as_array().unwrap().len() > 3, "{history}");
         let (_, listed) = host.call(Method::GET, "/runs?workflow=both", Json::Null).await;
@@ -105,33 +105,38 @@ async fn a_run_is_told_of_signalled_and_cancelled_at_any_host() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_same_key_at_all_hosts_at_once_begins_one_run() {
+async fn same_key_at_all_hosts_at_once_starts_one_run() {
     let data = TempDir::new().unwrap();
-    let hosts = three_with(&data, CLUSTER).await;
-    hosts[2].begin(&one("Expression", &json!({"expression": "1"}))).await;
+    let hosts = start_three_with(&data, CLUSTER).await;
+    hosts[2].start_run(&single_node("Expression", &json!({"expression": "1"}))).await;
     let large = "x".repeat(400 << 10);
     let workflow = json!({"name": "keyed", "nodes": {"n": {"type": "Expression", "config": {"expression": "item|length"}}}});
     let body = json!({"workflow": workflow, "inputs": {"item": large}});
     for round in 0..3 {
-        let began = std::time::Instant::now();
+        let started = std::time::Instant::now();
         let key = format!("key {round}");
-        let asked = hosts
+        let requests = hosts
             .iter()
             .chain(&hosts)
             .map(|host| host.call_with(Method::POST, "/execute", body.clone(), Some(&key)));
-        let told = join_all(asked).await;
-        for (status, one) in &told {
-            assert_eq!(*status, StatusCode::OK, "{one}");
+        let responses = join_all(requests).await;
+        for (status, response) in &responses {
+            assert_eq!(*status, StatusCode::OK, "{response}");
             assert_eq!(
-                (&one["run_id"], &one["outputs"]["n"]["result"]),
-                (&told[0].1["run_id"], &json!(400 << 10))
+                (&response["run_id"], &response["outputs"]["n"]["result"]),
+                (&responses[0].1["run_id"], &json!(400 << 10))
             );
         }
-        println!("answered after {:?}", began.elapsed());
+        println!("responses after {:?}", started.elapsed());
         let other = json!({"workflow": workflow, "inputs": {"item": "y"}});
         for host in &hosts {
-            let (status, told) = host.call_with(Method::POST, "/execute", other.clone(), Some(&key)).await;
-            assert_eq!((status, &told["code"]), (StatusCode::CONFLICT, &json!("submit.key")), "{told}");
+            let (status, response) =
+                host.call_with(Method::POST, "/execute", other.clone(), Some(&key)).await;
+            assert_eq!(
+                (status, &response["code"]),
+                (StatusCode::CONFLICT, &json!("submit.key")),
+                "{response}"
+            );
         }
     }
     let (_, listed) = hosts[0].call(Method::GET, "/runs?workflow=keyed", Json::Null).await;
@@ -139,9 +144,9 @@ async fn the_same_key_at_all_hosts_at_once_begins_one_run() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_has_a_run_also_if_whoever_asked_went_away() {
-    let served = Served::with(&["journal.place=cluster"]).await;
-    let workflow = served.host.workflows.newest("count").unwrap().workflow;
+async fn idempotency_key_gets_its_run_even_if_the_first_request_is_dropped() {
+    let server = TestServer::with(&["journal.place=cluster"]).await;
+    let workflow = server.host.workflows.newest("count").unwrap().workflow;
     let execute = async |key: &str| {
         let mut params = Params::new();
         params.set_everywhere("x", 1);
@@ -154,120 +159,121 @@ async fn a_key_has_a_run_also_if_whoever_asked_went_away() {
             listened: false,
             parent: None,
         };
-        served.host.runs.execute(request).await.unwrap().ended.status
+        server.host.runs.execute(request).await.unwrap().ended.status
     };
     assert_eq!(execute("first").await, RunStatus::Completed);
     for key in ["a", "b", "c"] {
-        assert_eq!(execute(key).now_or_never(), None, "the cluster has not answered");
+        assert_eq!(execute(key).now_or_never(), None, "the cluster has not responded yet");
         assert_eq!(execute(key).await, RunStatus::Completed);
     }
-    assert_eq!(served.world.calls(), 4, "each ran once");
+    assert_eq!(server.probe.calls(), 4, "each ran once");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_is_free_again_if_there_was_no_room_for_its_run() {
-    let served = Served::with(&["journal.place=cluster", "journal.cluster_bytes=20000"]).await;
-    let ask = async |length: usize| {
-        let began = std::time::Instant::now();
+async fn idempotency_key_is_released_if_the_journal_is_full() {
+    let server = TestServer::with(&["journal.place=cluster", "journal.cluster_bytes=20000"]).await;
+    let execute = async |length: usize| {
+        let started = std::time::Instant::now();
         loop {
-            let asked =
-                served.request(Method::POST, "/workflows/count/execute").header("idempotency-key", "k");
-            let (_, told) = read(asked.json(&inputs("x".repeat(length))).send().await.unwrap()).await;
-            if told["code"] != "submit.key" {
-                return told;
+            let request =
+                server.request(Method::POST, "/workflows/count/execute").header("idempotency-key", "k");
+            let (_, response) =
+                read_response(request.json(&inputs("x".repeat(length))).send().await.unwrap()).await;
+            if response["code"] != "submit.key" {
+                return response;
             }
-            assert!(began.elapsed().as_secs() < 5, "the key is never free again: {told}");
+            assert!(started.elapsed().as_secs() < 5, "the key is never released: {response}");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    // In a record, and as a value of its own.
+    // One value is stored inline in a record, the other separately.
     for length in [30_000, 300_000] {
-        let told = ask(length).await;
-        assert_eq!(told["code"], "journal.full", "{told}");
+        let response = execute(length).await;
+        assert_eq!(response["code"], "journal.full", "{response}");
     }
-    let told = ask(1).await;
-    assert_eq!(told["status"], "completed", "{told}");
-    let (_, listed) = served.get("/runs").await;
-    assert_eq!(listed["runs"].as_array().unwrap().len(), 1, "the others left no journal: {listed}");
+    let response = execute(1).await;
+    assert_eq!(response["status"], "completed", "{response}");
+    let (_, listed) = server.get("/runs").await;
+    assert_eq!(listed["runs"].as_array().unwrap().len(), 1, "the rejected runs left no journal: {listed}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn journals_are_bounded_and_out_of_reach_of_clients() {
     let data = TempDir::new().unwrap();
-    let hosts = three_with(
+    let hosts = start_three_with(
         &data,
         &["journal.place=cluster", "journal.cluster_bytes=60000", "journal.keep_runs=1000"],
     )
     .await;
-    let workflow = one("SignalWait", &json!({"signal_name": "go"}));
-    let run = hosts[0].begin(&workflow).await;
+    let workflow = single_node("SignalWait", &json!({"signal_name": "go"}));
+    let run = hosts[0].start_run(&workflow).await;
     let refused = loop {
-        let (status, told) =
+        let (status, response) =
             hosts[0].call(Method::POST, "/execute", json!({"workflow": workflow, "mode": "async"})).await;
         if status != StatusCode::ACCEPTED {
-            break (status, told["code"].clone());
+            break (status, response["code"].clone());
         }
     };
     assert_eq!(refused, (StatusCode::TOO_MANY_REQUESTS, json!("journal.full")));
-    let (status, told) = hosts[1].call(Method::PUT, "/cluster/map/mode", json!({"value": "night"})).await;
-    assert_eq!(status, StatusCode::OK, "coordination goes on: {told}");
-    let (status, told) =
+    let (status, response) = hosts[1].call(Method::PUT, "/cluster/map/mode", json!({"value": "night"})).await;
+    assert_eq!(status, StatusCode::OK, "coordination still works: {response}");
+    let (status, response) =
         hosts[2].call(Method::POST, &format!("/runs/{run}/signal"), json!({"name": "go"})).await;
-    assert_eq!(status, StatusCode::NO_CONTENT, "and so do runs: {told}");
-    hosts[1].until(&run, "completed").await;
+    assert_eq!(status, StatusCode::NO_CONTENT, "existing runs still work: {response}");
+    hosts[1].wait_for_status(&run, "completed").await;
     let (_, map) = hosts[1].call(Method::GET, "/cluster/map", Json::Null).await;
     let keys: Vec<&str> =
         map["entries"].as_array().unwrap().iter().map(|entry| entry["key"].as_str().unwrap()).collect();
     assert!(keys.iter().all(|key| *key == "mode" || key.starts_with("lifecycle/")), "{keys:?}");
-    let (status, told) =
+    let (status, response) =
         hosts[1].call(Method::POST, "/cluster/leases/driver%2Fx", json!({"holder": "x", "ttl_s": 1})).await;
     assert_eq!(
-        (status, &told["code"]),
+        (status, &response["code"]),
         (StatusCode::UNPROCESSABLE_ENTITY, &json!("cluster.reserved")),
-        "{told}"
+        "{response}"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_run_that_one_release_cannot_let_go_on_is_left_to_another() {
+async fn run_that_one_release_cannot_resume_is_left_to_another() {
     let first = free_address();
-    let settings = |id: &str, own: &str| {
-        let mut all = vec!["journal.place=cluster".to_owned(), format!("identity.id={id}"), listen(own)];
-        if own != first {
-            all.push(format!("cluster.join=[\"{first}\"]"));
+    let settings = |id: &str, address: &str| {
+        let mut list = vec!["journal.place=cluster".to_owned(), format!("identity.id={id}"), listen(address)];
+        if address != first {
+            list.push(format!("cluster.join=[\"{first}\"]"));
         }
-        all
+        list
     };
-    async fn begin<const VERSION: u32>(settings: Vec<String>) -> Served {
+    async fn start_server<const VERSION: u32>(settings: Vec<String>) -> TestServer {
         let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
-        Served::again::<VERSION>(Arc::new(TempDir::new().unwrap()), &settings).await
+        TestServer::with_data::<VERSION>(Arc::new(TempDir::new().unwrap()), &settings).await
     }
-    let old = begin::<1>(settings("old", &first)).await;
-    let new = begin::<2>(settings("new", &free_address())).await;
-    let other = begin::<1>(settings("other", &free_address())).await;
-    let run = old.begin("aging").await;
-    old.until(&run, "suspended").await;
+    let old = start_server::<1>(settings("old", &first)).await;
+    let new = start_server::<2>(settings("new", &free_address())).await;
+    let other = start_server::<1>(settings("other", &free_address())).await;
+    let run = old.start_run("aging").await;
+    old.wait_for_status(&run, "suspended").await;
     let signal = format!("/runs/{run}/signal");
     while new.get(&format!("/runs/{run}")).await.1["status"] != "suspended" {}
     for _ in 0..2 {
-        let (status, told) = new.post(&signal, &json!({"name": "go"})).await;
-        assert_eq!((status, &told["code"]), (StatusCode::CONFLICT, &json!("run.versions")), "{told}");
+        let (status, response) = new.post(&signal, &json!({"name": "go"})).await;
+        assert_eq!((status, &response["code"]), (StatusCode::CONFLICT, &json!("run.versions")), "{response}");
     }
     assert_eq!(other.post(&signal, &json!({"name": "go"})).await.0, StatusCode::NO_CONTENT);
-    // It waits for the next one there, and can be ended where it cannot go on.
-    let (status, told) = new.post(&format!("/runs/{run}/cancel"), &Json::Null).await;
-    assert_eq!((status, &told["status"]), (StatusCode::OK, &json!("cancelled")), "{told}");
-    old.until(&run, "cancelled").await;
+    // The run now waits for the next signal. A host that cannot resume it can still cancel it.
+    let (status, response) = new.post(&format!("/runs/{run}/cancel"), &Json::Null).await;
+    assert_eq!((status, &response["status"]), (StatusCode::OK, &json!("cancelled")), "{response}");
+    old.wait_for_status(&run, "cancelled").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn runs_that_ended_are_forgotten_everywhere_when_there_are_too_many() {
+async fn ended_runs_over_the_limit_are_deleted_on_all_hosts() {
     let data = TempDir::new().unwrap();
-    let hosts = three_with(&data, &["journal.place=cluster", "journal.keep_runs=3"]).await;
+    let hosts = start_three_with(&data, &["journal.place=cluster", "journal.keep_runs=3"]).await;
     let mut runs = Vec::new();
-    for at in 0..9 {
-        runs.push(hosts[at % 3].begin(&one("Expression", &json!({"expression": "1"}))).await);
-        hosts[at % 3].until(&runs[at], "completed").await;
+    for index in 0..9 {
+        runs.push(hosts[index % 3].start_run(&single_node("Expression", &json!({"expression": "1"}))).await);
+        hosts[index % 3].wait_for_status(&runs[index], "completed").await;
     }
     runs.reverse();
     for host in &hosts {
@@ -275,9 +281,9 @@ async fn runs_that_ended_are_forgotten_everywhere_when_there_are_too_many() {
             let (_, listed) = host.call(Method::GET, "/runs", Json::Null).await;
             let listed: Vec<_> =
                 listed["runs"].as_array().unwrap().iter().map(|run| run["run_id"].clone()).collect();
-            assert!(listed.len() >= 3, "no more than necessary");
+            assert!(listed.len() >= 3, "retention deletes no more runs than necessary");
             if listed.len() == 3 {
-                assert_eq!(listed, runs[..3], "the newest stay");
+                assert_eq!(listed, runs[..3], "the newest runs are retained");
                 break;
             }
             tokio::time::sleep(Duration::from_millis(50)).await;

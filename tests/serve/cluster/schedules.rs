@@ -1,24 +1,24 @@
-//! Runs that begin by the clock, on three hosts that all know the schedule.
+//! Scheduled runs on three hosts that all have the same schedule.
 
 use std::{collections::BTreeSet, fs};
 
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
-use super::{Member, free_address, listen, stop};
+use super::{ClusterMember, free_address, listen, stop};
 
-/// How many runs are waited for.
+/// Number of runs to wait for.
 const RUNS: usize = 4;
 
-async fn begins(member: &Member) -> Vec<String> {
-    let told = reqwest::get(format!("{}/runs?workflow=tick", member.http)).await.unwrap();
-    let told: Json = told.json().await.unwrap();
-    let runs = told["runs"].as_array().unwrap();
+async fn start_times(member: &ClusterMember) -> Vec<String> {
+    let response = reqwest::get(format!("{}/runs?workflow=tick", member.http)).await.unwrap();
+    let body: Json = response.json().await.unwrap();
+    let runs = body["runs"].as_array().unwrap();
     runs.iter().map(|run| run["began"].as_str().unwrap().to_owned()).collect()
 }
 
 #[tokio::test]
-async fn each_time_begins_one_run_whichever_host_takes_it() {
+async fn each_scheduled_time_starts_one_run_in_the_cluster() {
     let data = TempDir::new().unwrap();
     let folder = data.path().join("workflows");
     fs::create_dir(&folder).unwrap();
@@ -32,24 +32,24 @@ async fn each_time_begins_one_run_whichever_host_takes_it() {
         ]
     };
     let first = free_address();
-    let mut members = vec![Member::start(&data, "edge-1", &settings(&first)).await];
+    let mut members = vec![ClusterMember::start(&data, "edge-1", &settings(&first)).await];
     for id in ["edge-2", "edge-3"] {
         let mut settings = settings(&free_address());
         settings.push(format!("cluster.join=[\"{first}\"]"));
-        members.push(Member::start(&data, id, &settings).await);
+        members.push(ClusterMember::start(&data, id, &settings).await);
     }
     let seen = loop {
         let mut seen = Vec::new();
         for member in &members {
-            seen.extend(begins(member).await);
+            seen.extend(start_times(member).await);
         }
         if seen.len() >= RUNS {
             break seen;
         }
         tokio::task::yield_now().await;
     };
-    // A run begins within the second that it is meant for.
-    let seconds: BTreeSet<&str> = seen.iter().map(|at| &at[..19]).collect();
+    // A run starts within its scheduled second.
+    let seconds: BTreeSet<&str> = seen.iter().map(|time| &time[..19]).collect();
     assert_eq!(seconds.len(), seen.len(), "{seen:?}");
     for mut member in members {
         member.stop.cancel();
@@ -58,7 +58,7 @@ async fn each_time_begins_one_run_whichever_host_takes_it() {
 }
 
 #[tokio::test]
-async fn a_host_that_left_a_workflow_out_leaves_its_times_to_the_others() {
+async fn host_that_skipped_a_workflow_leaves_its_schedule_to_the_others() {
     let data = TempDir::new().unwrap();
     let folder = data.path().join("workflows");
     fs::create_dir(&folder).unwrap();
@@ -71,9 +71,9 @@ async fn a_host_that_left_a_workflow_out_leaves_its_times_to_the_others() {
         r#"schedules.tick={workflow = "tick", cron = "* * * * * *"}"#.to_owned(),
         r#"schedules.broken={workflow = "broken", cron = "* * * * * *"}"#.to_owned(),
     ];
-    let mut member = Member::start(&data, "edge-1", &settings).await;
+    let mut member = ClusterMember::start(&data, "edge-1", &settings).await;
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
-    while begins(&member).await.len() < 2 {
+    while start_times(&member).await.len() < 2 {
         assert!(std::time::Instant::now() < deadline, "the valid schedule starts no runs");
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }

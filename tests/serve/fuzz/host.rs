@@ -1,4 +1,5 @@
-//! The host under test. It knows only node types without side effects, so no document reaches files, processes or the network.
+//! The host under test. It has only node types without side effects, so no document reaches files, processes or the
+//! network.
 
 use std::{
     io::{Read, Write},
@@ -23,12 +24,12 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
-/// How long a response may take. A run of a timer without a count never answers.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// Timeout of a response. A run of a timer without a count never responds.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the host may work on a possibly incomplete request before the client closes its side.
-const GRACE: Duration = Duration::from_millis(25);
+const GRACE_PERIOD: Duration = Duration::from_millis(25);
 
-/// The place and the message of each panic in this process, including those that the host catches.
+/// The location and the message of each panic in this process, including those that the host catches.
 static PANICS: Mutex<Vec<(String, String)>> = Mutex::new(Vec::new());
 
 /// The panics since the last call.
@@ -39,11 +40,11 @@ pub(super) fn take_panics() -> Vec<(String, String)> {
 fn record_panics() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
-        let usual = std::panic::take_hook();
+        let previous_hook = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
-            let place = panic.location().map(ToString::to_string).unwrap_or_default();
-            PANICS.lock().unwrap().push((place, panic.payload_as_str().unwrap_or_default().to_owned()));
-            usual(panic);
+            let location = panic.location().map(ToString::to_string).unwrap_or_default();
+            PANICS.lock().unwrap().push((location, panic.payload_as_str().unwrap_or_default().to_owned()));
+            previous_hook(panic);
         }));
     });
 }
@@ -59,7 +60,7 @@ fn harmless_types() -> kailash::Result<Registry> {
     Ok(registry)
 }
 
-/// A host on a free port of loopback, with an executor of its own.
+/// A host on a free loopback port, with its own Tokio runtime.
 pub(super) struct FuzzedHost {
     pub(super) address: SocketAddr,
     host: Arc<Host>,
@@ -82,7 +83,7 @@ impl FuzzedHost {
             let host = Arc::new(Host::with(config, harmless_types().unwrap(), services).await.unwrap());
             let listener = Listener::bind(Arc::clone(&host)).await.unwrap();
             let address = listener.address();
-            tokio::spawn(listener.serve(stop.clone(), GRACE));
+            tokio::spawn(listener.serve(stop.clone(), GRACE_PERIOD));
             (host, address)
         });
         Self { address, host, stop, runtime, _data: data }
@@ -96,12 +97,12 @@ impl FuzzedHost {
         };
         let stopped =
             self.runtime.block_on(async { tokio::time::timeout(Duration::from_secs(60), stopping).await });
-        self.runtime.shutdown_timeout(PATIENCE);
+        self.runtime.shutdown_timeout(RESPONSE_TIMEOUT);
         stopped.expect("the host stops within a minute");
     }
 
     /// Sends a valid request with a JSON body. Returns the status and the body of the response.
-    pub(super) fn ask(&self, method_and_path: &str, body: &str) -> (u16, String) {
+    pub(super) fn send_valid(&self, method_and_path: &str, body: &str) -> (u16, String) {
         let (address, length) = (self.address, body.len());
         let request = format!(
             "{method_and_path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\
@@ -109,32 +110,32 @@ impl FuzzedHost {
         );
         let mut stream = self.connect(request.as_bytes(), Duration::from_secs(60));
         let mut response = Vec::new();
-        stream.read_to_end(&mut response).expect("the host answers");
+        stream.read_to_end(&mut response).expect("the host responds");
         parse(&response)
     }
 
     /// Sends bytes. Returns the status and the start of the body of the response; status 0 if there is none.
     pub(super) fn send(&self, request: &[u8], is_complete: bool) -> (u16, String) {
-        let mut stream = self.connect(request, if is_complete { PATIENCE } else { GRACE });
-        let (mut response, mut piece, began) = (Vec::new(), [0; 4096], Instant::now());
-        while began.elapsed() < PATIENCE && response.len() < 1 << 20 {
-            match stream.read(&mut piece) {
+        let mut stream = self.connect(request, if is_complete { RESPONSE_TIMEOUT } else { GRACE_PERIOD });
+        let (mut response, mut buffer, started) = (Vec::new(), [0; 4096], Instant::now());
+        while started.elapsed() < RESPONSE_TIMEOUT && response.len() < 1 << 20 {
+            match stream.read(&mut buffer) {
                 Ok(0) | Err(_) => break,
-                Ok(length) => response.extend_from_slice(&piece[..length]),
+                Ok(length) => response.extend_from_slice(&buffer[..length]),
             }
             // An event stream has no end.
-            stream.set_read_timeout(Some(GRACE)).unwrap();
+            stream.set_read_timeout(Some(GRACE_PERIOD)).unwrap();
         }
         // The host may have closed the connection already.
         drop(stream.shutdown(Shutdown::Both));
         parse(&response)
     }
 
-    fn connect(&self, request: &[u8], patience: Duration) -> TcpStream {
+    fn connect(&self, request: &[u8], read_timeout: Duration) -> TcpStream {
         let mut stream = TcpStream::connect(self.address).expect("the host listens");
-        stream.set_read_timeout(Some(patience)).unwrap();
-        stream.set_write_timeout(Some(PATIENCE)).unwrap();
-        // The host may refuse a request before all of it has arrived.
+        stream.set_read_timeout(Some(read_timeout)).unwrap();
+        stream.set_write_timeout(Some(RESPONSE_TIMEOUT)).unwrap();
+        // The host may reject a request before all of it has arrived.
         drop(stream.write_all(request));
         stream
     }

@@ -4,7 +4,8 @@
 //! KAILASH_FUZZ_SEED=7        the seed of the first round [1]
 //! KAILASH_FUZZ_SECONDS=600   how long the test runs [two rounds]
 //! ```
-//! Each round has a new host. No request may cause status 500 or a panic, `/health` must answer, and memory stays below a limit.
+//! Each round has a new host. No request may cause status 500 or a panic, `/health` must respond, and memory stays
+//! below a limit.
 
 mod bodies;
 mod host;
@@ -18,16 +19,16 @@ use std::{
 
 use rand::{SeedableRng, rngs::StdRng};
 
-use self::{host::FuzzedHost, requests::Api};
+use self::{host::FuzzedHost, requests::ApiModel};
 
 /// How often a round sends each operation.
 const PASSES: usize = 8;
-/// The most resident memory of the test process with its host, in KiB.
+/// Limit on the resident memory of the test process with its host, in KiB.
 const MAX_MEMORY_KIB: u64 = 1 << 20;
 /// The test stops after this many different findings.
 const MAX_FINDINGS: usize = 12;
 
-fn variable(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().expect("the variable is a number"))
 }
 
@@ -38,9 +39,9 @@ fn peak_memory_kib() -> u64 {
     peak.and_then(|peak| peak.split_whitespace().next()?.parse().ok()).unwrap_or(0)
 }
 
-/// What the rounds saw.
+/// The results of all rounds.
 #[derive(Default)]
-struct Report {
+struct FuzzReport {
     /// The number of responses by status; 0 stands for no response.
     statuses: BTreeMap<u16, usize>,
     /// The operations that succeeded at least once.
@@ -49,9 +50,9 @@ struct Report {
     findings: BTreeMap<String, String>,
 }
 
-fn round(seed: u64, report: &mut Report) {
+fn round(seed: u64, report: &mut FuzzReport) {
     let (host, mut rng) = (FuzzedHost::start(), StdRng::seed_from_u64(seed));
-    let api = Api::of(&host);
+    let api = ApiModel::discover(&host);
     for _ in 0..PASSES {
         for operation in api.operations(&mut rng) {
             let request = api.request(&operation, &mut rng);
@@ -67,12 +68,12 @@ fn round(seed: u64, report: &mut Report) {
                 report.findings.entry(fault).or_insert(example);
             }
         }
-        assert_eq!(host.ask("GET /health", "").0, 200, "KAILASH_FUZZ_SEED={seed}");
+        assert_eq!(host.send_valid("GET /health", "").0, 200, "KAILASH_FUZZ_SEED={seed}");
         let peak = peak_memory_kib();
         assert!(peak < MAX_MEMORY_KIB, "KAILASH_FUZZ_SEED={seed}: {peak} KiB of memory");
     }
-    // A stopped cluster member answers 503, which the loop accepts.
-    let (status, response) = host.ask("PUT /cluster/map/probe", r#"{"value": 1}"#);
+    // A stopped cluster member responds with 503, which the loop accepts.
+    let (status, response) = host.send_valid("PUT /cluster/map/probe", r#"{"value": 1}"#);
     assert!((200..300).contains(&status), "KAILASH_FUZZ_SEED={seed}: {response}");
     host.stop();
     report.findings.extend(host::take_panics());
@@ -80,17 +81,17 @@ fn round(seed: u64, report: &mut Report) {
 
 #[test]
 fn mutated_requests_cause_no_internal_error() {
-    let (first, seconds) = (variable("KAILASH_FUZZ_SEED").unwrap_or(1), variable("KAILASH_FUZZ_SECONDS"));
-    let (began, mut rounds, mut report) = (Instant::now(), 0, Report::default());
-    while (rounds < 2 || seconds.is_some_and(|seconds| began.elapsed().as_secs() < seconds))
+    let (first, seconds) = (env_number("KAILASH_FUZZ_SEED").unwrap_or(1), env_number("KAILASH_FUZZ_SECONDS"));
+    let (started, mut rounds, mut report) = (Instant::now(), 0, FuzzReport::default());
+    while (rounds < 2 || seconds.is_some_and(|seconds| started.elapsed().as_secs() < seconds))
         && report.findings.len() < MAX_FINDINGS
     {
         round(first.wrapping_add(rounds), &mut report);
         rounds += 1;
     }
-    let Report { statuses, succeeded, findings } = report;
+    let FuzzReport { statuses, succeeded, findings } = report;
     let (requests, peak) = (statuses.values().sum::<usize>(), peak_memory_kib());
-    println!("{requests} requests in {rounds} rounds from seed {first}, {peak} KiB at most");
+    println!("{requests} requests in {rounds} rounds from seed {first}, peak memory {peak} KiB");
     println!("{} operations succeeded; statuses: {statuses:?}", succeeded.len());
     assert!(findings.is_empty(), "{findings:#?}");
     assert!(succeeded.len() >= 30, "too few requests reach their handlers: {succeeded:?}");

@@ -94,8 +94,12 @@ pub(super) fn value(rng: &mut StdRng, part: &mut Json) {
             }
         }
         Json::Array(items) if descend && !items.is_empty() => {
-            let at = rng.random_range(0..items.len());
-            if rng.random_ratio(9, 10) { value(rng, &mut items[at]) } else { items.push(items[at].clone()) }
+            let index = rng.random_range(0..items.len());
+            if rng.random_ratio(9, 10) {
+                value(rng, &mut items[index])
+            } else {
+                items.push(items[index].clone())
+            }
         }
         Json::Number(_) if descend => *part = odd_number(rng),
         Json::String(_) if rng.random() => *part = odd_text(rng).into(),
@@ -103,16 +107,16 @@ pub(super) fn value(rng: &mut StdRng, part: &mut Json) {
     }
 }
 
-/// Changes bytes at one place.
+/// Mutates the bytes at one position.
 pub(super) fn bytes(rng: &mut StdRng, bytes: &mut Vec<u8>) {
-    let at = rng.random_range(0..=bytes.len());
-    let end = (at + rng.random_range(1..8)).min(bytes.len());
+    let start = rng.random_range(0..=bytes.len());
+    let end = (start + rng.random_range(1..8)).min(bytes.len());
     match rng.random_range(0..8) {
-        0 => bytes.truncate(at),
-        1 => drop(bytes.drain(at..end)),
-        2 => bytes[at..end].fill(rng.random()),
-        3 => drop(bytes.splice(at..at, pick(rng, &TOKENS).repeat(pick(rng, &[200, 20_000])))),
-        4 => drop(bytes.splice(at..end, odd_text(rng).into_bytes())),
-        _ => drop(bytes.splice(at..at, pick(rng, &TOKENS).to_vec())),
+        0 => bytes.truncate(start),
+        1 => drop(bytes.drain(start..end)),
+        2 => bytes[start..end].fill(rng.random()),
+        3 => drop(bytes.splice(start..start, pick(rng, &TOKENS).repeat(pick(rng, &[200, 20_000])))),
+        4 => drop(bytes.splice(start..end, odd_text(rng).into_bytes())),
+        _ => drop(bytes.splice(start..start, pick(rng, &TOKENS).to_vec())),
     }
 }

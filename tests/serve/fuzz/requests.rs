@@ -31,7 +31,7 @@ const HEADERS: [(&str, &str); 14] = [
 
 /// The part of a request that is mutated.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Part {
+enum MutatedPart {
     Nothing,
     Path,
     Query,
@@ -62,32 +62,33 @@ pub(super) struct Request {
 }
 
 /// The API of one host, with the runs that exist there.
-pub(super) struct Api {
+pub(super) struct ApiModel {
     openapi: Json,
     address: SocketAddr,
     runs: Vec<String>,
 }
 
-impl Api {
-    /// Gives the host workflows, runs, a flow and an entry, and reads its OpenAPI document.
-    pub(super) fn of(host: &FuzzedHost) -> Self {
-        let ask = |request: &str, body: Json| {
-            let (status, response) = host.ask(request, &body.to_string());
+impl ApiModel {
+    /// Creates workflows, runs, a flow and an entry on the host, and reads its OpenAPI document.
+    pub(super) fn discover(host: &FuzzedHost) -> Self {
+        let send = |request: &str, body: Json| {
+            let (status, response) = host.send_valid(request, &body.to_string());
             assert!((200..300).contains(&status), "{request}: {status} {response}");
             serde_json::from_str::<Json>(&response).unwrap()
         };
         for name in WORKFLOWS {
-            ask("POST /workflows", bodies::document(name));
+            send("POST /workflows", bodies::document(name));
         }
-        ask("PUT /flows/tick", json!({}));
-        ask("PUT /cluster/map/go", json!({"value": 1}));
+        send("PUT /flows/tick", json!({}));
+        send("PUT /cluster/map/go", json!({"value": 1}));
         let run =
-            |name| ask("POST /execute", json!({"workflow": name}))["run_id"].as_str().unwrap().to_owned();
+            |name| send("POST /execute", json!({"workflow": name}))["run_id"].as_str().unwrap().to_owned();
         let runs = ["add", "add", "wait", "wait", "wait", "tick"].map(run).into();
-        Self { openapi: ask("GET /openapi.json", json!({})), address: host.address, runs }
+        Self { openapi: send("GET /openapi.json", json!({})), address: host.address, runs }
     }
 
-    /// Every operation, in random order. Those with a body come three times: they have the most to mutate.
+    /// Returns every operation, in random order. Those with a body occur three times, because they have the most to
+    /// mutate.
     pub(super) fn operations(&self, rng: &mut StdRng) -> Vec<Operation<'_>> {
         let mut all = Vec::new();
         for (path, methods) in self.openapi["paths"].as_object().unwrap() {
@@ -105,7 +106,7 @@ impl Api {
     }
 
     pub(super) fn request(&self, operation: &Operation<'_>, rng: &mut StdRng) -> Request {
-        use Part::{BodyText, BodyValue, Chunks, HeadBytes, Header, Nothing, Path, Query};
+        use MutatedPart::{BodyText, BodyValue, Chunks, HeadBytes, Header, Nothing, Path, Query};
         let part = if operation.description["requestBody"].is_null() {
             pick(rng, &[Nothing, Path, Query, Query, Header, HeadBytes])
         } else {
@@ -148,10 +149,10 @@ impl Api {
         Request { bytes, is_complete: ![Header, Chunks, HeadBytes].contains(&part) }
     }
 
-    fn path(&self, operation: &Operation<'_>, workflow: &str, part: Part, rng: &mut StdRng) -> String {
+    fn path(&self, operation: &Operation<'_>, workflow: &str, part: MutatedPart, rng: &mut StdRng) -> String {
         let segments = operation.path.split('/').map(|segment| match segment {
             _ if !segment.starts_with('{') => segment.to_owned(),
-            _ if part == Part::Path => encode(&odd_text(rng)),
+            _ if part == MutatedPart::Path => encode(&odd_text(rng)),
             "{name}" => workflow.to_owned(),
             "{run}" => pick(rng, &self.runs),
             "{type}" => "Expression".to_owned(),
@@ -161,18 +162,25 @@ impl Api {
         segments.collect::<Vec<_>>().join("/")
     }
 
-    fn query(&self, operation: &Operation<'_>, workflow: &str, part: Part, rng: &mut StdRng) -> String {
+    fn query(
+        &self,
+        operation: &Operation<'_>,
+        workflow: &str,
+        part: MutatedPart,
+        rng: &mut StdRng,
+    ) -> String {
         let mut pairs = Vec::new();
         let parameters = operation.description["parameters"].as_array().into_iter().flatten();
         for parameter in parameters.filter(|parameter| parameter["in"] == "query") {
-            if parameter["required"] != true && !rng.random_ratio(if part == Part::Query { 2 } else { 1 }, 4)
+            if parameter["required"] != true
+                && !rng.random_ratio(if part == MutatedPart::Query { 2 } else { 1 }, 4)
             {
                 continue;
             }
             let name = parameter["name"].as_str().unwrap();
             let value = match rng.random_range(0..3) {
-                0 if part == Part::Query => odd_text(rng).into(),
-                1 if part == Part::Query => odd_number(rng),
+                0 if part == MutatedPart::Query => odd_text(rng).into(),
+                1 if part == MutatedPart::Query => odd_number(rng),
                 _ => bodies::example(rng, &self.openapi, &parameter["schema"], name, workflow),
             };
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -186,7 +194,7 @@ impl Api {
         &self,
         operation: &Operation<'_>,
         workflow: &str,
-        part: Part,
+        part: MutatedPart,
         rng: &mut StdRng,
     ) -> (&'static str, Vec<u8>) {
         let content = &operation.description["requestBody"]["content"];
@@ -195,24 +203,24 @@ impl Api {
         }
         let mut value =
             bodies::example(rng, &self.openapi, &content["application/json"]["schema"], "", workflow);
-        if part == Part::BodyValue {
+        if part == MutatedPart::BodyValue {
             mutate::value(rng, &mut value);
         }
         let is_yaml = !content["application/yaml"].is_null() && rng.random();
         let mut bytes = match rng.random_range(0..10) {
             0 if is_yaml => bodies::alias_bomb(),
-            _ if is_yaml && part != Part::BodyValue => bodies::YAML.replace("add", workflow),
+            _ if is_yaml && part != MutatedPart::BodyValue => bodies::YAML.replace("add", workflow),
             _ => value.to_string(),
         }
         .into_bytes();
-        if part == Part::BodyText {
+        if part == MutatedPart::BodyText {
             mutate::bytes(rng, &mut bytes);
         }
         (if is_yaml { "application/yaml" } else { "application/json" }, bytes)
     }
 }
 
-/// Percent-encodes all but `%`, so that broken escapes stay.
+/// Percent-encodes all but `%`, so that broken escapes are preserved.
 fn encode(text: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"%.-_".contains(&byte);
     text.bytes()
@@ -221,11 +229,11 @@ fn encode(text: &str) -> String {
 }
 
 /// The body in chunks, with false sizes or broken framing if that is the mutated part.
-fn chunked(body: &[u8], part: Part, rng: &mut StdRng) -> Vec<u8> {
+fn chunked(body: &[u8], part: MutatedPart, rng: &mut StdRng) -> Vec<u8> {
     let mut bytes = Vec::new();
     for chunk in body.chunks(pick(rng, &[7, 64, 4096])) {
         let size = match rng.random_range(0..20) {
-            0 if part == Part::Chunks => {
+            0 if part == MutatedPart::Chunks => {
                 pick(rng, &["ffffffff", "ffffffffffffffff", "-1", "0", ""]).to_owned()
             }
             1 => format!("{:x};name=value", chunk.len()),
@@ -234,7 +242,7 @@ fn chunked(body: &[u8], part: Part, rng: &mut StdRng) -> Vec<u8> {
         bytes.extend([size.as_bytes(), b"\r\n", chunk, b"\r\n"].concat());
     }
     bytes.extend(pick(rng, &["0\r\n\r\n", "0\r\nTrailer: value\r\n\r\n"]).bytes());
-    if part == Part::Chunks && rng.random() {
+    if part == MutatedPart::Chunks && rng.random() {
         mutate::bytes(rng, &mut bytes);
     }
     bytes
