@@ -30,6 +30,10 @@ pub use kailash_runtime::{
 
 pub use kailash_nodes::{policy, register_all};
 
+#[doc(hidden)]
+pub use crate::deprecated::root::*;
+
+mod deprecated;
 pub mod graph;
 #[cfg(feature = "serve")]
 pub mod host;

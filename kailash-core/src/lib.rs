@@ -9,6 +9,7 @@
 //! ```
 
 pub mod columns;
+mod deprecated;
 pub mod error;
 pub mod event;
 pub mod exec;
@@ -42,3 +43,6 @@ pub use value::{
 };
 pub use version::FormatVersion;
 pub use workflow::{Workflow, WorkflowBuilder};
+
+#[doc(hidden)]
+pub use crate::deprecated::root::*;

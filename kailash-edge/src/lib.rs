@@ -2,13 +2,21 @@
 //!
 //! Both log under targets that start with `kailash_edge`, so one log filter covers them.
 
+mod deprecated;
+
 #[cfg(feature = "testing")]
 pub use kailash_cluster::testing;
 pub use kailash_cluster::{coordination, lifecycle, table};
 pub use kailash_insights::{anomaly, resources, warming};
 
+#[doc(hidden)]
+pub use crate::deprecated::root::*;
+
 /// Monitoring of edges: metrics, health, alerts, analytics, and failure detection.
 pub mod monitor {
+    #[doc(hidden)]
+    pub use crate::deprecated::monitor::*;
+
     pub use kailash_cluster::failure_detector;
     pub use kailash_insights::monitor::*;
 }

@@ -5,6 +5,7 @@
 //!                     shared by runs     one per run
 //! ```
 
+mod deprecated;
 #[cfg(feature = "redis")]
 mod distributed;
 mod flow;
@@ -45,3 +46,6 @@ pub use runtime::ParallelRuntime;
 pub use runtime::{LocalRuntime, Runtime, runtime_by_name};
 pub use system::{IntoItems, IntoSinkResult, Linker, NodeRef, System};
 pub use trace::{Tracer, Work};
+
+#[doc(hidden)]
+pub use crate::deprecated::root::*;

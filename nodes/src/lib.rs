@@ -2,6 +2,7 @@
 
 pub mod code;
 pub mod data;
+mod deprecated;
 #[cfg(feature = "edge")]
 pub mod edge;
 #[cfg(feature = "gateway")]
@@ -50,6 +51,9 @@ use kailash_edge::{
     resources::Allocation,
     warming::Warming,
 };
+
+#[doc(hidden)]
+pub use crate::deprecated::root::*;
 
 /// Registers every node type of the catalog, and declares the types that this build lacks.
 ///

@@ -20,3 +20,6 @@ pub use lease::{Grant, Lease, MemoryLease, Token};
 pub use options::{FailurePolicy, NodeOptions, capability_queue, check_queue};
 pub use priority::{Priority, PriorityScheduler};
 pub use run_log::{Entry, MemoryRunLog, RunLog, TAKEN_OVER, check_record};
+
+#[doc(hidden)]
+pub use crate::deprecated::exec::*;

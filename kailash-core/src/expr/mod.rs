@@ -47,6 +47,9 @@ use self::{
 };
 use crate::{Error, ErrorKind, MAX_DEPTH, Map, Result, Text, Value};
 
+#[doc(hidden)]
+pub use crate::deprecated::expr::*;
+
 /// The maximum number of instructions in one evaluation. A filter counts as one; [`MAX_STEPS`] bounds its work.
 pub const FUEL: u64 = 100_000;
 

@@ -32,3 +32,6 @@ pub use run_log::SegmentRunLog;
 pub use runner::{Runner, Work};
 pub use salvage::{Damage, FoundRun, Salvage, Uncertainty};
 pub use segment_log::{Appended, LogSettings, SegmentLog};
+
+#[doc(hidden)]
+pub use crate::deprecated::log::*;

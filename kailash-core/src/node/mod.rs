@@ -26,3 +26,6 @@ pub use stream::{Backpressure, Emit, Progress, Source, SourceFactory, Stage, Sta
 pub(crate) use types::SharedNode;
 pub use types::{BuildContext, Configured, NodeType, Setup};
 pub use warmup::Warmup;
+
+#[doc(hidden)]
+pub use crate::deprecated::node::*;

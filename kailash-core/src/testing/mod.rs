@@ -29,3 +29,7 @@ pub mod run_log;
 pub use checks::{Check, CheckFuture};
 pub use disk::SimulatedDisk;
 pub use node::{NodeTest, StreamOutput};
+
+#[cfg(feature = "testing")]
+#[doc(hidden)]
+pub use crate::deprecated::testing::*;

@@ -21,6 +21,9 @@ use serde::{Deserialize, Serialize};
 use super::{Value, number::Number};
 use crate::{Error, Result};
 
+#[doc(hidden)]
+pub use crate::deprecated::comparison::*;
+
 /// How text is compared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

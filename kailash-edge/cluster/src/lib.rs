@@ -3,8 +3,12 @@
 //! Log targets start with `kailash_edge`, the crate that re-exports this one.
 
 pub mod coordination;
+mod deprecated;
 pub mod failure_detector;
 pub mod lifecycle;
 pub mod table;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+
+#[doc(hidden)]
+pub use crate::deprecated::root::*;

@@ -31,3 +31,6 @@ pub use sections::{
     ResourcesSection, RunsSection, RuntimeName, TlsSection, WorkflowsSection,
 };
 pub use telemetry::{LogFormat, TelemetrySection};
+
+#[doc(hidden)]
+pub use crate::deprecated::host_config::*;

@@ -47,6 +47,9 @@ use super::{
     workflows::{Version, Workflows},
 };
 
+#[doc(hidden)]
+pub use crate::deprecated::host_flows::*;
+
 /// The maximum number of flows on a host.
 const MAX_FLOWS: usize = 1000;
 

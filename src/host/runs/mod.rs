@@ -61,6 +61,9 @@ use super::{
     trace::Spans, workflows::Workflows,
 };
 
+#[doc(hidden)]
+pub use crate::deprecated::host_runs::*;
+
 /// A handle to the runs of a host.
 #[derive(Clone)]
 pub struct Runs(Arc<Inner>);

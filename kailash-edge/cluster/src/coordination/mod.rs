@@ -54,3 +54,6 @@ pub use status::{MemberStatus, Role, SnapshotStatus, Status};
 pub use store::ChangedRuns;
 pub use time::{ClusterTime, TimeReport, Times};
 pub use watch::Watch;
+
+#[doc(hidden)]
+pub use crate::deprecated::coordination::*;

@@ -8,3 +8,6 @@ mod detector;
 mod observed_clock;
 
 pub use detector::{FailureDetectorSettings, PhiAccrualDetector};
+
+#[doc(hidden)]
+pub use crate::deprecated::failure_detector::*;

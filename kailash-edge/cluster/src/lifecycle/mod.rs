@@ -13,3 +13,6 @@ mod state;
 
 pub use machine::{Lifecycle, LifecycleError};
 pub use state::{Signal, State};
+
+#[doc(hidden)]
+pub use crate::deprecated::lifecycle::*;

@@ -26,3 +26,6 @@ mod tests;
 pub use detector::{Detector, DetectorQuality};
 pub use judgement::{ALARM, Judgement};
 pub use reason::Reason;
+
+#[doc(hidden)]
+pub use crate::deprecated::anomaly::*;

@@ -47,3 +47,6 @@ pub use prior_training::{UsageTrace, Use};
 pub use snapshot::{RestoreError, Snapshot};
 pub use target::{Warm, WarmOutcome, WarmReport};
 pub use tuning::Tuning;
+
+#[doc(hidden)]
+pub use crate::deprecated::warming::*;

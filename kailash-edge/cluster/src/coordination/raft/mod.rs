@@ -10,3 +10,6 @@ pub use types::{
     ApplyResult, EncodedProposal, Entry, LeaderTerm, LogId, Member, MemberId, Membership, Raft, Snapshot,
     SnapshotMeta, StoredMembership, Types, Vote,
 };
+
+#[doc(hidden)]
+pub use crate::deprecated::coordination_raft::*;

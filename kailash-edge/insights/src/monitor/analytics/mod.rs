@@ -19,3 +19,6 @@ pub use points::{MAX_POINTS, Point, points};
 pub use report::{Analytics, Evidence, Series, SeriesAnalysis, Statistics};
 pub use season::{Season, season};
 pub use trend::{Direction, Trend, trend};
+
+#[doc(hidden)]
+pub use crate::deprecated::monitor_analytics::*;

@@ -31,3 +31,6 @@ pub use horizon::Horizon;
 pub use mixture::{LEVELS, pinball};
 pub use scaler::{SavedScaler, Scaler};
 pub use settings::ScalerSettings;
+
+#[doc(hidden)]
+pub use crate::deprecated::resources_scaling::*;

@@ -19,3 +19,6 @@ pub use location::GeoPoint;
 pub use prediction::{Prediction, PredictionQuery, Strategy, Usage};
 pub use predictor::{MAX_EDGES, Predictor};
 pub use score::Score;
+
+#[doc(hidden)]
+pub use crate::deprecated::warming_predict::*;
