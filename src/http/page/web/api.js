@@ -1,17 +1,17 @@
-// Requests to the host, and what it answers.
+// HTTP client of the host's API.
 
-import { askForKey, key } from "./key.js";
+import { promptKey, key } from "./key.js";
 
-/** A refusal: the members of problem details (RFC 9457) with the status. */
+/** An error response: status and problem details (RFC 9457). */
 export class Problem extends Error {
-  constructor(status, told) {
-    super(told.detail);
+  constructor(status, body) {
+    super(body.detail);
     this.status = status;
-    this.told = told;
+    this.body = body;
   }
 }
 
-/** The answer to a request, whatever its status; asks for a key if one is needed. */
+/** Sends a request; on 401, prompts for a key and retries. */
 export async function request(path, options = {}) {
   for (;;) {
     const used = key();
@@ -27,28 +27,28 @@ export async function request(path, options = {}) {
     if (response.status !== 401) return response;
     const problem = await problemOf(response);
     if (used !== key()) continue;
-    if (!(await askForKey())) throw problem;
+    if (!(await promptKey())) throw problem;
   }
 }
 
-/** The JSON that the host answers; a refusal is thrown. */
-export async function ask(path, options) {
+/** Returns the JSON response, or throws a `Problem`. */
+export async function api(path, options) {
   const response = await request(path, options);
   if (!response.ok) throw await problemOf(response);
   return response.status === 204 ? null : exact(await response.text());
 }
 
-export const send = (path, body) => ask(path, { method: "POST", body, headers: { "content-type": "application/json" } });
+export const send = (path, body) => api(path, { method: "POST", body, headers: { "content-type": "application/json" } });
 
 export async function problemOf(response) {
-  const none = { detail: `the host answered with status ${response.status}` };
-  return new Problem(response.status, await response.json().catch(() => none));
+  const fallback = { detail: `the host returned status ${response.status}` };
+  return new Problem(response.status, await response.json().catch(() => fallback));
 }
 
-// Browsers that give the source of a number can also write it.
+// Browsers that expose a number's source also have `rawJSON`.
 BigInt.prototype.toJSON = function () { return JSON.rawJSON(String(this)); };
 
-/** JSON with whole numbers as they are written, where a browser's own would be rounded. */
+/** Parses JSON; integers that would be rounded become BigInts. */
 function exact(text) {
   return JSON.parse(text, (_, value, context) => {
     const source = context?.source;

@@ -1,7 +1,7 @@
-// Elements, made without markup: every text is text, whatever it holds.
+// DOM helpers. Strings are never parsed as markup.
 
-/** An element `name.class#id`. What may come first are attributes, where `on...` functions listen; children are elements,
- * texts, lists of them, or nothing. */
+/** Creates `name.class#id`. An optional first object holds attributes and `on...` listeners.
+ * Children are elements, strings, arrays of them, or null. */
 export function h(name, ...children) {
   const [tag, ...marks] = name.split(/(?=[.#])/);
   const element = document.createElement(tag);
@@ -20,39 +20,39 @@ export function h(name, ...children) {
 }
 
 export function add(element, ...children) {
-  const some = children.flat(9).filter((child) => (child ?? false) !== false);
-  element.append(...some.map((child) => (child instanceof Node ? child : String(child))));
+  const present = children.flat(9).filter((child) => (child ?? false) !== false);
+  element.append(...present.map((child) => (child instanceof Node ? child : String(child))));
   return element;
 }
 
-/** Puts `children` into `element`, in place of what is there. */
+/** Replaces the children of `element`. */
 export function fill(element, ...children) {
   element.replaceChildren();
   return add(element, children);
 }
 
-/** Fields whose content no browser should better or remember. */
-export const TYPED = { autocomplete: "off", spellcheck: "false" };
+/** Disables autocomplete and spell checking. */
+export const RAW = { autocomplete: "off", spellcheck: "false" };
 
 export const fact = (name, value) => h("div", {}, h("dt", {}, name), h("dd", {}, value));
 
-/** What stands above a page; it takes the focus when one comes to it. */
+/** The page heading, focused after navigation. */
 export const title = (...text) => h("h1", { tabindex: "-1" }, text);
 
-/** A place of this page: `#/` and `parts`, with what a query asks. */
-export function place(parts, query = {}) {
-  const asked = Object.entries(query).filter(([, value]) => value);
-  const text = new URLSearchParams(asked).toString();
+/** Builds a `#/` link from `parts` and `query`. */
+export function link(parts, query = {}) {
+  const params = Object.entries(query).filter(([, value]) => value);
+  const text = new URLSearchParams(params).toString();
   return `#/${parts.map(encodeURIComponent).join("/")}${text && `?${text}`}`;
 }
 
-/** Says `text` to those who listen to the page. */
-export function say(text) {
+/** Announces `text` to screen readers. */
+export function announce(text) {
   document.getElementById("said").textContent = text;
 }
 
-/** Calls `act` soon, once for many calls, at most every `pause` milliseconds; nothing after `signal`. */
-export function calmly(act, pause, signal) {
+/** Coalesces calls of `act` to one per `pause` ms, until `signal` aborts. */
+export function throttle(act, pause, signal) {
   let timer = 0;
   let last = 0;
   return () => {

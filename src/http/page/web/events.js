@@ -1,25 +1,25 @@
-// The events of the host as they happen: read with fetch, because the key stands in a header; kept for a while, handed out.
+// Reads, buffers and dispatches host events. Uses fetch, because the key is sent in a header.
 
 import { problemOf, request } from "./api.js";
 import { hostTime } from "./format.js";
 
-/** Hands out `event` (an event of the host), `runs` (how one stands may have changed), `state` (of the connection). */
+/** Emits `event` (host event), `runs` (a run status may have changed) and `state` (connection). */
 export const bus = new EventTarget();
 
-/** How the connection stands: `connecting`, `live`, `waiting` (to try again), `refused`. */
+/** Connection state: `connecting`, `live`, `waiting` (to retry) or `refused`. */
 export const stream = { state: "connecting", text: "connecting" };
 
-/** The last events of all runs, the newest last; what was missed stands among them as `{gap}`. */
+/** Recent events of all runs, newest last; `{gap}` marks missed events. */
 export const recent = [];
 
 const RECENT = 500;
 const RUNS = 200;
 const EVENTS_OF_RUN = 4000;
-/** The host shows every 15 s that it is there. */
-const SILENCE = 40_000;
+/** The host sends a keepalive every 15 s. */
+const IDLE_MS = 40_000;
 const byRun = new Map();
 
-/** The events that were seen of a run, in order. */
+/** The received events of a run, in order. */
 export const eventsOf = (run) => byRun.get(run) ?? [];
 
 function set(state, text = state) {
@@ -27,21 +27,21 @@ function set(state, text = state) {
   bus.dispatchEvent(new Event("state"));
 }
 
-function note(entry) {
+function record(entry) {
   recent.push(entry);
   if (recent.length > 2 * RECENT) recent.splice(0, RECENT);
 }
 
 function gap(text) {
-  note({ gap: text, at: new Date().toISOString() });
+  record({ gap: text, at: new Date().toISOString() });
   bus.dispatchEvent(new CustomEvent("event", { detail: { type: "gap" } }));
   bus.dispatchEvent(new Event("runs"));
 }
 
-function heard(name, data) {
-  if (name === "lagged") return gap(`${data.missed} events were missed: the host was faster than this page`);
+function onEvent(name, data) {
+  if (name === "lagged") return gap(`${data.missed} events were missed: this page fell behind`);
   hostTime(data.at);
-  note(data);
+  record(data);
   let events = byRun.get(data.run);
   if (!events) {
     byRun.set(data.run, (events = []));
@@ -53,7 +53,7 @@ function heard(name, data) {
   if (ofRun) bus.dispatchEvent(new Event("runs"));
 }
 
-/** Reads until the host ends the stream; `alive` is called with everything that comes. */
+/** Reads until the stream ends; calls `alive` for each chunk. */
 async function read(body, alive) {
   const reader = body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
@@ -68,7 +68,7 @@ async function read(body, alive) {
     for (const line of lines) {
       const [, field, text] = /^([^:]*)(?::\s?(.*))?$/.exec(line.replace(/\r$/, "")) ?? [];
       if (line.trim() === "") {
-        if (data.length > 0) heard(name, JSON.parse(data.join("\n")));
+        if (data.length > 0) onEvent(name, JSON.parse(data.join("\n")));
         name = "";
         data = [];
       } else if (field === "event") name = text;
@@ -77,8 +77,8 @@ async function read(body, alive) {
   }
 }
 
-/** Waits until a key was given; with `ms` at most so long, or until the network comes back. */
-function rest(ms) {
+/** Waits for a new key; with `ms`, also for that delay or the `online` event. */
+function pause(ms) {
   return new Promise((resolve) => {
     addEventListener("key", resolve, { once: true });
     if (ms === undefined) return;
@@ -87,7 +87,7 @@ function rest(ms) {
   });
 }
 
-/** Reads events for as long as the page is open; connects again after ever longer waits. */
+/** Streams events; reconnects with exponential backoff. */
 export async function follow() {
   let failures = 0;
   let before = false;
@@ -96,13 +96,13 @@ export async function follow() {
     let watch;
     const alive = () => {
       clearTimeout(watch);
-      watch = setTimeout(() => stop.abort(), SILENCE);
+      watch = setTimeout(() => stop.abort(), IDLE_MS);
     };
     try {
       set("connecting");
       const response = await request("/events", { signal: stop.signal });
       if (!response.ok) throw await problemOf(response);
-      if (before) gap("the connection was lost: what happened meanwhile is not shown");
+      if (before) gap("the connection was lost: events may be missing");
       [before, failures] = [true, 0];
       set("live");
       alive();
@@ -110,7 +110,7 @@ export async function follow() {
     } catch (error) {
       if (error.status === 401 || error.status === 403) {
         set("refused");
-        await rest();
+        await pause();
         continue;
       }
     } finally {
@@ -120,6 +120,6 @@ export async function follow() {
     failures += 1;
     const wait = Math.min(20_000, 400 * 2 ** failures) * (0.5 + Math.random() / 2);
     set("waiting", `reconnecting in ${Math.ceil(wait / 1000)} s`);
-    await rest(wait);
+    await pause(wait);
   }
 }

@@ -1,39 +1,39 @@
-// The form that executes a workflow: its fields come from the schema of its inputs.
+// The form that executes a workflow, built from its input schema.
 
 import { send } from "./api.js";
-import { fill, h, place } from "./dom.js";
+import { fill, h, link } from "./dom.js";
 import { field, named } from "./fields.js";
 import { problemBox } from "./problem.js";
 
-/** The form for version `version` of workflow `name`, with the schemas of its nodes, or that of the workflow under no name;
- * `connected` are inputs that connections give, as `node\ninput`. */
+/** Builds the form. `schemas` is keyed by node id, or by "" for workflow inputs.
+ * `connected` lists connected inputs as `node\ninput`. */
 export function executeForm(name, version, schemas, connected) {
   const nodes = Object.entries(schemas).map(([id, schema]) => node(id, schema, connected)).filter(Boolean);
   const [needed, others] = [true, false].map((needed) => nodes.filter((node) => node.needed === needed));
-  const told = h("div");
-  const go = h("button.first", { type: "submit" }, "Execute");
+  const errors = h("div");
+  const button = h("button.first", { type: "submit" }, "Execute");
   async function submit(event) {
     event.preventDefault();
-    fill(told);
+    fill(errors);
     const inputs = collect(nodes);
     if (inputs === null) return;
-    go.disabled = true;
+    button.disabled = true;
     try {
       const body = `{"inputs":${inputs},"mode":"async","version":${version}}`;
       const run = await send(`/workflows/${encodeURIComponent(name)}/execute`, body);
-      location.hash = place(["runs", run.run_id]);
+      location.hash = link(["runs", run.run_id]);
     } catch (problem) {
-      refuse(problem, nodes, told);
+      showIssues(problem, nodes, errors);
     }
-    go.disabled = false;
+    button.disabled = false;
   }
   return h("form.sheet#execute", { novalidate: true, onsubmit: submit }, h("h2", "Execute"),
-    needed.map((node) => node.element), nodes.length === 0 && h("p.quiet", "It takes no inputs."),
+    needed.map((node) => node.element), nodes.length === 0 && h("p.quiet", "This workflow has no inputs."),
     others.length > 0 && h("details", { open: needed.length + others.length === 1 }, h("summary", "Optional inputs"), others.map((node) => node.element)),
-    told, h("p.actions", go));
+    errors, h("p.actions", button));
 }
 
-/** The fields of one node, as far as connections do not give its inputs. */
+/** Fields for the unconnected inputs of a node. */
 function node(id, schema, connected) {
   const fields = new Map();
   for (const [name, of] of Object.entries(schema.properties)) {
@@ -51,32 +51,32 @@ function node(id, schema, connected) {
   return { id, element, needed: schema.required.length > 0, all: () => [...fields, ...pairs.map((pair) => [pair.name(), pair])] };
 }
 
-/** The JSON text of what the fields hold; null if one is wrong, which is shown. */
+/** Returns the inputs as JSON text, or shows the errors and returns null. */
 function collect(nodes) {
-  let wrong = null;
+  let invalid = null;
   const all = nodes.map(({ id, all }) => {
-    const given = all().map(([name, field]) => {
+    const values = all().map(([name, field]) => {
       try {
         field.fault("");
         const text = field.read();
         return name && text && `${JSON.stringify(name)}:${text}`;
       } catch (error) {
         field.fault(error.message);
-        wrong ??= field;
+        invalid ??= field;
         return "";
       }
     });
-    return [id, given.filter(Boolean)];
+    return [id, values.filter(Boolean)];
   });
-  wrong?.focus();
-  const text = all.filter(([, given]) => given.length > 0).map(([id, given]) => (id ? `${JSON.stringify(id)}:{${given}}` : given));
-  return wrong ? null : `{${text}}`;
+  invalid?.focus();
+  const text = all.filter(([, values]) => values.length > 0).map(([id, values]) => (id ? `${JSON.stringify(id)}:{${values}}` : values));
+  return invalid ? null : `{${text}}`;
 }
 
-/** Shows what the host refused: next to a field where the issue names its node and the field, else below. */
-function refuse(problem, nodes, told) {
+/** Shows each issue at the field that it names, otherwise below the form. */
+function showIssues(problem, nodes, errors) {
   let first = null;
-  const rest = (problem.told?.issues ?? []).filter((issue) => {
+  const rest = (problem.body?.issues ?? []).filter((issue) => {
     const names = [...issue.message.matchAll(/`([^`]*)`/g)].map((match) => match[1]);
     const [, field] = nodes.find((node) => node.id === (issue.node ?? ""))?.all().find(([name]) => names.includes(name)) ?? [];
     field?.fault(issue.message, issue.hint);
@@ -84,5 +84,5 @@ function refuse(problem, nodes, told) {
     return !field;
   });
   first?.focus();
-  if (!first || rest.length > 0) fill(told, problemBox(problem, rest));
+  if (!first || rest.length > 0) fill(errors, problemBox(problem, rest));
 }

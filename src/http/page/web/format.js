@@ -1,14 +1,14 @@
-// Times, durations and states as people read them; times that grow are kept up to date.
+// Formats times, durations and states; refreshes relative times.
 
 import { h } from "./dom.js";
 
-const LOOKS = {
+const STYLES = {
   completed: "good", ready: "good", live: "good", failed: "bad", stopping: "bad", unreachable: "bad", refused: "bad", waits_for_room: "bad",
   running: "busy", connecting: "busy", suspended: "wait", waiting: "wait",
 };
 let skew = 0;
 
-/** Notes a time of the host that has just passed: its clock may differ from that of the browser. */
+/** Updates the clock skew from a current host timestamp. */
 export function hostTime(at) {
   const ahead = Date.parse(at) - Date.now();
   if (Math.abs(ahead - skew) > 250) skew = ahead;
@@ -17,10 +17,10 @@ export function hostTime(at) {
 export const now = () => Date.now() + skew;
 
 export function badge(state, text = state) {
-  return h("span", { class: `badge ${LOOKS[state] ?? "none"}` }, text);
+  return h("span", { class: `badge ${STYLES[state] ?? "none"}` }, text);
 }
 
-/** Milliseconds, rounded to what matters. */
+/** Formats a duration in milliseconds. */
 export function span(ms) {
   if (ms < 0) return "0 ms";
   if (ms < 1) return `${Math.round(ms * 1000)} µs`;
@@ -32,7 +32,7 @@ export function span(ms) {
   return `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
 }
 
-/** A day and time of the place where the browser is. */
+/** Date and time in the browser's time zone. */
 export const moment = (at) => new Date(at).toLocaleString("sv");
 
 export const clock = (at) => new Date(at).toLocaleTimeString("en-GB", { hour: "2-digit", minute: "2-digit", second: "2-digit", fractionalSecondDigits: 3 });
@@ -41,7 +41,7 @@ export function ago(at) {
   return h("time", { datetime: at, title: moment(at), "data-ago": at }, agoText(at));
 }
 
-/** The time since `at`, still growing. */
+/** A live counter of the time since `at`. */
 export function since(at) {
   return h("span", { "data-since": at }, span(now() - Date.parse(at)));
 }
@@ -62,5 +62,5 @@ setInterval(() => {
   }
 }, 1000);
 
-/** The end of a run's id, which tells it from others that began at the same time. */
+/** The suffix of a run id; runs started together share the prefix. */
 export const short = (id) => String(id).slice(-8);

@@ -1,29 +1,29 @@
-// How the host stands, in the head of every page, and how the page stands to it.
+// Host status and connection state in the page header.
 
-import { ask } from "./api.js";
-import { calmly, fill, h } from "./dom.js";
+import { api } from "./api.js";
+import { throttle, fill, h } from "./dom.js";
 import { bus, stream } from "./events.js";
 import { badge } from "./format.js";
-import { askForKey, keep, key } from "./key.js";
+import { promptKey, setKey, key } from "./key.js";
 
-/** What the host last said of itself: `{status, running, pending, suspended}`. */
+/** The last `/ready` response: `{status, running, pending, suspended}`. */
 export const host = { status: "connecting" };
 
-const place = document.getElementById("standing");
+const target = document.getElementById("standing");
 
 function show() {
   const button = key() ? h("button.plain#forget", { onclick: forget }, "Forget the key")
-    : stream.state === "refused" && h("button.plain", { onclick: askForKey }, "Give a key");
-  fill(place, badge(host.status), h("span#stream", { title: "Events of the host as they happen" }, badge(stream.state, stream.text)), button);
+    : stream.state === "refused" && h("button.plain", { onclick: promptKey }, "Enter a key");
+  fill(target, badge(host.status), h("span#stream", { title: "Live event stream" }, badge(stream.state, stream.text)), button);
   bus.dispatchEvent(new Event("host"));
 }
 
 function forget() {
-  keep(null);
+  setKey(null);
   location.reload();
 }
 
-async function look() {
+async function poll() {
   try {
     const response = await fetch("/ready", { cache: "no-store", credentials: "omit" });
     Object.assign(host, await response.json());
@@ -33,14 +33,14 @@ async function look() {
   show();
 }
 
-/** Looks at the host now and then, and when runs begin and end. */
+/** Polls the host periodically and on run events. */
 export async function watchHost() {
-  const soon = calmly(look, 800);
+  const soon = throttle(poll, 800);
   bus.addEventListener("runs", soon);
   bus.addEventListener("state", () => (show(), soon()));
   addEventListener("key", show);
   setInterval(() => document.hidden || soon(), 10_000);
-  await look();
-  const health = await ask("/health").catch(() => null);
+  await poll();
+  const health = await api("/health").catch(() => null);
   if (health) fill(document.getElementById("foot"), `Kailash ${health.version}`);
 }

@@ -1,47 +1,47 @@
-// The API key: asked for when the host wants one, kept for this tab only.
+// Prompts for the API key and stores it for this tab only.
 
-const PLACE = "kailash.key";
+const STORAGE_KEY = "kailash.key";
 const dialog = document.getElementById("key");
 const input = document.getElementById("key-input");
-let kept = null;
-let asking = null;
+let cached = null;
+let pending = null;
 
 export function key() {
   try {
-    return sessionStorage.getItem(PLACE) ?? kept;
+    return sessionStorage.getItem(STORAGE_KEY) ?? cached;
   } catch {
-    return kept;
+    return cached;
   }
 }
 
-export function keep(value) {
-  kept = value;
+export function setKey(value) {
+  cached = value;
   try {
-    if (value) sessionStorage.setItem(PLACE, value);
-    else sessionStorage.removeItem(PLACE);
+    if (value) sessionStorage.setItem(STORAGE_KEY, value);
+    else sessionStorage.removeItem(STORAGE_KEY);
   } catch {
-    // Where nothing can be kept, the key lasts as long as the page.
+    // Without storage, the key lasts until the page is reloaded.
   }
   dispatchEvent(new Event("key"));
 }
 
-/** Asks for a key; whether one was given. Who asks meanwhile gets the same answer. */
-export function askForKey() {
-  asking ??= new Promise((resolve) => {
-    const why = key() ? "The host does not know the key that was given." : "This host answers only to those who have a key.";
-    document.getElementById("key-why").textContent = why;
+/** Prompts for a key; resolves to true if one is entered. Concurrent calls share the prompt. */
+export function promptKey() {
+  pending ??= new Promise((resolve) => {
+    const reason = key() ? "The host rejected the key." : "This host requires an API key.";
+    document.getElementById("key-why").textContent = reason;
     dialog.returnValue = "";
     dialog.addEventListener("close", () => {
-      const given = dialog.returnValue && input.value.trim();
+      const entered = dialog.returnValue && input.value.trim();
       input.value = "";
-      asking = null;
-      if (given) keep(given);
-      resolve(Boolean(given));
+      pending = null;
+      if (entered) setKey(entered);
+      resolve(Boolean(entered));
     }, { once: true });
     dialog.showModal();
     input.focus();
   });
-  return asking;
+  return pending;
 }
 
 dialog.querySelector("form").addEventListener("submit", (event) => {

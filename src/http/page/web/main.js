@@ -1,4 +1,4 @@
-// Which page is shown: what stands behind the # in the address says it.
+// Router: selects the page from the URL fragment.
 
 import { follow } from "./events.js";
 import { watchHost } from "./host.js";

@@ -1,19 +1,19 @@
-// What went wrong, as the host says it: what, where, and what to do.
+// Renders errors with their location and hint.
 
 import { fill, h } from "./dom.js";
 
-/** What the host refused, with `issues` of it. A defect of the page is shown as well. */
-export function problemBox(problem, issues = problem.told?.issues ?? []) {
-  const told = problem.told ?? { detail: `the page: ${problem.message}` };
+/** Renders an API error with its `issues`, or an exception of the page. */
+export function problemBox(problem, issues = problem.body?.issues ?? []) {
+  const body = problem.body ?? { detail: `page error: ${problem.message}` };
   const list = issues.map(({ node, message, hint }) => h("li", node && [h("code", node), ": "], message, hintOf(hint)));
-  return h("div.problem", { role: "alert" }, parts(told, told.detail), list.length > 0 && h("ul", list));
+  return h("div.problem", { role: "alert" }, parts(body, body.detail), list.length > 0 && h("ul", list));
 }
 
 export function failure(error) {
   return h("div.problem", error.node && h("p.quiet", "Node ", h("code", error.node)), parts(error, error.message));
 }
 
-/** Does `act`; what is refused is shown in `into`, unless the page was left meanwhile. */
+/** Runs `act` and shows its error in `into`, unless `signal` has aborted. */
 export async function attempt(into, signal, act) {
   try {
     await act();

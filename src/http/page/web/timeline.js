@@ -1,14 +1,14 @@
-// What ran when: a small Gantt chart of a run, from its events; in order alone where only its journal is known.
+// Gantt chart of a run from its events; from the journal, it shows only the order.
 
 import { fill, h } from "./dom.js";
 import { now, span } from "./format.js";
 
 const MAX_ROWS = 200;
 const MAX_BARS = 400;
-const LOOKS = { running: "busy", done: "good", failed: "bad", retried: "bad retried", waiting: "wait" };
+const STYLES = { running: "busy", done: "good", failed: "bad", retried: "bad retried", waiting: "wait" };
 const OF_JOURNAL = { started: "running", done: "done", failed: "failed", suspended: "waiting", woken: "woken" };
 
-/** Rows by the names of nodes: turns of a cycle and items of a list stand in one row. */
+/** Rows by node name; cycle iterations and list items share a row. */
 class Rows extends Map {
   of(unit) {
     const name = String(unit).replace(/\[\d+\]|#\d+/g, "");
@@ -19,7 +19,7 @@ class Rows extends Map {
   }
 }
 
-/** The rows of a run by its events, with its begin and end in milliseconds. */
+/** Builds the rows from events, with start and end in milliseconds. */
 function rowsOf(events) {
   const rows = new Rows();
   const open = new Map();
@@ -34,7 +34,7 @@ function rowsOf(events) {
   const close = ({ unit, data }, to, state, note = "") => {
     const row = rows.of(unit);
     let bar = open.get(unit);
-    // It began before the page was opened.
+    // The node started before the page was opened.
     if (!bar) row.bars.push((bar = { from: to - (data?.duration_ms ?? 0) }));
     const took = state === "done" ? data?.duration_ms : undefined;
     Object.assign(bar, { to, state, from: took === undefined ? bar.from : Math.max(bar.from, to - took) });
@@ -62,19 +62,19 @@ function rowsOf(events) {
   return { rows: [...rows.values()], begin, end };
 }
 
-/** Draws the events of a run into `place`; whether there was anything to draw. */
-export function drawEvents(place, events) {
+/** Draws a run's events into `target`; returns false if there are no rows. */
+export function drawEvents(target, events) {
   const { rows, begin, end } = rowsOf(events);
   const last = end ?? now();
   const all = Math.max(last - begin, 0.001);
   const text = ({ state, took, units }) => (state === "done" ? (units.size > 1 ? `${units.size} × · ` : "") + span(took) : state);
   const bar = ({ from, to, state }) => bit(state, (from - begin) / all, ((to ?? last) - from) / all);
-  if (rows.length > 0) fill(place, axis(all), items(rows, text, bar));
+  if (rows.length > 0) fill(target, axis(all), items(rows, text, bar));
   return rows.length > 0;
 }
 
-/** Draws what a journal knows: what was done in which order. */
-export function drawHistory(place, history) {
+/** Draws journal entries in order. */
+export function drawHistory(target, history) {
   const rows = new Rows();
   history.forEach(({ type, unit, message = "" }, at) => {
     if (!unit) return;
@@ -82,7 +82,7 @@ export function drawHistory(place, history) {
     Object.assign(rows.of(unit), { state, note: message }).bars.push({ at, state });
   });
   const bar = ({ at, state }) => bit(state, at / history.length, 1 / history.length);
-  fill(place, items([...rows.values()], ({ state }) => state, bar));
+  fill(target, items([...rows.values()], ({ state }) => state, bar));
 }
 
 function items(rows, text, bar) {
@@ -93,7 +93,7 @@ function items(rows, text, bar) {
 }
 
 function bit(state, from, wide) {
-  const bar = h("i", { class: LOOKS[state] ?? "none" });
+  const bar = h("i", { class: STYLES[state] ?? "none" });
   bar.style.setProperty("--from", `${Math.min(from * 100, 99.4)}%`);
   bar.style.setProperty("--wide", `${wide * 100}%`);
   return bar;

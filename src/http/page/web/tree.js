@@ -1,11 +1,11 @@
-// A value as a tree; what is folded costs nothing until it is opened.
+// Tree view of a value; collapsed branches render lazily.
 
 import { h } from "./dom.js";
 
 const CHUNK = 100;
 const LONG = 2000;
 
-/** What a list or map holds; `open` levels of it are unfolded. */
+/** Renders a list or map with `open` levels expanded. */
 export function tree(value, open) {
   const all = h("div.tree");
   grow(all, Object.entries(value), open - 1);
@@ -32,7 +32,7 @@ function branch(key, value, open) {
 function grow(inner, entries, open, from = 0) {
   inner.append(...entries.slice(from, from + CHUNK).map(([key, value]) => branch(key, value, open)));
   const left = entries.length - from - CHUNK;
-  if (left > 0) inner.append(more(`more of ${left}`, () => grow(inner, entries, open, from + CHUNK)));
+  if (left > 0) inner.append(more(`show more (${left} left)`, () => grow(inner, entries, open, from + CHUNK)));
 }
 
 function scalar(value) {
