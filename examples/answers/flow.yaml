@@ -1,9 +1,9 @@
-# Answers callers over HTTP: whoever sends numbers gets their count, sum and mean.
+# An HTTP service that returns the count, sum and mean of a list of numbers.
 #
 #   cargo run -- flow run examples/answers/flow.yaml
 #   curl http://127.0.0.1:8091 --json '[3, 4, 8]'
 #
-# A request of which nothing comes, such as one without numbers, is answered with 504 after `timeout_s`.
+# A request that produces no result, such as an empty list, gets status 504 after `timeout_s`.
 format: "1.0"
 name: answers
 nodes:

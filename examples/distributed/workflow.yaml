@@ -1,8 +1,8 @@
-# What stands out in each of six series? Every series is read and judged by itself, so that workers can share them: the one
-# with the most measurements that are more than three standard deviations above its mean comes first.
+# Ranks six series by their number of outliers: values more than three standard deviations above the mean.
+# Each series is processed independently, so workers can share the load.
 #
-#   examples/distributed/run                                        three workers share them, over a Redis of their own
-#   kailash run examples/distributed/workflow.yaml                  the same on one thread
+#   examples/distributed/run                                        on three workers, with a private Redis
+#   kailash run examples/distributed/workflow.yaml                  on one thread
 format: "1.0"
 name: distributed
 nodes:

@@ -1,5 +1,5 @@
-# Doors of a building report to the cluster: who leads the building's hosts, how often a door was opened, and in which order
-# things happened. The same document runs on one host and on many.
+# Cluster coordination for a building: elects a leader, counts door openings and orders events.
+# The same document runs on one host or on a cluster.
 format: "1.0"
 name: door_state
 nodes:

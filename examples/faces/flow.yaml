@@ -1,8 +1,8 @@
-# Faces in a video: a page shows the newest picture with its faces framed, a log on disk has the faces of every picture.
+# Detects faces in a video. A web page shows the latest frame with bounding boxes; a log on disk records all detections.
 #
 #   cargo run --features vision -- flow run examples/faces/flow.yaml
 #
-# and http://127.0.0.1:8090 in a browser. `MJPEGCamera` with a `url` in place of `VideoReader` watches a camera.
+# Open http://127.0.0.1:8090 in a browser. For a camera, replace `VideoReader` with `MJPEGCamera` and a `url`.
 format: "1.0"
 name: faces
 nodes:

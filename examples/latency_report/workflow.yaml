@@ -1,5 +1,4 @@
-# Which measurements of a server stand out, and by how much? Reads a real series, computes what is usual, keeps what is
-# more than three standard deviations above it, and writes a report.
+# Reports outliers in real server measurements: values more than three standard deviations above the mean.
 #
 #   kailash run examples/latency_report/workflow.yaml
 format: "1.0"

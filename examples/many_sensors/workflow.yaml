@@ -1,4 +1,4 @@
-# A workflow inside the workflow, run for each of several sensors at a time; the results come back in order.
+# Runs a nested workflow for several sensors concurrently. The results keep the input order.
 #
 #   kailash run examples/many_sensors/workflow.yaml --runtime parallel
 format: "1.0"

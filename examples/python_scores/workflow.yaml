@@ -1,4 +1,4 @@
-# Python in a workflow: a rolling z-score, computed in a confined worker process. Needs python3.
+# Python in a workflow: a rolling z-score, computed in a sandboxed worker process. Needs python3.
 #
 #   kailash run examples/python_scores/workflow.yaml --param score.window=96
 format: "1.0"

@@ -1,9 +1,9 @@
-# A saga: a car, a room and a boat are booked one after another, or none of them. The boat is taken by somebody else, so
-# the room and the car are given back, the last first, each by the number that its booking got.
+# A saga books a car, a room and a boat: all or none. The boat is already booked, so the saga compensates
+# the room and then the car, each by its booking number.
 #
 #   kailash run examples/saga_booking/workflow.yaml
 #
-# With `--journal journal` a run that is cut off in its midst goes on by `kailash resume last --journal journal`.
+# With `--journal journal`, `kailash resume last --journal journal` resumes an interrupted run.
 format: "1.0"
 name: saga booking
 nodes:

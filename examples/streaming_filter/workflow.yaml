@@ -1,4 +1,4 @@
-# Streams: rows flow through bounded links in batches, so that the file may be larger than the memory.
+# Streaming: rows pass through bounded links in batches, so the file can be larger than memory.
 #
 #   kailash run examples/streaming_filter/workflow.yaml
 format: "1.0"

@@ -1,4 +1,4 @@
-# A cycle: the threshold rises step by step until fewer than one measurement in a hundred lies above it.
+# A cycle: raises a threshold until fewer than 1% of the measurements exceed it.
 #
 #   kailash run examples/threshold_search/workflow.yaml --param raise.step=5
 format: "1.0"

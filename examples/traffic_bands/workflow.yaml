@@ -1,5 +1,4 @@
-# Routing: each measurement of a traffic sensor goes the way of its band. A switch with cases splits the list; what hangs on
-# a branch that nothing takes is skipped.
+# Routing: a switch splits traffic measurements by speed band. Nodes on a branch that receives no items are skipped.
 #
 #   kailash run examples/traffic_bands/workflow.yaml
 format: "1.0"

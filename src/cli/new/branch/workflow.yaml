@@ -1,8 +1,8 @@
-# Is it too warm anywhere? Reads sensors.csv and writes report.txt, with one of two texts.
-# Take the other way:  kailash run workflow.yaml --param check.value=40
+# Reads sensors.csv and writes an alarm or an all-clear to report.txt.
+# Take the other branch:  kailash run workflow.yaml --param check.value=40
 format: "1.0"
 name: "{{name}}"
-description: One of two reports, by the highest temperature.
+description: Selects one of two reports by the highest temperature.
 nodes:
   read:
     type: CSVReader

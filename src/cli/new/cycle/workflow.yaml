@@ -1,5 +1,5 @@
-# The square root of a number by Heron's method: repeats until the result is good enough.
-# Take another number:  kailash run workflow.yaml --param improve.number=49
+# Computes a square root by Heron's method, iterating until the result converges.
+# Use another number:  kailash run workflow.yaml --param improve.number=49
 format: "1.0"
 name: "{{name}}"
 description: A cycle that ends when its result has converged.

@@ -1,4 +1,4 @@
-# Which rooms are warm? Reads sensors.csv and writes warm.json.
+# Reads sensors.csv and writes the mean of the warm readings per room to warm.json.
 # Run it with another limit:  kailash run workflow.yaml --param warm.value=25
 format: "1.0"
 name: "{{name}}"
