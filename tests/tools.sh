@@ -6,7 +6,7 @@ is_pinned_version() { # TOOL
   [ "$("$1" --version 2>/dev/null | awk 'NR == 1 { print $2 }')" = "${tool_versions[$1]}" ]
 }
 
-# Puts the pinned version of a tool on PATH: one that is there already, else conda-forge's build, else one built from crates.io.
+# Puts the pinned version of a tool on PATH. Prefers an existing install, then conda-forge, then a build from crates.io.
 # It installs below the target folder and replaces nothing that the user has installed.
 use_tool() { # TOOL
   is_pinned_version "$1" && return

@@ -1,4 +1,4 @@
-"""Runs that need more than one process: workers that meet over Redis, and a host that is sent signals."""
+"""Multi-process runs: workers on Redis, and a host that receives signals."""
 
 import json
 import shutil
@@ -31,7 +31,7 @@ class Redis:
             self.url = f"redis://127.0.0.1:{port}"
 
     def run(self, lab, case, place):
-        """Runs a case with the runtime `distributed` and a worker of its own."""
+        """Runs a case with the `distributed` runtime and a dedicated worker."""
         self.prefixes += 1
         options = ["--redis", self.url, "--prefix", f"engine{self.prefixes}"]
         words = [lab.program, "worker", *options]
@@ -76,7 +76,7 @@ class Host:
         self.process.wait()
 
     def ask(self, path, body=None):
-        """The answer as JSON, or None where there is none or the request is refused."""
+        """Returns the JSON response, or None if there is none or the request is rejected."""
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(self.url + path, data, {"Content-Type": "application/json"})
         try:
@@ -87,7 +87,7 @@ class Host:
 
 
 def hosted(lab, case, place, dice):
-    """Runs a case on a host that is sent its signals, and perhaps killed or stopped between them."""
+    """Runs a case on a host and sends its signals; may kill or stop the host between them."""
     host = Host(lab, place, dice.choice(["local", "parallel"]))
     try:
         document = {**case["document"], **({"on_failure": case["policy"]} if case.get("policy") else {})}

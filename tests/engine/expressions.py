@@ -1,7 +1,7 @@
 """A small evaluator of Jinja2 expressions and templates, for the reference model.
 
-It knows the operators, the tests and the filters that generate.py uses. `Unsure` means that the text has something whose meaning
-the documentation of Jinja2 leaves open, so that nothing can be said about the result.
+It supports the operators, tests and filters that generate.py uses. It raises `Unsure` where the Jinja2 documentation
+leaves the result unspecified.
 """
 
 import functools
@@ -13,7 +13,7 @@ class Fail(Exception):
 
 
 class Unsure(Exception):
-    """The documentation does not say what comes out."""
+    """The documentation does not specify the result."""
 
 
 class _Undefined:
@@ -58,7 +58,7 @@ def compiled(source):
 
 
 class Parser:
-    """Gives functions from variables to a value. The order of the operators is that of Jinja2."""
+    """Compiles to functions from variables to a value, with Jinja2's operator precedence."""
 
     def __init__(self, source):
         self.tokens, self.at = tokens(source), 0
@@ -244,7 +244,7 @@ def number(x):
 
 
 def as_number(x):
-    """The number that a value is or holds as text."""
+    """Returns the value as a number, parsing numeric text."""
     if isinstance(x, str):
         if not re.fullmatch(r"\s*[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d+)?\s*", x):
             return None
@@ -253,14 +253,14 @@ def as_number(x):
 
 
 def same(a, b):
-    """Whether a == b: a number and text by value, two texts if they are the same."""
+    """Whether a == b. A number and a string compare by value; two strings must be identical."""
     if isinstance(a, str) != isinstance(b, str):
         return as_number(a) is not None and as_number(a) == as_number(b)
     return a == b
 
 
 def in_order(a, b):
-    """What `<` compares of two texts: their numbers if both hold one, else the texts."""
+    """The operands of `<` for two strings: numbers if both are numeric, else the strings."""
     return (a, b) if None in (as_number(a), as_number(b)) else (as_number(a), as_number(b))
 
 
@@ -292,7 +292,7 @@ def arithmetic(sign, a, b):
     if sign == "~":
         return text(a) + text(b)
     if any(isinstance(x, str) and as_number(x) is not None for x in (a, b)):
-        # Text of the data counts as a number, text that the expression itself makes does not.
+        # Strings from the data count as numbers; strings that the expression builds do not.
         raise Unsure("arithmetic with text that holds a number")
     if number(a) and number(b):
         try:
@@ -425,7 +425,7 @@ def incomplete(value):
 
 
 def outside(source, sign):
-    """How often a sign stands outside of texts."""
+    """Counts a character outside string literals."""
     return re.sub(r"'(?:\\.|[^'\\])*'", "", source).count(sign)
 
 
@@ -437,7 +437,7 @@ def fill(template, variables):
         if opened < 0:
             return part
         closed = part.find("}}", opened)
-        # Braces of a map may stand side by side as well.
+        # The braces of map literals can also be adjacent.
         while closed >= 0 and outside(part[opened + 2 : closed], "{") > outside(part[opened + 2 : closed], "}"):
             closed = part.find("}}", closed + 1)
         value = text(there(compiled(part[opened + 2 : closed])(variables)))

@@ -1,4 +1,4 @@
-"""Files, and streams between them."""
+"""Generates file nodes and streams between them."""
 
 import json
 
@@ -9,7 +9,7 @@ class Files:
     """Adds nodes that read and write."""
 
     def stream(self):
-        """Files, and nodes between them that items flow through."""
+        """Adds a stream from file to file, with nodes in between."""
         lines = self.chance(0.7)
         path = f"in{len(self.nodes)}"
         rows = [
@@ -78,7 +78,7 @@ class Files:
             self.nodes[node].pop(option, None)
 
     def written(self, port, lines, flows):
-        """Writes what comes from a port to a file, and reads that again."""
+        """Writes the values of a port to a file and reads them back."""
         path = f"out{len(self.nodes)}"
         csv = not lines and port.type == "rows"
         kind = "CSV" if csv else "JSONLines"

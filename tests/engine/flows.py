@@ -1,10 +1,10 @@
-"""Flows: documents whose items stream from files to files, which also work as a run."""
+"""Generates flows that stream from files to files and also work as a run."""
 
 import json
 
 
 def case(maker):
-    """A case whose document is a flow. `flow` holds the quality of service of its links, by their order."""
+    """A case whose document is a flow. `flow` lists the quality of service of each link, in order."""
     dice, ends = maker.dice, []
     rows = [maker.row() for _ in range(dice.choice([0, 1, 7, 300]))]
     node, ports = maker.add("JSONLinesReader", {"file_path": "in"}, [("data", "rows", False)])
@@ -57,7 +57,7 @@ def document(case):
 
 
 def report(printed, case):
-    """What `kailash flow run --json` printed, in the form of a run's report."""
+    """Converts the output of `kailash flow run --json` to a run report."""
     results = {node: printed["results"].get(node, {}) for node in case["document"]["nodes"]}
     status = "completed" if printed["status"] == "ended" else json.dumps(printed)
     return {"status": status, "results": results, "errors": [], "skipped": []}

@@ -1,4 +1,4 @@
-"""Random workflow documents that are valid: `case(seed)` gives a map for model.py, always the same one for a seed."""
+"""Generates valid random workflow documents. `case(seed)` returns a case for model.py, deterministically."""
 
 import json
 import random
@@ -13,7 +13,7 @@ from steps import Steps
 
 
 class Maker(Steps, Lists, Scopes, Files, Base):
-    """Makes documents of all kinds of nodes."""
+    """Generates documents with all kinds of nodes."""
 
     def grow(self, count):
         kinds = {
@@ -37,7 +37,7 @@ class Maker(Steps, Lists, Scopes, Files, Base):
         connections = list(self.connections)
         nodes = dict(self.nodes)
         if self.chance(0.3):
-            # The order of nodes in a document means nothing.
+            # The order of nodes in a document is irrelevant.
             nodes = dict(self.dice.sample(list(nodes.items()), len(nodes)))
         return {"format": "1.0", "name": name, "nodes": nodes, "connections": connections}
 
@@ -83,10 +83,10 @@ def case(seed):
     elif policy:
         made["policy"] = policy
         if dice.random() < 0.3:
-            # What the command says goes before the document's own.
+            # Command-line parameters override those of the document.
             document["on_failure"] = dice.choice(["fail_fast", "skip_dependents", "continue"])
     if maker.params and dice.random() < 0.3:
-        # The document itself carries some of them.
+        # Some of them are set in the document.
         for name in dice.sample(list(maker.params), dice.randint(1, len(maker.params))):
             node, _, inner = name.partition(".")
             document.setdefault("parameters", {}).setdefault(node, {})[inner] = maker.params[name]
@@ -100,7 +100,7 @@ def case(seed):
 
 
 def rename(made, dice):
-    """Gives nodes ids with dots and blanks, whose connections then name node and port apart."""
+    """Puts dots and spaces into node ids, so connections must name node and port separately."""
     document = made["document"]
     parameters = [*(made["params"] or {}), *(document.get("parameters") or {})]
     in_cycles = {end.split(".")[0] for c in document["connections"] if "cycle" in c for end in (c["from"], c["to"])}

@@ -1,4 +1,4 @@
-"""Finds the difference that a case shows, and smaller cases with the same one."""
+"""Finds a difference in a case and shrinks the case."""
 
 import collections
 import json
@@ -10,7 +10,7 @@ from verdict import verdict
 
 
 def judge(lab, case, seed, count=None, local_only=False):
-    """The first difference, as (kind, text). The kind is the known faults that explain it, if they do."""
+    """Returns the first difference as (kind, text). If known faults explain it, the kind names them."""
     observed = observe(lab, case, seed, collections.Counter() if count is None else count, local_only)
     different = verdict(case, observed)
     if not different:
@@ -32,7 +32,7 @@ def explains(case, observed, faults):
 
 
 def smaller(case):
-    """Cases with one thing less."""
+    """Variants of the case with one element removed."""
     document = case["document"]
     nodes, connections = document["nodes"], document["connections"]
 

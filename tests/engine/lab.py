@@ -1,4 +1,4 @@
-"""Runs documents in all ways: with each runtime, killed and resumed, on a host, as a flow, in another form."""
+"""Runs documents in every mode: each runtime, killed and resumed, on a host, as a flow, and converted."""
 
 import json
 import os
@@ -17,7 +17,7 @@ LIMIT = 60
 
 
 class Lab:
-    """Runs documents in folders of their own."""
+    """Runs each document in a separate folder."""
 
     def __init__(self, program, folder):
         self.program, self.folder, self.runs = str(pathlib.Path(program).resolve()), pathlib.Path(folder), 0
@@ -43,7 +43,7 @@ class Lab:
         return words
 
     def run(self, words, place, kill_after=None):
-        """The report of a run and its events; no report if it was killed: behind the event of that number, or the first of that node."""
+        """Returns a run's report (none if killed) and events. `kill_after` is an event number, or a node whose first event triggers the kill."""
         self.runs += 1
         printed, lines = place / "report", []
         with (
@@ -55,7 +55,7 @@ class Lab:
             for line in process.stderr:
                 lines.append(line)
                 if isinstance(kill_after, str) and f'"unit":"{kill_after}"'.encode() in line:
-                    # What was done before that node is in the journal by then.
+                    # By then the journal holds the results that precede that node.
                     time.sleep(0.1)
                     process.kill()
                 elif isinstance(kill_after, int) and len(lines) > kill_after:
@@ -74,17 +74,17 @@ class Lab:
 
 
 def left(place, case):
-    """The files that nodes wrote. A node that was killed may leave an unfinished one, whose name begins with a dot."""
+    """The files that nodes wrote. A killed node may leave a partial file, whose name starts with a dot."""
     own = {"flow.json", "flow.yaml", "report", "journal", *case.get("files", {})}
     names = [path for path in sorted(place.iterdir()) if path.name not in own and path.name[0] != "."]
     return {path.name: path.read_bytes().decode() for path in names}
 
 
 def observe(lab, case, seed, count, local_only=False):
-    """What comes out of a case in several ways: pairs of a name and (report, files, events)."""
+    """Runs a case in several modes; the results are pairs of a name and (report, files, events)."""
     dice, found = random.Random(f"run {seed}"), []
     if case.get("signals"):
-        # Only a host can be sent signals.
+        # Only a host can receive signals.
         for _ in range(1 if local_only else 2):
             place = lab.place(case)
             report = elsewhere.hosted(lab, case, place, dice)
@@ -122,7 +122,7 @@ def observe(lab, case, seed, count, local_only=False):
             found.append(("resumed" if resumed else "journal", (report, left(place, case), wrong)))
         shutil.rmtree(place)
     if dice.random() < 0.12:
-        # Not to a form of the SDK: there a document means the SDK's defaults, such as its line ends of CSV files.
+        # Not to an SDK form, which implies the SDK's defaults, such as its CSV line endings.
         place, form = lab.place(case), "own"
         subprocess.run(
             [lab.program, "convert", "flow.json", "--to", form, "-o", "flow.yaml"],
@@ -138,8 +138,8 @@ def observe(lab, case, seed, count, local_only=False):
 
 
 def crash(lab, case, place, events, dice):
-    """Kills a run, perhaps several times, and resumes it. Gives the report, what is wrong with the events, how often it was killed, and
-    whether it was resumed."""
+    """Kills a run one or more times and resumes it. Returns the report, any problem with the events, the number of kills,
+    and whether the run was resumed."""
     journal, runtimes, kills, wrong = ["--journal", "journal"], ["local", "parallel"], 0, None
     words, last, done = lab.command(case, dice.choice(runtimes), *journal), -1, set()
     for whole in [False] * (1 if "kill" in case else dice.choice([1, 1, 2, 3])) + [True]:

@@ -1,4 +1,4 @@
-"""Nodes that take lists."""
+"""Generates nodes that process lists."""
 
 import json
 
@@ -6,7 +6,7 @@ from maker import Port
 
 
 class Lists:
-    """Adds nodes that take a list as a whole."""
+    """Adds nodes that process a whole list."""
 
     def compared(self, kind):
         """Settings of a comparison for items of a type."""
@@ -90,7 +90,7 @@ class Lists:
         return node, ports, "data"
 
     def listed(self):
-        """A node that takes a list as a whole."""
+        """Adds a node that processes a whole list."""
         node, ports, name = self.dice.choice([self.filter, self.map, self.sort, self.aggregate])()
         kind = self.nodes[node]["type"]
         wanted = ports[0].type if kind in ("Filter", "Sort") else "rows"

@@ -1,7 +1,7 @@
 """The parts of random documents: values, expressions, nodes and their connections.
 
-Every output has a type (int, num, text, ints, rows, map ...), so that most nodes get what they can work with. An output is `rare` if a
-branch or a failure may keep it away.
+Every output has a type (int, num, text, ints, rows, map ...), so that most nodes receive valid inputs. An output is `rare` if a
+branch or a failure can make it absent.
 """
 
 from collections import namedtuple
@@ -17,7 +17,7 @@ SIMPLE = ["oak", "elm", "fir", "ash", "yew", "pine"]
 
 
 class Base:
-    """A document that grows."""
+    """A document under construction."""
 
     def __init__(self, dice, depth=0, policy=None, wants=None):
         self.dice, self.depth, self.policy, self.wants = dice, depth, policy, wants or {}
@@ -140,7 +140,7 @@ class Base:
         return used if self.chance(0.9) or not names else f"{{'a': {used}, 'all': [{', '.join(names)}]}}.a"
 
     def add(self, kind, config, give, rare=False, **options):
-        """A node; `give` has its outputs with their types, as (port, type, whether it may stay away)."""
+        """Adds a node; `give` lists its outputs as (port, type, whether it may be absent)."""
         node = f"u{len(self.nodes) + 1}"
         self.nodes[node] = {"type": kind, "config": config, **options}
         self.options(node)
@@ -175,11 +175,11 @@ class Base:
         if kind in parts:
             whole, key = parts[kind]
             found += [Port(f"{p.name}.{key}", kind, p.rare) for p in pool if p.type == whole]
-        # Newer ones are used more often, which makes deep graphs.
+        # Prefer newer ports, which produces deep graphs.
         return found[-1 - min(int(self.dice.expovariate(0.25)), len(found) - 1)] if found else None
 
     def feed(self, node, name, kind, share=0.85):
-        """Gives an input its value in one of the ways there are; says whether that may stay away."""
+        """Supplies an input from a random kind of source; returns whether the value may be absent."""
         port = self.find(kind)
         if port and self.chance(share):
             rare = self.connect(port, node, name)
@@ -199,7 +199,7 @@ class Base:
         return False
 
     def variables(self, most=3):
-        """Variables of a node whose inputs have any names: name -> (type, may be null), and how to give them to it."""
+        """Variables for a node with free input names: name -> (type, may be null), and how to supply them."""
         names, ways = {}, []
         for name in self.dice.sample(["x", "y", "z", "w"], self.dice.randint(0 if self.chance(0.3) else 1, most)):
             kind = self.dice.choice(["int", "int", "text", "ints", "rows", "map", "num"])
@@ -216,7 +216,7 @@ class Base:
         return names, ways
 
     def supply(self, node, names, ways):
-        """Gives a node its variables, and says whether it may be skipped."""
+        """Supplies a node's variables; returns whether the node may be skipped."""
         for name, way in ways:
             if way is None:
                 self.holes.append((f"{node}.{name}", names[name][0]))

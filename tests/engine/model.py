@@ -1,6 +1,6 @@
-"""The reference model: what the guides say must come out of a workflow document.
+"""The reference model: the result of a workflow document according to the guides.
 
-`expect(case)` gives an `Expected`. A case is a map of `document`, and perhaps `files` (text by path), `params` (what --param gets, by
+`expect(case)` returns an `Expected`. A case is a map of `document`, and optionally `files` (text by path), `params` (--param values, by
 name or node.name) and `policy` (--on-failure). Decisions where the guides are silent are marked with `silent:`.
 """
 
@@ -11,9 +11,9 @@ from node_types import TYPES, outputs_of
 from nodes import run
 from values import ABSENT, KINDS
 
-# Faults of the product that are known, each with what it does instead. `run.py` tells them apart from new ones.
+# Known bugs of the product, each with its actual behaviour. `run.py` distinguishes them from new ones.
 FAULTS = {}
-# Nodes that take one item after the other from a stream.
+# Nodes that process a stream item by item.
 BY_ITEM = ("Expression", "Template", "Switch")
 
 
@@ -29,12 +29,12 @@ class Edge:
 
 
 def ends(end, port):
-    """The node and the port that an end names."""
+    """The node and the port of a connection endpoint."""
     return (end["node"], end[port]) if isinstance(end, dict) else tuple(end.split(".", 1))
 
 
 class State:
-    """How a node stands: done, skipped or failed; `lost` if it or what it needs failed."""
+    """The status of a node: done, skipped or failed; `lost` if it or a dependency failed."""
 
     def __init__(self, status, outputs=None, lost=False):
         self.status, self.outputs, self.lost = status, outputs or {}, lost
@@ -48,7 +48,7 @@ class Expected:
 
 
 class Flow:
-    """A workflow document with what its nodes are given."""
+    """A workflow document with its run parameters."""
 
     def __init__(self, document, layers, fed, model, way):
         self.nodes, self.model, self.way = document["nodes"], model, way
@@ -72,7 +72,7 @@ class Flow:
         return Flow(self.nodes[node]["config"]["workflow"], [], fed or {}, self.model, way)
 
     def inner_inputs(self, node):
-        """For each input of a node that holds a workflow the inner inputs that it feeds, and whether they need it."""
+        """Maps each input of a nested workflow node to the inner inputs that it feeds, and whether they are required."""
         inner, config = self.inner(node), self.nodes[node]["config"]
         mapping = config.get("input_mapping")
         if mapping is None and self.nodes[node]["type"] == "Workflow":
@@ -103,7 +103,7 @@ class Flow:
         return needed and not connected and self.bound(node, name) is ABSENT
 
     def bound(self, node, name):
-        """What a run parameter, the config or the default gives, in this order."""
+        """The value from a run parameter, the config or the default, in this order."""
         for layer in self.layers:
             own = layer.get(node)
             if isinstance(own, dict) and name in own:
@@ -117,7 +117,7 @@ class Flow:
         return ABSENT
 
     def free(self, node):
-        """Run parameters that go to a node by names of their own."""
+        """Run parameters that reach a node under undeclared names."""
         known, found = self.named_inputs(node), {}
         if not self.ports(node)[2] or self.way:
             return found
@@ -135,8 +135,8 @@ class Flow:
         return self.scope(list(self.nodes), [e for e in self.edges], {}, {})
 
     def scope(self, ids, forward, entering, ways):
-        """The states of `ids` after one pass. `entering` has the states of nodes outside by edge, `ways` the states at the end of the
-        turn before by edge that leads back."""
+        """The states of `ids` after one pass. `entering` holds the states of outside nodes by edge; `ways` holds the states
+        after the previous iteration by back edge."""
         states = {}
         for group in components(ids, forward):
             inside = [e for e in forward if e.source in group and e.target in group]
@@ -175,7 +175,7 @@ class Flow:
             turn += 1
             if ended or turn >= most:
                 return states
-            # What comes the way back of a cycle around stays for every turn.
+            # Values on a back edge of an enclosing cycle persist across iterations.
             ways = around | {e: states[e.source] for e in back}
 
     def pipeline(self, ids, inside, into, back):
@@ -208,7 +208,7 @@ class Flow:
         return False
 
     def value(self, edge, state):
-        """What comes over a connection; a path that leads nowhere fails the node that wants it."""
+        """The value of a connection. A path that does not resolve fails the consuming node."""
         value = state.outputs.get(edge.port, ABSENT)
         for part in edge.path if value is not ABSENT else []:
             if isinstance(value, dict) and part in value:
@@ -226,11 +226,11 @@ class Flow:
             alive = not into
             for name in self.named_inputs(node):
                 value, cut = self.fed.get((node, name), ABSENT), False
-                # Of several connections into an input the last one counts that brings something, first of all one that leads back.
+                # Of several connections into an input, the last one with a value wins; back edges have priority.
                 for e, state in sorted(into.items(), key=lambda pair: pair[0].at):
                     if e.input == name:
                         came = self.value(e, state)
-                        # A failed node is no branch that was not taken.
+                        # A failed node does not count as an untaken branch.
                         alive |= came is not ABSENT or state.status == "failed"
                         cut |= came is ABSENT
                         value = came if came is not ABSENT else value
@@ -242,7 +242,7 @@ class Flow:
                         value = came if came is not ABSENT else value
                 if value is ABSENT:
                     value = self.bound(node, name)
-                    # An input whose connection brought nothing is null where names are free.
+                    # With free input names, a connection without a value yields null.
                     value = None if value is ABSENT and cut and is_open else value
                 given[name] = value
             lacking = False
@@ -277,7 +277,7 @@ class Flow:
         return run(described, given, others, self.model.world)
 
     def by_item(self, node, given, others, streamed):
-        """Over a stream a node that takes one value takes one item after the other."""
+        """On a stream, a single-value node processes the items one by one."""
         found = {name: [] for name in self.ports(node)[1]}
         for item in given[streamed]:
             for name, value in run(self.nodes[node], {**given, streamed: item}, others, self.model.world).items():
@@ -323,21 +323,21 @@ class Flow:
             results.append(None if value is ABSENT else value)
         self.model.errors = outer
         if failures and config.get("on_error", "fail") == "fail":
-            # Which of the items that fail ends the others is left to chance.
+            # Which failing item cancels the others is nondeterministic.
             outer.append(failures)
             raise Inside("an item failed")
         return {"results": results}
 
     def kept(self, node, state):
-        """Outputs that flow are not part of the results."""
+        """Streamed outputs are not part of the results."""
         if self.nodes[node]["type"] == "Switch" and any(flowing == node for flowing, _ in self.flows):
-            # Nor are the other ones of a node that takes item after item.
+            # Nor are the other outputs of a node that runs per item.
             return {}
         return {name: value for name, value in state.outputs.items() if (node, name) not in self.flows}
 
 
 class Inside(Fail):
-    """Something in the node failed, which is reported already."""
+    """A failure inside the node that is already reported."""
 
 
 class Model:
@@ -377,7 +377,7 @@ def components(ids, edges, joined=True):
 
 
 def expect(case, faults=()):
-    """What must come out of `case`; for the policy fail_fast, what each node gives if its turn comes."""
+    """The expected result of `case`; under fail_fast, the outputs of each node if it runs."""
     document = case["document"]
     policy = case.get("policy") or document.get("on_failure") or "fail_fast"
     model = Model(policy, case, faults)

@@ -140,7 +140,7 @@ TYPES = {
 
 
 def case_output(prefix, case):
-    """The name of the output of a case: as Python prints it, `_` for blanks and hyphens, other signs left out."""
+    """The output name of a case: as Python prints it, with `_` for spaces and hyphens, and without other symbols."""
     return prefix + re.sub(r"\W", "", re.sub(r"[ -]", "_", str(case)))
 
 

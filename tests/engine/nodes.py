@@ -1,4 +1,4 @@
-"""What each node type gives, written down from the catalog of node types."""
+"""Reference implementations of the node types, written from the node catalog."""
 
 import builtins
 import csv
@@ -67,7 +67,7 @@ def map_items(config, given):
 
 
 def order(x):
-    """Truth values come before numbers, also those in text, then other text; null and missing fields come last."""
+    """Sort key: booleans, numbers (including numeric text), other text, then null and missing fields."""
     if isinstance(x, (list, dict)):
         raise Unsure("the order within lists and maps")
     if isinstance(x, bool):
@@ -325,7 +325,7 @@ def read(kind, config, given, files):
     rows = list(csv.reader(io.StringIO(content, newline=""), delimiter=given["delimiter"]))
     if given["headers"]:
         if not rows:
-            # silent: a file without a header, such as CSVWriter makes of no rows, is refused.
+            # silent: a file without a header, which CSVWriter produces for no rows, is rejected.
             raise Fail("no header")
         rows = [dict(zip(rows[0], row)) for row in rows[1:]]
     return [rows, ABSENT]
@@ -373,8 +373,8 @@ PLAIN = {
 
 
 def run(node, given, others, world):
-    """The outputs of a node by name. `given` has its inputs, `others` those beyond the ones that its type declares, and `world`
-    what nodes leave behind for others."""
+    """Returns a node's outputs by name. `given` holds its inputs, `others` the undeclared ones, and `world`
+    the state that nodes share."""
     kind, config = node["type"], node.get("config") or {}
     variables = {**{k: v for k, v in given.items() if v is not ABSENT}, **others}
     if kind in PLAIN:

@@ -1,6 +1,6 @@
-"""Runs random workflow documents and compares what comes out with the reference model, and with itself.
+"""Runs random workflow documents and compares the results with the reference model and across modes.
 
-    run.py PROGRAM [SEEDS]      SEEDS is how many (200), or FIRST:LAST
+    run.py PROGRAM [SEEDS]      SEEDS is a count (default 200), or FIRST:LAST
     run.py PROGRAM --case FILE  one case, as generate.py prints it or as a difference was saved
 
 Each document is run with the runtimes local and parallel, and some with a journal: killed at some event, resumed, perhaps killed again.
@@ -74,7 +74,7 @@ def main():
     if options.case:
         cases = [("of the file", json.loads(pathlib.Path(options.case).read_text()))]
     else:
-        # First the smallest documents that show what was found before.
+        # Run the minimal regression cases first.
         known = json.loads(pathlib.Path(__file__).with_name("smallest.json").read_text())
         cases = itertools.chain((("smallest", case) for case in known), ((seed, generate.case(seed)) for seed in seeds))
     count, found, end = collections.Counter(), {}, time.monotonic() + options.minutes * 60

@@ -1,4 +1,4 @@
-"""Sagas: random ones, and what the guide says comes out of them."""
+"""Generates random sagas and models their results according to the guide."""
 
 import json
 
@@ -6,7 +6,7 @@ from expressions import Fail, evaluate
 
 
 def make(maker):
-    """Adds a saga to the document that `maker` makes, and gives its outputs as (name, type)."""
+    """Adds a saga to the document of `maker`; returns its outputs as (name, type)."""
     dice, steps, mark = maker.dice, [], len(maker.nodes) + 1
     for number in range(dice.randint(1, 4)):
         origins = ["inputs.n", *(f"{step['id']}.result" for step in steps)]

@@ -1,10 +1,10 @@
-"""Cycles, nested workflows and workflows for each item."""
+"""Generates cycles, nested workflows and per-item workflows."""
 
 from maker import Port
 
 
 class Scopes:
-    """Adds nodes that run more than once, or hold others."""
+    """Adds nodes that run more than once or contain other nodes."""
 
     def cycle(self):
         d = self.dice
@@ -114,7 +114,7 @@ class Scopes:
             )
             mark |= {"until": test.format(">=")} if self.chance(0.5) else {"while": test.format("<")}
         if self.chance(0.12):
-            # A cycle of its own in the first node, for each turn of the one around it.
+            # An inner cycle in the first node, run in each iteration of the outer one.
             own = {"max_iterations": d.randint(1, 3), "id": "own" + first, "parent": "ring" + first}
             expression = self.nodes[first]["config"]["expression"]
             self.nodes[first]["config"]["expression"] = (
@@ -141,7 +141,7 @@ class Scopes:
         followed = {c["from"].split(".")[0] for c in inner.connections if "cycle" not in c}
         ends = [p.name.split(".") for p in taken]
         if all(len(end) == 2 and end[0] not in followed for end in ends) and self.chance(0.4):
-            # Every output that nothing inside follows has a name of its own.
+            # Every output without an inner consumer gets a unique name.
             names = ["_".join(end) for end in ends]
         else:
             config["output_mapping"] = {name: p.name for name, p in zip(names, taken)}

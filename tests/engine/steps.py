@@ -1,11 +1,11 @@
-"""Nodes that take one value."""
+"""Generates single-value nodes."""
 
 import sagas
 from maker import Port
 
 
 class Steps:
-    """Adds nodes that compute, decide, wait or remember."""
+    """Adds nodes that compute, branch, wait or store state."""
 
     def expression(self, kind=None):
         kind = kind or self.dice.choice(["int", "int", "num", "text", "ints", "rows", "map", "bool"])
@@ -71,7 +71,7 @@ class Steps:
         return [Port(p.name, p.type, rare or p.rare) for p in ports]
 
     def choice(self):
-        """A switch, a node or two on each branch, and one behind that brings them together."""
+        """Adds a switch, one or two nodes per branch, and a node that joins the branches."""
         taken = self.offer(self.switch())
         ends = []
         for port in taken[:2]:
@@ -126,7 +126,7 @@ class Steps:
         return [Port(name, kind, True) for name, kind, _ in sagas.make(self)]
 
     def signal(self):
-        """A wait for a signal that is sent, or one that ends by itself."""
+        """Adds a wait that ends on a signal or on a timeout."""
         name, kind = f"go{len(self.nodes)}", self.dice.choice(["int", "ints", "map", "text"])
         config, ports = {"signal_name": name}, [("signal_data", kind, True), ("timed_out", "int", True)]
         if self.wants.get("sent") and self.chance(0.7):
@@ -149,7 +149,7 @@ class Steps:
         code = "result = [x, len(str(x))]"
         options = {"retry": {"max_attempts": 40, "delay_ms": 0}}
         if self.chance(0.5):
-            # Fails at first in every process of Python, and then works.
+            # Fails on the first attempt in each Python process, then succeeds.
             code = (
                 "import builtins\nbuiltins.tried = getattr(builtins, 'tried', 0) + 1\nif builtins.tried < 3: raise ValueError('not yet')\n"
                 + code

@@ -1,11 +1,11 @@
-"""Values as nodes see them: what counts as absent, as a number, as equal."""
+"""Value semantics of nodes: absence, numbers and equality."""
 
 import json
 
 from expressions import Fail, Unsure, as_number, in_order, number, same
 
 ABSENT = type("Absent", (), {"__repr__": lambda self: "absent"})()
-# Equal to every value: the documentation does not say which one comes out.
+# Equal to every value; used where the documentation does not specify the result.
 ANY = type("Any", (), {"__eq__": lambda self, other: True, "__hash__": None, "__repr__": lambda self: "any"})()
 
 KINDS = {
@@ -34,7 +34,7 @@ def field(item, name):
 
 
 def has_field(item, name):
-    """Whether an item has a field, perhaps with null."""
+    """Whether an item has a field, even a null one."""
     if name in item:
         return True
     for part in name.split("."):
@@ -59,7 +59,7 @@ def json_text(x):
 
 
 def equal(a, b):
-    """Truth values are no numbers."""
+    """Equality in which booleans are not numbers."""
     return same(a, b) and isinstance(a, bool) == isinstance(b, bool)
 
 

@@ -1,4 +1,4 @@
-"""Compares what came out of a run with the model, and with other ways of running."""
+"""Compares the result of a run with the model and with other modes."""
 
 import json
 import re
@@ -8,12 +8,12 @@ from values import ANY
 
 
 def names(errors):
-    """Which nodes failed, without turn and item."""
+    """The failed nodes, without iteration and item index."""
     return sorted(re.sub(r"(#\d+|\[\d+\])", "", error.get("node") or "the run") for error in errors)
 
 
 def compare(expected, report, files):
-    """What differs from the model, as a text; nothing if all is as it must be."""
+    """Describes the difference from the model, if there is one."""
     if report.get("status") not in ("completed", "failed"):
         return "status", json.dumps(report)[:700]
     reported, results, skipped = names(report["errors"]), report["results"], report["skipped"]
@@ -51,7 +51,7 @@ def compare(expected, report, files):
 
 
 def same(a, b):
-    """Equal, where 1 is not 1.0 nor true."""
+    """Strict equality: 1 differs from 1.0 and from true."""
     if b is ANY:
         return True
     if isinstance(a, dict) and isinstance(b, dict):
@@ -76,7 +76,7 @@ def same_lines(a, b):
 
 
 def disorder(case, events):
-    """An event that is out of order: of a node that began before one that it depends on had ended."""
+    """Finds an out-of-order event: a node that started before a dependency ended."""
     numbers = [event["seq"] for event in events]
     if numbers != list(range(len(numbers))):
         return f"numbers of events: {numbers}"
@@ -107,7 +107,7 @@ def disorder(case, events):
 
 
 def essence(report):
-    """What must be the same whatever the runtime."""
+    """The part of a report that must be equal across runtimes."""
     if report.get("status") not in ("completed", "failed"):
         return report.get("status")
     errors = sorted((names([e])[0], e["code"]) for e in report["errors"])
@@ -115,14 +115,14 @@ def essence(report):
 
 
 def chance_decides(expected):
-    """Whether it is left to chance which nodes run or which failures are reported."""
+    """Whether the nodes that run or the reported failures are nondeterministic."""
     return expected.status == "failed" and (
         expected.policy == "fail_fast" or any(len(group) > 1 for group in expected.errors)
     )
 
 
 def verdict(case, observed, faults=()):
-    """The first difference between what came out and the model, or between two ways, as (kind, text)."""
+    """The first difference between a result and the model, or between two modes, as (kind, text)."""
     expected = model.expect(case, faults)
     expected.order, expected.given = list(case["document"]["nodes"]), case.get("files", {})
     for way, (report, files, events) in observed:

@@ -1,4 +1,4 @@
-# What code finds beside its inputs: modules that it names, and a context that nodes share.
+# The globals of user code besides its inputs: auto-imported modules and a context shared between nodes.
 CODE = type(build_exec("", "<python>"))
 CONTEXT_INPUT = "_context_"
 MODULES = frozenset(
@@ -9,7 +9,7 @@ MODULES = frozenset(
 
 
 def surround(code, inputs, environment):
-    """The inputs, and what `environment` adds to them; an input goes before a module of its name."""
+    """Returns the inputs plus the names that `environment` adds. An input shadows a module of the same name."""
     around = {}
     if environment.get("modules"):
         for name in names_in(code) & MODULES:
@@ -38,12 +38,12 @@ def names_in(code):
 
 
 def outputs_of(names, wanted):
-    """The variables of these names that were set."""
+    """Returns the variables in `wanted` that the code has set."""
     return {name: names[name] for name in wanted if name in names and type(names[name]) is not MODULE}
 
 
 def transform_fixed(sources, inputs):
-    """Transformations for which `data` stays the input and `result` is the value so far."""
+    """Applies transformations in which `data` stays the input and `result` is the current value."""
     if "data" in inputs:
         result = inputs["data"]
     else:
@@ -68,7 +68,7 @@ def build_value(source, name):
 
 
 def apply_fixed(function, value, inputs):
-    """Calls a lambda with each item of a list; its further parameters are inputs of their names."""
+    """Calls a lambda with each item of a list. Its other parameters receive the inputs of the same name."""
     if not isinstance(value, list):
         return function(value)
     shape = function.__code__

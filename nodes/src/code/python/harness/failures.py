@@ -1,11 +1,11 @@
-# Failures: what is told about an exception, with the frames of the user's code only.
+# Exception reports, with only the frames of user code.
 LONGEST_MESSAGE = 8192
 MOST_FRAMES = 60
 OUT_OF_MEMORY = b'{"kind":"memory"}'
 
 
 def failure_of(error, code):
-    """The failure as a dict, the `kind` field as the worker's Rust side knows it."""
+    """Returns the failure as a dict; the Rust side of the worker matches on `kind`."""
     if isinstance(error, NotJson):
         return {"kind": "not_json", "message": cut(str(error))}
     if isinstance(error, BadSyntax):
@@ -29,7 +29,7 @@ def message_of(error):
     try:
         return cut(str(error))
     except BaseException:
-        return "(its message cannot be made)"
+        return "(cannot format the exception message)"
 
 
 def cut(text, longest=LONGEST_MESSAGE):

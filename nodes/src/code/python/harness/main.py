@@ -1,4 +1,4 @@
-# The loop: frames in from one pipe, frames out to another, nothing of it on descriptors 0 to 2.
+# The request loop: reads frames from one pipe and writes replies to another, never on descriptors 0 to 2.
 import fcntl
 import io
 import os
@@ -11,11 +11,11 @@ PROTOCOL_DESCRIPTOR = 200  # and the one after it
 SMALL = 65536
 F_SETPIPE_SZ = 1031
 PIPE_SIZE = 1 << 18
-SPARE = 1 << 20  # let go to be able to answer when the memory is full
+SPARE = 1 << 20  # freed on MemoryError, so that a reply can still be sent
 
 
 class Sink(io.BufferedIOBase):
-    """Keeps the first bytes that are printed and counts whether there were more."""
+    """Captures printed output up to a limit and records whether it was truncated."""
 
     def __init__(self, limit):
         self.limit, self.kept, self.cut = limit, bytearray(), False
@@ -44,14 +44,14 @@ class Sink(io.BufferedIOBase):
 
 
 def move_protocol():
-    """Takes the pipes away from the standard descriptors, where user code would meet them."""
+    """Moves the pipes off the standard descriptors, which user code uses."""
     reading = fcntl.fcntl(0, fcntl.F_DUPFD_CLOEXEC, PROTOCOL_DESCRIPTOR)
     writing = fcntl.fcntl(1, fcntl.F_DUPFD_CLOEXEC, PROTOCOL_DESCRIPTOR)
     for pipe in (reading, writing):
         try:
             fcntl.fcntl(pipe, F_SETPIPE_SZ, PIPE_SIZE)
         except OSError:
-            pass  # a matter of speed only
+            pass  # only an optimisation
     null = os.open("/dev/null", os.O_RDWR)
     os.dup2(null, 0)
     os.dup2(null, 1)
@@ -75,10 +75,10 @@ def answer(descriptor, number, failed, state, printed, body):
 
 
 def state_after(memory):
-    """1 when threads were left; 2 when the memory may be half used; else 0.
+    """Returns 1 if threads are still running, 2 if half of the memory may be used, else 0.
 
-    The peak that the kernel tells here can be that of the process that started this one, so the
-    other side looks itself where it is high.
+    The peak that the kernel reports can be inherited from the parent process, so the Rust side
+    verifies a high value.
     """
     threading = sys.modules.get("threading")
     if threading is not None and threading.active_count() > 1:

@@ -1,4 +1,4 @@
-# Running: user code in fresh globals, by mode, with a cache of compiled sources.
+# Runs user code in fresh globals, with a cache of compiled sources.
 import _ast
 import builtins
 import contextvars
@@ -11,7 +11,7 @@ FUNCTION = type(lambda: None)
 MODULE = type(sys)
 RECURSION_LIMIT = sys.getrecursionlimit()
 
-CACHE = {}  # (mode, file name, source) -> what was compiled, the oldest use first
+CACHE = {}  # (mode, file name, source) -> compiled code, least recently used first
 
 
 class BadSyntax(Exception):
@@ -118,7 +118,7 @@ def transform(source, name, inputs, value):
     kind, code, function = cached(TRANSFORM, name, source, build_transform)
     names = globals_of(inputs)
     if kind == "statements":
-        # Reading `result` gives the value so far; only setting it makes a result.
+        # Reading `result` returns the current value; only an assignment produces a result.
         names["__builtins__"] = dict(builtins.__dict__, result=value)
         exec(code, names)
         return result_of(names)
@@ -143,7 +143,7 @@ CONTEXT = contextvars.copy_context()
 
 
 def run(mode, code, raw_inputs):
-    """Runs one call and gives its value as JSON; whatever the code raises comes out."""
+    """Runs one call and returns its value as JSON. Exceptions from user code propagate."""
     inputs = decode(raw_inputs)
     environment = inputs.pop("=environment", None) or {}
     keep_frames(environment.get("objects", False))

@@ -1,13 +1,13 @@
-# Sealing: bounding the life of this process to its parent's, and the system call filter.
+# Sandbox setup: the parent-death signal and the system call filter.
 PR_SET_PDEATHSIG = 1
 SECCOMP_SET_MODE_FILTER = 1
 SECCOMP_FILTER_FLAG_TSYNC = 1
-CLOSE_RANGE = 436  # the same number on every processor
+CLOSE_RANGE = 436  # the same number on every architecture
 LAST_DESCRIPTOR = 2**31 - 1
 
 
 class Unavailable(Exception):
-    """A means of the sandbox that this interpreter or kernel lacks."""
+    """A sandbox feature that this interpreter or kernel lacks."""
 
 
 def c_library():
@@ -40,7 +40,7 @@ def end_with_parent():
 
 
 def seal(number, program, keep):
-    """Installs the filter for all threads of this process; there is no way back."""
+    """Installs the filter for all threads of this process, irreversibly."""
     ctypes, library = c_library()
     if library is None:
         raise Unavailable("the ctypes module of this python")

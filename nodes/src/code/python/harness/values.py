@@ -6,7 +6,7 @@ import sys
 
 
 class NotJson(Exception):
-    """A value that has no JSON form; the message names its place."""
+    """A value that has no JSON form; the message contains its path."""
 
 
 ARRAY_CODES = {}  # "f64", "i32", ... -> type code of the array module
@@ -24,8 +24,8 @@ def numpy_if_there():
 
 
 OBJECTS = b'"objects":true'  # in the environment of a call, which comes last
-NUMBER_KEY = None  # a pattern of `"1":` in JSON, made at its first use
-FRAMES = [False]  # whether data frames and non-finite numbers stay what they are on their way to other Python code
+NUMBER_KEY = None  # matches keys such as `"1":` in JSON; compiled on first use
+FRAMES = [False]  # whether data frames and non-finite numbers are preserved for other Python nodes
 NON_FINITE = ("nan", "inf", "-inf")  # what {"$float": ...} can hold
 
 
@@ -34,7 +34,7 @@ def keep_frames(keep):
 
 
 class NumberKeys(dict):
-    """A dict whose keys were numbers before they were JSON: they are found by number and by text."""
+    """A dict whose keys were numbers before JSON encoding. Lookups accept a number or a string."""
 
     def __missing__(self, key):
         if key in self:
@@ -117,7 +117,7 @@ def base64_of(raw):
 
 
 def plain(value):
-    """What JSON cannot hold by itself, one step closer to JSON."""
+    """Converts a value that JSON cannot represent by one step towards JSON."""
     if isinstance(value, (bytes, bytearray, memoryview)):
         return {"$bytes": base64_of(value)}
     if isinstance(value, (set, frozenset)):
@@ -181,7 +181,7 @@ _encode = json.JSONEncoder(
 
 
 def encode(value):
-    """The value as UTF-8 JSON; NotJson names the place of what does not fit."""
+    """Encodes the value as UTF-8 JSON, or raises NotJson with the path of the offending part."""
     try:
         try:
             text = _encode(value)
