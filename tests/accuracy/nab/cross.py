@@ -15,7 +15,7 @@ PROFILE = "standard"
 
 
 def judged(points, reach, count, line):
-    """The score of some files at one line of a sweep, and what they come to before it is put on the scale."""
+    """The score of some files at one line of a sweep, and the raw values before normalisation."""
     tp, fn, _ = score.PROFILES[PROFILE]
     reachable, total = sum(reach[f] for f in points), sum(count[f] for f in points)
     silent = -fn * reachable

@@ -1,4 +1,4 @@
-"""Says whether detector and policy are as good as they were: reads what the scorers print with --json."""
+"""Fails if the detector or the warming policy has regressed. Reads the --json output of the scorers."""
 import json
 import sys
 
@@ -7,7 +7,7 @@ worse = []
 for row in rows:
     if "standard" in row:
         score = row["standard"]["score"]
-        print(f"nab: {score:.2f} at the threshold that the product has")
+        print(f"nab: {score:.2f} at the product's threshold")
         worse += [row] if score < 79 else []
     elif row["policy"] == "cmd":
         rival = next(r for r in rows if r.get("trace") == row["trace"] and r["policy"] == "hybrid240")
@@ -15,4 +15,4 @@ for row in rows:
         print(f"{row['trace']}: {figures}, in brackets those of hybrid240")
         is_worse = row["cold_min"] >= rival["cold_min"] or row["p75_app"] > rival["p75_app"] or max(row["waste_eq"], row["waste_mem"]) > 85
         worse += [row] if is_worse else []
-sys.exit(f"worse than it was: {worse}" if worse else 0)
+sys.exit(f"regression: {worse}" if worse else 0)
