@@ -1,6 +1,4 @@
-//! The router and the state that all handlers share.
-
-use std::{net::SocketAddr, sync::Arc};
+//! The routes of the API and the router that serves them.
 
 use axum::{
     Router,
@@ -10,48 +8,11 @@ use axum::{
     routing::{MethodFilter, MethodRouter, get, on},
 };
 use kailash_core::Error;
-use tokio_util::sync::CancellationToken;
 
 use super::{
-    cluster, events, execute, flows,
-    graph::{self, RenderLimiter},
-    guard::{RequestGuard, guard},
-    monitor, nodes, openapi, page,
-    problem::Problem,
-    runs,
-    streams::StreamCounts,
-    system, workflows,
+    cluster, events, execute, flows, graph, guard::guard, monitor, nodes, openapi, page, problem::Problem,
+    runs, state::App, system, workflows,
 };
-use crate::host::{Host, config::HttpSection};
-
-/// A handle to the state that handlers share.
-#[derive(Clone)]
-pub(super) struct App(pub(super) Arc<AppState>);
-
-pub(super) struct AppState {
-    pub(super) host: Arc<Host>,
-    pub(super) config: HttpSection,
-    pub(super) guard: RequestGuard,
-    pub(super) streams: StreamCounts,
-    pub(super) render_limiter: RenderLimiter,
-    /// Cancelled when the server shuts down, which ends all open streams.
-    pub(super) stopping: CancellationToken,
-}
-
-impl App {
-    pub(super) fn new(host: Arc<Host>, address: SocketAddr, stopping: CancellationToken) -> Self {
-        let config = host.config.http.clone();
-        let guard = RequestGuard::new(&config, address, &host.keys);
-        Self(Arc::new(AppState {
-            host,
-            config,
-            guard,
-            streams: StreamCounts::default(),
-            render_limiter: RenderLimiter::default(),
-            stopping,
-        }))
-    }
-}
 
 /// A route: one method of one path.
 pub(super) struct ApiRoute {

@@ -11,7 +11,7 @@ use http_body_util::BodyExt;
 use kailash_core::{Error, ErrorKind, Retry, format::Syntax};
 use serde::de::DeserializeOwned;
 
-use super::{app::App, problem::Problem};
+use super::{problem::Problem, state::App};
 
 /// How much of a rejected body is still read and discarded, and for how long.
 const MAX_DISCARD_BYTES: usize = 1 << 20;

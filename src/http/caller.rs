@@ -8,7 +8,7 @@ use axum::{
 };
 use kailash_core::{Error, ErrorKind, RunId};
 
-use super::{app::App, connections::ClientConnection, problem::Problem, runs::resolve_run};
+use super::{connections::ClientConnection, path::resolve_run, problem::Problem, state::App};
 use crate::host::{
     caller_params::InputRights,
     config::HttpSection,

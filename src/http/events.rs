@@ -22,12 +22,11 @@ use tokio::{
 };
 
 use super::{
-    app::App,
     caller::{Caller, ReadAccess},
-    path::PathParams,
+    path::{PathParams, resolve_run},
     problem::Problem,
     run_response::{REDACTED_MESSAGE, RunResponse},
-    runs::resolve_run,
+    state::App,
     streams::StreamPermit,
     workflows::parse_query,
 };

@@ -11,7 +11,6 @@ use kailash_core::{Error, Map, Text, Value, Workflow, exec::Priority, format::do
 use serde::{Deserialize, Deserializer, de::Error as _};
 
 use super::{
-    app::App,
     audit::RunStarted,
     body::RequestBody,
     caller::{Caller, ExecuteAccess},
@@ -19,6 +18,7 @@ use super::{
     path::PathParams,
     problem::Problem,
     run_response::{RunResponse, json_response, mark_replayed, outcome_response, with_status_location},
+    state::App,
     streams::StreamPermit,
 };
 use crate::host::{

@@ -15,7 +15,6 @@ use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use super::{
-    app::App,
     body::RequestBody,
     caller::{Caller, ManageAccess, ReadAccess},
     connections::ClientConnection,
@@ -23,6 +22,7 @@ use super::{
     path::PathParams,
     problem::Problem,
     run_response::json_response,
+    state::App,
 };
 use crate::{
     host::flows::{FlowState, Isolate, NodePlacement, PROTOCOL, RemoteNodes, SECRET_HEADER},

@@ -8,13 +8,12 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use kailash_core::{Error, ErrorKind, Retry};
-use tokio::sync::Semaphore;
 
 use super::{
-    app::App,
     caller::ReadAccess,
     path::PathParams,
     problem::Problem,
+    state::App,
     workflows::{VersionQuery, find_version, parse_query},
 };
 use crate::graph::Picture;
@@ -23,19 +22,8 @@ use crate::graph::Picture;
 const MAX_NODES: usize = 500;
 const MAX_CONNECTIONS: usize = 2000;
 
-const MAX_CONCURRENT_RENDERS: usize = 1;
-
 /// How long a request waits for a render permit.
 const RENDER_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Limits the number of concurrent renders.
-pub(super) struct RenderLimiter(Arc<Semaphore>);
-
-impl Default for RenderLimiter {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(MAX_CONCURRENT_RENDERS)))
-    }
-}
 
 /// `GET /workflows/{name}/graph`: returns an SVG diagram. Names are escaped, and the security policy forbids scripts
 /// and external resources wherever it is opened.

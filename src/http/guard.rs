@@ -21,11 +21,11 @@ use kailash_core::{Error, ErrorKind};
 use tokio::sync::Semaphore;
 
 use super::{
-    app::App,
     audit::AuditedRequest,
     caller::{Caller, ClientId},
     connections::ClientConnection,
     problem::Problem,
+    state::App,
 };
 use crate::host::{
     audit::Series,

@@ -24,6 +24,7 @@ mod problem;
 mod run_response;
 mod runs;
 mod server;
+mod state;
 mod streams;
 mod system;
 #[cfg(feature = "redis")]

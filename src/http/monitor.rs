@@ -15,11 +15,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{
-    app::App,
     caller::{ExecuteAccess, ReadAccess},
     path::PathParams,
     problem::Problem,
     run_response::json_response,
+    state::App,
     workflows::parse_query,
 };
 use crate::host::to_monitor_json;

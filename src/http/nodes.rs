@@ -7,7 +7,9 @@ use kailash_core::{
 };
 use serde_json::{Value as Json, json};
 
-use super::{app::App, caller::ReadAccess, path::PathParams, problem::Problem, run_response::json_response};
+use super::{
+    caller::ReadAccess, path::PathParams, problem::Problem, run_response::json_response, state::App,
+};
 
 /// `GET /nodes`
 pub(super) async fn list(_: ReadAccess, State(app): State<App>) -> Result<Response, Problem> {

@@ -1,13 +1,13 @@
-//! The extractor for path parameters.
+//! Extracts path parameters and resolves run ids.
 
 use axum::{
     extract::{FromRequestParts, Path as Raw},
     http::request::Parts,
 };
-use kailash_core::Error;
+use kailash_core::{Error, RunId};
 use serde::de::DeserializeOwned;
 
-use super::{app::App, problem::Problem};
+use super::{problem::Problem, state::App};
 
 /// The parameters of a path. Rejects invalid UTF-8 with a problem response.
 pub(super) struct PathParams<T>(pub(super) T);
@@ -20,4 +20,16 @@ impl<T: DeserializeOwned + Send> FromRequestParts<App> for PathParams<T> {
         let Raw(params) = result.map_err(|error| Error::invalid("http.utf8", error.body_text()))?;
         Ok(Self(params))
     }
+}
+
+/// Parses the run id in a path.
+fn parse_run_id(text: &str) -> Result<RunId, Problem> {
+    Ok(text.parse::<RunId>()?)
+}
+
+/// Parses the run id in a path and syncs the run, which another host may have just started.
+pub(super) async fn resolve_run(app: &App, text: &str) -> Result<RunId, Problem> {
+    let run = parse_run_id(text)?;
+    app.0.host.runs.discover(run).await?;
+    Ok(run)
 }

@@ -10,12 +10,12 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::{
-    app::App,
     body::RequestBody,
     caller::{Caller, ExecuteAccess, ManageAccess, ReadAccess},
-    path::PathParams,
+    path::{PathParams, resolve_run},
     problem::Problem,
     run_response::{REDACTED_MESSAGE, RunResponse, json_response},
+    state::App,
     workflows::parse_query,
 };
 use crate::host::{caller_params::check_connected_code, keys::Scope, runs::Filter};
@@ -32,18 +32,6 @@ pub(super) struct ListRunsQuery {
     /// Only runs that started before this one.
     before: Option<RunId>,
     limit: Option<usize>,
-}
-
-/// Parses the run id in a path.
-pub(super) fn parse_run_id(text: &str) -> Result<RunId, Problem> {
-    Ok(text.parse::<RunId>()?)
-}
-
-/// Parses the run id in a path and syncs the run, which another host may have just started.
-pub(super) async fn resolve_run(app: &App, text: &str) -> Result<RunId, Problem> {
-    let run = parse_run_id(text)?;
-    app.0.host.runs.discover(run).await?;
-    Ok(run)
 }
 
 /// `GET /runs`

@@ -18,8 +18,9 @@ use tokio_util::sync::CancellationToken;
 use tower::{Service, ServiceExt};
 
 use super::{
-    app::{self, App},
+    app,
     connections::{ClientConnection, ConnectionTracker, IDLE_AFTER},
+    state::App,
 };
 use crate::host::{Host, Tls, config::HttpSection, keys::Keys};
 

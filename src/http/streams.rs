@@ -11,10 +11,10 @@ use futures_util::{Stream, StreamExt};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    app::App,
     caller::{Caller, ClientId},
     connections::InUseGuard,
     problem::Problem,
+    state::App,
 };
 
 /// How often the key of a stream is checked.

@@ -8,7 +8,7 @@ use axum::{
 use kailash_core::{Error, RunStatus};
 use serde_json::json;
 
-use super::{app::App, caller::ReadAccess, problem::Problem, run_response::json_response};
+use super::{caller::ReadAccess, problem::Problem, run_response::json_response, state::App};
 
 /// `GET /health`: needs no key.
 pub(super) async fn health() -> Result<Response, Problem> {

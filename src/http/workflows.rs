@@ -15,12 +15,12 @@ use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use super::{
-    app::App,
     body::RequestBody,
     caller::{ManageAccess, ReadAccess},
     path::PathParams,
     problem::Problem,
     run_response::json_response,
+    state::App,
 };
 use crate::host::{caller_params::InputRights, keys::Scope, workflows::Version};
 

@@ -8,7 +8,7 @@ use kailash_core::{
     workflow::{DeclaredInput, Node, Params},
 };
 
-use super::{Plan, compile::position};
+use super::{Plan, positions::position};
 
 /// A run parameter's name and value.
 type NamedParam = (Text, Value);

@@ -18,6 +18,7 @@ use super::{
     enum_checks::EnumChecks,
     group::components,
     model::ForEachPlan,
+    positions::{position, reserve_scope},
     scope::{EdgeRole, ScopedEdge, WorkflowSource, node_location, output_names},
     versions::NodeVersions,
 };
@@ -269,16 +270,4 @@ pub(super) fn default_inputs(node: &Node) -> impl Iterator<Item = Option<Value>>
     ports
         .map(|(port, config)| config.clone().or_else(|| port.default.clone()))
         .chain(std::iter::repeat_n(None, open))
-}
-
-/// Reserves a position for a scope.
-pub(super) fn reserve_scope(scopes: &mut Vec<ScopePlan>) -> u32 {
-    scopes.push(ScopePlan::default());
-    position(scopes.len() - 1)
-}
-
-/// Converts an index to a position in the plan's arrays. Documents are limited to far fewer than `u32::MAX` of
-/// anything.
-pub(super) fn position(index: usize) -> u32 {
-    u32::try_from(index).unwrap_or(u32::MAX)
 }

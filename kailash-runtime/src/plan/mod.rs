@@ -17,6 +17,7 @@ mod group;
 mod model;
 mod order;
 mod pipeline;
+mod positions;
 mod remote;
 mod scope;
 mod scope_builder;

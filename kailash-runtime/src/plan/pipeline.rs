@@ -9,8 +9,8 @@ use kailash_core::{
 
 use super::{
     PipelineLink, PipelineMember, PipelinePlan,
-    compile::position,
     model::StreamForm,
+    positions::position,
     scope::{WorkflowSource, node_location},
 };
 

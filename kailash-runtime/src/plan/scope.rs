@@ -14,12 +14,13 @@ use kailash_core::{
 
 use super::{
     RemoteNode, ScopePlan, UnitPlan, UnitWork, WireSource,
-    compile::{PlanCompiler, position, reserve_scope},
+    compile::PlanCompiler,
     cost::CostEstimate,
     group::{NodeGroup, group},
     model::{CycleCheck, CyclePlan, ScopeMember},
     order::topological_order,
     pipeline,
+    positions::{position, reserve_scope},
     scope_builder::{PendingWire, ScopeBuilder},
     sequence::sequence,
 };

@@ -3,8 +3,8 @@
 use kailash_core::{Kind, Path, Text, Workflow, workflow::Node};
 
 use super::{
-    InputPlan, InputSources, PipelinePlan, ScopePlan, WirePlan, WireSource, compile::position,
-    model::ScopeMember,
+    InputPlan, InputSources, PipelinePlan, ScopePlan, WirePlan, WireSource, model::ScopeMember,
+    positions::position,
 };
 
 /// A connection whose source slot is not resolved yet.

@@ -16,7 +16,7 @@ use serde_json::{Value as Json, json};
 
 use super::{
     super::{
-        app::App, caller::ReadAccess, events::event_stream, problem::Problem, streams::StreamPermit,
+        caller::ReadAccess, events::event_stream, problem::Problem, state::App, streams::StreamPermit,
         workflows::parse_query,
     },
     local_coordinator, query_integer,

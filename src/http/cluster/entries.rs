@@ -12,12 +12,12 @@ use serde_json::{Value as Json, json};
 
 use super::{
     super::{
-        app::App,
         body::RequestBody,
         caller::{ExecuteAccess, ReadAccess},
         path::PathParams,
         problem::Problem,
         run_response::json_response,
+        state::App,
         workflows::parse_query,
     },
     ConsistencyQuery, ListQuery, check_not_reserved, consistency, local_coordinator, optional_integer,

@@ -24,12 +24,12 @@ use serde_json::{Value as Json, json};
 use tokio::sync::broadcast::error::RecvError;
 
 use super::{
-    app::App,
     caller::{ManageAccess, ReadAccess},
     events::event_stream,
     path::PathParams,
     problem::Problem,
     run_response::json_response,
+    state::App,
     streams::StreamPermit,
 };
 

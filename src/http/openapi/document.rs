@@ -4,7 +4,7 @@ use axum::{Extension, extract::State, http::StatusCode, response::Response};
 use serde_json::{Map as JsonMap, Value as Json, json};
 
 use super::{
-    super::{app::App, caller::Caller, problem::Problem, run_response::json_response},
+    super::{caller::Caller, problem::Problem, run_response::json_response, state::App},
     cluster, events, execute, flows, monitor, nodes, runs, schemas, system, workflow_operations, workflows,
 };
 use crate::host::keys::Scope;

@@ -10,7 +10,7 @@ use kailash_core::{
 };
 
 use super::{join::validate_join, node_error};
-use crate::plan::{bind::ExtraParams, compile::position, model::StreamForm};
+use crate::plan::{bind::ExtraParams, model::StreamForm, positions::position};
 
 /// A node of a flow.
 pub(crate) struct FlowMember {

@@ -28,7 +28,8 @@ use self::{
 };
 use super::{
     bind::{bind_params, missing_inputs},
-    compile::{build_body, default_inputs, missing_services, position, unsupplied_inputs},
+    compile::{build_body, default_inputs, missing_services, unsupplied_inputs},
+    positions::position,
     scope::node_location,
 };
 

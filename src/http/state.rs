@@ -1,0 +1,49 @@
+//! The state that all handlers share.
+
+use std::{net::SocketAddr, sync::Arc};
+
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+
+use super::{guard::RequestGuard, streams::StreamCounts};
+use crate::host::{Host, config::HttpSection};
+
+const MAX_CONCURRENT_RENDERS: usize = 1;
+
+/// A handle to the state that handlers share.
+#[derive(Clone)]
+pub(super) struct App(pub(super) Arc<AppState>);
+
+pub(super) struct AppState {
+    pub(super) host: Arc<Host>,
+    pub(super) config: HttpSection,
+    pub(super) guard: RequestGuard,
+    pub(super) streams: StreamCounts,
+    pub(super) render_limiter: RenderLimiter,
+    /// Cancelled when the server shuts down, which ends all open streams.
+    pub(super) stopping: CancellationToken,
+}
+
+impl App {
+    pub(super) fn new(host: Arc<Host>, address: SocketAddr, stopping: CancellationToken) -> Self {
+        let config = host.config.http.clone();
+        let guard = RequestGuard::new(&config, address, &host.keys);
+        Self(Arc::new(AppState {
+            host,
+            config,
+            guard,
+            streams: StreamCounts::default(),
+            render_limiter: RenderLimiter::default(),
+            stopping,
+        }))
+    }
+}
+
+/// Limits the number of concurrent renders.
+pub(super) struct RenderLimiter(pub(super) Arc<Semaphore>);
+
+impl Default for RenderLimiter {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(MAX_CONCURRENT_RENDERS)))
+    }
+}
