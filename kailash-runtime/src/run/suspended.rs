@@ -80,7 +80,7 @@ impl SuspendedUnits {
     pub(crate) fn signal(&mut self, name: Text, value: Value) -> Result<()> {
         while let Some(unit) = self.signal_waiters.get_mut(&name).and_then(VecDeque::pop_front) {
             let waits = self.units.get(&unit).is_some_and(|entry| entry.wake.signal() == Some(&name));
-            if let (true, Some(entry)) = (waits, self.units.remove(&unit)) {
+            if waits && let Some(entry) = self.units.remove(&unit) {
                 self.timers.retain(|(_, timer_unit)| *timer_unit != unit);
                 self.ready.push((entry.ready, Some(Woken::Signal(value))));
                 return Ok(());
@@ -193,6 +193,19 @@ mod tests {
         assert_eq!(take_woken(&mut units, 99), [(1, Woken::Time)]);
         units.signal("go".into(), 2.into()).unwrap();
         assert_eq!(take_woken(&mut units, 99), [], "no unit waits for the signal any more");
+    }
+
+    #[test]
+    fn late_signal_is_buffered_and_leaves_a_unit_with_another_wait_suspended() {
+        let mut units = SuspendedUnits::default();
+        units.suspend(ready(1), Wake::Either { signal: "go".into(), at: at(10) });
+        assert_eq!(take_woken(&mut units, 10), [(1, Woken::Time)]);
+        units.suspend(ready(1), Wake::At(at(20)));
+        units.signal("go".into(), 1.into()).unwrap();
+        assert_eq!(take_woken(&mut units, 19), []);
+        assert_eq!(take_woken(&mut units, 20), [(1, Woken::Time)], "the unit was still suspended");
+        units.suspend(ready(2), Wake::Signal("go".into()));
+        assert_eq!(take_woken(&mut units, 20), [(2, Woken::Signal(1.into()))], "the signal was buffered");
     }
 
     #[test]
