@@ -1,6 +1,7 @@
 //! The errors of requests to a host, classified as transient or permanent.
 
-use kailash_core::{Error, validate::Issue};
+use kailash::host::keys::Scope;
+use kailash_core::{Error, ErrorKind, validate::Issue};
 use reqwest::StatusCode;
 use serde::Deserialize;
 
@@ -57,13 +58,27 @@ impl ClientError {
                 "pass a key with `--key env:NAME` or `--key file:PATH`; `kailash keys add` creates one"
                     .into(),
             ),
-            StatusCode::FORBIDDEN if problem.code == "key.scope" => {
-                Some("use a key with the scope `read`: `kailash keys add NAME --scopes read`".into())
-            }
+            StatusCode::FORBIDDEN if problem.code == "key.scope" => Some(scope_hint(&problem.detail)),
             _ => problem.hint,
         };
         let issue = Issue::error(&problem.code, problem.detail);
         Self::new(hint.into_iter().fold(issue, Issue::hint), transient)
+    }
+
+    /// Converts the error to an issue, whose kind is `Unavailable` if the error is transient.
+    pub(super) fn into_issue(self) -> Issue {
+        let kind = if self.transient { ErrorKind::Unavailable } else { self.issue.kind };
+        Issue { kind, ..*self.issue }
+    }
+}
+
+/// Returns the hint for a `key.scope` problem. The host names the missing scope only in `detail`, in backticks.
+fn scope_hint(detail: &str) -> String {
+    match detail.split('`').find_map(|word| word.parse().ok()).map(Scope::as_str) {
+        Some(scope) => {
+            format!("use a key with the scope `{scope}`: `kailash keys add NAME --scopes {scope}`")
+        }
+        None => "use a key with the required scope: `kailash keys add NAME --scopes SCOPES`".to_owned(),
     }
 }
 
@@ -98,18 +113,28 @@ mod tests {
 
     #[test]
     fn problem_keeps_its_code_and_key_errors_get_a_cli_hint() {
-        let body = br#"{"code":"key.none","detail":"an API key is needed here","hint":"send a header"}"#;
+        let body = br#"{"code":"key.none","detail":"this route requires an API key","hint":"send a header"}"#;
         let error = ClientError::from_response(URL, StatusCode::UNAUTHORIZED, body);
         assert_eq!((error.issue.code.as_str(), error.transient), ("key.none", false));
         assert!(error.issue.hint.unwrap().contains("--key env:NAME"));
-        let body = br#"{"code":"key.scope","detail":"the API key lacks the scope `read`"}"#;
-        let error = ClientError::from_response(URL, StatusCode::FORBIDDEN, body);
-        assert!(error.issue.hint.unwrap().contains("--scopes read"));
+    }
+
+    #[test]
+    fn scope_hint_names_the_missing_scope() {
+        let hint = |detail: &str| {
+            let body = serde_json::json!({ "code": "key.scope", "detail": detail }).to_string();
+            ClientError::from_response(URL, StatusCode::FORBIDDEN, body.as_bytes()).issue.hint.unwrap()
+        };
+        for scope in ["read", "execute", "manage"] {
+            let hint = hint(&format!("the API key lacks the scope `{scope}`"));
+            assert!(hint.ends_with(&format!("--scopes {scope}`")), "{hint}");
+        }
+        assert!(hint("the API key lacks the scope `audit`").contains("--scopes SCOPES"));
     }
 
     #[test]
     fn overload_and_server_errors_are_transient_and_a_foreign_server_is_not() {
-        let body = br#"{"code":"http.requests","detail":"too many requests are under way"}"#;
+        let body = br#"{"code":"http.requests","detail":"too many concurrent requests"}"#;
         assert!(ClientError::from_response(URL, StatusCode::TOO_MANY_REQUESTS, body).transient);
         let error = ClientError::from_response(URL, StatusCode::NOT_FOUND, b"<html>");
         assert_eq!((error.issue.code.as_str(), error.transient), ("host.stranger", false));

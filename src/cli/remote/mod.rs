@@ -37,6 +37,6 @@ impl HostOptions {
 
 impl From<ClientError> for Refusal {
     fn from(error: ClientError) -> Self {
-        Self::from_issue(*error.issue)
+        Self::from_issue(error.into_issue())
     }
 }

@@ -188,3 +188,19 @@ async fn remove_if_ended(clients: &[HostClient], path: &str) -> Result<Vec<bool>
     }
     Ok(active)
 }
+
+#[cfg(test)]
+mod tests {
+    use reqwest::StatusCode;
+
+    use super::*;
+
+    #[test]
+    fn watch_retries_only_transient_host_errors() {
+        let is_retried = |error: ClientError| is_transient(&Refusal::from(error).into());
+        let response = |status| ClientError::from_response("http://127.0.0.1:8470", status, b"");
+        assert!(is_retried(ClientError::disconnected("the host closed the connection")));
+        assert!(is_retried(response(StatusCode::SERVICE_UNAVAILABLE)));
+        assert!(!is_retried(response(StatusCode::NOT_FOUND)));
+    }
+}
