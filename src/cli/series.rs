@@ -389,7 +389,7 @@ mod tests {
         assert!(message("time,value\n1,\n2,off\n").contains("no value that can be read; line 3 has `off`"));
         assert!(
             message("time,value\n1,5\n2,about 7\n")
-                .contains("line 3: `about 7` in column `value` is no number")
+                .contains("line 3: `about 7` in column `value` is not a number")
         );
         assert_eq!(points("time,value\n1,5\n2,off\n3,n/a\n", &SeriesColumns::default()).unwrap().len(), 3);
     }
