@@ -60,7 +60,7 @@ fn host(lines: &[String], name: &str) -> (String, u32) {
 fn demo_shows_the_new_leader_when_the_leader_is_killed() {
     let folder = Folder::new();
     let mut demo = DemoCluster::start(&folder);
-    let startup_lines = demo.read_until("leads;");
+    let startup_lines = demo.read_until("is the leader;");
     let leader = startup_lines.last().unwrap().split(' ').next().unwrap().to_owned();
     let hosts = ["edge-1", "edge-2", "edge-3"];
     let other = hosts.into_iter().find(|name| *name != leader).unwrap();
@@ -73,18 +73,18 @@ fn demo_shows_the_new_leader_when_the_leader_is_killed() {
     assert_eq!((json["quorum"].as_bool(), json["members"].as_array().unwrap().len()), (Some(true), 3));
     let status = cluster(&["status"]);
     assert!(hosts.into_iter().all(|name| status.out.contains(name)), "{}", status.out);
-    assert!(status.out.contains("a majority is there"), "{}", status.out);
+    assert!(status.out.contains("quorum reached"), "{}", status.out);
     let refused = cluster(&["remove", "edge-9"]);
     assert!(refused.code == 2 && refused.err.contains("cluster.member"), "{refused:?}");
 
     let (_, pid) = host(&startup_lines, &leader);
     let killed = Command::new("kill").args(["-9", &pid.to_string()]).status().unwrap();
     assert!(killed.success());
-    let lines = demo.read_until("has gone");
+    let lines = demo.read_until(" exited: ");
     assert!(lines.last().unwrap().starts_with(&leader), "{lines:?}");
     let new_leader_line = demo.read_until("term 2").pop().unwrap();
     assert!(!new_leader_line.starts_with(&leader), "{new_leader_line}");
-    demo.read_until("is started again");
+    demo.read_until("restarted, pid");
 
     let step_down = cluster(&["step-down"]);
     assert_eq!(step_down.code, 0, "{step_down:?}");

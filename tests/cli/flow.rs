@@ -222,7 +222,7 @@ fn changed_document_reloads_only_the_changed_nodes() {
     for (index, value) in ["-1", "nonsense: [", "-2"].into_iter().enumerate() {
         folder.write("ticks.yaml", TICKS.replace("value: 0", &format!("value: {value}")));
         wait_for_more_ticks(&folder);
-        let version = format!("goes on as version {}", 2 + index / 2);
+        let version = format!("reloaded as version {}", 2 + index / 2);
         wait_until(&version, || logs().contains(&version));
     }
     let count = limit_ticks(&folder);

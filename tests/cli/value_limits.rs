@@ -144,7 +144,7 @@ fn nodes_that_multiply_their_input_stop_at_the_limit() {
             "connections": [{"from": "read.data", "to": format!("last.{input}"), "stream": true}]})
     };
     for (document, subject) in [
-        (feeding("range(9999)", &map, "data"), "the changed items"),
+        (feeding("range(9999)", &map, "data"), "the mapped items"),
         (feeding("range(9999) * 8", &window, "data"), "the windows"),
         (feeding("'x' * 1000000", &splitter, "text"), "the chunks"),
         (feeding("[{'k': 1}] * 9000", &join, "left"), "the joined rows"),

@@ -24,11 +24,11 @@ fn log_in_any_order_is_replayed_and_plotted() {
 #[test]
 fn invalid_log_is_reported_with_its_location() {
     for (log, expected) in [
-        ("time,key\n0,a\nsoon,b\n", "line 3: `soon` in column `time` is no time"),
-        ("time,key\n0,a\n60,\n", "line 3: there is no key"),
-        ("time\n0\n", "there are: time"),
-        ("time,key\n", "there is no use in it"),
-        ("", "it is empty"),
+        ("time,key\n0,a\nsoon,b\n", "line 3: `soon` in column `time` is not a time"),
+        ("time,key\n0,a\n60,\n", "line 3: the key is missing"),
+        ("time\n0\n", "available columns: time"),
+        ("time,key\n", "the log contains no uses"),
+        ("", "the file is empty"),
     ] {
         let output = Folder::with("uses.csv", log).kailash(&["warm-policy", "uses.csv"]);
         assert!(output.code == 1 && output.err.contains(expected), "{expected}: {output:?}");

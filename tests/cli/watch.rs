@@ -242,7 +242,7 @@ fn watcher_reconnects_to_a_restarted_host_and_follows_the_run_to_its_end() {
     let mut watcher = WatchProcess::start(&folder, &host, &[&run]);
     host.child.kill().unwrap();
     host.child.wait().unwrap();
-    read_until(&mut watcher.err, "again in ");
+    read_until(&mut watcher.err, "retrying in ");
     let host = WatchedHost::start(&folder, &["--listen", &host.address]);
     assert!(host.startup_log.contains("runs were recovered"), "{}", host.startup_log);
     read_until(&mut watcher.err, "watching http://");
@@ -308,7 +308,7 @@ fn host_logs_lifecycle_events_unless_configured_otherwise() {
         host.startup_log
     );
     let rest = host.stop();
-    assert!(rest.contains("stopping") && rest.contains("the host is at rest"), "{rest}");
+    assert!(rest.contains("stopping") && rest.contains("host stopped"), "{rest}");
     let quiet = WatchedHost::start(&folder, &["--set", "telemetry.log=warn"]);
     assert_eq!(quiet.startup_log.lines().count(), 1, "{}", quiet.startup_log);
     drop(quiet);
@@ -324,7 +324,7 @@ fn host_logs_lifecycle_events_unless_configured_otherwise() {
     let lines: Vec<Value> = log.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
     let message =
         |text: &str| lines.iter().any(|line| line["message"].as_str().is_some_and(|m| m.contains(text)));
-    assert!(message("the host is up") && message("kailash serves") && message("at rest"), "{log}");
+    assert!(message("the host is up") && message("kailash serves") && message("host stopped"), "{log}");
     let span = lines.iter().find(|line| line["message"] == "close").expect(&log);
     assert_eq!((&span["span"]["run_id"], &span["span"]["status"]), (&json!(run), &json!("completed")));
     assert_eq!(span["span"]["trace_id"], "4bf92f3577b34da6a3ce929d0e0e4736", "{span}");

@@ -107,7 +107,7 @@ async fn host_whose_sync_fails_stops_participating_and_the_others_continue() {
         "a write took {gap:?} after the leader's disk started to fail; the leader stopped within {stopped:?}: {status}"
     );
     let log = cluster.hosts[leader].log();
-    assert!(log.contains("takes no part in its cluster any more"), "the host logs the reason:\n{log}");
+    assert!(log.contains("stopped participating in its cluster"), "the host logs the reason:\n{log}");
     clients.wait_for_responses(100).await;
     // With a working disk the host rejoins.
     cluster.hosts[leader].kill().await;

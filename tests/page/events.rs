@@ -13,7 +13,7 @@ fn events_are_shown_and_the_page_reconnects() {
     let mut browser = Browser::start();
     browser.open(&host.url("#/events"));
     browser.wait_until("document.querySelector('#stream').innerText === 'live'");
-    browser.wait_for_text("No such event since this page was opened.");
+    browser.wait_for_text("No matching events since this page was opened.");
     execute(&mut browser, "threshold-search", "{}");
     browser.wait_until("document.querySelector('.happening').innerText.includes('run.finished')");
     let text = browser.text(".happening");
@@ -42,7 +42,7 @@ fn events_are_shown_and_the_page_reconnects() {
     browser.screenshot("unreachable");
     host.restart();
     browser.wait_until("document.querySelector('#stream').innerText === 'live'");
-    browser.wait_for_text("the connection was lost: what happened meanwhile is not shown");
+    browser.wait_for_text("the connection was lost: events may be missing");
     execute(&mut browser, "threshold-search", "{}");
     browser.wait_until("document.querySelectorAll('.happening li').length > 40");
     browser.wait_until("document.querySelector('#standing').innerText.includes('ready')");
@@ -69,5 +69,5 @@ fn dropped_events_are_reported() {
         })()",
     );
     drop(host);
-    browser.wait_for_text("4711 events were missed: the host was faster than this page");
+    browser.wait_for_text("4711 events were missed: this page fell behind");
 }

@@ -16,7 +16,7 @@ fn key_is_prompted_for_and_stored_only_for_the_tab() {
     let mut browser = Browser::start();
     browser.open(&host.url(""));
     browser.wait_until("document.querySelector('dialog').open");
-    assert!(browser.text("#key-why").contains("only to those who have a key"));
+    assert!(browser.text("#key-why").contains("This host requires an API key"));
     browser.screenshot("key");
     browser.enter("#key-input", "kls_0000000000000000_wrong");
     browser.press("Enter", 13);

@@ -16,7 +16,7 @@ fn run_started_from_the_page_shows_its_outputs_and_timeline() {
     let mut browser = Browser::start();
     browser.open(&host.url(""));
     browser.wait_until("document.querySelectorAll('.card').length === 2");
-    browser.wait_for_text("There are no such runs.");
+    browser.wait_for_text("No matching runs.");
     assert!(browser.text(".card").contains("6 nodes"));
     browser.screenshot("home");
     browser.click(".card");
@@ -43,7 +43,7 @@ fn run_started_from_the_page_shows_its_outputs_and_timeline() {
     browser.screenshot("run");
     // After a reload the events are lost, and the timeline uses the order in the journal.
     browser.reload();
-    browser.wait_for_text("the journal keeps no times");
+    browser.wait_for_text("the journal stores no node timings");
     assert!(browser.text(".timeline").contains("done"));
     assert_eq!(browser.take_errors(), [""; 0]);
 }
@@ -63,15 +63,15 @@ fn inputs_are_sent_verbatim_and_errors_appear_next_to_their_field() {
     let seconds = id.as_str().unwrap().to_owned();
     browser.enter(&seconds, "soon");
     browser.click("#execute button[type=submit]");
-    browser.wait_for_text("this is not JSON; a text stands in quotes");
+    browser.wait_for_text("invalid JSON: put strings in quotes");
     assert_eq!(browser.js("document.activeElement.getAttribute('aria-invalid')"), "true");
     browser.js("document.activeElement.value = ''");
     // A value that the host rejects.
     browser.enter(&seconds, "\"soon\"");
     browser.click("#execute button[type=submit]");
-    browser.wait_for_text("`seconds` wants number");
+    browser.wait_for_text("`seconds` expects number");
     let error_is_at_field =
-        format!("document.querySelector('{seconds}').closest('.field').innerText.includes('wants number')");
+        format!("document.querySelector('{seconds}').closest('.field').innerText.includes('expects number')");
     assert_eq!(browser.js(&error_is_at_field), true);
     assert_eq!(browser.js("document.activeElement.getAttribute('aria-invalid')"), "true");
     browser.screenshot("refused");
@@ -94,7 +94,7 @@ fn failed_run_shows_its_error_and_hint() {
     let mut browser = Browser::start();
     open_workflow(&mut browser, &host, "import-orders");
     press_execute(&mut browser, "failed");
-    browser.wait_for_text("What failed");
+    browser.wait_for_text("Errors");
     let text = browser.text(".problem");
     assert!(text.contains("is a directory") && text.contains("io.is_directory"), "{text}");
     assert!(text.contains("list the directory with DirectoryReader"), "{text}");
@@ -109,7 +109,7 @@ fn suspended_run_can_be_signalled_or_cancelled() {
     let mut browser = Browser::start();
     open_workflow(&mut browser, &host, "approval");
     press_execute(&mut browser, "suspended");
-    browser.wait_for_text("It waits for approved.");
+    browser.wait_for_text("Waiting for approved.");
     browser.screenshot("waits");
     browser.enter("#value", "\"Ada\"");
     browser.click("form.pair button");
@@ -131,7 +131,7 @@ fn run_list_filters_pages_and_updates() {
     let host = TestHost::with(&[ORDERS, SEARCH]);
     let mut browser = Browser::start();
     browser.open(&host.url("#/runs"));
-    browser.wait_for_text("There are no such runs.");
+    browser.wait_for_text("No matching runs.");
     for _ in 0..3 {
         execute(&mut browser, "import-orders", "{}");
     }
@@ -154,7 +154,7 @@ fn run_list_filters_pages_and_updates() {
     );
     browser.enter("#by-workflow", "threshold-search");
     browser.press("Enter", 13);
-    browser.wait_for_text("There are no such runs.");
+    browser.wait_for_text("No matching runs.");
     assert_eq!(browser.js("location.hash"), "#/runs?status=failed&workflow=threshold-search");
     browser.click("nav a:nth-child(2)");
     browser.wait_until("document.querySelectorAll('.runs tbody tr').length === 50");

@@ -190,8 +190,8 @@ fn certificate_that_peers_would_reject_is_rejected_before_startup() {
         ("expired", "authority", "tls.certificate", "identity.tls.certificates", "renew it"),
         ("elsewhere", "authority", "tls.certificate", "identity.tls.certificates", "it must name the host"),
         ("good", "other", "tls.certificate", "identity.tls.certificates", "must have signed it"),
-        ("good", "missing", "io.not_found", "cluster.tls.authority", "a relative path begins"),
-        ("missing", "authority", "io.not_found", "identity.tls.certificates", "a relative path begins"),
+        ("good", "missing", "io.not_found", "cluster.tls.authority", "a relative path starts"),
+        ("missing", "authority", "io.not_found", "identity.tls.certificates", "a relative path starts"),
     ] {
         let (status, stderr) = check(cert_name, authority);
         assert_eq!(status, Some(2), "{stderr}");

@@ -95,7 +95,7 @@ fn mutated_raft_messages_leave_a_follower_running() {
         tokio::time::sleep(ELECTION_WAIT).await;
         match member.failure() {
             // It may be the command of a newer release: a member that skipped it would have another state than the others.
-            Some(failure) => assert!(failure.contains("a proposal cannot be read"), "{path}: {failure}"),
+            Some(failure) => assert!(failure.contains("cannot decode a proposal"), "{path}: {failure}"),
             None => assert_eq!(member.restart().await.failure(), None),
         }
     });
