@@ -1,10 +1,10 @@
 //! Runs the monitor of a host: loads its history, feeds it with samples, and saves it at shutdown.
 //!
 //! ```text
-//! the machine ──every_s──┐
-//! runs that ended ───────┤
-//! flows ──every 15 s─────┼──> Monitoring ──> `monitor/` in the data folder
-//! nodes ─────────────────┘        └─ notifications ──> Webhook
+//! the machine ──interval_s──┐
+//! runs that ended ──────────┤
+//! flows ──every 15 s────────┼──> Monitoring ──> `monitor/` in the data folder
+//! nodes ────────────────────┘        └─ notifications ──> Webhook
 //! ```
 
 use std::time::Duration;

@@ -6,7 +6,11 @@ use kailash_core::{Error, Result};
 use serde::Deserialize;
 use toml::{Table, Value};
 
-use super::{Config, telemetry::standard_endpoint};
+use super::{
+    Config,
+    renamed::{KeyNames, reject_both_names, reject_both_names_in},
+    telemetry::standard_endpoint,
+};
 
 /// The prefix of config variables in the environment. `__` separates sections and keys.
 const PREFIX: &str = "KAILASH_";
@@ -16,7 +20,10 @@ const MAX_BYTES: u64 = 1 << 20;
 
 /// The layers of a config. Later layers override earlier ones.
 #[derive(Debug, Default)]
-pub struct Layers(Table);
+pub struct Layers {
+    table: Table,
+    key_names: KeyNames,
+}
 
 impl Layers {
     /// Creates layers that hold only the defaults.
@@ -47,16 +54,18 @@ impl Layers {
     /// Adds TOML text.
     ///
     /// # Errors
-    /// Invalid TOML and unknown keys, with line and column.
+    /// Invalid TOML and unknown keys, with line and column; a key that is set under both of its names.
     pub fn text(mut self, text: &str) -> Result<Self> {
+        let layer = text.parse::<Table>();
+        if let Ok(layer) = &layer {
+            reject_both_names_in(layer)?;
+        }
         if let Err(error) = toml::from_str::<Config>(text) {
             let location = error.span().map(|span| line_and_column(text, span.start));
             let error = Error::invalid("config.invalid", error.message().to_owned());
             return Err(location.into_iter().fold(error, Error::at));
         }
-        let table =
-            text.parse().map_err(|error: toml::de::Error| invalid_config(error.message(), "config"))?;
-        merge(&mut self.0, table);
+        self.push(layer.map_err(|error| invalid_config(error.message(), "config"))?);
         Ok(self)
     }
 
@@ -64,21 +73,26 @@ impl Layers {
     /// variables are ignored.
     ///
     /// # Errors
-    /// Unknown keys and values of the wrong type, with the name of the variable.
+    /// Unknown keys and values of the wrong type, with the name of the variable; a key that is set under both of its
+    /// names.
     pub fn variables(mut self, variables: impl IntoIterator<Item = (String, String)>) -> Result<Self> {
         let variables: Vec<_> = variables.into_iter().collect();
+        // The environment has no order, so neither name could win.
+        reject_both_names(|key| {
+            let mut names = variables.iter().map(|(name, _)| name);
+            names.find(|name| variable_path(name).is_some_and(|path| path.join(".") == key)).cloned()
+        })?;
         if let Some(endpoint) = standard_endpoint(&variables) {
-            let layers = std::mem::take(&mut self.0);
+            let layers = std::mem::take(&mut self.table);
             self.add(
                 &["telemetry", "otlp_endpoint"].map(str::to_owned),
                 endpoint.as_str(),
                 "OTEL_EXPORTER_OTLP_ENDPOINT",
             )?;
-            merge(&mut self.0, layers);
+            merge(&mut self.table, layers);
         }
         for (name, value) in variables {
-            let Some(key) = name.strip_prefix(PREFIX).filter(|key| key.contains("__")) else { continue };
-            let path: Vec<String> = key.split("__").map(str::to_lowercase).collect();
+            let Some(path) = variable_path(&name) else { continue };
             self.add(&path, &value, &name)?;
         }
         Ok(self)
@@ -111,9 +125,16 @@ impl Layers {
             Value::Table(table)
         });
         let Value::Table(layer) = layer else { return Err(invalid_config("a key is missing", location)) };
+        reject_both_names_in(&layer).map_err(|error| error.at(location))?;
         Config::deserialize(layer.clone()).map_err(|error| invalid_config(error.message(), location))?;
-        merge(&mut self.0, layer);
+        self.push(layer);
         Ok(())
+    }
+
+    /// Merges a valid layer over the earlier ones.
+    fn push(&mut self, mut layer: Table) {
+        self.key_names.normalize(&mut layer);
+        merge(&mut self.table, layer);
     }
 
     /// Returns the merged and validated config.
@@ -122,10 +143,16 @@ impl Layers {
     /// As [`Config::validate`].
     pub fn config(self) -> Result<Config> {
         let config =
-            Config::deserialize(self.0).map_err(|error| invalid_config(error.message(), "config"))?;
-        config.validate()?;
+            Config::deserialize(self.table).map_err(|error| invalid_config(error.message(), "config"))?;
+        config.validate().map_err(|error| self.key_names.restore(error))?;
         Ok(config)
     }
+}
+
+/// Returns the sections and the key that a variable sets, or `None` if it is not a config variable.
+fn variable_path(name: &str) -> Option<Vec<String>> {
+    let key = name.strip_prefix(PREFIX).filter(|key| key.contains("__"))?;
+    Some(key.split("__").map(str::to_lowercase).collect())
 }
 
 fn invalid_config(message: &str, location: &str) -> Error {

@@ -14,6 +14,7 @@ mod endpoint;
 mod file;
 mod layers;
 mod monitor;
+mod renamed;
 mod schedules;
 mod sections;
 mod telemetry;

@@ -24,6 +24,9 @@ const MAX_BUDGET_BYTES: usize = 256 << 20;
 #[serde(default, deny_unknown_fields)]
 pub struct MonitorSection {
     /// Interval between samples of the machine in seconds, at most 3600. 0 disables the sampling.
+    ///
+    /// The config key is `monitor.interval_s`; `monitor.every_s` is its former name.
+    #[serde(alias = "interval_s")]
     pub every_s: u64,
     /// Retention of samples in days. Samples older than an hour are aggregated.
     pub keep_days: u32,
@@ -32,7 +35,9 @@ pub struct MonitorSection {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_memory_bytes: Option<usize>,
     /// Metrics that get more detailed anomaly detection, which takes about 5 KB per series instead of 2 KB.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ///
+    /// The config key is `monitor.detailed`; `monitor.deep` is its former name.
+    #[serde(alias = "detailed", skip_serializing_if = "Vec::is_empty")]
     pub deep: Vec<String>,
     /// URL to which the host posts alerts as JSON. Without it, the host sends no notifications.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -61,7 +61,9 @@ pub struct FlowsSection {
     /// Command and arguments that run one node of a flow with process isolation: `kailash flow part`, or a program that
     /// calls [`FlowPart::work`](kailash_runtime::FlowPart::work) at its start. `kailash serve` defaults to its own
     /// executable; other hosts cannot run such flows without this key.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ///
+    /// The config key is `flows.node_command`; `flows.part` is its former name.
+    #[serde(alias = "node_command", skip_serializing_if = "Vec::is_empty")]
     pub part: Vec<String>,
 }
 
@@ -101,6 +103,9 @@ pub struct HttpSection {
     pub trust_loopback: bool,
     /// Host names that clients may use in addition to the host's addresses and `localhost`. Other names are rejected,
     /// which protects a host on loopback from DNS rebinding by web pages.
+    ///
+    /// The config key is `http.allowed_hosts`; `http.names` is its former name.
+    #[serde(alias = "allowed_hosts")]
     pub names: Vec<String>,
     /// Maximum size of a request body in bytes.
     pub max_body_bytes: usize,
@@ -131,6 +136,9 @@ pub struct JournalSection {
     /// Whether runs are journaled, so that they survive a restart.
     pub enabled: bool,
     /// Where journals are stored: `host` or `cluster`. With `cluster`, any host can resume the runs of a failed host.
+    ///
+    /// The config key is `journal.storage`; `journal.place` is its former name.
+    #[serde(alias = "storage")]
     pub place: JournalStorage,
     /// Maximum size in bytes of the journals of all hosts in the cluster. Every member stores all of them.
     pub cluster_bytes: u64,

@@ -52,7 +52,7 @@ impl FlowLauncher {
         if isolation.command.is_empty() {
             let message = "this host has no command for running a node in a separate process";
             let error = Error::new(ErrorKind::Conflict, "flow.isolate", message).with_retry(Retry::Never);
-            return Err(error.with_hint("set `flows.part` in the host config"));
+            return Err(error.with_hint("set `flows.node_command` in the host config"));
         }
         Ok(Self { runtime, isolation: Some(isolation.clone()) })
     }
