@@ -181,7 +181,8 @@ impl Workflows {
     /// # Errors
     /// Kind `Missing`, code `workflow.unknown`.
     pub fn versions(&self, name: &str) -> Result<Vec<Version>> {
-        self.read().get(name).cloned().ok_or_else(|| self.unknown(name))
+        let versions = self.read().get(name).cloned();
+        versions.ok_or_else(|| self.unknown(name))
     }
 
     /// Returns the newest version of workflow `name`.
@@ -189,8 +190,8 @@ impl Workflows {
     /// # Errors
     /// Kind `Missing`, code `workflow.unknown`.
     pub fn newest(&self, name: &str) -> Result<Version> {
-        let names = self.read();
-        names.get(name).and_then(|versions| versions.last()).cloned().ok_or_else(|| self.unknown(name))
+        let newest = self.read().get(name).and_then(|versions| versions.last()).cloned();
+        newest.ok_or_else(|| self.unknown(name))
     }
 
     /// Returns version `number` of workflow `name`.
@@ -239,6 +240,8 @@ impl Workflows {
         self.0.highest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Builds the error for an unknown workflow. The caller must not hold the lock on the names: a second read lock
+    /// deadlocks if a writer waits in between.
     fn unknown(&self, name: &str) -> Error {
         let names = self.names();
         let error = Error::missing("workflow.unknown", format!("there is no workflow `{name}`"));
