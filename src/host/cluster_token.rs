@@ -4,7 +4,7 @@
 
 use kailash_core::{Error, Result};
 
-use super::{config::Config, exposure::Finding};
+use super::{config::Config, finding::Finding};
 
 /// A new cluster with a shorter token is rejected.
 const MIN_LENGTH: usize = 12;

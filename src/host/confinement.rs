@@ -7,13 +7,13 @@ use kailash_nodes::policy::{NodePolicy, PolicySettings};
 
 use super::{
     config::{Config, RuntimeName},
-    exposure::Finding,
+    finding::Finding,
     workflows::Workflows,
 };
 
 impl Config {
-    /// Returns the policy of the `[nodes]` section, for `Surroundings::policy`. Without the section, the policy allows
-    /// everything. Blocks.
+    /// Returns the policy of the `[nodes]` section, for `ServiceOptions::policy`. Without the section, the policy
+    /// allows everything. Blocks.
     ///
     /// # Errors
     /// As [`NodePolicy::new`].
@@ -29,7 +29,7 @@ pub(super) fn check_services(config: &Config, services: &Services) -> Result<()>
         return Ok(());
     }
     Err(Error::invalid("config.invalid", "the services of this host do not have the policy of `[nodes]`")
-        .with_hint("build them with `Surroundings { policy: config.node_policy()?, .. }`")
+        .with_hint("build them with `ServiceOptions { policy: config.node_policy()?, .. }`")
         .at("nodes"))
 }
 
@@ -77,7 +77,8 @@ pub(super) fn findings(config: &Config) -> Vec<Finding> {
     let part = config.flows.part.as_slice();
     let is_custom_program =
         !part.is_empty() && !matches!(part, [.., flow, part] if flow == "flow" && part == "part");
-    let message = "the program in `flows.part` is confined only if it applies the policy that it is passed";
+    let message = "the program in `flows.node_command` (`flows.part`) is confined only if it applies the policy \
+                   that it is passed";
     add_if(
         is_custom_program,
         Finding::warning("nodes.flow_part", message, "use `NodePolicy::inherited` there"),

@@ -3,37 +3,9 @@
 use std::net::IpAddr;
 
 use kailash_core::Result;
-use serde::Serialize;
 
+pub use super::finding::Finding;
 use super::{Host, Tls, cluster_token, config::Config, confinement, keys::Keys, workflows::Workflows};
-
-/// An exposure or a risk of a host.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct Finding {
-    /// A stable code for programs.
-    pub code: &'static str,
-    /// Whether the finding needs action and is logged at startup. Other findings may be intentional.
-    pub warning: bool,
-    /// A description of the exposure.
-    pub message: String,
-    /// How to fix it.
-    pub hint: String,
-}
-
-impl Finding {
-    pub(super) fn open(code: &'static str, message: impl Into<String>, hint: impl Into<String>) -> Self {
-        Self { code, warning: false, message: message.into(), hint: hint.into() }
-    }
-
-    pub(super) fn warning(code: &'static str, message: impl Into<String>, hint: impl Into<String>) -> Self {
-        Self { warning: true, ..Self::open(code, message, hint) }
-    }
-
-    pub(super) fn log(&self) {
-        tracing::warn!(code = self.code, hint = self.hint, "{}", self.message);
-    }
-}
 
 /// Returns the findings for a host with this config, warnings first. Blocks.
 ///

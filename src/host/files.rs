@@ -1,9 +1,23 @@
-//! Helpers for the data folder: atomic file writes and random identifiers.
+//! Helpers for the data folder: private folders, atomic file writes and random identifiers.
 
 use std::{fmt::Write as _, io::Write as _, path::Path};
 
 use kailash_core::{Error, Result};
 use kailash_nodes::AtomicFile;
+
+/// Creates the folder if it is missing, accessible only to its owner.
+///
+/// # Errors
+/// The folder cannot be created.
+pub fn private_folder(folder: &Path) -> Result<()> {
+    if folder.is_dir() {
+        return Ok(());
+    }
+    let mut builder = std::fs::DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    builder.recursive(true).create(folder).map_err(|error| Error::io(folder, error))
+}
 
 /// Writes a file atomically, accessible only to its owner. Blocks.
 pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {

@@ -1,8 +1,8 @@
 //! The [`Host`] type: builds a host from its config, and shuts it down.
 
-use std::{fs, path::Path, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use kailash_core::{DEFAULT_MAX_VALUE_BYTES, Error, Registry, Result, Services};
+use kailash_core::{DEFAULT_MAX_VALUE_BYTES, Registry, Result, Services};
 use kailash_edge::{
     coordination::Coordination, lifecycle::Signal, monitor::Monitoring, monitor::collect::usable_memory,
     resources::Allocation, warming::Warming,
@@ -18,7 +18,7 @@ use super::{
     confinement, exposure,
     flows::Flows,
     keys::Keys,
-    machine_metrics::MachineMetrics,
+    metrics::MachineMetrics,
     monitor, peer_availability, persistence,
     run_usage::RunUsageRecorder,
     runs::{BacklogRamp, RunStorage, Runs},
@@ -229,7 +229,7 @@ impl Host {
             persistence::spawn(allocation, &mut supervisor);
         }
         #[cfg(feature = "otlp")]
-        super::otlp::spawn(&config.telemetry, &identity.id, &metrics, &mut supervisor, &unusable)?;
+        super::metrics::otlp::spawn(&config.telemetry, &identity.id, &metrics, &mut supervisor, &unusable)?;
         cluster.signal(Signal::Ready);
         tracing::info!(host = %identity.id, data = %config.host.data.display(), "the host is up");
         Ok(Self {
@@ -296,18 +296,4 @@ fn open_data_folder(config: &Config) -> Result<(Identity, UnusableFiles)> {
     let identity = Identity::open(config, &unusable)?;
     unusable.check_layout(&config.host.data);
     Ok((identity, unusable))
-}
-
-/// Creates the folder if it is missing, accessible only to its owner.
-///
-/// # Errors
-/// The folder cannot be created.
-pub fn private_folder(folder: &Path) -> Result<()> {
-    if folder.is_dir() {
-        return Ok(());
-    }
-    let mut builder = fs::DirBuilder::new();
-    #[cfg(unix)]
-    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-    builder.recursive(true).create(folder).map_err(|error| Error::io(folder, error))
 }

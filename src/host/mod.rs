@@ -16,25 +16,20 @@ mod confinement;
 mod event_bus;
 pub mod exposure;
 mod files;
+mod finding;
 pub mod flows;
 mod formats;
 mod http_client;
 mod identity;
 pub mod keys;
 mod lifecycle;
-mod machine_metrics;
 mod metrics;
 mod monitor;
 mod monitor_json;
-mod node_metrics;
-#[cfg(feature = "otlp")]
-mod otlp;
 mod peer_availability;
 mod persistence;
 mod preflight;
 pub mod prices;
-#[cfg(feature = "redis")]
-mod queue_metrics;
 mod run_usage;
 pub mod runs;
 mod runtime;
@@ -45,21 +40,19 @@ pub mod trace;
 mod unusable_files;
 mod warming;
 mod webhook;
-#[cfg(feature = "redis")]
-mod worker_metrics;
 pub mod workflows;
 
 pub use cluster::{Cluster, ClusterEvent};
 pub use cluster_token::check_cluster_token;
 pub use event_bus::Bus;
-pub use files::random_hex;
 pub(crate) use files::write_atomically;
+pub use files::{private_folder, random_hex};
 pub use http_client::client_builder;
 pub use identity::Identity;
-pub use lifecycle::{Host, private_folder};
+pub use lifecycle::Host;
 pub use metrics::Metrics;
+#[cfg(feature = "redis")]
+pub(crate) use metrics::WorkerMetrics;
 pub(crate) use monitor_json::to_monitor_json;
 pub use preflight::check_files;
 pub use tls::{PeerTls, Tls};
-#[cfg(feature = "redis")]
-pub(crate) use worker_metrics::WorkerMetrics;

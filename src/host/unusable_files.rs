@@ -15,7 +15,7 @@ use prometheus_client::{
     metrics::gauge::ConstGauge,
 };
 
-use super::{exposure::Finding, keys::Keys};
+use super::{finding::Finding, keys::Keys};
 
 /// The maximum number of listed reports. All reports are logged and counted.
 const MAX_LISTED: usize = 100;

@@ -4,7 +4,6 @@
 //! when the first node needs it.
 
 mod listener;
-mod metrics;
 mod observer;
 
 use std::{sync::Arc, time::Duration};
@@ -21,7 +20,6 @@ use kailash_edge::{
 use tokio::sync::{broadcast, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-pub(super) use self::metrics::{ClusterCounters, ClusterGauges};
 pub use self::observer::ClusterEvent;
 use self::{
     listener::{bind, listen},
@@ -30,6 +28,7 @@ use self::{
 use super::{
     Identity, Metrics, PeerTls, Tls,
     config::{ClusterSection, Config},
+    metrics::ClusterGauges,
     trace::Spans,
 };
 

@@ -11,8 +11,7 @@ use kailash_edge::coordination::{GroupEvent, Observer};
 use serde::Serialize;
 use tokio::sync::broadcast;
 
-use super::metrics::ClusterCounters;
-use crate::host::trace::Spans;
+use crate::host::{metrics::ClusterCounters, trace::Spans};
 
 /// How many events a subscriber may lag behind. Beyond that, it receives the number of events that it missed.
 const CHANNEL_CAPACITY: usize = 256;

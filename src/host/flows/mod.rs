@@ -7,12 +7,12 @@
 //! ```
 
 mod launcher;
-mod metrics;
 mod peers;
 #[cfg(feature = "redis")]
 mod redis_links;
 mod sampler;
 mod state;
+mod stats;
 mod store;
 mod supervisor;
 
@@ -26,9 +26,7 @@ use std::{
 use kailash_core::{Error, ErrorKind, Map, Result, Retry, Services, Text, nearest, workflow::Params};
 use kailash_runtime::{FlowControl, FlowRuntime};
 
-pub(super) use self::metrics::FlowMetrics;
 pub(crate) use self::peers::{PROTOCOL, SECRET_HEADER};
-pub(super) use self::sampler::FlowSampler;
 use self::{
     launcher::{FlowLauncher, IsolationConfig},
     peers::HostPeers,
@@ -39,6 +37,10 @@ pub use self::{
     peers::RemoteNodes,
     state::{FlowLogEntry, FlowState, FlowStatus},
     store::Isolate,
+};
+pub(super) use self::{
+    sampler::FlowSampler,
+    stats::{MAX_NODES, WeakFlows},
 };
 use super::{
     caller_params::{self, InputRights},

@@ -15,7 +15,7 @@ use kailash_edge::monitor::{LOCAL, Measurement, MetricType, Monitoring};
 
 use super::{
     Flows,
-    metrics::{FlowStats, MAX_NODES},
+    stats::{FlowStats, MAX_NODES},
 };
 
 /// The weight of the previous error rate, in items. One failure in this many is below the lowest threshold of

@@ -21,9 +21,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     launcher::{FlowLauncher, LaunchedFlow},
-    metrics::{FlowStats, accumulate},
     peers::HostPeers,
     state::{FlowLogEntry, FlowState, FlowStatus},
+    stats::{FlowStats, accumulate},
     store::{Deployment, DesiredState, FlowStore},
 };
 use crate::host::supervisor::RestartBackoff;

@@ -10,7 +10,7 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use x509_cert::{Certificate, der::Decode, time::Time};
 
 use super::Tls;
-use crate::host::exposure::Finding;
+use crate::host::finding::Finding;
 
 const WARNING_PERIOD_SECONDS: i64 = 30 * 24 * 60 * 60;
 

@@ -29,7 +29,7 @@ use self::{
     expiry::CertificateExpiry,
     files::{ModificationTimes, TlsFiles},
 };
-use super::{config::Config, exposure::Finding};
+use super::{config::Config, finding::Finding};
 
 /// How often the files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(30);

@@ -1,4 +1,4 @@
-//! The cluster metrics of a host (see the table in guides/operating.md).
+//! The cluster metrics of a host.
 
 use kailash_core::exec::{Clock, SystemClock};
 use kailash_edge::coordination::{Coordination, GroupEvent, Role, Status};
@@ -15,8 +15,8 @@ const LATENCY_BUCKETS: [f64; 12] =
 
 /// The counters and histograms that cluster events update.
 pub(in crate::host) struct ClusterCounters {
-    pub(super) commit: Histogram,
-    pub(super) sync: Histogram,
+    pub(in crate::host) commit: Histogram,
+    pub(in crate::host) sync: Histogram,
     events: Family<EventLabel, Counter>,
     elections: Counter,
 }
@@ -38,7 +38,7 @@ impl Default for ClusterCounters {
 }
 
 impl ClusterCounters {
-    pub(super) fn record_event(&self, event: &GroupEvent) {
+    pub(in crate::host) fn record_event(&self, event: &GroupEvent) {
         self.events.get_or_create(&EventLabel { r#type: event.kind() }).inc();
         if matches!(event, GroupEvent::LeaderChanged { leader: Some(_), .. }) {
             self.elections.inc();
@@ -46,7 +46,7 @@ impl ClusterCounters {
     }
 
     /// Adds the metrics to `registry`.
-    pub(in crate::host) fn register(&self, registry: &mut Registry) {
+    pub(super) fn register(&self, registry: &mut Registry) {
         let commit = "Time from a proposal of this host to its response";
         registry.register_with_unit("cluster_commit_duration", commit, Unit::Seconds, self.commit.clone());
         let sync = "Time to sync the log to disk";
@@ -61,7 +61,7 @@ impl ClusterCounters {
 }
 
 /// Collects the status of the Raft group at each scrape.
-pub(in crate::host) struct ClusterGauges(pub(super) Coordination);
+pub(in crate::host) struct ClusterGauges(pub(in crate::host) Coordination);
 
 impl std::fmt::Debug for ClusterGauges {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

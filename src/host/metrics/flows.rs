@@ -1,11 +1,7 @@
-//! The flow metrics of a host (see the table in guides/operating.md).
+//! The flow metrics of a host.
 
-use std::{
-    fmt,
-    sync::{Arc, Weak},
-};
+use std::fmt;
 
-use kailash_core::Text;
 use kailash_runtime::NodeStats;
 use prometheus_client::{
     collector::Collector,
@@ -13,54 +9,21 @@ use prometheus_client::{
     metrics::{MetricType, counter::ConstCounter, gauge::ConstGauge},
 };
 
-use super::{Flows, Inner};
-
-/// The maximum number of exported nodes across all flows. Each node has seven series, and the number of nodes is
-/// unbounded.
-pub(super) const MAX_NODES: usize = 2000;
+use crate::host::flows::{Flows, MAX_NODES, WeakFlows};
 
 /// Collects the flow metrics at each scrape. Holds only a weak reference to the flows.
 #[derive(Debug)]
-pub(in crate::host) struct FlowMetrics(Weak<Inner>);
-
-/// The statistics of one flow.
-pub(super) struct FlowStats {
-    pub(super) name: Text,
-    pub(super) is_running: bool,
-    pub(super) restarts: u32,
-    /// The statistics of its nodes, accumulated across restarts.
-    pub(super) nodes: Vec<NodeStats>,
-}
-
-/// Adds the `previous` counters to `nodes`. Each start counts from 0, and exported counters must never decrease.
-pub(super) fn accumulate(mut nodes: Vec<NodeStats>, previous: &[NodeStats]) -> Vec<NodeStats> {
-    // Every start has the same nodes in the same order.
-    for (node, previous) in nodes.iter_mut().zip(previous) {
-        node.taken += previous.taken;
-        node.given += previous.given;
-        node.missed += previous.missed;
-        node.failed += previous.failed;
-    }
-    nodes
-}
-
-impl Flows {
-    /// Returns the statistics of every flow, ordered by name.
-    pub(super) fn stats(&self) -> Vec<FlowStats> {
-        self.lock().values().map(|flow| flow.stats()).collect()
-    }
-}
+pub(super) struct FlowMetrics(WeakFlows);
 
 impl FlowMetrics {
-    pub(in crate::host) fn new(flows: &Flows) -> Self {
-        Self(Arc::downgrade(&flows.0))
+    pub(super) fn new(flows: &Flows) -> Self {
+        Self(flows.downgrade())
     }
 }
 
 impl Collector for FlowMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let Some(host) = self.0.upgrade().map(Flows) else { return Ok(()) };
-        let flows = host.stats();
+        let Some(flows) = self.0.stats() else { return Ok(()) };
         if flows.is_empty() {
             return Ok(());
         }
@@ -79,9 +42,13 @@ impl Collector for FlowMetrics {
         let nodes =
             flows.iter().flat_map(|flow| flow.nodes.iter().map(move |node| (flow.name.as_str(), node)));
         let mut nodes: Vec<_> = nodes.collect();
-        let help = "Nodes omitted from these metrics because the flows have too many";
-        let omitted = encoder.encode_descriptor("flow_nodes_left_out", help, None, MetricType::Gauge)?;
-        ConstGauge::new(nodes.len().saturating_sub(MAX_NODES)).encode(omitted)?;
+        let omitted = ConstGauge::new(nodes.len().saturating_sub(MAX_NODES));
+        for (name, help) in [
+            ("flow_nodes_omitted", "Nodes omitted from these metrics because the flows have too many"),
+            ("flow_nodes_left_out", "Former name of kailash_flow_nodes_omitted"),
+        ] {
+            omitted.encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)?;
+        }
         nodes.truncate(MAX_NODES);
         encode_nodes(&nodes, encoder)
     }

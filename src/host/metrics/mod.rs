@@ -1,4 +1,15 @@
-//! The Prometheus metrics of a host. Their names are stable (see the table in guides/operating.md).
+//! The Prometheus metrics of a host. Their names are stable: a renamed metric is also exported under its former name.
+
+mod cluster;
+mod flows;
+mod machine;
+mod nodes;
+#[cfg(feature = "otlp")]
+pub(super) mod otlp;
+#[cfg(feature = "redis")]
+mod queues;
+#[cfg(feature = "redis")]
+mod worker;
 
 use std::sync::Arc;
 
@@ -15,11 +26,15 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 
-use super::{
+#[cfg(feature = "redis")]
+pub(crate) use self::worker::WorkerMetrics;
+pub(super) use self::{
     cluster::{ClusterCounters, ClusterGauges},
-    flows::{FlowMetrics, Flows},
-    machine_metrics::MachineMetrics,
-    node_metrics::NodeMetricsCollector,
+    machine::MachineMetrics,
+};
+use self::{flows::FlowMetrics, nodes::NodeMetricsCollector};
+use super::{
+    flows::Flows,
     runs::{RunOutcome, WeakRuns},
 };
 
@@ -35,7 +50,7 @@ struct Inner {
     registry: std::sync::Mutex<Registry>,
     /// The queue metrics from Redis, if workers run the nodes.
     #[cfg(feature = "redis")]
-    queues: std::sync::OnceLock<super::queue_metrics::QueueMetrics>,
+    queues: std::sync::OnceLock<queues::QueueMetrics>,
     /// The metrics that nodes define, without the prefix `kailash`.
     node_registry: std::sync::Mutex<Registry>,
     runs: Family<RunLabels, Counter>,
@@ -221,7 +236,7 @@ impl Metrics {
     /// Adds the queue and worker metrics from Redis.
     #[cfg(feature = "redis")]
     pub(super) fn add_queues(&self, fleet: kailash_runtime::Fleet) {
-        let queues = self.0.queues.get_or_init(|| super::queue_metrics::QueueMetrics::new(fleet));
+        let queues = self.0.queues.get_or_init(|| queues::QueueMetrics::new(fleet));
         lock(&self.0.registry).register_collector(Box::new(queues.clone()));
     }
 
@@ -270,8 +285,54 @@ impl Collector for RunGauges {
             ("runs_quarantined", "Runs that are not resumed after repeated crashes of the host");
         quarantined.encode(encoder.encode_descriptor(name, help, None, quarantined.metric_type())?)?;
         let blocked = ConstGauge::new(i64::from(runs.is_blocked_on_journal()));
-        let (name, help) =
-            ("journal_waits_for_room", "Whether runs are blocked because the journal accepts no writes");
-        blocked.encode(encoder.encode_descriptor(name, help, None, blocked.metric_type())?)
+        for (name, help) in [
+            ("journal_blocked", "Whether runs are blocked because the journal accepts no writes"),
+            ("journal_waits_for_room", "Former name of kailash_journal_blocked"),
+        ] {
+            blocked.encode(encoder.encode_descriptor(name, help, None, blocked.metric_type())?)?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kailash_core::Map;
+    use serde_json::json;
+
+    use crate::host::{Host, config::Config, flows::NodePlacement};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn renamed_metrics_are_exported_under_both_names() {
+        let folder = tempfile::tempdir().unwrap();
+        let document = json!({
+            "format": "1.0", "name": "ticking",
+            "nodes": [
+                {"id": "tick", "type": "Timer", "config": {"every": 1.0}},
+                {"id": "log", "type": "JSONLinesLog", "config": {"folder": folder.path().join("log")}},
+            ],
+            "connections": [{"from": "tick.ticks", "to": "log.data", "stream": "durable"}],
+        });
+        let workflows = folder.path().join("workflows");
+        std::fs::create_dir(&workflows).unwrap();
+        std::fs::write(workflows.join("ticking.json"), document.to_string()).unwrap();
+        let mut config = Config::default();
+        config.host.data = folder.path().join("data");
+        config.workflows.folder = Some(workflows);
+        let host = Host::start(config).await.unwrap();
+        host.flows.deploy("ticking", None, Map::default(), NodePlacement::default()).await.unwrap();
+        let text = host.metrics.text().await.unwrap();
+        host.shutdown().await;
+        host.stop().await;
+
+        for (former, new) in [
+            ("kailash_journal_waits_for_room", "kailash_journal_blocked"),
+            ("kailash_flow_nodes_left_out", "kailash_flow_nodes_omitted"),
+        ] {
+            let help = format!("# HELP {former} Former name of {new}");
+            for expected in [format!("{new} 0"), format!("{former} 0"), help] {
+                assert!(text.lines().any(|line| line == expected), "{expected} in\n{text}");
+            }
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! Exports the monitor's machine readings as host metrics (see the table in guides/operating.md).
+//! Exports the monitor's machine readings as host metrics.
 
 use std::fmt;
 
@@ -61,7 +61,7 @@ static GAUGES: [MachineGauge; 9] = [
 ];
 
 /// Collects the machine readings from the monitor at each scrape.
-pub(super) struct MachineMetrics {
+pub(in crate::host) struct MachineMetrics {
     monitoring: Monitoring,
     /// Older values are not exported.
     max_age_micros: i64,
@@ -72,7 +72,7 @@ type GaugeValues = Vec<(String, f64)>;
 
 impl MachineMetrics {
     /// Creates a collector for the machine that `monitoring` watches.
-    pub(super) fn new(monitoring: Monitoring, max_age_micros: i64) -> Self {
+    pub(in crate::host) fn new(monitoring: Monitoring, max_age_micros: i64) -> Self {
         Self { monitoring, max_age_micros }
     }
 

@@ -1,0 +1,56 @@
+//! The statistics of flows, which the metrics and the monitor read.
+
+use std::sync::{Arc, Weak};
+
+use kailash_core::Text;
+use kailash_runtime::NodeStats;
+
+use super::{Flows, Inner};
+
+/// The maximum number of exported nodes across all flows. Each node has seven series, and the number of nodes is
+/// unbounded.
+pub(in crate::host) const MAX_NODES: usize = 2000;
+
+/// The statistics of one flow.
+pub(in crate::host) struct FlowStats {
+    pub(in crate::host) name: Text,
+    pub(in crate::host) is_running: bool,
+    pub(in crate::host) restarts: u32,
+    /// The statistics of its nodes, accumulated across restarts.
+    pub(in crate::host) nodes: Vec<NodeStats>,
+}
+
+/// Adds the `previous` counters to `nodes`. Each start counts from 0, and exported counters must never decrease.
+pub(super) fn accumulate(mut nodes: Vec<NodeStats>, previous: &[NodeStats]) -> Vec<NodeStats> {
+    // Every start has the same nodes in the same order.
+    for (node, previous) in nodes.iter_mut().zip(previous) {
+        node.taken += previous.taken;
+        node.given += previous.given;
+        node.missed += previous.missed;
+        node.failed += previous.failed;
+    }
+    nodes
+}
+
+impl Flows {
+    /// Returns the statistics of every flow, ordered by name.
+    pub(super) fn stats(&self) -> Vec<FlowStats> {
+        self.lock().values().map(|flow| flow.stats()).collect()
+    }
+
+    /// Returns a handle that does not keep the flows alive.
+    pub(in crate::host) fn downgrade(&self) -> WeakFlows {
+        WeakFlows(Arc::downgrade(&self.0))
+    }
+}
+
+/// A weak handle to the flows of a host.
+#[derive(Debug)]
+pub(in crate::host) struct WeakFlows(Weak<Inner>);
+
+impl WeakFlows {
+    /// Returns the statistics of every flow, or `None` if the flows have been dropped.
+    pub(in crate::host) fn stats(&self) -> Option<Vec<FlowStats>> {
+        self.0.upgrade().map(|inner| Flows(inner).stats())
+    }
+}
