@@ -6,7 +6,7 @@ use kailash_core::{Error, Result, Retry, RunId, RunStatus, node::BoxFuture};
 use kailash_edge::coordination::RunRequest;
 
 use super::{
-    RunOutcome, Runs, completion, ownership::owner_unreachable, resume::run_detached, table::ResumeClaim,
+    RunOutcome, Runs, cluster::owner_unreachable, completion, detached::run_detached, table::ResumeClaim,
     unknown,
 };
 
@@ -45,7 +45,7 @@ impl Runs {
                 return Ok(outcome);
             }
             // The cancellation may have reached the journal, and a second attempt would then be rejected.
-            if self.is_lost(run)? {
+            if self.cluster().is_lost(run)? {
                 return Err(owner_unreachable(format!(
                     "this host lost run {run}; it may still be cancelled"
                 )));
@@ -79,7 +79,7 @@ impl Runs {
 
     async fn cancel_claimed(&self, run: RunId, claim: ResumeClaim) -> Result<Arc<RunOutcome>> {
         let summary = self.summary(run)?;
-        let end = match (&self.0.storage, self.take_over(run).await) {
+        let end = match (&self.0.storage, self.cluster().take_over(run).await) {
             (_, Err(error)) => Err(error),
             (Some(storage), Ok(())) => storage.journal.cancel(run, self.now()).await,
             (None, Ok(())) => Err(unknown(run)),
@@ -88,7 +88,7 @@ impl Runs {
             Ok(end) => self.lock().table.set(run, end.status, Some(end.at), None),
             Err(_) => self.lock().table.set(run, RunStatus::Suspended, None, claim.until),
         }
-        self.request_refresh(run);
+        self.cluster().request_refresh(run);
         self.0.changed.notify_waiters();
         let end = end?;
         let outcome = RunOutcome {

@@ -12,7 +12,7 @@ use tokio::{runtime::Handle, sync::watch};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
-    ActiveRun, RunOutcome, Runs, drain::suspend_or_cancel, outcome::OutcomeParts, run_storage::NO_QUORUM,
+    ActiveRun, RunOutcome, Runs, cluster::NO_QUORUM, drain::suspend_or_cancel, outcome::OutcomeParts,
 };
 
 /// How many outcomes a host without a journal retains.
@@ -163,7 +163,7 @@ impl Runs {
         drop(state);
         if status != RunStatus::Completed {
             // The run may have ended here without a journal, or before its journal records the end.
-            self.request_refresh(run);
+            self.cluster().request_refresh(run);
         }
         self.0.metrics.record_run(&outcome);
         outcome

@@ -8,19 +8,47 @@
 //!   │                    v │ timer, signal
 //!   └─ same key       suspended (journal, table)
 //! ```
+//!
+//! # Where a run is
+//!
+//! One lock guards the collections of `RunsState`. `table` has the status of each run, and the others qualify it:
+//!
+//! | Status in `table` | Also in | The run |
+//! |---|---|---|
+//! | none | `reserving` | waits for the cluster to reserve its idempotency key |
+//! | `Pending` or `Running` | | is being started or resumed by one task, which holds the claim |
+//! | `Pending` | `active` | waits for a permit on this host |
+//! | `Running` | `active` | executes on this host |
+//! | `Running` | `remote_owner` | executes on another host |
+//! | `Suspended` | | is only in its journal, until a timer, the backlog or a request resumes it |
+//! | `Suspended` | `incompatible` | cannot resume here, and is left to the other hosts |
+//! | ended | `recent_outcomes`, without a journal | remains until it is deleted or evicted |
+//!
+//! `runs_by_key` and `runs_by_schedule` are only indexes, and may still contain ended runs.
+//!
+//! # Files
+//!
+//! | Subject | Files |
+//! |---|---|
+//! | Starting a run | `submit`; `run_limiter` (permits), `origin` (who started it), `scheduled_runs` (overlap) |
+//! | Driving it | `completion`, `outcome`; `replay` (the outcome from the journal) |
+//! | Continuing or stopping it | `resume`, `signal`, `cancel`; `detached` (outlives a cancelled caller) |
+//! | Host startup and shutdown | `recovery`, `backlog`, `quarantine` (crash loops), `drain` |
+//! | Storage | `table` (in memory), `run_storage` (selects the journal), `local_journal`, `label`, `retention` |
+//! | Other hosts | `cluster/`, behind the trait `ClusterProtocol`, which does nothing on a single host |
 
 mod backlog;
 mod cancel;
+mod cluster;
 mod completion;
+mod detached;
 mod drain;
-mod key_reservation;
+mod label;
 mod local_journal;
 mod origin;
 mod outcome;
-mod ownership;
 mod quarantine;
 mod recovery;
-mod remote_runs;
 mod replay;
 mod resume;
 mod retention;
@@ -102,9 +130,12 @@ struct Inner {
     tasks: TaskTracker,
 }
 
+/// The state that all files of this module share. The module documentation explains how to read it.
 #[derive(Default)]
 struct RunsState {
+    /// The status, timer and idempotency key of each run.
     table: RunTable,
+    /// The runs that this host is driving.
     active: HashMap<RunId, ActiveRun>,
     /// The owner of each run that another host is driving.
     remote_owner: HashMap<RunId, Text>,

@@ -5,7 +5,7 @@ use std::path::Path;
 use kailash_core::{Map, Result, RunId, RunStatus, exec::Timestamp};
 use kailash_runtime::Summary;
 
-use super::{RunSummary, Runs, SubmitKey, submit::label};
+use super::{RunSummary, Runs, SubmitKey, label};
 use crate::host::unusable_files::UnusableFiles;
 
 /// How many runs are read at a time.
@@ -18,9 +18,8 @@ impl Runs {
     /// # Errors
     /// The runs cannot be listed.
     pub(in crate::host) async fn recover(&self, folder: &Path, unusable: &UnusableFiles) -> Result<()> {
-        // For journals in the cluster, `remote_runs` loads the runs of all hosts.
-        let Some(storage) = self.0.storage.as_ref().filter(|storage| storage.cluster_journals().is_none())
-        else {
+        // For journals in the cluster, `cluster::remote_runs` loads the runs of all hosts.
+        let Some(storage) = self.0.storage.as_ref().filter(|_| !self.is_in_cluster()) else {
             return Ok(());
         };
         let (mut last, mut total, mut interrupted): (Option<RunId>, u64, u64) = (None, 0, 0);

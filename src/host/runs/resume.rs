@@ -12,7 +12,10 @@ use kailash_runtime::{JournaledRun, Permit, RunError, StartOptions};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::{sync::CancellationToken, task::task_tracker::TaskTrackerToken};
 
-use super::{ActiveRun, RunStorage, Runs, ownership::owned_elsewhere, stopping, table::ResumeClaim, unknown};
+use super::{
+    ActiveRun, RunStorage, Runs, cluster::owned_elsewhere, detached::run_detached, stopping,
+    table::ResumeClaim, unknown,
+};
 
 /// The longest time between two readings of the clock, which jumps when the downtime or the cluster time becomes known.
 const MAX_SLEEP: Duration = Duration::from_millis(500);
@@ -149,18 +152,18 @@ impl Runs {
             && error.code() == TAKEN_OVER
         {
             self.return_to_suspended(run, None);
-            self.request_refresh(run);
+            self.cluster().request_refresh(run);
         } else if let Err(error) = &resumed {
             let retry_at = Timestamp::from_unix_millis(self.timer_now().unix_millis() + RETRY_DELAY_MS);
             let until =
                 claim.until.filter(|_| error.retry() != Retry::Never).map(|until| until.max(retry_at));
             self.return_to_suspended(run, until);
             if error.retry() == Retry::Never {
-                self.release_incompatible(run).await;
+                self.cluster().release_incompatible(self, run).await;
             }
             // A run with a timer is refreshed at its retry.
             if until.is_none() {
-                self.request_refresh(run);
+                self.cluster().request_refresh(run);
             }
         }
         resumed
@@ -180,7 +183,7 @@ impl Runs {
         start: StartOptions,
         token: TaskTrackerToken,
     ) -> Result<ActiveRun> {
-        self.take_over(run).await?;
+        self.cluster().take_over(run).await?;
         self.0.clock.wait_for_sync().await;
         // Count the attempt before the journal is loaded, because loading alone may exhaust the memory.
         storage.crashes.record_resume(run, storage.journal.tail(run).await?.wait.is_none())?;
@@ -206,16 +209,6 @@ impl Runs {
         let built = WorkflowBuilder::from(journaled.document().clone()).build(self.0.workflows.registry());
         built.map_err(Error::from)
     }
-}
-
-/// Runs `future` on a separate task, so that it completes even if the caller is cancelled.
-pub(super) async fn run_detached<T: Send + 'static, E: From<Error> + Send + 'static>(
-    future: impl Future<Output = Result<T, E>> + Send + 'static,
-) -> Result<T, E> {
-    let result = tokio::spawn(future).await;
-    result.unwrap_or_else(|error| {
-        Err(Error::internal(format!("a detached operation on a run failed: {error}")).into())
-    })
 }
 
 /// Builds the error for a run whose document this release cannot build.

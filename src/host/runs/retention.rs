@@ -4,20 +4,16 @@ use std::{pin::pin, time::Duration};
 
 use futures_util::future::join_all;
 use kailash_core::{Error, ErrorKind, Result, RunId, exec::Timestamp};
-use kailash_edge::coordination::Journals;
 use tokio_util::sync::CancellationToken;
 
 use super::{RunStorage, Runs, local_journal::LocalJournal};
-use crate::host::clock::RetentionCutoff;
+use crate::host::{clock::RetentionCutoff, config::JournalSection};
 
 /// How often the retention limits are enforced.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The same interval for journals in the cluster, which has less space.
 const CLUSTER_SWEEP_INTERVAL: Duration = Duration::from_secs(5);
-
-/// The fraction of `journal.cluster_bytes` above which ended runs are deleted.
-const CLUSTER_TRIM_THRESHOLD: (u64, u64) = (3, 4);
 
 /// The minimum time between two checks of the journal's size.
 const SIZE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -36,12 +32,9 @@ impl Runs {
     /// # Errors
     /// Kind `Missing` for an unknown run; kind `Conflict`, code `run.open`, for one that has not ended.
     pub async fn delete(&self, run: RunId) -> Result<()> {
-        if let Some((_, journals)) = self.cluster_storage()
-            && self.summary(run)?.ended.is_none()
-        {
+        if self.is_in_cluster() && self.summary(run)?.ended.is_none() {
             // Another host may have reported its end just now.
-            journals.catch_up().await?;
-            self.refresh(run, false).await?;
+            self.cluster().refresh_now(self, run).await?;
         }
         if self.summary(run)?.ended.is_none() {
             let message = format!("run {run} has not ended");
@@ -59,8 +52,7 @@ impl Runs {
     /// Deletes runs that exceed the limits on age, count or size, until `stop`.
     pub(in crate::host) async fn enforce_retention(self, stop: CancellationToken) -> Result<()> {
         let Some(storage) = &self.0.storage else { return Ok(()) };
-        let interval =
-            if storage.cluster_journals().is_some() { CLUSTER_SWEEP_INTERVAL } else { SWEEP_INTERVAL };
+        let interval = if self.is_in_cluster() { CLUSTER_SWEEP_INTERVAL } else { SWEEP_INTERVAL };
         loop {
             self.clear_stale_crashes();
             self.trim(storage).await;
@@ -106,14 +98,8 @@ impl Runs {
     }
 
     async fn trim(&self, storage: &RunStorage) {
-        if let Some(journals) = storage.cluster_journals() {
-            // Only the leader trims the shared journals.
-            if journals.is_leader()
-                && let Err(error) = self.trim_cluster(storage, journals).await
-            {
-                tracing::warn!(%error, "cannot delete old runs in the cluster");
-            }
-            return;
+        if let Err(error) = self.cluster().trim(self, &storage.section).await {
+            tracing::warn!(%error, "cannot delete old runs in the cluster");
         }
         if let Some(journal) = storage.local()
             && let Err(error) = self.trim_local(storage, journal).await
@@ -125,7 +111,7 @@ impl Runs {
     async fn trim_local(&self, storage: &RunStorage, journal: &LocalJournal) -> Result<()> {
         let mut needs_space = journal.is_nearly_full();
         loop {
-            let (ended, count, retention) = self.ended_runs(storage);
+            let (ended, count, retention) = self.ended_runs(&storage.section);
             let mut runs = count.saturating_sub(storage.section.keep_runs);
             let mut bytes = if needs_space { journal.excess() } else { 0 };
             let mut to_delete = Vec::new();
@@ -159,32 +145,12 @@ impl Runs {
     }
 
     /// Returns the ended runs (oldest first), the total number of runs and the age cutoff.
-    fn ended_runs(&self, storage: &RunStorage) -> (Vec<(RunId, Timestamp)>, usize, RetentionCutoff) {
-        let retention = self.0.clock.retention(DAY * storage.section.keep_days);
+    pub(super) fn ended_runs(
+        &self,
+        section: &JournalSection,
+    ) -> (Vec<(RunId, Timestamp)>, usize, RetentionCutoff) {
+        let retention = self.0.clock.retention(DAY * section.keep_days);
         let state = self.lock();
         (state.table.ended().collect(), state.table.len(), retention)
-    }
-
-    /// Deletes runs of the cluster in batches, because each batch needs a quorum write. The hosts see the deletions
-    /// like any other change.
-    async fn trim_cluster(&self, storage: &RunStorage, journals: &Journals) -> Result<()> {
-        journals.remove_orphans().await?;
-        let (ended, count, retention) = self.ended_runs(storage);
-        let mut runs = count.saturating_sub(storage.section.keep_runs);
-        let (numerator, denominator) = CLUSTER_TRIM_THRESHOLD;
-        let mut bytes =
-            journals.bytes()?.saturating_sub(storage.section.cluster_bytes / denominator * numerator);
-        let mut to_delete = Vec::new();
-        for (run, at) in ended {
-            if runs == 0 && bytes == 0 && !retention.is_expired(at) {
-                continue;
-            }
-            (runs, bytes) = (runs.saturating_sub(1), bytes.saturating_sub(journals.bytes_of(run)?));
-            to_delete.push(run);
-        }
-        for batch in to_delete.chunks(DELETE_BATCH_SIZE) {
-            journals.delete_runs(batch).await?;
-        }
-        Ok(())
     }
 }

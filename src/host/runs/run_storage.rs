@@ -1,12 +1,10 @@
 //! Selects the durable storage of runs: the host's data folder or the cluster.
 
-use std::sync::Arc;
-
-use kailash_core::{Error, ErrorKind, Result, Retry};
-use kailash_edge::coordination::{Coordination, Journals};
+use kailash_core::{Error, Result};
+use kailash_edge::coordination::Coordination;
 use kailash_runtime::Journal;
 
-use super::{local_journal::LocalJournal, quarantine::CrashCounts};
+use super::{cluster::ClusterStorage, local_journal::LocalJournal, quarantine::CrashCounts};
 use crate::host::{
     config::{Config, JournalSection, JournalStorage},
     unusable_files::UnusableFiles,
@@ -22,7 +20,7 @@ pub(in crate::host) struct RunStorage {
 
 enum StorageBackend {
     Host(LocalJournal),
-    Cluster(Journals),
+    Cluster(ClusterStorage),
 }
 
 impl RunStorage {
@@ -38,19 +36,24 @@ impl RunStorage {
         let section = config.journal.clone();
         let crashes = CrashCounts::open(&config.host.data, config.runs.max_crashes);
         if section.place == JournalStorage::Cluster {
-            let journals = Journals::new(coordination.coordinator().await?.clone(), section.cluster_bytes);
-            let journal = Journal::new(Arc::new(journals.clone()), Arc::new(journals.clone()));
-            return Ok(Self { journal, section, crashes, backend: StorageBackend::Cluster(journals) });
+            let cluster =
+                ClusterStorage::new(coordination.coordinator().await?.clone(), section.cluster_bytes);
+            return Ok(Self {
+                journal: cluster.journal(),
+                section,
+                crashes,
+                backend: StorageBackend::Cluster(cluster),
+            });
         }
         let local = LocalJournal::open(&config.host.data.join("journal"), &section, unusable).await?;
         Ok(Self { journal: local.journal(), section, crashes, backend: StorageBackend::Host(local) })
     }
 
     /// Returns the journals of all hosts, if the cluster stores them.
-    pub(super) fn cluster_journals(&self) -> Option<&Journals> {
+    pub(super) fn cluster(&self) -> Option<&ClusterStorage> {
         match &self.backend {
             StorageBackend::Host(_) => None,
-            StorageBackend::Cluster(journals) => Some(journals),
+            StorageBackend::Cluster(cluster) => Some(cluster),
         }
     }
 
@@ -58,7 +61,7 @@ impl RunStorage {
     pub(super) fn fatal_error(&self) -> Option<Error> {
         match &self.backend {
             StorageBackend::Host(local) => local.fatal_error(),
-            StorageBackend::Cluster(journals) => journals.fatal_error(),
+            StorageBackend::Cluster(cluster) => cluster.fatal_error(),
         }
     }
 
@@ -69,26 +72,4 @@ impl RunStorage {
             StorageBackend::Cluster(_) => None,
         }
     }
-
-    /// Rejects a new run that cannot be journaled now. Without a quorum, it first waits for one.
-    ///
-    /// # Errors
-    /// Kind `Unavailable`, code `journal.no_quorum`; kind `Limit`, code `journal.full`.
-    pub(super) async fn check_writable(&self) -> Result<()> {
-        let StorageBackend::Cluster(journals) = &self.backend else { return Ok(()) };
-        if !journals.has_quorum() && Box::pin(journals.catch_up()).await.is_err() {
-            return Err(no_quorum());
-        }
-        journals.check_new()
-    }
-}
-
-/// The error code for a journal write without a quorum.
-pub(super) const NO_QUORUM: &str = "journal.no_quorum";
-
-/// Builds the error for a journal write without a quorum.
-pub(super) fn no_quorum() -> Error {
-    let message = "cannot journal the run: no majority of the cluster is reachable";
-    let error = Error::new(ErrorKind::Unavailable, NO_QUORUM, message);
-    error.with_retry(Retry::After(std::time::Duration::from_secs(1)))
 }

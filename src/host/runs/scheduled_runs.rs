@@ -1,9 +1,9 @@
 //! Tracks the open runs of each schedule, so that a schedule can avoid overlapping runs.
 
-use kailash_core::{Result, RunId};
+use kailash_core::RunId;
 use kailash_runtime::Summary;
 
-use super::{RunOrigin, Runs, RunsState, SubmitKey, Submitter, remote_runs::PAGE_SIZE};
+use super::{RunOrigin, Runs, RunsState, SubmitKey, Submitter};
 
 /// The prefix of the route of a scheduled run.
 const ROUTE_PREFIX: &str = "schedule ";
@@ -38,27 +38,6 @@ impl RunsState {
 }
 
 impl Runs {
-    /// Loads the current runs of the cluster, if it stores the journals.
-    ///
-    /// # Errors
-    /// Kind `Unavailable` without a quorum; damaged storage.
-    pub(in crate::host) async fn discover_all(&self) -> Result<()> {
-        let Some((_, journals)) = self.cluster_storage() else { return Ok(()) };
-        journals.catch_up().await?;
-        let runs = self.all_run_ids().await?;
-        for page in runs.chunks(PAGE_SIZE) {
-            for &run in page {
-                if self.summary(run).is_err()
-                    && let Err(error) = self.refresh(run, true).await
-                {
-                    tracing::debug!(%run, %error, "cannot read the journal of a run");
-                }
-            }
-            tokio::task::yield_now().await;
-        }
-        Ok(())
-    }
-
     pub(in crate::host) fn add_scheduled(&self, name: &str, run: RunId) {
         self.lock().add_scheduled(name, run);
     }

@@ -14,9 +14,7 @@ use kailash_edge::coordination::{RunRequest, state::Encoded};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
-    ActiveRun, Runs, completion,
-    ownership::owner_unreachable,
-    resume::{RunLookup, run_detached},
+    ActiveRun, Runs, cluster::owner_unreachable, completion, detached::run_detached, resume::RunLookup,
     table::ResumeClaim,
 };
 
@@ -82,7 +80,7 @@ impl Runs {
                 Err(error) if error.code() == "run.over" => {
                     drop(completion::wait_for_outcome(active.outcome).await);
                     // An unacknowledged append may have reached the journal, so a retry could deliver the signal twice.
-                    if self.is_lost(run)? {
+                    if self.cluster().is_lost(run)? {
                         let message = format!("this host lost run {run}; the signal may still be delivered");
                         return Err(owner_unreachable(message));
                     }
@@ -100,7 +98,7 @@ impl Runs {
         signal: (Text, Value),
         token: TaskTrackerToken,
     ) -> Result<Option<ActiveRun>> {
-        let buffered = match (&self.0.storage, self.take_over(run).await) {
+        let buffered = match (&self.0.storage, self.cluster().take_over(run).await) {
             (_, Err(error)) => Err(error),
             (Some(storage), Ok(())) => storage.journal.buffer_signal(run, &signal.0, &signal.1).await,
             (None, Ok(())) => Ok(false),
@@ -109,7 +107,7 @@ impl Runs {
             return self.resume(run, claim, Some(signal), self.admission(run), token).await.map(Some);
         }
         self.return_to_suspended(run, claim.until);
-        self.request_refresh(run);
+        self.cluster().request_refresh(run);
         buffered.map(|_| None)
     }
 }

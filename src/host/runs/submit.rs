@@ -10,17 +10,10 @@ use kailash_runtime::{Events, Permit, RunError, StartOptions};
 use super::{
     ActiveRun, RunOutcome, RunSummary, Runs, SubmitKey, Submitter,
     completion::{self, RunFuture},
-    resume::run_detached,
-    stopping,
+    detached::run_detached,
+    label, stopping,
 };
 use crate::host::trace::TraceParent;
-
-/// The journal labels from which the run table is rebuilt.
-pub(super) mod label {
-    pub(in super::super) const VERSION: &str = "version";
-    pub(in super::super) const SCOPE: &str = "key_scope";
-    pub(in super::super) const PAYLOAD: &str = "key_payload";
-}
 
 /// The route of runs that an embedding program submits.
 const LIBRARY: &str = "library";
@@ -195,8 +188,8 @@ impl Runs {
         submitter: Submitter,
     ) -> Result<(SubmittedRun, Option<RunFuture>), SubmitError> {
         let run = RunId::generate();
-        if let Some(storage) = &self.0.storage {
-            storage.check_writable().await?;
+        if self.0.storage.is_some() {
+            self.cluster().check_writable().await?;
             self.0.clock.wait_for_sync().await;
         }
         let Some(key) = request.key.filter(|_| self.is_in_cluster()) else {
@@ -205,8 +198,7 @@ impl Runs {
         let runs = self.clone();
         // Boxed, because few requests take this branch.
         run_detached(Box::pin(async move {
-            runs.lock().reserving.insert(run);
-            let result = match runs.reserve_key(run, key).await {
+            let result = match runs.cluster().reserve_key(&runs, run, key).await {
                 Ok(None) => runs.start_with_id(run, request, &submitter),
                 Ok(Some(first)) => {
                     let active = runs.lock().active.get(&first).cloned();
@@ -216,10 +208,8 @@ impl Runs {
                 }
                 Err(error) => Err(error.into()),
             };
-            runs.lock().reserving.remove(&run);
-            if !result.as_ref().is_ok_and(|(submitted, _)| submitted.run == run) {
-                runs.release_key(run);
-            }
+            let has_started = result.as_ref().is_ok_and(|(submitted, _)| submitted.run == run);
+            runs.cluster().end_reservation(&runs, run, has_started);
             result
         }))
         .await

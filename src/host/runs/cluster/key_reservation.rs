@@ -1,27 +1,24 @@
-//! Clustered runs only: reserves idempotency keys cluster-wide, so that a key yields the same run on every host.
+//! Reserves idempotency keys cluster-wide, so that a key yields the same run on every host.
 
 use std::time::{Duration, Instant};
 
 use kailash_core::{Error, ErrorKind, Result, Retry, RunId};
 
-use super::{Runs, SubmitKey, remote_runs::BATCH_DELAY, table::key_conflict};
+use super::{ClusterStorage, remote_runs::BATCH_DELAY};
+use crate::host::runs::{Runs, SubmitKey, table::key_conflict};
 
 /// How long a request waits for the first record of a run that has the same key.
 const FIRST_RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl Runs {
+impl ClusterStorage {
     /// Reserves an idempotency key for `run` in the cluster. Returns the run that already holds it, if any.
-    ///
-    /// # Errors
-    /// Kind `Conflict`, code `submit.key`, if the key was used for a different request; kind `Unavailable` without a
-    /// quorum.
-    pub(super) async fn reserve_key(&self, run: RunId, key: SubmitKey) -> Result<Option<RunId>> {
-        let Some((_, journals)) = self.cluster_storage() else { return Ok(None) };
-        if let Some(first) = self.lock().table.run_for_key(key)? {
+    pub(super) async fn reserve(&self, runs: &Runs, run: RunId, key: SubmitKey) -> Result<Option<RunId>> {
+        runs.lock().reserving.insert(run);
+        if let Some(first) = runs.lock().table.run_for_key(key)? {
             return Ok(Some(first));
         }
         let (scope, payload) = (format!("{:032x}", key.scope), format!("{:032x}", key.payload));
-        let (first, first_payload) = journals.reserve(run, &scope, &payload).await?;
+        let (first, first_payload) = self.journals.reserve(run, &scope, &payload).await?;
         if first == run {
             return Ok(None);
         }
@@ -30,8 +27,8 @@ impl Runs {
         }
         // The host that holds the key may be about to start the run.
         let started = Instant::now();
-        while self.summary(first).is_err() {
-            self.discover(first).await?;
+        while runs.summary(first).is_err() {
+            runs.discover(first).await?;
             if started.elapsed() > FIRST_RECORD_TIMEOUT {
                 let message = format!("run {first} has this idempotency key and has not started yet");
                 return Err(
@@ -43,23 +40,24 @@ impl Runs {
         Ok(Some(first))
     }
 
+    /// Releases the idempotency key of a run that never started. If the reservation commits later, the next refresh of
+    /// the run releases it.
+    pub(super) fn release_key(&self, run: RunId) {
+        let journals = self.journals.clone();
+        tokio::spawn(async move {
+            if let Err(error) = journals.abandon(run).await {
+                tracing::debug!(%run, %error, "cannot release the idempotency key of a rejected request yet");
+                journals.touch(run);
+            }
+        });
+    }
+}
+
+impl Runs {
     /// Returns whether no task on this host is about to write the first record of a run.
     pub(super) fn will_never_start(&self, run: RunId) -> bool {
         let state = self.lock();
         let has_ended = state.table.get(run).is_none_or(|summary| summary.status.is_end());
         has_ended && !state.active.contains_key(&run) && !state.reserving.contains(&run)
-    }
-
-    /// Releases the idempotency key of a run that never started. If the reservation commits later, the next refresh of
-    /// the run releases it.
-    pub(super) fn release_key(&self, run: RunId) {
-        let runs = self.clone();
-        tokio::spawn(async move {
-            let Some((_, journals)) = runs.cluster_storage() else { return };
-            if let Err(error) = journals.abandon(run).await {
-                tracing::debug!(%run, %error, "cannot release the idempotency key of a rejected request yet");
-                runs.request_refresh(run);
-            }
-        });
     }
 }

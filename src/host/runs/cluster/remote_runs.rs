@@ -1,4 +1,4 @@
-//! Clustered runs only: tracks the runs of other hosts, and schedules the takeover of runs whose host has failed.
+//! Tracks the runs of other hosts, and schedules the takeover of runs whose host has failed.
 //!
 //! ```text
 //! journal changed ──> who drives the run? ── this host ──> the local state is newer
@@ -18,7 +18,8 @@ use kailash_core::{Result, Retry, RunId, RunStatus, Text, exec::Timestamp};
 use kailash_edge::coordination::{ChangedRuns, Coordinator, Journals, RunOwner};
 use tokio_util::sync::CancellationToken;
 
-use super::{RunStorage, RunSummary, Runs, ownership::taken_over, recovery::to_run_summary};
+use super::{ClusterStorage, errors::taken_over};
+use crate::host::runs::{RunSummary, Runs, recovery::to_run_summary};
 
 /// How long changes accumulate between two refreshes, and the maximum time without a refresh.
 pub(super) const BATCH_DELAY: Duration = Duration::from_millis(5);
@@ -34,7 +35,7 @@ pub(super) const OWNER_GRACE_MS: i64 = 2000;
 const LEASE_RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How many runs are read at a time.
-pub(super) const PAGE_SIZE: usize = 1000;
+const PAGE_SIZE: usize = 1000;
 
 /// The local view of a run that this host does not drive.
 #[derive(Debug, PartialEq)]
@@ -70,19 +71,13 @@ fn remote_view(
 }
 
 impl Runs {
-    /// Returns the storage and the journals of all hosts, if the cluster stores them.
-    pub(super) fn cluster_storage(&self) -> Option<(&RunStorage, &Journals)> {
-        let storage = self.0.storage.as_ref()?;
-        Some((storage, storage.cluster_journals()?))
-    }
-
     /// Tracks the runs of the other hosts, until `stop`.
     pub(in crate::host) async fn watch_remote_runs(
         self,
         coordinator: Option<Coordinator>,
         stop: CancellationToken,
     ) -> Result<()> {
-        let Some((_, journals)) = self.cluster_storage() else {
+        let Some(cluster) = self.cluster_storage() else {
             // This host may have stored its journals in the cluster before its restart.
             if let Some(coordinator) = coordinator {
                 let warn_if_leader = async {
@@ -98,9 +93,10 @@ impl Runs {
             }
             return Ok(());
         };
+        let journals = &cluster.journals;
         journals.serve(Arc::new(self.downgrade()));
         // Catch up on the changes from before this task started.
-        let mut missed = self.refresh_changed(ChangedRuns::all()).await;
+        let mut missed = cluster.refresh_changed(&self, ChangedRuns::all()).await;
         let mut last_quorum = Instant::now();
         loop {
             let changed = tokio::select! {
@@ -125,7 +121,7 @@ impl Runs {
                 self.abandon_active_runs();
                 journals.discard_lease();
             }
-            missed = self.refresh_changed(missed.and(changed)).await;
+            missed = cluster.refresh_changed(&self, missed.and(changed)).await;
             tokio::time::sleep(BATCH_DELAY).await;
         }
     }
@@ -141,123 +137,6 @@ impl Runs {
         for control in active {
             control.give_up(taken_over(message));
         }
-    }
-
-    /// Refreshes the changed runs. Returns those that could not be read, for a retry.
-    async fn refresh_changed(&self, changed: ChangedRuns) -> ChangedRuns {
-        let mut missed = ChangedRuns::default();
-        let mut runs = changed.runs;
-        if changed.all {
-            match self.all_run_ids().await {
-                Ok(all) => runs.extend(all),
-                Err(error) => {
-                    tracing::error!(%error, "cannot read the journals of the cluster");
-                    missed.all = error.retry() != Retry::Never;
-                }
-            }
-        }
-        if changed.drivers {
-            let state = self.lock();
-            runs.extend(state.remote_owner.keys().chain(state.active.keys()));
-        }
-        while let Some(run) = runs.pop_first() {
-            if let Err(error) = self.refresh(run, false).await {
-                tracing::error!(%run, %error, "cannot read the journal of a run");
-                if error.retry() != Retry::Never {
-                    // The remaining runs would fail too.
-                    runs.insert(run);
-                    missed.runs = runs;
-                    break;
-                }
-            }
-            tokio::task::yield_now().await;
-        }
-        self.0.changed.notify_waiters();
-        self.0.timer.notify_one();
-        missed
-    }
-
-    /// Returns the ids of all runs in the journals and in the local table.
-    pub(super) async fn all_run_ids(&self) -> Result<Vec<RunId>> {
-        let Some((storage, _)) = self.cluster_storage() else { return Ok(Vec::new()) };
-        let mut all = self.lock().table.runs();
-        let mut last = None;
-        loop {
-            let page = storage.journal.runs(last, PAGE_SIZE).await?;
-            let Some(newest) = page.last() else { return Ok(all) };
-            last = Some(*newest);
-            all.extend(page);
-        }
-    }
-
-    /// Refreshes the local state of a run from the cluster. With `only_new`, runs that are already in the table stay
-    /// unchanged.
-    pub(super) async fn refresh(&self, run: RunId, only_new: bool) -> Result<()> {
-        let Some((storage, journals)) = self.cluster_storage() else { return Ok(()) };
-        let ownership = journals.status(run)?;
-        let active = self.lock().active.get(&run).map(|active| active.control.clone());
-        let (owner, active) = match (ownership, active) {
-            // The run is about to start, on this host or another.
-            (Some(ownership), _) if ownership.records == 0 => {
-                if ownership.driver == RunOwner::Here && self.will_never_start(run) {
-                    self.release_key(run);
-                }
-                return Ok(());
-            }
-            (None, Some(_)) => return Ok(()),
-            (None, None) => {
-                // This member may not have applied its own write yet. The run is refreshed again when it has.
-                journals.wait_for_own_writes().await?;
-                if journals.status(run)?.is_some() {
-                    return Ok(());
-                }
-                let mut state = self.lock();
-                // A run that is about to start here has no journal yet.
-                if state.table.get(run).is_some_and(|entry| entry.status != RunStatus::Pending) && !only_new {
-                    state.table.remove(run);
-                    state.remote_owner.remove(&run);
-                    state.incompatible.remove(&run);
-                }
-                return Ok(());
-            }
-            (Some(ownership), active) => (ownership.driver, active),
-        };
-        let is_local = owner == RunOwner::Here;
-        if is_local {
-            let mut state = self.lock();
-            state.remote_owner.remove(&run);
-            // A failure or a cancellation may have been reported before the journal recorded the end.
-            let may_differ = |status: RunStatus| status.is_end() && status != RunStatus::Completed;
-            if active.is_some() || state.table.get(run).is_some_and(|entry| !may_differ(entry.status)) {
-                return Ok(());
-            }
-        }
-        if let Some(active) = active {
-            active.give_up(taken_over("this host was declared dead, and the run resumes on another host"));
-            return Ok(());
-        }
-        // The immutable fields are read only once.
-        let is_new = match self.lock().table.get(run) {
-            Some(_) if only_new => return Ok(()),
-            entry => entry.is_none(),
-        };
-        let summary = if is_new { Some(storage.journal.summary(run).await?) } else { None };
-        let new_entry = summary.as_ref().map(|summary| to_run_summary(summary, self.timer_now()));
-        let tail = storage.journal.tail(run).await?;
-        if tail.wait.is_some() && self.has_run_elsewhere(run, tail.records) {
-            storage.crashes.clear(run);
-        }
-        if is_local && !is_new && tail.end.is_none() {
-            // The end record is still in flight.
-            return Ok(());
-        }
-        let until = tail.wait.as_ref().and_then(|wait| wait.until);
-        let view = remote_view(tail.status(), until, owner, self.timer_now(), journals.jitter_millis(run));
-        self.update_remote(run, new_entry, (tail.records, tail.end.map(|end| end.at)), view);
-        if let Some(summary) = &summary {
-            self.lock().track_journaled(summary);
-        }
-        Ok(())
     }
 
     /// Returns whether another host has driven the run since the last refresh.
@@ -285,7 +164,7 @@ impl Runs {
         if current.is_some() == new_entry.is_some() {
             // Another task has just added the run, perhaps from an older state.
             drop(state);
-            return self.request_refresh(run);
+            return self.cluster().request_refresh(run);
         }
         // A run that has since progressed on another host may be resumable here too.
         let is_incompatible = state.incompatible.get(&run) == Some(&records);
@@ -303,13 +182,8 @@ impl Runs {
         }
     }
 
-    /// Returns whether the cluster stores the journals, so that every host tracks every run.
-    pub(in crate::host) fn is_in_cluster(&self) -> bool {
-        self.cluster_storage().is_some()
-    }
-
     /// Returns whether another host is driving a run.
-    pub(super) fn is_remote(&self, run: RunId) -> bool {
+    pub(in crate::host::runs) fn is_remote(&self, run: RunId) -> bool {
         self.lock().remote_owner.contains_key(&run)
     }
 
@@ -318,12 +192,154 @@ impl Runs {
     /// # Errors
     /// Kind `Unavailable`, code `coordinate.no_quorum`, in which case the run may exist; damaged storage.
     pub async fn discover(&self, run: RunId) -> Result<()> {
-        let Some((_, journals)) = self.cluster_storage() else { return Ok(()) };
+        let Some(cluster) = self.cluster_storage() else { return Ok(()) };
         if self.lock().table.get(run).is_some() {
             return Ok(());
         }
-        journals.catch_up().await?;
-        self.refresh(run, true).await
+        cluster.journals.catch_up().await?;
+        cluster.refresh(self, run, true).await
+    }
+
+    /// Loads the current runs of the cluster, if it stores the journals.
+    ///
+    /// # Errors
+    /// Kind `Unavailable` without a quorum; damaged storage.
+    pub(in crate::host) async fn discover_all(&self) -> Result<()> {
+        let Some(cluster) = self.cluster_storage() else { return Ok(()) };
+        cluster.journals.catch_up().await?;
+        let runs = cluster.all_run_ids(self).await?;
+        for page in runs.chunks(PAGE_SIZE) {
+            for &run in page {
+                if self.summary(run).is_err()
+                    && let Err(error) = cluster.refresh(self, run, true).await
+                {
+                    tracing::debug!(%run, %error, "cannot read the journal of a run");
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+}
+
+impl ClusterStorage {
+    /// Refreshes the changed runs. Returns those that could not be read, for a retry.
+    async fn refresh_changed(&self, runs: &Runs, changed: ChangedRuns) -> ChangedRuns {
+        let mut missed = ChangedRuns::default();
+        let mut pending = changed.runs;
+        if changed.all {
+            match self.all_run_ids(runs).await {
+                Ok(all) => pending.extend(all),
+                Err(error) => {
+                    tracing::error!(%error, "cannot read the journals of the cluster");
+                    missed.all = error.retry() != Retry::Never;
+                }
+            }
+        }
+        if changed.drivers {
+            let state = runs.lock();
+            pending.extend(state.remote_owner.keys().chain(state.active.keys()));
+        }
+        while let Some(run) = pending.pop_first() {
+            if let Err(error) = self.refresh(runs, run, false).await {
+                tracing::error!(%run, %error, "cannot read the journal of a run");
+                if error.retry() != Retry::Never {
+                    // The remaining runs would fail too.
+                    pending.insert(run);
+                    missed.runs = pending;
+                    break;
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+        runs.0.changed.notify_waiters();
+        runs.0.timer.notify_one();
+        missed
+    }
+
+    /// Returns the ids of all runs in the journals and in the local table.
+    async fn all_run_ids(&self, runs: &Runs) -> Result<Vec<RunId>> {
+        let mut all = runs.lock().table.runs();
+        let mut last = None;
+        loop {
+            let page = self.journal.runs(last, PAGE_SIZE).await?;
+            let Some(newest) = page.last() else { return Ok(all) };
+            last = Some(*newest);
+            all.extend(page);
+        }
+    }
+
+    /// Refreshes the local state of a run from the cluster. With `only_new`, runs that are already in the table stay
+    /// unchanged.
+    pub(super) async fn refresh(&self, runs: &Runs, run: RunId, only_new: bool) -> Result<()> {
+        let ownership = self.journals.status(run)?;
+        let active = runs.lock().active.get(&run).map(|active| active.control.clone());
+        let (owner, active) = match (ownership, active) {
+            // The run is about to start, on this host or another.
+            (Some(ownership), _) if ownership.records == 0 => {
+                if ownership.driver == RunOwner::Here && runs.will_never_start(run) {
+                    self.release_key(run);
+                }
+                return Ok(());
+            }
+            (None, Some(_)) => return Ok(()),
+            (None, None) => {
+                // This member may not have applied its own write yet. The run is refreshed again when it has.
+                self.journals.wait_for_own_writes().await?;
+                if self.journals.status(run)?.is_some() {
+                    return Ok(());
+                }
+                let mut state = runs.lock();
+                // A run that is about to start here has no journal yet.
+                if state.table.get(run).is_some_and(|entry| entry.status != RunStatus::Pending) && !only_new {
+                    state.table.remove(run);
+                    state.remote_owner.remove(&run);
+                    state.incompatible.remove(&run);
+                }
+                return Ok(());
+            }
+            (Some(ownership), active) => (ownership.driver, active),
+        };
+        let is_local = owner == RunOwner::Here;
+        if is_local {
+            let mut state = runs.lock();
+            state.remote_owner.remove(&run);
+            // A failure or a cancellation may have been reported before the journal recorded the end.
+            let may_differ = |status: RunStatus| status.is_end() && status != RunStatus::Completed;
+            if active.is_some() || state.table.get(run).is_some_and(|entry| !may_differ(entry.status)) {
+                return Ok(());
+            }
+        }
+        if let Some(active) = active {
+            active.give_up(taken_over("this host was declared dead, and the run resumes on another host"));
+            return Ok(());
+        }
+        // The immutable fields are read only once.
+        let is_new = match runs.lock().table.get(run) {
+            Some(_) if only_new => return Ok(()),
+            entry => entry.is_none(),
+        };
+        let summary = if is_new { Some(self.journal.summary(run).await?) } else { None };
+        let new_entry = summary.as_ref().map(|summary| to_run_summary(summary, runs.timer_now()));
+        let tail = self.journal.tail(run).await?;
+        if tail.wait.is_some()
+            && runs.has_run_elsewhere(run, tail.records)
+            && let Some(storage) = &runs.0.storage
+        {
+            storage.crashes.clear(run);
+        }
+        if is_local && !is_new && tail.end.is_none() {
+            // The end record is still in flight.
+            return Ok(());
+        }
+        let until = tail.wait.as_ref().and_then(|wait| wait.until);
+        let view =
+            remote_view(tail.status(), until, owner, runs.timer_now(), self.journals.jitter_millis(run));
+        runs.update_remote(run, new_entry, (tail.records, tail.end.map(|end| end.at)), view);
+        if let Some(summary) = &summary {
+            runs.lock().track_journaled(summary);
+        }
+        Ok(())
     }
 }
 

@@ -1,7 +1,7 @@
-//! Clustered runs only: ensures one owner per run, with takeover, release and forwarding of requests to the owner.
+//! Ensures one owner per run, with takeover, release and forwarding of requests to the owner.
 
 use kailash_core::{
-    Error, ErrorKind, Result, Retry, RunId, RunStatus, Text,
+    Error, ErrorKind, Result, Retry, RunId, RunStatus,
     exec::{TAKEN_OVER, Timestamp},
     node::BoxFuture,
 };
@@ -9,23 +9,19 @@ use kailash_edge::coordination::{RunDriver, RunOwner, RunRequest};
 use kailash_runtime::ResumeCondition;
 
 use super::{
-    Runs, WeakRuns,
-    outcome::OutcomeParts,
+    ClusterStorage,
+    errors::{NO_QUORUM, no_quorum, owned_elsewhere, owner_unreachable, taken_over},
     remote_runs::{BATCH_DELAY, OWNER_GRACE_MS},
-    run_storage::{NO_QUORUM, no_quorum},
-    stopping, unknown,
 };
+use crate::host::runs::{Runs, WeakRuns, outcome::OutcomeParts, stopping, unknown};
 
 /// How often a request follows a run that changes its owner.
 const MAX_REDIRECTS: u32 = 30;
 
-impl Runs {
+impl ClusterStorage {
     /// Makes this host the owner of a run, before the run resumes here.
-    ///
-    /// # Errors
-    /// Kind `Conflict`, code [`TAKEN_OVER`], if another host owns it; kind `Unavailable` without a quorum.
-    pub(super) async fn take_over(&self, run: RunId) -> Result<()> {
-        let Some((storage, journals)) = self.cluster_storage() else { return Ok(()) };
+    pub(super) async fn acquire(&self, run: RunId) -> Result<()> {
+        let journals = &self.journals;
         if journals.status(run)?.is_none() {
             // The leader confirms a write before this member has applied it.
             journals.wait_for_own_writes().await?;
@@ -42,7 +38,7 @@ impl Runs {
         if ownership.driver == RunOwner::Here {
             return Ok(());
         }
-        let tail = storage.journal.tail(run).await?;
+        let tail = self.journal.tail(run).await?;
         let acquired = match (tail.end, &ownership.driver) {
             (Some(_), _) => Err(taken_over("the run has ended on another host")),
             (None, RunOwner::Elsewhere(host)) if tail.wait.is_none() => Err(owned_elsewhere(run, host)),
@@ -62,12 +58,26 @@ impl Runs {
         }
     }
 
+    /// Gives up the ownership of a run that cannot resume here, and marks the run as incompatible.
+    pub(super) async fn release(&self, runs: &Runs, run: RunId) {
+        let release = async {
+            let records = self.journals.status(run)?.map_or(0, |ownership| ownership.records);
+            runs.lock().incompatible.insert(run, records);
+            self.journals.leave(run).await
+        };
+        if let Err(error) = release.await {
+            tracing::warn!(%run, %error, "cannot release a run that this host cannot resume");
+        }
+    }
+}
+
+impl Runs {
     /// Performs an operation on the owner of a run: calls `local`, or sends `request` to the owner. Returns `None` if
     /// the remote owner performed it.
     ///
     /// # Errors
     /// The error of the operation, local or remote.
-    pub(super) async fn run_on_owner<T>(
+    pub(in crate::host::runs) async fn run_on_owner<T>(
         &self,
         run: RunId,
         request: RunRequest,
@@ -79,59 +89,31 @@ impl Runs {
                 Err(error) if error.code() == TAKEN_OVER => error,
                 result => return result.map(Some),
             };
-            let Some((_, journals)) = self.cluster_storage() else { return Err(moved) };
+            let Some(cluster) = self.cluster_storage() else { return Err(moved) };
             if redirects == MAX_REDIRECTS {
                 return Err(owner_unreachable(format!(
                     "run {run} is moving between hosts, and none drives it yet"
                 )));
             }
-            match journals.relay(run, request.clone()).await {
+            match cluster.journals.relay(run, request.clone()).await {
                 Err(error) if error.code() == TAKEN_OVER => {}
                 response => return response.map(|()| None),
             }
             // The run is changing its owner.
             redirects += 1;
-            journals.catch_up().await?;
-            self.refresh(run, false).await?;
+            self.cluster().refresh_now(self, run).await?;
             tokio::time::sleep(BATCH_DELAY * redirects).await;
         }
     }
 
-    /// Returns whether the cluster stores the run's journal and this host does not own the run.
-    pub(super) fn is_lost(&self, run: RunId) -> Result<bool> {
-        let Some((_, journals)) = self.cluster_storage() else { return Ok(false) };
-        Ok(journals.status(run)?.is_some_and(|ownership| ownership.driver != RunOwner::Here))
-    }
-
-    /// Releases a run that cannot resume here. Other hosts may run another release, or have the resources that it
-    /// needs.
-    pub(super) async fn release_incompatible(&self, run: RunId) {
-        let Some((_, journals)) = self.cluster_storage() else { return };
-        let release = async {
-            let records = journals.status(run)?.map_or(0, |ownership| ownership.records);
-            self.lock().incompatible.insert(run, records);
-            journals.leave(run).await
-        };
-        if let Err(error) = release.await {
-            tracing::warn!(%run, %error, "cannot release a run that this host cannot resume");
-        }
-    }
-
-    /// Requests a refresh of a run that this host turned out not to drive.
-    pub(super) fn request_refresh(&self, run: RunId) {
-        if let Some((_, journals)) = self.cluster_storage() {
-            journals.touch(run);
-        }
-    }
-
     /// Adjusts the local outcome of a run. A run that another host took over counts as suspended, not failed.
-    pub(super) fn adjust_for_takeover(&self, run: RunId, parts: OutcomeParts) -> OutcomeParts {
+    pub(in crate::host::runs) fn adjust_for_takeover(&self, run: RunId, parts: OutcomeParts) -> OutcomeParts {
         let takeover = parts.error.as_ref().filter(|error| error.code() == TAKEN_OVER);
         let Some(error) = takeover else { return parts };
         tracing::warn!(%run, %error, "a run is left to the other hosts");
         let empty = OutcomeParts { results: None, errors: Vec::new(), ..parts };
         let is_journaled = self.cluster_storage().is_some_and(
-            |(_, journals)| matches!(journals.status(run), Ok(Some(ownership)) if ownership.records > 0),
+            |cluster| matches!(cluster.journals.status(run), Ok(Some(ownership)) if ownership.records > 0),
         );
         if is_journaled {
             // If no other host takes it over, it resumes here.
@@ -164,20 +146,4 @@ impl RunDriver for WeakRuns {
             }
         })
     }
-}
-
-/// Builds the error for a request that the owner of a run cannot confirm.
-pub(super) fn owner_unreachable(message: String) -> Error {
-    Error::new(ErrorKind::Unavailable, "run.unreached", message)
-}
-
-pub(super) fn taken_over(message: &str) -> Error {
-    Error::new(ErrorKind::Conflict, TAKEN_OVER, message).with_retry(Retry::Never)
-}
-
-/// Builds the error for an operation that only the owner `host` can perform.
-pub(super) fn owned_elsewhere(run: RunId, host: &Text) -> Error {
-    Error::new(ErrorKind::Conflict, TAKEN_OVER, format!("run {run} is running on host `{host}`"))
-        .with_retry(Retry::Never)
-        .with_hint("send the request to that host")
 }

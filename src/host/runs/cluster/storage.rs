@@ -1,0 +1,99 @@
+//! The journals of all hosts, stored in the cluster, and the [`ClusterProtocol`] on top of them.
+
+use std::sync::Arc;
+
+use kailash_core::{Error, Result, RunId};
+use kailash_edge::coordination::{Coordinator, Journals, RunOwner};
+use kailash_runtime::Journal;
+
+use super::{
+    errors::no_quorum,
+    protocol::{ClusterProtocol, ProtocolFuture, boxed, ready},
+};
+use crate::host::{
+    config::JournalSection,
+    runs::{Runs, SubmitKey},
+};
+
+/// The journals of all hosts.
+pub(in crate::host::runs) struct ClusterStorage {
+    /// The replicated store, with the owner of each run.
+    pub(super) journals: Journals,
+    /// Reads and writes the records of runs in `journals`.
+    pub(super) journal: Journal,
+}
+
+impl ClusterStorage {
+    /// Stores at most `max_bytes` of journals in the cluster of `coordinator`.
+    pub(in crate::host::runs) fn new(coordinator: Coordinator, max_bytes: u64) -> Self {
+        let journals = Journals::new(coordinator, max_bytes);
+        let journal = Journal::new(Arc::new(journals.clone()), Arc::new(journals.clone()));
+        Self { journals, journal }
+    }
+
+    pub(in crate::host::runs) fn journal(&self) -> Journal {
+        self.journal.clone()
+    }
+
+    /// Returns the error that permanently prevents writes, if any.
+    pub(in crate::host::runs) fn fatal_error(&self) -> Option<Error> {
+        self.journals.fatal_error()
+    }
+}
+
+impl ClusterProtocol for ClusterStorage {
+    fn check_writable(&self) -> ProtocolFuture<'_, Result<()>> {
+        if self.journals.has_quorum() {
+            return ready(self.journals.check_new());
+        }
+        boxed(async move {
+            if self.journals.catch_up().await.is_err() {
+                return Err(no_quorum());
+            }
+            self.journals.check_new()
+        })
+    }
+
+    fn reserve_key<'a>(
+        &'a self,
+        runs: &'a Runs,
+        run: RunId,
+        key: SubmitKey,
+    ) -> ProtocolFuture<'a, Result<Option<RunId>>> {
+        boxed(self.reserve(runs, run, key))
+    }
+
+    fn end_reservation(&self, runs: &Runs, run: RunId, has_started: bool) {
+        runs.lock().reserving.remove(&run);
+        if !has_started {
+            self.release_key(run);
+        }
+    }
+
+    fn take_over(&self, run: RunId) -> ProtocolFuture<'_, Result<()>> {
+        boxed(self.acquire(run))
+    }
+
+    fn is_lost(&self, run: RunId) -> Result<bool> {
+        Ok(self.journals.status(run)?.is_some_and(|ownership| ownership.driver != RunOwner::Here))
+    }
+
+    fn release_incompatible<'a>(&'a self, runs: &'a Runs, run: RunId) -> ProtocolFuture<'a, ()> {
+        boxed(self.release(runs, run))
+    }
+
+    fn request_refresh(&self, run: RunId) {
+        self.journals.touch(run);
+    }
+
+    fn refresh_now<'a>(&'a self, runs: &'a Runs, run: RunId) -> ProtocolFuture<'a, Result<()>> {
+        boxed(async move {
+            self.journals.catch_up().await?;
+            self.refresh(runs, run, false).await
+        })
+    }
+
+    fn trim<'a>(&'a self, runs: &'a Runs, section: &'a JournalSection) -> ProtocolFuture<'a, Result<()>> {
+        if self.journals.is_leader() { boxed(self.delete_old_runs(runs, section)) } else { ready(Ok(())) }
+    }
+}
