@@ -3,6 +3,8 @@
 mod coordination;
 mod events;
 mod monitoring;
+mod operation_inputs;
+mod operation_set;
 mod outputs;
 mod resources;
 mod sdk_config;

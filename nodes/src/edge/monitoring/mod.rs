@@ -1,7 +1,6 @@
 //! The `EdgeMonitoring` node: metrics, health and alerts of edges.
 
 mod node;
-mod operation_inputs;
 mod operations;
 #[cfg(test)]
 mod tests;

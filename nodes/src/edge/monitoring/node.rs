@@ -1,16 +1,16 @@
 //! `EdgeMonitoring`: spec and config of the node that exposes the host's monitor.
 
 use kailash_core::{
-    Kind, Map, Result,
+    Kind, Map,
     import::SdkNode,
-    node::{Body, BuildContext, Effect, Input, NodeType, Output, Setup, Spec},
+    node::{Effect, Input, NodeType, Output, Spec},
 };
 use kailash_edge::monitor::Monitoring;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{operation_inputs::validate_operation, operations};
-use crate::{edge::unread_failure, operation, sdk::OutputForm};
+use super::operations::{self, OPERATIONS};
+use crate::{edge::operation_set::configure_and_build, sdk::OutputForm};
 
 /// Records metrics of edges, and reports their health, alerts and trends.
 ///
@@ -147,22 +147,5 @@ impl NodeType for EdgeMonitoring {
         SdkNode::new().set("outputs", "sdk").rewrite(crate::edge::sdk_config::monitoring)
     }
 
-    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        operation::validate_configured(setup, validate_operation)
-    }
-
-    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let monitoring = cx.services.require::<Monitoring>("monitoring")?.clone();
-        let (ports, form) = (Self::spec().ports, self.outputs);
-        Ok(Body::future(move |inputs, cx| {
-            let (monitoring, ports) = (monitoring.clone(), ports.clone());
-            async move {
-                unread_failure::outcome(
-                    &ports,
-                    operations::run(&monitoring, &ports, form, inputs, &cx).await?,
-                    &cx,
-                )
-            }
-        }))
-    }
+    configure_and_build!(OPERATIONS, operations::run);
 }

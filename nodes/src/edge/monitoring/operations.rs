@@ -1,23 +1,27 @@
 //! Executes the operations of `EdgeMonitoring` on the host's monitor.
 
-use kailash_core::{
-    ErrorKind, Result, Value,
-    node::{Context, Inputs, Outputs, Ports},
-    value,
-};
+use kailash_core::{Error, ErrorKind, Result, Value, node::Context, value};
 use kailash_edge::monitor::{
-    MetricValue, Monitoring, Query, Severity,
+    LOCAL, MetricType, MetricValue, Monitoring, Query, Severity,
     alerts::{Alert, AlertFilter},
     series::{Aggregate, Selector, SeriesKey},
 };
 
-use super::operation_inputs::{OperationInputs, micros};
-use crate::{
-    edge::{
-        outputs::{OperationOutputs, failure, format_timestamp, readable, success, to_port_outputs},
-        sdk_outputs,
+use crate::edge::{
+    operation_inputs::{InputErrorCodes, OperationInputs, micros},
+    operation_set::OperationSet,
+    outputs::{OperationOutputs, failure, format_timestamp, readable, success},
+    sdk_outputs,
+};
+
+pub(super) const OPERATIONS: OperationSet = OperationSet {
+    names: "record_metric query_metrics get_health get_alerts get_analytics set_threshold get_summary \
+            start_monitor stop_monitor",
+    service: "monitoring",
+    codes: &InputErrorCodes {
+        not_finite: "monitoring.value",
+        ..InputErrorCodes::new("monitoring.operation", "monitoring.input")
     },
-    sdk::OutputForm,
 };
 
 /// The maximum number of metrics that a query returns.
@@ -28,45 +32,40 @@ const MAX_QUERY_RESULTS: usize = 10_000;
 /// # Errors
 /// Fails on permanent errors. Temporary failures are reported in the outputs.
 pub(super) async fn run(
-    monitoring: &Monitoring,
-    ports: &Ports,
-    form: OutputForm,
-    inputs: Inputs,
-    cx: &Context,
-) -> Result<Outputs> {
-    let operation_inputs = OperationInputs::parse(inputs)?;
-    let result = match operation_inputs.operation.as_str() {
-        "record_metric" => record(monitoring, &operation_inputs),
-        "query_metrics" => query(monitoring, &operation_inputs, cx).await,
+    monitoring: Monitoring,
+    inputs: OperationInputs,
+    cx: Context,
+) -> Result<OperationOutputs> {
+    let result = match inputs.operation.as_str() {
+        "record_metric" => record(&monitoring, &inputs),
+        "query_metrics" => query(&monitoring, &inputs, &cx).await,
         "get_health" => {
-            let (monitoring, edge) = (monitoring.clone(), operation_inputs.edge().to_owned());
+            let edge = edge_name(&inputs).to_owned();
             let health = cx
                 .blocking(move || readable(&monitoring.with(|monitor, now| monitor.get_health(now, &edge))));
             health.await.map(|health| success([("health", health)]))
         }
-        "get_alerts" => alerts(monitoring, &operation_inputs),
-        "get_analytics" => analytics(monitoring, &operation_inputs, cx).await,
-        "set_threshold" => set_threshold(monitoring, &operation_inputs),
+        "get_alerts" => alerts(&monitoring, &inputs),
+        "get_analytics" => analytics(&monitoring, &inputs, &cx).await,
+        "set_threshold" => set_threshold(&monitoring, &inputs),
         "get_summary" => {
             let summary = monitoring.with(|monitor, now| monitor.get_summary(now));
             readable(&summary).map(|summary| success([("summary", summary)]))
         }
-        "start_monitor" => start(monitoring, &operation_inputs, cx).await,
+        "start_monitor" => start(&monitoring, &inputs, &cx).await,
         _ => {
-            let (monitoring, edge) =
-                (monitoring.clone(), operation_inputs.optional_edge().map(str::to_owned));
+            let edge = inputs.text("edge_node").map(str::to_owned);
             cx.blocking(move || Ok(monitoring.unwatch(edge.as_deref()))).await?;
             Ok(success([("monitor_active", false.into())]))
         }
     };
     match result {
-        Ok(outputs) if form.is_sdk() => Ok(to_port_outputs(ports, to_sdk_form(outputs, &operation_inputs)?)),
-        Ok(outputs) => Ok(to_port_outputs(ports, outputs)),
+        Ok(outputs) if inputs.form.is_sdk() => to_sdk_form(outputs, &inputs),
         // A full series store or an unreadable machine is no reason to fail the run.
         Err(error) if matches!(error.kind(), ErrorKind::Limit | ErrorKind::Unavailable) => {
-            Ok(to_port_outputs(ports, failure(&error)))
+            Ok(failure(&error))
         }
-        Err(error) => Err(error),
+        result => result,
     }
 }
 
@@ -77,7 +76,7 @@ fn to_sdk_form(outputs: OperationOutputs, inputs: &OperationInputs) -> Result<Op
             "health" if value.get("status").and_then(Value::as_str) == Some("unknown") => {
                 let mut health = value.into_map().unwrap_or_default();
                 health.insert("issues", Vec::<Value>::new());
-                if inputs.optional_edge().is_none() {
+                if inputs.text("edge_node").is_none() {
                     health.insert("edge_node", "unknown");
                 }
                 health.into()
@@ -86,8 +85,8 @@ fn to_sdk_form(outputs: OperationOutputs, inputs: &OperationInputs) -> Result<Op
             "summary" => {
                 let summary = sdk_outputs::without_fields(value, &["store", "waiting_notifications"]);
                 let mut summary = summary.into_map().unwrap_or_default();
-                summary.insert("retention_period", inputs.retention()? as f64 / 1e6);
-                summary.insert("anomaly_detection", inputs.anomaly_detection()?);
+                summary.insert("retention_period", retention(inputs)? as f64 / 1e6);
+                summary.insert("anomaly_detection", inputs.is_enabled("anomaly_detection"));
                 summary.into()
             }
             _ => value,
@@ -98,8 +97,8 @@ fn to_sdk_form(outputs: OperationOutputs, inputs: &OperationInputs) -> Result<Op
 }
 
 fn record(monitoring: &Monitoring, inputs: &OperationInputs) -> Result<OperationOutputs> {
-    let (metric, value, tags) = (inputs.metric()?, inputs.value()?, inputs.tags()?);
-    let series = SeriesKey::new(metric, inputs.edge(), borrow_tags(&tags))?;
+    let (metric, value, tags) = (metric_name(inputs)?, inputs.required_number("value")?, parse_tags(inputs)?);
+    let series = SeriesKey::new(metric, edge_name(inputs), borrow_tags(&tags))?;
     let samples = monitoring.with(|monitor, now| {
         let id = monitor.series(now, &series)?;
         monitor.record(now, id, now, value).map(|()| Aggregate::sample(now, value))
@@ -109,9 +108,9 @@ fn record(monitoring: &Monitoring, inputs: &OperationInputs) -> Result<Operation
 }
 
 async fn query(monitoring: &Monitoring, inputs: &OperationInputs, cx: &Context) -> Result<OperationOutputs> {
-    let (tags, span) = (inputs.tags()?, inputs.time_range()?);
-    let edge = inputs.optional_edge().map(str::to_owned);
-    let metric = inputs.optional_metric().map(str::to_owned);
+    let (tags, span) = (parse_tags(inputs)?, time_range(inputs)?);
+    let edge = inputs.text("edge_node").map(str::to_owned);
+    let metric = inputs.text("metric_type").map(str::to_owned);
     let monitoring = monitoring.clone();
     // A query over thousands of metrics takes several milliseconds.
     cx.blocking(move || {
@@ -138,10 +137,11 @@ async fn query(monitoring: &Monitoring, inputs: &OperationInputs, cx: &Context) 
 }
 
 fn alerts(monitoring: &Monitoring, inputs: &OperationInputs) -> Result<OperationOutputs> {
-    let (span, severity, active_only) = (inputs.time_range()?, inputs.severity()?, inputs.active_only()?);
+    let (span, severity, active_only) =
+        (time_range(inputs)?, parse_severity(inputs)?, inputs.flag("active_only").unwrap_or(false));
     let alerts: Vec<Alert> = monitoring.with(|monitor, now| {
         let since = Some(now.saturating_sub(span));
-        let filter = AlertFilter { edge: inputs.optional_edge(), severity, since, active_only };
+        let filter = AlertFilter { edge: inputs.text("edge_node"), severity, since, active_only };
         monitor.get_alerts(&filter).into_iter().cloned().collect()
     });
     let active = alerts.iter().filter(|alert| alert.is_active()).count();
@@ -154,8 +154,8 @@ async fn analytics(
     inputs: &OperationInputs,
     cx: &Context,
 ) -> Result<OperationOutputs> {
-    let span = inputs.time_range()?;
-    let (monitoring, edge) = (monitoring.clone(), inputs.edge().to_owned());
+    let span = time_range(inputs)?;
+    let (monitoring, edge) = (monitoring.clone(), edge_name(inputs).to_owned());
     let analytics = cx.blocking(move || {
         let evidence = monitoring
             .with(|monitor, now| monitor.evidence(&edge, now.saturating_sub(span), now.saturating_add(1)));
@@ -166,8 +166,8 @@ async fn analytics(
 }
 
 fn set_threshold(monitoring: &Monitoring, inputs: &OperationInputs) -> Result<OperationOutputs> {
-    let (metric, value) = (inputs.metric_type()?, inputs.threshold()?);
-    let severity = inputs.severity()?.unwrap_or(Severity::Warning);
+    let (metric, value) = (parse_metric_type(inputs)?, inputs.required_number("threshold_value")?);
+    let severity = parse_severity(inputs)?.unwrap_or(Severity::Warning);
     monitoring.with(|monitor, now| monitor.set_threshold(now, metric, severity, Some(value)))?;
     Ok(success([
         ("threshold_set", true.into()),
@@ -178,11 +178,12 @@ fn set_threshold(monitoring: &Monitoring, inputs: &OperationInputs) -> Result<Op
 }
 
 async fn start(monitoring: &Monitoring, inputs: &OperationInputs, cx: &Context) -> Result<OperationOutputs> {
-    let (retention, cooldown) = (inputs.retention()?, inputs.cooldown()?);
-    let (interval, detect_anomalies) = (inputs.check_interval()?, inputs.anomaly_detection()?);
+    let (retention, cooldown) = (retention(inputs)?, cooldown(inputs)?);
+    let (interval, detect_anomalies) =
+        (inputs.seconds("health_check_interval")?, inputs.is_enabled("anomaly_detection"));
     // Validate the name now. Otherwise every later sample would be rejected silently.
-    SeriesKey::new("edge", inputs.edge(), [])?;
-    let (handle, edge) = (monitoring.clone(), inputs.edge().to_owned());
+    SeriesKey::new("edge", edge_name(inputs), [])?;
+    let (handle, edge) = (monitoring.clone(), edge_name(inputs).to_owned());
     cx.blocking(move || handle.watch(&edge, interval)).await?;
     monitoring.with(|monitor, _| {
         monitor.keep_for(retention);
@@ -195,4 +196,69 @@ async fn start(monitoring: &Monitoring, inputs: &OperationInputs, cx: &Context) 
 
 fn borrow_tags(tags: &[(String, String)]) -> Vec<(&str, &str)> {
     tags.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect()
+}
+
+fn edge_name(inputs: &OperationInputs) -> &str {
+    inputs.text("edge_node").unwrap_or(LOCAL)
+}
+
+fn metric_name(inputs: &OperationInputs) -> Result<&str> {
+    inputs.required_text("metric_type", "name the metric, such as latency")
+}
+
+/// Returns the metric, which must be one that supports thresholds.
+fn parse_metric_type(inputs: &OperationInputs) -> Result<MetricType> {
+    let name = metric_name(inputs)?;
+    MetricType::from_name(name).ok_or_else(|| {
+        Error::invalid("monitoring.metric", format!("metric `{name}` has no thresholds"))
+            .at("metric_type")
+            .with_hint(format!("one of: {}", MetricType::ALL.map(MetricType::name).join(" ")))
+    })
+}
+
+/// Returns the severity, if the inputs name one.
+fn parse_severity(inputs: &OperationInputs) -> Result<Option<Severity>> {
+    let Some(name) = inputs.text("severity") else { return Ok(None) };
+    Severity::from_name(name).map(Some).ok_or_else(|| {
+        Error::invalid("monitoring.severity", format!("unknown severity `{name}`"))
+            .at("severity")
+            .with_hint(format!("one of: {}", Severity::ALL.map(Severity::name).join(" ")))
+    })
+}
+
+/// Returns the tags, with their values as text.
+fn parse_tags(inputs: &OperationInputs) -> Result<Vec<(String, String)>> {
+    let tags = inputs.get("tags").and_then(Value::as_map).into_iter().flatten();
+    let tags = tags.filter(|(_, value)| !value.is_null()).map(|(name, value)| {
+        let text = match value {
+            Value::Str(text) => text.as_str().to_owned(),
+            Value::Bool(_) | Value::Int(_) | Value::UInt(_) | Value::Float(_) => value.to_json()?,
+            other => {
+                let message = format!("tag `{name}` cannot be {}", other.kind());
+                return Err(Error::invalid("monitoring.tag", message)
+                    .at("tags")
+                    .with_hint("a tag must be text, a number or a boolean"));
+            }
+        };
+        Ok((name.as_str().to_owned(), text))
+    });
+    tags.collect()
+}
+
+/// Returns the length of the query window, in microseconds.
+fn time_range(inputs: &OperationInputs) -> Result<i64> {
+    inputs.minutes("time_range_minutes").map(micros)
+}
+
+/// Returns the retention period of metrics, in microseconds.
+fn retention(inputs: &OperationInputs) -> Result<i64> {
+    inputs.seconds("retention_period").map(micros)
+}
+
+/// Returns the cooldown between notifications, in microseconds; 0 disables it.
+fn cooldown(inputs: &OperationInputs) -> Result<i64> {
+    if inputs.number("alert_cooldown") == Some(0.0) {
+        return Ok(0);
+    }
+    inputs.seconds("alert_cooldown").map(micros)
 }

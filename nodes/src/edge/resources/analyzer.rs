@@ -3,7 +3,7 @@
 use kailash_core::{
     Kind, Map, Result, Value,
     import::SdkNode,
-    node::{Body, BuildContext, Effect, Input, NodeType, Output, Setup, Spec},
+    node::{Effect, Input, NodeType, Output, Spec},
     value,
 };
 use kailash_edge::resources::{
@@ -13,16 +13,20 @@ use kailash_edge::resources::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{operation_inputs::OperationInputs, operations};
+use super::operations::{self, execute, matches_filters, resource_key};
 use crate::{
     edge::{
+        operation_inputs::OperationInputs,
+        operation_set::{OperationSet, configure_and_build},
         outputs::{OperationOutputs, format_timestamp, readable},
         sdk_outputs,
     },
     sdk::OutputForm,
 };
 
-const OPERATIONS: &str = "record_metric analyze get_trends get_recommendations start_analyzer stop_analyzer";
+const OPERATIONS: OperationSet = operations::operation_set(
+    "record_metric analyze get_trends get_recommendations start_analyzer stop_analyzer",
+);
 
 /// Records the resource usage of edges, and finds patterns, bottlenecks, anomalies and trends.
 ///
@@ -118,13 +122,7 @@ impl NodeType for ResourceAnalyzer {
         SdkNode::new().set("outputs", "sdk").rewrite(crate::edge::sdk_config::analyzer)
     }
 
-    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        operations::validate_config(setup, OPERATIONS)
-    }
-
-    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        operations::body(Self::spec().ports, self.outputs, cx, OPERATIONS, run)
-    }
+    configure_and_build!(OPERATIONS, |allocation, inputs, cx| execute(allocation, inputs, cx, run));
 }
 
 fn run(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOutputs> {
@@ -161,8 +159,8 @@ fn run(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOut
 }
 
 fn record(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOutputs> {
-    let (key, used) = (inputs.key()?, inputs.required_number("used")?);
-    let (available, total) = match (inputs.number("available")?, inputs.number("total")?) {
+    let (key, used) = (resource_key(inputs)?, inputs.required_number("used")?);
+    let (available, total) = match (inputs.finite_number("available")?, inputs.finite_number("total")?) {
         (Some(available), Some(total)) => (available, total),
         (Some(available), None) => (available, used + available),
         (None, Some(total)) => ((total - used).max(0.0), total),
@@ -191,7 +189,7 @@ fn record(allocation: &Allocation, inputs: &OperationInputs) -> Result<Operation
 /// minutes. Working on a copy lets other nodes record meanwhile.
 fn snapshot(allocation: &Allocation, inputs: &OperationInputs) -> Result<(Analyzer, i64, u32)> {
     let (mut analyzer, now) = allocation.analyzer(|analyzer, now| (analyzer.clone(), now));
-    analyzer.retain(|key| inputs.includes(key));
+    analyzer.retain(|key| matches_filters(inputs, key));
     analyzer.set_settings(AnalyzerSettings {
         anomaly_threshold: inputs.required_number("anomaly_threshold")?,
         pattern_confidence_threshold: inputs.required_number("pattern_confidence_threshold")?,

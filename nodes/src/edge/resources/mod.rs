@@ -6,7 +6,6 @@
 //! ```
 
 mod analyzer;
-mod operation_inputs;
 mod operations;
 mod optimizer;
 mod scaler;

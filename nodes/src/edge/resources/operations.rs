@@ -1,56 +1,47 @@
-//! Code shared by the three resource nodes: operation dispatch and periodic background operations.
+//! Code shared by the three resource nodes: operation dispatch, common inputs and periodic background operations.
 
-use kailash_core::{
-    ErrorKind, Map, Result, Text,
-    node::{Body, BuildContext, Ports, Setup},
+use kailash_core::{Error, ErrorKind, Map, Result, Text, from_value, node::Context};
+use kailash_edge::{
+    monitor::LOCAL,
+    resources::{Allocation, ResourceKey, Routine},
 };
-use kailash_edge::resources::{Allocation, Routine};
+use serde::de::DeserializeOwned;
 
-use super::operation_inputs::OperationInputs;
-use crate::{
-    edge::{
-        outputs::{OperationOutputs, failure, format_timestamp, success, to_port_outputs},
-        unread_failure,
-    },
-    operation,
-    sdk::OutputForm,
+use crate::edge::{
+    operation_inputs::{InputErrorCodes, OperationInputs},
+    operation_set::OperationSet,
+    outputs::{OperationOutputs, failure, format_timestamp, success},
+};
+
+const ERROR_CODES: InputErrorCodes = InputErrorCodes {
+    not_finite: "resources.number",
+    not_integer: "resources.number",
+    not_names: "resources.names",
+    ..InputErrorCodes::new("resources.operation", "resources.input")
 };
 
 /// Executes an operation. Blocks while it computes.
 pub(super) type OperationHandler = fn(&Allocation, &OperationInputs) -> Result<OperationOutputs>;
 
-/// Rejects a config whose operation is not in `supported`.
-pub(super) fn validate_config(setup: &Setup<'_>, supported: &'static str) -> Result<()> {
-    operation::validate_configured(setup, |name| validate_operation(name, supported))
+/// Returns the operation set of a resource node. `names` is separated by spaces.
+pub(super) const fn operation_set(names: &'static str) -> OperationSet {
+    OperationSet { names, service: "allocation", codes: &ERROR_CODES }
 }
 
-fn validate_operation(name: &str, supported: &str) -> Result<()> {
-    operation::validate("resources.operation", name, supported)
-}
-
-/// Builds the body of a node with these ports that executes the `supported` operations.
-pub(super) fn body(
-    ports: Ports,
-    form: OutputForm,
-    cx: &BuildContext<'_>,
-    supported: &'static str,
+/// Runs `handler` and adds the status to its outputs.
+pub(super) async fn execute(
+    allocation: Allocation,
+    inputs: OperationInputs,
+    cx: Context,
     handler: OperationHandler,
-) -> Result<Body> {
-    let allocation = cx.services.require::<Allocation>("allocation")?.clone();
-    Ok(Body::future(move |inputs, cx| {
-        let (allocation, ports) = (allocation.clone(), ports.clone());
-        async move {
-            let operation_inputs = OperationInputs::parse(&ports, form, inputs)?;
-            validate_operation(&operation_inputs.operation, supported)?;
-            let result = if operation_inputs.operation.starts_with("record_") {
-                handler(&allocation, &operation_inputs)
-            } else {
-                // An operation over thousands of resources is too slow for the async executor.
-                cx.blocking(move || handler(&allocation, &operation_inputs)).await
-            };
-            unread_failure::outcome(&ports, to_port_outputs(&ports, with_status(result)?), &cx)
-        }
-    }))
+) -> Result<OperationOutputs> {
+    let result = if inputs.operation.starts_with("record_") {
+        handler(&allocation, &inputs)
+    } else {
+        // An operation over thousands of resources is too slow for the async executor.
+        cx.blocking(move || handler(&allocation, &inputs)).await
+    };
+    with_status(result)
 }
 
 /// Adds the status to a result. A temporary failure, such as a full store or a resource without data, is reported in
@@ -76,7 +67,9 @@ pub(super) fn start(
     interval: &str,
     handler: OperationHandler,
 ) -> Result<()> {
-    let period = inputs.interval(interval)?;
+    // `seconds` alone would cap an infinite period instead of rejecting it.
+    inputs.required_number(interval)?;
+    let period = inputs.seconds(interval)?;
     // Run once now to validate the inputs. Otherwise every background run would fail silently.
     with_status(handler(allocation, inputs))?;
     let inputs = inputs.clone();
@@ -95,6 +88,45 @@ pub(super) fn stop(
 ) -> OperationOutputs {
     let latest = allocation.stop_routine(routine).map(|latest| ("latest", latest));
     latest.into_iter().chain([(active_output, false.into())]).collect()
+}
+
+/// Returns the key of the resource that the operation applies to.
+pub(super) fn resource_key(inputs: &OperationInputs) -> Result<ResourceKey> {
+    let resource = inputs.required_text("resource_type", "name the resource, such as cpu")?;
+    Ok(ResourceKey::new(inputs.text("edge_node").unwrap_or(LOCAL), resource)?)
+}
+
+/// Returns whether `key` matches the `edge_node` and `resource_type` filters. An omitted filter matches everything.
+pub(super) fn matches_filters(inputs: &OperationInputs, key: &ResourceKey) -> bool {
+    inputs.text("edge_node").is_none_or(|name| name == key.edge_node())
+        && inputs.text("resource_type").is_none_or(|name| name == key.resource_type())
+}
+
+/// Parses an optional input that must be one of the `allowed` names.
+pub(super) fn choice<T: DeserializeOwned>(
+    inputs: &OperationInputs,
+    name: &str,
+    allowed: &str,
+) -> Result<Option<T>> {
+    inputs.text(name).map(|chosen| parse_choice(name, chosen, allowed)).transpose()
+}
+
+/// Parses a list input whose items must be among the `allowed` names.
+pub(super) fn choices<T: DeserializeOwned>(
+    inputs: &OperationInputs,
+    name: &str,
+    allowed: &str,
+) -> Result<Vec<T>> {
+    inputs.names(name)?.into_iter().map(|chosen| parse_choice(name, chosen, allowed)).collect()
+}
+
+fn parse_choice<T: DeserializeOwned>(name: &str, chosen: &str, allowed: &str) -> Result<T> {
+    // Horizons also accept a `_term` suffix, as in `short_term`.
+    let plain = chosen.strip_suffix("_term").unwrap_or(chosen);
+    from_value(&plain.into()).map_err(|_| {
+        let message = format!("unknown value `{chosen}` for `{name}`");
+        Error::invalid("resources.choice", message).at(name).with_hint(format!("one of: {allowed}"))
+    })
 }
 
 /// Sums `values`. Returns 0 for none, where `Iterator::sum` would return -0.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kailash_core::{
     Error, Kind, Map, Result, Value, from_value,
     import::SdkNode,
-    node::{Body, BuildContext, Effect, Input, NodeType, Output, Setup, Spec},
+    node::{Effect, Input, NodeType, Output, Spec},
     value,
 };
 use kailash_edge::resources::{
@@ -17,17 +17,20 @@ use kailash_edge::resources::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{
-    operation_inputs::OperationInputs,
-    operations::{self, mean, total},
-};
+use super::operations::{self, choice, choices, execute, mean, resource_key, total};
 use crate::{
-    edge::outputs::{OperationOutputs, format_timestamp, readable},
+    edge::{
+        operation_inputs::OperationInputs,
+        operation_set::{OperationSet, configure_and_build},
+        outputs::{OperationOutputs, format_timestamp, readable},
+    },
     sdk::OutputForm,
 };
 
-const OPERATIONS: &str = "record_cost optimize_costs get_spot_recommendations get_reservation_recommendations \
-                          calculate_roi get_cost_forecast start_optimizer stop_optimizer";
+const OPERATIONS: OperationSet = operations::operation_set(
+    "record_cost optimize_costs get_spot_recommendations get_reservation_recommendations \
+                          calculate_roi get_cost_forecast start_optimizer stop_optimizer",
+);
 const PROVIDERS: &str = "aws gcp azure alibaba edge_local";
 const PRICING_MODELS: &str = "on_demand spot reserved savings_plan dedicated";
 const STRATEGIES: &str =
@@ -132,13 +135,7 @@ impl NodeType for ResourceOptimizer {
         SdkNode::new().set("outputs", "sdk").rewrite(crate::edge::sdk_config::optimizer)
     }
 
-    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        operations::validate_config(setup, OPERATIONS)
-    }
-
-    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        operations::body(Self::spec().ports, self.outputs, cx, OPERATIONS, run)
-    }
+    configure_and_build!(OPERATIONS, |allocation, inputs, cx| execute(allocation, inputs, cx, run));
 }
 
 fn run(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOutputs> {
@@ -159,7 +156,7 @@ fn run(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOut
             ))
         }
         "get_reservation_recommendations" => {
-            let providers = inputs.choices::<Provider>("providers", PROVIDERS)?;
+            let providers = choices::<Provider>(inputs, "providers", PROVIDERS)?;
             let offers =
                 with_optimizer(allocation, inputs, |costs| costs.reservation_recommendations(&providers))?;
             let savings = total(offers.iter().map(|offer| offer.total_savings));
@@ -231,7 +228,7 @@ fn with_optimizer<T>(
     query: impl FnOnce(&mut CostOptimizer) -> T,
 ) -> Result<T> {
     let risk_tolerance =
-        inputs.choice::<RiskTolerance>("risk_tolerance", RISK_TOLERANCES)?.unwrap_or_default();
+        choice::<RiskTolerance>(inputs, "risk_tolerance", RISK_TOLERANCES)?.unwrap_or_default();
     let (savings_threshold, cost_history_days) =
         (inputs.required_number("savings_threshold")?, inputs.required_integer("cost_history_days")?);
     allocation.costs(|costs, now| {
@@ -248,7 +245,7 @@ fn with_optimizer<T>(
 }
 
 fn optimize(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOutputs> {
-    let strategy = inputs.choice::<CostStrategy>("strategy", STRATEGIES)?.unwrap_or_default();
+    let strategy = choice::<CostStrategy>(inputs, "strategy", STRATEGIES)?.unwrap_or_default();
     let edges = inputs.names("edge_nodes")?;
     let optimizations = with_optimizer(allocation, inputs, |costs| costs.optimize_costs(strategy, &edges))?;
     let savings = total(optimizations.iter().map(|optimization| optimization.estimated_savings));
@@ -264,15 +261,15 @@ fn optimize(allocation: &Allocation, inputs: &OperationInputs) -> Result<Operati
 }
 
 fn record(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOutputs> {
-    let key = inputs.key()?;
+    let key = resource_key(inputs)?;
     let machine = inputs.get("machine").map(from_value::<Machine>).transpose().map_err(|error| {
         Error::invalid("resources.machine", error.message().to_owned())
             .at("machine")
             .with_hint("set `region` and `instance_type` to the names in the price table")
     })?;
     let record = CostRecord {
-        provider: inputs.choice("provider", PROVIDERS)?.unwrap_or(Provider::Aws),
-        instance_type: inputs.choice::<Pricing>("instance_type", PRICING_MODELS)?.unwrap_or_default(),
+        provider: choice(inputs, "provider", PROVIDERS)?.unwrap_or(Provider::Aws),
+        instance_type: choice::<Pricing>(inputs, "instance_type", PRICING_MODELS)?.unwrap_or_default(),
         cost_per_hour: inputs.required_number("cost_per_hour")?,
         usage_hours: inputs.required_number("usage_hours")?,
         currency: inputs.text("currency").unwrap_or("USD").to_owned(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kailash_core::{
     ErrorKind, Kind, Result, Value,
     import::SdkNode,
-    node::{Body, BuildContext, Effect, Input, NodeType, Output, Setup, Spec},
+    node::{Effect, Input, NodeType, Output, Spec},
     value,
 };
 use kailash_edge::resources::{
@@ -15,14 +15,19 @@ use kailash_edge::resources::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{operation_inputs::OperationInputs, operations};
+use super::operations::{self, choice, choices, execute, matches_filters, resource_key};
 use crate::{
-    edge::outputs::{OperationOutputs, format_timestamp, readable},
+    edge::{
+        operation_inputs::OperationInputs,
+        operation_set::{OperationSet, configure_and_build},
+        outputs::{OperationOutputs, format_timestamp, readable},
+    },
     sdk::OutputForm,
 };
 
-const OPERATIONS: &str =
-    "record_usage predict_scaling get_forecast evaluate_decision start_scaler stop_scaler";
+const OPERATIONS: OperationSet = operations::operation_set(
+    "record_usage predict_scaling get_forecast evaluate_decision start_scaler stop_scaler",
+);
 const STRATEGIES: &str = "reactive predictive scheduled hybrid aggressive conservative";
 const HORIZONS: &str = "immediate short medium long";
 const OUTCOMES: &str = "too_little right too_much";
@@ -130,20 +135,17 @@ impl NodeType for ResourceScaler {
         SdkNode::new().set("outputs", "sdk").rewrite(crate::edge::sdk_config::scaler)
     }
 
-    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        operations::validate_config(setup, OPERATIONS)
-    }
-
-    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        operations::body(Self::spec().ports, self.outputs, cx, OPERATIONS, run)
-    }
+    configure_and_build!(OPERATIONS, |allocation, inputs, cx| execute(allocation, inputs, cx, run));
 }
 
 fn run(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOutputs> {
     match inputs.operation.as_str() {
         "record_usage" => {
-            let (key, usage, capacity) =
-                (inputs.key()?, inputs.required_number("usage")?, inputs.required_number("capacity")?);
+            let (key, usage, capacity) = (
+                resource_key(inputs)?,
+                inputs.required_number("usage")?,
+                inputs.required_number("capacity")?,
+            );
             let utilization =
                 allocation.scaler(|scaler, now| scaler.record_usage(&key, now, usage, capacity))?;
             Ok(vec![
@@ -163,7 +165,7 @@ fn run(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOut
         "evaluate_decision" => {
             let (decision, actual) =
                 (inputs.required_integer("decision_id")?, inputs.required_number("actual_usage")?);
-            let feedback = inputs.choice::<Outcome>("feedback", OUTCOMES)?;
+            let feedback = choice::<Outcome>(inputs, "feedback", OUTCOMES)?;
             let evaluation = allocation.scaler(|scaler, _| -> Result<_> {
                 scaler.set_settings(settings_from_inputs(inputs, scaler.settings())?)?;
                 Ok(scaler.evaluate_decision(decision, actual, feedback)?)
@@ -200,8 +202,8 @@ fn settings_from_inputs(inputs: &OperationInputs, base: &ScalerSettings) -> Resu
 }
 
 fn predict(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOutputs> {
-    let strategy = inputs.choice::<Strategy>("strategy", STRATEGIES)?.unwrap_or_default();
-    let mut horizons = inputs.choices::<Horizon>("horizons", HORIZONS)?;
+    let strategy = choice::<Strategy>(inputs, "strategy", STRATEGIES)?.unwrap_or_default();
+    let mut horizons = choices::<Horizon>(inputs, "horizons", HORIZONS)?;
     if horizons.is_empty() {
         horizons.push(Horizon::Immediate);
     }
@@ -209,7 +211,7 @@ fn predict(allocation: &Allocation, inputs: &OperationInputs) -> Result<Operatio
     horizons.dedup();
     // For a single resource, report why there is no decision. Otherwise skip resources without a current record.
     let single_key = match (inputs.text("edge_node"), inputs.text("resource_type")) {
-        (Some(_), Some(_)) => Some(inputs.key()?),
+        (Some(_), Some(_)) => Some(resource_key(inputs)?),
         _ => None,
     };
     let (settings, keys) = allocation.scaler(|scaler, _| -> Result<_> {
@@ -217,7 +219,7 @@ fn predict(allocation: &Allocation, inputs: &OperationInputs) -> Result<Operatio
         settings.validate()?;
         let keys = match &single_key {
             Some(key) => vec![key.clone()],
-            None => scaler.keys().filter(|key| inputs.includes(key)).cloned().collect(),
+            None => scaler.keys().filter(|key| matches_filters(inputs, key)).cloned().collect(),
         };
         Ok((settings, keys))
     })?;
@@ -275,7 +277,7 @@ fn prediction_interval(forecast: &Forecast) -> (f64, f64, f64) {
 }
 
 fn forecast(allocation: &Allocation, inputs: &OperationInputs) -> Result<OperationOutputs> {
-    let (key, minutes) = (inputs.key()?, inputs.required_integer::<u32>("forecast_minutes")?);
+    let (key, minutes) = (resource_key(inputs)?, inputs.required_integer::<u32>("forecast_minutes")?);
     let (now, newest, forecasts) = allocation.scaler(|scaler, now| {
         let newest = scaler.recorded_at(&key).unwrap_or(now);
         // Forecasts start at the newest record, which may be in the past.

@@ -1,7 +1,6 @@
 //! The `EdgeWarming` node: predicts upcoming uses and warms their targets in advance.
 
 mod node;
-mod operation_inputs;
 mod operations;
 #[cfg(test)]
 mod tests;

@@ -1,19 +1,16 @@
 //! `EdgeWarming`: spec and config of the node that predicts uses and triggers warming.
 
 use kailash_core::{
-    Kind, Map, Result,
+    Kind, Map,
     import::SdkNode,
-    node::{Body, BuildContext, Effect, Input, NodeType, Output, Setup, Spec},
+    node::{Effect, Input, NodeType, Output, Spec},
 };
 use kailash_edge::warming::Warming;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{
-    operation_inputs::{OperationInputs, validate_operation},
-    operations,
-};
-use crate::{edge::unread_failure, operation, sdk::OutputForm};
+use super::operations::{self, OPERATIONS};
+use crate::{edge::operation_set::configure_and_build, sdk::OutputForm};
 
 /// Records uses of edges, predicts upcoming uses, and makes the host warm their targets.
 ///
@@ -126,23 +123,5 @@ impl NodeType for EdgeWarming {
         SdkNode::new().set("outputs", "sdk").rewrite(crate::edge::sdk_config::warming)
     }
 
-    fn configure(&mut self, setup: &mut Setup<'_>) -> Result<()> {
-        operation::validate_configured(setup, validate_operation)
-    }
-
-    fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
-        let warming = cx.services.require::<Warming>("warming")?.clone();
-        let (ports, form) = (Self::spec().ports, self.outputs);
-        Ok(Body::future(move |inputs, cx| {
-            let (warming, ports) = (warming.clone(), ports.clone());
-            async move {
-                let operation_inputs = OperationInputs::parse(&ports, inputs)?;
-                unread_failure::outcome(
-                    &ports,
-                    operations::run(&warming, &operation_inputs, &ports, form).await?,
-                    &cx,
-                )
-            }
-        }))
-    }
+    configure_and_build!(OPERATIONS, operations::run);
 }

@@ -1,43 +1,44 @@
 //! Executes the operations of `EdgeWarming` on the host's warming service.
 
-use std::time::Duration;
-
-use kailash_core::{
-    Map, Result, Text, Value,
-    node::{Outputs, Ports},
-    to_value, value,
-};
+use kailash_core::{Error, Map, Result, Text, Value, node::Context, to_value, value};
 use kailash_edge::warming::{
-    WarmOutcome, Warming,
-    predict::{Prediction, PredictionQuery, Usage},
+    AutoWarmSettings, WarmOutcome, Warming,
+    predict::{GeoPoint, Prediction, PredictionQuery, Strategy, Usage},
 };
 
-use super::operation_inputs::OperationInputs;
-use crate::{
-    edge::{
-        outputs::{OperationOutputs, failure, format_timestamp, success, to_port_outputs},
-        sdk_outputs,
+use crate::edge::{
+    operation_inputs::{InputErrorCodes, OperationInputs, micros},
+    operation_set::OperationSet,
+    outputs::{OperationOutputs, failure, format_timestamp, success},
+    sdk_outputs,
+};
+
+pub(super) const OPERATIONS: OperationSet = OperationSet {
+    names: "record_usage predict warm_nodes evaluate get_metrics start_auto stop_auto",
+    service: "warming",
+    codes: &InputErrorCodes {
+        not_integer: "warming.count",
+        not_names: "warming.names",
+        ..InputErrorCodes::new("warming.operation", "warming.input")
     },
-    sdk::OutputForm,
 };
 
 /// Executes the operation that the inputs select.
 ///
 /// # Errors
 /// Fails on permanent errors, such as invalid inputs.
-pub(super) async fn run(
-    warming: &Warming,
-    inputs: &OperationInputs,
-    ports: &Ports,
-    form: OutputForm,
-) -> Result<Outputs> {
+pub(super) async fn run(warming: Warming, inputs: OperationInputs, _: Context) -> Result<OperationOutputs> {
+    let (warming, inputs) = (&warming, &inputs);
     let outputs = match inputs.operation.as_str() {
         "record_usage" => record(warming, inputs)?,
         "predict" => predict(warming, inputs).await?,
-        "warm_nodes" if inputs.warms_predictions() => predict(warming, inputs).await?,
-        "warm_nodes" => warm(warming, inputs.names()?).await,
+        "warm_nodes" if warms_predictions(inputs) => predict(warming, inputs).await?,
+        "warm_nodes" => warm(warming, target_names(inputs)?).await,
         "evaluate" => {
-            let (edge, used) = (inputs.edge()?, inputs.was_used()?);
+            let edge = edge_name(inputs)?;
+            let used = inputs
+                .flag("was_used")
+                .ok_or_else(|| inputs.missing_input("was_used", "set it to true or false"))?;
             let confidence = warming.evaluate(edge, used);
             vec![
                 ("edge_node", edge.into()),
@@ -46,12 +47,12 @@ pub(super) async fn run(
                 ("confidence", confidence.into()),
             ]
         }
-        "get_metrics" if form.is_sdk() => {
+        "get_metrics" if inputs.form.is_sdk() => {
             vec![("metrics", sdk_outputs::warming_metrics(&to_value(&warming.metrics())?))]
         }
         "get_metrics" => vec![("metrics", to_value(&warming.metrics())?)],
         "start_auto" => {
-            warming.start_auto(inputs.auto_settings()?)?;
+            warming.start_auto(auto_settings(inputs)?)?;
             vec![("auto_warming_active", true.into())]
         }
         _ => {
@@ -59,9 +60,9 @@ pub(super) async fn run(
             vec![("auto_warming_active", false.into())]
         }
     };
-    let outputs = if form.is_sdk() { to_sdk_form(outputs, &inputs.operation) } else { outputs };
+    let outputs = if inputs.form.is_sdk() { to_sdk_form(outputs, &inputs.operation) } else { outputs };
     // A failure adds its own status later in the list, which overrides this one.
-    Ok(to_port_outputs(ports, success(outputs)))
+    Ok(success(outputs))
 }
 
 /// Removes the outputs that the SDK does not return for this operation.
@@ -80,24 +81,24 @@ fn to_sdk_form(outputs: OperationOutputs, operation: &str) -> OperationOutputs {
 
 fn record(warming: &Warming, inputs: &OperationInputs) -> Result<OperationOutputs> {
     let usage = Usage {
-        edge_node: inputs.edge()?,
+        edge_node: edge_name(inputs)?,
         user_id: inputs.text("user_id"),
-        location: inputs.location()?,
-        workload_type: inputs.workload(),
-        resource_usage: &inputs.resources(),
+        location: parse_location(inputs)?,
+        workload_type: workload(inputs),
+        resource_usage: &resource_usage(inputs),
     };
-    let patterns = warming.record(&usage, inputs.response_time())?;
+    let patterns = warming.record(&usage, inputs.number("response_time").unwrap_or_default())?;
     Ok(vec![("pattern_recorded", true.into()), ("patterns_total", patterns.into())])
 }
 
 async fn predict(warming: &Warming, inputs: &OperationInputs) -> Result<OperationOutputs> {
-    let (auto, limit) = (inputs.auto_settings()?, inputs.max_predictions()?);
+    let (auto, limit) = (auto_settings(inputs)?, max_predictions(inputs)?);
     let query = PredictionQuery {
-        strategy: inputs.strategy()?,
+        strategy: parse_strategy(inputs)?,
         user_id: inputs.text("user_id"),
-        location: inputs.location()?,
+        location: parse_location(inputs)?,
         // `general` is the default workload type, so it must not filter out the other types.
-        workload_type: Some(inputs.workload()).filter(|name| *name != "general"),
+        workload_type: Some(workload(inputs)).filter(|name| *name != "general"),
         horizon: micros(auto.prediction_horizon),
         history: micros(auto.history_window),
     };
@@ -161,6 +162,76 @@ fn prediction_to_value(prediction: &Prediction) -> Value {
     })
 }
 
-fn micros(duration: Duration) -> i64 {
-    i64::try_from(duration.as_micros()).unwrap_or(i64::MAX)
+fn edge_name(inputs: &OperationInputs) -> Result<&str> {
+    inputs.required_text("edge_node", "name the edge")
+}
+
+fn workload(inputs: &OperationInputs) -> &str {
+    inputs.text("workload_type").unwrap_or("general")
+}
+
+/// Returns the resource amounts. A non-numeric amount becomes NaN and is rejected later.
+fn resource_usage(inputs: &OperationInputs) -> Vec<(&str, f64)> {
+    let usage = inputs.get("resource_usage").and_then(Value::as_map).into_iter().flatten();
+    usage.map(|(name, amount)| (name.as_str(), amount.as_f64().unwrap_or(f64::NAN))).collect()
+}
+
+fn parse_strategy(inputs: &OperationInputs) -> Result<Strategy> {
+    let Some(name) = inputs.text("strategy") else { return Ok(Strategy::default()) };
+    Strategy::from_name(name).ok_or_else(|| {
+        Error::invalid("warming.strategy", format!("unknown strategy `{name}`"))
+            .at("strategy")
+            .with_hint(format!("one of: {}", Strategy::ALL.map(Strategy::name).join(" ")))
+    })
+}
+
+fn parse_location(inputs: &OperationInputs) -> Result<Option<GeoPoint>> {
+    let Some(coordinates) = inputs.get("location").and_then(Value::as_list) else { return Ok(None) };
+    let [latitude, longitude] = coordinates else {
+        let message = format!("a location must have two numbers, not {}", coordinates.len());
+        return Err(Error::invalid("warming.location", message)
+            .at("location")
+            .with_hint("use latitude and longitude, such as [52.52, 13.4]"));
+    };
+    let [latitude, longitude] = [latitude, longitude].map(|degrees| degrees.as_f64().unwrap_or(f64::NAN));
+    GeoPoint::new(latitude, longitude).map(Some)
+}
+
+/// Returns the names of the targets to warm.
+fn target_names(inputs: &OperationInputs) -> Result<Vec<String>> {
+    if inputs.get("nodes_to_warm").and_then(Value::as_list).is_none() {
+        let hint = "list the names of workflows, or set `auto_execute` to warm the predicted ones";
+        return Err(inputs.missing_input("nodes_to_warm", hint));
+    }
+    Ok(inputs.names("nodes_to_warm")?.into_iter().map(str::to_owned).collect())
+}
+
+/// Returns whether `warm_nodes` names no targets and may warm the predicted ones.
+fn warms_predictions(inputs: &OperationInputs) -> bool {
+    inputs.flag("auto_execute") == Some(true) && inputs.get("nodes_to_warm").is_none()
+}
+
+/// Returns the maximum number of predictions.
+fn max_predictions(inputs: &OperationInputs) -> Result<usize> {
+    match inputs.get("max_nodes") {
+        Some(_) => inputs.integer("max_nodes"),
+        None => inputs.integer("max_prewarmed_nodes"),
+    }
+}
+
+/// Returns the settings for automatic warming.
+fn auto_settings(inputs: &OperationInputs) -> Result<AutoWarmSettings> {
+    let confidence_threshold = inputs.number("confidence_threshold").unwrap_or_default();
+    if !(0.0..=1.0).contains(&confidence_threshold) {
+        let message = format!("{confidence_threshold} is not a probability");
+        return Err(Error::invalid("warming.confidence", message)
+            .at("confidence_threshold")
+            .with_hint("use a number from 0 to 1"));
+    }
+    Ok(AutoWarmSettings {
+        confidence_threshold,
+        max_prewarmed_nodes: inputs.integer("max_prewarmed_nodes")?,
+        prediction_horizon: inputs.seconds("prediction_horizon")?,
+        history_window: inputs.seconds("history_window")?,
+    })
 }
