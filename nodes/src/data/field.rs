@@ -92,8 +92,8 @@ impl Field {
     /// Logs a warning that no item of the stream has had the field so far.
     pub(crate) fn warn(&self, items: &[Value], cx: &Context) {
         let error = self.missing_error(items);
-        let (unit, hint) = (cx.unit(), error.hint().unwrap_or_default());
-        tracing::warn!(target: "kailash::data", %unit, hint, "{} so far", error.message());
+        let (reason, unit, hint) = (error.message(), cx.unit(), error.hint().unwrap_or_default());
+        tracing::warn!(target: "kailash::data", reason, %unit, hint, "a field is missing from all items so far");
     }
 
     /// Builds the error for a field that no item has. The hint names fields of the first `items`.

@@ -80,6 +80,13 @@ impl NodeType for HttpRequests {
             let issue = Issue::error("requests.path", format!("`{}` does not start with `/`", self.path));
             setup.issues.push(issue.at("config.path"));
         }
+        if self.max_waiting == 0 {
+            let issue = Issue::warning(
+                "requests.max_waiting",
+                "`max_waiting` is 0, so every request gets status 503",
+            );
+            setup.issues.push(issue.at("config.max_waiting").hint("set it to at least 1"));
+        }
         Ok(())
     }
 
@@ -126,7 +133,7 @@ impl Source for RequestSource {
 
 #[cfg(test)]
 mod tests {
-    use kailash_core::{Services, testing::NodeTest, value};
+    use kailash_core::{Registry, Services, testing::NodeTest, validate::Nesting, value};
 
     use super::*;
 
@@ -142,5 +149,19 @@ mod tests {
         }
         let config = value!({"listen": "0.0.0.0:0", "token": "env:TOKEN", "path": "/orders"});
         assert!(NodeTest::new::<HttpRequests>(config, &Services::default()).is_ok());
+    }
+
+    #[test]
+    fn zero_max_waiting_is_accepted_with_a_warning() {
+        let mut registry = Registry::new();
+        registry.register::<HttpRequests>().unwrap();
+        for (max_waiting, expected) in [(0, vec!["requests.max_waiting"]), (1, vec![])] {
+            let config = value!({"max_waiting": max_waiting}).into_map().unwrap();
+            let node =
+                registry.get("HTTPRequests").unwrap().configure(&config, &registry, &Nesting::default());
+            let codes: Vec<String> =
+                node.unwrap().warnings.iter().map(|issue| issue.code.to_string()).collect();
+            assert_eq!(codes, expected);
+        }
     }
 }

@@ -5,7 +5,10 @@ use rdkafka::ClientConfig;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::{policy::NodePolicy, secret::SecretRef};
+use crate::{
+    policy::{NodePolicy, is_loopback},
+    secret::SecretRef,
+};
 
 /// The bootstrap brokers as `host:port`, in a list or separated by commas.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize, JsonSchema)]
@@ -43,8 +46,7 @@ impl Brokers {
 
     /// Returns whether all brokers are on this machine.
     pub(super) fn are_local(&self) -> bool {
-        let is_local =
-            |broker: &str| ["localhost", "127.", "[::1]"].iter().any(|prefix| broker.starts_with(prefix));
+        let is_local = |broker: &str| is_loopback(broker.rsplit_once(':').map_or(broker, |(host, _)| host));
         self.list().is_ok_and(|brokers| brokers.into_iter().all(is_local))
     }
 }
@@ -104,7 +106,17 @@ mod tests {
         for invalid in ["", "a:", "a:0", "PLAINTEXT://a:1", "a b:1", ":9092", "a,,b"] {
             assert_eq!(list(invalid).unwrap_err().code(), "kafka.brokers", "{invalid}");
         }
+    }
+
+    #[test]
+    fn only_localhost_and_loopback_addresses_are_local() {
+        let are_local = |text: &str| Brokers::One(text.into()).are_local();
+        for local in ["localhost", "localhost:1, 127.0.0.1:2", "127.1.2.3", "[::1]:9092"] {
+            assert!(are_local(local), "{local}");
+        }
+        for remote in ["localhost.example.com:9092", "127.example.com", "localhost2:1", "localhost:1, b:2"] {
+            assert!(!are_local(remote), "{remote}");
+        }
         assert!(Brokers::Several(vec!["localhost:1".into(), "127.0.0.1:2".into()]).are_local());
-        assert!(!Brokers::Several(vec!["localhost:1".into(), "b:2".into()]).are_local());
     }
 }

@@ -4,8 +4,8 @@ use std::error::Error as StdError;
 
 use kailash_core::{Error, ErrorKind, Retry};
 use rumqttc::{
-    ConnectReturnCode as Refused, ConnectionError, DisconnectReasonCode as Ended, PubAckReason,
-    PubCompReason, PubRecReason, PublishNoticeError, StateError, SubscribeReasonCode,
+    ConnectReturnCode, ConnectionError, DisconnectReasonCode, PubAckReason, PubCompReason, PubRecReason,
+    PublishNoticeError, StateError, SubscribeReasonCode,
 };
 
 /// Converts the error that ended a connection to `broker`. The retry advice shows whether reconnecting can help.
@@ -57,36 +57,38 @@ fn server_moved(message: String) -> Error {
     unavailable("mqtt.connect", message).with_retry(Retry::Never).with_hint("set `broker` to its new address")
 }
 
-fn from_connack(code: Refused) -> Error {
+fn from_connack(code: ConnectReturnCode) -> Error {
     let message = format!("the broker refused the connection: {code:?}");
     match code {
-        Refused::BadUserNamePassword
-        | Refused::NotAuthorized
-        | Refused::Banned
-        | Refused::BadAuthenticationMethod => denied(message).with_hint("check `username` and `password`"),
-        Refused::BadClientId | Refused::ClientIdentifierNotValid => {
+        ConnectReturnCode::BadUserNamePassword
+        | ConnectReturnCode::NotAuthorized
+        | ConnectReturnCode::Banned
+        | ConnectReturnCode::BadAuthenticationMethod => {
+            denied(message).with_hint("check `username` and `password`")
+        }
+        ConnectReturnCode::BadClientId | ConnectReturnCode::ClientIdentifierNotValid => {
             Error::invalid("mqtt.client_id", message).with_hint("check `client_id`")
         }
-        Refused::RefusedProtocolVersion | Refused::UnsupportedProtocolVersion => {
+        ConnectReturnCode::RefusedProtocolVersion | ConnectReturnCode::UnsupportedProtocolVersion => {
             unavailable("mqtt.protocol", message)
                 .with_retry(Retry::Never)
                 .with_hint("the broker must support MQTT 5")
         }
-        Refused::ServerMoved => server_moved(message),
+        ConnectReturnCode::ServerMoved => server_moved(message),
         _ => unavailable("mqtt.connect", message),
     }
 }
 
-fn from_disconnect(code: Ended) -> Error {
+fn from_disconnect(code: DisconnectReasonCode) -> Error {
     let message = format!("the broker closed the connection: {code:?}");
     match code {
-        Ended::NotAuthorized => denied(message),
-        Ended::SessionTakenOver => Error::new(ErrorKind::Conflict, "mqtt.client_id", message)
+        DisconnectReasonCode::NotAuthorized => denied(message),
+        DisconnectReasonCode::SessionTakenOver => Error::new(ErrorKind::Conflict, "mqtt.client_id", message)
             .with_hint("another client connected with the same `client_id`"),
-        Ended::PacketTooLarge => {
+        DisconnectReasonCode::PacketTooLarge => {
             Error::new(ErrorKind::Limit, "mqtt.too_large", message).with_retry(Retry::Never)
         }
-        Ended::ServerMoved => server_moved(message),
+        DisconnectReasonCode::ServerMoved => server_moved(message),
         _ => unavailable("mqtt.connect", message),
     }
 }

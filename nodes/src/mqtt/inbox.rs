@@ -110,9 +110,10 @@ impl SubscriptionInbox {
                 drop(state);
                 // An endless stream never returns its count.
                 if dropped.is_power_of_two() {
-                    let message =
-                        "dropped a QoS 0 MQTT message: messages arrive faster than they are processed";
-                    tracing::warn!(target: "kailash::data", unit = %self.cx.unit(), dropped, "{message}");
+                    tracing::warn!(
+                        target: "kailash::data", unit = %self.cx.unit(), dropped,
+                        "dropped a QoS 0 MQTT message: messages arrive faster than they are processed"
+                    );
                 }
                 return;
             }

@@ -58,7 +58,7 @@ pub struct MqttSubscribe {
     #[serde(default)]
     password: Option<SecretRef>,
     /// The maximum quality of service: 0 at most once, 1 at least once, 2 exactly once unless the connection is lost.
-    #[serde(default = "one")]
+    #[serde(default = "default_qos")]
     qos: u8,
     /// How payloads are decoded.
     #[serde(default)]
@@ -93,14 +93,18 @@ pub struct MqttSubscribe {
     max_message_bytes: u32,
     /// Milliseconds to wait between reads while more than 2,000 messages a second arrive, so that they are processed in
     /// batches. This saves CPU time, and delays a message by up to this time plus one millisecond. 0 disables the wait.
-    #[serde(default = "one")]
+    #[serde(default = "default_linger_ms")]
     linger_ms: u8,
     /// A PEM file with the CA certificates that verify the broker. Default: the certificates that this machine trusts.
     #[serde(default)]
     ca_file: Option<PathBuf>,
 }
 
-fn one() -> u8 {
+fn default_qos() -> u8 {
+    1
+}
+
+fn default_linger_ms() -> u8 {
     1
 }
 

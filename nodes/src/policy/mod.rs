@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! PolicySettings ──> NodePolicy ──guard──> Registry   rejects forbidden config values at validation
-//!                        └──Surroundings──> Services  checks every path and address before it is used
+//!                        └─ServiceOptions─> Services  checks every path and address before it is used
 //! ```
 //! A program needs both. Custom node types consult [`NodePolicy::of`] before they open a file or a connection.
 
@@ -23,7 +23,7 @@ use std::{
 use kailash_core::{Error, ErrorKind, Result, Services, path_text};
 
 pub(crate) use files::FileAccess;
-#[cfg(any(feature = "http", feature = "mqtt"))]
+#[cfg(any(feature = "http", feature = "kafka", feature = "mqtt"))]
 pub(crate) use network::is_loopback;
 pub use settings::{PolicySettings, PythonLimits};
 

@@ -136,7 +136,7 @@ fn split(endpoint: &str, default_port: u16) -> (&str, u16) {
 }
 
 /// Whether `host`, a name or an address, is this machine.
-#[cfg(any(feature = "http", feature = "mqtt"))]
+#[cfg(any(feature = "http", feature = "kafka", feature = "mqtt"))]
 pub(crate) fn is_loopback(host: &str) -> bool {
     host == "localhost"
         || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback())

@@ -193,7 +193,7 @@ mod tests {
         for (data, message) in [
             (value!([[1], [1, 2]]), "the row has 2 fields, but the first row has 1"),
             (value!([{"a": 1}, [2]]), "a row must be a map like the first row, not list"),
-            (value!([{"a": 1}, {"a": (f64::NAN)}]), "NaN has no form in JSON"),
+            (value!([{"a": 1}, {"a": (f64::NAN)}]), "NaN cannot be represented in JSON"),
         ] {
             let error = fixture.write(value!({}), data).await.unwrap_err();
             assert_eq!((error.code(), error.place()), ("csv.row", Some("row 2")));

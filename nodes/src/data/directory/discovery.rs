@@ -183,6 +183,7 @@ impl FileDiscovery {
             depth: self.max_depth.unwrap_or(usize::MAX),
             include_hidden: self.include_hidden,
             patterns: read_patterns(&mut inputs, PATTERNS)?,
+            patterns_input: "patterns",
             exclude: read_patterns(&mut inputs, EXCLUDE_PATTERNS)?,
             max_files: self.max_files,
             policy: dir.policy.clone(),
@@ -293,6 +294,7 @@ mod tests {
         let dir = tree();
         let error = find(&dir, value!({"max_files": 3})).await.unwrap_err();
         assert_eq!(error.code(), "directory.max_files");
+        assert_eq!(error.hint(), Some("narrow `patterns`, or raise `max_files`"));
         let error = node(&dir, value!({"max_files": 3})).unwrap();
         let error = error.stream(value!({"directory_path": "."}), vec![]).await.unwrap_err();
         assert_eq!(error.code(), "directory.max_files");

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use fast_glob::glob_match;
 use kailash_core::{
-    Error, ErrorKind, Kind, Result, Value,
+    Error, ErrorKind, Kind, Result, Retry, Value,
     node::{
         Body, BuildContext, Context, Effect, Input, Inputs, NodeType, Outcome, Output, Outputs, Setup, Spec,
     },
@@ -168,6 +168,7 @@ impl FileSearch {
                     if files.len() >= self.max_files {
                         let message = format!("more than {} files match", self.max_files);
                         return Err(Error::new(ErrorKind::Limit, "directory.max_files", message)
+                            .with_retry(Retry::Never)
                             .with_hint("narrow `file_patterns`, or raise `max_files`"));
                     }
                     files.push(file);
@@ -203,6 +204,10 @@ mod tests {
     use crate::data::WorkDir;
 
     async fn search(config: Value) -> Map {
+        try_search(config).await.unwrap()
+    }
+
+    async fn try_search(config: Value) -> Result<Map> {
         let dir = tempfile::tempdir().unwrap();
         std::fs::create_dir_all(dir.path().join("docs/sub")).unwrap();
         for (name, text) in [("docs/a.txt", "aa\nb"), ("docs/sub/c.json", "{}"), ("docs/sub/d.txt", "d")] {
@@ -210,7 +215,7 @@ mod tests {
         }
         let services = Services::builder().with(WorkDir(dir.path().into())).unwrap().build();
         let node = NodeTest::new::<FileSearch>(config, &services).unwrap();
-        node.run(value!({"search_paths": ["docs"]})).await.unwrap()
+        node.run(value!({"search_paths": ["docs"]})).await
     }
 
     #[tokio::test]
@@ -235,6 +240,12 @@ mod tests {
             "access_errors": 0, "broken_symlinks": 0,
         });
         assert_eq!(outputs.get("discovery_stats"), Some(&stats));
+    }
+
+    #[tokio::test]
+    async fn exceeding_max_files_is_not_retried() {
+        let error = try_search(value!({"max_files": 2})).await.unwrap_err();
+        assert_eq!((error.code(), error.retry()), ("directory.max_files", Retry::Never));
     }
 
     #[tokio::test]

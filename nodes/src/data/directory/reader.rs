@@ -107,6 +107,7 @@ impl NodeType for DirectoryReader {
                     depth: if recursive { usize::MAX } else { 1 },
                     include_hidden: inputs.bool(INCLUDE_HIDDEN)?.unwrap_or(false),
                     patterns,
+                    patterns_input: "file_patterns",
                     exclude: read_patterns(&mut inputs, EXCLUDE_PATTERNS)?,
                     max_files,
                     policy: dir.policy,
@@ -248,6 +249,7 @@ mod tests {
         let dir = tree();
         let error = list(&dir, value!({"max_files": 1})).await.unwrap_err();
         assert_eq!(error.code(), "directory.max_files");
+        assert_eq!(error.hint(), Some("narrow `file_patterns`, or raise `max_files`"));
         for config in [value!({"file_patterns": [1]}), value!({"pattern": "[bad"})] {
             let error = list(&dir, config).await.unwrap_err();
             assert!(error.message().contains("[directory.pattern]"), "{error}");

@@ -22,6 +22,8 @@ pub(super) struct DirectoryQuery {
     pub(super) depth: usize,
     pub(super) include_hidden: bool,
     pub(super) patterns: Vec<String>,
+    /// The name of the input that holds `patterns`, for hints.
+    pub(super) patterns_input: &'static str,
     pub(super) exclude: Vec<String>,
     pub(super) max_files: usize,
     /// Entries that this policy does not allow nodes to read are skipped.
@@ -104,7 +106,7 @@ impl DirectoryQuery {
         let message = format!("{} has more than {} matching files", self.directory.display(), self.max_files);
         Error::new(ErrorKind::Limit, "directory.max_files", message)
             .with_retry(Retry::Never)
-            .with_hint("narrow `file_patterns`, or raise `max_files`")
+            .with_hint(format!("narrow `{}`, or raise `max_files`", self.patterns_input))
     }
 }
 

@@ -55,7 +55,7 @@ async fn reply_accepts_only_stream_items() {
     let config = value!({"broker": "mqtt://b", "reply": true});
     let node = NodeTest::new::<MqttPublish>(config, &Services::default()).unwrap();
     let error = node.run(value!({"messages": ["x"]})).await.unwrap_err();
-    assert!(error.message().contains("no whole form"), "{error}");
+    assert!(error.message().contains("no whole-value form"), "{error}");
 }
 
 #[test]
