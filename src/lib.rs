@@ -53,32 +53,20 @@ pub fn services_in(folder: impl Into<std::path::PathBuf>) -> Result<Services> {
 /// The guides' Rust blocks, as doc tests.
 #[cfg(doctest)]
 mod guides {
-    #[doc = include_str!("../guides/getting-started.md")]
-    mod getting_started {}
-    #[doc = include_str!("../guides/writing-a-node.md")]
-    mod writing_a_node {}
-    #[doc = include_str!("../guides/runtimes.md")]
-    mod runtimes {}
-    #[doc = include_str!("../guides/flows.md")]
-    mod flows {}
-    #[doc = include_str!("../guides/distributed-guide.md")]
-    mod distributed {}
-    #[doc = include_str!("../guides/documents.md")]
-    mod documents {}
-    #[doc = include_str!("../guides/durability.md")]
-    mod durability {}
-    #[doc = include_str!("../guides/embedding.md")]
-    mod embedding {}
-    #[doc = include_str!("../guides/serving.md")]
-    mod serving {}
     #[doc = include_str!("../guides/confinement.md")]
     mod confinement {}
-    #[doc = include_str!("../guides/operating.md")]
-    mod operating {}
-    #[doc = include_str!("../guides/edge-coordination-guide.md")]
-    mod edge_coordination {}
-    #[doc = include_str!("../guides/edge-state-management-guide.md")]
-    mod edge_state {}
+    #[doc = include_str!("../guides/durability.md")]
+    mod durability {}
+    #[doc = include_str!("../guides/flows-in-rust.md")]
+    mod flows_in_rust {}
+    #[doc = include_str!("../guides/getting-started.md")]
+    mod getting_started {}
+    #[doc = include_str!("../guides/library.md")]
+    mod library {}
+    #[doc = include_str!("../guides/streaming-nodes.md")]
+    mod streaming_nodes {}
+    #[doc = include_str!("../guides/writing-a-node.md")]
+    mod writing_a_node {}
     #[doc = include_str!("../README.md")]
     mod readme {}
 }

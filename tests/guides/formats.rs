@@ -12,7 +12,7 @@ use serde_json::Value;
 /// Format versions that are plain integers instead of a `FormatVersion`; `N` counts as `N.0`.
 const INTEGER_VERSIONS: [&str; 2] = [
     "kailash-edge/insights/src/monitor/journal/entry.rs#VERSION",
-    "kailash-edge/insights/src/warm/snapshot.rs#FORMAT",
+    "kailash-edge/insights/src/warming/snapshot.rs#FORMAT",
 ];
 
 fn root() -> &'static Path {

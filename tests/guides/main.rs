@@ -7,6 +7,7 @@
 #![expect(clippy::expect_used, clippy::print_stdout, reason = "a test panics if its setup fails")]
 
 mod formats;
+mod links;
 
 use std::{path::Path, process::Command};
 
@@ -115,31 +116,50 @@ macro_rules! guides {
 }
 
 guides! {
-    getting_started_works_as_written: "getting-started.md";
-    installing_works_as_written: "installing.md";
-    writing_a_node_works_as_written: "writing-a-node.md";
-    documents_work_as_written: "documents.md";
-    text_and_numbers_work_as_written: "text-and-numbers.md";
-    tables_work_as_written: "tables.md";
-    web_services_work_as_written: "web-services.md";
-    durability_works_as_written: "durability.md";
-    formats_work_as_written: "formats.md";
-    files_work_as_written: "files.md";
-    serving_works_as_written: "serving.md";
-    operating_works_as_written: "operating.md";
-    keys_work_as_written: "keys.md";
+    architecture_works_as_written: "architecture.md";
+    capacity_works_as_written: "capacity.md";
+    cli_works_as_written: "cli.md";
+    cluster_guarantees_works_as_written: "cluster-guarantees.md";
+    cluster_state_works_as_written: "cluster-state.md";
+    cluster_works_as_written: "cluster.md";
+    configuration_works_as_written: "configuration.md";
     confinement_works_as_written: "confinement.md";
-    security_works_as_written: "security.md";
-    edge_coordination_works_as_written: "edge-coordination-guide.md";
-    edge_monitoring_works_as_written: "edge-monitoring-guide.md";
-    resource_allocation_works_as_written: "resource-allocation-guide.md";
-    predictive_warming_works_as_written: "predictive-warming-guide.md";
-    edge_state_works_as_written: "edge-state-management-guide.md";
-    embedding_works_as_written: "embedding.md";
-    runtimes_work_as_written: "runtimes.md";
-    flows_work_as_written: "flows.md";
-    distributed_runs_work_as_written: "distributed-guide.md";
-    performance_works_as_written: "performance.md";
-    sdk_nodes_work_as_written: "sdk-nodes.md";
+    deploying_flows_works_as_written: "deploying-flows.md";
+    design_decisions_works_as_written: "design-decisions.md";
+    durability_works_as_written: "durability.md";
+    error_codes_works_as_written: "error-codes.md";
+    files_works_as_written: "files.md";
+    flows_in_rust_works_as_written: "flows-in-rust.md";
+    flows_works_as_written: "flows.md";
+    formats_works_as_written: "formats.md";
+    former_names_works_as_written: "former-names.md";
+    getting_started_works_as_written: "getting-started.md";
+    glossary_works_as_written: "glossary.md";
+    inputs_works_as_written: "inputs.md";
+    installing_works_as_written: "installing.md";
+    joins_works_as_written: "joins.md";
+    keys_works_as_written: "keys.md";
+    library_works_as_written: "library.md";
+    limits_works_as_written: "limits.md";
+    messaging_works_as_written: "messaging.md";
+    metrics_and_traces_works_as_written: "metrics-and-traces.md";
+    monitoring_works_as_written: "monitoring.md";
     node_catalog_works_as_written: "node-catalog.md";
+    performance_works_as_written: "performance.md";
+    python_works_as_written: "python.md";
+    queues_works_as_written: "queues.md";
+    recovery_works_as_written: "recovery.md";
+    sagas_works_as_written: "sagas.md";
+    schedules_works_as_written: "schedules.md";
+    sdk_nodes_works_as_written: "sdk-nodes.md";
+    security_works_as_written: "security.md";
+    serving_works_as_written: "serving.md";
+    streaming_nodes_works_as_written: "streaming-nodes.md";
+    tables_works_as_written: "tables.md";
+    text_and_numbers_works_as_written: "text-and-numbers.md";
+    warming_works_as_written: "warming.md";
+    web_services_works_as_written: "web-services.md";
+    workers_works_as_written: "workers.md";
+    workflow_documents_works_as_written: "workflow-documents.md";
+    writing_a_node_works_as_written: "writing-a-node.md";
 }

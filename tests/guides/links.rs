@@ -1,0 +1,64 @@
+//! Links between pages, and source files that the pages for contributors name, exist.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+
+fn pages() -> Vec<PathBuf> {
+    let guides = fs::read_dir(Path::new(ROOT).join("guides")).expect("the folder of guides");
+    let others = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "examples/README.md"];
+    guides
+        .map(|entry| entry.expect("a directory entry").path())
+        .filter(|path| path.extension().is_some_and(|extension| extension == "md"))
+        .chain(others.map(|name| Path::new(ROOT).join(name)))
+        .collect()
+}
+
+/// The text of a page outside its code blocks.
+fn prose(page: &Path) -> String {
+    let text = fs::read_to_string(page).expect("a readable page");
+    text.split("\n```").step_by(2).collect::<Vec<_>>().join("\n")
+}
+
+/// The anchor that GitHub gives a heading.
+fn anchor(heading: &str) -> String {
+    let title = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+    title.chars().filter(|c| c.is_alphanumeric() || matches!(c, '-' | '_')).collect()
+}
+
+#[test]
+fn links_point_to_existing_files_and_headings() {
+    let mut broken = Vec::new();
+    for page in pages() {
+        let outside_code: String = prose(&page).split('`').step_by(2).collect();
+        for rest in outside_code.split("](").skip(1) {
+            let link = rest.split([')', ' ']).next().unwrap_or_default();
+            if link.contains("://") {
+                continue;
+            }
+            let (file, fragment) = link.split_once('#').unwrap_or((link, ""));
+            let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
+            let has_heading =
+                || prose(&target).lines().any(|line| line.starts_with('#') && anchor(line) == fragment);
+            if !(target.exists() && (fragment.is_empty() || has_heading())) {
+                broken.push(format!("{}: {link}", page.display()));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "broken links: {broken:#?}");
+}
+
+#[test]
+fn contributor_pages_name_existing_source_files() {
+    let bases = ["", "kailash-runtime/src", "kailash-edge/cluster/src/coordination"];
+    for page in ["architecture.md", "design-decisions.md"] {
+        let text = prose(&Path::new(ROOT).join("guides").join(page));
+        for path in text.split('`').skip(1).step_by(2).filter(|code| code.contains('/')) {
+            let exists = bases.iter().any(|base| Path::new(ROOT).join(base).join(path).exists());
+            assert!(exists, "{page} names {path}, which does not exist");
+        }
+    }
+}
