@@ -1,4 +1,4 @@
-//! Format versions of the files in a data folder that have no version field.
+//! Rejects a data folder whose `formats.json` lists a newer major version for a file without a version field.
 //!
 //! A release that changes such a file incompatibly records the new version in `formats.json`, such as `{"keys":
 //! "2.0"}`. A format that is not listed there has major version 1, so this release does not write the file.

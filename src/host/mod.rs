@@ -1,5 +1,6 @@
-//! The long-running host process: it serves workflows, runs and flows from one config, and supervises their background
-//! tasks.
+//! The long-running host process, which serves workflows, runs and flows from one config.
+//!
+//! It also supervises their background tasks.
 //!
 //! ```text
 //! Config ──> Identity ──> journal ──> Workflows ──> Runs ──> listeners       (startup order)

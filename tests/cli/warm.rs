@@ -1,4 +1,4 @@
-//! `kailash warm-policy`: replay of usage logs, and errors in them.
+//! `kailash simulate-warming`: replay of usage logs, and errors in them.
 
 use serde_json::json;
 

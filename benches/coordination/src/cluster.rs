@@ -42,8 +42,8 @@ pub(crate) struct Cluster {
 
 /// A connection of one client to one member.
 pub(crate) enum Client {
-    Kailash(kailash::Client),
-    Etcd(etcd::Client),
+    Kailash(kailash::KailashClient),
+    Etcd(etcd::EtcdClient),
 }
 
 impl System {
@@ -165,8 +165,8 @@ impl Cluster {
 impl Client {
     pub(crate) async fn connect(system: &System, address: &str) -> BenchResult<Self> {
         Ok(match system {
-            System::Kailash(_) => Self::Kailash(kailash::Client::connect(address).await?),
-            System::Etcd => Self::Etcd(etcd::Client::connect(address).await?),
+            System::Kailash(_) => Self::Kailash(kailash::KailashClient::connect(address).await?),
+            System::Etcd => Self::Etcd(etcd::EtcdClient::connect(address).await?),
         })
     }
 

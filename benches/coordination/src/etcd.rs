@@ -80,12 +80,12 @@ pub(crate) fn start(config: &MemberConfig, all: &[MemberConfig], log: &Path) -> 
 }
 
 /// A connection of one client to one member.
-pub(crate) struct Client {
+pub(crate) struct EtcdClient {
     sender: http2::SendRequest<Full<Bytes>>,
     host: String,
 }
 
-impl Client {
+impl EtcdClient {
     pub(crate) async fn connect(host: &str) -> BenchResult<Self> {
         let wire = TokioIo::new(wire::connect(host).await?);
         let (sender, connection) = http2::Builder::new(TokioExecutor::new()).handshake(wire).await?;

@@ -23,12 +23,12 @@ pub(crate) fn start(program: &Path, config: &MemberConfig, all: &[MemberConfig],
 }
 
 /// A connection of one client to one host.
-pub(crate) struct Client {
+pub(crate) struct KailashClient {
     sender: http1::SendRequest<Full<Bytes>>,
     host: String,
 }
 
-impl Client {
+impl KailashClient {
     pub(crate) async fn connect(host: &str) -> BenchResult<Self> {
         let wire = TokioIo::new(wire::connect(host).await?);
         let (sender, connection) = http1::handshake(wire).await?;

@@ -22,7 +22,7 @@ impl Grouped {
                     std::iter::once(first).chain(receiver.try_iter().take(1000)).unzip();
                 commit(&records);
                 for ack in acks {
-                    ack.send(()).expect("whoever waits is still there: it waits for this");
+                    ack.send(()).expect("the writer waits for this acknowledgement");
                 }
             }
         });

@@ -1,5 +1,6 @@
-//! Adapts a whole-value body to a stream by calling it once for each item. Its outputs inherit the item's id, time and
-//! metadata.
+//! Adapts a whole-value body to a stream by calling it once for each item.
+//!
+//! Its outputs inherit the item's id, time and metadata.
 
 use std::{sync::Arc, time::Instant};
 

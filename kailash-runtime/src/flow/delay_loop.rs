@@ -1,5 +1,6 @@
-//! The loop that runs a suspending node such as `Delay`: it holds each item until it is due and accepts others
-//! meanwhile.
+//! The loop that runs a suspending node such as `Delay`.
+//!
+//! It holds each item until it is due and accepts others meanwhile.
 //!
 //! ```text
 //! link ──> call ──suspends──> [ DelayQueue ] ──due──> call again ──> link

@@ -1,5 +1,6 @@
-//! Flows: workflows that process streams continuously. Each node is a task, and each connection is a link with a
-//! quality of service.
+//! Flows: workflows that process streams continuously.
+//!
+//! Each node is a task, and each connection is a link with a quality of service.
 //!
 //! ```text
 //! camera ──[ realtime ]──> detect ──[ reliable ]──> store

@@ -1,5 +1,4 @@
-//! The task that runs one replica of a node: it receives items, processes them and emits the results until its inputs
-//! end.
+//! The task that runs one replica of a node: it receives, processes and emits items until its inputs end.
 //!
 //! ```text
 //! source    pull ──> pull ──> ... until the flow stops            on error: reopened, unless it would repeat its items

@@ -1,4 +1,4 @@
-//! Decides whether a node runs as a task on the executor or on a dedicated thread.
+//! Moves a node to a dedicated thread while its calls are slow, and back to the executor when they are quick.
 //!
 //! ```text
 //! computes or blocks      thread

@@ -1,4 +1,4 @@
-//! The serialized form of the config.
+//! The serde form of [`Config`], as written in a config file, and the conversions between the two.
 //!
 //! It differs from [`Config`] in one key. `overlap` is in a schedule's table, but a new field in [`ScheduleSection`]
 //! would break programs that construct one.

@@ -1,4 +1,4 @@
-//! The statistics of flows, which the metrics and the monitor read.
+//! Accumulates flow statistics across restarts, and gives the metrics and the monitor a weak handle to them.
 
 use std::sync::{Arc, Weak};
 

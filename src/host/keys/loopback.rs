@@ -1,5 +1,6 @@
-//! Marks new data folders, in which the first API key also ends keyless loopback access. Folders of release 0.1.0 have
-//! no marker.
+//! Marks new data folders, in which the first API key also ends keyless loopback access.
+//!
+//! Folders of release 0.1.0 have no marker.
 
 use std::{io, path::Path};
 

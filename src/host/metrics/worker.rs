@@ -1,4 +1,4 @@
-//! The Prometheus metrics of a worker (see the table in guides/distributed-guide.md).
+//! The Prometheus metrics of a worker.
 
 use std::fmt;
 

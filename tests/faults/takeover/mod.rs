@@ -245,9 +245,7 @@ async fn isolated_host_gives_up_its_runs() {
             .links
             .set(LinkFault::CUT, others.into_iter().flat_map(|index| [(driver, index), (index, driver)]));
         scenario.assert_all_runs_end(other, Instant::now()).await;
-        scenario.cluster.hosts[driver]
-            .wait_for_log("quorum lost: the run resumes on another host")
-            .await;
+        scenario.cluster.hosts[driver].wait_for_log("quorum lost: the run resumes on another host").await;
         assert!(scenario.cluster.links.heal() > 0, "the host was isolated");
         scenario.assert_hosts_agree().await;
     }

@@ -78,7 +78,9 @@ async fn start_temporary(stop: CancellationToken) -> Result<Coordinator> {
         let executor = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
             Ok(executor) => executor,
             Err(error) => {
-                return drop(sender.send(Err(Error::internal(format!("cannot create an executor: {error}")))));
+                return drop(
+                    sender.send(Err(Error::internal(format!("cannot create an executor: {error}")))),
+                );
             }
         };
         executor.block_on(async {

@@ -1,5 +1,6 @@
-//! Parses the OpenMetrics text that `prometheus_client` writes: names, types and samples, without exemplars and
-//! timestamps.
+//! Parses the OpenMetrics text that `prometheus_client` writes.
+//!
+//! It reads names, types and samples, without exemplars and timestamps.
 //!
 //! ```text
 //! # HELP kailash_runs Runs that ended or were suspended.

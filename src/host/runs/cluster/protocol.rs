@@ -1,4 +1,4 @@
-//! The steps that a cluster adds to the life of a run. On a single host, they do nothing.
+//! The [`ClusterProtocol`] trait: hooks for quorum, key reservation and takeover. No-ops on a single host.
 
 use std::future::Ready;
 

@@ -85,7 +85,7 @@ impl Runs {
                     Journals::wait_until_leading_drivers(&coordinator).await?;
                     tracing::warn!(
                         "this leader does not store its journals in the cluster, so old runs there are not deleted; give \
-                         all hosts the same `journal.place`"
+                         all hosts the same `journal.storage`"
                     );
                     Ok(())
                 };
