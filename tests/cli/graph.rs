@@ -9,7 +9,7 @@ const SPECIAL_NAMES: &str = r#"{"format": "1.0", "name": "a <b> & \"c\"", "nodes
     "<script>\u0007 & ]]>": {"type": "Switch", "config": {"condition_field": "k", "value": 1}},
     "keep": {"type": "Filter", "config": {"field": "k", "value": 1}},
     "back": {"type": "Expression", "config": {"expression": "1"}},
-    "who": {"type": "Nobody \"knows\""}},
+    "who": {"type": "Absent \"quote\""}},
   "connections": [
     {"from": "read.data", "to": "keep.data", "stream": true},
     {"from": {"node": "<script>\u0007 & ]]>", "output": "true_output"}, "to": "back.item"},
