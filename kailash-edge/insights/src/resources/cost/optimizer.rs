@@ -142,7 +142,7 @@ impl CostOptimizer {
             return None;
         }
         let mut reasoning = vec![format!(
-            "{key} costs {monthly_spend:.2} {} per month; {} as {} would cost {:.2}",
+            "{key} costs {monthly_spend:.2} {} a month; {} as {} would cost {:.2}",
             self.settings.currency,
             price.instance_type,
             pricing.name(),
@@ -150,7 +150,7 @@ impl CostOptimizer {
         )];
         reasoning.extend(ledger.peaks().map(|(cpu, memory)| {
             let Price { cpu: cores, memory: size, .. } = price;
-            format!("peak usage was {cpu:.2} cores and {memory:.2} GiB; the recommended machine has {cores} cores and {size} GiB")
+            format!("at most {cpu:.2} cores and {memory:.2} GiB were in use; it has {cores} and {size}")
         }));
         reasoning.push(format!("prices of {} ({})", self.prices.date, self.prices.source));
         let current_setup = Setup {
