@@ -21,8 +21,10 @@ fn chain(make: &RuntimeFactory, flavour: Flavour, length: usize) -> Harness {
 }
 
 pub(super) async fn chain_of_a_hundred_thousand_nodes_runs_and_is_dropped(make: RuntimeFactory) {
-    let length = 100_000;
-    for flavour in [Flavour::Inline, Flavour::Compute, Flavour::Future] {
+    // Bodies that may run on a worker cost far more. A recursion of 20,000 levels still overflows a stack of 2 MiB.
+    for (flavour, length) in
+        [(Flavour::Inline, 100_000), (Flavour::Compute, 20_000), (Flavour::Future, 20_000)]
+    {
         let harness = chain(&make, flavour, length);
         let results = harness.ok().await;
         assert_eq!(
