@@ -193,7 +193,7 @@ fn draw_line(
                 );
             }
             PathSegment::Corner(a, to) => {
-                push(svg, format_args!("Q{:.1} {:.1} {:.1} {:.1}", a.x, a.y, to.x, to.y))
+                push(svg, format_args!("Q{:.1} {:.1} {:.1} {:.1}", a.x, a.y, to.x, to.y));
             }
         }
     }

@@ -136,7 +136,7 @@ fn host_accepts_every_example_price_table() {
         let (accepted, stderr) = check_price_table(&table);
         assert!(accepted, "{}: {stderr}", table.display());
     }
-    let (accepted, stderr) = check_price_table(&examples().join("prices/README.md"));
+    let (accepted, stderr) = check_price_table(&examples().join("warming/uses.csv"));
     assert!(!accepted && stderr.contains("resources.prices"), "{stderr}");
 }
 

@@ -45,8 +45,8 @@ fn at_most_two_types_of_a_crate_share_a_name() {
     let mut definitions: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for (path, text) in &sources {
         let Some((package, _)) = path.split_once("src/") else { continue };
-        // Associated types take their names from traits.
-        let lines = text.lines().filter(|line| !line.trim_start().starts_with("type "));
+        // Aliases and associated types define no type of their own.
+        let lines = text.lines().filter(|line| !line.contains("type "));
         for name in lines.filter_map(defined_type).filter(|name| !MAY_REPEAT.contains(name)) {
             definitions.entry((package, name)).or_default().push(path);
         }

@@ -20,7 +20,7 @@ fn key_is_prompted_for_and_stored_only_for_the_tab() {
     browser.screenshot("key");
     browser.enter("#key-input", "kls_0000000000000000_wrong");
     browser.press("Enter", 13);
-    browser.wait_until("document.querySelector('#key-why').innerText.includes('does not know')");
+    browser.wait_until("document.querySelector('#key-why').innerText.includes('rejected the key')");
     browser.wait_until("document.querySelector('dialog').open && document.activeElement.id === 'key-input'");
     browser.enter("#key-input", &key);
     browser.press("Enter", 13);

@@ -47,7 +47,7 @@ pub(super) fn read(
             document.nodes_as_list = true;
         }
         RawSection::Other(other) => {
-            issues.wrong_shape(DocumentLocation::Top, "nodes", "a map by id or a list", &other)
+            issues.wrong_shape(DocumentLocation::Top, "nodes", "a map by id or a list", &other);
         }
     }
 }

@@ -38,7 +38,7 @@ impl Workflow {
                 match node.map_or(ParamMapping::Unknown, |node| self.map_param(node, name, value)) {
                     ParamMapping::Renamed(native_name) if inputs.contains_key(native_name) => {}
                     ParamMapping::Renamed(native_name) => {
-                        translated.set(id.clone(), native_name, value.clone())
+                        translated.set(id.clone(), native_name, value.clone());
                     }
                     ParamMapping::Dropped => {}
                     ParamMapping::Same | ParamMapping::Unknown => {

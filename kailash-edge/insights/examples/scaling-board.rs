@@ -53,7 +53,7 @@ fn parse_options() -> Result<BenchmarkOptions, Box<dyn Error>> {
     while let Some(argument) = arguments.next() {
         match argument.as_str() {
             "--learn" => {
-                options.training_fraction = arguments.next().ok_or("--learn needs a fraction")?.parse()?
+                options.training_fraction = arguments.next().ok_or("--learn needs a fraction")?.parse()?;
             }
             "--strategy" => {
                 options.strategy = match arguments.next().as_deref() {

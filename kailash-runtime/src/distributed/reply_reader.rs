@@ -110,7 +110,7 @@ impl ReplyReader {
                 let fetch_outputs = async move {
                     match outputs(payloads, &calls.blobs).await {
                         Ok((outputs, has_blobs)) => {
-                            calls.complete(call, Ok(Outcome::Done(outputs)), has_blobs)
+                            calls.complete(call, Ok(Outcome::Done(outputs)), has_blobs);
                         }
                         // The broker lost the blobs before they were fetched.
                         Err(error) if error.kind() == ErrorKind::Missing => calls.on_task_lost(call),

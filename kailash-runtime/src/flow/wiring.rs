@@ -101,7 +101,7 @@ impl FlowWiring {
             match (flow.is_local[link.from], flow.is_local[link.to]) {
                 (false, false) => {}
                 _ if link.link.qos == Qos::Durable => {
-                    wiring.connect_durable(flow, number, link, &mut endpoints)?
+                    wiring.connect_durable(flow, number, link, &mut endpoints)?;
                 }
                 _ => wiring.connect_in_memory(flow, number, link, &mut endpoints),
             }

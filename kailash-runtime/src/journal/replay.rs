@@ -37,7 +37,7 @@ pub(crate) fn replay_results(
                 Some(RecordedResult { outputs: Ok(outputs), .. }) => schedule.complete(ready.unit, outputs),
                 // A failure may end the run, so the recorded outputs of other units are applied first.
                 Some(RecordedResult { outputs: Err(error), member, .. }) => {
-                    failed.push((ready.unit, member, error))
+                    failed.push((ready.unit, member, error));
                 }
                 None => unrecorded.push(ready.unit),
             }

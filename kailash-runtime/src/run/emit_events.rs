@@ -31,7 +31,7 @@ impl Run {
                     );
                 }
                 SchedulerEvent::Failed { unit, member, error } => {
-                    self.emit_failure(state, unit, member, &error)
+                    self.emit_failure(state, unit, member, &error);
                 }
                 SchedulerEvent::Skipped(unit) => shared.emit_members(unit, None, &EventKind::NodeSkipped),
                 SchedulerEvent::Iterated { unit, iteration, converged } => {

@@ -194,7 +194,7 @@ impl Schedule {
                         return Some(ReadyUnit { unit, scope: frame.scope, inputs, suspended: None });
                     }
                     UnitWork::Cycle(_) | UnitWork::Nested(_) | UnitWork::ForEach(_) => {
-                        self.open(unit, inputs)
+                        self.open(unit, inputs);
                     }
                 },
                 Ok(_) => self.skip(unit, false),

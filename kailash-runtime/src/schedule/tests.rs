@@ -152,7 +152,7 @@ fn complex_flow() -> TestWorkflow {
             tried.catching(&[(0, "fails too.x"), (0, "works.x")], "fails again.out").required(&["x"]),
         )
         .wire("start.out", "tried.x");
-        flow.node("told", TestNode::pass()).wire("tried.error", "told.x");
+        flow.node("handler", TestNode::pass()).wire("tried.error", "handler.x");
         flow.node("nest", nested.nested(&[(0, "in1.x")], &["in2.out"], None).required(&["x"]))
             .wire("beside.out", "nest.x");
         flow.node("a", TestNode::add())

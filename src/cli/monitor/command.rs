@@ -123,7 +123,7 @@ async fn watch(args: &Args, live: Option<LiveView>, repeat: bool) -> Result<()> 
     loop {
         match (source.snapshot().await, &live) {
             (Ok(snapshot), Some(live)) => {
-                live.show(&render::lines(&snapshot, TermPainter::stdout(), width()))
+                live.show(&render::lines(&snapshot, TermPainter::stdout(), width()));
             }
             (Ok(snapshot), None) => print(&snapshot, args.json)?,
             // Keep polling, because the host may be restarting.

@@ -80,7 +80,7 @@ impl ProgressState {
                 }
             }
             EventKind::NodeRetrying { message, .. } => {
-                self.status = Some(format!("{unit} is retrying after: {message}"))
+                self.status = Some(format!("{unit} is retrying after: {message}"));
             }
             EventKind::NodeProgress { message, done, total } => {
                 let total_suffix = total.map(|total| format!("/{total}")).unwrap_or_default();

@@ -87,8 +87,10 @@ mod tests {
         (format!("KAILASH_{}", key.replace('.', "__").to_uppercase()), value.to_owned())
     }
 
+    type AddLayer = fn(Layers, &str, &str) -> Result<Layers>;
+
     /// Functions that add a key and its value as a file, as a variable and as a setting.
-    const SOURCES: [fn(Layers, &str, &str) -> Result<Layers>; 3] = [
+    const SOURCES: [AddLayer; 3] = [
         |layers, key, value| layers.text(&format!("{key} = {value}")),
         |layers, key, value| layers.variables([variable(key, value)]),
         |layers, key, value| layers.settings([format!("{key}={value}").as_str()]),

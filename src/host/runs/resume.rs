@@ -115,7 +115,7 @@ impl Runs {
         let admission: BoxFuture<'static, Permit> = Box::pin(std::future::ready(permit));
         match self.resume(run, claim, None, Ok(Some(admission)), token).await {
             Err(error) if error.code() == TAKEN_OVER => {
-                tracing::debug!(%run, "another host resumed the run first")
+                tracing::debug!(%run, "another host resumed the run first");
             }
             Err(error) => tracing::error!(%run, %error, "cannot resume a run"),
             Ok(_) => {}

@@ -96,9 +96,9 @@ pub(super) fn value(rng: &mut StdRng, part: &mut Json) {
         Json::Array(items) if descend && !items.is_empty() => {
             let index = rng.random_range(0..items.len());
             if rng.random_ratio(9, 10) {
-                value(rng, &mut items[index])
+                value(rng, &mut items[index]);
             } else {
-                items.push(items[index].clone())
+                items.push(items[index].clone());
             }
         }
         Json::Number(_) if descend => *part = odd_number(rng),

@@ -111,7 +111,7 @@ impl From<CostError> for Error {
 
 impl From<PriceError> for Error {
     fn from(error: PriceError) -> Self {
-        let hint = "see the example table in the resource allocation guide";
+        let hint = "see the example table in guides/capacity.md";
         to_error(error, (ErrorKind::Invalid, "resources.prices", hint))
     }
 }

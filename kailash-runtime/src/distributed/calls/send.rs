@@ -156,7 +156,7 @@ impl CallTable {
                     self.lock().unsent.push(*call);
                 }
                 None if at_most_once.is_some() && replies.get(index) == Some(&Reply::Nil) => {
-                    self.on_task_lost(*call)
+                    self.on_task_lost(*call);
                 }
                 None => {
                     if let Some(open) = self.lock().open.get_mut(call) {

@@ -112,7 +112,7 @@ async fn receive_events(
         match read(events).await {
             Ok((ChildEvent::Stats(report), _)) => flow.update_stats(report.into()),
             Ok((ChildEvent::Ended { results, is_finished }, _)) => {
-                flow.record_ended(node, results, is_finished)
+                flow.record_ended(node, results, is_finished);
             }
             Ok((ChildEvent::Failed(error), _)) => return ChildExit::Failed(error.into()),
             Err(error) => return ChildExit::Died(error),

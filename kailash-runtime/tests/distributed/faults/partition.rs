@@ -55,7 +55,7 @@ async fn replies_of_a_worker_partitioned_past_its_lease_are_discarded() {
                     wait_until("other workers repeat the task", || {
                         others().any(|record| record.phase == "end")
                     })
-                    .await
+                    .await;
                 }
                 _ => assert_eq!(others().count(), 0, "a task without an idempotency key is not repeated"),
             }

@@ -99,7 +99,7 @@ impl Column {
         for (cell, text) in cells.iter_mut().zip(texts) {
             match (self.kind, self.number_format.parse_decimal(text)) {
                 (ColumnType::Integer | ColumnType::Number, Some(ParsedNumber::Int(n))) => {
-                    *cell = Cell::Int(n)
+                    *cell = Cell::Int(n);
                 }
                 (ColumnType::Number, Some(ParsedNumber::Float(x))) => *cell = Cell::Float(x),
                 _ => match self.value(text).ok()? {

@@ -190,7 +190,7 @@ impl WebSocketSession {
         match timeout(CLOSE_TIMEOUT, flushed).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                tracing::debug!(%error, "WebSocket connection lost before the close reply was sent")
+                tracing::debug!(%error, "WebSocket connection lost before the close reply was sent");
             }
             Err(_) => tracing::debug!("timed out sending the WebSocket close reply"),
         }

@@ -191,7 +191,7 @@ impl WebSocketSource {
                 self.push(BufferedMessage { value, size, error: None });
             }
             Ok(SessionEvent::Invalid(value, size, error)) => {
-                self.push(BufferedMessage { value, size, error: Some(error) })
+                self.push(BufferedMessage { value, size, error: Some(error) });
             }
             Ok(SessionEvent::Closed(code)) => self.end = Some(Ok(code)),
             Err(error) => self.end = Some(Err(error)),

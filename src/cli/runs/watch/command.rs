@@ -204,7 +204,7 @@ impl ScreenWatcher {
             FeedUpdate::Snapshot(snapshot) => self.model.apply_snapshot(&snapshot),
             FeedUpdate::Message(message) => self.model.apply_message(&message, clock.now()),
             FeedUpdate::Disconnected(issue, retry_delay) => {
-                self.model.record_disconnect(&issue.message, clock.now(), retry_delay)
+                self.model.record_disconnect(&issue.message, clock.now(), retry_delay);
             }
             FeedUpdate::Refused(_) => {}
         }

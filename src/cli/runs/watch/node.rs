@@ -83,7 +83,7 @@ impl WatchedNode {
             }
             EventKind::NodeSkipped => self.state = NodeState::Skipped,
             EventKind::NodeSuspended { until, signal } => {
-                self.suspend(Some(event.at), *until, signal.as_ref())
+                self.suspend(Some(event.at), *until, signal.as_ref());
             }
             EventKind::NodeWoken { .. } => (self.state, self.detail) = (NodeState::Running, None),
             EventKind::NodeProgress { message, done, total } => {

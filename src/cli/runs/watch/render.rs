@@ -58,7 +58,7 @@ impl WatchRenderer {
         match model.active.len() {
             0 => lines.push(self.paint.dim("no active runs")),
             total if total > active_rows => {
-                lines.push(self.paint.dim(format!("and {} more", total - active_rows)))
+                lines.push(self.paint.dim(format!("and {} more", total - active_rows)));
             }
             _ => {}
         }

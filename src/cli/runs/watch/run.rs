@@ -106,7 +106,7 @@ impl WatchedRun {
                 "failed" => node.fail(entry.code.as_ref(), None),
                 "suspended" => node.suspend(None, entry.at, entry.signal.as_ref()),
                 "started" | "woken" if is_new || node.state == NodeState::Suspended => {
-                    node.state = NodeState::Running
+                    node.state = NodeState::Running;
                 }
                 _ => {}
             }

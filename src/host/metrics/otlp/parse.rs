@@ -91,7 +91,7 @@ fn unescape(text: &str) -> (String, Option<&str>) {
         match character {
             '"' => return (value, Some(chars.as_str())),
             '\\' => {
-                value.extend(chars.next().map(|character| if character == 'n' { '\n' } else { character }))
+                value.extend(chars.next().map(|character| if character == 'n' { '\n' } else { character }));
             }
             character => value.push(character),
         }

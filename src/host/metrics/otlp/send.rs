@@ -110,7 +110,7 @@ impl MetricsExporter {
                 Ok(()) if is_failing => tracing::info!("the collector accepts metrics again"),
                 Ok(()) => {}
                 Err(error) if is_failing => {
-                    tracing::debug!(%error, "still cannot export metrics to the collector")
+                    tracing::debug!(%error, "still cannot export metrics to the collector");
                 }
                 Err(error) => tracing::warn!(%error, "cannot export metrics to the collector"),
             }

@@ -68,7 +68,7 @@ fn wrong_length_that_reaches_the_end_hides_no_records() {
     let (offset, end) = (layout[1].1.start, layout[3].1.end);
     let len = u32::try_from(end - offset - record::HEADER_BYTES).unwrap();
     disk.damage(&segment_names(&disk)[0], |bytes| {
-        bytes[offset + 4..offset + 8].copy_from_slice(&len.to_le_bytes())
+        bytes[offset + 4..offset + 8].copy_from_slice(&len.to_le_bytes());
     })
     .unwrap();
     assert_eq!(verified_records(&scan_disk(&disk)), [(run(1), 0), (run(1), 2), (run(1), 3)]);

@@ -46,7 +46,7 @@ impl ClientPool {
                         (Some(write_id), MapResponse::Refused) => world.writes.record_rejection(write_id),
                         (Some(write_id), _) => world.writes.record_ack(write_id),
                         (None, MapResponse::Found(Some(seen))) if key.starts_with('r') => {
-                            client.last_version = seen.version
+                            client.last_version = seen.version;
                         }
                         _ => {}
                     }

@@ -82,7 +82,7 @@ impl HashJoiner {
             (JoinType::Anti, []) => emit(row),
             (JoinType::Anti, _) => {}
             (JoinType::Left | JoinType::Full, []) => {
-                emit(self.naming.unmatched_left(row.into_map().unwrap_or_default()))
+                emit(self.naming.unmatched_left(row.into_map().unwrap_or_default()));
             }
             (JoinType::Inner | JoinType::Left | JoinType::Full, positions) => {
                 let left = row.into_map().unwrap_or_default();

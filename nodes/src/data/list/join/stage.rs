@@ -84,7 +84,7 @@ impl Stage for JoinStage {
             let positions = joiner.find(&self.plan, &item.value);
             for positions in positions.chunks(MAX_BATCH_ROWS).chain(positions.is_empty().then_some(&[][..])) {
                 joiner.rows(self.plan.join_type, item.value.clone(), positions, |row| {
-                    joined.push(item.with_value(row))
+                    joined.push(item.with_value(row));
                 });
                 if joined.len() >= MAX_BATCH_ROWS {
                     out.emit(0, std::mem::take(&mut joined)).await?;
