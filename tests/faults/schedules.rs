@@ -18,7 +18,7 @@ use super::{
 };
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-const RUN_STARTED_LOG: &str = "started a scheduled run";
+const RUN_STARTED_LOG: &str = "a run began by the clock";
 const RUN_SKIPPED_LOG: &str = "skipped a scheduled run";
 const QUICK_NODE: &str = r#"{ type: Expression, config: { expression: "1" } }"#;
 const WAITING_NODE: &str = "{ type: SignalWait, config: { signal_name: go } }";

@@ -211,7 +211,8 @@ impl CronScheduler {
         if self.submit(schedule, Some(occurrence_key(schedule, at))).await?.repeated {
             self.submit(schedule, None).await?;
         }
-        tracing::info!(schedule = name, %at, "started a scheduled run");
+        // Scripts match this line of 0.1.0, so its wording stays.
+        tracing::info!(schedule = name, %at, "a run began by the clock");
         Ok(())
     }
 
