@@ -13,8 +13,9 @@ use serde::{Deserialize, Serialize};
 use super::{
     SqlPools,
     address::Address,
-    database::{QueryExecutor, ResultFormat, check_limits},
+    database::{ResultFormat, check_limits},
     pool_registry::PoolConfig,
+    query_executor::QueryExecutor,
     sdk_config,
     sdk_rows::{self, encode_bytes},
     tokens::{SqlDialect, scan},

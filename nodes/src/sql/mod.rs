@@ -10,6 +10,7 @@ mod error;
 mod pool;
 mod pool_registry;
 mod postgres;
+mod query_executor;
 mod row_batcher;
 mod sdk_config;
 mod sdk_rows;
