@@ -32,6 +32,7 @@ Examples:
 
 A document is valid if `kailash run` or `kailash flow run` accepts it.
 All problems are reported together, with line, column and hint. Warnings do not make a document invalid.
+A variable that an Expression or Template always needs must have a value, if necessary from --param.
 Free variables in Python code can only be checked at run time.
 Exit status: 0 valid, 2 invalid.";
 
@@ -106,7 +107,14 @@ fn check(args: &Args) -> Result<ValidDocument, Refusal> {
         as_flow()
     } else {
         let as_run = LocalRuntime::new(services).check(&workflow, &params);
-        as_run.map(|()| false).or_else(|refused| as_flow().or(Err(refused)))
+        match as_run {
+            Ok(()) => Ok(false),
+            // A flow would start without the variable, and then fail on every item.
+            Err(RunError::Refused(issues)) if issues.errors().any(|issue| issue.code == "input.missing") => {
+                Err(RunError::Refused(issues))
+            }
+            Err(refused) => as_flow().or(Err(refused)),
+        }
     };
     match checked {
         Ok(is_flow) => {

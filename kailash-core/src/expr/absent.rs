@@ -1,8 +1,8 @@
-//! Finds the undefined name that made an evaluation fail.
+//! Finds an undefined name in a source, for programs that evaluate it in an environment of their own.
 
 use std::collections::HashSet;
 
-use super::convert::{EntryView, MapView};
+use super::variables::GLOBALS;
 use crate::{Map, nearest};
 
 /// The names that are in scope for an expression.
@@ -20,27 +20,6 @@ impl Names for Map {
 
     fn like(&self, name: &str) -> Option<String> {
         nearest(name, self.keys().map(|key| &**key)).map(str::to_owned)
-    }
-}
-
-impl Names for MapView {
-    fn has(&self, name: &str) -> bool {
-        self.0.has(name)
-    }
-
-    fn like(&self, name: &str) -> Option<String> {
-        self.0.like(name)
-    }
-}
-
-impl Names for EntryView {
-    fn has(&self, name: &str) -> bool {
-        self.find(name).is_some()
-    }
-
-    fn like(&self, name: &str) -> Option<String> {
-        let entries = self.value.as_map().into_iter().flat_map(Map::keys);
-        nearest(name, entries.map(|key| &**key).chain([self.name])).map(str::to_owned)
     }
 }
 
@@ -66,9 +45,6 @@ impl AbsentName {
 
 /// The maximum number of undefined names that are considered for an error.
 const MAX_CANDIDATES: usize = 256;
-
-/// The engine's built-in global names.
-const GLOBALS: [&str; 3] = ["dict", "namespace", "range"];
 
 /// Returns the first name in `source` that is undefined and not guarded by a test or default.
 #[must_use]

@@ -213,6 +213,11 @@ pub(super) fn evaluate<T>(
     }
 }
 
+/// Whether a filter is running.
+pub(super) fn is_in_filter() -> bool {
+    BUDGET.with(|budget| budget.call_depth.get() > 0)
+}
+
 /// Records that `limit` is exceeded, and returns the error that stops the engine.
 #[cold]
 pub(super) fn exceed(limit: BudgetLimit) -> minijinja::Error {

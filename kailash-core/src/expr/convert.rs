@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use minijinja::value::{Enumerator, Object, ObjectRepr, Value as Jinja, ValueKind};
 
-use super::{budget, guard};
+use super::{
+    budget, guard,
+    misses::{self, FailedLookup},
+};
 use crate::{Array, List, Map, Text, Value};
 
 /// Converts a value for minijinja. Lists and maps are wrapped in views, not copied.
@@ -121,7 +124,11 @@ impl Object for ListView {
     }
 
     fn get_value(self: &Arc<Self>, key: &Jinja) -> Option<Jinja> {
-        self.0.get(key.as_usize()?).map(to_jinja)
+        let item = key.as_usize().and_then(|index| self.0.get(index));
+        if item.is_none() && (key.is_number() || key.as_str().is_some()) {
+            misses::record(|| FailedLookup::new(&key.to_string(), Some(Value::List(Arc::clone(&self.0)))));
+        }
+        item.map(to_jinja)
     }
 
     fn enumerate(self: &Arc<Self>) -> Enumerator {
@@ -135,15 +142,19 @@ fn entry(map: &Map, key: &str) -> Option<Jinja> {
 }
 
 #[derive(Debug)]
-pub(super) struct MapView(pub(super) Arc<Map>);
+struct MapView(Arc<Map>);
 
 impl Object for MapView {
     fn get_value(self: &Arc<Self>, key: &Jinja) -> Option<Jinja> {
-        entry(&self.0, key.as_str()?)
+        self.get_value_by_str(key.as_str()?)
     }
 
     fn get_value_by_str(self: &Arc<Self>, key: &str) -> Option<Jinja> {
-        entry(&self.0, key)
+        let value = entry(&self.0, key);
+        if value.is_none() {
+            misses::record(|| FailedLookup::new(key, Some(Value::Map(Arc::clone(&self.0)))));
+        }
+        value
     }
 
     fn enumerate(self: &Arc<Self>) -> Enumerator {
@@ -161,20 +172,9 @@ impl Object for MapView {
 
 /// Exposes the entries of a value by key, and the value itself under `name`.
 #[derive(Debug)]
-pub(super) struct EntryView {
-    pub(super) name: &'static str,
-    pub(super) value: Value,
-}
-
-impl EntryView {
-    pub(super) fn find(&self, key: &str) -> Option<&Value> {
-        if key == self.name { Some(&self.value) } else { self.value.get(key) }
-    }
-
-    /// As [`Self::find`], but does not convert the whole column of a shared row.
-    pub(super) fn get_cloned(&self, key: &str) -> Option<Value> {
-        if key == self.name { Some(self.value.clone()) } else { self.value.as_map()?.get_cloned(key) }
-    }
+struct EntryView {
+    name: &'static str,
+    value: Value,
 }
 
 impl Object for EntryView {
@@ -183,12 +183,64 @@ impl Object for EntryView {
     }
 
     fn get_value_by_str(self: &Arc<Self>, key: &str) -> Option<Jinja> {
-        if key == self.name { Some(to_jinja(&self.value)) } else { entry(self.value.as_map()?, key) }
+        if key == self.name {
+            return Some(to_jinja(&self.value));
+        }
+        let value = self.value.as_map().and_then(|map| entry(map, key));
+        if value.is_none() {
+            misses::record(|| FailedLookup::new(key, None));
+        }
+        value
     }
 
     fn enumerate(self: &Arc<Self>) -> Enumerator {
         let entries = self.value.as_map().into_iter().flat_map(Map::keys).filter(|key| **key != self.name);
         let item_name = Jinja::from(self.name);
         Enumerator::Values(entries.map(|key| Jinja::from(key.as_str())).chain([item_name]).collect())
+    }
+}
+
+/// The variables of one evaluation.
+#[derive(Clone, Copy)]
+pub(super) enum Bindings<'b> {
+    Variables(&'b Arc<Map>),
+    /// The entries of an item, and the item itself under a name.
+    Item(&'static str, &'b Value),
+}
+
+impl<'b> Bindings<'b> {
+    /// Returns the variable `name`, without converting the whole column of a shared row.
+    pub(super) fn get(self, name: &str) -> Option<Value> {
+        match self {
+            Self::Variables(variables) => variables.get_cloned(name),
+            Self::Item(item_name, item) if name == item_name => Some(item.clone()),
+            Self::Item(_, item) => item.as_map()?.get_cloned(name),
+        }
+    }
+
+    pub(super) fn names(self) -> Vec<&'b str> {
+        match self {
+            Self::Variables(variables) => variables.keys().map(Text::as_str).collect(),
+            Self::Item(name, item) => {
+                let fields = item.as_map().into_iter().flat_map(Map::keys).map(Text::as_str);
+                fields.filter(|field| *field != name).chain([name]).collect()
+            }
+        }
+    }
+
+    /// Returns the engine's view of the variables.
+    pub(super) fn to_jinja(self) -> Jinja {
+        match self {
+            Self::Variables(variables) => Jinja::from_object(MapView(Arc::clone(variables))),
+            Self::Item(name, item) => Jinja::from_object(EntryView { name, value: item.clone() }),
+        }
+    }
+
+    /// Returns the data whose size raises the budget.
+    pub(super) fn to_value(self) -> Value {
+        match self {
+            Self::Variables(variables) => Value::Map(Arc::clone(variables)),
+            Self::Item(_, item) => item.clone(),
+        }
     }
 }

@@ -14,6 +14,7 @@ mod convert;
 mod fuzz_tests;
 mod guard;
 mod limits;
+mod misses;
 mod nesting;
 mod operators;
 mod output;
@@ -22,16 +23,23 @@ mod program;
 mod rewrite;
 mod sorting;
 mod template;
+mod undefined;
+#[cfg(test)]
+mod undefined_tests;
 #[cfg(test)]
 mod usage_tests;
+mod variables;
+#[cfg(test)]
+mod variables_tests;
 
 use std::{
     fmt,
     sync::{Arc, LazyLock},
 };
 
-use minijinja::{Environment, Expression, UndefinedBehavior, value::Value as Jinja};
+use minijinja::{Environment, Expression, UndefinedBehavior, machinery::parse_expr};
 
+pub(crate) use self::undefined::available_names;
 pub use self::{
     absent::{AbsentName, Names, absent_name},
     budget::MemoryCeiling,
@@ -40,10 +48,12 @@ pub use self::{
     limits::confine,
     rewrite::template as rewrite_template,
     template::Template,
+    variables::Variable,
 };
 use self::{
-    convert::{EntryView, MapView},
+    convert::Bindings,
     program::LazyProgram,
+    undefined::{FailedEvaluation, Symptom},
 };
 use crate::{Error, ErrorKind, MAX_DEPTH, Map, Result, Text, Value};
 
@@ -97,6 +107,7 @@ pub struct Expr {
     /// The path segments if the expression is a plain lookup, such as `item.price`.
     path: Option<Box<[Text]>>,
     program: LazyProgram<Expression<'static, 'static>>,
+    variables: Box<[Variable]>,
 }
 
 impl Expr {
@@ -114,19 +125,35 @@ impl Expr {
         }
         check_operators(source, MAX_OPERATORS)?;
         nesting::check(source, true)?;
-        let compile =
-            |source| LazyProgram::new(source, |source| ENVIRONMENT.compile_expression_owned(source));
-        let program = rewrite::expression(source).and_then(compile).map_err(|error| {
-            let detail = error.detail().unwrap_or("not an expression").to_owned();
+        let syntax_error = |error: minijinja::Error| {
+            let detail = error.detail().unwrap_or("not an expression");
             Error::invalid("expression.syntax", format!("`{source}`: {detail}"))
-        })?;
-        Ok(Self { source: source.into(), path: path::parse(source), program })
+        };
+        let parsed = parse_expr(source).map_err(syntax_error)?;
+        let compile = |source| ENVIRONMENT.compile_expression_owned(source);
+        let program = LazyProgram::new(rewrite::expression(&parsed), compile).map_err(syntax_error)?;
+        let variables = variables::of_expression(&parsed);
+        Ok(Self { source: source.into(), path: path::parse(source), program, variables })
     }
 
     /// The source text.
     #[must_use]
     pub fn source(&self) -> &Text {
         &self.source
+    }
+
+    /// The names that the expression reads, sorted.
+    ///
+    /// ```
+    /// use kailash_core::expr::{Expr, Variable};
+    ///
+    /// let total = Expr::compile("price * count|default(1)")?;
+    /// assert_eq!(total.variables(), [Variable::optional("count"), Variable::required("price")]);
+    /// # Ok::<(), kailash_core::Error>(())
+    /// ```
+    #[must_use]
+    pub fn variables(&self) -> &[Variable] {
+        &self.variables
     }
 
     /// Evaluates the expression with `variables` in scope.
@@ -136,14 +163,7 @@ impl Expr {
     /// `expression.memory`, `expression.text` or `value.depth` beyond the other limits. Kind `Invalid`, code
     /// `expression.eval`, for an undefined name or incompatible operands.
     pub fn eval(&self, variables: impl Into<Arc<Map>>) -> Result<Value> {
-        let variables = variables.into();
-        if let Some(value) =
-            self.path.as_ref().and_then(|path| path::find(|name| variables.get_cloned(name), path))
-        {
-            return self.check_depth(value);
-        }
-        let view = Arc::new(MapView(Arc::clone(&variables)));
-        self.run(Jinja::from_dyn_object(Arc::clone(&view)), &*view, Value::Map(variables))
+        self.run(Bindings::Variables(&variables.into()))
     }
 
     /// Evaluates the expression for one item. Its entries are in scope under their keys, and the item itself under
@@ -152,28 +172,58 @@ impl Expr {
     /// # Errors
     /// As [`Expr::eval`].
     pub fn eval_item(&self, name: &'static str, item: &Value) -> Result<Value> {
-        let view = EntryView { name, value: item.clone() };
-        if let Some(value) =
-            self.path.as_ref().and_then(|path| path::find(|name| view.get_cloned(name), path))
-        {
-            return self.check_depth(value);
-        }
-        let view = Arc::new(view);
-        self.run(Jinja::from_dyn_object(Arc::clone(&view)), &*view, item.clone())
+        self.run(Bindings::Item(name, item))
     }
 
-    fn run(&self, variables: Jinja, names: &dyn Names, inputs: Value) -> Result<Value> {
+    fn run(&self, bindings: Bindings<'_>) -> Result<Value> {
+        if let Some(value) = self.path.as_ref().and_then(|path| path::find(|name| bindings.get(name), path)) {
+            return self.check_depth(value);
+        }
+        let mut symptom = None;
+        let result = self.run_engine(bindings, &mut symptom);
+        result.map_err(|error| match symptom {
+            Some(symptom) if error.kind() == ErrorKind::Invalid => {
+                self.explain(&FailedEvaluation { source: &self.source, bindings, symptom }).unwrap_or(error)
+            }
+            _ => error,
+        })
+    }
+
+    /// Evaluates the program. Sets `symptom` if an undefined value may have caused a failure.
+    fn run_engine(&self, bindings: Bindings<'_>, symptom: &mut Option<Symptom>) -> Result<Value> {
         budget::evaluate(
             "expression",
             || format!("`{}`", self.source),
-            inputs,
+            bindings.to_value(),
             || {
-                let result = self.program.compiled().and_then(|compiled| compiled.eval(variables));
-                let result = result.map_err(|error| self.convert_error(&error, names))?;
-                let value = from_jinja(&result).ok_or_else(|| self.undefined_error(names))?;
-                guard::walk_data(&value, MAX_DEPTH).map_err(|error| self.convert_error(&error, names))?;
-                Ok(value)
+                let result = self.program.compiled().and_then(|compiled| compiled.eval(bindings.to_jinja()));
+                let value = result.and_then(|result| {
+                    let value = from_jinja(&result).ok_or(minijinja::ErrorKind::UndefinedError)?;
+                    guard::walk_data(&value, MAX_DEPTH).map(|()| value)
+                });
+                value.map_err(|error| {
+                    *symptom = Symptom::of(&error);
+                    self.convert_error(&error)
+                })
             },
+        )
+    }
+
+    /// Returns an error that names the undefined value behind `failure`, if there is one.
+    #[cold]
+    fn explain(&self, failure: &FailedEvaluation<'_>) -> Option<Error> {
+        let found = failure.diagnose(
+            || drop(self.run_engine(failure.bindings, &mut None)),
+            || {
+                self.program
+                    .compiled()
+                    .map(|compiled| compiled.undeclared_variables(true))
+                    .unwrap_or_default()
+            },
+        )?;
+        Some(
+            Error::invalid("expression.eval", format!("`{}`: {}", self.source, found.message))
+                .with_hint(found.hint),
         )
     }
 
@@ -195,27 +245,18 @@ impl Expr {
         self.eval(variables).map(|value| value.is_truthy())
     }
 
-    fn convert_error(&self, convert_error: &minijinja::Error, names: &dyn Names) -> Error {
-        if convert_error.kind() == minijinja::ErrorKind::OutOfFuel {
+    fn convert_error(&self, error: &minijinja::Error) -> Error {
+        if error.kind() == minijinja::ErrorKind::OutOfFuel {
             let message = format!("`{}` takes more than {FUEL} steps", self.source);
             return Error::new(ErrorKind::Limit, "expression.fuel", message).with_retry(crate::Retry::Never);
         }
-        let detail = convert_error.detail().map_or_else(|| convert_error.kind().to_string(), str::to_owned);
-        if convert_error.kind() == minijinja::ErrorKind::UndefinedError || detail.contains("undefined") {
-            return self.undefined_error(names);
+        if matches!(Symptom::of(error), Some(Symptom::Undefined)) {
+            return Error::invalid("expression.eval", format!("`{}` has no value", self.source)).with_hint(
+                "a part of it is missing: test for it with `x.y is defined`, or replace it with `x.y|default(0)`",
+            );
         }
+        let detail = error.detail().map_or_else(|| error.kind().to_string(), str::to_owned);
         Error::invalid("expression.eval", format!("`{}`: {detail}", self.source))
-    }
-
-    /// Builds the error for an undefined value, with the missing name if it can be determined.
-    fn undefined_error(&self, names: &dyn Names) -> Error {
-        let error = |detail: String| Error::invalid("expression.eval", format!("`{}`{detail}", self.source));
-        let used = self.program.compiled().map(|compiled| compiled.undeclared_variables(false));
-        match absent_name(used.unwrap_or_default(), &self.source, names) {
-            Some(absent) => error(format!(": there is no `{}`", absent.name)).with_hint(absent.hint()),
-            None => error(" has no value".to_owned())
-                .with_hint("a part of it is missing: test for it with `x.y is defined`, or replace it with `x.y|default(0)`"),
-        }
     }
 }
 
@@ -340,7 +381,11 @@ mod tests {
             let error = eval(source).unwrap_err();
             assert_eq!(error.code(), "expression.eval", "{source}");
             assert!(error.message().ends_with("there is no `prise`"), "{source}: {error}");
-            assert_eq!(error.hint(), Some("did you mean `price`?"), "{source}");
+            let hint = error.hint().unwrap();
+            assert!(
+                hint.starts_with("did you mean `price`? available variables: price, a;"),
+                "{source}: {hint}"
+            );
         }
         for (source, expected) in [
             ("prise is defined", value!(false)),
@@ -351,7 +396,7 @@ mod tests {
         ] {
             assert_eq!(eval(source).unwrap(), expected, "{source}");
         }
-        assert!(eval("a.x > 1").unwrap_err().hint().unwrap().contains("a part of it is missing"));
+        assert!(eval("[]|first > 1").unwrap_err().hint().unwrap().contains("a part of it is missing"));
         let error = eval("range(prise)|list").unwrap_err();
         assert!(error.message().contains("prise"), "{error}");
     }

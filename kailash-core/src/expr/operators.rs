@@ -13,6 +13,7 @@ use super::{
     budget,
     convert::from_jinja,
     guard::{self, check_text_len},
+    misses,
 };
 use crate::value::{
     comparison::{display_value, text_order},
@@ -134,7 +135,10 @@ fn contains(needle: &Value, haystack: &Value) -> Result<bool, Error> {
             }
         }
         ValueKind::Map => {
-            guard::walk(needle).map(|()| haystack.get_item(needle).is_ok_and(|found| !found.is_undefined()))
+            guard::walk(needle)?;
+            let found = haystack.get_item(needle).unwrap_or_default();
+            misses::dismiss(&found);
+            Ok(!found.is_undefined())
         }
         ValueKind::Seq | ValueKind::Iterable => {
             for item in haystack.try_iter()?.checked() {

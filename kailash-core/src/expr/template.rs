@@ -9,10 +9,15 @@ use std::{
 use minijinja::{Environment, UndefinedBehavior};
 
 use super::{
-    AbsentName, absent_name, budget, check_operators, confine, guard, nesting, program::LazyProgram, rewrite,
-    to_jinja,
+    Variable, budget, check_operators, confine,
+    convert::Bindings,
+    guard, nesting,
+    program::LazyProgram,
+    rewrite,
+    undefined::{Diagnosis, FailedEvaluation, Symptom},
+    variables,
 };
-use crate::{Error, ErrorKind, Map, Result, Retry, Value};
+use crate::{Error, ErrorKind, Map, Result, Retry};
 
 /// The maximum length of a template.
 const MAX_TEMPLATE_BYTES: usize = 1 << 20;
@@ -33,7 +38,10 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
 });
 
 /// A compiled template. It does not escape its output, and an undefined name is an error.
-pub struct Template(LazyProgram<Environment<'static>>);
+pub struct Template {
+    program: LazyProgram<Environment<'static>>,
+    variables: Box<[Variable]>,
+}
 
 impl Template {
     /// Compiles `source`.
@@ -49,16 +57,24 @@ impl Template {
         }
         check_operators(&tag_contents(source), MAX_OPERATORS)?;
         nesting::check(source, false)?;
-        let program = rewrite::template(source).and_then(|source| LazyProgram::new(source, environment_with));
-        let program = program.map_err(|error| {
+        let syntax_error = |error: minijinja::Error| {
             let detail = error.detail().unwrap_or("not a template");
             let message = match error.line() {
                 Some(line) => format!("line {line}: {detail}"),
                 None => detail.to_owned(),
             };
             Error::invalid("template.syntax", message)
-        })?;
-        Ok(Self(program))
+        };
+        let parsed = rewrite::parse_template(source).map_err(syntax_error)?;
+        let program =
+            LazyProgram::new(rewrite::parsed_template(&parsed), environment_with).map_err(syntax_error)?;
+        Ok(Self { program, variables: variables::of_template(&parsed) })
+    }
+
+    /// The names that the template reads and does not assign before, sorted.
+    #[must_use]
+    pub fn variables(&self) -> &[Variable] {
+        &self.variables
     }
 
     /// Renders the template with `variables` in scope.
@@ -67,29 +83,45 @@ impl Template {
     /// Kind `Limit`, code `template.fuel`, `template.steps`, `template.memory`, `template.text` or `value.depth`. Kind
     /// `Invalid`, code `template.eval`, for an undefined name or incompatible operands.
     pub fn render(&self, variables: impl Into<Arc<Map>>) -> Result<String> {
-        let names = variables.into();
-        let variables = Value::Map(Arc::clone(&names));
-        let environment = self.0.compiled().map_err(|error| convert_error(&error))?;
+        let variables = variables.into();
+        let bindings = Bindings::Variables(&variables);
+        let environment = self.program.compiled().map_err(|error| convert_error(&error))?;
         let template = environment.get_template(TEMPLATE_NAME).map_err(|error| convert_error(&error))?;
-        budget::evaluate(
-            "template",
-            || "the template".to_owned(),
-            variables.clone(),
-            || {
-                let mut text = BoundedOutput(Vec::new());
-                template.render_captured_to(to_jinja(&variables), &mut text).map_err(|error| {
-                    let absent =
-                        || absent_name(template.undeclared_variables(false), template.source(), &*names);
-                    match is_undefined(&error).then(absent).flatten() {
-                        Some(absent) => with_absent_name(&convert_error(&error), &absent),
-                        None => convert_error(&error),
-                    }
-                })?;
-                String::from_utf8(text.0)
-                    .map_err(|_| Error::internal("the template output is not valid UTF-8"))
-            },
-        )
+        let mut symptom = None;
+        let result = run_engine(&template, bindings, &mut symptom);
+        result.map_err(|error| {
+            let Some(symptom) = symptom.filter(|_| error.kind() == ErrorKind::Invalid) else { return error };
+            let diagnosis = FailedEvaluation { source: template.source(), bindings, symptom }.diagnose(
+                || drop(run_engine(&template, bindings, &mut None)),
+                || template.undeclared_variables(true),
+            );
+            match diagnosis {
+                Some(diagnosis) => with_diagnosis(&error, diagnosis),
+                None => error,
+            }
+        })
     }
+}
+
+/// Renders `template`. Sets `symptom` if an undefined value may have caused a failure.
+fn run_engine(
+    template: &minijinja::Template<'_, '_>,
+    bindings: Bindings<'_>,
+    symptom: &mut Option<Symptom>,
+) -> Result<String> {
+    budget::evaluate(
+        "template",
+        || "the template".to_owned(),
+        bindings.to_value(),
+        || {
+            let mut text = BoundedOutput(Vec::new());
+            template.render_captured_to(bindings.to_jinja(), &mut text).map_err(|error| {
+                *symptom = Symptom::of(&error);
+                convert_error(&error)
+            })?;
+            String::from_utf8(text.0).map_err(|_| Error::internal("the template output is not valid UTF-8"))
+        },
+    )
 }
 
 impl fmt::Debug for Template {
@@ -135,16 +167,9 @@ impl Write for BoundedOutput {
     }
 }
 
-/// Whether the error was caused by an undefined value.
-fn is_undefined(error: &minijinja::Error) -> bool {
-    error.kind() == minijinja::ErrorKind::UndefinedError
-        || error.detail().is_some_and(|detail| detail.contains("undefined"))
-}
-
-/// Builds an error that names the undefined name, at the location of `failure`.
-fn with_absent_name(failure: &Error, absent: &AbsentName) -> Error {
-    let message = format!("there is no `{}`", absent.name);
-    let error = Error::invalid("template.eval", message).with_hint(absent.hint());
+/// Builds an error that names the undefined value, at the location of `failure`.
+fn with_diagnosis(failure: &Error, diagnosis: Diagnosis) -> Error {
+    let error = Error::invalid("template.eval", diagnosis.message).with_hint(diagnosis.hint);
     match failure.place() {
         Some(location) => error.at(location),
         None => error,

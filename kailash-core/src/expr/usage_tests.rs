@@ -142,7 +142,7 @@ fn long_chains_compile_quickly() {
         let source = part.repeat(499) + "a";
         let measure = || {
             let start = Instant::now();
-            rewrite::expression(&source).unwrap();
+            rewrite::expression(&minijinja::machinery::parse_expr(&source).unwrap());
             start.elapsed()
         };
         // Use the fastest of several runs, to exclude other load on the machine.

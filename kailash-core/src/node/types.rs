@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use super::{Body, Effect, Ports, Scope, Spec};
 use crate::{
     Map, Registry, Result, Services, Text,
+    expr::Variable,
     import::SdkNode,
     validate::{Issue, Nesting},
 };
@@ -45,6 +46,20 @@ pub trait NodeType: DeserializeOwned + JsonSchema + Send + Sync + 'static {
     /// Returns the nested workflow, for types that contain one. Callers of a host cannot override what its config sets.
     fn scope(&self) -> Option<&Scope> {
         None
+    }
+
+    /// Returns the inputs that the configured node reads by name, such as [`Expr::variables`]. They appear in the
+    /// workflow's input schema, and a run that cannot succeed without one is rejected before it starts.
+    ///
+    /// [`Expr::variables`]: crate::expr::Expr::variables
+    fn variables(&self) -> &[Variable] {
+        &[]
+    }
+
+    /// Returns whether `output` has a value whenever the node succeeds. Otherwise the output counts as a branch, and
+    /// the variables of the nodes behind it are checked only when those nodes run.
+    fn always_emits(&self, _output: &str) -> bool {
+        false
     }
 
     /// Returns the inputs that override other inputs, each with the inputs that it overrides. For example, a caller of
@@ -101,6 +116,16 @@ pub trait Configured: Send + Sync {
     fn scope(&self) -> Option<&Scope> {
         None
     }
+
+    /// See [`NodeType::variables`].
+    fn variables(&self) -> &[Variable] {
+        &[]
+    }
+
+    /// See [`NodeType::always_emits`].
+    fn always_emits(&self, _output: &str) -> bool {
+        false
+    }
 }
 
 impl<T: NodeType> Configured for T {
@@ -110,6 +135,14 @@ impl<T: NodeType> Configured for T {
 
     fn scope(&self) -> Option<&Scope> {
         NodeType::scope(self)
+    }
+
+    fn variables(&self) -> &[Variable] {
+        NodeType::variables(self)
+    }
+
+    fn always_emits(&self, output: &str) -> bool {
+        NodeType::always_emits(self, output)
     }
 }
 

@@ -1,14 +1,16 @@
 //! The JSON Schema of a workflow's run parameters.
 
+use std::collections::HashSet;
+
 use serde_json::{Map, Value as Json, json};
 
-use super::{OpenInputs, Workflow};
-use crate::secrets::mask_json;
+use super::{OpenInputs, Workflow, variables::UnconnectedVariable};
+use crate::{Kind, secrets::mask_json};
 
 impl Workflow {
     /// Returns the JSON Schema (draft 2020-12) of the run parameters: the declared inputs by name. Without declared
-    /// inputs, the schema has one object per node with all its inputs, including connected ones. Defaults that contain
-    /// a secret are omitted.
+    /// inputs, the schema has one object per node with all its inputs, including connected ones, and its
+    /// [unconnected variables](Workflow::unconnected_variables). Defaults that contain a secret are omitted.
     #[must_use]
     pub fn input_schema(&self) -> Json {
         self.filtered_schema(|_, _| true)
@@ -18,6 +20,7 @@ impl Workflow {
         let mut schema = json!({
             "$schema": "https://json-schema.org/draft/2020-12/schema", "title": self.name(), "type": "object",
         });
+        let variables = self.unconnected_variables();
         let (properties, required) = match self.inputs() {
             Some(declared) => {
                 schema["additionalProperties"] = false.into();
@@ -28,18 +31,26 @@ impl Workflow {
                     }
                     (input.draft.name.to_string(), strip_secret_default(&input.draft.name, property))
                 });
-                let required = declared.iter().filter(|input| input.required);
+                let needed = variables.iter().filter(|variable| variable.required);
+                let needed: HashSet<_> = needed.filter_map(|variable| variable.declared.as_ref()).collect();
+                let required =
+                    declared.iter().filter(|input| input.required || needed.contains(&input.draft.name));
                 (properties.collect(), required.map(|input| input.draft.name.as_str().into()).collect())
             }
-            None => self.node_input_schemas(is_shown),
+            None => self.node_input_schemas(&variables, is_shown),
         };
         (schema["properties"], schema["required"]) = (Json::Object(properties), Json::Array(required));
         schema
     }
 
     /// Returns a schema of the inputs of each node, and the ids of the nodes that have required inputs.
-    fn node_input_schemas(&self, is_shown: impl Fn(usize, &str) -> bool) -> (Map<String, Json>, Vec<Json>) {
+    fn node_input_schemas(
+        &self,
+        variables: &[UnconnectedVariable],
+        is_shown: impl Fn(usize, &str) -> bool,
+    ) -> (Map<String, Json>, Vec<Json>) {
         let (mut properties, mut required_nodes) = (Map::new(), Vec::new());
+        let mut variables = variables.iter().peekable();
         for (node_index, node) in self.nodes().iter().enumerate() {
             let (mut inputs, mut required) = (Map::new(), Vec::<Json>::new());
             let ports = node.config.ports.inputs.iter().enumerate();
@@ -56,6 +67,12 @@ impl Workflow {
                 }
                 inputs.insert(port.name.to_string(), strip_secret_default(&port.name, property));
             }
+            while let Some(variable) = variables.next_if(|variable| variable.node == node_index) {
+                if variable.is_settable(self) && is_shown(node_index, &variable.name) {
+                    inputs.entry(variable.name.as_str()).or_insert_with(variable_schema);
+                    required.extend(variable.required.then(|| variable.name.as_str().into()));
+                }
+            }
             if !required.is_empty() {
                 required_nodes.push(node.id.as_str().into());
             }
@@ -67,6 +84,12 @@ impl Workflow {
         }
         (properties, required_nodes)
     }
+}
+
+fn variable_schema() -> Json {
+    let mut property = Kind::Any.schema();
+    property["description"] = "A variable of the node.".into();
+    property
 }
 
 /// Removes the default from the schema of input `name` if it contains a secret. Masking is not enough, because forms

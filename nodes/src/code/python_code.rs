@@ -124,6 +124,11 @@ impl NodeType for PythonCode {
         sdk::python_code()
     }
 
+    fn always_emits(&self, _: &str) -> bool {
+        // A script may leave any of its named outputs unset.
+        self.outputs.is_none()
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let timeout = self.timeout.and_then(|seconds| std::time::Duration::try_from_secs_f64(seconds).ok());
         let code = self.code.as_str().into();

@@ -118,6 +118,10 @@ impl NodeType for HttpRequest {
         }
     }
 
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let runner = Arc::new(RequestRunner {
             executor: self.send_options().executor(cx.services)?,

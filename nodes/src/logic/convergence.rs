@@ -113,6 +113,10 @@ impl NodeType for ConvergenceChecker {
         Ok(())
     }
 
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let expression = self.compiled.clone();
         Ok(Body::compute(move |inputs: Inputs, _| {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kailash_core::{
     Kind, Result, Text,
-    expr::Expr,
+    expr::{Expr, Variable},
     node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
 };
 use schemars::JsonSchema;
@@ -36,6 +36,14 @@ impl NodeType for Expression {
         self.compiled =
             Some(Arc::new(Expr::compile(&self.expression).map_err(|error| error.at("expression"))?));
         Ok(())
+    }
+
+    fn variables(&self) -> &[Variable] {
+        self.compiled.as_deref().map_or(&[], Expr::variables)
+    }
+
+    fn always_emits(&self, _: &str) -> bool {
+        true
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {

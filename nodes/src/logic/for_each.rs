@@ -123,6 +123,10 @@ impl NodeType for ForEach {
         Ok(())
     }
 
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let scope = self.scope.clone();
         scope.map(Body::scope).ok_or_else(|| Error::internal("a foreach was not configured"))

@@ -83,6 +83,10 @@ impl NodeType for Merge {
         }
     }
 
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         Ok(Body::compute(merge))
     }

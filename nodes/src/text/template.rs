@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use kailash_core::{
-    Kind, Result, Text, expr,
+    Kind, Result, Text,
+    expr::{self, Variable},
     node::{Body, BuildContext, Input, Inputs, NodeType, Output, Outputs, Setup, Spec, StreamAdapter},
 };
 use schemars::JsonSchema;
@@ -41,6 +42,14 @@ impl NodeType for Template {
     fn configure(&mut self, _: &mut Setup<'_>) -> Result<()> {
         self.compiled = Some(Arc::new(self.compile()?));
         Ok(())
+    }
+
+    fn variables(&self) -> &[Variable] {
+        self.compiled.as_deref().map_or(&[], expr::Template::variables)
+    }
+
+    fn always_emits(&self, _: &str) -> bool {
+        true
     }
 
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
@@ -85,7 +94,7 @@ mod tests {
         assert_eq!((error.code(), error.place()), ("template.eval", Some("template line 2")));
         assert_eq!(error.message(), "there is no `nothing`");
         let error = render("{{ pirce * 2 }}", value!({"price": 1})).await.unwrap_err();
-        assert_eq!(error.hint(), Some("did you mean `price`?"));
+        assert!(error.hint().unwrap().starts_with("did you mean `price`? available variables: price;"));
         assert_eq!(render("{{ nothing|default('-') }}", value!({})).await.unwrap(), value!("-"));
     }
 

@@ -46,6 +46,10 @@ impl NodeType for TextSplitter {
             )])
     }
 
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         Ok(Body::compute(split))
     }

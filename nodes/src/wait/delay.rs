@@ -35,6 +35,10 @@ impl NodeType for Delay {
         }
     }
 
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let body = Body::inline(|mut inputs, cx| {
             if inputs.woken() == Some(&Woken::Time) {

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::expr::{
     budget::{self, COPY_BYTES_PER_STEP, ScratchScope},
-    limits,
+    limits, misses,
     operators::{self, invalid_operation},
     output, sorting,
 };
@@ -106,8 +106,8 @@ pub(super) fn install(environment: &mut Environment<'_>) {
 
 /// Registers the constant-time filters and tests, and `attr`, which is an index operation.
 fn install_constant(environment: &mut Environment<'_>) {
-    environment.add_filter("default", filters::default);
-    environment.add_filter("d", filters::default);
+    environment.add_filter("default", or_default);
+    environment.add_filter("d", or_default);
     environment.add_filter("abs", filters::abs);
     environment.add_filter("bool", filters::bool);
     environment.add_filter("attr", syntax::item);
@@ -129,7 +129,10 @@ fn install_constant(environment: &mut Environment<'_>) {
         ("false", tests::is_false),
     ];
     for (name, test) in kinds {
-        environment.add_test(name, move |value: &Value| test(value));
+        environment.add_test(name, move |value: &Value| {
+            misses::dismiss(value);
+            test(value)
+        });
     }
     environment.add_test("divisibleby", |value: &Value, divisor: &Value| {
         match i128::try_from(divisor.clone()) {
@@ -139,6 +142,11 @@ fn install_constant(environment: &mut Environment<'_>) {
             _ => Ok(tests::is_divisibleby(value, divisor)),
         }
     });
+}
+
+fn or_default(state: &State<'_, '_>, value: &Value, args: Rest<Value>) -> Result<Value, Error> {
+    misses::dismiss(value);
+    filters::default(state, value, args)
 }
 
 fn call(cost: CallCost, function: &Value, state: &mut State<'_, '_>, args: &[Value]) -> Result<Value, Error> {

@@ -16,25 +16,19 @@ use std::fmt::Write;
 
 use minijinja::{
     Value as Jinja,
-    machinery::{
-        ast::{BinOpKind, Compare, CompareOpKind, Expr, UnaryOpKind},
-        parse_expr,
-    },
+    machinery::ast::{BinOpKind, Compare, CompareOpKind, Expr, UnaryOpKind},
     value::ValueKind,
 };
 
 use self::origin::{OperandOrigin, OriginCache};
 pub use self::template::template;
+pub(super) use self::template::{parse_template, parsed_template};
 
-/// Rewrites the expression `source` to follow the comparison rule for text and numbers.
-///
-/// # Errors
-/// Fails if `source` is not a valid expression.
-pub(super) fn expression(source: &str) -> Result<String, minijinja::Error> {
-    let parsed = parse_expr(source)?;
+/// Returns the source of `parsed`, rewritten to follow the comparison rule for text and numbers.
+pub(super) fn expression(parsed: &Expr<'_>) -> String {
     let mut printer = SourcePrinter::default();
-    printer.expr(&parsed, precedence::IF);
-    Ok(printer.out)
+    printer.expr(parsed, precedence::IF);
+    printer.out
 }
 
 /// Prints a syntax tree as source, with each part on its original line.
@@ -320,6 +314,8 @@ fn test_name(op: CompareOpKind) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use minijinja::machinery::parse_expr;
+
     use super::expression;
 
     #[test]
@@ -347,7 +343,7 @@ mod tests {
             ("(a and b) is _lt(3)", "(a and b) is _lt(3)"),
             ("{'a': 1.0, \"b\\n\": [(1,), ()]}", "{\"a\": 1.0, \"b\\n\": [(1,), ()], }"),
         ] {
-            assert_eq!(expression(source).unwrap(), expected, "{source}");
+            assert_eq!(expression(&parse_expr(source).unwrap()), expected, "{source}");
         }
     }
 }

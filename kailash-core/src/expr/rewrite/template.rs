@@ -16,16 +16,24 @@ use super::{
 /// # Errors
 /// Fails if `source` is not a valid template.
 pub fn template(source: &str) -> Result<String, minijinja::Error> {
-    let parsed = parse(source, "template", minijinja::syntax::SyntaxConfig::default())?;
+    Ok(parsed_template(&parse_template(source)?))
+}
+
+pub(in crate::expr) fn parse_template(source: &str) -> Result<Stmt<'_>, minijinja::Error> {
+    parse(source, "template", minijinja::syntax::SyntaxConfig::default())
+}
+
+/// As [`template`], for a template that is already parsed.
+pub(in crate::expr) fn parsed_template(parsed: &Stmt<'_>) -> String {
     let mut printer = SourcePrinter { origins: OriginCache::for_template(), ..SourcePrinter::default() };
-    printer.statement(&parsed);
+    printer.statement(parsed);
     // The engine strips one trailing newline on every parse, and has already stripped one here.
     match printer.out.as_bytes().last() {
         Some(b'\n') => printer.push("\n"),
         Some(b'\r') => printer.push("\r\n"),
         _ => {}
     }
-    Ok(printer.out)
+    printer.out
 }
 
 impl SourcePrinter {

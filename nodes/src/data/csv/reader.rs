@@ -126,6 +126,10 @@ impl NodeType for CsvReader {
         self.settings().check()
     }
 
+    fn always_emits(&self, output: &str) -> bool {
+        output == "data"
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let (dir, settings, max_bytes) =
             (FileAccess::of(cx), self.settings(), self.max_bytes.unwrap_or(DEFAULT_MAX_BYTES));

@@ -52,6 +52,10 @@ impl NodeType for JsonLinesReader {
             .effect(Effect::Idempotent)
     }
 
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let (dir, max_bytes) = (FileAccess::of(cx), self.max_bytes);
         let source_dir = dir.clone();

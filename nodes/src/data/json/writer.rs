@@ -45,6 +45,10 @@ impl NodeType for JsonWriter {
         SdkNode::new().set("create_directories", true)
     }
 
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let (dir, create_directories) = (FileAccess::of(cx), self.create_directories);
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {

@@ -70,6 +70,10 @@ impl NodeType for AggregateNode {
         Ok(())
     }
 
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let plan = Arc::new(AggregatePlan::new(&self.group_by, &self.metrics, self.max_groups));
         let (stage_plan, optional) = (plan.clone(), self.optional);

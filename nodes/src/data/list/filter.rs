@@ -89,6 +89,10 @@ impl NodeType for FilterNode {
         }
     }
 
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let condition = self.condition.as_deref().map(ItemExpr::compile).transpose()?;
         let body = FilterBody { condition, compare: self.compare, optional: self.optional };

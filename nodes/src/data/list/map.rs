@@ -73,6 +73,10 @@ impl NodeType for MapNode {
         }
     }
 
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let expression = self.expression.as_deref().map(ItemExpr::compile).transpose()?;
         Ok(Body::compute_with(MapBody { expression, optional: self.optional })

@@ -48,6 +48,10 @@ impl NodeType for SortNode {
         SdkNode::new().set("compare", "text").set("optional", true)
     }
 
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let (comparison, optional) = (self.compare, self.optional);
         Ok(Body::compute(move |mut inputs: Inputs, cx: &Context| {

@@ -66,6 +66,10 @@ impl NodeType for WindowNode {
         Ok(())
     }
 
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
     fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
         let this = *self;
         let split_list = move |mut inputs: Inputs, cx: &Context| {

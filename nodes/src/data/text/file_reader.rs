@@ -32,6 +32,10 @@ impl NodeType for FileReader {
             .effect(Effect::Idempotent)
     }
 
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let (dir, max_bytes) = (FileAccess::of(cx), self.max_bytes);
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {

@@ -67,6 +67,10 @@ impl NodeType for TextReader {
         static_input::validate(setup, "encoding", str::parse::<Encoding>)
     }
 
+    fn always_emits(&self, output: &str) -> bool {
+        output == "text"
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let (dir, max_bytes) = (FileAccess::of(cx), self.max_bytes);
         let source_dir = dir.clone();

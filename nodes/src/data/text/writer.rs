@@ -57,6 +57,10 @@ impl NodeType for TextWriter {
         static_input::validate(setup, "encoding", str::parse::<Encoding>)
     }
 
+    fn always_emits(&self, _: &str) -> bool {
+        true
+    }
+
     fn build(&self, cx: &BuildContext<'_>) -> Result<Body> {
         let (dir, append, create_directories) = (FileAccess::of(cx), self.append, self.create_directories);
         Ok(Body::future(move |mut inputs: Inputs, cx: Context| {
