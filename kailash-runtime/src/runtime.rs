@@ -8,7 +8,7 @@ use kailash_core::{Error, Result, Services, Workflow, node::BoxFuture, validate:
 use crate::distributed::DistributedRuntime;
 use crate::{
     journal::{JournaledRun, replay_results},
-    plan::Plan,
+    plan::{BodyInterceptor, Plan},
     run::{
         ComputeMode, Engine, Outcome, Prepared, Results, RunError, RunHandle, Settings, StartOptions,
         WarmupReport, execute, execute_blocking, prepare_new, prepare_resumed, warm,
@@ -224,6 +224,13 @@ impl LocalRuntime {
     /// The settings are invalid.
     pub fn with_settings(services: Services, settings: Settings) -> Result<Self> {
         Engine::new(services, settings, ComputeMode::DriverThread).map(|engine| Self(Arc::new(engine)))
+    }
+
+    /// Creates the runtime of `kailash::testing`, for an executor whose clock is paused. Not a stable interface.
+    #[doc(hidden)]
+    pub fn for_tests(services: Services, settings: Settings, bodies: Box<BodyInterceptor>) -> Result<Self> {
+        let engine = Engine::new(services, settings, ComputeMode::DriverThread)?;
+        Ok(Self(Arc::new(engine.for_tests(bodies))))
     }
 }
 

@@ -13,13 +13,14 @@ use kailash_core::{
 };
 
 use super::{
-    NestedPlan, Plan, RemoteExecution, RemoteNode, ScopePlan, TapPlan, UnitWork,
+    BodyInterceptor, NestedPlan, Plan, RemoteExecution, RemoteNode, ScopePlan, TapPlan, UnitWork,
     bind::{ExtraParams, bind_document_params},
     enum_checks::EnumChecks,
     group::components,
     model::ForEachPlan,
     positions::{position, reserve_scope},
     scope::{EdgeRole, ScopedEdge, WorkflowSource, node_location, output_names},
+    variables::required_variables,
     versions::NodeVersions,
 };
 
@@ -30,22 +31,27 @@ impl Plan {
     /// Every missing service and every invalid document parameter. Otherwise, a body that cannot be built or an invalid
     /// stream connection.
     pub fn new(workflow: &Workflow, services: &Services) -> Result<Self, Issues> {
-        Self::with_remote(workflow, services, None)
+        Self::with_remote(workflow, services, None, None)
     }
 
-    /// Compiles a plan whose compute and async bodies are executed by `remote`, if it is set.
+    /// Compiles a plan whose compute and async bodies are executed by `remote`, if it is set. An `interceptor`
+    /// supplies all bodies.
     pub(crate) fn with_remote(
         workflow: &Workflow,
         services: &Services,
         remote: Option<&dyn RemoteExecution>,
+        interceptor: Option<&BodyInterceptor>,
     ) -> Result<Self, Issues> {
-        let missing = missing_services(workflow, services, &|_| true);
+        // Only the interceptor knows which bodies are built. Building one checks its services.
+        let missing = missing_services(workflow, services, &|_| interceptor.is_none());
         if !missing.is_empty() {
             return Err(Issues(missing));
         }
         let mut compiler = PlanCompiler {
             services,
             remote,
+            interceptor,
+            enclosing: Vec::new(),
             scopes: Vec::new(),
             template: Vec::new(),
             versions: NodeVersions::default(),
@@ -70,6 +76,7 @@ impl Plan {
             extra,
             input_offsets,
             unsupplied,
+            variables: required_variables(workflow),
             document_order,
             versions,
             remote_nodes,
@@ -140,6 +147,9 @@ fn unused_param_issues(node: &Node, named: &[(Text, Value)]) -> Vec<Issue> {
 pub(super) struct PlanCompiler<'s> {
     services: &'s Services,
     pub(super) remote: Option<&'s dyn RemoteExecution>,
+    interceptor: Option<&'s BodyInterceptor>,
+    /// The ids of the nodes that hold the workflow being compiled, outermost first.
+    enclosing: Vec<Text>,
     pub(super) scopes: Vec<ScopePlan>,
     template: Vec<Option<Value>>,
     versions: NodeVersions,
@@ -162,7 +172,7 @@ impl PlanCompiler<'_> {
         let nodes = workflow.nodes();
         let mut bodies = Vec::with_capacity(nodes.len());
         for node in nodes {
-            let body = build_body(node, self.services)?;
+            let body = self.body_of(node)?;
             // Warming up a body locally is useless if it runs remotely.
             if self.remote.is_none() {
                 self.warmups.extend(body.ready.clone());
@@ -197,10 +207,19 @@ impl PlanCompiler<'_> {
         Ok((scope_index, extra))
     }
 
-    /// Compiles a nested workflow or a foreach.
-    pub(super) fn compile_nested(&mut self, scope: &Scope) -> Result<UnitWork> {
+    fn body_of(&self, node: &Node) -> Result<Body> {
+        let build = || build_body(node, self.services);
+        let Some(intercept) = self.interceptor else { return build() };
+        let path: Vec<Text> = self.enclosing.iter().chain([&node.id]).cloned().collect();
+        intercept(&path, &build)
+    }
+
+    /// Compiles the nested workflow or the foreach of node `id`.
+    pub(super) fn compile_nested(&mut self, id: &Text, scope: &Scope) -> Result<UnitWork> {
         let workflow = &scope.workflow;
+        self.enclosing.push(id.clone());
         let (scope_index, _) = self.compile_workflow(workflow, &scope.feeds, &scope.taps, &mut Vec::new())?;
+        self.enclosing.pop();
         let plan = &self.scopes[scope_index as usize];
         let tap = |tap: &Tap| {
             let member = plan.members.iter().find(|member| member.id == tap.node);

@@ -14,6 +14,7 @@ mod cost;
 mod enum_checks;
 mod flow;
 mod group;
+mod intercept;
 mod model;
 mod order;
 mod pipeline;
@@ -22,10 +23,12 @@ mod remote;
 mod scope;
 mod scope_builder;
 mod sequence;
+mod variables;
 mod versions;
 
 pub(crate) use bind::BoundParams;
 pub(crate) use flow::{FlowLink, FlowMember, FlowPlan, colocation_groups};
+pub(crate) use intercept::BodyInterceptor;
 pub use model::Plan;
 pub(crate) use model::{
     CyclePlan, ForEachPlan, InputPlan, InputSources, NestedPlan, PipelineLink, PipelineMember, PipelinePlan,

@@ -158,7 +158,7 @@ impl PlanCompiler<'_> {
                     (Some(Whole::Future(body)), _) => UnitWork::Future(body),
                     (Some(Whole::Scope(scope)), _) => {
                         reject_options(definition, "a node that holds a workflow")?;
-                        self.compile_nested(&scope)?
+                        self.compile_nested(&definition.id, &scope)?
                     }
                     (None, _) => {
                         let message = "it only works on streams: add a stream connection";

@@ -11,7 +11,7 @@ use kailash_core::{Error, Result, Services, Text, Workflow, exec::Breaker, valid
 use rayon::{ThreadPool, ThreadPoolBuilder};
 
 use super::{Settings, timeout_pool::TimeoutPool};
-use crate::plan::{Plan, RemoteExecution};
+use crate::plan::{BodyInterceptor, Plan, RemoteExecution};
 
 /// The capacity of the plan cache.
 const MAX_PLANS: usize = 64;
@@ -36,6 +36,8 @@ pub(crate) struct Engine {
     pub(crate) compute: ComputeMode,
     /// Executes compute and async bodies remotely, if set.
     remote: Option<Box<dyn RemoteExecution>>,
+    /// Supplies the bodies in a test environment.
+    interceptor: Option<Box<BodyInterceptor>>,
     pub(crate) timeout_pool: TimeoutPool,
     /// Identifies this process in journals, so that a run that resumes in another process restores its in-memory state.
     pub(crate) process: u64,
@@ -53,7 +55,17 @@ impl Engine {
         let timeout_pool = TimeoutPool::new(threads, settings.max_stuck);
         let (breakers, plans) = (Mutex::default(), Mutex::default());
         let process = RandomState::new().hash_one(std::process::id());
-        Ok(Self { services, settings, compute, remote: None, timeout_pool, process, breakers, plans })
+        Ok(Self {
+            services,
+            settings,
+            compute,
+            remote: None,
+            interceptor: None,
+            timeout_pool,
+            process,
+            breakers,
+            plans,
+        })
     }
 
     /// Makes the engine execute bodies remotely.
@@ -61,6 +73,17 @@ impl Engine {
     pub(crate) fn with_remote(mut self, remote: impl RemoteExecution + 'static) -> Self {
         self.remote = Some(Box::new(remote));
         self
+    }
+
+    /// Makes the engine part of a test environment, which supplies the bodies and pauses the executor's clock.
+    pub(crate) fn for_tests(mut self, interceptor: Box<BodyInterceptor>) -> Self {
+        self.interceptor = Some(interceptor);
+        self
+    }
+
+    /// Returns whether time is simulated. Waits then last exactly as long as the document sets them.
+    pub(crate) fn has_test_clock(&self) -> bool {
+        self.interceptor.is_some()
     }
 
     /// Checks that the workers can execute the remote nodes of `plan`.
@@ -79,7 +102,8 @@ impl Engine {
         if let Some((_, plan)) = lock().iter().find(|(cached, _)| *cached == number) {
             return Ok(Arc::clone(plan));
         }
-        let plan = Arc::new(Plan::with_remote(workflow, &self.services, self.remote.as_deref())?);
+        let (remote, interceptor) = (self.remote.as_deref(), self.interceptor.as_deref());
+        let plan = Arc::new(Plan::with_remote(workflow, &self.services, remote, interceptor)?);
         let mut plans = lock();
         if plans.len() == MAX_PLANS {
             plans.remove(0);

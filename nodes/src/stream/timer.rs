@@ -5,7 +5,6 @@ use std::time::Duration;
 use async_trait::async_trait;
 use kailash_core::{
     Kind, Result, Value,
-    exec::{Clock, SystemClock},
     node::{
         Backpressure, Body, BuildContext, Context, Emit, Inputs, Item, NodeType, Output, Progress, Setup,
         Source, Spec, StageState,
@@ -69,7 +68,7 @@ struct TimerSource {
 
 #[async_trait]
 impl Source for TimerSource {
-    async fn pull(&mut self, _: &Context, out: &mut dyn Emit) -> Result<Progress> {
+    async fn pull(&mut self, cx: &Context, out: &mut dyn Emit) -> Result<Progress> {
         let tick = self.state.get(TICKS_KEY).and_then(Value::as_u64).unwrap_or(0) + 1;
         if self.count.is_some_and(|count| tick > count) {
             return Ok(Progress::End);
@@ -85,7 +84,7 @@ impl Source for TimerSource {
             return Ok(Progress::More);
         }
         self.state.set(TICKS_KEY, tick);
-        let at = SystemClock::default().now().to_string();
+        let at = cx.clock().now().to_string();
         out.emit(0, vec![Item::from(value!({"tick": tick, "at": at}))]).await?;
         Ok(Progress::More)
     }

@@ -57,6 +57,8 @@ fn documents_by_name(folder: &Path, unusable: &UnusableFiles) -> BTreeMap<Text, 
                 }
                 by_name.entry(document.name.clone()).or_default().push((file, document));
             }
+            // The cases of `kailash test` are stored beside their document.
+            Err(_) if file.file_stem().is_some_and(|stem| stem.as_encoded_bytes().ends_with(b".test")) => {}
             Err(error) => unusable.report(&file, SKIPPED, error),
         }
     }

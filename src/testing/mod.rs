@@ -1,0 +1,24 @@
+//! Tests of workflows: faked nodes, failures on demand, a clock that jumps over waits, and snapshots of whole runs.
+//!
+//! Start at [`WorkflowTest`].
+//!
+//! ```text
+//! WorkflowTest ──plan──> a probe around each body ──run on the test clock──> TestRun
+//!                        ├─ a fake replaces the body                         results, calls, snapshot
+//!                        └─ a real body stops the clock while it works
+//! ```
+
+mod behavior;
+mod clock;
+mod environment;
+mod fake_body;
+mod node_index;
+mod probe;
+mod real_body;
+pub(crate) mod render;
+mod snapshot;
+mod test_run;
+mod workflow_test;
+
+pub use test_run::TestRun;
+pub use workflow_test::WorkflowTest;

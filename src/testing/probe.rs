@@ -1,0 +1,170 @@
+//! The probe of a node: records its calls and injects its failures.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    time::Duration,
+};
+
+use kailash_core::{
+    Error, Map, Result, Text, UnitId, Value,
+    node::{Context, Inputs, Outcome, Outputs, Wake},
+};
+
+use super::{behavior::NodeBehavior, clock::TestClock, node_index::IndexedNode};
+
+/// One call of a body. A body that is suspended and woken continues its call.
+#[derive(Clone)]
+pub(super) struct NodeCall {
+    pub(super) unit: UnitId,
+    pub(super) attempt: u32,
+    /// The inputs by name. A streamed input is the list of its items.
+    pub(super) inputs: Map,
+    /// The outputs by name. A streamed output is the list of its items.
+    pub(super) outputs: Map,
+    pub(super) state: CallState,
+    /// The test time at which the call started, and that at which it returned.
+    pub(super) started: Duration,
+    pub(super) finished: Option<Duration>,
+}
+
+/// How far a call got.
+#[derive(Clone)]
+pub(super) enum CallState {
+    Running,
+    Suspended(Wake),
+    Done,
+    Failed(Error),
+}
+
+/// The position of a call among those of its node.
+#[derive(Clone, Copy)]
+pub(super) struct CallId(usize);
+
+/// Observes one node during a test run.
+pub(super) struct NodeProbe {
+    pub(super) node: Arc<IndexedNode>,
+    pub(super) behavior: NodeBehavior,
+    pub(super) clock: Arc<TestClock>,
+    /// The first invalid value that the node's fake returned. It is a mistake in the test, not a failure of the run.
+    pub(super) mistake: OnceLock<Error>,
+    calls: Mutex<Vec<NodeCall>>,
+}
+
+impl NodeProbe {
+    pub(super) fn new(node: Arc<IndexedNode>, behavior: NodeBehavior, clock: Arc<TestClock>) -> Self {
+        Self { node, behavior, clock, mistake: OnceLock::new(), calls: Mutex::default() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<NodeCall>> {
+        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records the start of a call.
+    pub(super) fn begin(&self, inputs: &Inputs, cx: &Context) -> CallId {
+        let (unit, started) = (cx.unit(), self.clock.elapsed());
+        let mut calls = self.lock();
+        if inputs.woken().is_some()
+            && let Some(position) = calls.iter().rposition(|call| call.unit == unit)
+        {
+            calls[position].state = CallState::Running;
+            return CallId(position);
+        }
+        let mut named: Map = inputs.extra().map(|(name, value)| (name.clone(), value.clone())).collect();
+        let values = self.node.inputs.iter().enumerate();
+        named.extend(values.filter_map(|(port, name)| Some((name.clone(), inputs.get(port)?.clone()))));
+        let (attempt, outputs, state) = (cx.attempt(), Map::new(), CallState::Running);
+        calls.push(NodeCall { unit, attempt, inputs: named, outputs, state, started, finished: None });
+        CallId(calls.len() - 1)
+    }
+
+    /// Records the start of a call that receives or emits streams.
+    pub(super) fn begin_stream(&self, inputs: &Inputs, cx: &Context) -> CallId {
+        let call = self.begin(inputs, cx);
+        for port in &self.node.streamed_inputs {
+            self.lock()[call.0].inputs.insert(self.node.inputs[*port].clone(), Value::list(Vec::new()));
+        }
+        call
+    }
+
+    /// Returns the failure that the test demands for `call`, if there is one.
+    pub(super) fn inject_failure(&self, call: CallId) -> Result<()> {
+        match &self.behavior.first_failures {
+            Some((times, error)) if call.0 < *times => Err(error.clone()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the inputs of `call` so far.
+    pub(super) fn inputs(&self, call: CallId) -> Map {
+        self.lock()[call.0].inputs.clone()
+    }
+
+    /// Records items that arrived at input `port`.
+    pub(super) fn receive(&self, call: CallId, port: usize, items: impl Iterator<Item = Value>) {
+        if let Some(name) = self.node.inputs.get(port) {
+            append(&mut self.lock()[call.0].inputs, name, items);
+        }
+    }
+
+    /// Records items that left output `port`.
+    pub(super) fn emit(&self, call: CallId, port: usize, items: impl Iterator<Item = Value>) {
+        if let Some(output) = self.node.ports.outputs.get(port) {
+            append(&mut self.lock()[call.0].outputs, &output.name, items);
+        }
+    }
+
+    /// Records the outcome of a whole-value call, and passes it on.
+    pub(super) fn settle(&self, call: CallId, outcome: Result<Outcome>) -> Result<Outcome> {
+        match self.check(call, outcome)? {
+            Outcome::Done(outputs) => self.finish(call, Ok(outputs)).map(Outcome::Done),
+            Outcome::Suspend(wake) => {
+                self.lock()[call.0].state = CallState::Suspended(wake.clone());
+                Ok(Outcome::Suspend(wake))
+            }
+        }
+    }
+
+    /// Records the end of a call, and passes its result on.
+    pub(super) fn finish(&self, call: CallId, result: Result<Outputs>) -> Result<Outputs> {
+        let outputs = self.check(call, result)?;
+        let ports = self.node.ports.outputs.iter().enumerate();
+        let named =
+            ports.filter_map(|(port, output)| Some((output.name.clone(), outputs.get(port)?.clone())));
+        self.lock()[call.0].outputs.extend(named);
+        self.end(call, CallState::Done);
+        Ok(outputs)
+    }
+
+    /// Records the end of a call if `result` is an error, and passes it on.
+    pub(super) fn check<T>(&self, call: CallId, result: Result<T>) -> Result<T> {
+        result.inspect_err(|error| self.end(call, CallState::Failed(error.clone())))
+    }
+
+    fn end(&self, call: CallId, state: CallState) {
+        let now = self.clock.elapsed();
+        let mut calls = self.lock();
+        let call = &mut calls[call.0];
+        (call.state, call.finished) = (state, Some(now));
+    }
+
+    /// Returns the calls, ordered by item and iteration. The order in which concurrent items start may vary.
+    pub(super) fn calls(&self) -> Vec<NodeCall> {
+        let mut calls = self.lock().clone();
+        // A path has no step for the first iteration of an outer cycle.
+        let longest = calls.iter().map(|call| call.unit.path.len()).max().unwrap_or_default();
+        calls.sort_by_cached_key(|call| {
+            let steps = call.unit.path.iter().map(|step| (step.item, step.iteration));
+            std::iter::repeat_n((0, 0), longest - steps.len()).chain(steps).collect::<Vec<_>>()
+        });
+        calls
+    }
+}
+
+/// Appends `items` to the list at `name`.
+fn append(map: &mut Map, name: &Text, items: impl Iterator<Item = Value>) {
+    if let Some(Value::List(list)) = map.get_mut(name) {
+        Arc::make_mut(list).extend(items);
+    } else {
+        map.insert(name.clone(), Value::list(items.collect()));
+    }
+}

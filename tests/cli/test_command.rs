@@ -1,0 +1,150 @@
+//! `kailash test`: cases beside a document.
+
+use crate::support::Folder;
+
+const ORDER: &str = r#"
+format: "1.0"
+name: order
+nodes:
+  rate: {type: JSONReader, config: {file_path: rate.json}, retry: {max_attempts: 2, delay_ms: 1000}}
+  total: {type: Expression, config: {expression: "100 + percent"}}
+  approval: {type: SignalWait, config: {signal_name: approve, timeout_s: 86400, on_timeout: branch}}
+  remind: {type: JSONWriter, config: {file_path: reminder.json}}
+connections:
+  - {from: rate.data.percent, to: total.percent}
+  - {from: total.result, to: approval.data}
+  - {from: approval.timed_out, to: remind.data}
+"#;
+
+/// A folder with the workflow and `cases`, which start at line 3.
+fn folder(cases: &[&str]) -> Folder {
+    let folder = Folder::with("order.yaml", ORDER);
+    let cases: String = cases.iter().map(|case| format!("  - {case}\n")).collect();
+    folder.write(
+        "order.test.yaml",
+        format!("fakes: {{rate: {{data: {{percent: 20}}}}, remind: {{}}}}\ncases:\n{cases}"),
+    );
+    folder
+}
+
+#[test]
+fn cases_are_found_by_document_file_and_folder() {
+    let folder = folder(&[
+        "{name: approved, signals: [{name: approve, after: 1h}], expect: {skipped: [remind], elapsed: 3600}}",
+        "{name: reminded, expect: {values: {total.result: 120}, calls: {remind: [{data: 120}]}, elapsed: 1d}}",
+        "{name: retried, failures: {rate: {times: 1}}, latencies: {rate: 2s}, expect: {calls: {rate: 2}, elapsed: 1d 5s}}",
+        "{name: down, failures: {rate: {kind: denied, code: shop.key}}, expect: {error: shop.key}}",
+        "{name: refused, inputs: {nope.x: 1}, expect: {status: refused, error: param.node.unknown}}",
+    ]);
+    for arguments in [&["test"][..], &["test", "order.yaml"], &["test", "order.test.yaml", "."]] {
+        let output = folder.kailash(arguments);
+        assert_eq!(output.code, 0, "{output:?}");
+        assert!(output.out.starts_with("order.test.yaml\n  ok      approved\n"), "{output:?}");
+        assert!(output.out.ends_with("5 passed, 0 failed\n"), "{output:?}");
+    }
+    assert!(!folder.path("reminder.json").exists());
+    assert!(folder.kailash(&["test", "--filter", "down"]).out.ends_with("1 passed, 0 failed\n"));
+}
+
+#[test]
+fn each_unmet_expectation_is_reported() {
+    let folder = folder(&[
+        "{name: a, expect: {values: {total.result: 121}, skipped: [remind], calls: {rate: 2}, elapsed: 1h}}",
+        "{name: b, failures: {rate: {message: no rate}}}",
+        "{name: c, failures: {rate: {}}, expect: {error: other}}",
+        "{name: d, expect: {values: {total.reslut: null}, calls: {raet: 0}}}",
+    ]);
+    let output = folder.kailash(&["test", "--json"]);
+    let json = output.json();
+    assert_eq!((output.code, json["failed"].as_u64()), (1, Some(4)), "{output:?}");
+    let expected = serde_json::json!([
+        "total.result: expected 121, got 120",
+        "skipped: expected [\"remind\"], got []",
+        "calls of rate: expected 2, got 1",
+        "elapsed: expected 1h, got 1d",
+    ]);
+    assert_eq!(json["cases"][0]["problems"], expected);
+    let text = folder.kailash(&["test"]).out;
+    for part in [
+        "FAILED  b",
+        "status: expected completed, got failed",
+        "no rate",
+        "error: expected other, got test.failure",
+        "did you mean `total.result`?",
+        "the workflow has no node `raet`",
+    ] {
+        assert!(text.contains(part), "{part}: {text}");
+    }
+}
+
+#[test]
+fn snapshot_is_written_compared_and_pruned() {
+    let folder = folder(&["{name: whole run, snapshot: true}"]);
+    let missing = folder.kailash(&["test"]);
+    assert!(missing.code == 1 && missing.out.contains("no snapshot yet"), "{missing:?}");
+    assert!(folder.kailash(&["test", "--update"]).out.contains("(snapshot written)"));
+    assert!(folder.read("order.test.snap").starts_with("--- # whole run\nstatus: completed\nelapsed: 1d\n"));
+    assert_eq!(folder.kailash(&["test"]).code, 0);
+
+    folder.write("order.yaml", ORDER.replace("100 +", "200 +"));
+    let changed = folder.kailash(&["test"]);
+    assert_eq!(changed.code, 1);
+    for line in ["-     outputs: {result: 120}\n", "+     outputs: {result: 220}\n"] {
+        assert!(changed.out.contains(line), "{changed:?}");
+    }
+
+    folder.write("order.test.yaml", folder.read("order.test.yaml").replace("true", "false"));
+    assert_eq!(folder.kailash(&["test", "--update"]).code, 0);
+    assert!(!folder.path("order.test.snap").exists());
+}
+
+#[test]
+fn failed_case_stores_no_snapshot() {
+    let folder = folder(&["{name: a, snapshot: true, expect: {status: failed}}"]);
+    assert_eq!(folder.kailash(&["test", "--update"]).code, 1);
+    assert!(!folder.path("order.test.snap").exists());
+}
+
+#[test]
+fn mistakes_are_refused_with_their_place_before_any_case_runs() {
+    for (case, message) in [
+        ("{name: b, expcet: {}}", "expcet"),
+        ("{name: b, expect: {staus: failed}}", "staus"),
+        ("{name: b, fakes: {raet: {}}}", "did you mean `rate`?"),
+        ("{name: b, fakes: {rate: {date: 1}}}", "has no output `date`"),
+        ("{name: b, latencies: {total: 1s}}", "no fake"),
+        ("{name: b, signals: [{name: s, after: soon}]}", "expected seconds"),
+        ("{name: b, start: yesterday}", "is not a time"),
+        ("{name: a}", "two cases"),
+    ] {
+        let output = folder(&["{name: a}", case]).kailash(&["test"]);
+        assert_eq!((output.code, output.out.as_str()), (2, ""), "{output:?}");
+        assert!(output.err.contains(message) && output.err.contains("order.test.yaml:4:"), "{output:?}");
+    }
+}
+
+#[test]
+fn absence_of_cases_is_an_error() {
+    let bare = Folder::with("order.yaml", ORDER);
+    let outputs = [
+        bare.kailash(&["test", "--json"]),
+        bare.kailash(&["test", "order.yaml", "--json"]),
+        Folder::with("order.test.yaml", "cases: []").kailash(&["test", "--json"]),
+        folder(&["{name: a}"]).kailash(&["test", "--filter", "z", "--json"]),
+    ];
+    for output in outputs {
+        assert_eq!((output.code, output.codes()), (2, vec!["test.none".to_owned()]), "{output:?}");
+    }
+}
+
+#[test]
+fn real_nodes_resolve_paths_against_dir() {
+    let folder = Folder::with("order.yaml", ORDER);
+    std::fs::create_dir(folder.path("data")).unwrap();
+    folder.write("data/rate.json", r#"{"percent": 7}"#);
+    let case = "{name: a, fakes: {remind: {}}, snapshot: true, expect: {values: {total.result: 107}}}";
+    folder.write("real.test.yaml", format!("workflow: order.yaml\ncases: [{case}]"));
+    let output = folder.kailash(&["test", "--dir", "data", "--update"]);
+    assert_eq!(output.code, 0, "{output:?}");
+    assert!(folder.path("real.test.snap").exists());
+}
