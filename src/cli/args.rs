@@ -1,10 +1,10 @@
 //! The top-level argument parser: subcommands and global options.
 
-use clap::{ArgAction, Parser, Subcommand};
+use clap::{ArgAction, CommandFactory, Parser, Subcommand};
 
 use super::{
-    audit, cluster, completions, convert, detect, flow, forecast, graph, keys, man, monitor, new, nodes,
-    resume, run, runs, schema, serve, simulate_warming, validate,
+    audit, cluster, completions, convert, custom_tool::CustomTool, detect, flow, forecast, graph, keys, man,
+    monitor, new, nodes, resume, run, runs, schema, serve, simulate_warming, test, validate,
 };
 #[cfg(feature = "redis")]
 use super::{fleet, worker};
@@ -54,6 +54,7 @@ pub(super) enum Command {
     Keys(keys::Args),
     Audit(audit::Args),
     Validate(validate::Args),
+    Test(test::Args),
     Nodes(nodes::Args),
     Schema(schema::Args),
     Graph(graph::Args),
@@ -77,4 +78,19 @@ impl Command {
             _ => false,
         }
     }
+}
+
+/// Returns the parser of [`Cli`]. In a custom tool, usage lines and examples have that program's name.
+pub(super) fn parser() -> clap::Command {
+    match CustomTool::installed() {
+        Some(tool) => rename_in_examples(Cli::command().bin_name(tool.name.as_str()), &tool.name),
+        None => Cli::command(),
+    }
+}
+
+fn rename_in_examples(mut command: clap::Command, program: &str) -> clap::Command {
+    if let Some(examples) = command.get_after_help().map(ToString::to_string) {
+        command = command.after_help(examples.replace("\n  kailash ", &format!("\n  {program} ")));
+    }
+    command.mut_subcommands(|subcommand| rename_in_examples(subcommand, program))
 }

@@ -3,10 +3,9 @@
 use std::process::ExitCode;
 
 use anyhow::Result;
-use clap::CommandFactory;
 use clap_complete::Shell;
 
-use super::{args::Cli, file};
+use super::{args::parser, file};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -27,7 +26,9 @@ pub(super) struct Args {
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
     // Generate into a buffer, because the generator panics on a broken pipe.
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut Cli::command(), "kailash", &mut script);
+    let mut parser = parser();
+    let program = parser.get_bin_name().unwrap_or("kailash").to_owned();
+    clap_complete::generate(args.shell, &mut parser, program, &mut script);
     file::write(None, &String::from_utf8_lossy(&script))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -6,17 +6,18 @@ use std::{
     process::ExitCode,
 };
 
-use clap::Parser;
-use kailash_core::validate::Issue;
+use clap::FromArgMatches;
+use kailash_core::{Registry, validate::Issue};
 
 use super::{
-    args::{Cli, Command},
-    audit, cluster, completions, convert, detect, flow, forecast, graph, json_output, keys, logs, man,
-    monitor, new, nodes,
+    args::{Cli, Command, parser},
+    audit, cluster, completions, convert,
+    custom_tool::CustomTool,
+    detect, flow, forecast, graph, json_output, keys, logs, man, monitor, new, nodes,
     refusal::Refusal,
     resume, run, runs, schema, serve, simulate_warming,
     term::{TermPainter, err},
-    validate,
+    test, validate,
 };
 #[cfg(feature = "redis")]
 use super::{fleet, worker};
@@ -24,9 +25,40 @@ use super::{fleet, worker};
 /// The exit status of a command that was refused before it started anything.
 pub(super) const EXIT_REFUSED: u8 = 2;
 
-/// Runs the command named by the process arguments.
-pub(crate) fn main() -> ExitCode {
-    let cli = match Cli::try_parse() {
+/// Runs the command line with the node types that `register` adds to the built-in ones.
+///
+/// Every command knows these types. The `[nodes]` section of a host's config applies to them too: `types` must list
+/// them, if it is set. If `register` fails, the error is printed and the exit status is 2.
+///
+/// Call this once, from a synchronous `main`: the commands start their own async runtime. Isolated flows and
+/// `cluster demo` start the program again, so `register` runs in each process and must add the same types there.
+///
+/// ```no_run
+/// #[kailash::data]
+/// struct Vat {
+///     net: f64,
+///     rate: f64,
+/// }
+///
+/// fn main() -> std::process::ExitCode {
+///     kailash::cli::main_with(|registry| {
+///         registry.function("Vat", |Vat { net, rate }: Vat| net * rate)?.pure();
+///         Ok(())
+///     })
+/// }
+/// ```
+#[must_use]
+pub fn main_with(register: impl FnOnce(&mut Registry) -> kailash_core::Result<()>) -> ExitCode {
+    match CustomTool::install(register) {
+        Ok(()) => main(),
+        Err(refusal) => report_error(&refusal.into()),
+    }
+}
+
+/// Runs the command named by the process arguments, with the built-in node types. [`main_with`] adds others.
+#[must_use]
+pub fn main() -> ExitCode {
+    let cli = match parser().try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => return report_usage(&error),
     };
@@ -53,6 +85,7 @@ pub(crate) fn main() -> ExitCode {
         Command::Keys(args) => keys::main(args),
         Command::Audit(args) => audit::main(args),
         Command::Validate(args) => validate::main(args),
+        Command::Test(args) => test::main(args),
         Command::Nodes(args) => nodes::main(args),
         Command::Schema(args) => schema::main(args),
         Command::Graph(args) => graph::main(args),

@@ -10,7 +10,7 @@ use kailash_core::{
 };
 use kailash_nodes::{ServiceOptions, policy::NodePolicy};
 
-use super::{params::ParamArgs, refusal::Refusal, source::SourceText};
+use super::{custom_tool::CustomTool, params::ParamArgs, refusal::Refusal, source::SourceText};
 
 /// The arguments that select a workflow to run and its parameters.
 #[derive(Debug, clap::Args)]
@@ -51,14 +51,19 @@ pub(super) fn change_dir(folder: &Path) -> Result<(), Refusal> {
     })
 }
 
-/// Returns a registry of all node types in this build.
+/// Returns a registry of all node types in this program: the built-in ones and those of a custom tool.
 pub(super) fn registry() -> Result<Registry> {
+    CustomTool::installed().map_or_else(built_in_types, |tool| Ok(tool.registry.clone()))
+}
+
+/// Returns a registry of the node types that Kailash's features provide.
+pub(super) fn built_in_types() -> Result<Registry> {
     let mut registry = Registry::new();
     kailash_nodes::register_all(&mut registry)?;
     Ok(registry)
 }
 
-/// Returns all node types in this build and their services, both confined by `policy`.
+/// Returns all node types in this program and their services, both confined by `policy`.
 pub(super) fn confined_nodes(policy: NodePolicy) -> Result<(Registry, Services)> {
     let mut registry = registry()?;
     policy.guard(&mut registry, None)?;

@@ -3,9 +3,8 @@
 use std::{fs, path::PathBuf, process::ExitCode};
 
 use anyhow::{Context, Result};
-use clap::CommandFactory;
 
-use super::args::Cli;
+use super::args::parser;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -21,8 +20,13 @@ pub(super) struct Args {
 
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
+    let mut parser = parser();
+    // The pages of a custom tool must not overwrite those of `kailash`.
+    if let Some(program) = parser.get_bin_name().map(str::to_owned) {
+        parser = parser.display_name(program);
+    }
     fs::create_dir_all(&args.folder)
-        .and_then(|()| clap_mangen::generate_to(Cli::command(), &args.folder))
+        .and_then(|()| clap_mangen::generate_to(parser, &args.folder))
         .with_context(|| format!("cannot write manual pages into `{}`", args.folder.display()))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -1,4 +1,17 @@
-//! The `kailash` command line: one module per command, plus shared helpers.
+//! The `kailash` command line, for programs that add their own node types to it.
+//!
+//! This is a whole program. Its commands `run`, `validate`, `nodes`, `serve`, `worker` and all others know `Shout`:
+//!
+//! ```no_run
+//! fn main() -> std::process::ExitCode {
+//!     kailash::cli::main_with(|registry| {
+//!         registry.function("Shout", |text: String| text.to_uppercase())?.pure();
+//!         Ok(())
+//!     })
+//! }
+//! ```
+//!
+//! `kailash new NAME --template node` creates such a project. Every command follows the same conventions:
 //!
 //! ```text
 //! arguments ──> command ──> stdout: the requested data
@@ -13,6 +26,7 @@ mod broker;
 mod cluster;
 mod completions;
 mod convert;
+mod custom_tool;
 mod detect;
 mod diagnostics;
 mod entry;
@@ -47,9 +61,10 @@ mod source;
 #[cfg(feature = "redis")]
 mod telemetry;
 mod term;
+mod test;
 mod time_argument;
 mod validate;
 #[cfg(feature = "redis")]
 mod worker;
 
-pub(crate) use entry::main;
+pub use entry::{main, main_with};

@@ -2,8 +2,7 @@
 
 use std::{path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
-use anyhow::{Context, Result};
-use kailash::{
+use crate::{
     host::{
         Host, Tls, check_cluster_token, check_files,
         config::{Config, Layers, LogFormat},
@@ -12,6 +11,7 @@ use kailash::{
     },
     http::{Listener, Socket},
 };
+use anyhow::{Context, Result};
 use kailash_core::{path_text, validate::Issue};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio_util::sync::CancellationToken;
@@ -177,7 +177,8 @@ async fn serve(mut config: Config) -> Result<ExitCode> {
     // Runs resume as soon as the host starts, so first do everything that can refuse the start.
     let keys = Keys::open_unchecked(&config.host.data);
     let socket = Socket::bind(&config.http, &keys).await.map_err(Refusal::from)?;
-    let host = Arc::new(Host::start(config).await.map_err(Refusal::from)?);
+    let registry = super::load::registry()?;
+    let host = Arc::new(Host::start_with(config, registry).await.map_err(Refusal::from)?);
     let listener = Listener::on(socket, Arc::clone(&host)).map_err(Refusal::from)?;
     log_status(format, &format!("kailash serves {}", listener.url()))?;
     let stop = CancellationToken::new();

@@ -2,11 +2,11 @@
 
 use std::{io::Write, net::SocketAddr, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
-use anyhow::{Context, Result};
-use kailash::{
+use crate::{
     host::{config::Layers, trace::Spans},
     http::Listener,
 };
+use anyhow::{Context, Result};
 use kailash_core::{
     Error,
     exec::{capability_queue, check_queue},

@@ -75,6 +75,16 @@ impl Host {
     pub async fn start(config: Config) -> Result<Self> {
         let mut registry = Registry::new();
         kailash_nodes::register_all(&mut registry)?;
+        Self::start_with(config, registry).await
+    }
+
+    /// Builds a host with the node types of `registry`, and the services that `config` describes.
+    ///
+    /// The [node policy](Config::node_policy) applies to every type of `registry`. [`Host::with`] takes other services.
+    ///
+    /// # Errors
+    /// As [`Host::with`].
+    pub async fn start_with(config: Config, registry: Registry) -> Result<Self> {
         config.validate()?;
         let policy = config.node_policy()?;
         let ((identity, unusable), spans) = (open_data_folder(&config)?, Spans::default());

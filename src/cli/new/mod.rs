@@ -1,5 +1,6 @@
 //! `kailash new`: creates a folder with a ready-to-run workflow.
 
+mod manifest;
 mod template;
 
 use std::{
@@ -12,7 +13,7 @@ use std::{
 use anyhow::{Context, Result};
 use kailash_core::validate::Issue;
 
-use self::template::ProjectTemplate;
+use self::{manifest::KailashSource, template::ProjectTemplate};
 use super::{
     refusal::Refusal,
     term::{TermPainter, out},
@@ -23,6 +24,7 @@ Examples:
   kailash new demo                        read, filter, aggregate, write
   kailash new demo --template branch      take one of two branches
   kailash new demo --template cycle       repeat until the result converges
+  kailash new demo --template node        write a node type in Rust
 
   kailash run demo/workflow.yaml --dir demo";
 
@@ -35,32 +37,66 @@ pub(super) struct Args {
     /// Template of the workflow
     #[arg(long, default_value = "pipeline")]
     template: ProjectTemplate,
+    /// Kailash's sources for the template `node` [default: the folder that this program was built from]
+    #[arg(long, value_name = "PATH|GIT_URL")]
+    kailash: Option<String>,
+    /// Commit or tag of the git repository [default: its default branch]
+    #[arg(long, value_name = "REVISION", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    rev: Option<String>,
+}
+
+impl Args {
+    /// Returns where the project gets Kailash from, or `None` if it is no Cargo project.
+    fn source(&self) -> Result<Option<KailashSource>, Issue> {
+        let (location, rev) = (self.kailash.as_deref(), self.rev.as_deref());
+        if self.template == ProjectTemplate::Node {
+            return KailashSource::resolve(location, rev, Path::new(env!("CARGO_MANIFEST_DIR"))).map(Some);
+        }
+        if location.or(rev).is_some() {
+            let issue = Issue::error("cli.usage", "`--kailash` and `--rev` apply only to a Cargo project");
+            return Err(issue.hint("add `--template node`"));
+        }
+        Ok(None)
+    }
 }
 
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let folder = &args.name;
     ensure_empty(folder)?;
-    fs::create_dir_all(folder).with_context(|| format!("cannot create `{}`", folder.display()))?;
+    let source = args.source().map_err(Refusal::from_issue)?;
     let name = folder.file_name().and_then(|name| name.to_str()).unwrap_or("workflow");
-    for (file, text) in args.template.files() {
+    let folder_text = folder.display().to_string();
+    let fill = |text: &str| text.replace("{{name}}", &yaml_safe(name)).replace("{{folder}}", &folder_text);
+    let mut files: Vec<_> = source.iter().map(|source| ("Cargo.toml", source.manifest(name))).collect();
+    files.extend(args.template.files().into_iter().map(|(file, text)| (file, fill(text))));
+    for (file, text) in &files {
         let path = folder.join(file);
-        let text =
-            text.replace("{{name}}", &yaml_safe(name)).replace("{{folder}}", &folder.display().to_string());
-        // Never overwrite: another process may have created the file since the check.
-        let written = fs::File::create_new(&path).and_then(|mut file| file.write_all(text.as_bytes()));
-        written.with_context(|| format!("cannot write `{}`", path.display()))?;
+        write_new(&path, text).with_context(|| format!("cannot write `{}`", path.display()))?;
     }
+
     let (mut out, paint) = (out(), TermPainter::stdout());
-    writeln!(out, "created {} with workflow.yaml, README.md and data", paint.bold(folder.display()))?;
-    let quoted_path = shell_quote(&folder.display().to_string());
-    writeln!(
-        out,
-        "run it:  {}",
-        paint.cyan(format!("kailash run {quoted_path}/workflow.yaml --dir {quoted_path}"))
-    )?;
+    let names: Vec<_> = files.iter().map(|(file, _)| *file).collect();
+    writeln!(out, "created {} with {}", paint.bold(&folder_text), names.join(", "))?;
+    if let Some(KailashSource::Folder(sources)) = &source {
+        writeln!(out, "it depends on Kailash's sources in {sources}")?;
+    }
+    let quoted_path = shell_quote(&folder_text);
+    let command = match source {
+        Some(_) => format!("cd {quoted_path} && cargo run -- run workflow.yaml"),
+        None => format!("kailash run {quoted_path}/workflow.yaml --dir {quoted_path}"),
+    };
+    writeln!(out, "run it:  {}", paint.cyan(command))?;
     out.flush()?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Creates a file and its folder. Never overwrites: another process may have created the file since the check.
+fn write_new(path: &Path, text: &str) -> io::Result<()> {
+    if let Some(parent) = path.parent() {
+        fs::create_dir_all(parent)?;
+    }
+    fs::File::create_new(path)?.write_all(text.as_bytes())
 }
 
 fn ensure_empty(folder: &Path) -> Result<(), Refusal> {
