@@ -22,7 +22,7 @@ use super::{
         AuthenticatedPeer, ClusterId, ClusterKey, Dial, LocalIdentity, Network, PeerHandler, PeerRequest,
         PeerResponse, Peers,
     },
-    raft::{Member, MemberId, Raft, Types, random_words},
+    raft::{Member, MemberId, Raft, Types, histogram_patch, random_words},
     service::CoordinatorService,
     state::Request,
     status::LastContact,
@@ -89,6 +89,7 @@ impl Coordinator {
         let key = ClusterKey::of(&settings.token);
         let peers = Peers::new(LocalIdentity { cluster, member, host: settings.host.clone(), key }, dial);
         peers.set_address(member, &settings.address);
+        histogram_patch::warn_if_missing();
         let raft = Raft::new(member, config, Network(peers.clone()), log.clone(), machine.clone()).await;
         let raft = raft.map_err(|error| stopped_error(&error))?;
         let [client, _] = random_words()?;

@@ -1,5 +1,6 @@
 //! The openraft type configuration: data types, async runtime and watch channel.
 
+pub(super) mod histogram_patch;
 mod runtime;
 mod types;
 pub mod watch;
