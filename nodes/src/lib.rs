@@ -5,6 +5,7 @@ pub mod data;
 mod deprecated;
 #[cfg(feature = "edge")]
 pub mod edge;
+pub mod examples;
 #[cfg(feature = "gateway")]
 pub mod gateway;
 #[cfg(feature = "http")]

@@ -3,11 +3,12 @@
 use std::io::{self, Write};
 
 use kailash_core::{RegisteredType, node::Effect};
+use kailash_nodes::examples;
 
 use super::parameter::parameters;
 use crate::cli::term::{TermPainter, columns};
 
-/// Prints `registered` in lines of at most `width` characters.
+/// Prints `registered` in lines of at most `width` characters. The example is not wrapped, so that it stays valid.
 pub(super) fn print(
     out: &mut impl Write,
     registered: &RegisteredType,
@@ -51,6 +52,12 @@ pub(super) fn print(
     }
     if !spec.aliases.is_empty() {
         writeln!(out, "{}     {}", paint.bold("aliases"), spec.aliases.join(", "))?;
+    }
+    if let Some(example) = examples::find(spec.name) {
+        writeln!(out, "\n{}", paint.bold("example"))?;
+        for line in example.lines() {
+            writeln!(out, "{}{line}", if line.is_empty() { "" } else { "  " })?;
+        }
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 
 use kailash_core::RegisteredType;
+use kailash_nodes::examples;
 
 use super::parameter::parameters;
 
@@ -14,6 +15,7 @@ pub(super) fn print(out: &mut impl Write, types: &[&RegisteredType]) -> io::Resu
         "A *static* parameter is read when a workflow is built; an *input* gets its value at each run, from a"
     )?;
     writeln!(out, "connection, a run parameter, the config or its default, in this order.")?;
+    writeln!(out, "`kailash nodes NAME --example` prints the example of a type, ready to be saved and run.")?;
     let mut category = "";
     for registered in types {
         let spec = registered.spec();
@@ -54,6 +56,9 @@ pub(super) fn print(out: &mut impl Write, types: &[&RegisteredType]) -> io::Resu
         for output in spec.ports.outputs.iter() {
             let streams = if output.streams { ", streams" } else { "" };
             writeln!(out, "| `{}` | {}{streams} | {} |", output.name, output.kind, escape_cell(&output.doc))?;
+        }
+        if let Some(example) = examples::find(spec.name) {
+            writeln!(out, "\n```yaml\n{example}```")?;
         }
     }
     Ok(())

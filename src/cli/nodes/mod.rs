@@ -11,6 +11,7 @@ use std::{
 
 use anyhow::Result;
 use kailash_core::{RegisteredType, nearest, validate::Issue};
+use kailash_nodes::examples;
 use serde_json::{Value as Json, json};
 
 use super::{
@@ -23,7 +24,8 @@ const EXAMPLES: &str = "\
 Examples:
   kailash nodes                       every type, by category
   kailash nodes --category data
-  kailash nodes CSVReader             parameters, outputs, effect
+  kailash nodes CSVReader             parameters, outputs, effect, example
+  kailash nodes Sort --example > sort.yaml
   kailash nodes --json | jq -r '.[].name'";
 
 /// List the node types, or describe one
@@ -42,6 +44,9 @@ pub(super) struct Args {
     /// Print the catalog as a Markdown page
     #[arg(long, conflicts_with_all = ["json", "name"])]
     markdown: bool,
+    /// Print only the example document of the type NAME
+    #[arg(long, requires = "name", conflicts_with_all = ["json", "markdown", "category"])]
+    example: bool,
 }
 
 /// Runs the command.
@@ -50,7 +55,10 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let mut out = out();
     if let Some(name) = &args.name {
         let registered = registry.get(name).map_err(Refusal::from)?;
-        if args.json {
+        if args.example {
+            let name = registered.spec().name;
+            write!(out, "{}", examples::find(name).ok_or_else(|| no_example(name))?)?;
+        } else if args.json {
             writeln!(out, "{:#}", describe(registered))?;
         } else {
             detail::print(&mut out, registered, TermPainter::stdout(), width())?;
@@ -88,6 +96,13 @@ fn unknown_category(category: &str, mut categories: Vec<&str>) -> Refusal {
     })
 }
 
+fn no_example(name: &str) -> Refusal {
+    let issue = Issue::error("node.example.missing", format!("node type `{name}` has no example"));
+    Refusal::from_issue(
+        issue.hint(format!("only built-in types have one; `kailash nodes {name}` lists its parameters")),
+    )
+}
+
 /// Returns the machine-readable description of a node type.
 fn describe(registered: &RegisteredType) -> Json {
     let spec = registered.spec();
@@ -116,6 +131,7 @@ fn describe(registered: &RegisteredType) -> Json {
         "outputs": outputs.collect::<Vec<_>>(),
         "open_inputs": spec.ports.open_inputs,
         "schema": registered.schema(),
+        "example": examples::find(spec.name),
     })
 }
 

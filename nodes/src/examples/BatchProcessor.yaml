@@ -1,0 +1,8 @@
+# Splits ids into batches of two.
+format: "1.0"
+nodes:
+  batches:
+    type: BatchProcessor
+    config:
+      items: [101, 102, 103, 104, 105]
+      batch_size: 2

@@ -1,0 +1,10 @@
+# Lists the CSV files of a folder.
+#
+#   $ mkdir -p inbox && touch inbox/orders.csv inbox/notes.txt
+format: "1.0"
+nodes:
+  list:
+    type: DirectoryReader
+    config:
+      directory_path: inbox
+      file_patterns: ["*.csv"]

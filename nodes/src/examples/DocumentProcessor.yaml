@@ -1,0 +1,9 @@
+# Reads a Markdown file and lists its headings.
+#
+#   $ printf '# Pump\n\n## Maintenance\n\nChange the filter monthly.\n' > manual.md
+format: "1.0"
+nodes:
+  read:
+    type: DocumentProcessor
+    config:
+      file_path: manual.md

@@ -1,0 +1,10 @@
+# Records the latency of an edge, in seconds.
+format: "1.0"
+nodes:
+  record:
+    type: EdgeMonitoring
+    config:
+      operation: record_metric
+      edge_node: hall-1
+      metric_type: latency
+      value: 0.25

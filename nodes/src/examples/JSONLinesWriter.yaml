@@ -1,0 +1,8 @@
+# Writes one event to each line.
+format: "1.0"
+nodes:
+  write:
+    type: JSONLinesWriter
+    config:
+      file_path: doors.jsonl
+      data: [{ door: open }, { door: closed }]

@@ -1,0 +1,9 @@
+# Reads a file of settings.
+#
+#   $ echo '{"site": "north", "limit": 30}' > settings.json
+format: "1.0"
+nodes:
+  read:
+    type: JSONReader
+    config:
+      file_path: settings.json

@@ -1,0 +1,9 @@
+# Adds a computed field to each row.
+format: "1.0"
+nodes:
+  totals:
+    type: Map
+    config:
+      data: [{ price: 4, count: 3 }, { price: 10, count: 2 }]
+      expression: price * count
+      new_field: total

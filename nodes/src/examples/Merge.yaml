@@ -1,0 +1,9 @@
+# Overrides default settings with those of a site.
+format: "1.0"
+nodes:
+  settings:
+    type: Merge
+    config:
+      merge_type: merge_dict
+      data1: { unit: celsius, limit: 30 }
+      data2: { limit: 45 }

@@ -1,0 +1,9 @@
+# Runs a query with a named parameter. For PostgreSQL, use `postgres://USER@HOST/DATABASE` or `env:NAME`.
+format: "1.0"
+nodes:
+  due:
+    type: SQLDatabase
+    config:
+      connection_string: "sqlite::memory:"
+      query: SELECT date(:ordered, '+30 days') AS due
+      parameters: { ordered: "2026-03-01" }

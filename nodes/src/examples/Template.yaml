@@ -1,0 +1,9 @@
+# Renders a message. Each variable is an input.
+format: "1.0"
+nodes:
+  message:
+    type: Template
+    config:
+      template: "{{ alarms|length }} alarms in {{ site }}: {{ alarms|join(', ') }}"
+parameters:
+  message: { site: hall 1, alarms: [oven, door] }

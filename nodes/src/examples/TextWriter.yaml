@@ -1,0 +1,9 @@
+# Appends a line to a file.
+format: "1.0"
+nodes:
+  note:
+    type: TextWriter
+    config:
+      file_path: shift.log
+      text: "filter changed\n"
+      append: true

@@ -1,0 +1,113 @@
+//! Runs the examples of the node types as a user does, and compares their results with `results.tsv`.
+
+use std::process::Command;
+
+use serde_json::Value;
+
+use super::{rows, type_names};
+use crate::support::{CommandOutput, Folder};
+
+const RESULTS: &str = include_str!("results.tsv");
+
+/// The types whose examples have tests of their own, here or in `servers`, instead of a row in `results.tsv`.
+const TESTED_SEPARATELY: &[&str] =
+    &["FaceDetector", "Fuse", "Gateway", "HTTPReply", "HTTPRequests", "MJPEGCamera", "VideoReader"];
+
+/// Saves the example of a type as `example.yaml` in a new folder, and runs the commands in its comment that create its
+/// input files. `addresses` must replace every address in it, so that no test touches a port that it does not own.
+pub(super) fn save(name: &str, addresses: &[(&str, &str)]) -> Folder {
+    let folder = Folder::new();
+    let output = folder.kailash(&["nodes", name, "--example"]);
+    assert_eq!(output.code, 0, "{output:?}");
+    let mut text = output.out;
+    let replaced: usize = addresses.iter().map(|(address, _)| text.matches(address).count()).sum();
+    assert_eq!(text.matches("127.0.0.1").count(), replaced, "{name} has another address");
+    for (address, own) in addresses {
+        text = text.replace(address, own);
+    }
+    for command in text.lines().filter_map(|line| line.strip_prefix("#   $ ")) {
+        let status = Command::new("sh").args(["-c", command]).current_dir(folder.path("")).status().unwrap();
+        assert!(status.success(), "{command}");
+    }
+    folder.write("example.yaml", text);
+    folder
+}
+
+/// Runs a saved example to its end, as a flow if its comment says so.
+fn run(folder: &Folder) -> CommandOutput {
+    let is_flow = folder.read("example.yaml").contains("`kailash flow run`");
+    let command: &[&str] = if is_flow { &["flow", "run"] } else { &["run"] };
+    folder.kailash(&[command, &["example.yaml", "--json"]].concat())
+}
+
+/// Runs the examples that need `server`, in the order of their rows, and checks their results.
+pub(super) fn check_results(server: &str, addresses: &[(&str, &str)]) {
+    let names = type_names();
+    let mut checked = 0;
+    for row in rows(RESULTS) {
+        let [name, needs, location, expected] = row[..] else { panic!("{row:?}") };
+        if needs != server || !names.iter().any(|built| built == name) {
+            continue;
+        }
+        let folder = save(name, addresses);
+        let output = run(&folder);
+        assert_eq!(output.code, 0, "{name}: {output:?}");
+        assert!(!output.err.contains("warning["), "{name}: {output:?}");
+        let actual = if location.starts_with('/') {
+            output.json()["results"].pointer(location).cloned()
+        } else {
+            Some(folder.read(location).into())
+        };
+        assert_eq!(actual, Some(serde_json::from_str::<Value>(expected).unwrap()), "{name}: {output:?}");
+        checked += 1;
+    }
+    assert!(checked > 0, "no example needs the server `{server}`");
+}
+
+/// Copies sample files of the vision types into `folder`.
+#[cfg(feature = "vision")]
+pub(super) fn copy_samples(folder: &Folder, names: &[&str]) {
+    for name in names {
+        let source = format!("{}/examples/data/vision/{name}", env!("CARGO_MANIFEST_DIR"));
+        std::fs::copy(source, folder.path(name)).unwrap();
+    }
+}
+
+#[test]
+fn every_type_has_an_example_that_a_test_runs() {
+    let servers = ["none", "web", "mqtt", "kafka"];
+    for name in type_names() {
+        let has_row = rows(RESULTS).any(|row| row[0] == name && servers.contains(&row[1]));
+        assert!(has_row || TESTED_SEPARATELY.contains(&name.as_str()), "add {name} to results.tsv");
+    }
+}
+
+#[test]
+fn examples_without_a_server_give_their_results() {
+    check_results("none", &[]);
+}
+
+#[test]
+fn fuse_example_logs_pairs() {
+    let folder = save("Fuse", &[]);
+    let output = run(&folder);
+    assert_eq!(output.code, 0, "{output:?}");
+    // How many ticks find a partner depends on the load of the machine.
+    let pairs = folder.logged("pairs");
+    let is_pair = |pair: &Value| pair["camera"]["tick"].is_u64() && pair["lidar"]["tick"].is_u64();
+    assert!(!pairs.is_empty() && pairs.iter().all(is_pair), "{pairs:?}");
+}
+
+#[cfg(feature = "vision")]
+#[test]
+fn face_detector_example_finds_one_face() {
+    let folder = save("FaceDetector", &[]);
+    copy_samples(&folder, &["astronaut.png", "version-RFB-320.onnx"]);
+    let results = run(&folder).json();
+    assert_eq!(
+        results["results"]["find"]["faces"].as_array().map(Vec::len),
+        Some(1),
+        "{}",
+        results["errors"]
+    );
+}
