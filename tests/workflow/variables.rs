@@ -1,7 +1,7 @@
 //! Variables before the start: which runs are rejected, which must not be, and what the schema lists.
 
 use kailash::{
-    LocalRuntime, Params, RunError, Runtime, Services, Value, Workflow, WorkflowBuilder, expr::Variable,
+    LocalRuntime, Params, RunError, Services, Value, Workflow, WorkflowBuilder, expr::Variable,
     format::document_of, validate::Issue,
 };
 use serde_json::{Value as Json, json};

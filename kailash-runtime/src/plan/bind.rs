@@ -48,36 +48,47 @@ impl Plan {
     /// Checks run parameters and resolves them: parameter > config > default.
     ///
     /// # Errors
-    /// Every unknown node or name, value of the wrong kind, static parameter, and required input without a value.
+    /// Every unknown node or name, value of the wrong kind, static parameter, and required input or variable without a
+    /// value.
     pub(crate) fn bind(&self, params: &Params) -> Result<BoundParams, Issues> {
+        let (bound, mut issues) = self.resolve(params);
+        // A rejected parameter may be the one that a variable lacks.
+        let checks_variables = issues.is_empty();
+        issues.extend(self.check_supplied(&bound.values));
+        if checks_variables {
+            self.check_variables(&bound, &mut issues);
+        }
+        if issues.is_empty() { Ok(bound) } else { Err(Issues(issues)) }
+    }
+
+    /// As [`Plan::bind`], for a run from a journal. Variables are not checked, because earlier releases started runs
+    /// without them.
+    pub(crate) fn bind_recorded(&self, params: &Params) -> Result<BoundParams, Issues> {
+        let (bound, mut issues) = self.resolve(params);
+        issues.extend(self.check_supplied(&bound.values));
+        if issues.is_empty() { Ok(bound) } else { Err(Issues(issues)) }
+    }
+
+    fn resolve(&self, params: &Params) -> (BoundParams, Vec<Issue>) {
         if params.is_empty() {
-            self.check_supplied(&self.template)?;
             let (values, extra) = (Arc::clone(&self.template), self.extra.clone());
-            return Ok(BoundParams { values, extra, overrides: Vec::new() });
+            return (BoundParams { values, extra, overrides: Vec::new() }, Vec::new());
         }
         let mut values = self.template.to_vec();
         let mut overrides = Vec::new();
         let mut binder = ParamBinder::new(&self.workflow, &self.input_offsets, &mut values);
         binder.overrides = Some(&mut overrides);
         binder.extend_extra(&self.extra);
-        let (extra, mut issues) = binder.bind(params);
-        if let Err(missing) = self.check_supplied(&values) {
-            issues.extend(missing.0);
-        }
-        if issues.is_empty() {
-            Ok(BoundParams { values: values.into(), extra, overrides })
-        } else {
-            Err(Issues(issues))
-        }
+        let (extra, issues) = binder.bind(params);
+        (BoundParams { values: values.into(), extra, overrides }, issues)
     }
 
-    fn check_supplied(&self, values: &[Option<Value>]) -> Result<(), Issues> {
+    fn check_supplied(&self, values: &[Option<Value>]) -> Vec<Issue> {
         let is_missing = |(node, input): &&(u32, u32)| {
             values[(self.input_offsets[*node as usize] + input) as usize].is_none()
         };
         let missing: Vec<_> = self.unsupplied.iter().filter(is_missing).copied().collect();
-        let issues = missing_inputs(&self.workflow, &missing, values, &self.input_offsets);
-        if issues.is_empty() { Ok(()) } else { Err(Issues(issues)) }
+        missing_inputs(&self.workflow, &missing, values, &self.input_offsets)
     }
 }
 

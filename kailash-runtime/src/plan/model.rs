@@ -11,7 +11,7 @@ use kailash_core::{
     exec::NodeOptions,
     expr::Expr,
     node::{Effect, OnItemError, Run, RunAsync, StreamAdapter, Streaming, Warmup},
-    workflow::CycleLimits,
+    workflow::{CycleLimits, UnconnectedVariable},
 };
 
 use super::{
@@ -32,6 +32,8 @@ pub struct Plan {
     pub(crate) input_offsets: Vec<u32>,
     /// The required inputs that only a run parameter can supply, as (node, input).
     pub(crate) unsupplied: Vec<(u32, u32)>,
+    /// The variables that every run needs and only a run parameter can supply.
+    pub(crate) variables: Vec<UnconnectedVariable>,
     /// The members of the first scope in the document's order.
     pub(crate) document_order: Vec<u32>,
     /// The versions of its node types, including those in nested workflows.
