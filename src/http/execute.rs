@@ -180,7 +180,8 @@ async fn execute(
     let (mut response, is_replay) = match body.mode {
         ExecuteMode::Sync => {
             let ExecutedRun { ended, repeated } = runs.execute_as(request, submitter).await?;
-            (outcome_response(&ended).unwrap_or_else(IntoResponse::into_response), repeated)
+            let response = outcome_response(&ended, app.0.config.failed_run_status);
+            (response.unwrap_or_else(IntoResponse::into_response), repeated)
         }
         ExecuteMode::Async => {
             let submitted = runs.submit_as(request, submitter).await?;

@@ -5,20 +5,20 @@
 //!  "outputs"?, "errors"?, "skipped"?, "waits"?, "started_by"?, "quarantined"?}
 //! ```
 
-use std::cell::{Cell, RefCell};
-
-use crate::json::Lenient;
 use axum::{
     http::{HeaderName, HeaderValue, StatusCode, header},
     response::Response,
 };
-use kailash_core::{Error, RunId, RunStatus, Text, Value, exec::Timestamp};
-use kailash_runtime::{NodeError, Results, ResumeCondition};
-use serde::{Serialize, Serializer};
+use kailash_core::{Error, RunId, RunStatus, exec::Timestamp};
+use kailash_runtime::{NodeError, ResumeCondition};
+use serde::Serialize;
 use serde_json::{Value as Json, json};
 
-use super::{caller::Caller, problem::Problem};
-use crate::host::runs::{RunOrigin, RunOutcome, RunSummary};
+use super::{caller::Caller, problem::Problem, run_outputs::RunOutputs, run_status::failure_status};
+use crate::host::{
+    config::FailedRunStatus,
+    runs::{RunOrigin, RunOutcome, RunSummary},
+};
 
 /// Replaces a message that the caller's key may not read.
 pub(super) const REDACTED_MESSAGE: &str = "hidden from this API key";
@@ -52,34 +52,13 @@ pub(super) struct RunResponse<'a> {
     quarantined: bool,
 }
 
-/// The outputs of a run, by node and output name.
-struct RunOutputs<'a>(&'a Results);
-
-impl Serialize for RunOutputs<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(self.0.done().map(|(id, outputs)| (id, NamedValues(RefCell::new(outputs)))))
-    }
-}
-
-/// An iterator of named values that can be serialized once.
-struct NamedValues<I>(RefCell<I>);
-
-impl<'r, I: Iterator<Item = (&'r Text, &'r Value)>> Serialize for NamedValues<I> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let replaced = Cell::new(0);
-        let mut values = self.0.borrow_mut();
-        serializer.collect_map(values.by_ref().map(|(name, value)| (name, Lenient(value, &replaced))))
-    }
-}
-
 impl<'a> RunResponse<'a> {
     /// Describes a run that has ended or is suspended.
     pub(super) fn from_outcome(outcome: &'a RunOutcome) -> Self {
         let has_ended = outcome.status.is_end();
-        let results = outcome.results.as_ref().filter(|_| has_ended);
-        let too_large = results.and_then(|results| results.check_written_size().err());
+        let outputs = outcome.results.as_ref().filter(|_| has_ended).map(RunOutputs::of).transpose();
         let mut failures = errors_json(&outcome.errors, outcome.error.as_ref());
-        failures.extend(errors_json(&[], too_large.as_ref()));
+        failures.extend(errors_json(&[], outputs.as_ref().err()));
         Self {
             run_id: outcome.run,
             execution_id: outcome.run,
@@ -89,7 +68,7 @@ impl<'a> RunResponse<'a> {
             began: outcome.began,
             ended: has_ended.then_some(outcome.at),
             execution_time: has_ended.then(|| outcome.at.saturating_since(outcome.began).as_secs_f64()),
-            outputs: results.filter(|_| too_large.is_none()).map(RunOutputs),
+            outputs: outputs.ok().flatten(),
             errors: failures,
             skipped: match &outcome.results {
                 Some(results) if has_ended => results.skipped().map(|node| node.as_str()).collect(),
@@ -162,7 +141,10 @@ fn errors_json(nodes: &[NodeError], run_error: Option<&Error>) -> Vec<Json> {
 }
 
 /// Builds the response to a synchronous execution.
-pub(super) fn outcome_response(outcome: &RunOutcome) -> Result<Response, Problem> {
+pub(super) fn outcome_response(
+    outcome: &RunOutcome,
+    on_failure: FailedRunStatus,
+) -> Result<Response, Problem> {
     match outcome.status {
         RunStatus::Completed => json_response(StatusCode::OK, &RunResponse::from_outcome(outcome)),
         RunStatus::Suspended => Ok(with_status_location(
@@ -171,7 +153,9 @@ pub(super) fn outcome_response(outcome: &RunOutcome) -> Result<Response, Problem
         )),
         _ => {
             let fallback = Error::internal("the run ended without a result or an error");
-            let problem = Problem::from(outcome.error.as_ref().unwrap_or(&fallback));
+            let error = outcome.error.as_ref().unwrap_or(&fallback);
+            let problem =
+                Problem::from(error).with_status(failure_status(on_failure, error, &outcome.errors));
             let body = serde_json::to_value(RunResponse::from_outcome(outcome))
                 .map_err(|error| encode_error(&error))?;
             let members = body.as_object().into_iter().flatten().filter(|(name, _)| *name != "status");

@@ -144,6 +144,7 @@ pub(super) async fn versions(
 }
 
 /// `GET /workflows/{name}/schema`: returns the input schema. A key that executes gets only the inputs that it may set.
+/// The schema of declared outputs is under `$defs`, where it has no effect on a client that validates inputs.
 pub(super) async fn schema(
     ReadAccess { 0: caller }: ReadAccess,
     State(app): State<App>,
@@ -152,7 +153,10 @@ pub(super) async fn schema(
 ) -> Result<Response, Problem> {
     let workflow = find_version(&app, &name, parse_query(params)?)?.workflow;
     let only_open = caller.allows(Scope::Execute) && caller.input_rights(&app.0.config) == InputRights::Open;
-    let schema = if only_open { OpenInputs::of(&workflow).schema() } else { workflow.input_schema() };
+    let mut schema = if only_open { OpenInputs::of(&workflow).schema() } else { workflow.input_schema() };
+    if workflow.outputs().is_some() {
+        schema["$defs"] = json!({ "outputs": subschema(workflow.output_schema()) });
+    }
     json_response(StatusCode::OK, &schema)
 }
 
@@ -173,6 +177,14 @@ pub(super) fn find_version(app: &App, name: &str, params: VersionQuery) -> Resul
         Some(version) => workflows.version(name, version)?,
         None => workflows.newest(name)?,
     })
+}
+
+/// Removes `$schema`, which only the root of a JSON Schema may have.
+pub(super) fn subschema(mut schema: Json) -> Json {
+    if let Some(fields) = schema.as_object_mut() {
+        fields.remove("$schema");
+    }
+    schema
 }
 
 fn summary_json(version: &Version) -> Json {

@@ -52,6 +52,20 @@ impl DialectSpec {
 pub(super) const CYCLE_FIELDS: [&str; 5] =
     ["max_iterations", "convergence_check", "condition", "cycle_id", "parent_cycle"];
 
+/// The fields of a document in both dialects of the SDK. The last three are listed so that they are never written
+/// from `extra`: a reader would take them for fields of the native dialect.
+const SDK_DOCUMENT_FIELDS: &[&str] = &[
+    "name",
+    "parameters",
+    "on_failure",
+    "timeout_ms",
+    "nodes",
+    "connections",
+    "format",
+    "inputs",
+    "outputs",
+];
+
 static NATIVE: DialectSpec = DialectSpec {
     dialect: Dialect::Own,
     strict: true,
@@ -69,6 +83,7 @@ static NATIVE: DialectSpec = DialectSpec {
         "metadata",
         "parameters",
         "inputs",
+        "outputs",
         "on_failure",
         "timeout_ms",
         "nodes",
@@ -100,7 +115,7 @@ static EXPORT: DialectSpec = DialectSpec {
     id_in_map: true,
     type_field: "node_type",
     endpoint_fields: ["source_node", "source_output", "target_node", "target_input"],
-    document_fields: &["name", "parameters", "on_failure", "timeout_ms", "nodes", "connections", "format"],
+    document_fields: SDK_DOCUMENT_FIELDS,
     node_fields: &[
         "node_id",
         "node_type",
@@ -136,7 +151,7 @@ static BUILDER: DialectSpec = DialectSpec {
     id_in_map: false,
     type_field: "type",
     endpoint_fields: ["from_node", "from_output", "to_node", "to_input"],
-    document_fields: &["name", "parameters", "on_failure", "timeout_ms", "nodes", "connections", "format"],
+    document_fields: SDK_DOCUMENT_FIELDS,
     node_fields: &[
         "id",
         "type",

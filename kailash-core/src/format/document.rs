@@ -6,9 +6,9 @@ use super::{
     extra::{self, LevelWriter, PreservedFields},
     inputs,
     issue_collector::{DocumentLocation, IssueCollector},
-    nodes,
+    nodes, outputs,
     raw::{RawDocument, RawSection},
-    typed,
+    signature, typed,
 };
 use crate::{
     FormatVersion, Map, Result, Text, Value, to_value,
@@ -72,7 +72,14 @@ fn read_fields(
                     preserved.record(field, value);
                 }
             }
-            inputs::INPUTS => inputs::reject_unversioned(issues),
+            outputs::OUTPUTS if spec.strict => {
+                document.outputs = outputs::read(&value, issues);
+                let canonical = document.outputs.as_deref().map(outputs::write).transpose()?;
+                if canonical.as_ref() != Some(&value) {
+                    preserved.record(field, value);
+                }
+            }
+            inputs::INPUTS | outputs::OUTPUTS => signature::reject_unversioned(&field, issues),
             "on_failure" | "timeout_ms" if value.is_null() => preserved.record(field, value),
             "on_failure" if value.as_str().is_some() => {
                 document.on_failure = typed::deserialize(&value, at, "on_failure", issues);
@@ -136,9 +143,9 @@ fn read_format(
         return;
     };
     match text.parse().and_then(|version| FORMAT.check(version).map(|()| version)) {
-        Ok(_) if **text == *inputs::required_format(document).to_string() => {}
+        Ok(_) if **text == *signature::required_format(document).to_string() => {}
         Ok(version) => {
-            inputs::check_format(version, document, issues);
+            signature::check_format(version, document, issues);
             preserved.record("format", value);
         }
         Err(error) => issues.push(DocumentLocation::Top, "format", Issue::from_error(&error)),
@@ -182,20 +189,20 @@ fn check_count(section: &RawSection, field: &str, max: usize, issues: &mut Issue
 ///
 /// # Errors
 /// Kind `Invalid`: code `node.id.duplicate` for a duplicate id in a map of nodes, code `document.tag` for a map that
-/// would be read as bytes, code `document.format` for `inputs` in a dialect other than the native one.
+/// would be read as bytes, code `document.format` for `inputs` or `outputs` in a dialect other than the native
+/// one.
 pub fn write(document: &Document, dialect: Dialect) -> Result<Value> {
     let spec = DialectSpec::for_dialect(dialect);
     let mut out = LevelWriter::new(&document.extra);
     if spec.strict {
-        let needed = inputs::required_format(document);
+        let needed = signature::required_format(document);
         let readable = |version: FormatVersion| FORMAT.check(version).is_ok() && version >= needed;
         let version = |original: &Value| original.as_str().and_then(|text| text.parse().ok());
         out.field("format", Some(needed.to_string().into()), false, |original| {
             version(original).is_some_and(readable)
         });
-    } else if document.inputs.is_some() {
-        return Err(inputs::unsupported_dialect());
     } else {
+        signature::check_unversioned(document)?;
         out.preserved_field(WORKFLOW_ID, |_| true);
     }
     write_name(&mut out, document, spec);
@@ -211,6 +218,11 @@ pub fn write(document: &Document, dialect: Dialect) -> Result<Value> {
     let canonical = declared.map(|declared| inputs::write(declared)).transpose()?;
     out.field(inputs::INPUTS, canonical, false, |original| {
         declared.is_some() && inputs::decode(original).as_ref() == declared
+    });
+    let declared = document.outputs.as_ref();
+    let canonical = declared.map(|declared| outputs::write(declared)).transpose()?;
+    out.field(outputs::OUTPUTS, canonical, false, |original| {
+        declared.is_some() && outputs::decode(original).as_ref() == declared
     });
     let on_failure = document.on_failure.as_ref();
     out.field("on_failure", on_failure.map(to_value).transpose()?, false, |original| {

@@ -4,17 +4,17 @@
 use schemars::JsonSchema;
 
 use super::{
-    FORMAT, extra,
+    extra,
     issue_collector::{DocumentLocation, IssueCollector},
 };
 use crate::{
-    Error, FormatVersion, Map, Result, Text, Value, nearest,
+    FormatVersion, Map, Result, Text, Value, nearest,
     validate::Issue,
-    workflow::{Document, InputDraft, InputType},
+    workflow::{InputDraft, InputType},
 };
 
-/// The first version of the native format that has `inputs`.
-const MIN_INPUTS_FORMAT: FormatVersion = FormatVersion::new(1, 1);
+/// The first version of the native format that has `inputs` and `outputs`.
+pub(super) const MIN_INPUTS_FORMAT: FormatVersion = FormatVersion::new(1, 1);
 
 /// The name of the document field.
 pub(super) const INPUTS: &str = "inputs";
@@ -64,35 +64,6 @@ enum TargetForm {
     Parts { node: String, input: String },
 }
 
-/// Returns the version of the native format that `document` needs.
-pub(super) fn required_format(document: &Document) -> FormatVersion {
-    if document.inputs.is_some() { MIN_INPUTS_FORMAT } else { FORMAT }
-}
-
-/// Rejects inputs in a dialect without a version: an older reader would run the document and ignore them.
-pub(super) fn reject_unversioned(issues: &mut IssueCollector) {
-    let issue = Issue::error("document.format", "`inputs` needs the field `format`");
-    let hint = "write the document in the native format with `format: \"1.1\"`, or remove `inputs`";
-    issues.push(DocumentLocation::Top, INPUTS, issue.hint(hint));
-}
-
-/// The error for a dialect that cannot hold inputs. Dropping them would let callers set more than the author allows.
-pub(super) fn unsupported_dialect() -> Error {
-    Error::invalid("document.format", "only the native format can hold `inputs`")
-        .at(INPUTS)
-        .with_hint("convert `--to own`, or remove `inputs` first")
-}
-
-/// Rejects inputs if the declared format version is too old for them.
-pub(super) fn check_format(version: FormatVersion, document: &Document, issues: &mut IssueCollector) {
-    let needed = required_format(document);
-    if version < needed {
-        let message = format!("`inputs` needs format {needed}, and the document has {version}");
-        let issue = Issue::error("document.format", message);
-        issues.push(DocumentLocation::Top, "format", issue.hint(format!("write `format: \"{needed}\"`")));
-    }
-}
-
 /// Reads all inputs.
 pub(super) fn read(value: &Value, issues: &mut IssueCollector) -> Option<Vec<InputDraft>> {
     let Some(inputs) = value.as_map() else {
@@ -114,11 +85,8 @@ fn read_input(name: &Text, value: &Value, issues: &mut IssueCollector) -> InputD
         let path = if field.is_empty() { name.to_string() } else { format!("{name}.{field}") };
         issues.push(DocumentLocation::Top, INPUTS, issue.at(path));
     };
-    let shape = |field: &str, expected: &str, actual: &Value| {
-        Issue::error("document.shape", format!("`{field}` must be {expected}, not {}", actual.kind()))
-    };
     let Some(fields) = value.as_map() else {
-        report("", shape(name, "a map such as `{ type: string, to: node.input }`", value));
+        report("", wrong_shape(name, "a map such as `{ type: string, to: node.input }`", value));
         return draft;
     };
     for (field, value) in fields {
@@ -126,19 +94,19 @@ fn read_input(name: &Text, value: &Value, issues: &mut IssueCollector) -> InputD
             ("type" | "required" | "default" | "description" | "enum", Value::Null) => {}
             ("type", value) => match value.as_str().and_then(parse_type) {
                 Some(kind) => draft.kind = kind,
-                None => report("type", unknown_type(value)),
+                None => report("type", unknown_type("input.type", value)),
             },
             ("required", Value::Bool(required)) => draft.required = *required,
-            ("required", other) => report("required", shape("required", "true or false", other)),
+            ("required", other) => report("required", wrong_shape("required", "true or false", other)),
             ("default", value) => draft.default = Some(value.clone()),
             ("description", Value::Str(text)) => draft.description = Some(text.clone()),
-            ("description", other) => report("description", shape("description", "text", other)),
+            ("description", other) => report("description", wrong_shape("description", "text", other)),
             ("enum", value) => match value.as_list() {
                 Some([]) => {
                     report("enum", Issue::error("document.shape", "`enum` is empty, so no value is allowed"));
                 }
                 Some(values) => draft.one_of = values.to_vec(),
-                None => report("enum", shape("enum", "a list of values", value)),
+                None => report("enum", wrong_shape("enum", "a list of values", value)),
             },
             ("to", value) => match parse_targets(value) {
                 Some(to) => draft.to = to,
@@ -148,16 +116,7 @@ fn read_input(name: &Text, value: &Value, issues: &mut IssueCollector) -> InputD
                     report("to", issue.hint("write `{ node: ID, input: NAME }` for an id with dots"));
                 }
             },
-            (unknown, _) => {
-                let issue = Issue::error("document.field.unknown", format!("unknown field `{unknown}`"));
-                report(
-                    unknown,
-                    match nearest(unknown, FIELDS) {
-                        Some(suggestion) => issue.hint(format!("did you mean `{suggestion}`?")),
-                        None => issue.hint(format!("valid fields are: {}", FIELDS.join(", "))),
-                    },
-                );
-            }
+            (unknown, _) => report(unknown, unknown_field(unknown, &FIELDS)),
         }
     }
     if !fields.contains_key("to") {
@@ -167,14 +126,28 @@ fn read_input(name: &Text, value: &Value, issues: &mut IssueCollector) -> InputD
     draft
 }
 
-fn parse_type(name: &str) -> Option<InputType> {
+/// Returns the issue for a field of a declaration that has the wrong shape.
+pub(super) fn wrong_shape(field: &str, expected: &str, actual: &Value) -> Issue {
+    Issue::error("document.shape", format!("`{field}` must be {expected}, not {}", actual.kind()))
+}
+
+/// Returns the issue for a field of a declaration that is not among `valid`.
+pub(super) fn unknown_field(field: &str, valid: &[&str]) -> Issue {
+    let issue = Issue::error("document.field.unknown", format!("unknown field `{field}`"));
+    match nearest(field, valid.iter().copied()) {
+        Some(suggestion) => issue.hint(format!("did you mean `{suggestion}`?")),
+        None => issue.hint(format!("valid fields are: {}", valid.join(", "))),
+    }
+}
+
+pub(super) fn parse_type(name: &str) -> Option<InputType> {
     InputType::ALL.into_iter().find(|kind| kind.as_str() == name)
 }
 
-fn unknown_type(value: &Value) -> Issue {
+pub(super) fn unknown_type(code: &str, value: &Value) -> Issue {
     let names = InputType::ALL.map(InputType::as_str);
     let name_text = value.as_str().map_or_else(|| value.kind().to_string(), |name| format!("`{name}`"));
-    let issue = Issue::error("input.type", format!("there is no type {name_text}"));
+    let issue = Issue::error(code, format!("there is no type {name_text}"));
     let suggestion = value.as_str().and_then(|name| match name {
         "text" | "str" => Some("string"),
         "int" => Some("integer"),

@@ -23,12 +23,14 @@ mod inputs;
 mod issue_collector;
 mod locate;
 mod nodes;
+mod outputs;
 #[cfg(feature = "yaml")]
 mod python_tags;
 mod raw;
 mod raw_de;
 mod redaction;
 mod schema;
+mod signature;
 mod text;
 mod typed;
 #[cfg(feature = "yaml")]
@@ -43,5 +45,6 @@ pub use yaml_digits::keep_digits;
 
 use crate::FormatVersion;
 
-/// The version of the native format that this release writes, unless a document needs a later one: `inputs` needs 1.1.
+/// The version of the native format that this release writes, unless a document needs a later one: `inputs` and `outputs`
+/// need 1.1.
 pub const FORMAT: FormatVersion = FormatVersion::new(1, 0);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::{JsonSchema, SchemaGenerator, generate::SchemaSettings};
 use serde::{Deserialize, Serialize};
 
-use super::inputs::InputForm;
+use super::{inputs::InputForm, outputs::OutputForm};
 use crate::{
     Text,
     exec::{BreakerPolicy, FailurePolicy, FlowOptions, Priority, RetryPolicy},
@@ -48,6 +48,9 @@ struct WorkflowForm {
     /// The inputs that callers of a host may set, by name. If absent, callers may set any input; `{}` allows none.
     /// Needs format 1.1.
     inputs: Option<BTreeMap<String, InputForm>>,
+    /// The values that a run returns to callers, by name. If absent, callers get the outputs of every node. Needs format
+    /// 1.1.
+    outputs: Option<BTreeMap<String, OutputForm>>,
     /// The effect of a failed node on the rest of a run.
     on_failure: Option<FailurePolicy>,
     /// The timeout of a run, in milliseconds.

@@ -2,11 +2,13 @@
 
 mod connections;
 mod cycles;
+mod default_ports;
 #[cfg(test)]
 mod input_tests;
 mod inputs;
 mod issue;
 mod nesting;
+mod outputs;
 mod secrets;
 #[cfg(test)]
 mod tests;

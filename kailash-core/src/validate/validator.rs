@@ -7,7 +7,7 @@ use crate::{
     Registry, Text,
     exec::OnError,
     import::translate,
-    workflow::{Cycle, Dialect, Document, Edge, Node, Workflow},
+    workflow::{ConnectionDraft, Cycle, Dialect, Document, Edge, Node, VariableSources, Workflow},
 };
 
 /// The maximum length of a node id.
@@ -31,7 +31,7 @@ pub(crate) fn validate(
     external_inputs: &[(Text, Text)],
 ) -> Result<Workflow, Issues> {
     nesting.enter(document.nodes.len()).map_err(|issue| Issues(vec![issue]))?;
-    let (document, issues) = translate_dialect(document, registry);
+    let (mut document, issues) = translate_dialect(document, registry);
     let mut validator = Validator {
         document: &document,
         issues,
@@ -39,6 +39,7 @@ pub(crate) fn validate(
         cycles: Vec::new(),
         cycle_positions: HashMap::new(),
         suggestions_left: MAX_SUGGESTIONS,
+        inferred: Vec::new(),
     };
     let mut nodes = validator.configure_nodes(registry, nesting);
     for (id, input) in external_inputs {
@@ -68,14 +69,24 @@ pub(crate) fn validate(
     validator.warn_connected_code(&nodes, &edges);
     validator.warn_literal_secrets(&nodes);
     let inputs = validator.check_inputs(&mut nodes, &edges);
-    let Validator { mut issues, cycles, .. } = validator;
+    let outputs = validator.check_outputs(&nodes, &edges);
+    let Validator { mut issues, cycles, inferred, .. } = validator;
     issues.sort_by_key(|issue| !issue.is_error());
     issues.truncate(MAX_ISSUES);
     if issues.iter().any(Issue::is_error) {
         return Err(Issues(issues));
     }
-    let nodes = nodes.into_iter().flatten().collect();
-    Ok(Workflow::new(document, (nodes, edges, cycles), inputs, issues))
+    // Journals store the document, so it names every port.
+    for (index, connection) in inferred {
+        Arc::make_mut(&mut document).connections[index] = connection;
+    }
+    let nodes: Vec<Node> = nodes.into_iter().flatten().collect();
+    let is_nested = nesting.depth() > 0;
+    if is_nested || inputs.is_some() {
+        let sources = VariableSources::new(&document, &nodes, &edges, inputs.as_deref());
+        issues.extend(sources.warnings(is_nested));
+    }
+    Ok(Workflow::new(document, (nodes, edges, cycles), inputs, outputs, issues))
 }
 
 /// Translates `document` to the native dialect. Also returns issues for what cannot be translated.
@@ -96,6 +107,8 @@ pub(super) struct Validator<'d> {
     pub(super) cycle_positions: HashMap<Text, usize>,
     /// The number of unknown ids for which a similar id is still searched.
     pub(super) suggestions_left: u32,
+    /// The connections that omit a port, by position, with the inferred ports.
+    pub(super) inferred: Vec<(usize, ConnectionDraft)>,
 }
 
 impl<'d> Validator<'d> {

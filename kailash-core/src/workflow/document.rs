@@ -1,6 +1,6 @@
 //! The document model: an unvalidated, lossless representation of a workflow as it was written.
 
-use super::{InputDraft, Link};
+use super::{InputDraft, Link, OutputDraft};
 use crate::{
     Map, Text, Value,
     exec::{FailurePolicy, NodeOptions},
@@ -31,6 +31,9 @@ pub struct Document {
     pub parameters: Map,
     /// The inputs that callers may set, if the document declares them. With an empty list, callers may set nothing.
     pub inputs: Option<Vec<InputDraft>>,
+    /// The values that a run returns to callers, if the document declares them. Otherwise, callers get the outputs of
+    /// every node.
+    pub outputs: Option<Vec<OutputDraft>>,
     /// How a failed node affects the rest of a run.
     pub on_failure: Option<FailurePolicy>,
     /// The timeout of a run, in milliseconds.

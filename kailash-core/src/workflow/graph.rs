@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use super::{DeclaredInput, Dialect, Document, Link};
+use super::{DeclaredInput, DeclaredOutput, Dialect, Document, Link};
 use crate::{
     NodeConfig, Path, RegisteredType, Text, exec::NodeOptions, expr::Expr, format::write, validate::Issue,
 };
@@ -24,6 +24,7 @@ struct WorkflowInner {
     edges: Vec<Edge>,
     cycles: Vec<Cycle>,
     inputs: Option<Vec<DeclaredInput>>,
+    outputs: Option<Vec<DeclaredOutput>>,
     warnings: Vec<Issue>,
     fingerprint: OnceLock<u128>,
 }
@@ -81,6 +82,7 @@ impl Workflow {
         document: Arc<Document>,
         (nodes, edges, cycles): (Vec<Node>, Vec<Edge>, Vec<Cycle>),
         inputs: Option<Vec<DeclaredInput>>,
+        outputs: Option<Vec<DeclaredOutput>>,
         warnings: Vec<Issue>,
     ) -> Self {
         static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
@@ -92,6 +94,7 @@ impl Workflow {
             edges,
             cycles,
             inputs,
+            outputs,
             warnings,
             fingerprint: OnceLock::new(),
         }))
@@ -158,6 +161,12 @@ impl Workflow {
     #[must_use]
     pub fn inputs(&self) -> Option<&[DeclaredInput]> {
         self.0.inputs.as_deref()
+    }
+
+    /// Returns the values that a run returns to callers, if the document declares them.
+    #[must_use]
+    pub fn outputs(&self) -> Option<&[DeclaredOutput]> {
+        self.0.outputs.as_deref()
     }
 
     /// Returns the warnings from validation.

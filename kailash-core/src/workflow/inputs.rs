@@ -9,7 +9,7 @@ use crate::{
     validate::{Issue, Issues},
 };
 
-/// The type of a declared input, named as in JSON Schema.
+/// The type of a declared input or output, named as in JSON Schema.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]

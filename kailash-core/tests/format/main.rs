@@ -7,6 +7,7 @@ mod issues;
 mod limits;
 mod locate;
 mod native;
+mod outputs;
 mod properties;
 mod regressions;
 mod roundtrip;

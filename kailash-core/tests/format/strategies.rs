@@ -6,7 +6,10 @@ use kailash_core::{
         BreakerPolicy, Distinct, FailurePolicy, FlowOptions, Join, NodeOptions, OnError, Priority,
         RetryPolicy,
     },
-    workflow::{ConnectionDraft, CycleDraft, Dialect, Document, InputDraft, InputType, Link, NodeDraft, Qos},
+    workflow::{
+        ConnectionDraft, CycleDraft, Dialect, Document, InputDraft, InputType, Link, NodeDraft, OutputDraft,
+        Qos,
+    },
 };
 use proptest::{collection::vec, option, prelude::*};
 
@@ -235,13 +238,29 @@ fn inputs(dialect: Dialect) -> impl Strategy<Value = Option<Vec<InputDraft>>> {
     })
 }
 
+/// Generates declared outputs, which only the native dialect supports.
+fn outputs(dialect: Dialect) -> impl Strategy<Value = Option<Vec<OutputDraft>>> {
+    let parts = (text(), text(), prop::sample::select(InputType::ALL.to_vec()), option::of(text()));
+    let output = parts.prop_map(|(name, from, kind, description)| {
+        let mut output = OutputDraft::new(name, from).with_type(kind);
+        output.description = description;
+        output
+    });
+    option::of(vec(output, 0..3)).prop_map(move |outputs| {
+        let mut seen = std::collections::HashSet::new();
+        let mut outputs = outputs.filter(|_| dialect == Dialect::Own)?;
+        outputs.retain(|output| seen.insert(output.name.clone()));
+        Some(outputs)
+    })
+}
+
 /// Generates any document of `dialect`.
 pub(crate) fn document(dialect: Dialect) -> impl Strategy<Value = Document> {
     let policies = [FailurePolicy::FailFast, FailurePolicy::SkipDependents, FailurePolicy::Continue];
     let policy = option::of(prop::sample::select(policies.to_vec()));
     let parts = (text(), map(), policy, option::of(any::<u64>()), vec(node(), 0..5), any::<bool>());
-    (parts, inputs(dialect), vec(connection(), 0..5), map()).prop_map(
-        move |(parts, inputs, connections, extra)| {
+    (parts, inputs(dialect), outputs(dialect), vec(connection(), 0..5), map()).prop_map(
+        move |(parts, inputs, outputs, connections, extra)| {
             let (name, parameters, on_failure, timeout_ms, mut nodes, nodes_as_list) = parts;
             let mut seen = std::collections::HashSet::new();
             nodes.retain(|node| seen.insert(node.id.clone()));
@@ -251,6 +270,7 @@ pub(crate) fn document(dialect: Dialect) -> impl Strategy<Value = Document> {
                 name,
                 parameters,
                 inputs,
+                outputs,
                 on_failure,
                 timeout_ms,
                 nodes,

@@ -6,6 +6,7 @@ mod for_each;
 mod mapping;
 mod merge;
 mod nested;
+mod reject;
 mod saga;
 mod switch;
 pub(crate) mod variables;
@@ -16,6 +17,7 @@ pub use expression::Expression;
 pub use for_each::ForEach;
 use kailash_core::{Registry, Result};
 pub use merge::Merge;
+pub use reject::Reject;
 pub use saga::SagaCoordinator;
 pub use switch::Switch;
 pub use workflow::Workflow;
@@ -29,6 +31,7 @@ pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<Expression>()?;
     registry.register::<ForEach>()?;
     registry.register::<Merge>()?;
+    registry.register::<Reject>()?;
     registry.register::<SagaCoordinator>()?;
     registry.register::<Switch>()?;
     registry.register::<Workflow>()

@@ -10,9 +10,9 @@ use kailash_core::{
     Error, Kind, Path, Text, Value, Workflow, WorkflowBuilder,
     format::{self, Syntax},
     nearest,
-    node::{Effect, Feed, Input, Setup, Tap},
+    node::{Effect, Feed, Input, Output, Setup, Tap},
     validate::{Issue, Issues},
-    workflow::{Dialect, Document, InputDraft, InputType, Node, Params},
+    workflow::{DeclaredOutput, Dialect, Document, InputDraft, InputType, Node, Params},
 };
 
 use super::mapping::PortRef;
@@ -31,10 +31,12 @@ pub(super) fn load_document(
 ) -> Option<Document> {
     let read = match (inline, file) {
         // The enclosing document determines the defaults.
-        (Some(inline), None) => format::document_of(inline).map(|mut inner| {
-            inner.dialect = Dialect::Own;
-            inner
-        }),
+        (Some(inline), None) => {
+            format::document_of(&without_unversioned_outputs(inline, setup)).map(|mut inner| {
+                inner.dialect = Dialect::Own;
+                inner
+            })
+        }
         (None, Some(file)) => {
             setup.registry.check_file(file.as_ref()).map_err(Issues::from).and_then(|()| read_file(file))
         }
@@ -45,6 +47,20 @@ pub(super) fn load_document(
         }
     };
     read.map_err(|issues| report(issues.0, file, setup)).ok()
+}
+
+/// Removes `outputs` from an inline document without a `format`, with a warning. It is not an error, because release
+/// 0.1.0 stored such documents verbatim inside their enclosing ones.
+fn without_unversioned_outputs(inline: &Value, setup: &mut Setup<'_>) -> Value {
+    let fields =
+        inline.as_map().filter(|fields| fields.contains_key("outputs") && !fields.contains_key("format"));
+    let Some(mut fields) = fields.cloned() else { return inline.clone() };
+    fields.remove("outputs");
+    let issue =
+        Issue::warning("workflow.inner.outputs", "`outputs` has no effect without the field `format`");
+    let hint = "write the inner document in the native format with `format: \"1.1\"`, or remove `outputs`";
+    setup.issues.push(issue.hint(hint).at("config.workflow.outputs"));
+    fields.into()
 }
 
 fn read_file(path: &str) -> Result<Document, Issues> {
@@ -260,7 +276,20 @@ pub(super) fn check_fed(nested: &NestedWorkflowIndex<'_>, feeds: &[Feed], setup:
     }
 }
 
-/// Returns the tap of an inner output. Reports an unknown output as an issue at `location`.
+/// Returns the outer output for a declared output of `workflow`, and its tap.
+pub(super) fn declared_port(workflow: &Workflow, declared: &DeclaredOutput) -> (Output, Tap) {
+    let draft = &declared.draft;
+    let doc =
+        draft.description.clone().unwrap_or_else(|| format!("`{}` of the inner workflow", draft.from).into());
+    let node = workflow.nodes()[declared.node].id.clone();
+    (
+        Output::new(&draft.name, declared.kind, &doc),
+        Tap { node, output: declared.output, path: declared.path.clone() },
+    )
+}
+
+/// Returns the tap of an inner output, or of a declared output if `end` is only its name. Reports an unknown output as
+/// an issue at `location`.
 pub(super) fn map_output(
     nested: &NestedWorkflowIndex<'_>,
     end: &PortRef,
@@ -268,6 +297,9 @@ pub(super) fn map_output(
     setup: &mut Setup<'_>,
 ) -> Option<Tap> {
     let (id, name) = end;
+    if let Some(declared) = nested.workflow.output(id).filter(|_| name.is_empty()) {
+        return Some(declared_port(nested.workflow, declared).1);
+    }
     let (_, node) = nested.node(id, location, setup)?;
     let ports = &node.config.ports;
     let parsed = Path::parse(name);
@@ -291,8 +323,19 @@ fn with_nearest<'n>(issue: Issue, name: &str, candidates: impl Iterator<Item = &
     }
 }
 
-/// Returns every output of the nodes without successors, named `{node}_{output}`.
+/// Returns the outputs that the inner document declares. Without a declaration, returns every output of the nodes
+/// without successors, named `{node}_{output}`.
 pub(super) fn exit_outputs(nested: &NestedWorkflowIndex<'_>) -> Vec<(Text, PortRef)> {
+    if let Some(declared) = nested.workflow.outputs() {
+        let ends = declared.iter().map(|output| {
+            let node = &nested.workflow.nodes()[output.node];
+            let only_port = &node.config.ports.outputs[output.output].name;
+            let port =
+                output.draft.from.get(node.id.len() + 1..).map_or_else(|| only_port.clone(), Text::from);
+            (output.draft.name.clone(), (node.id.clone(), port))
+        });
+        return ends.collect();
+    }
     let nodes = nested.workflow.nodes().iter().enumerate();
     let exits = nodes.filter(|(position, _)| !nested.has_successor.contains(position));
     exits

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use kailash_core::{
     Error, Kind, Result, Value,
-    node::{Body, BuildContext, NodeType, Output, Ports, Repeat, Scope, Setup, Spec},
+    node::{Body, BuildContext, NodeType, Output, Ports, Repeat, Scope, Setup, Spec, Tap},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{
-    mapping::{InputEnds, OutputEnd},
+    mapping::{InputEnds, OutputEnd, PortRef},
     nested::{self, ExtraKeys, MappedInput, NestedWorkflowIndex},
 };
 
@@ -19,8 +19,9 @@ const RESULTS: &str = "results";
 
 /// Runs a workflow as one node.
 ///
-/// Without `input_mapping`, every unconnected inner input is an input named `{node}_{input}`. Without `output_mapping`,
-/// every output of a node without successors is an output named `{node}_{output}`.
+/// Without mappings, the `inputs` and `outputs` that the inner document declares are the ports of this node. If it
+/// declares no inputs, every unconnected inner input is an input named `{node}_{input}`. If it declares no outputs, every
+/// output of a node without successors is an output named `{node}_{output}`, beside `results`.
 #[derive(Deserialize, JsonSchema)]
 pub struct Workflow {
     /// The inner workflow, as a document in any form.
@@ -77,19 +78,17 @@ impl NodeType for Workflow {
             inputs.push(input);
             feeds.extend(fed);
         }
-        let (mut outputs, mut taps) = (Vec::new(), Vec::new());
-        for (name, end) in mapped_outputs.unwrap_or_else(|| nested::exit_outputs(&index)) {
-            let location = format!("config.output_mapping.{name}");
-            if let Some(tap) = nested::map_output(&index, &end, &location, setup) {
-                outputs.push(Output::new(
-                    &name,
-                    Kind::Any,
-                    &format!("`{}` of inner node `{}`", end.1, end.0),
-                ));
-                taps.push(tap);
+        let declared = workflow.outputs().filter(|_| mapped_outputs.is_none());
+        let (mut outputs, taps): (Vec<Output>, Vec<Tap>) = match declared {
+            Some(declared) => declared.iter().map(|output| nested::declared_port(&workflow, output)).unzip(),
+            None => {
+                let ends = mapped_outputs.unwrap_or_else(|| nested::exit_outputs(&index));
+                ends.iter().filter_map(|(name, end)| mapped_port(&index, name, end, setup)).unzip()
             }
-        }
-        let results_at = outputs.iter().all(|output| output.name != RESULTS).then_some(outputs.len());
+        };
+        // `results` would expose the values that a declaration leaves out.
+        let has_results = declared.is_none() && outputs.iter().all(|output| output.name != RESULTS);
+        let results_at = has_results.then_some(outputs.len());
         if results_at.is_some() {
             outputs.push(results_output());
         }
@@ -109,6 +108,17 @@ impl NodeType for Workflow {
     fn scope(&self) -> Option<&Scope> {
         self.scope.as_ref()
     }
+}
+
+/// Returns the output `name` for the inner output `end`, and its tap.
+fn mapped_port(
+    index: &NestedWorkflowIndex<'_>,
+    name: &str,
+    end: &PortRef,
+    setup: &mut Setup<'_>,
+) -> Option<(Output, Tap)> {
+    let tap = nested::map_output(index, end, &format!("config.output_mapping.{name}"), setup)?;
+    Some((Output::new(name, Kind::Any, &format!("`{}` of inner node `{}`", end.1, end.0)), tap))
 }
 
 fn results_output() -> Output {

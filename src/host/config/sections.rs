@@ -11,8 +11,8 @@ use kailash_nodes::{SecretRef, policy::PolicySettings};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AuditSection, ClusterSection, DistributedSection, MonitorSection, ScheduleSection, TelemetrySection,
-    file::ConfigFile,
+    AuditSection, ClusterSection, DistributedSection, FailedRunStatus, MonitorSection, ScheduleSection,
+    TelemetrySection, file::ConfigFile,
 };
 
 /// The complete config of a host.
@@ -127,6 +127,9 @@ pub struct HttpSection {
     /// Whether keys with the scope `execute` may also set inputs that a document connects or configures. If enabled,
     /// such a key can replace a query, a path or a URL in every registered workflow.
     pub execute_overrides_config: bool,
+    /// HTTP status of a run that fails. With `by_kind` it follows from the kind of the error, so a file that a node
+    /// cannot find is a 404. With `500` every failure of a node is a 500, or a 422 if the workflow rejects its input.
+    pub failed_run_status: FailedRunStatus,
 }
 
 /// Settings for the storage and the retention of run journals.
@@ -273,6 +276,7 @@ impl Default for HttpSection {
             body_timeout_s: 30,
             rate_per_s: 0,
             execute_overrides_config: false,
+            failed_run_status: FailedRunStatus::default(),
         }
     }
 }

@@ -190,7 +190,12 @@ impl SupervisedFlow {
             let result = self.run(launcher, peers).await;
             let FlowFailure { error, is_transient } = match result {
                 Ok((results, true)) => {
-                    self.lock().results = results;
+                    let definition = self.definition();
+                    let declared = definition
+                        .workflow
+                        .as_ref()
+                        .and_then(|(workflow, _)| workflow.select_outputs(&results));
+                    self.lock().results = declared.unwrap_or(results);
                     return self.set_status(FlowStatus::Ended, "");
                 }
                 Ok(_) => return self.set_status(FlowStatus::Stopped, ""),

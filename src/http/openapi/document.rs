@@ -7,7 +7,7 @@ use super::{
     super::{caller::Caller, problem::Problem, run_response::json_response, state::App},
     cluster, events, execute, flows, monitor, nodes, runs, schemas, system, workflow_operations, workflows,
 };
-use crate::host::keys::Scope;
+use crate::host::{config::FailedRunStatus, keys::Scope};
 
 const API_DESCRIPTION: &str = "\
 Register, execute and monitor workflows.
@@ -25,12 +25,12 @@ request with an invalid key is rejected on every path. So are cross-origin reque
 does not name this host.";
 
 /// `GET /openapi.json`: needs no key. Callers with the scope `read` also get the operations of workflows that declare
-/// their inputs.
+/// their inputs or outputs.
 pub(in crate::http) async fn serve(
     caller: Option<Extension<Caller>>,
     State(app): State<App>,
 ) -> Result<Response, Problem> {
-    let mut document = document(app.0.guard.key_needed(&app.0.host.keys));
+    let mut document = document(app.0.guard.key_needed(&app.0.host.keys), app.0.config.failed_run_status);
     if let Some(Extension(caller)) = caller.filter(|caller| caller.allows(Scope::Read)) {
         workflow_operations::add_operations(&mut document, &app.0.host.workflows, &caller);
     }
@@ -38,12 +38,12 @@ pub(in crate::http) async fn serve(
 }
 
 /// Builds the document. Unless `key_needed` is set, it marks the API key as optional.
-pub(super) fn document(key_needed: bool) -> Json {
+pub(super) fn document(key_needed: bool, on_failure: FailedRunStatus) -> Json {
     let mut paths = merge_objects([
         system::paths(),
         nodes::paths(),
         workflows::paths(),
-        execute::paths(),
+        execute::paths(on_failure),
         runs::paths(),
         flows::paths(),
         monitor::paths(),

@@ -7,7 +7,7 @@ use super::{
     schemas::{self, example_document},
     workflows::name_parameter,
 };
-use crate::host::keys::Scope;
+use crate::host::{config::FailedRunStatus, keys::Scope};
 
 const EXECUTE_DESCRIPTION: &str = "\
 With `mode` `sync` the host responds when the run has completed (200), has failed (a problem with the fields of the run), or \
@@ -19,7 +19,10 @@ the run or `error` with a problem.";
 const LINKED_OPERATIONS: [&str; 6] =
     ["getStatus", "getRun", "getHistory", "signalRun", "cancelRun", "forgetRun"];
 
-pub(super) fn paths() -> Json {
+/// The schema of an error response that may describe a run.
+const RUN_PROBLEM: &str = "RunProblem";
+
+pub(super) fn paths(on_failure: FailedRunStatus) -> Json {
     let registered =
         OperationBuilder::new(Scope::Execute, "executeWorkflow", "execute", "Execute a registered workflow")
             .description(EXECUTE_DESCRIPTION)
@@ -42,8 +45,8 @@ pub(super) fn paths() -> Json {
             },
         }));
     json!({
-        "/workflows/{name}/execute": { "post": Json::from(with_responses(registered)) },
-        "/execute": { "post": Json::from(with_responses(any)) },
+        "/workflows/{name}/execute": { "post": Json::from(with_responses(registered, on_failure)) },
+        "/execute": { "post": Json::from(with_responses(any, on_failure)) },
     })
 }
 
@@ -56,16 +59,13 @@ fn idempotency_key() -> Json {
     })
 }
 
-fn with_responses(operation: OperationBuilder) -> OperationBuilder {
+fn with_responses(operation: OperationBuilder, on_failure: FailedRunStatus) -> OperationBuilder {
     let completed = json!({
         "application/json": { "schema": reference("Run") },
         "text/event-stream": { "schema": { "anyOf": [reference("SentEvent"), reference("SentEnd")] } },
     });
     let accepted = json!({ "application/json": { "schema": reference("Run") } });
     let location = json!({ "description": "The status URL of the run.", "schema": { "type": "string" } });
-    let failed = |operation: OperationBuilder, status, description| {
-        operation.error_response_with(status, description, "RunProblem")
-    };
     let operation = operation
         .response(200, "The completed run, or the stream of its events.", completed)
         .response(202, "The run is recorded and in progress, or waits for a timer or a signal.", accepted)
@@ -76,29 +76,69 @@ fn with_responses(operation: OperationBuilder) -> OperationBuilder {
         };
         add_link(add_link(operation, 200), 202)
     });
-    let operation = [
-        (403, "The key lacks a scope or may not set an input, the Host header does not name this host, or the run was denied access."),
-        (404, "There is no such workflow or version, or something that the run needs does not exist."),
-        (409, "The idempotency key belongs to another request, or the run failed with a conflict."),
-        (422, "The request, its inputs or the document are invalid, or the run failed on invalid data."),
-        (429, "Too many requests or waiting runs, or the run reached a limit."),
-        (499, "The run was cancelled."),
-        (500, "A node failed, or the host had an internal error."),
-        (503, "The host is shutting down, or a service that the run needs is unavailable."),
-        (504, "The run timed out."),
-    ]
-    .into_iter()
-    .fold(operation, |operation, (status, description)| failed(operation, status, description));
-    [200, 202, 403, 404, 409, 422, 429, 499, 500, 503, 504].into_iter().fold(
-        operation,
-        |operation, status| {
-            let replayed = json!({
-                "description": "`true` if an earlier request with the same key started the run.",
-                "schema": { "const": "true" },
-            });
-            operation.header(status, "Idempotency-Replayed", false, replayed)
-        },
-    )
+    let errors = error_responses(on_failure);
+    let operation = errors.iter().fold(operation, |operation, (status, description, schema)| {
+        operation.error_response_with(*status, description, schema)
+    });
+    let of_runs = errors.iter().filter(|(_, _, schema)| *schema == RUN_PROBLEM).map(|(status, ..)| *status);
+    [200, 202].into_iter().chain(of_runs).fold(operation, |operation, status| {
+        let replayed = json!({
+            "description": "`true` if an earlier request with the same key started the run.",
+            "schema": { "const": "true" },
+        });
+        operation.header(status, "Idempotency-Replayed", false, replayed)
+    })
+}
+
+/// Returns the status, the description and the schema of each error response.
+fn error_responses(on_failure: FailedRunStatus) -> &'static [(u16, &'static str, &'static str)] {
+    match on_failure {
+        FailedRunStatus::ByKind => &[
+            (
+                403,
+                "The key lacks a scope or may not set an input, the Host header does not name this host, or the run was denied access.",
+                RUN_PROBLEM,
+            ),
+            (
+                404,
+                "There is no such workflow or version, or something that the run needs does not exist.",
+                RUN_PROBLEM,
+            ),
+            (
+                409,
+                "The idempotency key belongs to another request, or the run failed with a conflict.",
+                RUN_PROBLEM,
+            ),
+            (
+                422,
+                "The request, its inputs or the document are invalid, or the run failed on invalid data.",
+                RUN_PROBLEM,
+            ),
+            (429, "Too many requests or waiting runs, or the run reached a limit.", RUN_PROBLEM),
+            (499, "The run was cancelled.", RUN_PROBLEM),
+            (500, "A node failed, or the host had an internal error.", RUN_PROBLEM),
+            (503, "The host is shutting down, or a service that the run needs is unavailable.", RUN_PROBLEM),
+            (504, "The run timed out.", RUN_PROBLEM),
+        ],
+        FailedRunStatus::ServerError => &[
+            (
+                403,
+                "The key lacks a scope or may not set an input, or the Host header does not name this host.",
+                "Problem",
+            ),
+            (404, "There is no such workflow or version.", "Problem"),
+            (409, "The idempotency key belongs to another request.", "Problem"),
+            (
+                422,
+                "The request, its inputs or the document are invalid, or the workflow rejected its input (`input.rejected`).",
+                RUN_PROBLEM,
+            ),
+            (429, "Too many requests or waiting runs.", "Problem"),
+            (500, "The run failed or was cancelled, or the host had an internal error.", RUN_PROBLEM),
+            (503, "The host is shutting down, or a service that the host needs is unavailable.", RUN_PROBLEM),
+            (504, "The run exceeded its timeout.", RUN_PROBLEM),
+        ],
+    }
 }
 
 pub(super) fn schemas() -> Json {

@@ -66,7 +66,7 @@ pub(super) fn schemas() -> Json {
     });
     let mut details = summary.clone();
     details["hosts"] = json!({ "type": "object", "description": "The nodes that run on other hosts, each with the URL of its host." });
-    details["results"] = json!({ "type": "object", "description": "The outputs by node and output name, if the flow has ended." });
+    details["results"] = json!({ "type": "object", "description": "The declared outputs, or else the outputs by node and output name, if the flow has ended." });
     details["nodes"] = json!({ "type": "array", "items": reference("FlowNode") });
     details["notes"] = json!({
         "type": "array", "description": "The log of the flow, oldest entry first.",

@@ -9,6 +9,7 @@ use super::{
     super::{app::routes, caller::is_filtered_by_workflow},
     document::document,
 };
+use crate::host::config::FailedRunStatus;
 
 /// Returns every operation of the document, with its path and method.
 fn operations(document: &Json) -> impl Iterator<Item = (&str, &str, &Json)> {
@@ -30,7 +31,7 @@ fn walk<'j>(json: &'j Json, visit: &mut impl FnMut(&'j Json)) {
 
 #[test]
 fn document_has_exactly_the_routes_of_the_router() {
-    let document = document(true);
+    let document = document(true, FailedRunStatus::ByKind);
     let documented: BTreeSet<String> =
         operations(&document).map(|(path, method, _)| format!("{path} {}", method.to_uppercase())).collect();
     let method = |filter| match filter {
@@ -48,7 +49,7 @@ fn document_has_exactly_the_routes_of_the_router() {
 
 #[test]
 fn operations_declare_all_their_path_parameters() {
-    let document = document(true);
+    let document = document(true, FailedRunStatus::ByKind);
     for (path, method, operation) in operations(&document) {
         let parts: BTreeSet<&str> =
             path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}')).collect();
@@ -65,7 +66,7 @@ fn operations_declare_all_their_path_parameters() {
 
 #[test]
 fn references_and_links_resolve_and_every_schema_is_used() {
-    let document = document(true);
+    let document = document(true, FailedRunStatus::ByKind);
     let (mut used, mut linked) = (BTreeSet::new(), BTreeSet::new());
     walk(&document, &mut |json| {
         used.extend(json["$ref"].as_str());
@@ -90,7 +91,7 @@ fn references_and_links_resolve_and_every_schema_is_used() {
 #[test]
 fn key_is_optional_only_if_the_host_needs_none() {
     for needed in [true, false] {
-        let document = document(needed);
+        let document = document(needed, FailedRunStatus::ByKind);
         for (path, _, operation) in operations(&document) {
             let requirements = operation["security"].as_array().unwrap();
             let open = matches!(path, "/health" | "/ready" | "/openapi.json" | "/flows/{name}/links");
@@ -102,7 +103,7 @@ fn key_is_optional_only_if_the_host_needs_none() {
 
 #[test]
 fn security_guide_lists_every_route_with_its_scope() {
-    let document = document(true);
+    let document = document(true, FailedRunStatus::ByKind);
     let mut table = String::from("| route | methods | scope | with `--workflows` |\n|---|---|---|---|\n");
     let mut rows = BTreeMap::<(&str, &str), Vec<String>>::new();
     for (path, method, operation) in operations(&document) {

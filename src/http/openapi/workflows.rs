@@ -65,8 +65,8 @@ pub(super) fn paths() -> Json {
         .parameters([name_parameter()])
         .response(200, "The versions.", json_content("Versions"))
         .error_response(404, NOT_FOUND);
-    let schema = read("getInputSchema", "Get the JSON Schema of a workflow's inputs")
-        .description("An object with one object of inputs for each node.")
+    let schema = read("getInputSchema", "Get the JSON Schema of a workflow's inputs and outputs")
+        .description("The declared inputs, or else one object of inputs for each node. Declared outputs are under `$defs`.")
         .parameters([name_parameter(), version_parameter()])
         .response(200, "The schema, draft 2020-12.", json_content("InputSchema"))
         .error_response(404, NOT_FOUND);
@@ -143,6 +143,10 @@ pub(super) fn schemas() -> Json {
             "type": { "const": "object" },
             "properties": { "type": "object" },
             "required": { "type": "array", "items": { "type": "string" } },
-        }), &[]),
+            "additionalProperties": { "const": false, "description": "Present if the document declares its inputs." },
+            "$defs": object("Present if the document declares its outputs.", &json!({
+                "outputs": { "type": "object", "description": "The JSON Schema of the `outputs` of a completed run." },
+            }), &[]),
+        }), &["additionalProperties", "$defs"]),
     })
 }

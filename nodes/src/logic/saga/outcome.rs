@@ -125,7 +125,9 @@ fn compensated(report: &UnwindReport, on_failure: OnFailure) -> Result<Outputs> 
     }
     if on_failure == OnFailure::Fail {
         let kind = error.get("kind").and_then(|kind| from_value(kind).ok()).unwrap_or(ErrorKind::Node);
-        let error = Error::new(kind, "saga.failed", format!("{reason}; compensated: {compensated_list}"));
+        // Everything is undone, so a rejected input is still the caller's fault alone.
+        let code = if field(error, "code") == "input.rejected" { "input.rejected" } else { "saga.failed" };
+        let error = Error::new(kind, code, format!("{reason}; compensated: {compensated_list}"));
         return Err(error
             .with_retry(Retry::Never)
             .with_hint("set `on_failure: branch` to emit the output `compensated` instead"));

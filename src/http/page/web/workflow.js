@@ -25,9 +25,17 @@ export async function workflowPage(main, { parts: [, name], query }, signal) {
       fact("Runs", h("a", { href: link(["runs"], { workflow: name }) }, "of this workflow"))),
     info.warnings.map((warning) => h("div.notice", warning)),
     picture, executeForm(name, info.version, info.document.inputs ? { "": schema } : schema.properties, connected(info.document)),
+    schema.$defs?.outputs && outputList(schema.$defs.outputs),
     h("details.sheet", h("summary", "Document"), tree(info.document, 2)));
   const alt = `The graph of ${name}: ${info.nodes} nodes, ${info.connections} connections`;
   await attempt(picture, signal, () => draw(picture, `${path}/graph?${at}`, alt, signal));
+}
+
+/** The declared outputs, with their types and descriptions. */
+function outputList({ properties }) {
+  const facts = Object.entries(properties).map(([name, { type = "any", description }]) =>
+    fact(name, [[type].flat().join(" or "), description].filter(Boolean).join(": ")));
+  return h("section.sheet#outputs", h("h2", "Outputs"), facts.length > 0 ? h("dl.facts", facts) : h("p.quiet", "This workflow returns no outputs."));
 }
 
 /** Shows the SVG as a blob image, so it cannot run scripts or load resources. */

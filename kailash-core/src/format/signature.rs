@@ -1,0 +1,48 @@
+//! The format version that a signature needs: the `inputs` and the `outputs` of a document.
+//!
+//! An older reader would ignore them in a document without a version, and let callers set and see more than the author
+//! allows.
+
+use super::{
+    FORMAT,
+    inputs::{INPUTS, MIN_INPUTS_FORMAT},
+    issue_collector::{DocumentLocation, IssueCollector},
+    outputs::OUTPUTS,
+};
+use crate::{Error, FormatVersion, Result, validate::Issue, workflow::Document};
+
+/// Returns the first field of the signature that `document` has.
+fn declared_field(document: &Document) -> Option<&'static str> {
+    document.inputs.as_ref().map(|_| INPUTS).or_else(|| document.outputs.as_ref().map(|_| OUTPUTS))
+}
+
+/// Returns the version of the native format that `document` needs.
+pub(super) fn required_format(document: &Document) -> FormatVersion {
+    if declared_field(document).is_some() { MIN_INPUTS_FORMAT } else { FORMAT }
+}
+
+/// Rejects `field` in a dialect without a version.
+pub(super) fn reject_unversioned(field: &str, issues: &mut IssueCollector) {
+    let issue = Issue::error("document.format", format!("`{field}` needs the field `format`"));
+    let hint = format!("write the document in the native format with `format: \"1.1\"`, or remove `{field}`");
+    issues.push(DocumentLocation::Top, field, issue.hint(hint));
+}
+
+/// Checks that `document` can be written in a dialect without a version.
+pub(super) fn check_unversioned(document: &Document) -> Result<()> {
+    let Some(field) = declared_field(document) else { return Ok(()) };
+    Err(Error::invalid("document.format", format!("only the native format can hold `{field}`"))
+        .at(field)
+        .with_hint(format!("convert `--to own`, or remove `{field}` first")))
+}
+
+/// Rejects a signature if the declared format version is too old for it.
+pub(super) fn check_format(version: FormatVersion, document: &Document, issues: &mut IssueCollector) {
+    let needed = required_format(document);
+    if version < needed {
+        let field = declared_field(document).unwrap_or(INPUTS);
+        let message = format!("`{field}` needs format {needed}, and the document has {version}");
+        let issue = Issue::error("document.format", message);
+        issues.push(DocumentLocation::Top, "format", issue.hint(format!("write `format: \"{needed}\"`")));
+    }
+}
