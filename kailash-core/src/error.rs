@@ -7,9 +7,16 @@
 //! retry  never | now | after a delay
 //! ```
 
+mod preview;
+
 use std::{borrow::Cow, error::Error as StdError, fmt, sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize};
+
+use crate::{Map, Value};
+
+/// The number of causes that `{:?}` follows.
+const MAX_CAUSES: usize = 8;
 
 /// `Result` with Kailash's [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -115,6 +122,14 @@ impl Retry {
 }
 
 /// An error with a kind, a stable code, a location and retry advice. It has the size of one pointer.
+///
+/// `{}` prints the location and the message. `{:?}`, which `main` and `unwrap` use, adds the code, the causes, the
+/// values that a failed node was given, and the hint. `{:#?}` prints the fields.
+///
+/// ```
+/// let error = kailash_core::Error::invalid("order.empty", "the order has no items").with_hint("add an item");
+/// assert_eq!(format!("{error:?}"), "the order has no items [order.empty]\n  hint: add an item");
+/// ```
 #[derive(Clone)]
 pub struct Error(Box<ErrorInner>);
 
@@ -127,6 +142,8 @@ struct ErrorInner {
     place: Option<String>,
     hint: Option<String>,
     source: Option<Arc<dyn StdError + Send + Sync>>,
+    inputs: Option<Arc<Map>>,
+    item: Option<Value>,
 }
 
 impl Error {
@@ -141,6 +158,8 @@ impl Error {
             place: None,
             hint: None,
             source: None,
+            inputs: None,
+            item: None,
         }))
     }
 
@@ -148,6 +167,18 @@ impl Error {
     #[must_use]
     pub fn invalid(code: &'static str, message: impl Into<String>) -> Self {
         Self::new(ErrorKind::Invalid, code, message)
+    }
+
+    /// Creates the error with which a node states that the caller's input was at fault. It has the kind `Invalid` and
+    /// the code `input.rejected`, is never retried, and a host answers it with 422.
+    ///
+    /// ```
+    /// let error = kailash_core::Error::reject("the order has no items");
+    /// assert_eq!(error.code(), "input.rejected");
+    /// ```
+    #[must_use]
+    pub fn reject(message: impl Into<String>) -> Self {
+        Self::invalid("input.rejected", message)
     }
 
     /// Creates an error for a named resource that does not exist.
@@ -222,6 +253,34 @@ impl Error {
         self
     }
 
+    /// Sets the inputs of the failed node. The runtime does this; see [`Error::inputs`] for what is kept.
+    #[must_use]
+    pub fn with_inputs(mut self, inputs: &Map) -> Self {
+        self.0.inputs = Some(Arc::new(preview::of_inputs(inputs)));
+        self
+    }
+
+    /// Sets the item that could not be processed. It is masked and cut like [`Error::inputs`].
+    #[must_use]
+    pub fn with_item(mut self, item: &Value) -> Self {
+        self.0.item = Some(preview::of_item(item));
+        self
+    }
+
+    /// Restores what [`Error::inputs`] and [`Error::item`] returned. Cutting them again would falsify their counts.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_stored_previews(mut self, inputs: Option<Map>, item: Option<Value>) -> Self {
+        (self.0.inputs, self.0.item) = (inputs.map(Arc::new), item);
+        self
+    }
+
+    /// Like [`Error::with_source`], for a cause whose type is not known.
+    pub(crate) fn with_shared_source(mut self, source: Arc<dyn StdError + Send + Sync>) -> Self {
+        self.0.source = Some(source);
+        self
+    }
+
     /// Returns the class of the failure.
     #[must_use]
     pub fn kind(&self) -> ErrorKind {
@@ -257,6 +316,40 @@ impl Error {
     pub fn hint(&self) -> Option<&str> {
         self.0.hint.as_deref()
     }
+
+    /// Returns the inputs that the failed node was given, by name.
+    ///
+    /// They are meant for the workflow's developer, not for its callers. Recognised secrets are `***`, and long texts,
+    /// lists and maps are cut, so that the whole takes a few kilobytes at most.
+    #[must_use]
+    pub fn inputs(&self) -> Option<&Map> {
+        self.0.inputs.as_deref()
+    }
+
+    /// Returns the item of a list, a `ForEach` or a stream on which the node failed. It is masked and cut like
+    /// [`Error::inputs`].
+    #[must_use]
+    pub fn item(&self) -> Option<&Value> {
+        self.0.item.as_ref()
+    }
+
+    fn fmt_fields(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = f.debug_struct("Error");
+        fields
+            .field("kind", &self.0.kind)
+            .field("code", &self.0.code)
+            .field("message", &self.0.message)
+            .field("place", &self.0.place)
+            .field("hint", &self.0.hint)
+            .field("retry", &self.0.retry);
+        if let Some(item) = &self.0.item {
+            fields.field("item", item);
+        }
+        if let Some(inputs) = &self.0.inputs {
+            fields.field("inputs", inputs);
+        }
+        fields.finish()
+    }
 }
 
 impl fmt::Display for Error {
@@ -270,14 +363,28 @@ impl fmt::Display for Error {
 
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Error")
-            .field("kind", &self.0.kind)
-            .field("code", &self.0.code)
-            .field("message", &self.0.message)
-            .field("place", &self.0.place)
-            .field("hint", &self.0.hint)
-            .field("retry", &self.0.retry)
-            .finish()
+        if f.alternate() {
+            return self.fmt_fields(f);
+        }
+        write!(f, "{self} [{}]", self.0.code)?;
+        for cause in std::iter::successors(self.source(), |&cause| cause.source()).take(MAX_CAUSES) {
+            let cause = crate::secrets::mask_urls(cause.to_string());
+            // Many messages quote their cause.
+            if !self.0.message.contains(&cause) {
+                write!(f, "\n  caused by: {cause}")?;
+            }
+        }
+        let json = |value: &Value| value.to_json().unwrap_or_default();
+        if let Some(item) = self.item() {
+            write!(f, "\n  item: {}", json(item))?;
+        }
+        for (name, value) in self.inputs().into_iter().flatten() {
+            write!(f, "\n  input {name}: {}", json(value))?;
+        }
+        match self.hint() {
+            Some(hint) => write!(f, "\n  hint: {hint}"),
+            None => Ok(()),
+        }
     }
 }
 
@@ -297,6 +404,44 @@ mod tests {
         assert_eq!(error.to_string(), "config.data: expected a list");
         assert_eq!(error.hint(), Some("use [..]"));
         assert_eq!(error.retry(), Retry::Never);
+    }
+
+    #[test]
+    fn debug_prints_text_and_alternate_debug_prints_fields() {
+        let inputs: Map =
+            [("limit".into(), Value::Int(3)), ("token".into(), "hush".into())].into_iter().collect();
+        let error = Error::node("test.no", "cannot send")
+            .at("row 2")
+            .with_source(std::io::Error::other("refused by redis://:hush@h"))
+            .with_item(&"a".into())
+            .with_inputs(&inputs)
+            .with_hint("start it");
+        let expected = [
+            "row 2: cannot send [test.no]",
+            "  caused by: refused by redis://:***@h",
+            "  item: \"a\"",
+            "  input limit: 3",
+            "  input token: \"***\"",
+            "  hint: start it",
+        ];
+        assert_eq!(format!("{error:?}"), expected.join("\n"));
+        assert!(format!("{error:#?}").starts_with("Error {\n    kind: Node,"));
+        assert_eq!(error.to_string(), "row 2: cannot send", "values are never part of the message");
+    }
+
+    #[test]
+    fn debug_omits_a_cause_that_the_message_quotes() {
+        let error = Error::io("f".as_ref(), std::io::Error::other("broken"));
+        assert_eq!(format!("{error:?}"), "f: broken [io]");
+    }
+
+    #[test]
+    fn rejection_is_invalid_and_never_retried() {
+        let error = Error::reject("no items");
+        assert_eq!(
+            (error.kind(), error.code(), error.retry()),
+            (ErrorKind::Invalid, "input.rejected", Retry::Never)
+        );
     }
 
     #[test]

@@ -35,6 +35,24 @@ const SECRET_SUFFIXES: [&str; 10] = [
     "password",
     "passwd",
 ];
+/// Further suffixes of names whose values diagnostics leave out.
+const SENSITIVE_SUFFIXES: [&str; 15] = [
+    "access_key",
+    "accesskey",
+    "api_keys",
+    "cookies",
+    "credential",
+    "credentials",
+    "passphrase",
+    "password_hash",
+    "passwords",
+    "private_key",
+    "privatekey",
+    "secret_key",
+    "secretkey",
+    "secrets",
+    "signing_key",
+];
 /// Prefixes of the names of pagination tokens, which are not secret.
 const PAGING_PREFIXES: [&str; 3] = ["page", "next", "continuation"];
 /// Suffixes of the names of maps whose keys are headers or parameters.
@@ -51,7 +69,16 @@ pub fn is_secret_name(name: &str) -> bool {
             .any(|start| name.get(..start.len()).is_some_and(|s| s.eq_ignore_ascii_case(start)))
 }
 
-fn ends_with(name: &str, suffix: &str) -> bool {
+/// Returns whether a value under `name` is left out of diagnostics. This covers more names than [`is_secret_name`],
+/// because a value that is masked needlessly breaks nothing there.
+#[must_use]
+pub fn is_sensitive_name(name: &str) -> bool {
+    is_secret_name(name)
+        || ["auth", "pwd", "pass"].iter().any(|short| name.eq_ignore_ascii_case(short))
+        || SENSITIVE_SUFFIXES.iter().any(|suffix| ends_with(name, suffix))
+}
+
+pub(crate) fn ends_with(name: &str, suffix: &str) -> bool {
     let start = name.len().checked_sub(suffix.len());
     start.and_then(|start| name.get(start..)).is_some_and(|end| end.eq_ignore_ascii_case(suffix))
 }
@@ -139,6 +166,32 @@ pub fn mask_line(line: &str) -> String {
         }
     }
     mask_ranges(&line, &secrets)
+}
+
+/// Masks the secrets in free text: those of [`mask_line`], and `name=value` pairs as in forms and connection strings.
+pub(crate) fn mask_text(text: &str) -> String {
+    let lines: Vec<String> = text.split('\n').map(|line| mask_assignments(&mask_line(line))).collect();
+    lines.join("\n")
+}
+
+fn mask_assignments(line: &str) -> String {
+    let (mut secrets, mut from) = (Vec::new(), 0);
+    while let Some(equals) = line[from..].find('=').map(|equals| from + equals) {
+        let key = line[from..equals].trim_end();
+        let name = key.rsplit(|c: char| !c.is_alphanumeric() && !"-_".contains(c)).next().unwrap_or(key);
+        from = equals + 1;
+        if is_sensitive_name(name) {
+            let rest = line[from..].trim_start();
+            let start = line.len() - rest.len();
+            let value = match rest.starts_with(['"', '\'']) {
+                true => scalar_at(line, start),
+                false => start..start + rest.find([' ', '&', ';']).unwrap_or(rest.len()),
+            };
+            from = value.end;
+            secrets.push(value);
+        }
+    }
+    mask_ranges(line, &secrets)
 }
 
 /// Returns the range of the content of the scalar after offset `from`. The range is empty if a map follows.
@@ -277,6 +330,12 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn mask_text_accepts_any_text(text in r#"(://|token|[:@?&=/ "'\\{\[,}aé\n])*"#) {
+            let masked = mask_text(&text);
+            prop_assert!(masked == text || masked.contains(MASK));
+        }
+
         #[test]
         fn mask_line_accepts_any_text(text in r#"(://|token|[:@?&=/ "'\\{\[,}aé])*"#) {
             let masked = mask_line(&text);

@@ -1,8 +1,10 @@
-//! The tracing interface that links work on a worker to the trace of its node. This crate creates no spans itself.
+//! The tracing interface that links work on a worker to the trace of its node. A host implements it.
 
 use std::fmt::Debug;
 
-use kailash_core::{ResponseSpan, TraceParent, UnitId, node::Context};
+use kailash_core::{ResponseSpan, RunId, TraceParent, UnitId, node::Context};
+
+use crate::run::spans::RunSpans;
 
 /// Creates spans for a trace collector. Its methods are called on the execution path and must not block.
 pub trait Tracer: Debug + Send + Sync {
@@ -11,6 +13,18 @@ pub trait Tracer: Debug + Send + Sync {
 
     /// Called when a worker starts a body under the span `parent`. Returns the span for that work, if it is traced.
     fn begins(&self, work: &Work<'_>, parent: TraceParent) -> Option<Box<dyn ResponseSpan>>;
+
+    /// Returns whether a hook of this tracer creates the spans of runs and nodes. The runtime then creates none.
+    #[doc(hidden)]
+    fn creates_run_spans(&self) -> bool {
+        false
+    }
+
+    /// Returns the spans that this hook created at the first event of `run`, so that the run's bodies enter them.
+    #[doc(hidden)]
+    fn run_spans(&self, _run: RunId) -> Option<RunSpans> {
+        None
+    }
 }
 
 /// A task that a worker executes for a remote driver.

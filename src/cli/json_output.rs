@@ -2,14 +2,15 @@
 //!
 //! ```text
 //! {"run_id", "status": "completed" | "failed" | "cancelled" | "refused", "results": {node: {output: value}},
-//!  "errors": [{"node", "kind", "code", "message", "retry": "never" | "now" | "after", "hint"?, "place"?}],
-//!  "skipped": [node], "duration_ms"}
+//!  "errors": [{"node", "kind", "code", "message", "retry": "never" | "now" | "after", "hint"?, "place"?,
+//!              "item"?, "inputs"?}],
+//!  "outputs"?: {name: value}, "skipped": [node], "duration_ms"}
 //! ```
 
 use std::{cell::Cell, io::Write, time::Duration};
 
+use crate::json::Lenient;
 use anyhow::Result;
-use kailash::json::Lenient;
 use kailash_core::{Error, Map, RunId, Value};
 use kailash_runtime::{Results, Unfinished};
 use serde::Serialize;
@@ -22,6 +23,9 @@ struct RunJson<'a> {
     run_id: Option<String>,
     status: &'a str,
     results: Lenient<'a>,
+    /// The declared outputs, if the document has any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outputs: Option<Lenient<'a>>,
     errors: Vec<ErrorJson<'a>>,
     skipped: Vec<&'a str>,
     duration_ms: f64,
@@ -39,6 +43,10 @@ struct ErrorJson<'a> {
     hint: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     place: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    item: Option<&'a Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    inputs: Option<&'a Map>,
 }
 
 impl<'a> ErrorJson<'a> {
@@ -51,6 +59,8 @@ impl<'a> ErrorJson<'a> {
             retry: error.retry().as_str(),
             hint: error.hint(),
             place: error.place(),
+            item: error.item(),
+            inputs: error.inputs(),
         }
     }
 }
@@ -83,12 +93,15 @@ pub(super) fn print_refused(refusal: &Refusal) -> Result<()> {
         retry: "never",
         hint: issue.hint.as_deref(),
         place: issue.place.as_deref(),
+        item: None,
+        inputs: None,
     });
     let (empty, non_finite) = (Value::from(Map::new()), Cell::new(0));
     write(&RunJson {
         run_id: None,
         status: "refused",
         results: Lenient(&empty, &non_finite),
+        outputs: None,
         errors: errors.collect(),
         skipped: Vec::new(),
         duration_ms: 0.0,
@@ -103,10 +116,13 @@ fn print(
     elapsed: Duration,
 ) -> Result<usize> {
     let (values, non_finite) = (Value::from(results.to_map()), Cell::new(0));
+    // The declared outputs repeat values of the results, which are counted there.
+    let (outputs, repeated) = (results.outputs().map(Value::from), Cell::new(0));
     write(&RunJson {
         run_id: run.map(|run| run.to_string()),
         status,
         results: Lenient(&values, &non_finite),
+        outputs: outputs.as_ref().map(|outputs| Lenient(outputs, &repeated)),
         errors,
         skipped: results.skipped().map(|id| id.as_str()).collect(),
         duration_ms: (elapsed.as_secs_f64() * 1e6).round() / 1e3,

@@ -1,6 +1,8 @@
 //! Sets up logging to stderr, and span export for hosts and workers.
 
-use kailash::host::config::{LogFormat, TelemetrySection};
+mod fields;
+
+use crate::host::config::{LogFormat, TelemetrySection};
 use kailash_core::{Error, Result};
 use tracing_subscriber::{
     EnvFilter, Layer, Registry,
@@ -9,6 +11,7 @@ use tracing_subscriber::{
     util::SubscriberInitExt,
 };
 
+use self::fields::TerminalFields;
 use super::term::{TermPainter, err};
 
 /// The filters for `-v` and `-vv`.
@@ -18,6 +21,9 @@ const DEBUG_FILTER: &str = "info,openraft=error,kailash=debug,kailash_core=debug
 /// The filter for `-vvv`. A target is a prefix, so this covers all Kailash crates. Traces of libraries would drown them
 /// out.
 const TRACE_FILTER: &str = "info,openraft=error,kailash=trace";
+
+/// What `-v` adds outside hosts and workers, which have too many runs for it.
+const RUN_SPANS_FILTER: &str = "kailash::run=debug,kailash::node=debug";
 
 /// The default filter: only warnings that data is probably not what a workflow expects.
 const DEFAULT_FILTER: &str = "off,kailash::data=warn";
@@ -31,8 +37,12 @@ const OTLP_ENDPOINTS: [&str; 3] = [
 
 /// Starts logging with the filter from RUST_LOG or `-v`. Without either, logs only warnings about data.
 pub(super) fn init(verbose: u8) {
-    let filter = requested_filter(verbose).unwrap_or_else(|| DEFAULT_FILTER.to_owned());
+    let filter = match requested_filter(verbose) {
+        Some(filter) if verbose == 1 && filter == INFO_FILTER => format!("{filter},{RUN_SPANS_FILTER}"),
+        filter => filter.unwrap_or_else(|| DEFAULT_FILTER.to_owned()),
+    };
     let logs = tracing_subscriber::fmt().with_env_filter(EnvFilter::builder().parse_lossy(filter));
+    let logs = logs.fmt_fields(TerminalFields).with_span_events(FmtSpan::CLOSE);
     logs.with_writer(err).with_ansi(TermPainter::stderr().is_enabled()).init();
 }
 
@@ -63,7 +73,7 @@ pub(super) fn filter(section: &TelemetrySection) -> Result<EnvFilter> {
 #[must_use = "spans that are not flushed are lost"]
 pub(super) struct TelemetryGuard {
     #[cfg(feature = "otlp")]
-    exporter: Option<kailash::host::trace::Exporter>,
+    exporter: Option<crate::host::trace::Exporter>,
 }
 
 impl TelemetryGuard {
@@ -91,8 +101,7 @@ impl TelemetryGuard {
         #[cfg(feature = "otlp")]
         {
             let exported = section.otlp_endpoint.as_ref();
-            let exported =
-                exported.map(|endpoint| kailash::host::trace::export(endpoint, section)).transpose();
+            let exported = exported.map(|endpoint| crate::host::trace::export(endpoint, section)).transpose();
             let failure = exported.as_ref().err().cloned();
             let (layer, exporter) = exported.ok().flatten().unzip();
             logs.with(layer).init();

@@ -122,8 +122,8 @@ impl fmt::Display for Issue {
     }
 }
 
-/// All issues of a workflow that cannot run, including warnings.
-#[derive(Clone, Debug, PartialEq, Serialize, thiserror::Error)]
+/// All issues of a workflow that cannot run, including warnings. `{:?}` prints them as text, and `{:#?}` as fields.
+#[derive(Clone, PartialEq, Serialize, thiserror::Error)]
 #[serde(transparent)]
 pub struct Issues(pub Vec<Issue>);
 
@@ -148,6 +148,12 @@ impl fmt::Display for Issues {
             write!(f, "\n{issue}")?;
         }
         Ok(())
+    }
+}
+
+impl fmt::Debug for Issues {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if f.alternate() { f.debug_tuple("Issues").field(&self.0).finish() } else { write!(f, "{self}") }
     }
 }
 

@@ -132,7 +132,7 @@ impl Outbox {
 #[async_trait]
 impl Emit for Outbox {
     async fn leave_out(&mut self, item: Item, error: Error) -> Result<()> {
-        self.errors.record_failure(1, &error)?;
+        self.errors.record_failure(1, &error).map_err(|error| error.with_item(&item.value))?;
         self.send_error(item, &error).await
     }
 

@@ -40,9 +40,7 @@ pub struct HistoryEntry {
 pub(super) async fn read(journal: &Journal, run: RunId) -> Result<Vec<HistoryEntry>> {
     let (mut records, mut history) = (RecordReader::new(journal, run), Vec::new());
     while let Some(page) = records.next_page().await? {
-        let visible = page.into_iter().filter(
-            |(_, record)| !matches!(record, JournalRecord::Done { unit, .. } if super::time_checks::is_check(unit)),
-        );
+        let visible = page.into_iter().filter(|(_, record)| is_visible(record));
         history.extend(visible.map(|(seq, record)| to_entry(run, seq, record)));
     }
     Ok(history)
@@ -61,7 +59,12 @@ pub(super) async fn read_page(
     entries.iter().map(|entry| Ok(to_entry(run, entry.seq, JournalRecord::decode(&entry.body)?))).collect()
 }
 
-fn to_entry(run: RunId, seq: u64, record: JournalRecord) -> HistoryEntry {
+/// Returns whether `record` is more than the driver's check of a cycle's time limit.
+pub(super) fn is_visible(record: &JournalRecord) -> bool {
+    !matches!(record, JournalRecord::Done { unit, .. } if super::time_checks::is_check(unit))
+}
+
+pub(super) fn to_entry(run: RunId, seq: u64, record: JournalRecord) -> HistoryEntry {
     let base = HistoryEntry {
         seq,
         what: "begun",
@@ -81,7 +84,7 @@ fn to_entry(run: RunId, seq: u64, record: JournalRecord) -> HistoryEntry {
         JournalRecord::RunStarted { at, .. } => HistoryEntry { at: Some(at), ..base },
         JournalRecord::Started { unit: path } => HistoryEntry { what: "started", unit: unit(path), ..base },
         JournalRecord::Done { unit: path, .. } => HistoryEntry { what: "done", unit: unit(path), ..base },
-        JournalRecord::Failed { unit: mut path, error, member } => {
+        JournalRecord::Failed { unit: mut path, error, member, .. } => {
             set_failed_member(&mut path, member);
             let (code, message) = code_and_message(error);
             HistoryEntry { what: "failed", unit: unit(path), code, message, ..base }

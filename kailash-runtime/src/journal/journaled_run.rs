@@ -177,7 +177,7 @@ impl JournaledRun {
                 match record {
                     record @ JournalRecord::RunStarted { .. } => first = Some(record),
                     JournalRecord::Started { unit } => drop(units.started.insert(unit)),
-                    JournalRecord::Done { unit, outputs: stored, in_memory } => {
+                    JournalRecord::Done { unit, outputs: stored, in_memory, .. } => {
                         let mut outputs = Vec::with_capacity(stored.len());
                         for output in stored {
                             outputs.push(match output {
@@ -191,13 +191,15 @@ impl JournaledRun {
                             RecordedResult { outputs, member: None, memory_change: in_memory },
                         );
                     }
-                    JournalRecord::Failed { unit, error, member } => {
+                    JournalRecord::Failed { unit, error, member, .. } => {
                         units.record_result(
                             unit,
                             RecordedResult { outputs: Err(error.into()), member, memory_change: None },
                         );
                     }
-                    JournalRecord::Suspended { unit, wake, attempt } => units.suspend(unit, wake, attempt),
+                    JournalRecord::Suspended { unit, wake, attempt, .. } => {
+                        units.suspend(unit, wake, attempt)
+                    }
                     JournalRecord::Woken { unit, signal } => {
                         let signal = match signal {
                             Some(payload) => Some(payload.load(&*journal.blobs).await?),

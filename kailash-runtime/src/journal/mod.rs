@@ -11,6 +11,7 @@
 mod blocked_runs;
 mod history;
 mod journaled_run;
+mod node_timer;
 mod reader;
 mod record;
 mod replay;
@@ -19,6 +20,7 @@ mod signals;
 mod summary;
 mod suspended;
 pub(crate) mod time_checks;
+mod timeline;
 mod writer;
 
 use std::sync::Arc;
@@ -34,6 +36,7 @@ pub use journaled_run::{JournaledRun, RunEnd};
 pub(crate) use journaled_run::{
     PriorRun, RecordedResult, RecordedUnits, SuspensionState, in_doubt_error, run_ended_error,
 };
+pub(crate) use node_timer::{NodeTime, NodeTimer};
 pub use record::ResumeCondition;
 pub(crate) use record::{FORMAT, JournalRecord, MemoryChange, Payload, StoredError, UnitPath};
 pub(crate) use replay::replay_results;
@@ -41,6 +44,7 @@ pub use salvage::{SalvageOutcome, Salvaged};
 pub(crate) use signals::{SignalBuffer, SignalUsage};
 pub use summary::{LastRecord, Summary};
 pub(crate) use summary::{PRIORITY_LABEL, priority_of};
+pub use timeline::TimelineEntry;
 pub(crate) use writer::{JournalWriter, RecordDetails, UnitAdmission};
 
 /// Storage for the journals of runs.
@@ -96,6 +100,15 @@ impl Journal {
     /// Same as [`Journal::history`].
     pub async fn history_page(&self, run: RunId, from: u64, limit: usize) -> Result<Vec<HistoryEntry>> {
         history::read_page(self, run, from, limit).await
+    }
+
+    /// Returns what happened to the nodes of `run`, in journal order. Unlike the history, it has their times and the
+    /// inputs of failed nodes, so it is not meant for the callers of a workflow.
+    ///
+    /// # Errors
+    /// Same as [`Journal::history`].
+    pub async fn timeline(&self, run: RunId) -> Result<Vec<TimelineEntry>> {
+        timeline::read(self, run).await
     }
 
     /// Loads the recorded state of `run`.

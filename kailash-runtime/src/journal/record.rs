@@ -14,11 +14,11 @@ use kailash_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::SignalUsage;
+use super::{NodeTime, SignalUsage};
 use crate::{plan::NodeVersions, schedule::SuspendedAttempt};
 
 /// The version of the record format.
-pub(crate) const FORMAT: FormatVersion = FormatVersion::new(1, 2);
+pub(crate) const FORMAT: FormatVersion = FormatVersion::new(1, 3);
 
 /// The size of an encoded record above which its values move into blobs.
 const MAX_INLINE_BYTES: usize = 256 << 10;
@@ -69,6 +69,9 @@ pub(crate) enum JournalRecord {
         /// Set if the node changed in-memory state of its process. Older releases did not record it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         in_memory: Option<MemoryChange>,
+        /// When the node started and how long it took. Format 1.2 did not record it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        time: Option<NodeTime>,
     },
     /// A node failed and has no retries left.
     Failed {
@@ -77,6 +80,9 @@ pub(crate) enum JournalRecord {
         /// The id of the failed node within a pipeline. Older releases did not record it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         member: Option<Text>,
+        /// When the node started and how long it took. Format 1.2 did not record it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        time: Option<NodeTime>,
     },
     /// A node waits for a time or a signal.
     Suspended {
@@ -85,6 +91,9 @@ pub(crate) enum JournalRecord {
         /// The attempt number and its deadline. Older releases applied no timeout to a suspended node.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         attempt: Option<SuspendedAttempt>,
+        /// When the node started and how long it ran before it waits. Format 1.2 did not record it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        time: Option<NodeTime>,
     },
     /// A suspended node was woken by a signal with this value, or by its timer.
     Woken { unit: UnitPath, signal: Option<Payload> },
@@ -147,6 +156,16 @@ pub(crate) struct StoredError {
     retry_ms: Option<u64>,
     place: Option<String>,
     hint: Option<String>,
+    /// What the failed node was given, masked and cut. Older releases ignore both fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    inputs: Option<Box<Map>>,
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+    item: Option<Value>,
+}
+
+/// Reads a value that is present as `Some`, even if it is null.
+fn present<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Value>, D::Error> {
+    Value::deserialize(deserializer).map(Some)
 }
 
 #[cfg(feature = "redis")]
@@ -170,6 +189,8 @@ impl From<&Error> for StoredError {
             },
             place: error.place().map(str::to_owned),
             hint: error.hint().map(str::to_owned),
+            inputs: error.inputs().cloned().map(Box::new),
+            item: error.item().cloned(),
         }
     }
 }
@@ -189,7 +210,9 @@ impl From<StoredError> for Error {
             Some(0) => Retry::Now,
             Some(millis) => Retry::After(std::time::Duration::from_millis(millis)),
         };
-        let mut error = Self::new(stored.kind, stored.code.to_string(), stored.message).with_retry(retry);
+        let mut error = Self::new(stored.kind, stored.code.to_string(), stored.message)
+            .with_retry(retry)
+            .with_stored_previews(stored.inputs.map(|inputs| *inputs), stored.item);
         if let Some(location) = stored.place {
             error = error.at(location);
         }
@@ -259,7 +282,7 @@ impl JournalRecord {
                     labels,
                 }
             }
-            Self::Done { unit, outputs, in_memory } => {
+            Self::Done { unit, outputs, in_memory, time } => {
                 let mut blob_outputs = Vec::with_capacity(outputs.len());
                 for output in outputs {
                     blob_outputs.push(match output {
@@ -267,7 +290,7 @@ impl JournalRecord {
                         None => None,
                     });
                 }
-                Self::Done { unit, outputs: blob_outputs, in_memory }
+                Self::Done { unit, outputs: blob_outputs, in_memory, time }
             }
             Self::Woken { unit, signal: Some(value) } => {
                 Self::Woken { unit, signal: Some(value.into_blob(holder, blobs).await?) }
@@ -310,7 +333,12 @@ mod tests {
 
     fn done_record(output: Value) -> JournalRecord {
         let unit = vec![Step { node: "a".into(), iteration: 2, item: 1 }];
-        JournalRecord::Done { unit, outputs: vec![Some(Payload::Inline(output)), None], in_memory: None }
+        JournalRecord::Done {
+            unit,
+            outputs: vec![Some(Payload::Inline(output)), None],
+            in_memory: None,
+            time: None,
+        }
     }
 
     async fn round_trip(output: Value) -> (usize, Value) {
@@ -354,7 +382,10 @@ mod tests {
     fn error_survives_a_round_trip() {
         let error =
             Error::missing("test.gone", "it is gone").at("config.x").with_hint("look").with_retry(Retry::Now);
-        let decoded = Error::from(StoredError::from(&error));
-        assert_eq!(format!("{error:?}"), format!("{decoded:?}"));
+        let inputs = value!({"rows": [1, 2, 3, 4, 5, 6, 7]}).into_map().unwrap();
+        let error = error.with_inputs(&inputs).with_item(&Value::Null);
+        let bytes = rmp_serde::to_vec_named(&StoredError::from(&error)).unwrap();
+        let decoded = Error::from(rmp_serde::from_slice::<StoredError>(&bytes).unwrap());
+        assert_eq!(format!("{error:#?}"), format!("{decoded:#?}"));
     }
 }

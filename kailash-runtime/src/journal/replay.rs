@@ -24,7 +24,7 @@ pub(crate) fn replay_results(
     let run = journaled.run();
     let completed = journaled.end().is_some_and(|end| end.status == RunStatus::Completed);
     let (params, mut units, _) = journaled.into_parts();
-    let bound = plan.bind(&params)?;
+    let bound = plan.bind_recorded(&params)?;
     let lineage: Arc<FrameLineage> = Arc::default();
     let mut schedule =
         Schedule::new(Arc::clone(&plan), bound, Arc::clone(&lineage), policy, Vec::new(), false);
@@ -66,5 +66,5 @@ pub(crate) fn replay_results(
     let mut failures: Vec<NodeError> = schedule.failures().iter().map(to_node_error).collect();
     failures.sort_by(|a, b| a.node.cmp(&b.node));
     let (slots, status) = schedule.take_root();
-    Ok(Results::new(plan, slots, status, failures, max_value_bytes))
+    Ok(Results::new(plan, slots, status, failures, max_value_bytes, crate::OutputRetention::All))
 }

@@ -9,8 +9,8 @@ use kailash_core::{
 use tokio::sync::oneshot;
 
 use super::{
-    JournalRecord, MemoryChange, Payload, RecordedResult, RecordedUnits, SuspensionState, UnitPath,
-    in_doubt_error,
+    JournalRecord, MemoryChange, NodeTime, NodeTimer, Payload, RecordedResult, RecordedUnits,
+    SuspensionState, UnitPath, in_doubt_error,
 };
 use crate::schedule::{ReadyUnit, SuspendedAttempt};
 
@@ -18,6 +18,7 @@ use crate::schedule::{ReadyUnit, SuspendedAttempt};
 pub(crate) struct JournalWriter {
     /// The recorded state of units that the scheduler has not reached again.
     units: RecordedUnits,
+    pub(crate) timer: NodeTimer,
     buffer: Vec<JournalRecord>,
     /// The number of records that are in the log or are being appended.
     submitted: u64,
@@ -52,6 +53,8 @@ pub(crate) struct RecordDetails {
     pub(crate) memory_change: Option<MemoryChange>,
     /// The attempt that was suspended.
     pub(crate) attempt: Option<SuspendedAttempt>,
+    /// When the unit started and how long it took.
+    pub(crate) time: Option<NodeTime>,
 }
 
 /// The journal's decision about a ready unit.
@@ -80,6 +83,7 @@ impl JournalWriter {
     pub(crate) fn resume(units: RecordedUnits, record_count: u64) -> Self {
         Self {
             units,
+            timer: NodeTimer::default(),
             buffer: Vec::new(),
             submitted: record_count,
             write_in_flight: false,
@@ -196,14 +200,16 @@ impl JournalWriter {
         if self.closed {
             return;
         }
-        let RecordDetails { member, memory_change: in_memory, attempt } = details;
+        let RecordDetails { member, memory_change: in_memory, attempt, time } = details;
         self.buffer.push(match outcome {
             Ok(Outcome::Done(outputs)) => {
                 let outputs = outputs.clone().into_iter().map(|output| output.map(Payload::Inline));
-                JournalRecord::Done { unit, outputs: outputs.collect(), in_memory }
+                JournalRecord::Done { unit, outputs: outputs.collect(), in_memory, time }
             }
-            Ok(Outcome::Suspend(wake)) => JournalRecord::Suspended { unit, wake: wake.clone(), attempt },
-            Err(error) => JournalRecord::Failed { unit, error: error.into(), member },
+            Ok(Outcome::Suspend(wake)) => {
+                JournalRecord::Suspended { unit, wake: wake.clone(), attempt, time }
+            }
+            Err(error) => JournalRecord::Failed { unit, error: error.into(), member, time },
         });
     }
 

@@ -2,6 +2,7 @@
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
@@ -12,8 +13,9 @@ use kailash_core::{
     exec::{Admitted, Breaker, Monotonic, NodeOptions},
     node::{Context, Inputs, Outcome, UnitKey},
 };
+use tracing::Span;
 
-use super::{Run, body_guard, engine::BreakerKey};
+use super::{Run, body_guard, engine::BreakerKey, spans::instrumented};
 use crate::{
     plan::{UnitPlan, UnitWork},
     schedule::{ReadyUnit, SuspendedAttempt},
@@ -75,7 +77,10 @@ pub(crate) async fn run_with_retries(run: Arc<Run>, ready: ReadyUnit) -> Result<
         }
         let delay = match &options.retry {
             Some(retry) if !is_last => {
-                retry.next_delay(attempt, &error, jitter(run.shared.run, unit, attempt))
+                // A test waits for the whole delay, so that its times follow from the document alone.
+                let is_test = run.engine.has_test_clock();
+                let random = if is_test { 1.0 } else { jitter(run.shared.run, unit, attempt) };
+                retry.next_delay(attempt, &error, random)
             }
             _ => None,
         };
@@ -133,6 +138,10 @@ async fn run_attempt(
             }
         }
     };
+    // Each node of a pipeline enters its own span.
+    let span = if matches!(work, UnitWork::Pipeline(_)) { Span::none() } else { run.shared.node_span(unit) };
+    let call = pin!(call);
+    let call = instrumented(span, call);
     let outcome = match timeout {
         None => call.await,
         Some(limit) => tokio::time::timeout(limit, call).await.unwrap_or_else(|_| Err(timeout_error(limit))),

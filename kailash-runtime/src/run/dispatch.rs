@@ -19,6 +19,7 @@ use super::{
     driver::{Run, RunState, YIELD_BUDGET},
     engine::ComputeMode,
     in_flight::InFlight,
+    spans::in_span,
 };
 use crate::{
     plan::{UnitPlan, UnitWork},
@@ -117,7 +118,9 @@ impl Run {
         }
         let started = self.shared.clock.monotonic();
         self.shared.emit_unit(*unit, Some(1), EventKind::NodeStarted);
-        let outcome = body_guard::catch_panic(|| body_guard::validate_outcome(run.run(inputs, cx)?, planned));
+        let outcome = in_span(self.shared.node_span(*unit), || {
+            body_guard::catch_panic(|| body_guard::validate_outcome(run.run(inputs, cx)?, planned))
+        });
         if sampled {
             planned.cost.record(started, self.shared.clock.monotonic());
         }
@@ -134,17 +137,25 @@ impl Run {
         {
             outcome = Err(error);
         }
-        if state.journal_writer.is_some() {
+        if state.journal_writer.is_some() && outcome.is_ok() {
             self.record_outcome(state, unit, &outcome);
         }
         match outcome {
             Ok(Outcome::Done(outputs)) => state.schedule.complete(unit, outputs),
             Ok(Outcome::Suspend(wake)) => self.suspend_unit(state, unit, wake),
-            Err(error) => {
-                let member = state.failed_members.remove(&unit).unwrap_or(unit);
-                state.schedule.fail_member(unit, member, error);
-            }
+            Err(error) => self.settle_failure(state, unit, error),
         }
+    }
+
+    #[cold]
+    fn settle_failure(&self, state: &mut RunState, unit: UnitKey, error: Error) {
+        let member = state.failed_members.get(&unit).copied().unwrap_or(unit);
+        let error = state.schedule.with_failed_inputs(unit, member, error);
+        if state.journal_writer.is_some() {
+            self.record_outcome(state, unit, &Err(error.clone()));
+        }
+        state.failed_members.remove(&unit);
+        state.schedule.fail_member(unit, member, error);
     }
 
     /// Spawns pool workers for the queued compute units, up to the number of threads. If spawning fails, the units fail
@@ -199,6 +210,7 @@ impl Run {
                 }
                 return;
             };
+            self.restart_timers(state, std::slice::from_ref(&ready));
             let wake_driver = !self.spawn_workers(state) || busy || !state.futures.is_empty();
             drop(lock);
             if wake_driver {

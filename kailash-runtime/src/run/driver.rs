@@ -276,6 +276,7 @@ impl Run {
             let capacity = self.engine.settings.max_concurrency.saturating_sub(in_flight.len());
             let count = capacity.min(state.futures.len());
             starting.extend(state.futures.drain(..count));
+            self.restart_timers(state, starting);
             busy |= !self.spawn_workers(state);
         }
         let idle = !busy && starting.is_empty() && in_flight.is_empty();

@@ -4,10 +4,13 @@
 
 use std::fmt;
 
-use kailash_core::{Error, ErrorKind, RunId, RunStatus, Text, UnitId, validate::Issues};
+use kailash_core::{Error, ErrorKind, Retry, RunId, RunStatus, Text, UnitId, validate::Issues};
 
 use super::Results;
 use crate::journal::ResumeCondition;
+
+/// The number of failed nodes that `{:?}` prints.
+const MAX_PRINTED_FAILURES: usize = 10;
 
 /// A node's failure.
 #[derive(Clone, Debug)]
@@ -34,7 +37,10 @@ impl NodeError {
 }
 
 /// A run that did not complete.
-#[derive(Clone, Debug)]
+///
+/// `{:?}`, which `main` and `unwrap` use, prints each failed node as text, with its code, inputs and hint. `{:#?}` prints
+/// the fields. `?` converts it to an [`Error`].
+#[derive(Clone)]
 pub enum RunError {
     /// The run never started because its parameters, services or plan were invalid.
     Refused(Issues),
@@ -139,7 +145,85 @@ impl fmt::Display for RunError {
     }
 }
 
+impl fmt::Debug for RunError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self, f.alternate()) {
+            (Self::Refused(issues), true) => f.debug_tuple("Refused").field(issues).finish(),
+            (Self::Unfinished(unfinished), true) => f.debug_tuple("Unfinished").field(unfinished).finish(),
+            (Self::Suspended { run, wait }, true) => {
+                f.debug_struct("Suspended").field("run", run).field("wait", wait).finish()
+            }
+            (Self::Lost { run, error }, true) => {
+                f.debug_struct("Lost").field("run", run).field("error", error).finish()
+            }
+            (Self::Refused(_) | Self::Suspended { .. }, false) => write!(f, "{self}"),
+            (Self::Lost { error, .. }, false) => write!(f, "the run was lost: {error:?}"),
+            (Self::Unfinished(unfinished), false) => unfinished.write_failures(f),
+        }
+    }
+}
+
+impl Unfinished {
+    /// Returns the failed node that ended the run, unless a limit, the journal or a cancellation ended it.
+    fn cause(&self) -> Option<&NodeError> {
+        let is_cause =
+            |error: &Error| (error.code(), error.message()) == (self.error.code(), self.error.message());
+        self.errors.first().filter(|first| is_cause(&first.error))
+    }
+
+    fn write_failures(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut separator = "";
+        if self.cause().is_none() {
+            write!(f, "{:?}", self.error)?;
+            separator = "\n";
+        }
+        for NodeError { node, error } in self.errors.iter().take(MAX_PRINTED_FAILURES) {
+            write!(f, "{separator}node `{node}` failed: {error:?}")?;
+            separator = "\n";
+        }
+        match self.errors.len().saturating_sub(MAX_PRINTED_FAILURES) {
+            0 => Ok(()),
+            more => write!(f, "\nand {more} more"),
+        }
+    }
+}
+
 impl std::error::Error for RunError {}
+
+impl From<RunError> for Error {
+    /// Returns the cause with its kind, code, hint and inputs. The place names the failed node.
+    fn from(error: RunError) -> Self {
+        match error {
+            RunError::Refused(issues) => {
+                let errors: Vec<_> = issues.errors().take(2).cloned().collect();
+                let Ok([only]) = <[_; 1]>::try_from(errors) else { return issues.into() };
+                match only.node.clone() {
+                    Some(node) => in_node(&node, only.into()),
+                    None => only.into(),
+                }
+            }
+            RunError::Unfinished(unfinished) => match unfinished.cause() {
+                Some(failed) => in_node(&failed.node, failed.error.clone()),
+                None => unfinished.error,
+            },
+            RunError::Lost { error, .. } => error,
+            suspended @ RunError::Suspended { .. } => {
+                Self::new(ErrorKind::Unavailable, "run.suspended", suspended.to_string())
+                    .with_retry(Retry::Never)
+                    .with_hint("resume the run from its journal")
+            }
+        }
+    }
+}
+
+/// Puts `node` in front of the place of `error`.
+fn in_node(node: &str, error: Error) -> Error {
+    let place = match error.place() {
+        Some(inner) => format!("node `{node}`, {inner}"),
+        None => format!("node `{node}`"),
+    };
+    error.at(place)
+}
 
 impl From<Issues> for RunError {
     fn from(issues: Issues) -> Self {

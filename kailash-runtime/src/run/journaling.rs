@@ -240,7 +240,10 @@ impl Run {
             self.journal_notify.notify_one();
         }
         match admission {
-            UnitAdmission::Run(ready) => Some(ready),
+            UnitAdmission::Run(ready) => {
+                writer.timer.start(ready.unit, &*self.shared.clock);
+                Some(ready)
+            }
             UnitAdmission::Deferred => None,
             UnitAdmission::Suspended(ready, wake) => {
                 state.suspended.suspend(ready, wake);
@@ -251,10 +254,18 @@ impl Run {
                 None
             }
             UnitAdmission::InDoubt(ready, error) => {
+                let error = state.schedule.with_failed_inputs(ready.unit, ready.unit, error);
                 self.record_outcome(state, ready.unit, &Err(error.clone()));
                 state.schedule.fail(ready.unit, error);
                 None
             }
+        }
+    }
+
+    /// Notes that `units` leave their queue, so that their recorded durations exclude the wait.
+    pub(super) fn restart_timers(&self, state: &mut RunState, units: &[ReadyUnit]) {
+        if let Some(writer) = &mut state.journal_writer {
+            units.iter().for_each(|ready| writer.timer.start(ready.unit, &*self.shared.clock));
         }
     }
 
@@ -305,7 +316,8 @@ impl Run {
                 RecordDetails { member, ..RecordDetails::default() }
             }
         };
-        writer.record_outcome(self.shared.unit_path(unit), outcome, details);
+        let time = writer.timer.stop(unit, &*self.shared.clock);
+        writer.record_outcome(self.shared.unit_path(unit), outcome, RecordDetails { time, ..details });
         if writer.needs_write() {
             self.journal_notify.notify_one();
         }

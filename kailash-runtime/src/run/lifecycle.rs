@@ -1,6 +1,9 @@
 //! The lifecycle of one run: prepare or resume it, drive it, journal its end and return the outcome.
 
-use std::sync::{Arc, OnceLock, atomic::AtomicBool};
+use std::{
+    pin::pin,
+    sync::{Arc, OnceLock, atomic::AtomicBool},
+};
 
 use bytes::Bytes;
 use kailash_core::{
@@ -18,6 +21,7 @@ use super::{
     Unfinished,
     events::EventHub,
     shared_state::{SharedRunState, current_executor},
+    spans::{RunSpans, in_span, instrumented},
 };
 use crate::{
     journal::{
@@ -55,7 +59,9 @@ pub(crate) fn execute_blocking(
         return block_on();
     }
     // A thread that drives an executor cannot block on another one.
+    let span = tracing::Span::current();
     std::thread::scope(|threads| {
+        let block_on = || in_span(span, block_on);
         let thread = std::thread::Builder::new().name("kailash-run".into()).spawn_scoped(threads, block_on);
         let thread =
             thread.map_err(|error| Error::internal(format!("cannot spawn a thread for the run: {error}")))?;
@@ -125,7 +131,7 @@ fn build_run(
         // Only new runs are checked: a resumed run waits for its workers.
         engine.check_remote(&plan)?;
     }
-    let bound = plan.bind(params)?;
+    let bound = if resumed.is_some() { plan.bind_recorded(params)? } else { plan.bind(params)? };
     let settings = &engine.settings;
     let prior = resumed.as_ref().map(|resumed| resumed.prior);
     let started_at = match prior {
@@ -155,9 +161,19 @@ fn build_run(
             writer.record_signal(name.clone(), value.clone());
         }
     }
-    let has_listeners = start.listened || !settings.hooks.is_empty();
+    // Decided once, so that an untraced run creates no events for its nodes.
+    let is_traced_by_host = settings.tracer.as_ref().is_some_and(|tracer| tracer.creates_run_spans());
+    let (spans, has_node_spans) = match is_traced_by_host {
+        true => (None, None),
+        false => RunSpans::start_in_current(id, (workflow.name(), workflow.nodes().len())).unzip(),
+    };
+    let node_spans = spans.clone().filter(|_| has_node_spans == Some(true));
+    let has_listeners = start.listened || !settings.hooks.is_empty() || node_spans.is_some();
     let (hub, events) = if has_listeners {
-        let (clock, hooks) = (Arc::clone(&settings.clock), settings.hooks.clone());
+        let (clock, mut hooks) = (Arc::clone(&settings.clock), settings.hooks.clone());
+        if let Some(spans) = node_spans {
+            hooks.push(Arc::new(move |event| spans.on_event(event)));
+        }
         let next = prior.map_or(0, |prior| prior.next_event);
         let (hub, events) = EventHub::new(id, clock, hooks, start.listened, next);
         (Some(hub), events)
@@ -194,6 +210,7 @@ fn build_run(
         cancel,
         clock,
         events: hub,
+        spans: spans.map_or_else(OnceLock::new, OnceLock::from),
         tokio,
     });
     Ok((Arc::new(Run::new(Arc::clone(engine), shared, schedule, deadline, writer, signals)), events))
@@ -244,9 +261,17 @@ pub(super) async fn run_to_end(run: &Arc<Run>, admission: Option<BoxFuture<'stat
         } else {
             EventKind::RunStarted { workflow, nodes }
         };
-        events.emit(None, None, first);
+        in_span(shared.run_span(), || events.emit(None, None, first));
+        if let Some(spans) =
+            run.engine.settings.tracer.as_ref().and_then(|tracer| tracer.run_spans(shared.run))
+        {
+            shared.spans.get_or_init(|| spans);
+        }
     }
-    let reason = run.drive().await;
+    let reason = {
+        let drive = pin!(run.drive());
+        instrumented(shared.run_span(), drive).await
+    };
     let errors = if matches!(reason, StopReason::Finished) && run.with_schedule(|s| s.failures().is_empty()) {
         Vec::new()
     } else {
@@ -254,8 +279,14 @@ pub(super) async fn run_to_end(run: &Arc<Run>, admission: Option<BoxFuture<'stat
     };
     let (slots, status) = run.with_schedule(Schedule::take_root);
     run.abandon();
-    let results =
-        Results::new(Arc::clone(&shared.plan), slots, status, errors.clone(), shared.max_value_bytes);
+    let results = Results::new(
+        Arc::clone(&shared.plan),
+        slots,
+        status,
+        errors.clone(),
+        shared.max_value_bytes,
+        run.engine.settings.keep,
+    );
     let (status, error) = match reason {
         StopReason::Cancelled => {
             let error = Error::new(ErrorKind::Cancelled, "run.cancelled", "the run was cancelled");
@@ -339,6 +370,9 @@ impl RunGuard<'_> {
 
     /// Emits the final event.
     fn emit_final(&self, event: EventKind) {
+        if let Some(spans) = self.run.shared.spans.get() {
+            spans.on_run_event(&event);
+        }
         if let Some(events) = &self.run.shared.events {
             events.end(event);
         }
@@ -364,8 +398,8 @@ impl Plan {
         Ok(self.encoded_document.get_or_init(|| encoded).clone())
     }
 
-    /// Returns, for each slot, the number of reads after which its value may be dropped. Outputs of leaf nodes are
-    /// never dropped.
+    /// Returns, for each slot, the number of reads after which its value may be dropped. Outputs of leaf nodes and
+    /// the declared outputs of the workflow are never dropped.
     fn reads_until_dropped(&self) -> Vec<u32> {
         let scope = &self.scopes[0];
         let mut reads = scope.reads.clone();
@@ -375,6 +409,10 @@ impl Plan {
             if leaf {
                 reads[slots].fill(u32::MAX);
             }
+        }
+        for declared in self.workflow.outputs().unwrap_or_default() {
+            let member = &scope.members[self.document_order[declared.node] as usize];
+            reads[member.slots.start as usize + declared.output] = u32::MAX;
         }
         reads
     }

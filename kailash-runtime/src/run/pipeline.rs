@@ -5,7 +5,7 @@
 //!               a full link blocks its producer (backpressure)
 //! ```
 
-use std::{panic::AssertUnwindSafe, sync::Arc};
+use std::{panic::AssertUnwindSafe, pin::pin, sync::Arc};
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use kailash_core::{
@@ -27,11 +27,12 @@ use super::{
     Run, body_guard,
     engine::ComputeMode,
     pipeline_links::{LINK_CLOSED, LinkBatch, LinkDelivery, PipelineEmitter},
+    spans::instrumented,
     stream_warnings::{CollectedSize, log_deferred_warning},
 };
 use crate::{
     plan::{PipelineMember, PipelinePlan, StreamForm},
-    schedule::too_many_outputs_error,
+    schedule::{failed_position, too_many_outputs_error},
 };
 
 /// Runs every node of a pipeline to its end and returns all their outputs in slot order.
@@ -99,9 +100,13 @@ fn connect(run: &Arc<Run>, plan: &Arc<PipelinePlan>, args: Vec<Option<MemberArgs
             collected: collected.collect(),
             size: CollectedSize::new(args.cx.clone()),
         };
+        let span = run.shared.node_span(args.cx.key());
         let (run, plan) = (Arc::clone(run), Arc::clone(plan));
         let future = async move {
-            let whole = run_member(&run, &plan.members[index], args, receiver, &mut emitter).await?;
+            let whole = {
+                let member = pin!(run_member(&run, &plan.members[index], args, receiver, &mut emitter));
+                instrumented(span, member).await?
+            };
             emitter.into_outputs(whole)
         };
         let result = AssertUnwindSafe(future).catch_unwind().map(move |result| {
@@ -188,12 +193,13 @@ impl AdaptedBody<'_> {
             inputs.set(self.port, value);
             inputs
         };
-        let calls: Vec<Inputs> = match self.adapter {
-            StreamAdapter::PerBatch => vec![inputs_with(Value::list(items))],
-            StreamAdapter::PerItem => items.into_iter().map(inputs_with).collect(),
+        // A batch is not retained for an error, because the body could then not change its rows in place.
+        let (calls, item_port): (Vec<Inputs>, _) = match self.adapter {
+            StreamAdapter::PerBatch => (vec![inputs_with(Value::list(items))], None),
+            StreamAdapter::PerItem => (items.into_iter().map(inputs_with).collect(), Some(self.port)),
         };
         let mut ports: Vec<Vec<Value>> = vec![Vec::new(); self.outputs];
-        for outputs in call_all(self.run, self.body, calls, self.cx).await? {
+        for outputs in call_all(self.run, self.body, calls, item_port, self.cx).await? {
             if outputs.len() > ports.len() {
                 return Err(too_many_outputs_error(outputs.len(), ports.len()));
             }
@@ -218,8 +224,13 @@ impl AdaptedBody<'_> {
         if let Some(result) = self.run_columns(&columns).await? {
             return emitter.emit_columns(0, result).await;
         }
-        for items in columns.items() {
-            self.process_items(items, emitter).await?;
+        for (batch, items) in columns.items().enumerate() {
+            let first = self.cx.first_index(0);
+            self.process_items(items, emitter).await.map_err(|error| {
+                let row = failed_position(&error).and_then(|position| position.checked_sub(first));
+                let item = row.and_then(|row| columns.items().nth(batch)?.into_iter().nth(row));
+                with_item(error, item.map(|item| item.value))
+            })?;
         }
         Ok(())
     }
@@ -248,15 +259,31 @@ fn not_a_list_error() -> Error {
     Error::internal("a body that processes batches must return a list")
 }
 
-/// Calls a whole-value body with each of `calls`.
-async fn call_all(run: &Run, body: &Whole, calls: Vec<Inputs>, cx: &Context) -> Result<Vec<Outputs>> {
-    let call_each = |body: &dyn NodeRun, calls: Vec<Inputs>, cx: &Context| {
+/// Adds `item` to an error that has none.
+fn with_item(error: Error, item: Option<Value>) -> Error {
+    match item {
+        Some(item) if error.item().is_none() => error.with_item(&item),
+        _ => error,
+    }
+}
+
+/// Calls a whole-value body with each of `calls`. An error shows the input at `item_port` as its item.
+async fn call_all(
+    run: &Run,
+    body: &Whole,
+    calls: Vec<Inputs>,
+    item_port: Option<usize>,
+    cx: &Context,
+) -> Result<Vec<Outputs>> {
+    let item_of = move |inputs: &Inputs| inputs.get(item_port?).cloned();
+    let call_each = move |body: &dyn NodeRun, calls: Vec<Inputs>, cx: &Context| {
         let limit = cx.max_value_bytes();
         let _ceiling = MemoryCeiling::set(limit);
         let (mut results, mut bytes, is_batch) = (Vec::with_capacity(calls.len()), 0_u64, calls.len() > 1);
         for inputs in calls {
             cx.check()?;
-            let outputs = expect_outputs(body.run(inputs, cx)?)?;
+            let item = item_of(&inputs);
+            let outputs = expect_outputs(body.run(inputs, cx).map_err(|error| with_item(error, item))?)?;
             // The outputs for all items of a batch are in memory at the same time.
             for value in (0..outputs.len()).filter(|_| is_batch).filter_map(|index| outputs.get(index)) {
                 bytes = bytes.saturating_add(Size::of(value, limit).bytes);
@@ -277,7 +304,9 @@ async fn call_all(run: &Run, body: &Whole, calls: Vec<Inputs>, cx: &Context) -> 
         Whole::Future(body) => {
             let mut results = Vec::with_capacity(calls.len());
             for inputs in calls {
-                results.push(expect_outputs(body.run(inputs, cx.clone()).await?)?);
+                let item = item_of(&inputs);
+                let outcome = body.run(inputs, cx.clone()).await;
+                results.push(expect_outputs(outcome.map_err(|error| with_item(error, item))?)?);
             }
             Ok(results)
         }

@@ -12,8 +12,12 @@ use kailash_core::{
     node::{RunScope, UnitKey},
 };
 use tokio::{runtime::Handle, sync::Notify};
+use tracing::Span;
 
-use super::events::EventHub;
+use super::{
+    events::EventHub,
+    spans::{RunSpans, in_span},
+};
 use crate::{
     journal::{PriorRun, UnitPath},
     plan::{Plan, UnitPlan},
@@ -51,6 +55,8 @@ pub(crate) struct SharedRunState {
     pub(crate) clock: Arc<dyn Clock>,
     /// `None` if the run has no hooks and no listener.
     pub(crate) events: Option<EventHub>,
+    /// Unset if the run is not traced.
+    pub(crate) spans: OnceLock<RunSpans>,
     pub(crate) tokio: Handle,
 }
 
@@ -74,6 +80,16 @@ impl SharedRunState {
         if let Some(events) = &self.events {
             events.emit(Some(self.unit_name(unit)), attempt, kind);
         }
+    }
+
+    /// Returns the span of the run, which is disabled if the run is not traced.
+    pub(crate) fn run_span(&self) -> Span {
+        self.spans.get().map_or_else(Span::none, RunSpans::root)
+    }
+
+    /// Returns the span of the running attempt at a node, which is disabled if the node is not traced.
+    pub(crate) fn node_span(&self, unit: UnitKey) -> Span {
+        self.spans.get().and_then(|spans| spans.node(&self.unit_name(unit))).unwrap_or_else(Span::none)
     }
 
     /// Returns the name of a unit in events.
@@ -152,6 +168,7 @@ impl RunScope for SharedRunState {
     }
 
     fn spawn_blocking(&self, job: Box<dyn FnOnce() + Send>) {
-        drop(self.tokio.spawn_blocking(job));
+        let span = if self.spans.get().is_some() { Span::current() } else { Span::none() };
+        drop(self.tokio.spawn_blocking(move || in_span(span, job)));
     }
 }

@@ -231,6 +231,9 @@ impl Schedule {
         if self.live(unit).is_none() {
             return;
         }
+        // The error of a body has them already, because it is journaled first.
+        let error =
+            if error.inputs().is_some() { error } else { self.with_failed_inputs(unit, member, error) };
         self.record_event(|| SchedulerEvent::Failed { unit, member, error: error.clone() });
         match self.failure_handler(unit.frame) {
             Some(FailureHandler::NullItem { frame, each }) => return self.complete_item_as_null(frame, each),

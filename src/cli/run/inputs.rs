@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use anyhow::Result;
 use kailash_core::{
     Value, Workflow,
-    workflow::{DeclaredInput, OpenInputs},
+    workflow::{DeclaredInput, OpenInputs, UnconnectedVariable},
 };
 
 use crate::cli::{
@@ -29,10 +29,10 @@ pub(super) fn list(workflow: &Workflow, json: bool) -> Result<()> {
     if json {
         return file::write(None, &format!("{:#}\n", workflow.input_schema()));
     }
-    let declared = workflow.inputs();
+    let (declared, variables) = (workflow.inputs(), workflow.unconnected_variables());
     let rows: Vec<InputRow> = match declared {
-        Some(declared) => declared.iter().map(|input| declared_row(workflow, input)).collect(),
-        None => open_rows(workflow),
+        Some(declared) => declared.iter().map(|input| declared_row(workflow, input, &variables)).collect(),
+        None => open_rows(workflow, &variables),
     };
     match print(&rows, declared.is_some()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),
@@ -40,8 +40,10 @@ pub(super) fn list(workflow: &Workflow, json: bool) -> Result<()> {
     }
 }
 
-fn declared_row(workflow: &Workflow, input: &DeclaredInput) -> InputRow {
+fn declared_row(workflow: &Workflow, input: &DeclaredInput, variables: &[UnconnectedVariable]) -> InputRow {
     let draft = &input.draft;
+    let is_needed =
+        variables.iter().any(|variable| variable.required && variable.declared.as_ref() == Some(&draft.name));
     let default = workflow.document().parameters.get(&draft.name).or(draft.default.as_ref());
     let choices: Vec<String> = draft.one_of.iter().map(format_value).collect();
     let kind = if choices.is_empty() { draft.kind.as_str().to_owned() } else { choices.join(" | ") };
@@ -49,17 +51,20 @@ fn declared_row(workflow: &Workflow, input: &DeclaredInput) -> InputRow {
     InputRow {
         name: draft.name.to_string(),
         kind,
-        requirement: describe_requirement(default, input.required),
+        requirement: describe_requirement(default, input.required || is_needed),
         doc,
     }
 }
 
 /// Returns the open inputs of a document that declares none.
-fn open_rows(workflow: &Workflow) -> Vec<InputRow> {
+fn open_rows(workflow: &Workflow, mut variables: &[UnconnectedVariable]) -> Vec<InputRow> {
     let open = OpenInputs::of(workflow);
     let parameters = workflow.params(workflow.document().parameters.clone());
     let mut rows = Vec::new();
     for (index, node) in workflow.nodes().iter().enumerate() {
+        let (own, others) = variables.split_at(variables.partition_point(|variable| variable.node == index));
+        variables = others;
+        let is_needed = |name: &str| own.iter().any(|variable| variable.required && variable.name == name);
         let ports = node.config.ports.inputs.iter().filter(|port| open.closed(index, &port.name).is_none());
         rows.extend(ports.map(|port| {
             let of_node = parameters.of_node(&node.id).and_then(|inputs| inputs.get(&port.name));
@@ -69,7 +74,7 @@ fn open_rows(workflow: &Workflow) -> Vec<InputRow> {
             InputRow {
                 name,
                 kind: port.kind.to_string(),
-                requirement: describe_requirement(default, port.required),
+                requirement: describe_requirement(default, port.required || is_needed(&port.name)),
                 doc: port.doc.to_string(),
             }
         }));
@@ -81,6 +86,21 @@ fn open_rows(workflow: &Workflow) -> Vec<InputRow> {
                 let (name, requirement) =
                     (format!("{}.{name}", node.id), describe_requirement(Some(value), false));
                 InputRow { name, kind: "any".to_owned(), requirement, doc: String::new() }
+            }));
+            let has_row = |name: &str| {
+                node.config.ports.input(name).is_some()
+                    || parameters.of_node(&node.id).is_some_and(|inputs| inputs.contains_key(name))
+            };
+            let unlisted =
+                own.iter().filter(|variable| variable.is_settable(workflow) && !has_row(&variable.name));
+            rows.extend(unlisted.map(|variable| InputRow {
+                name: format!("{}.{}", node.id, variable.name),
+                kind: "any".to_owned(),
+                requirement: describe_requirement(
+                    parameters.everywhere().get(&variable.name),
+                    variable.required,
+                ),
+                doc: "A variable of the node.".to_owned(),
             }));
             let doc = "any other name".to_owned();
             rows.push(InputRow {

@@ -71,7 +71,7 @@ impl RunListener {
 
     /// Returns the hooks for the run's settings.
     pub(super) fn hooks(&self) -> Vec<Hook> {
-        self.hooks.iter().cloned().chain(kailash::host::trace::log_hook()).collect()
+        self.hooks.iter().cloned().chain(crate::host::trace::log_hook()).collect()
     }
 
     /// Waits until all events are written, and returns the node durations. Call it after the run has ended or failed to

@@ -25,6 +25,7 @@ pub(super) use self::options::parse_seconds;
 pub(super) use self::{
     execute::{RunRequest, execute_and_report},
     options::RunOptions,
+    summary::{format_millis, write_given_values},
 };
 use super::{
     entry::{EXIT_REFUSED, exit_with},
@@ -49,7 +50,8 @@ Parameters: --param overrides --params, which overrides the document's `paramete
 (42, true, [1, 2], \"text\"), or else used as text.
 
 --json prints one object: run_id, status (completed, failed, cancelled, refused), results by node and output,
-errors (node, kind, code, message, retry), skipped, duration_ms. Non-finite numbers (NaN) become null.
+outputs (if the document declares any), errors (node, kind, code, message, retry, item, inputs), skipped,
+duration_ms. Non-finite numbers (NaN) become null.
 
 Ctrl-C cancels the run and prints the partial results. A second Ctrl-C exits immediately. SIGHUP suspends a
 run that has a journal, and cancels any other run.

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use kailash_core::{RunStatus, Workflow};
+use kailash_core::{Error, Map, RunStatus, Value, Workflow};
 use kailash_runtime::{NodeError, NodeStatus, Results, Unfinished};
 
 use super::{listener::NodeDurations, values::lines};
@@ -25,6 +25,12 @@ pub(super) fn print_completed(
     elapsed: Duration,
 ) -> io::Result<()> {
     print_nodes(workflow, results, &[], durations)?;
+    if let Some(outputs) = results.outputs() {
+        let mut out = out();
+        writeln!(out, "{}", TermPainter::stdout().bold("outputs"))?;
+        write_outputs(&mut out, &outputs)?;
+        out.flush()?;
+    }
     print_totals(RunStatus::Completed, workflow, results, elapsed)
 }
 
@@ -45,11 +51,28 @@ pub(super) fn print_unfinished(
         if let Some(place) = error.place() {
             writeln!(err, "  {} {}", paint.cyan("-->"), sanitize(place))?;
         }
+        write_given_values(&mut err, paint, error)?;
         if let Some(hint) = error.hint() {
             writeln!(err, "   {} {}: {}", paint.cyan("="), paint.green("help"), sanitize(hint))?;
         }
     }
     Ok(())
+}
+
+/// Writes the item and the inputs that a failed node was given, one per line.
+pub(in crate::cli) fn write_given_values(
+    out: &mut impl Write,
+    paint: TermPainter,
+    error: &Error,
+) -> io::Result<()> {
+    let mut write = |label: &str, value: &Value| {
+        let json = value.to_json().unwrap_or_default();
+        writeln!(out, "   {} {}: {}", paint.cyan("="), sanitize(label), sanitize(&json))
+    };
+    if let Some(item) = error.item() {
+        write("item", item)?;
+    }
+    error.inputs().into_iter().flatten().try_for_each(|(name, value)| write(&format!("input {name}"), value))
 }
 
 fn print_nodes(
@@ -74,23 +97,31 @@ fn print_nodes(
             }
             _ => writeln!(out, "{} {id}  {}", paint.dim("-"), paint.dim("skipped"))?,
         }
-        let Some(outputs) = results.node(&node.id) else { continue };
-        let name_width = outputs.keys().map(|name| columns(name)).max().unwrap_or(0).min(24);
-        for (name, value) in &outputs {
-            let name = padded(&one_line(name, name_width.max(8)), name_width);
-            let value_lines = lines(value, width.saturating_sub(name_width + 6).max(20));
-            writeln!(
-                out,
-                "    {}  {}",
-                paint.cyan(&name),
-                value_lines.join(&format!("\n{:indent$}", "", indent = name_width + 6))
-            )?;
+        if let Some(outputs) = results.node(&node.id) {
+            write_outputs(&mut out, &outputs)?;
         }
     }
     if workflow.nodes().len() > MAX_NODES {
         writeln!(out, "... and {} more nodes: --json lists all of them", workflow.nodes().len() - MAX_NODES)?;
     }
     out.flush()
+}
+
+/// Writes abbreviated values below their node or heading.
+fn write_outputs(out: &mut impl Write, outputs: &Map) -> io::Result<()> {
+    let (paint, width) = (TermPainter::stdout(), width());
+    let name_width = outputs.keys().map(|name| columns(name)).max().unwrap_or(0).min(24);
+    for (name, value) in outputs {
+        let name = padded(&one_line(name, name_width.max(8)), name_width);
+        let value_lines = lines(value, width.saturating_sub(name_width + 6).max(20));
+        writeln!(
+            out,
+            "    {}  {}",
+            paint.cyan(&name),
+            value_lines.join(&format!("\n{:indent$}", "", indent = name_width + 6))
+        )?;
+    }
+    Ok(())
 }
 
 /// Returns the error message of a node, or else that of a unit nested in it.
@@ -120,7 +151,7 @@ fn print_totals(
 }
 
 /// Formats milliseconds in a suitable unit.
-fn format_millis(ms: f64) -> String {
+pub(in crate::cli) fn format_millis(ms: f64) -> String {
     match ms {
         ms if ms < 1.0 => format!("{:.0} µs", ms * 1e3),
         ms if ms < 1e3 => format!("{ms:.1} ms"),

@@ -5,13 +5,14 @@ mod prune;
 mod report;
 mod salvage;
 mod show;
+mod timeline;
 mod watch;
 
 use std::{io::Write, path::PathBuf, process::ExitCode};
 
+use crate::host::runs::RunOrigin;
 use anyhow::Result;
 use clap::Subcommand;
-use kailash::host::runs::RunOrigin;
 use kailash_core::{RunStatus, validate::Issue};
 use kailash_runtime::{Journal, Summary};
 use serde_json::{Value as Json, json};

@@ -5,19 +5,22 @@ use std::io::Write;
 use anyhow::Result;
 use kailash_runtime::Journal;
 
-use super::{status_name, summary_json};
+use super::{status_name, summary_json, timeline};
 use crate::cli::{
     journal,
     term::{out, sanitize},
 };
 
-/// Prints the summary and the node history of a run.
+/// Prints the summary and the timeline of a run.
 pub(super) async fn show(journal: &Journal, name: &str, as_json: bool) -> Result<()> {
     let run = journal::find_run(journal, name).await?;
     let summary = journal.summary(run).await?;
+    let entries = journal.timeline(run).await?;
     let mut out = out();
     if as_json {
-        writeln!(out, "{:#}", summary_json(&summary))?;
+        let mut json = summary_json(&summary);
+        json["nodes"] = timeline::to_json(&entries);
+        writeln!(out, "{json:#}")?;
         return Ok(out.flush()?);
     }
     writeln!(out, "run       {run}")?;
@@ -34,11 +37,7 @@ pub(super) async fn show(journal: &Journal, name: &str, as_json: bool) -> Result
             writeln!(out, "error     {} [{}]", sanitize(&error.to_string()), error.code())?;
         }
     }
-    for entry in journal.history(run).await? {
-        let Some(unit) = entry.unit else { continue };
-        let message = entry.message.map(|message| format!(": {message}")).unwrap_or_default();
-        writeln!(out, "  {:<8}  {}", entry.what, sanitize(&format!("{unit}{message}")))?;
-    }
+    timeline::write_text(&mut out, &entries, summary.began)?;
     Ok(out.flush()?)
 }
 

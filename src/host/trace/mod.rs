@@ -20,8 +20,10 @@ pub use export::{Exporter, export};
 #[cfg(feature = "otlp")]
 pub(super) use export::{resource, signal_url};
 pub use kailash_core::TraceParent;
+#[doc(inline)]
+pub use kailash_runtime::spans::{NODES, RUNS};
 pub use remote_spans::{PEERS, TASKS};
-pub use spans::{NODES, RUNS, Spans};
+pub use spans::Spans;
 
 /// Returns a hook that logs every event of a run, or `None` unless the level TRACE is enabled for `kailash::event`.
 #[must_use]

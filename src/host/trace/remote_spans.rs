@@ -1,13 +1,13 @@
 //! Creates spans for work on behalf of traced nodes in other processes: peer requests and worker tasks.
 
-use kailash_core::{ErrorKind, ResponseSpan, Text, TraceParent, node::Context};
-use kailash_runtime::{Tracer, Work};
+use kailash_core::{ErrorKind, ResponseSpan, RunId, Text, TraceParent, node::Context};
+use kailash_runtime::{
+    Tracer, Work,
+    spans::{RunSpans, TimedSpan, span_name},
+};
 use tracing::{Span, debug_span, field::Empty};
 
-use super::{
-    Spans, propagation,
-    spans::{TimedSpan, span_name},
-};
+use super::{Spans, propagation};
 
 /// The target of the spans of peer requests, at level DEBUG.
 pub const PEERS: &str = "kailash::peer";
@@ -65,6 +65,14 @@ impl Spans {
 impl Tracer for Spans {
     fn span_of(&self, cx: &Context) -> Option<TraceParent> {
         Self::span_of(self, cx)
+    }
+
+    fn creates_run_spans(&self) -> bool {
+        true
+    }
+
+    fn run_spans(&self, run: RunId) -> Option<RunSpans> {
+        self.of_run(run)
     }
 
     fn begins(&self, work: &Work<'_>, parent: TraceParent) -> Option<Box<dyn ResponseSpan>> {

@@ -1,11 +1,11 @@
 //! Tests of the conversion of run events to spans.
 
 use kailash_core::{ErrorKind, Event, RunId, RunStatus, Text, event::EventKind, exec::Timestamp};
-use kailash_runtime::Hook;
+use kailash_runtime::{Hook, spans::span_name};
 use tracing::{level_filters::LevelFilter, subscriber::set_default};
 
 use super::{
-    super::{NODES, RUNS, Spans, TraceParent, spans::span_name},
+    super::{NODES, RUNS, Spans, TraceParent},
     recorder::SpanRecorder,
 };
 
