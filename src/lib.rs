@@ -1,11 +1,17 @@
-//! Kailash, an edge workflow SDK: build, validate and run fault-tolerant workflows.
 //!
-//! This crate is the facade over the workspace and contains the command-line interface.
+#![doc = include_str!("front_page.md")]
+#![expect(clippy::needless_doctest_main, reason = "the first example is a whole program")]
 
+pub use async_trait::async_trait;
+pub use kailash_derive::data;
+pub use {bytes, schemars, serde, serde_json, tokio, tracing};
+
+pub use crate::compose::{Graph, NodeHandle, catalog, runtime};
 pub use kailash_core::{
-    Array, Error, ErrorKind, Event, FormatVersion, Kind, Map, Numbers, Path, Registry, Result, Retry, RunId,
-    RunStatus, Services, Text, UnitId, Value, Workflow, WorkflowBuilder, columns, comparison, event, exec,
-    expr, format, from_value, log, node, to_value, validate, value,
+    Array, Error, ErrorKind, Event, FormatVersion, FunctionOptions, FunctionOutput, Kind, Map, NodeFunction,
+    NodeResult, Numbers, Path, Registry, Result, Retry, RunId, RunStatus, Services, Text, UnitId, Value,
+    Workflow, WorkflowBuilder, columns, comparison, event, exec, expr, format, from_value, log, node,
+    to_value, validate, value,
     workflow::{self, CycleDraft, Params},
 };
 pub use kailash_runtime::{
@@ -13,7 +19,8 @@ pub use kailash_runtime::{
     IntoItems, IntoSinkResult, Journal, JournaledRun, LinkTransport, Linker, LocalRuntime, NodeError,
     NodeRef, NodeStats, NodeStatus, OutputRetention, PeerConnector, Permit, Plan, Prepared, Results,
     ResumeCondition, RunControl, RunEnd, RunError, RunHandle, Runtime, SalvageOutcome, Salvaged, Settings,
-    StartOptions, SteadyTime, Summary, System, TimerClock, Unfinished, WarmupReport, runtime_by_name,
+    StartOptions, SteadyTime, Summary, System, TimelineEntry, TimerClock, Unfinished, WarmupReport,
+    runtime_by_name,
 };
 
 #[cfg(feature = "isolated")]
@@ -33,6 +40,9 @@ pub use kailash_nodes::{policy, register_all};
 #[doc(hidden)]
 pub use crate::deprecated::root::*;
 
+#[cfg(feature = "cli")]
+pub mod cli;
+mod compose;
 mod deprecated;
 pub mod graph;
 #[cfg(feature = "serve")]
@@ -41,6 +51,8 @@ pub mod host;
 pub mod http;
 #[cfg(feature = "serde")]
 pub mod json;
+#[cfg(feature = "testing")]
+pub mod testing;
 
 /// Returns the services that the built-in node types need. File paths are resolved relative to `folder`.
 ///
@@ -65,6 +77,16 @@ mod guides {
     mod library {}
     #[doc = include_str!("../guides/streaming-nodes.md")]
     mod streaming_nodes {}
+    #[doc = include_str!("../guides/testing.md")]
+    mod testing {}
+    #[doc = include_str!("../guides/debugging.md")]
+    mod debugging {}
+    #[doc = include_str!("../guides/outputs.md")]
+    mod outputs {}
+    #[doc = include_str!("../guides/custom-tool.md")]
+    mod custom_tool {}
+    #[doc = include_str!("../guides/functions.md")]
+    mod functions {}
     #[doc = include_str!("../guides/writing-a-node.md")]
     mod writing_a_node {}
     #[doc = include_str!("../README.md")]

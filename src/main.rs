@@ -1,7 +1,5 @@
 //! Entry point of the `kailash` command.
 
-mod cli;
-
 fn main() -> std::process::ExitCode {
-    cli::main()
+    kailash::cli::main()
 }

@@ -10,15 +10,16 @@ use std::{
 use serde_json::Value;
 
 /// For each crate of the workspace, the crates of the workspace that it may depend on.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 8] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 9] = [
     ("base2histogram", &[]),
     ("kailash-core", &[]),
+    ("kailash-derive", &[]),
     ("kailash-runtime", &["kailash-core"]),
-    ("kailash-cluster", &["kailash-core"]),
+    ("kailash-cluster", &["base2histogram", "kailash-core"]),
     ("kailash-insights", &["kailash-core"]),
     ("kailash-edge", &["kailash-cluster", "kailash-insights"]),
     ("kailash-nodes", &["kailash-core", "kailash-edge"]),
-    ("kailash", &["kailash-core", "kailash-runtime", "kailash-edge", "kailash-nodes"]),
+    ("kailash", &["kailash-core", "kailash-derive", "kailash-runtime", "kailash-edge", "kailash-nodes"]),
 ];
 
 /// Crates that the core must never depend on: it has no executor and no network access.

@@ -15,6 +15,7 @@
 )]
 
 mod floor;
+mod functions;
 mod measure;
 mod nodes;
 mod process;
@@ -115,6 +116,9 @@ fn main() {
     if is_selected("layered 10,000") {
         let (workflow, edges) = layered("Add3");
         overhead(&runtimes, "layered 10,000", &workflow, &floor::layered(&edges), None);
+    }
+    if is_selected("functions") {
+        functions::run(&runtimes);
     }
     if is_selected("compute") {
         compute(&runtimes);

@@ -34,7 +34,10 @@ pub mod workflow;
 pub use error::{Error, ErrorKind, Result, Retry};
 pub use event::{Event, RunStatus};
 pub use id::{RunId, Step, UnitId};
-pub use registry::{NodeConfig, NodeGuard, RegisteredType, Registry, nearest};
+pub use registry::{
+    FunctionOptions, FunctionOutput, NodeConfig, NodeFunction, NodeGuard, NodeResult, RegisteredType,
+    Registry, nearest,
+};
 pub use services::{Services, ServicesBuilder};
 pub use trace::{ResponseSpan, TraceParent};
 pub use value::{

@@ -33,9 +33,11 @@ pub use flow::{FlowPart, IsolatedControl, IsolatedFlow, IsolatedRuntime, SocketF
 pub use flow::{RedisListener, RedisSockets};
 pub use journal::{
     HistoryEntry, Journal, JournaledRun, LastRecord, ResumeCondition, RunEnd, SalvageOutcome, Salvaged,
-    Summary,
+    Summary, TimelineEntry,
 };
 pub use plan::Plan;
+#[doc(hidden)]
+pub use run::spans;
 pub use run::{
     ClockReading, Events, Hook, NodeError, NodeStatus, Outcome, OutputRetention, Permit, Prepared, Results,
     RunControl, RunError, RunHandle, Settings, StartOptions, SteadyTime, TimerClock, Unfinished,

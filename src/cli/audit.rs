@@ -3,7 +3,7 @@
 use std::{collections::HashMap, io::Write, path::PathBuf, process::ExitCode};
 
 use anyhow::Result;
-use kailash::host::{
+use crate::host::{
     audit::{self, AuditEntry, Series},
     keys::Keys,
 };

@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::Result;
 use clap::Subcommand;
-use kailash::host::{
+use crate::host::{
     audit::{AuditEntry, AuditLog},
     keys::{Key, Keys, Restrictions, Scopes},
 };

@@ -1,6 +1,6 @@
 //! Command-line options that mirror the `[telemetry]` section, for a process without a config file.
 
-use kailash::host::config::{Layers, TelemetrySection};
+use crate::host::config::{Layers, TelemetrySection};
 use kailash_core::Result;
 
 /// The default service name of a worker in traces.

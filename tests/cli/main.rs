@@ -13,6 +13,8 @@ mod confinement;
 mod convert;
 #[cfg(feature = "http")]
 mod damaged_files;
+mod diagnostics;
+mod editor_schema;
 mod files;
 mod flow;
 mod flow_documents;
@@ -34,6 +36,8 @@ mod logs;
 mod metrics;
 mod monitor;
 mod new;
+mod outputs;
+mod own_nodes;
 mod params;
 mod pipes;
 mod process;
@@ -50,11 +54,13 @@ mod signals;
 mod sink;
 mod stream_warnings;
 mod support;
+mod test_command;
 #[cfg(all(feature = "otlp", feature = "redis"))]
 mod traces;
 mod validate;
 #[cfg(target_os = "linux")]
 mod value_limits;
+mod variables;
 mod warm;
 mod watch;
 #[cfg(feature = "redis")]

@@ -5,16 +5,19 @@
 
 #![expect(clippy::expect_used, reason = "a test panics if its setup fails")]
 
+// Runs the test that this example contains.
+#[path = "../../examples/peak_service.rs"]
+#[expect(dead_code, reason = "its `main` runs in the compiled example")]
+mod peak_service;
+
 #[cfg(feature = "vision")]
+use std::process::Stdio;
 use std::{
     io::{Read, Write},
     net::{TcpListener, TcpStream},
-    process::Stdio,
-    time::{Duration, Instant},
-};
-use std::{
     path::{Path, PathBuf},
     process::Command,
+    time::{Duration, Instant},
 };
 
 use serde_json::Value;
@@ -114,6 +117,30 @@ fn rust_examples_run() {
         assert!(output.status.success(), "{name}: {}", String::from_utf8_lossy(&output.stderr));
         assert!(text.contains(expected), "{name}: {text}");
     }
+}
+
+#[test]
+fn peak_service_answers_requests_and_has_at_most_45_lines() {
+    assert!(include_str!("../../examples/peak_service.rs").lines().count() <= 45);
+    let address = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port");
+    let mut command = Command::new(program("peak_service"));
+    let mut service =
+        command.arg(address.to_string()).current_dir(env!("CARGO_MANIFEST_DIR")).spawn().expect("it starts");
+    let get = |query: &str| -> std::io::Result<String> {
+        let (mut stream, mut response) = (TcpStream::connect(address)?, String::new());
+        write!(stream, "GET /?{query} HTTP/1.0\r\n\r\n")?;
+        stream.read_to_string(&mut response)?;
+        Ok(response)
+    };
+    let started = Instant::now();
+    while get("").is_err() && started.elapsed() < Duration::from_secs(60) {}
+    let responses = ["limit=60", "limit=100", "read=other.csv"].map(get);
+    service.kill().and_then(|()| service.wait()).expect("it stops");
+
+    let [found, none, closed] = responses.map(|response| response.expect("a response"));
+    assert!(found.contains(" 200 ") && found.ends_with(" ms at 2014-03-18 22:41:00"), "{found}");
+    assert!(none.contains(" 422 ") && none.ends_with("no request was that slow"), "{none}");
+    assert!(closed.contains(" 422 "), "{closed}");
 }
 
 /// Runs `kailash serve --check` with the price table at `path`. Returns whether it was accepted, and stderr.

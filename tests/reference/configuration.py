@@ -40,6 +40,7 @@ TYPES = {
     "Endpoint": "URL",
     "SecretRef": "secret",
     "Map": "table",
+    "FailedRunStatus": "`by_kind`, `500`",
 }
 
 
@@ -61,7 +62,7 @@ def printed_defaults(program):
 
 
 def describe_type(schema, key):
-    if enum := schema.item(key, "enum"):
+    if key.type not in TYPES and (enum := schema.item(key, "enum")):
         return markup.code_list(re.sub(r"\B([A-Z])", r"_\1", variant.name).lower() for variant in enum.members)
     *wrappers, inner = re.findall(r"\w+", key.type)
     if inner not in TYPES:

@@ -3,6 +3,14 @@
 #![expect(clippy::expect_used, reason = "a test panics if its setup fails")]
 
 mod big_file;
+mod builder;
 mod columns;
+mod diagnostics;
+mod functions;
+mod outputs;
+mod results;
 mod saga;
 mod samples;
+#[cfg(feature = "testing")]
+mod test_environment;
+mod variables;

@@ -1,11 +1,13 @@
 //! The registry of node types. Every type is registered explicitly.
 
+mod function;
 mod guard;
 mod registered;
 mod suggest;
 
 use std::{collections::HashMap, sync::Arc};
 
+pub use function::{FunctionOptions, FunctionOutput, NodeFunction, NodeResult};
 pub use guard::NodeGuard;
 pub use registered::{NodeConfig, RegisteredType};
 pub use suggest::nearest;
@@ -16,6 +18,14 @@ use crate::{
 };
 
 /// Node types by name. Lookups accept a name with or without the suffix `Node`.
+///
+/// ```
+/// # use kailash_core::Registry;
+/// let mut registry = Registry::new();
+/// registry.function("Double", |x: f64| x * 2.0)?.pure();
+/// assert_eq!(registry.get("Doubel").err().unwrap().hint(), Some("did you mean `Double`?"));
+/// # Ok::<(), kailash_core::Error>(())
+/// ```
 #[derive(Clone, Default)]
 pub struct Registry {
     types: Vec<Arc<RegisteredType>>,

@@ -95,6 +95,18 @@ impl RegisteredType {
         }
     }
 
+    /// Creates the schema now, and lets `change` add to it.
+    pub(super) fn with_schema(mut self, change: impl FnOnce(&mut Json)) -> Self {
+        let mut schema = self.schema().clone();
+        change(&mut schema);
+        self.schema = schema.into();
+        self
+    }
+
+    pub(super) fn spec_mut(&mut self) -> &mut Spec {
+        &mut self.spec
+    }
+
     /// Returns the specification of the type.
     #[must_use]
     pub fn spec(&self) -> &Spec {

@@ -2,9 +2,14 @@
 
 use std::sync::Arc;
 
-use super::{Issue, nesting::MAX_DEPTH, validator::Validator};
+use super::{
+    Issue,
+    default_ports::{self, NamedInputs},
+    nesting::MAX_DEPTH,
+    validator::Validator,
+};
 use crate::{
-    Path, Text,
+    Kind, Path, Text,
     expr::Expr,
     import::sets_order,
     nearest,
@@ -16,9 +21,10 @@ impl Validator<'_> {
     pub(super) fn check_connections(&mut self, nodes: &mut [Option<Node>]) -> Vec<Edge> {
         let document = self.document;
         let mut edges = Vec::with_capacity(document.connections.len());
+        let named = NamedInputs::of(&document.connections);
         for (index, draft) in document.connections.iter().enumerate() {
             self.warn_invalid_cycle_limits(index, draft);
-            match self.resolve_edge(draft, nodes) {
+            match self.resolve_edge(index, nodes, &named) {
                 Ok(Some(edge)) => {
                     self.warn_order_only(index, draft, nodes[edge.to].as_ref(), edge.input);
                     edges.push(edge);
@@ -61,19 +67,15 @@ impl Validator<'_> {
         }
     }
 
-    /// Resolves `draft` to an edge. Returns `None` if one of its nodes is invalid.
+    /// Resolves connection `index` to an edge. Returns `None` if one of its nodes is invalid.
     fn resolve_edge(
         &mut self,
-        draft: &ConnectionDraft,
+        index: usize,
         nodes: &mut [Option<Node>],
+        named: &NamedInputs<'_>,
     ) -> Result<Option<Edge>, Vec<Issue>> {
-        if draft.output.is_empty() || draft.input.is_empty() {
-            let (end, port_kind) =
-                if draft.output.is_empty() { (&draft.from, "output") } else { (&draft.to, "input") };
-            let issue =
-                Issue::error("connection.form", format!("the connection names no {port_kind} of `{end}`"));
-            return Err(vec![issue.hint("write each end as `node.port`")]);
-        }
+        let connections = &self.document.connections;
+        let mut draft = &connections[index];
         // Resolve both ends and the cycle before failing, so that all three errors are reported.
         let ends = (self.resolve_node(&draft.from), self.resolve_node(&draft.to));
         let cycle = draft.cycle.as_ref().map(|cycle| self.cycle(cycle, draft)).transpose();
@@ -83,9 +85,12 @@ impl Validator<'_> {
                 return Err([from.err(), to.err(), cycle.err()].into_iter().flatten().collect());
             }
         };
-        let is_configured = |index: usize| nodes.get(index).is_some_and(Option::is_some);
-        if !is_configured(from) || !is_configured(to) {
+        let (Some(Some(source)), Some(Some(target))) = (nodes.get(from), nodes.get(to)) else {
             return Ok(None);
+        };
+        if draft.output.is_empty() || draft.input.is_empty() {
+            self.inferred.push((index, default_ports::complete(draft, source, target, named)?));
+            draft = &self.inferred[self.inferred.len() - 1].1;
         }
         let source_port = nodes[from].as_ref().map(|source| resolve_output(source, draft));
         let target_port = nodes[to].as_mut().map(|target| resolve_input(target, draft));
@@ -97,8 +102,17 @@ impl Validator<'_> {
             }
         };
         let (Some(source), Some(target)) = (&nodes[from], &nodes[to]) else { return Ok(None) };
-        check_compatible(source, output, path.is_some(), target, input, draft)
-            .map_err(|issue| vec![issue])?;
+        // A node that is called for each item of a stream delivers the list of its results.
+        let collects_items = |issue: &Issue| {
+            issue.code == "connection.kind"
+                && source.config.ports.outputs[output].streams
+                && target.config.ports.inputs[input].kind == Kind::List
+                && connections.iter().any(|other| other.to == draft.from && other.stream.is_some())
+        };
+        match check_compatible(source, output, path.is_some(), target, input, draft) {
+            Err(issue) if !collects_items(&issue) => return Err(vec![issue]),
+            _ => {}
+        }
         Ok(Some(Edge { from, output, path, to, input, cycle, stream: draft.stream }))
     }
 

@@ -144,6 +144,34 @@ impl Serialize for Map {
     }
 }
 
+impl schemars::JsonSchema for Value {
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn schema_name() -> Cow<'static, str> {
+        "Value".into()
+    }
+
+    fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+        true.into()
+    }
+}
+
+impl schemars::JsonSchema for Map {
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn schema_name() -> Cow<'static, str> {
+        "Map".into()
+    }
+
+    fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+        schemars::json_schema!({"type": "object", "additionalProperties": true})
+    }
+}
+
 impl Serialize for Array {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let human_readable = serializer.is_human_readable();
@@ -298,7 +326,7 @@ impl<'de> Visitor<'de> for ValueVisitor {
 }
 
 /// Decodes the bytes or array of a tagged map. Returns `None` for any other key.
-fn untag(key: &str, value: &Value) -> Result<Option<Value>, String> {
+pub(super) fn untag(key: &str, value: &Value) -> Result<Option<Value>, String> {
     let decode = |data: &Value| match data {
         Value::Str(text) => BASE64.decode(text.as_str()).map_err(|error| format!("`{key}`: {error}")),
         Value::Bytes(bytes) => Ok(bytes.to_vec()),

@@ -10,6 +10,7 @@
 //! ```
 
 mod array;
+mod coerce;
 mod compare;
 pub mod comparison;
 mod de;
@@ -21,6 +22,7 @@ mod map_iter;
 pub(crate) mod number;
 mod path;
 mod ser;
+mod serializer;
 mod size;
 mod text;
 
@@ -28,12 +30,15 @@ use std::sync::Arc;
 
 pub use array::{Array, Numbers};
 use bytes::Bytes;
+pub(crate) use coerce::{Coercing, deserialize_located};
+pub(crate) use de::Mismatch;
 pub use de::from_value;
 pub use json::{ARRAY_TAG, BYTES_TAG};
 pub use kind::Kind;
 pub use map::Map;
 pub use path::Path;
 pub use ser::to_value;
+pub(crate) use serializer::{Wrapper, serialize_unwrapped};
 pub use size::{DEFAULT_MAX_VALUE_BYTES, Size, SizeCache, memory_of};
 pub use text::Text;
 
@@ -263,6 +268,7 @@ macro_rules! from {
 }
 
 from! {
+    () => |_unit| Value::Null;
     bool => |v| Value::Bool(v);
     i8 => |v| Value::Int(v.into());
     i16 => |v| Value::Int(v.into());

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{ConnectionDraft, CycleDraft, Document, Link, NodeDraft, Workflow};
+use super::{ConnectionDraft, CycleDraft, Document, InputDraft, Link, NodeDraft, OutputDraft, Workflow};
 use crate::{
     Map, Registry, Text, Value,
     exec::{FailurePolicy, NodeOptions},
@@ -38,7 +38,7 @@ impl WorkflowBuilder {
     }
 
     /// Returns the document for modification. Copies it first if a built workflow shares it.
-    fn document_mut(&mut self) -> &mut Document {
+    pub fn document_mut(&mut self) -> &mut Document {
         Arc::make_mut(&mut self.document)
     }
 
@@ -111,8 +111,11 @@ impl WorkflowBuilder {
 
     /// Like [`WorkflowBuilder::add_connection`], with both ends written as `node.port`: `connect("read.data",
     /// "filter.data")`.
+    ///
+    /// An end may be a node id alone. It then stands for the [default output](crate::node::Ports::default_output), or
+    /// for the one input that still needs a value.
     pub fn connect(&mut self, from: &str, to: &str) -> &mut Self {
-        // Validation reports an end without a port, together with all other problems.
+        // Validation infers a port that is left out.
         let split_end = |end: &str| match end.split_once('.') {
             Some((node, port)) => (Text::from(node), Text::from(port)),
             None => (Text::from(end), Text::default()),
@@ -140,6 +143,18 @@ impl WorkflowBuilder {
         if let Some(connection) = self.document_mut().connections.last_mut() {
             connection.stream = Some(link.into());
         }
+        self
+    }
+
+    /// Declares an input that callers may set. Callers of a host can then set only declared inputs.
+    pub fn input(&mut self, input: InputDraft) -> &mut Self {
+        self.document_mut().inputs.get_or_insert_default().push(input);
+        self
+    }
+
+    /// Declares the output `name` of the workflow, whose value comes from `node.output`.
+    pub fn output(&mut self, name: impl Into<Text>, from: impl Into<Text>) -> &mut Self {
+        self.document_mut().outputs.get_or_insert_default().push(OutputDraft::new(name, from));
         self
     }
 

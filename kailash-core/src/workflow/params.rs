@@ -5,6 +5,12 @@ use indexmap::IndexMap;
 use crate::{Map, Text, Value};
 
 /// The input values of one run. Each applies to one node, or to every node that declares an input of that name.
+///
+/// ```
+/// # use kailash_core::workflow::Params;
+/// let params = Params::new().at("read.file_path", "today.csv").at("rate", 0.2);
+/// assert!(params.of_node("read").is_some() && params.everywhere().contains_key("rate"));
+/// ```
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Params {
     nodes: IndexMap<Text, Map>,
@@ -50,6 +56,18 @@ impl Params {
     #[must_use]
     pub fn with(mut self, node: impl Into<Text>, name: impl Into<Text>, value: impl Into<Value>) -> Self {
         self.set(node, name, value);
+        self
+    }
+
+    /// Sets the input at `place`: `node.input`, or a name without a dot, which is a declared input or that input of
+    /// every node. For a node id with dots, use [`Params::with`].
+    #[must_use]
+    pub fn at(mut self, place: impl Into<Text>, value: impl Into<Value>) -> Self {
+        let place = place.into();
+        match place.split_once('.') {
+            Some((node, name)) => self.set(node, name, value),
+            None => self.set_everywhere(place, value),
+        }
         self
     }
 

@@ -2,9 +2,11 @@
 
 use std::{fmt, sync::Arc};
 
-use kailash_core::{Error, ErrorKind, Map, Retry, Size, SizeCache, Text, Value, memory_of, workflow::Node};
+use kailash_core::{
+    Error, ErrorKind, Map, Retry, Size, SizeCache, Text, Value, Workflow, memory_of, workflow::Node,
+};
 
-use super::NodeError;
+use super::{NodeError, OutputRetention};
 use crate::{
     plan::Plan,
     schedule::{MAX_REPETITION, MemberStatus, REPETITION_CHECK_BYTES},
@@ -22,6 +24,19 @@ pub enum NodeStatus {
 }
 
 /// The outputs of a run's nodes. Cloning shares them.
+///
+/// ```
+/// # use kailash_core::{Registry, Services, WorkflowBuilder, workflow::Params};
+/// # let mut registry = Registry::new();
+/// # registry.function("Readings", || vec![20.5, 21.0])?;
+/// # let workflow = WorkflowBuilder::new("sensor").add_node("Readings", "sensor", ()).build(&registry)?;
+/// # let runtime = kailash_runtime::LocalRuntime::new(Services::default());
+/// let (results, _) = runtime.execute(&workflow, Params::new())?;
+/// assert_eq!(results.read::<Vec<f64>>("sensor.result")?, [20.5, 21.0]);
+/// assert_eq!(results.read::<f64>("sensor.result.1")?, 21.0);
+/// assert_eq!(results.read::<f64>("sensor.reslt").unwrap_err().code(), "result.unknown");
+/// # Ok::<(), kailash_core::Error>(())
+/// ```
 #[derive(Clone)]
 pub struct Results(Arc<Inner>);
 
@@ -31,6 +46,7 @@ struct Inner {
     status: Vec<MemberStatus>,
     failures: Vec<NodeError>,
     max_value_bytes: u64,
+    retention: OutputRetention,
 }
 
 impl Results {
@@ -40,8 +56,9 @@ impl Results {
         status: Vec<MemberStatus>,
         failures: Vec<NodeError>,
         max_value_bytes: u64,
+        retention: OutputRetention,
     ) -> Self {
-        Self(Arc::new(Inner { plan, slots, status, failures, max_value_bytes }))
+        Self(Arc::new(Inner { plan, slots, status, failures, max_value_bytes, retention }))
     }
 
     /// Checks that the outputs of all nodes can be written into one buffer. Data that several outputs share is in memory
@@ -79,7 +96,7 @@ impl Results {
     pub fn node(&self, node: &str) -> Option<Map> {
         let (member, definition) = self.member(node)?;
         (self.0.status.get(member) == Some(&MemberStatus::Done))
-            .then(|| collect(self.outputs(member, definition)))
+            .then(|| collect(self.node_outputs(member, definition)))
     }
 
     /// Returns the final status of node `node`.
@@ -104,7 +121,7 @@ impl Results {
     /// Returns every node that ran, in document order, with its outputs by name.
     pub fn done(&self) -> impl Iterator<Item = (&Text, impl Iterator<Item = (&Text, &Value)>)> {
         let members = self.members().filter(|(_, _, status)| *status == NodeStatus::Done);
-        members.map(|(member, node, _)| (&node.id, self.outputs(member, node)))
+        members.map(|(member, node, _)| (&node.id, self.node_outputs(member, node)))
     }
 
     /// Returns the ids of the nodes that did not run, in document order.
@@ -112,7 +129,21 @@ impl Results {
         self.members().filter(|(_, _, status)| *status == NodeStatus::Skipped).map(|(_, node, _)| &node.id)
     }
 
-    fn outputs<'r>(&'r self, member: usize, node: &'r Node) -> impl Iterator<Item = (&'r Text, &'r Value)> {
+    /// Returns the workflow that ran.
+    #[must_use]
+    pub fn workflow(&self) -> &Workflow {
+        &self.0.plan.workflow
+    }
+
+    pub(super) fn retention(&self) -> OutputRetention {
+        self.0.retention
+    }
+
+    fn node_outputs<'r>(
+        &'r self,
+        member: usize,
+        node: &'r Node,
+    ) -> impl Iterator<Item = (&'r Text, &'r Value)> {
         let values = self.0.slots.get(self.slots_of(member)).unwrap_or_default();
         let named = node.config.ports.outputs.iter().zip(values);
         named.filter_map(|(output, value)| Some((&output.name, value.as_ref()?)))

@@ -16,7 +16,8 @@ pub enum OutputRetention {
     /// Retain the outputs of every node for the results.
     #[default]
     All,
-    /// Retain only the outputs of nodes without outgoing connections. Other outputs are dropped after their last read.
+    /// Retain only declared outputs and those of nodes without outgoing connections. Other outputs are dropped after
+    /// their last read.
     Leaves,
 }
 

@@ -17,6 +17,9 @@ use crate::{
 /// The maximum time between two readings of the timer clock, which its owner may adjust.
 const MAX_SLEEP: Duration = Duration::from_secs(60);
 
+/// The longest sleep on a test clock. Tokio's timer wheel spans about two years.
+const MAX_TEST_SLEEP: Duration = Duration::from_secs(365 * 86_400);
+
 impl Run {
     /// Reads the clock that waits are measured with.
     pub(super) fn timer_now(&self, state: &mut RunState) -> ClockReading {
@@ -78,8 +81,11 @@ impl Run {
 
     /// Returns how long the driver may sleep before it checks the timers again.
     pub(super) fn next_wakeup(&self, state: &mut RunState) -> Option<Duration> {
-        // Sleep slightly longer, so that the timer is certainly due.
         let remaining = state.suspended.next_timer()?.saturating_since(self.timer_now(state).steady);
+        if self.engine.has_test_clock() {
+            return Some(MAX_TEST_SLEEP.min(remaining));
+        }
+        // Sleep slightly longer, so that the timer is certainly due.
         Some(MAX_SLEEP.min(remaining + Duration::from_millis(1)))
     }
 

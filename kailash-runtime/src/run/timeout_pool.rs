@@ -14,7 +14,7 @@ use kailash_core::{
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::body_guard;
+use super::{body_guard, spans::in_span};
 
 /// The threads for compute nodes with a timeout. All runs of a runtime share them.
 pub(crate) struct TimeoutPool {
@@ -78,8 +78,9 @@ impl TimeoutPool {
             permit: Some(permit.0),
         };
         let (stuck, state) = (Arc::clone(&self.stuck), Arc::clone(&guard.state));
+        let span = tracing::Span::current();
         let thread = tokio::task::spawn_blocking(move || {
-            let outcome = body_guard::catch_panic(job);
+            let outcome = in_span(span, || body_guard::catch_panic(job));
             if state.swap(DONE, Ordering::AcqRel) == ABANDONED {
                 stuck.fetch_sub(1, Ordering::AcqRel);
             }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use kailash::json::Lenient;
+use crate::json::Lenient;
 use kailash_core::{Error, Map, Value, Workflow, node::BoxFuture, validate::Issues, workflow::Params};
 use kailash_runtime::{FlowCompletion, FlowRuntime, NodeStats};
 use serde_json::json;
@@ -24,7 +24,7 @@ use crate::cli::{
     entry::exit_with,
     load::WorkflowArgs,
     refusal::Refusal,
-    run::report_refusal,
+    run::{report_refusal, write_given_values},
     signals,
     source::SourceText,
     term::{TermPainter, err, one_line, out, sanitize, width},
@@ -204,6 +204,7 @@ fn print_error(error: &Error) -> std::io::Result<()> {
     let place = error.place().map(|place| format!("{place}: ")).unwrap_or_default();
     let text = format!("{place}{}", error.message());
     writeln!(err, "{}: {}", paint.red(format!("error[{}]", error.code())), sanitize(&text))?;
+    write_given_values(&mut err, paint, error)?;
     match error.hint() {
         Some(hint) => writeln!(err, "   {} {}: {}", paint.cyan("="), paint.green("help"), sanitize(hint)),
         None => Ok(()),
@@ -213,8 +214,12 @@ fn print_error(error: &Error) -> std::io::Result<()> {
 /// Prints one object: `{status, results, nodes, error?, duration_ms}`.
 fn print_json(result: &kailash_core::Result<Map>, stats: &[NodeStats], elapsed: Duration) -> Result<()> {
     let error_json = |error: &Error| {
-        json!({"kind": error.kind().as_str(), "code": error.code(),
-        "message": error.message(), "place": error.place()})
+        let mut json = json!({"kind": error.kind().as_str(), "code": error.code(),
+        "message": error.message(), "place": error.place()});
+        if let Some(item) = error.item() {
+            json["item"] = json!(item);
+        }
+        json
     };
     let nodes = stats.iter().map(|node| {
         json!({

@@ -5,7 +5,7 @@ mod text;
 use std::{io::Write, path::PathBuf, process::ExitCode};
 
 use anyhow::Result;
-use kailash::graph::{MAX_DRAWN, Picture};
+use crate::graph::{MAX_DRAWN, Picture};
 use kailash_core::validate::Issue;
 
 use super::{

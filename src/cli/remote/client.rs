@@ -2,7 +2,7 @@
 
 use std::{io::Write, time::Duration};
 
-use kailash::host::{
+use crate::host::{
     client_builder,
     exposure::{is_loopback, is_plain_and_remote},
 };

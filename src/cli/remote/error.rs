@@ -1,6 +1,6 @@
 //! The errors of requests to a host, classified as transient or permanent.
 
-use kailash::host::keys::Scope;
+use crate::host::keys::Scope;
 use kailash_core::{Error, ErrorKind, validate::Issue};
 use reqwest::StatusCode;
 use serde::Deserialize;

@@ -36,7 +36,7 @@ impl DemoMember {
     pub(super) fn start(root: &Path, number: u8, first: &str, peers: &str) -> Result<Self> {
         let name = format!("edge-{number}");
         let (data, http) = (root.join(&name), free_address()?);
-        kailash::host::private_folder(&data).map_err(Refusal::from)?;
+        crate::host::private_folder(&data).map_err(Refusal::from)?;
         let peers = (peers.to_owned(), first.to_owned());
         let child = spawn(&name, &data, &peers, &http)?;
         Ok(Self { name, data, peers, http, child })
@@ -101,7 +101,7 @@ pub(super) fn addresses(root: &Path, hosts: u8) -> Result<Vec<String>> {
     while addresses.len() < usize::from(hosts) {
         addresses.push(free_address()?);
     }
-    kailash::host::private_folder(root).map_err(Refusal::from)?;
+    crate::host::private_folder(root).map_err(Refusal::from)?;
     std::fs::write(&file, serde_json::to_vec(&addresses)?).with_context(|| file.display().to_string())?;
     Ok(addresses)
 }

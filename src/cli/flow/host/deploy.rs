@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::Result;
-use kailash::host::random_hex;
+use crate::host::random_hex;
 use kailash_core::{ErrorKind, Map, Text, format::write, workflow::Dialect};
 use kailash_runtime::FlowRuntime;
 use reqwest::Method;

@@ -1,0 +1,222 @@
+//! The ports of a function node, derived from the JSON Schemas of its types, and the reading of its argument.
+
+use std::{
+    any::Any,
+    collections::BTreeSet,
+    sync::{Mutex, PoisonError},
+};
+
+use schemars::{JsonSchema, generate::SchemaSettings};
+use serde::{
+    Deserializer,
+    de::{DeserializeOwned, Error as _, Visitor, value::MapDeserializer},
+    forward_to_deserialize_any,
+};
+use serde_json::{Map as JsonMap, Value as Json};
+
+use crate::{
+    Kind, Result, Value,
+    node::{Effect, Input, Inputs, Output, Spec},
+    value::{Coercing, Mismatch, deserialize_located},
+};
+
+/// The input of a function whose argument is not a struct, named as in `Expression`.
+const ITEM: &str = "item";
+
+/// The inputs and the output of a function.
+#[doc(hidden)]
+pub struct Signature {
+    /// Each input with the schema of its type.
+    inputs: Vec<(Input, Json)>,
+    is_struct: bool,
+    /// The schemas of recursive types, which those of the inputs refer to.
+    definitions: JsonMap<String, Json>,
+    summary: &'static str,
+    output: Kind,
+}
+
+impl Signature {
+    pub(super) fn without_inputs<R: JsonSchema>() -> Self {
+        Self {
+            inputs: Vec::new(),
+            is_struct: true,
+            definitions: JsonMap::new(),
+            summary: "A function of this program.",
+            output: kind_of(&schema_of::<R>().0),
+        }
+    }
+
+    pub(super) fn of<A: DeserializeOwned + JsonSchema, R: JsonSchema>() -> Self {
+        let (schema, definitions) = schema_of::<A>();
+        let signature = Self { definitions, ..Self::without_inputs::<R>() };
+        if !is_struct(&schema) {
+            let input = input(ITEM, &schema, !is_nullable(&schema));
+            return Self { inputs: vec![(input, schema)], is_struct: false, ..signature };
+        }
+        let is_required =
+            |name: &str| schema["required"].as_array().is_some_and(|all| all.contains(&name.into()));
+        let fields = schema["properties"].as_object().into_iter().flatten();
+        let mut inputs: Vec<_> =
+            fields.map(|(name, field)| (input(name, field, is_required(name)), field.clone())).collect();
+        // A schema sorts its properties by name.
+        let declared = field_names::<A>();
+        inputs.sort_by_key(|(input, _)| declared.iter().position(|name| input.name == *name));
+        let summary = schema["description"].as_str().or_else(|| schema["title"].as_str());
+        Self { inputs, summary: summary.map_or(signature.summary, intern_summary), ..signature }
+    }
+
+    pub(super) fn spec(&self, name: &'static str) -> Spec {
+        Spec::new(name, "function", self.summary)
+            .inputs(self.inputs.iter().map(|(input, _)| input.clone()))
+            .outputs([Output::new("result", self.output, "What the function returns.").streaming()])
+            .effect(Effect::Effectful)
+    }
+
+    /// Adds the full types of the inputs to the config `schema`, which has only their kinds.
+    pub(super) fn describe_inputs(self, schema: &mut Json) {
+        for (input, field) in self.inputs {
+            if let (Some(property), Json::Object(field)) =
+                (schema["properties"][input.name.as_str()].as_object_mut(), field)
+            {
+                property.extend(field);
+            }
+        }
+        if !self.definitions.is_empty() {
+            schema["$defs"] = self.definitions.into();
+        }
+    }
+
+    pub(super) fn arguments(&self) -> Arguments {
+        let fields = self.inputs.iter().map(|(input, _)| (input.name.as_str().into(), input.required));
+        Arguments { fields: self.is_struct.then(|| fields.collect()) }
+    }
+}
+
+/// Reads the argument of a function from the inputs of its node.
+#[doc(hidden)]
+pub struct Arguments {
+    /// The name of each field and whether it is required, if the argument is a struct.
+    fields: Option<Box<[(Box<str>, bool)]>>,
+}
+
+impl Arguments {
+    #[inline]
+    pub(super) fn read<A: DeserializeOwned + 'static>(&self, inputs: &mut Inputs) -> Result<A> {
+        let Some(fields) = &self.fields else { return read_item(inputs.take(0).unwrap_or_default()) };
+        let entries = || {
+            fields.iter().enumerate().filter_map(|(index, (name, required))| {
+                // A null counts as no value, so that the default of the field applies.
+                let value = inputs.get(index).filter(|value| *required || !value.is_null())?;
+                Some((&**name, Coercing(value)))
+            })
+        };
+        deserialize_located(|| MapDeserializer::new(entries()), "input.kind")
+    }
+}
+
+#[inline]
+fn read_item<A: DeserializeOwned + 'static>(item: Value) -> Result<A> {
+    // A `Value` is passed on without a copy.
+    let mut slot = Some(item);
+    if let Some(same) = (&mut slot as &mut dyn Any).downcast_mut::<Option<A>>().and_then(Option::take) {
+        return Ok(same);
+    }
+    let item = slot.unwrap_or_default();
+    deserialize_located(|| Coercing(&item), "input.kind").map_err(|error| {
+        let path = error.place().unwrap_or_default();
+        let dot = if path.is_empty() || path.starts_with('[') { "" } else { "." };
+        let place = format!("{ITEM}{dot}{path}");
+        error.at(place)
+    })
+}
+
+fn schema_of<T: JsonSchema>() -> (Json, JsonMap<String, Json>) {
+    let settings = SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
+    let mut generator = settings.into_generator();
+    let schema = generator.subschema_for::<T>().to_value();
+    (schema, generator.take_definitions(true))
+}
+
+/// Returns whether `schema` is that of a struct with named fields, as opposed to a map or an enum.
+fn is_struct(schema: &Json) -> bool {
+    let has = |keyword: &&str| schema.get(keyword).is_some_and(|value| *value != false);
+    schema["type"] == "object"
+        && !["additionalProperties", "patternProperties", "oneOf", "anyOf"].iter().any(has)
+}
+
+fn is_nullable(schema: &Json) -> bool {
+    let any_is_null = |list: &Json| {
+        list.as_array()
+            .is_some_and(|list| list.iter().any(|entry| entry == "null" || entry["type"] == "null"))
+    };
+    schema["type"] == "null" || any_is_null(&schema["type"]) || any_is_null(&schema["anyOf"])
+}
+
+fn input(name: &str, schema: &Json, required: bool) -> Input {
+    let doc = schema["description"].as_str().unwrap_or("An argument of the function.");
+    Input { required, ..Input::optional(name, kind_of(schema), doc) }.streaming()
+}
+
+fn kind_of(schema: &Json) -> Kind {
+    let name = match &schema["type"] {
+        Json::Array(names) => match names.as_slice() {
+            [name, null] if null == "null" => name,
+            _ => &Json::Null,
+        },
+        name => name,
+    };
+    match name.as_str() {
+        Some("boolean") => Kind::Bool,
+        Some("integer") => Kind::Int,
+        Some("number") => Kind::Number,
+        Some("string") => Kind::Text,
+        Some("object") => Kind::Map,
+        // A sequence of `u8` may be a list or bytes.
+        Some("array") if schema["items"]["format"] != "uint8" => Kind::List,
+        _ => Kind::Any,
+    }
+}
+
+/// Returns the fields of a struct in the order of their declaration, which serde passes to a deserializer.
+fn field_names<T: DeserializeOwned>() -> &'static [&'static str] {
+    struct FieldProbe<'n>(&'n mut &'static [&'static str]);
+
+    impl<'de> Deserializer<'de> for FieldProbe<'_> {
+        type Error = Mismatch;
+
+        fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Mismatch> {
+            Err(Mismatch::custom("a probe has no data"))
+        }
+
+        fn deserialize_struct<V: Visitor<'de>>(
+            self,
+            _: &'static str,
+            fields: &'static [&'static str],
+            visitor: V,
+        ) -> Result<V::Value, Mismatch> {
+            *self.0 = fields;
+            self.deserialize_any(visitor)
+        }
+
+        forward_to_deserialize_any! {
+            bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option unit unit_struct
+            newtype_struct seq tuple tuple_struct map enum identifier ignored_any
+        }
+    }
+
+    let mut names: &[&str] = &[];
+    drop(T::deserialize(FieldProbe(&mut names)));
+    names
+}
+
+/// Returns the first paragraph of a doc comment as static text, which a [`Spec`] needs. Each text is leaked only once.
+fn intern_summary(doc: &str) -> &'static str {
+    static SUMMARIES: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+    let summary = doc.split("\n\n").next().unwrap_or(doc).replace('\n', " ");
+    let mut summaries = SUMMARIES.lock().unwrap_or_else(PoisonError::into_inner);
+    summaries.get(summary.as_str()).copied().unwrap_or_else(|| {
+        let leaked: &'static str = summary.leak();
+        summaries.insert(leaked);
+        leaked
+    })
+}
