@@ -2,11 +2,11 @@
 
 use std::{collections::HashMap, io::Write, path::PathBuf, process::ExitCode};
 
-use anyhow::Result;
 use crate::host::{
     audit::{self, AuditEntry, Series},
     keys::Keys,
 };
+use anyhow::Result;
 use kailash_core::{RunId, exec::Timestamp, validate::Issue};
 
 use super::{

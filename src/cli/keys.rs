@@ -7,12 +7,12 @@ use std::{
     process::ExitCode,
 };
 
-use anyhow::Result;
-use clap::Subcommand;
 use crate::host::{
     audit::{AuditEntry, AuditLog},
     keys::{Key, Keys, Restrictions, Scopes},
 };
+use anyhow::Result;
+use clap::Subcommand;
 use kailash_core::exec::{Clock, SystemClock, Timestamp};
 use serde_json::{Value as Json, json};
 

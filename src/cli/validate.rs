@@ -32,7 +32,8 @@ Examples:
 
 A document is valid if `kailash run` or `kailash flow run` accepts it.
 All problems are reported together, with line, column and hint. Warnings do not make a document invalid.
-A variable that an Expression or Template always needs must have a value, if necessary from --param.
+A variable that an Expression or Template always needs and no --param sets is a warning, or an error if the
+document declares inputs or outputs.
 Free variables in Python code can only be checked at run time.
 Exit status: 0 valid, 2 invalid.";
 
@@ -110,7 +111,9 @@ fn check(args: &Args) -> Result<ValidDocument, Refusal> {
         match as_run {
             Ok(()) => Ok(false),
             // A flow would start without the variable, and then fail on every item.
-            Err(RunError::Refused(issues)) if issues.errors().any(|issue| issue.code == "input.missing") => {
+            Err(RunError::Refused(issues))
+                if workflow.has_signature() && issues.errors().any(|issue| issue.code == "input.missing") =>
+            {
                 Err(RunError::Refused(issues))
             }
             Err(refused) => as_flow().or(Err(refused)),
@@ -119,7 +122,8 @@ fn check(args: &Args) -> Result<ValidDocument, Refusal> {
     match checked {
         Ok(is_flow) => {
             let (nodes, connections) = (workflow.nodes().len(), workflow.edges().len());
-            Ok(ValidDocument { source, nodes, connections, is_flow, warnings: workflow.warnings().to_vec() })
+            let warnings = [workflow.warnings(), &workflow.variable_warnings(&params)].concat();
+            Ok(ValidDocument { source, nodes, connections, is_flow, warnings })
         }
         Err(RunError::Refused(Issues(mut issues))) => {
             issues.extend_from_slice(workflow.warnings());

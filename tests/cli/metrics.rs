@@ -56,7 +56,7 @@ async fn metrics_report_queues_workers_and_an_unreachable_broker() {
     let expression = |text| json!({"type": "Expression", "config": {"expression": text}});
     assert_eq!(run(expression("1 + 1")).await, 200);
     assert_eq!(run(expression("1 + 1")).await, 200);
-    assert_ne!(run(expression("1 / 0")).await, 200);
+    assert_ne!(run(expression("nothing.there")).await, 200);
 
     // One task stays in flight.
     let request_node = json!({"type": "HTTPRequest", "config": {"url": format!("http://{}/", server.local_addr().unwrap())}});

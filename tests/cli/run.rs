@@ -54,7 +54,7 @@ fn failed_run_prints_partial_results_and_exits_with_1() {
 #[test]
 fn failure_policy_flag_overrides_the_document() {
     let document = r#"{"format": "1.0", "on_failure": "fail_fast", "nodes": {
-        "bad": {"type": "Expression", "config": {"expression": "1 / 0"}},
+        "bad": {"type": "Expression", "config": {"expression": "nothing + 1"}},
         "next": {"type": "Expression", "config": {"expression": "1", "item": 0}},
         "last": {"type": "Expression", "config": {"expression": "2"}}},
       "connections": [{"from": "bad.result", "to": "next.item"}, {"from": "next.result", "to": "last.item"}]}"#;
@@ -142,7 +142,7 @@ fn dir_flag_applies_to_node_paths_but_not_to_the_document_path() {
 fn human_output_abbreviates_results_and_has_no_colours_in_a_pipe() {
     let document = r#"{"format": "1.0", "nodes": {
         "many": {"type": "Expression", "config": {"expression": "range(1000)|list"}},
-        "bad": {"type": "Expression", "config": {"expression": "1 / 0"}}}, "on_failure": "continue"}"#;
+        "bad": {"type": "Expression", "config": {"expression": "nothing + 1"}}}, "on_failure": "continue"}"#;
     let output = Folder::with("f.json", document).kailash(&["run", "f.json"]);
     assert_eq!(output.code, 1);
     assert!(output.out.contains("1,000 items: [0, 1, 2, … 997 more]"), "{}", output.out);

@@ -5,7 +5,8 @@ use serde_json::json;
 use crate::support::Folder;
 
 const TOTAL: &str = r#"
-format: "1.0"
+format: "1.1"
+outputs: { total: total.result }
 nodes:
   note: { type: TextWriter, config: { file_path: started.txt, text: started } }
   price: { type: Expression, config: { expression: "5" } }
@@ -21,7 +22,7 @@ fn missing_variable_rejects_the_run_before_any_node_runs() {
         let output = folder.kailash(&[command, "w.yaml"]);
         assert_eq!(output.code, 2, "{output:?}");
         for part in
-            ["input.missing", "the variable `prise` has no value", "w.yaml:6:", "did you mean `price`?"]
+            ["input.missing", "the variable `prise` has no value", "w.yaml:7:", "did you mean `price`?"]
         {
             assert!(output.err.contains(part), "{part}: {output:?}");
         }
@@ -30,6 +31,17 @@ fn missing_variable_rejects_the_run_before_any_node_runs() {
     assert_eq!(folder.kailash(&["validate", "w.yaml", "--param", "total.prise=2"]).code, 0);
     let output = folder.kailash(&["run", "w.yaml", "--json", "--param", "prise=2"]);
     assert_eq!(output.json()["results"]["total"]["result"], 2, "{output:?}");
+}
+
+#[test]
+fn document_without_a_signature_gets_a_warning_before_the_start() {
+    let folder = Folder::with("w.yaml", &TOTAL.replace("outputs: { total: total.result }", ""));
+    for (command, code) in [("validate", 0), ("run", 1)] {
+        let output = folder.kailash(&[command, "w.yaml"]);
+        assert!(output.code == code && output.err.starts_with("warning[input.missing]"), "{output:?}");
+        let output = folder.kailash(&[command, "w.yaml", "--param", "prise=2"]);
+        assert!(output.code == 0 && !output.err.contains("warning"), "{output:?}");
+    }
 }
 
 #[test]

@@ -80,22 +80,10 @@ def left(place, case):
     return {path.name: path.read_bytes().decode() for path in names}
 
 
-def refusal_of(lab, case):
-    """The report of a run that would be refused, without starting one."""
-    place = lab.place(case)
-    params = [f"--param={name}={json.dumps(value)}" for name, value in (case.get("params") or {}).items()]
-    report, _ = lab.run([lab.program, "validate", "flow.json", "--json", *params], place)
-    shutil.rmtree(place)
-    errors = [issue for issue in report["issues"] if issue["severity"] == "error"]
-    return {"status": "refused", "errors": errors} if errors else None
-
-
 def observe(lab, case, seed, count, local_only=False):
     """Runs a case in several modes; the results are pairs of a name and (report, files, events)."""
     dice, found = random.Random(f"run {seed}"), []
     if case.get("signals"):
-        if refusal := refusal_of(lab, case):
-            return [("validate", (refusal, {}, None))]
         # Only a host can receive signals.
         for _ in range(1 if local_only else 2):
             place = lab.place(case)

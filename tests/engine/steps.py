@@ -20,9 +20,7 @@ class Steps:
             self.connect(Port(port.name + self.dice.choice([".nowhere", ".a.b", ".c.99"]), "int", True), node, "x")
             return ports
         names, ways = self.variables(2)
-        # A variable that is always needed may get the run refused. In a branch it fails only the node.
-        undefined = "nobody + 1" if len(self.nodes) % 4 == 0 else "nobody + 1 if true else 0"
-        text = self.dice.choice(["1 // 0", undefined, "'a' + 1", f"12 // ({self.source('int', names)} % 3)"])
+        text = self.dice.choice(["1 // 0", "nobody + 1", "'a' + 1", f"12 // ({self.source('int', names)} % 3)"])
         node, ports = self.add("Expression", {"expression": text}, [("result", "int", True)])
         self.supply(node, names, ways)
         return ports

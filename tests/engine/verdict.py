@@ -12,17 +12,8 @@ def names(errors):
     return sorted(re.sub(r"(#\d+|\[\d+\])", "", error.get("node") or "the run") for error in errors)
 
 
-def lacks_variable(report):
-    """Whether the run was refused for undefined variables. That is correct only if it would have failed."""
-    return report.get("status") == "refused" and all(
-        error["code"] == "input.missing" and "the variable" in error["message"] for error in report["errors"]
-    )
-
-
 def compare(expected, report, files):
     """Describes the difference from the model, if there is one."""
-    if lacks_variable(report):
-        return None if expected.status == "failed" else ("refusal", f"{report['errors']}, but the run can complete")
     if report.get("status") not in ("completed", "failed"):
         return "status", json.dumps(report)[:700]
     reported, results, skipped = names(report["errors"]), report["results"], report["skipped"]

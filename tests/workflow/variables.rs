@@ -19,7 +19,12 @@ fn expression(text: &str) -> Json {
 fn document(nodes: &Json, connections: &[(&str, &str)]) -> Json {
     let connections: Vec<Json> =
         connections.iter().map(|(from, to)| json!({ "from": from, "to": to })).collect();
-    json!({ "format": "1.1", "nodes": nodes, "connections": connections })
+    json!({ "format": "1.1", "outputs": {}, "nodes": nodes, "connections": connections })
+}
+
+/// An inner document without declared outputs, so that the enclosing node has its usual ones.
+fn inner_document(nodes: &Json) -> Json {
+    json!({ "format": "1.1", "nodes": nodes })
 }
 
 fn nested(inner: &Json, mapping: &Json) -> Json {
@@ -72,6 +77,34 @@ fn missing_variable_is_reported_with_those_that_exist() {
     let hint = "did you mean `prices`? available variables: prices, rate; connect it, or pass the run parameter total.prises";
     assert_eq!(issue.hint.as_deref(), Some(hint));
     assert_eq!(rejection(&total, Params::new()).len(), 2);
+}
+
+#[test]
+fn workflow_without_a_signature_warns_and_fails_only_at_the_node() {
+    let mut plain =
+        document(&json!({ "one": expression("1"), "sum": expression("a + b") }), &[("one.result", "sum.a")]);
+    plain.as_object_mut().expect("a map").remove("outputs");
+    let workflow = build(&plain);
+    let warnings = workflow.variable_warnings(&Params::new());
+    assert!(matches!(&warnings[..], [b] if !b.is_error() && b.message == "the variable `b` has no value"));
+    assert_eq!(workflow.variable_warnings(&Params::new().at("sum.b", 1)), []);
+    let error =
+        LocalRuntime::new(Services::default()).execute(&workflow, Params::new()).expect_err("a failure");
+    assert_eq!(error.partial().and_then(|results| results.get("one", "result")), Some(&Value::Int(1)));
+}
+
+#[test]
+fn variable_behind_a_function_is_required_unless_the_function_may_return_none() {
+    let outcome = |source: kailash::NodeHandle| {
+        source
+            .then("Expression", kailash::value!({"expression": "itme"}))
+            .declare_output("out")
+            .execute::<Value>()
+    };
+    let always = outcome(kailash::Graph::new("always").function("One", || 1));
+    assert_eq!(always.expect_err("refused").code(), "input.missing");
+    let never = outcome(kailash::Graph::new("never").function("Nothing", || None::<u8>));
+    assert_eq!(never.expect_err("skipped").code(), "result.skipped");
 }
 
 #[test]
@@ -135,8 +168,8 @@ fn node_on_an_empty_stream_does_not_reject_the_run() {
 
 #[test]
 fn nested_workflow_rejects_the_run_for_a_variable_that_nothing_feeds() {
-    let inner = document(&json!({ "double": expression("numbr * 2") }), &[]);
-    let middle = document(&json!({ "deep": nested(&inner, &json!({ "n": "double.number" })) }), &[]);
+    let inner = inner_document(&json!({ "double": expression("numbr * 2") }));
+    let middle = inner_document(&json!({ "deep": nested(&inner, &json!({ "n": "double.number" })) }));
     let outer = document(&json!({ "outer": nested(&middle, &json!({})) }), &[]);
     let issues = rejection(&outer, Params::new());
     let [issue] = &issues[..] else { panic!("{issues:?}") };
@@ -149,7 +182,7 @@ fn nested_workflow_rejects_the_run_for_a_variable_that_nothing_feeds() {
 
 #[test]
 fn input_of_a_nested_workflow_is_required_if_its_variable_is() {
-    let inner = document(&json!({ "double": expression("x * 2") }), &[]);
+    let inner = inner_document(&json!({ "double": expression("x * 2") }));
     let outer = document(&json!({ "outer": nested(&inner, &json!({ "n": "double.x" })) }), &[]);
     assert_eq!(messages(&outer, Params::new()), ["the variable `n` has no value"]);
     assert_eq!(rejection(&outer, Params::new().with("outer", "n", 1)), []);
@@ -158,7 +191,7 @@ fn input_of_a_nested_workflow_is_required_if_its_variable_is() {
 
 #[test]
 fn handled_failure_gives_a_warning_and_the_run_completes() {
-    let inner = document(&json!({ "each": expression("nobody") }), &[]);
+    let inner = inner_document(&json!({ "each": expression("nobody") }));
     let each = json!({ "type": "ForEach", "config": {
         "workflow": inner, "item": "each.item", "items": [1], "on_error": "null",
     } });

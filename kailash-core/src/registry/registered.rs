@@ -83,15 +83,20 @@ impl RegisteredType {
         code_inputs: &'static [&'static str],
         build: impl Fn(&BuildContext<'_>) -> Result<Body, Error> + Send + Sync + 'static,
     ) -> Self {
+        Self { code_inputs, ..Self::from_node(spec, Arc::new(BodyOnlyNode(build))) }
+    }
+
+    /// Creates a type without static parameters, whose nodes all share `node`.
+    pub(super) fn from_node(spec: Spec, node: SharedNode) -> Self {
         Self {
             spec,
             schema: OnceLock::new(),
             struct_schema: struct_schema::<EmptyConfig>,
             configure: configure_body_only,
             sdk: |_| SdkNode::new(),
-            body_only_node: Some(Arc::new(BodyOnlyNode(build))),
+            body_only_node: Some(node),
             overrides: &[],
-            code_inputs,
+            code_inputs: &[],
         }
     }
 

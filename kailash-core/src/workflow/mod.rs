@@ -24,6 +24,6 @@ pub use link::{Link, Qos};
 pub use open_inputs::{Closed, OpenInputs};
 pub use outputs::{DeclaredOutput, OutputDraft};
 pub use params::Params;
+pub(crate) use result_kinds::ResultKinds;
 pub use variables::UnconnectedVariable;
 pub(crate) use variables::VariableSources;
-pub(crate) use result_kinds::ResultKinds;

@@ -7,8 +7,11 @@ use super::{BoundParams, Plan, positions::position};
 /// The maximum number of reported variables, each of which searches for a similar name.
 const MAX_REPORTED: usize = 100;
 
-/// Returns the variables that every run must set.
+/// Returns the variables without which a run is refused.
 pub(super) fn required_variables(workflow: &Workflow) -> Vec<UnconnectedVariable> {
+    if !workflow.has_signature() {
+        return Vec::new();
+    }
     let mut variables = workflow.unconnected_variables();
     variables.retain(|variable| variable.required);
     variables.shrink_to_fit();
@@ -88,6 +91,7 @@ mod tests {
         registry.register::<NamedReader>().unwrap();
         let mut builder = WorkflowBuilder::new("test");
         builder.add_node("NamedReader", "node", value!({"reads": "x"}));
+        builder.document_mut().outputs = Some(Vec::new());
         let plan = Plan::new(&builder.build(&registry).unwrap(), &Services::default()).unwrap();
         let issues = plan.bind(&Params::new().with("node", "y", 1)).err().unwrap();
         assert_eq!(issues.0[0].message, "the variable `x` has no value");

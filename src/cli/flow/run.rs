@@ -8,8 +8,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result};
 use crate::json::Lenient;
+use anyhow::{Context, Result};
 use kailash_core::{Error, Map, Value, Workflow, node::BoxFuture, validate::Issues, workflow::Params};
 use kailash_runtime::{FlowCompletion, FlowRuntime, NodeStats};
 use serde_json::json;

@@ -4,8 +4,8 @@ mod text;
 
 use std::{io::Write, path::PathBuf, process::ExitCode};
 
-use anyhow::Result;
 use crate::graph::{MAX_DRAWN, Picture};
+use anyhow::Result;
 use kailash_core::validate::Issue;
 
 use super::{

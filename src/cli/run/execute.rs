@@ -68,6 +68,10 @@ pub(in crate::cli) fn execute_and_report(
     }
     let executor = build_executor(&options.runtime).context("cannot start the async runtime")?;
     let signals = signals::install().context("cannot listen for signals")?;
+    let variable_warnings = match &request {
+        RunRequest::Start { params, .. } => workflow.variable_warnings(params),
+        RunRequest::Resume { .. } => Vec::new(),
+    };
     let started = Instant::now();
     let launched = launch(options, &executor, settings, workflow, request);
     let (runtime, handle) = match launched {
@@ -85,7 +89,7 @@ pub(in crate::cli) fn execute_and_report(
     signals.on_hang_up(move || on_hang_up.suspend().unwrap_or_else(|_| on_hang_up.cancel()));
     signals.on_cancel(move || control.cancel());
     if !options.quiet && !options.events {
-        print_warnings(workflow)?;
+        print_warnings(workflow.warnings().iter().chain(&variable_warnings))?;
         runtime.warn_if_no_workers()?;
     }
     let outcome = executor.block_on(handle.into_future());
@@ -166,9 +170,9 @@ fn build_executor(runtime: &str) -> std::io::Result<tokio::runtime::Runtime> {
     builder.enable_all().build()
 }
 
-fn print_warnings(workflow: &Workflow) -> std::io::Result<()> {
+fn print_warnings<'w>(warnings: impl Iterator<Item = &'w Issue>) -> std::io::Result<()> {
     let paint = TermPainter::stderr();
-    for warning in workflow.warnings() {
+    for warning in warnings {
         let node = warning.node.as_deref().map(|node| format!("node `{node}`: ")).unwrap_or_default();
         let text = format!("{node}{}", warning.message);
         writeln!(err(), "{}: {}", paint.yellow(format!("warning[{}]", warning.code)), sanitize(&text))?;

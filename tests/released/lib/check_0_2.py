@@ -38,6 +38,19 @@ def keyed_host(program, root, wanted):
     return f"{len(keys)} keys, {len(runs)} runs, {len(wanted['audit'])} audit entries"
 
 
+def signature(program, root, wanted):
+    runs = wanted["runs"]
+    shown = kailash(program, "runs", "--journal", "data/journal", "show", runs["failed"], "--json", cwd=root)
+    same(json.loads(shown.stdout)["nodes"], wanted["timeline"], "the times and inputs of the failed run")
+    with Host(program, root, "--config", "host.toml") as host:
+        host.do("POST", f"/runs/{runs['suspended']}/signal", {"name": "go", "value": 3})
+        outputs = host.until(runs["suspended"], "completed")["outputs"]
+        need(outputs == {"total": 36}, f"the declared outputs are {outputs}")
+        host.stop()
+        need(not damage(root) and not complaints(host.told()), f"damage: {damage(root)} {complaints(host.told())[:3]}")
+    return f"{len(runs)} runs with declared outputs"
+
+
 def finish_flow(program, root):
     done = kailash(program, "flow", "run", "flow.json", "--keep", "../links", "--json", cwd=root / "work", patience=120)
     need(not damage(root) and not complaints(done.stderr), f"damage: {damage(root)} {complaints(done.stderr)[:3]}")
@@ -68,4 +81,4 @@ def stages(program, root, wanted):
     return f"distinct, Delay, Window and Aggregate over {len(ticks)} ticks"
 
 
-KINDS = {"keyed_host": keyed_host, "rotated_readers": rotated_readers, "stages": stages}
+KINDS = {"keyed_host": keyed_host, "rotated_readers": rotated_readers, "stages": stages, "signature": signature}

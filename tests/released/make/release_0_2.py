@@ -80,6 +80,28 @@ def host(root):
     return {"kind": "keyed_host", "keys": keys, "runs": runs, "audit": audit}
 
 
+def signature(root):
+    """A document with `outputs`, and journals with the times of nodes and the inputs of a failed one."""
+    nodes = {
+        "check": node("Reject", when="item < 1", message="too few"),
+        "wait": node("SignalWait", signal_name="go"),
+        "price": node("Expression", expression="{'total': item * 12, 'margin': item * 5}"),
+    }
+    quote = document("quote", nodes, ("check.result", "wait.data"), ("wait.signal_data", "price.item"), format="1.1",
+                     inputs={"count": {"to": "check.item"}}, outputs={"total": "price.result.total"})
+    (root / "host.toml").write_text('[host]\ndata = "data"\n[runs]\nslow_start_s = 0\n[journal]\nkeep_days = 36500\n')
+    runs = {}
+    with Host(PROGRAM, root, "--config", "host.toml") as one:
+        one.do("PUT", "/workflows/quote", quote)
+        for status, count in (("failed", 0), ("suspended", 1)):
+            runs[status] = one.do("POST", "/workflows/quote/execute", {"mode": "async", "inputs": {"count": count}})["run_id"]
+            one.until(runs[status], status)
+        one.stop()
+    shown = json.loads(kailash(PROGRAM, "runs", "--journal", "data/journal", "show", runs["failed"], "--json", cwd=root).stdout)
+    assert "too few" in json.dumps(shown["nodes"]) and "inputs" in json.dumps(shown["nodes"]), shown
+    return {"kind": "signature", "runs": runs, "timeline": shown["nodes"]}
+
+
 def killed_flow(root, flow, is_halfway):
     """Runs `flow` until it `is_halfway`, and kills it."""
     work = root / "work"
@@ -136,7 +158,7 @@ def formats_of(name):
     return {format: number for format, number, sets in rows if f"`{name}`" in sets}
 
 
-SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages}
+SETS = {"host-0.2": host, "flow-0.2": readers, "stages-0.2": stages, "signature-0.2": signature}
 for name in sys.argv[2:] or SETS:
     with tempfile.TemporaryDirectory() as folder:
         root = Path(folder) / name

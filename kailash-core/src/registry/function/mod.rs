@@ -12,7 +12,7 @@ pub use returned::{FunctionOutput, NodeResult};
 use super::{RegisteredType, Registry};
 use crate::{
     Result,
-    node::{Effect, Spec, StreamAdapter},
+    node::{Body, BuildContext, Configured, Effect, Spec, StreamAdapter},
 };
 
 impl Registry {
@@ -51,10 +51,26 @@ impl Registry {
     ) -> Result<FunctionOptions<'_>> {
         let signature = F::signature();
         let body = function.into_body(signature.arguments()).with_stream_adapter(StreamAdapter::PerItem);
-        let registered = RegisteredType::from_body(signature.spec(name), &[], move |_| Ok(body.clone()));
+        let node = FunctionNode { body, always_emits: signature.always_emits };
+        let registered = RegisteredType::from_node(signature.spec(name), Arc::new(node));
         self.add(&Arc::new(registered.with_schema(|schema| signature.describe_inputs(schema))))?;
         // The type was just added, so no workflow or other registry shares it yet.
         Ok(FunctionOptions(self.types.last_mut().and_then(Arc::get_mut).map(RegisteredType::spec_mut)))
+    }
+}
+
+struct FunctionNode {
+    body: Body,
+    always_emits: bool,
+}
+
+impl Configured for FunctionNode {
+    fn build(&self, _: &BuildContext<'_>) -> Result<Body> {
+        Ok(self.body.clone())
+    }
+
+    fn always_emits(&self, _: &str) -> bool {
+        self.always_emits
     }
 }
 

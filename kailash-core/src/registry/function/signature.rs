@@ -33,16 +33,20 @@ pub struct Signature {
     definitions: JsonMap<String, Json>,
     summary: &'static str,
     output: Kind,
+    /// Whether the function is known never to return `None`.
+    pub(super) always_emits: bool,
 }
 
 impl Signature {
     pub(super) fn without_inputs<R: JsonSchema>() -> Self {
+        let (output, _) = schema_of::<R>();
         Self {
             inputs: Vec::new(),
             is_struct: true,
             definitions: JsonMap::new(),
             summary: "A function of this program.",
-            output: kind_of(&schema_of::<R>().0),
+            output: kind_of(&output),
+            always_emits: !output["type"].is_null() && !is_nullable(&output),
         }
     }
 

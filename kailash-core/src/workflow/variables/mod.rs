@@ -4,13 +4,14 @@ mod certainty;
 mod input_set;
 mod sources;
 
+use self::sources::MAX_WARNINGS;
 pub(crate) use self::sources::VariableSources;
-use super::{Node, Workflow};
+use super::{Node, Params, Workflow};
 use crate::{
-    Text,
+    Map, Text,
     expr::{Variable, available_names},
     node::{Feed, Input, Repeat, Scope},
-    validate::Issue,
+    validate::{Issue, Severity},
 };
 
 /// A variable of a node that has neither a connection nor a value in the config.
@@ -100,6 +101,34 @@ impl Workflow {
     pub fn unconnected_variables(&self) -> Vec<UnconnectedVariable> {
         // A run without a required input is rejected anyway.
         unconnected_variables(self, &|_, _| true)
+    }
+
+    /// Returns whether the workflow declares its inputs or outputs. A run of such a workflow is refused if a required
+    /// variable has no value. In any other workflow only that node fails, as in release 0.1.0.
+    #[must_use]
+    pub fn has_signature(&self) -> bool {
+        self.inputs().is_some() || self.outputs().is_some()
+    }
+
+    /// Returns a warning for each required variable that `params` do not set, unless the run is refused for them.
+    #[must_use]
+    pub fn variable_warnings(&self, params: &Params) -> Vec<Issue> {
+        if self.has_signature() {
+            return Vec::new();
+        }
+        let params = self.translate_params(params);
+        let supplied = |variable: &UnconnectedVariable| -> Vec<&str> {
+            let of_node = params.of_node(&self.nodes()[variable.node].id).into_iter().flat_map(Map::keys);
+            of_node.chain(params.everywhere().keys()).map(Text::as_str).collect()
+        };
+        let mut variables = self.unconnected_variables();
+        variables.retain(|variable| {
+            variable.required
+                && (variable.is_enclosed() || !supplied(variable).contains(&variable.name.as_str()))
+        });
+        let issues =
+            variables.iter().take(MAX_WARNINGS).map(|variable| variable.missing(self, &supplied(variable)));
+        issues.map(|issue| Issue { severity: Severity::Warning, ..issue }).collect()
     }
 }
 

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The maximum number of warnings, each of which searches for a similar name.
-const MAX_WARNINGS: usize = 100;
+pub(super) const MAX_WARNINGS: usize = 100;
 
 /// The sources of values in a validated document.
 pub(crate) struct VariableSources<'w> {

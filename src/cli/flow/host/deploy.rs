@@ -7,8 +7,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use anyhow::Result;
 use crate::host::random_hex;
+use anyhow::Result;
 use kailash_core::{ErrorKind, Map, Text, format::write, workflow::Dialect};
 use kailash_runtime::FlowRuntime;
 use reqwest::Method;
