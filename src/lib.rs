@@ -8,10 +8,10 @@ pub use {bytes, schemars, serde, serde_json, tokio, tracing};
 
 pub use crate::compose::{Graph, NodeHandle, catalog, runtime};
 pub use kailash_core::{
-    Array, Error, ErrorKind, Event, FormatVersion, FunctionOptions, FunctionOutput, Kind, Map, NodeFunction,
-    NodeResult, Numbers, Path, Registry, Result, Retry, RunId, RunStatus, Services, Text, UnitId, Value,
-    Workflow, WorkflowBuilder, columns, comparison, event, exec, expr, format, from_value, log, node,
-    to_value, validate, value,
+    Array, AsItem, Error, ErrorKind, Event, FormatVersion, FunctionOptions, FunctionOutput, Kind, Map,
+    NodeFunction, NodeResult, Numbers, Path, Registry, Result, Retry, RunId, RunStatus, Services, Text,
+    UnitId, Value, Workflow, WorkflowBuilder, columns, comparison, event, exec, expr, format, from_value,
+    log, node, to_value, validate, value,
     workflow::{self, CycleDraft, Params},
 };
 pub use kailash_runtime::{

@@ -205,7 +205,11 @@ impl Error {
     pub fn panicked(panic: &(dyn std::any::Any + Send)) -> Self {
         let text = panic.downcast_ref::<&str>().copied();
         let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-        let message = format!("the node panicked: {}", text.unwrap_or("no message"));
+        // `unwrap` on the error of another run prints that run's values, which must not become part of a message.
+        let lines = text.unwrap_or("no message").split('\n');
+        let lines: Vec<&str> =
+            lines.filter(|line| !line.starts_with("  item: ") && !line.starts_with("  input ")).collect();
+        let message = format!("the node panicked: {}", lines.join("\n"));
         Self::node("node.panic", message).with_retry(Retry::Never)
     }
 
@@ -433,6 +437,13 @@ mod tests {
     fn debug_omits_a_cause_that_the_message_quotes() {
         let error = Error::io("f".as_ref(), std::io::Error::other("broken"));
         assert_eq!(format!("{error:?}"), "f: broken [io]");
+    }
+
+    #[test]
+    fn panic_with_an_error_does_not_quote_its_values() {
+        let inputs: Map = [("limit".into(), Value::Int(3))].into_iter().collect();
+        let text = format!("{:?}", Error::node("test.no", "no").with_item(&"a".into()).with_inputs(&inputs));
+        assert_eq!(Error::panicked(&text).message(), "the node panicked: no [test.no]");
     }
 
     #[test]

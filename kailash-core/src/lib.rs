@@ -35,7 +35,7 @@ pub use error::{Error, ErrorKind, Result, Retry};
 pub use event::{Event, RunStatus};
 pub use id::{RunId, Step, UnitId};
 pub use registry::{
-    FunctionOptions, FunctionOutput, NodeConfig, NodeFunction, NodeGuard, NodeResult, RegisteredType,
+    AsItem, FunctionOptions, FunctionOutput, NodeConfig, NodeFunction, NodeGuard, NodeResult, RegisteredType,
     Registry, nearest,
 };
 pub use services::{Services, ServicesBuilder};

@@ -73,9 +73,11 @@ pub fn is_secret_name(name: &str) -> bool {
 /// because a value that is masked needlessly breaks nothing there.
 #[must_use]
 pub fn is_sensitive_name(name: &str) -> bool {
+    let underscored = name.replace('-', "_");
     is_secret_name(name)
         || ["auth", "pwd", "pass"].iter().any(|short| name.eq_ignore_ascii_case(short))
-        || SENSITIVE_SUFFIXES.iter().any(|suffix| ends_with(name, suffix))
+        // `nextcloud_token` starts like a pagination token.
+        || SECRET_SUFFIXES.iter().chain(&SENSITIVE_SUFFIXES).any(|suffix| ends_with(&underscored, suffix))
 }
 
 pub(crate) fn ends_with(name: &str, suffix: &str) -> bool {
@@ -151,13 +153,17 @@ pub fn mask_urls(text: String) -> String {
 /// Masks the URL secrets and the values of secret keys in a line of JSON or YAML.
 #[must_use]
 pub fn mask_line(line: &str) -> String {
+    mask_entries(line, is_secret_name)
+}
+
+fn mask_entries(line: &str, is_secret: fn(&str) -> bool) -> String {
     let line = mask_urls(line.to_owned());
     let (mut secrets, mut from) = (Vec::new(), 0);
     while let Some(colon) = line[from..].find(':').map(|colon| from + colon) {
         let key = line[from..colon].trim_end().trim_end_matches(['"', '\'']);
         let name = key.rsplit(|c: char| !c.is_alphanumeric() && !"-_".contains(c)).next().unwrap_or(key);
         from = colon + 1;
-        if is_secret_name(name) {
+        if is_secret(name) {
             let value = scalar_at(&line, from);
             if is_literal(&line[value.clone()]) {
                 from = value.end;
@@ -170,7 +176,8 @@ pub fn mask_line(line: &str) -> String {
 
 /// Masks the secrets in free text: those of [`mask_line`], and `name=value` pairs as in forms and connection strings.
 pub(crate) fn mask_text(text: &str) -> String {
-    let lines: Vec<String> = text.split('\n').map(|line| mask_assignments(&mask_line(line))).collect();
+    let lines: Vec<String> =
+        text.split('\n').map(|line| mask_assignments(&mask_entries(line, is_sensitive_name))).collect();
     lines.join("\n")
 }
 

@@ -32,8 +32,8 @@ Examples:
 
 A document is valid if `kailash run` or `kailash flow run` accepts it.
 All problems are reported together, with line, column and hint. Warnings do not make a document invalid.
-A variable that an Expression or Template always needs and no --param sets is a warning, or an error if the
-document declares inputs or outputs.
+A variable that an Expression or Template always needs and no --param sets is a warning. If the document
+declares inputs or outputs it is an error, except with --flow.
 Free variables in Python code can only be checked at run time.
 Exit status: 0 valid, 2 invalid.";
 

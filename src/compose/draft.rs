@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use kailash_core::{
     Registry, Text, Value, Workflow, WorkflowBuilder,
     validate::{Issue, Issues},
-    workflow::{InputDraft, InputType, NodeDraft},
+    workflow::{ConnectionDraft, InputDraft, InputType, NodeDraft},
 };
 
 pub(super) struct GraphDraft {
@@ -17,7 +17,9 @@ pub(super) struct GraphDraft {
     type_counts: HashMap<Text, usize>,
     /// For each node, the number of connections before it was added. Only later ones can refer to it.
     first_connections: Vec<usize>,
-    /// The node of each declared output.
+    /// The two nodes of each connection, the nodes of each declared input, and the node of each declared output.
+    connection_nodes: Vec<(usize, usize)>,
+    input_nodes: Vec<Vec<usize>>,
     output_nodes: Vec<usize>,
 }
 
@@ -29,6 +31,8 @@ impl GraphDraft {
             issues: Vec::new(),
             type_counts: HashMap::new(),
             first_connections: Vec::new(),
+            connection_nodes: Vec::new(),
+            input_nodes: Vec::new(),
             output_nodes: Vec::new(),
         }
     }
@@ -51,14 +55,33 @@ impl GraphDraft {
         &mut self.builder.document_mut().nodes[node]
     }
 
-    /// Changes the id of a node, and every reference to it.
+    /// Adds `connection` between the nodes at two indices.
+    pub(super) fn connect(&mut self, from: usize, to: usize, connection: ConnectionDraft) {
+        let connection = ConnectionDraft { from: self.id(from), to: self.id(to), ..connection };
+        self.builder.document_mut().connections.push(connection);
+        self.connection_nodes.push((from, to));
+    }
+
+    /// Changes the id of a node, and every reference to it. Another node may have the same id until it is renamed too.
     pub(super) fn rename(&mut self, node: usize, new: &Text) {
         let document = self.builder.document_mut();
         let old = std::mem::replace(&mut document.nodes[node].id, new.clone());
-        let connections = document.connections[self.first_connections[node]..].iter_mut();
-        let ends = connections.flat_map(|connection| [&mut connection.from, &mut connection.to]);
-        let targets = document.inputs.iter_mut().flatten().flat_map(|input| &mut input.to).map(|(id, _)| id);
-        ends.chain(targets).filter(|id| **id == old).for_each(|id| id.clone_from(new));
+        let first = self.first_connections[node];
+        for (connection, (from, to)) in
+            document.connections[first..].iter_mut().zip(&self.connection_nodes[first..])
+        {
+            for (id, _) in [(&mut connection.from, from), (&mut connection.to, to)]
+                .into_iter()
+                .filter(|(_, end)| **end == node)
+            {
+                id.clone_from(new);
+            }
+        }
+        for (input, nodes) in document.inputs.iter_mut().flatten().zip(&self.input_nodes) {
+            for ((id, _), _) in input.to.iter_mut().zip(nodes).filter(|(_, target)| **target == node) {
+                id.clone_from(new);
+            }
+        }
         for (output, _) in
             document.outputs.iter_mut().flatten().zip(&self.output_nodes).filter(|(_, n)| **n == node)
         {
@@ -70,29 +93,45 @@ impl GraphDraft {
     pub(super) fn declare_input(&mut self, name: Text, node: usize, input: Text) {
         let id = self.id(node);
         let inputs = self.builder.document_mut().inputs.get_or_insert_default();
-        match inputs.iter_mut().find(|declared| declared.name == name) {
-            Some(declared) => declared.to.push((id, input)),
-            None => inputs.push(InputDraft::new(name, InputType::Any, id, input)),
+        if let Some(position) = inputs.iter().position(|declared| declared.name == name) {
+            inputs[position].to.push((id, input));
+            self.input_nodes[position].push(node);
+        } else {
+            inputs.push(InputDraft::new(name, InputType::Any, id, input));
+            self.input_nodes.push(vec![node]);
         }
     }
 
-    /// Declares `output` of a node, or else the default output of its type, as the output `name`.
+    /// Declares `output` of a node, or else its default output, as the output `name`.
     pub(super) fn declare_output(&mut self, name: Text, node: usize, output: Option<&Text>) {
-        let NodeDraft { id, type_name, .. } = &self.builder.document().nodes[node];
-        let ports = self.registry.get(type_name).ok().map(|registered| &registered.spec().ports);
-        let default = ports.and_then(|ports| Some(&ports.outputs[ports.default_output()?].name));
-        // Validation reports a source without an output, and lists the outputs that exist.
-        let from = output.or(default).map_or_else(|| id.clone(), |output| format!("{id}.{output}").into());
-        self.builder.output(name, from);
+        let id = self.id(node);
+        self.builder.output(name, output.map(|output| format!("{id}.{output}").into()).unwrap_or(id));
         self.output_nodes.push(node);
+    }
+
+    /// Reports outputs named like another node, whose handle would read the output instead of the node.
+    fn shadowed_ids(&self) -> impl Iterator<Item = Issue> {
+        let document = self.builder.document();
+        let outputs = document.outputs.iter().flatten();
+        let shadowing = outputs.filter(|output| {
+            output.from != output.name && document.nodes.iter().any(|node| node.id == output.name)
+        });
+        shadowing.map(|output| {
+            Issue::error(
+                "output.name",
+                format!("the output `{}` has the id of a node as its name", output.name),
+            )
+            .hint("rename the output or the node")
+        })
     }
 
     pub(super) fn build(&self) -> Result<Workflow, Issues> {
         let built = self.builder.build(&self.registry);
-        if self.issues.is_empty() {
+        let mut issues: Vec<Issue> = self.issues.iter().cloned().chain(self.shadowed_ids()).collect();
+        if issues.is_empty() {
             return built;
         }
-        let others = built.err().into_iter().flat_map(|issues| issues.0);
-        Err(Issues(self.issues.iter().cloned().chain(others).collect()))
+        issues.extend(built.err().into_iter().flat_map(|issues| issues.0));
+        Err(Issues(issues))
     }
 }

@@ -70,12 +70,9 @@ impl NodeHandle {
             let issue = Issue::error("connection.node.unknown", message).hint("add both nodes to one graph");
             return self.graph.lock().issues.push(issue);
         }
-        let mut draft = self.graph.lock();
-        let (from, to) = (draft.id(source.node), draft.id(self.node));
         let (output, stream) = (source.port.clone().unwrap_or_default(), source.link);
-        let connection =
-            ConnectionDraft { from, output, to, input, cycle, stream, ..ConnectionDraft::default() };
-        draft.builder.document_mut().connections.push(connection);
+        let connection = ConnectionDraft { output, input, cycle, stream, ..ConnectionDraft::default() };
+        self.graph.lock().connect(source.node, self.node, connection);
     }
 
     /// Returns a handle to the port `name` of this node. A dot path may follow the name of an output.

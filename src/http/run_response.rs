@@ -154,8 +154,12 @@ pub(super) fn outcome_response(
         _ => {
             let fallback = Error::internal("the run ended without a result or an error");
             let error = outcome.error.as_ref().unwrap_or(&fallback);
-            let problem =
-                Problem::from(error).with_status(failure_status(on_failure, error, &outcome.errors));
+            let status = failure_status(on_failure, error, &outcome.errors);
+            let mut problem = Problem::from(error).with_status(status);
+            if status.as_u16() != error.kind().http_status() {
+                // The title of the kind could blame the request.
+                problem = problem.with("title", "the run failed");
+            }
             let body = serde_json::to_value(RunResponse::from_outcome(outcome))
                 .map_err(|error| encode_error(&error))?;
             let members = body.as_object().into_iter().flatten().filter(|(name, _)| *name != "status");

@@ -46,15 +46,25 @@ pub(super) fn resolve(index: &NodeIndex, rules: &[(Text, NodeRule)]) -> Result<V
     let mut behaviors: Vec<NodeBehavior> = index.nodes().iter().map(default).collect();
     let mut rules: Vec<_> = rules.iter().collect();
     rules.sort_by_key(|(selector, _)| !is_type_selector(selector));
-    for (selector, rule) in rules {
+    // For each node, the rule that set its fake.
+    let mut faked_by = vec![None; behaviors.len()];
+    for (number, (selector, rule)) in rules.iter().enumerate() {
         for position in index.select(selector)? {
             let behavior = &mut behaviors[position];
             match rule.clone() {
-                NodeRule::Fake(fake) => behavior.fake = Some(fake),
+                NodeRule::Fake(fake) => (behavior.fake, faked_by[position]) = (Some(fake), Some(number)),
                 NodeRule::FailFirst(times, error) => behavior.first_failures = Some((times, error)),
                 NodeRule::Latency(latency) => behavior.latency = latency,
                 NodeRule::SkipSleeps => behavior.skips_sleeps = true,
             }
+        }
+    }
+    for (number, (selector, rule)) in rules.iter().enumerate() {
+        let is_failure = matches!(rule, NodeRule::Fake(Fake::Failure(_)));
+        if is_failure && is_type_selector(selector) && !faked_by.contains(&Some(number)) {
+            let message =
+                format!("the failure of `{selector}` has no effect: each such node has a fake of its own");
+            return Err(fake_error(message, "select the node by its id"));
         }
     }
     index.nodes().iter().zip(&behaviors).try_for_each(|(node, behavior)| check(node, behavior))?;

@@ -148,7 +148,7 @@ fn human_output_abbreviates_results_and_has_no_colours_in_a_pipe() {
     assert!(output.out.contains("1,000 items: [0, 1, 2, … 997 more]"), "{}", output.out);
     assert!(output.out.contains("✗ bad") && output.out.contains("failed in "), "{}", output.out);
     assert!(output.out.contains("1 done, 1 failed"), "{}", output.out);
-    assert!(output.err.starts_with("error[") && output.err.contains("node `bad`"), "{}", output.err);
+    assert!(output.err.contains("\nerror[expression.eval]: node `bad`"), "{}", output.err);
     assert!(!output.out.contains('\u{1b}') && !output.err.contains('\u{1b}'));
 }
 

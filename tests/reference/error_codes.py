@@ -26,7 +26,7 @@ ASSEMBLED = {
 }
 
 # Test support that users call, and whose codes are therefore public.
-PUBLIC_TEST_SUPPORT = {"kailash-core/src/testing/node.rs"}
+PUBLIC_TEST_SUPPORT = ("kailash-core/src/testing/node.rs", "src/testing/")
 
 # Every dotted string literal counts as a code unless it matches one of these patterns.
 # A literal that is passed to a constructor of errors, issues or findings always counts.
@@ -249,7 +249,7 @@ def source_files(root):
         relative = path.relative_to(root)
         is_test = {"tests", "testing"} & set(relative.with_suffix("").parts)
         is_test = is_test or not test_modules.isdisjoint([path.with_suffix(""), *path.parents])
-        if not is_test or relative.as_posix() in PUBLIC_TEST_SUPPORT:
+        if not is_test or relative.as_posix().startswith(PUBLIC_TEST_SUPPORT):
             yield relative.as_posix(), text
 
 

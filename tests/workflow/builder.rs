@@ -88,3 +88,20 @@ fn chain_of_ten_thousand_handles_runs() -> Result<()> {
     assert_eq!(last.execute::<u32>()?, 10_000);
     Ok(())
 }
+
+#[test]
+fn new_id_leaves_another_node_with_the_old_id_alone() -> Result<()> {
+    let read = Graph::new("ids").function("Read", || 1).id("Parse");
+    assert_eq!(
+        connections(&read.then_fn("Parse", |n: u8| n).id("parse").build()?),
+        ["Parse.result > parse.item"]
+    );
+    Ok(())
+}
+
+#[test]
+fn output_cannot_hide_another_node_from_its_handle() {
+    let net = Graph::new("names").function("Net", || 1).id("total");
+    let issues = net.then_fn("Gross", |n: u8| n + 1).declare_output("total").build().expect_err("ambiguous");
+    assert_eq!(hints(&issues), [("output.name", "rename the output or the node")]);
+}

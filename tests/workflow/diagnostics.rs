@@ -332,3 +332,13 @@ mod spans {
         assert!(log.contains("status=\"completed\"") && !log.contains("node{"), "{log}");
     }
 }
+
+#[test]
+fn secret_stays_masked_under_the_name_of_another_input() -> kailash::Result<()> {
+    let login = kailash::Graph::new("login").function("Login", |_: String| Err::<u8, _>("denied".to_owned()));
+    let workflow = login.declare_input("password", "item").build()?;
+    let params = Params::new().at("password", "hush");
+    let error = kailash::runtime()?.execute(&workflow, params).expect_err("the node fails");
+    assert!(format!("{error:?}").ends_with("input item: \"***\""), "{error:?}");
+    Ok(())
+}

@@ -8,8 +8,8 @@ use std::{
 
 use anyhow::Context as _;
 use kailash::{
-    Error, ErrorKind, FlowRuntime, Graph, Kind, NodeFunction, NodeResult, Params, Registry, Result, Retry,
-    Services, Value,
+    AsItem, Error, ErrorKind, FlowRuntime, Graph, Kind, NodeFunction, NodeResult, Params, Registry, Result,
+    Retry, Services, Value,
     node::{Context, Effect},
     value,
 };
@@ -227,5 +227,32 @@ async fn functions_run_in_a_flow() -> Result<()> {
     let services: Services = kailash::services_in(".")?;
     FlowRuntime::new(services).start(&graph.build()?, &Params::new())?.wait().await?;
     assert_eq!(receiver.try_iter().collect::<Vec<_>>(), [1, 9, 25]);
+    Ok(())
+}
+
+#[test]
+fn integers_and_booleans_are_read_from_text() -> Result<()> {
+    assert_eq!((call(|n: u32| n + 1, "3")?, call(|b: bool| !b, "true")?), (value!(4), value!(false)));
+    assert_eq!(call(|n: u32| n, 1.5).expect_err("a fraction").code(), "input.kind");
+    Ok(())
+}
+
+#[test]
+fn struct_passes_between_functions_as_an_item() -> Result<()> {
+    let order = || Graph::new("orders").function("Order", || Some(Order { id: "a".into(), amount: 2.0 }));
+    assert_eq!(order().then_fn("Amount", |AsItem(order): AsItem<Order>| order.amount).execute::<f64>()?, 2.0);
+    let issues =
+        order().then_fn("Amount", |order: Order| order.amount).build().expect_err("fields, not an item");
+    assert!(issues.to_string().contains("AsItem"), "{issues}");
+    Ok(())
+}
+
+#[test]
+fn declared_input_leaves_the_other_one_to_the_connection() -> Result<()> {
+    let amount = Graph::new("order").function("Amount", || 2.0);
+    let label = amount.then_fn("Label", |Order { id, amount }: Order| format!("{id}: {amount}"));
+    let workflow = label.declare_input("id", "id").declare_output("label").build()?;
+    let (results, _) = kailash::runtime()?.execute(&workflow, Params::new().at("id", "a"))?;
+    assert_eq!(results.read::<String>("label")?, "a: 2");
     Ok(())
 }

@@ -96,6 +96,12 @@ fn output_that_is_not_retained_is_missing_unless_it_is_declared() -> Result<()> 
     let (results, _) = runtime.execute(&workflow()?, Params::new())?;
     assert_eq!(error_at(&results, "rows.count").code(), "result.missing");
     assert_eq!(results.read::<Vec<Total>>("sorted")?.len(), 2);
+
+    let switch = Graph::new("branch").add("Switch", value!({"input_data": 9, "operator": ">", "value": 5}));
+    switch.port("true_output").then("Template", value!({"template": "many"}));
+    let (results, _) =
+        runtime.execute(&switch.port("false_output").declare_output("few").build()?, Params::new())?;
+    assert_eq!(results.read_optional::<u8>("few")?, None);
     Ok(())
 }
 

@@ -172,6 +172,12 @@ mod tests {
     }
 
     #[test]
+    fn every_spelling_of_a_sensitive_name_is_masked() {
+        let value = value!({"nextcloud_token": "hush", "private-key": "hush", "text": "secret_key: hush"});
+        assert!(!json(&value).contains("hush"), "{}", json(&value));
+    }
+
+    #[test]
     fn cut_never_exposes_part_of_a_password() {
         for (padding, repeats) in [(0, 10_000), (MAX_TEXT_BYTES - 20, 20)] {
             let url = format!("{} https://u:{}@h", "a".repeat(padding), "hush".repeat(repeats));

@@ -102,6 +102,14 @@ impl FailedEvaluation<'_> {
             false => "there is no field with the computed name".to_owned(),
         };
         match &miss.container {
+            // The keys of a lookup table are data too.
+            Some(Value::Map(map)) if !self.is_variable(miss) && !self.source.contains(key) => Diagnosis {
+                message: no_field(),
+                hint: format!(
+                    "the map has {} entries; test with `in` for a key that may be absent",
+                    map.len()
+                ),
+            },
             Some(Value::Map(map)) if !self.is_variable(miss) => {
                 let fields: Vec<&str> = map.keys().map(Text::as_str).collect();
                 Diagnosis { message: no_field(), hint: available_names("fields", key, &fields) }

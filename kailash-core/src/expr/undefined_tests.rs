@@ -112,7 +112,7 @@ fn handled_lookup_is_not_blamed_for_another_failure() {
 fn computed_key_is_not_shown() {
     let error = eval("item[key]");
     assert_eq!(error.message(), "`item[key]`: there is no field with the computed name");
-    assert_eq!(error.hint(), Some("available fields: price, size"));
+    assert_eq!(error.hint(), Some("the map has 2 entries; test with `in` for a key that may be absent"));
 }
 
 #[test]

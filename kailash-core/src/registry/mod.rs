@@ -7,7 +7,7 @@ mod suggest;
 
 use std::{collections::HashMap, sync::Arc};
 
-pub use function::{FunctionOptions, FunctionOutput, NodeFunction, NodeResult};
+pub use function::{AsItem, FunctionOptions, FunctionOutput, NodeFunction, NodeResult};
 pub use guard::NodeGuard;
 pub use registered::{NodeConfig, RegisteredType};
 pub use suggest::nearest;

@@ -9,7 +9,11 @@ use serde::{
 };
 use serde_json::{Value as Json, json};
 
-use super::{Registry, nearest};
+use super::{
+    Registry,
+    function::{FunctionTypes, Signature},
+    nearest,
+};
 use crate::{
     Error, Map, Text, Value,
     import::SdkNode,
@@ -48,6 +52,8 @@ pub struct RegisteredType {
     /// The inputs that override other inputs, each with the inputs that it overrides.
     overrides: &'static [(&'static str, &'static [&'static str])],
     code_inputs: &'static [&'static str],
+    /// The Rust types of a function node.
+    function_types: FunctionTypes,
 }
 
 /// A node type that consists only of a function that builds its body.
@@ -75,6 +81,7 @@ impl RegisteredType {
             body_only_node: None,
             overrides: T::overrides(),
             code_inputs: T::code_inputs(),
+            function_types: FunctionTypes::default(),
         }
     }
 
@@ -97,15 +104,21 @@ impl RegisteredType {
             body_only_node: Some(node),
             overrides: &[],
             code_inputs: &[],
+            function_types: FunctionTypes::default(),
         }
     }
 
-    /// Creates the schema now, and lets `change` add to it.
-    pub(super) fn with_schema(mut self, change: impl FnOnce(&mut Json)) -> Self {
+    /// Adds what the Rust types of a function tell beyond its ports.
+    pub(super) fn with_signature(self, signature: Signature) -> Self {
         let mut schema = self.schema().clone();
-        change(&mut schema);
-        self.schema = schema.into();
-        self
+        let function_types = signature.types.clone();
+        signature.describe_inputs(&mut schema);
+        Self { schema: schema.into(), function_types, ..self }
+    }
+
+    /// Returns whether both are functions, and the inputs of this one are the fields of the struct that `other` returns.
+    pub(crate) fn takes_fields_of(&self, other: &Self) -> bool {
+        self.function_types.argument.is_some() && self.function_types.argument == other.function_types.result
     }
 
     pub(super) fn spec_mut(&mut self) -> &mut Spec {
@@ -212,6 +225,8 @@ fn configure<T: NodeType>(
     let Setup { ports, effect, honours_key, mut issues, .. } = setup;
     let inputs = ports.inputs.iter().map(|input| input_value(input, config, &mut issues)).collect();
     if issues.iter().any(Issue::is_error) {
+        // A mapping that is rejected leaves the variables that it was meant for without a value.
+        issues.retain(|issue| issue.code != "input.out_of_reach");
         return Err(issues);
     }
     Ok(NodeConfig { node: Arc::new(node), ports, effect, honours_key, inputs, warnings: issues })

@@ -21,7 +21,7 @@ impl Validator<'_> {
     pub(super) fn check_connections(&mut self, nodes: &mut [Option<Node>]) -> Vec<Edge> {
         let document = self.document;
         let mut edges = Vec::with_capacity(document.connections.len());
-        let named = NamedInputs::of(&document.connections);
+        let named = NamedInputs::of(document);
         for (index, draft) in document.connections.iter().enumerate() {
             self.warn_invalid_cycle_limits(index, draft);
             match self.resolve_edge(index, nodes, &named) {

@@ -6,7 +6,7 @@ use super::Issue;
 use crate::{
     Text,
     node::{Input, Ports},
-    workflow::{ConnectionDraft, Node},
+    workflow::{ConnectionDraft, Document, Node},
 };
 
 impl Ports {
@@ -19,19 +19,22 @@ impl Ports {
     }
 }
 
-/// The inputs that connections name, as (node, input).
+/// The inputs that connections and declared inputs name, as (node, input).
 pub(super) struct NamedInputs<'d>(HashSet<(&'d str, &'d str)>);
 
 impl<'d> NamedInputs<'d> {
     /// Collects the inputs only if some connection leaves its input out.
-    pub(super) fn of(connections: &'d [ConnectionDraft]) -> Self {
-        if connections.iter().all(|connection| !connection.input.is_empty()) {
+    pub(super) fn of(document: &'d Document) -> Self {
+        if document.connections.iter().all(|connection| !connection.input.is_empty()) {
             return Self(HashSet::new());
         }
-        let named = connections
+        let named = document
+            .connections
             .iter()
             .filter(|connection| !connection.input.is_empty() && connection.cycle.is_none());
-        Self(named.map(|connection| (connection.to.as_str(), connection.input.as_str())).collect())
+        let connected = named.map(|connection| (connection.to.as_str(), connection.input.as_str()));
+        let declared = document.inputs.iter().flatten().flat_map(|input| &input.to);
+        Self(connected.chain(declared.map(|(node, input)| (node.as_str(), input.as_str()))).collect())
     }
 }
 
@@ -43,7 +46,8 @@ pub(super) fn complete(
     named: &NamedInputs<'_>,
 ) -> Result<ConnectionDraft, Vec<Issue>> {
     let output = if draft.output.is_empty() { default_output(source) } else { Ok(draft.output.clone()) };
-    let input = if draft.input.is_empty() { default_input(target, named) } else { Ok(draft.input.clone()) };
+    let input =
+        if draft.input.is_empty() { default_input(source, target, named) } else { Ok(draft.input.clone()) };
     match (output, input) {
         (Ok(output), Ok(input)) => Ok(ConnectionDraft { output, input, ..draft.clone() }),
         (output, input) => Err(output.err().into_iter().chain(input.err()).collect()),
@@ -58,7 +62,15 @@ fn default_output(node: &Node) -> Result<Text, Issue> {
 
 /// Among the inputs that neither the config nor a named connection sets: the only one, the only required one, or the
 /// only one of those that streams.
-fn default_input(node: &Node, named: &NamedInputs<'_>) -> Result<Text, Issue> {
+fn default_input(source: &Node, node: &Node, named: &NamedInputs<'_>) -> Result<Text, Issue> {
+    // A field that accepts any value would silently receive the whole struct.
+    if node.registered.takes_fields_of(&source.registered) {
+        let message =
+            format!("`{}` returns the struct whose fields are the inputs of `{}`", source.id, node.id);
+        return Err(
+            Issue::error("connection.form", message).hint("take it as a whole: `|AsItem(x): AsItem<T>|`")
+        );
+    }
     let inputs = node.config.ports.inputs.iter().zip(&node.config.inputs);
     let free = inputs.filter(|(input, value)| value.is_none() && !named.0.contains(&(&node.id, &input.name)));
     let free = free.map(|(input, _)| input);

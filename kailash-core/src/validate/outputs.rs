@@ -101,10 +101,10 @@ fn check_name(name: &str) -> Option<Issue> {
     })
 }
 
-/// Returns the output that `port` names and the path into it. Without `port`, the node must have exactly one output.
+/// Returns the output that `port` names and the path into it. Without `port`, it is the default output.
 fn resolve_port(node: &Node, port: Option<&str>) -> Option<(usize, Option<Path>)> {
     let ports = &node.config.ports;
-    let Some(port) = port else { return (ports.outputs.len() == 1).then_some((0, None)) };
+    let Some(port) = port else { return ports.default_output().map(|output| (output, None)) };
     // As in a connection, a name that contains dots takes precedence over a path.
     if let Some(output) = ports.output(port) {
         return Some((output, None));

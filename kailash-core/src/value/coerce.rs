@@ -7,13 +7,18 @@ use std::borrow::Borrow;
 use serde::{
     Deserializer,
     de::{
-        DeserializeOwned, IntoDeserializer, Visitor,
+        DeserializeOwned, IntoDeserializer, Unexpected, Visitor,
         value::{MapAccessDeserializer, MapDeserializer, SeqDeserializer, StrDeserializer},
     },
     forward_to_deserialize_any,
 };
 
-use super::{Array, Map, Value, comparison::parse_number, de::Mismatch, to_value};
+use super::{
+    Array, Map, Value,
+    comparison::{as_number, parse_number},
+    de::Mismatch,
+    to_value,
+};
 use crate::{Error, Result};
 
 /// The length at which a message is cut, because serde quotes a mismatched text in full.
@@ -131,7 +136,17 @@ impl<'de, B: Borrow<Value>> Deserializer<'de> for Coercing<B> {
     deserialize_numbers! {
         deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128
         deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128
-        deserialize_f32 deserialize_f64
+        deserialize_f64
+    }
+
+    fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+        // serde would turn it into infinity.
+        match as_number(self.0.borrow()).and_then(|number| number.as_f64()) {
+            Some(x) if x.is_finite() && x.abs() > f32::MAX.into() => {
+                Err(serde::de::Error::invalid_value(Unexpected::Other("a larger number"), &visitor))
+            }
+            _ => visit_number(self.0.borrow(), true, visitor),
+        }
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
@@ -219,6 +234,7 @@ mod tests {
         assert!(value!(2.5).read::<u32>().is_err());
         assert!(value!("2.5").read::<u32>().is_err());
         assert!(value!("300").read::<u8>().is_err());
+        assert!(value!("1e300").read::<f32>().is_err());
         assert!(value!("").read::<Option<f64>>().is_err());
         assert!(value!([1, 2, 3]).read::<(u8, u8)>().is_err());
     }

@@ -76,7 +76,8 @@ impl Plan {
             extra,
             input_offsets,
             unsupplied,
-            variables: required_variables(workflow),
+            // A fake needs no variables, and may skip the nodes behind it.
+            variables: if interceptor.is_some() { Vec::new() } else { required_variables(workflow) },
             document_order,
             versions,
             remote_nodes,

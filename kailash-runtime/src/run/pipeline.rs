@@ -32,7 +32,7 @@ use super::{
 };
 use crate::{
     plan::{PipelineMember, PipelinePlan, StreamForm},
-    schedule::{failed_position, too_many_outputs_error},
+    schedule::too_many_outputs_error,
 };
 
 /// Runs every node of a pipeline to its end and returns all their outputs in slot order.
@@ -224,13 +224,8 @@ impl AdaptedBody<'_> {
         if let Some(result) = self.run_columns(&columns).await? {
             return emitter.emit_columns(0, result).await;
         }
-        for (batch, items) in columns.items().enumerate() {
-            let first = self.cx.first_index(0);
-            self.process_items(items, emitter).await.map_err(|error| {
-                let row = failed_position(&error).and_then(|position| position.checked_sub(first));
-                let item = row.and_then(|row| columns.items().nth(batch)?.into_iter().nth(row));
-                with_item(error, item.map(|item| item.value))
-            })?;
+        for items in columns.items() {
+            self.process_items(items, emitter).await?;
         }
         Ok(())
     }

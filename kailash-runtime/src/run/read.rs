@@ -66,7 +66,7 @@ impl Results {
     fn value_at(&self, place: &ResolvedPlace) -> Result<Value> {
         let node = &self.workflow().nodes()[place.node];
         let (id, output) = (&node.id, &node.config.ports.outputs[place.output].name);
-        let value = self.get(id, output).ok_or_else(|| self.absence(place.node, output))?;
+        let value = self.get(id, output).ok_or_else(|| self.absence(place))?;
         let Some(path) = &place.path else { return Ok(value.clone()) };
         path.resolve(value).map_err(|segment| {
             let message = format!("`{id}.{output}` has no `{segment}` on the path `{path}`");
@@ -82,9 +82,13 @@ impl Results {
         })
     }
 
-    /// Explains why `output` of the node at `index` has no value.
-    fn absence(&self, index: usize, output: &str) -> Error {
-        let id = &self.workflow().nodes()[index].id;
+    /// Explains why the output of `place` has no value.
+    fn absence(&self, place: &ResolvedPlace) -> Error {
+        let (index, node) = (place.node, &self.workflow().nodes()[place.node]);
+        let (id, output) = (&node.id, &node.config.ports.outputs[place.output].name);
+        let mut declared = self.workflow().outputs().into_iter().flatten();
+        let is_retained = self.retention() == OutputRetention::All
+            || declared.any(|declared| (declared.node, declared.output) == (index, place.output));
         let outgoing = || self.workflow().edges().iter().filter(|edge| edge.from == index);
         let missing = |reason: &str| Error::missing("result.missing", format!("`{id}.{output}` {reason}"));
         let skipped = |message: String| {
@@ -101,9 +105,7 @@ impl Results {
                 missing("is not kept, because the node streams its items")
                     .with_hint("read the last node of the stream")
             }
-            Some(NodeStatus::Done)
-                if self.retention() == OutputRetention::Leaves && outgoing().next().is_some() =>
-            {
+            Some(NodeStatus::Done) if !is_retained && outgoing().next().is_some() => {
                 missing("is not kept, because the runtime retains only the outputs of the last nodes")
                     .with_hint("declare it as an output of the workflow, or use `OutputRetention::All`")
             }

@@ -4,7 +4,7 @@
 //! and would keep lists from changing in place.
 
 use kailash_core::{
-    Error, Map, Value,
+    Error, Map, Text, Value,
     node::UnitKey,
     secrets::{MASK, is_sensitive_name},
 };
@@ -69,7 +69,23 @@ impl Schedule {
                 extra.iter().filter(|(name, _)| !inputs.contains_key(name)).cloned().collect();
             inputs.extend(unconnected);
         }
+        if scope.outermost {
+            for name in self.inputs_fed_with_secrets(scope.unit_name(member.node)) {
+                inputs.get_mut(name).into_iter().for_each(|value| *value = MASK.into());
+            }
+        }
         Some(inputs)
+    }
+
+    /// Returns the inputs of node `id` whose source has a sensitive name: an output, or an input of the workflow.
+    fn inputs_fed_with_secrets(&self, id: &Text) -> impl Iterator<Item = &Text> {
+        let document = self.plan.workflow.document();
+        let connected = document.connections.iter().filter(move |connection| {
+            connection.to == *id && connection.output.split('.').any(is_sensitive_name)
+        });
+        let declared = document.inputs.iter().flatten().filter(|input| is_sensitive_name(&input.name));
+        let targets = declared.flat_map(|input| &input.to).filter(move |(node, _)| node == id);
+        connected.map(|connection| &connection.input).chain(targets.map(|(_, input)| input))
     }
 
     /// Resolves an input by the rules of `gather`, without counting a read.
@@ -92,7 +108,9 @@ impl Schedule {
             let parent = self.frames[unit.frame as usize].as_deref()?;
             let scope = &self.plan.scopes[parent.scope as usize];
             if let UnitWork::ForEach(each) = &scope.units[unit.node as usize].work {
-                return frame.outer.get(each.items as usize)?.as_ref();
+                let is_secret = scope.outermost
+                    && self.inputs_fed_with_secrets(scope.unit_name(unit.node)).next().is_some();
+                return frame.outer.get(each.items as usize)?.as_ref().filter(|_| !is_secret);
             }
             frame = parent;
         }
@@ -126,7 +144,7 @@ fn was_moved(frame: &Frame, scope: &ScopePlan, slot: u32) -> bool {
 }
 
 /// Returns the position that an error of a list node names as its place: `item 3`.
-pub(crate) fn failed_position(error: &Error) -> Option<usize> {
+fn failed_position(error: &Error) -> Option<usize> {
     error.place()?.strip_prefix("item ")?.parse().ok()
 }
 

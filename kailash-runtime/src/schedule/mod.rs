@@ -24,7 +24,6 @@ mod tests;
 mod value_limit;
 
 pub(crate) use cycle_limits::{TimeCheck, TimedCycleEvent};
-pub(crate) use failed_inputs::failed_position;
 pub(crate) use frame::{FrameLineage, MemberStatus};
 pub(crate) use state::{
     ReadyUnit, Schedule, SchedulerEvent, SuspendedAttempt, UnitFailure, too_many_outputs_error,

@@ -173,6 +173,11 @@ pub(crate) fn eval(expr: &Expr, item: &Value, index: usize) -> Result<Value> {
     expr.eval_item(ITEM, item).map_err(|error| at_item(error, index))
 }
 
+/// Adds `item` to the error of a stage. The runtime finds the item of a list by its index, but retains no batch.
+pub(crate) fn with_streamed_item(error: Error, item: &Value, cx: &Context) -> Error {
+    if cx.stream().is_some() { error.with_item(item) } else { error }
+}
+
 /// Adds the item index to the location of `error`.
 pub(crate) fn at_item(error: Error, index: usize) -> Error {
     error.at(format!("item {index}"))

@@ -51,9 +51,12 @@ impl KailashSource {
             (Some(folder), None) => Self::folder(Path::new(folder)).map_err(|reason| {
                 source_issue(format!("cannot use `{folder}` as Kailash's sources: {reason}"))
             }),
+            // `cargo install --git` builds in a cache, which a project must not depend on.
+            (None, None) if built_from.ancestors().any(|folder| folder.ends_with("git/checkouts")) => {
+                Err(source_issue("this program was built from a git URL, which it does not know".to_owned()))
+            }
             (None, None) => Self::folder(built_from).map_err(|reason| {
-                let folder = built_from.display();
-                source_issue(format!("cannot use `{folder}`, which this program was built from: {reason}"))
+                source_issue(format!("cannot use the folder that this program was built from: {reason}"))
             }),
         }
     }
@@ -155,5 +158,11 @@ mod tests {
         let issue = KailashSource::resolve(None, None, &folder.path().join("deleted")).unwrap_err();
         assert_eq!(issue.code, "new.source");
         assert!(issue.message.contains("built from") && issue.hint.unwrap().contains("--kailash"));
+        let cached = KailashSource::resolve(
+            None,
+            None,
+            Path::new("/home/ada/.cargo/git/checkouts/kailash-1f/3fa5e69"),
+        );
+        assert!(cached.unwrap_err().message.contains("git URL"));
     }
 }

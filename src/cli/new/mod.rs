@@ -67,7 +67,8 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let source = args.source().map_err(Refusal::from_issue)?;
     let name = folder.file_name().and_then(|name| name.to_str()).unwrap_or("workflow");
     let folder_text = folder.display().to_string();
-    let fill = |text: &str| text.replace("{{name}}", &yaml_safe(name)).replace("{{folder}}", &folder_text);
+    let fill =
+        |text: &str| text.replace("{{name}}", &workflow_name(name)).replace("{{folder}}", &folder_text);
     let mut files: Vec<_> = source.iter().map(|source| ("Cargo.toml", source.manifest(name))).collect();
     files.extend(args.template.files().into_iter().map(|(file, text)| (file, fill(text))));
     for (file, text) in &files {
@@ -112,10 +113,12 @@ fn ensure_empty(folder: &Path) -> Result<(), Refusal> {
     Err(Refusal::from_issue(issue.hint("nothing was changed: choose another name")))
 }
 
-/// Replaces the characters of `name` that would need escaping in YAML.
-fn yaml_safe(name: &str) -> String {
-    let safe = |c: char| if c.is_alphanumeric() || "-_".contains(c) { c } else { '-' };
-    name.chars().map(safe).collect()
+/// Derives a name that needs no escaping in YAML and that a host accepts.
+fn workflow_name(folder_name: &str) -> String {
+    let safe = |c: char| if c.is_ascii_alphanumeric() || "-_".contains(c) { c } else { '-' };
+    let name: String =
+        folder_name.chars().skip_while(|c| !c.is_ascii_alphanumeric()).take(100).map(safe).collect();
+    if name.is_empty() { "workflow".to_owned() } else { name }
 }
 
 /// Quotes a path for a shell if necessary.

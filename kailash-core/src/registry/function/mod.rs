@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 pub use call::NodeFunction;
 pub use returned::{FunctionOutput, NodeResult};
+pub use signature::AsItem;
+pub(super) use signature::{FunctionTypes, Signature};
 
 use super::{RegisteredType, Registry};
 use crate::{
@@ -19,7 +21,7 @@ impl Registry {
     /// Registers a sync or async `function` as the node type `name`.
     ///
     /// - If its argument is a struct, each field is an input, required unless it is an `Option` or has a default. Any
-    ///   other argument is the input `item`. A [`Context`](crate::node::Context) may follow.
+    ///   other argument, such as [`AsItem`], is the input `item`. A [`Context`](crate::node::Context) may follow.
     /// - What it returns is the output `result`. `None` is a branch that is not taken, and `Err` fails the node.
     /// - On a stream or in a flow, it is called for each item.
     /// - It counts as having side effects, unless [`FunctionOptions`] state otherwise.
@@ -53,7 +55,7 @@ impl Registry {
         let body = function.into_body(signature.arguments()).with_stream_adapter(StreamAdapter::PerItem);
         let node = FunctionNode { body, always_emits: signature.always_emits };
         let registered = RegisteredType::from_node(signature.spec(name), Arc::new(node));
-        self.add(&Arc::new(registered.with_schema(|schema| signature.describe_inputs(schema))))?;
+        self.add(&Arc::new(registered.with_signature(signature)))?;
         // The type was just added, so no workflow or other registry shares it yet.
         Ok(FunctionOptions(self.types.last_mut().and_then(Arc::get_mut).map(RegisteredType::spec_mut)))
     }

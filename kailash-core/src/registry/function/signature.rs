@@ -8,7 +8,7 @@ use std::{
 
 use schemars::{JsonSchema, generate::SchemaSettings};
 use serde::{
-    Deserializer,
+    Deserialize, Deserializer,
     de::{DeserializeOwned, Error as _, Visitor, value::MapDeserializer},
     forward_to_deserialize_any,
 };
@@ -23,6 +23,19 @@ use crate::{
 /// The input of a function whose argument is not a struct, named as in `Expression`.
 const ITEM: &str = "item";
 
+/// An argument of a function node that arrives whole at the input `item`, instead of field by field. Use it for the
+/// items of a stream, and for a struct that another function returns.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(inline, description = "")]
+pub struct AsItem<T>(pub T);
+
+/// The schema ids of a function's argument, if that is a struct, and of its result.
+#[derive(Clone, Default)]
+pub(in crate::registry) struct FunctionTypes {
+    pub(in crate::registry) argument: Option<String>,
+    pub(in crate::registry) result: Option<String>,
+}
+
 /// The inputs and the output of a function.
 #[doc(hidden)]
 pub struct Signature {
@@ -35,13 +48,16 @@ pub struct Signature {
     output: Kind,
     /// Whether the function is known never to return `None`.
     pub(super) always_emits: bool,
+    pub(in crate::registry) types: FunctionTypes,
 }
 
 impl Signature {
     pub(super) fn without_inputs<R: JsonSchema>() -> Self {
-        let (output, _) = schema_of::<R>();
+        let ((output, _), id) = (schema_of::<R>(), R::schema_id());
+        let result = id.strip_prefix("Option<").and_then(|inner| inner.strip_suffix('>')).unwrap_or(&id);
         Self {
             inputs: Vec::new(),
+            types: FunctionTypes { argument: None, result: Some(result.to_owned()) },
             is_struct: true,
             definitions: JsonMap::new(),
             summary: "A function of this program.",
@@ -53,20 +69,21 @@ impl Signature {
     pub(super) fn of<A: DeserializeOwned + JsonSchema, R: JsonSchema>() -> Self {
         let (schema, definitions) = schema_of::<A>();
         let signature = Self { definitions, ..Self::without_inputs::<R>() };
-        if !is_struct(&schema) {
+        let declared = field_names::<A>();
+        let Some(declared) = declared.filter(|_| is_struct(&schema)) else {
             let input = input(ITEM, &schema, !is_nullable(&schema));
             return Self { inputs: vec![(input, schema)], is_struct: false, ..signature };
-        }
+        };
         let is_required =
             |name: &str| schema["required"].as_array().is_some_and(|all| all.contains(&name.into()));
         let fields = schema["properties"].as_object().into_iter().flatten();
         let mut inputs: Vec<_> =
             fields.map(|(name, field)| (input(name, field, is_required(name)), field.clone())).collect();
         // A schema sorts its properties by name.
-        let declared = field_names::<A>();
         inputs.sort_by_key(|(input, _)| declared.iter().position(|name| input.name == *name));
         let summary = schema["description"].as_str().or_else(|| schema["title"].as_str());
-        Self { inputs, summary: summary.map_or(signature.summary, intern_summary), ..signature }
+        let types = FunctionTypes { argument: Some(A::schema_id().into_owned()), ..signature.types };
+        Self { inputs, types, summary: summary.map_or(signature.summary, intern_summary), ..signature }
     }
 
     pub(super) fn spec(&self, name: &'static str) -> Spec {
@@ -77,7 +94,7 @@ impl Signature {
     }
 
     /// Adds the full types of the inputs to the config `schema`, which has only their kinds.
-    pub(super) fn describe_inputs(self, schema: &mut Json) {
+    pub(in crate::registry) fn describe_inputs(self, schema: &mut Json) {
         for (input, field) in self.inputs {
             if let (Some(property), Json::Object(field)) =
                 (schema["properties"][input.name.as_str()].as_object_mut(), field)
@@ -158,7 +175,13 @@ fn is_nullable(schema: &Json) -> bool {
 
 fn input(name: &str, schema: &Json, required: bool) -> Input {
     let doc = schema["description"].as_str().unwrap_or("An argument of the function.");
-    Input { required, ..Input::optional(name, kind_of(schema), doc) }.streaming()
+    // These kinds would reject the text that the function can read.
+    let kind = match kind_of(schema) {
+        Kind::Int => Kind::Number,
+        Kind::Bool => Kind::Any,
+        kind => kind,
+    };
+    Input { required, ..Input::optional(name, kind, doc) }.streaming()
 }
 
 fn kind_of(schema: &Json) -> Kind {
@@ -181,9 +204,10 @@ fn kind_of(schema: &Json) -> Kind {
     }
 }
 
-/// Returns the fields of a struct in the order of their declaration, which serde passes to a deserializer.
-fn field_names<T: DeserializeOwned>() -> &'static [&'static str] {
-    struct FieldProbe<'n>(&'n mut &'static [&'static str]);
+/// Returns the fields of a struct in the order of their declaration, which serde passes to a deserializer. Returns
+/// `None` for a newtype, whose schema is that of its content.
+fn field_names<T: DeserializeOwned>() -> Option<&'static [&'static str]> {
+    struct FieldProbe<'n>(&'n mut Option<&'static [&'static str]>);
 
     impl<'de> Deserializer<'de> for FieldProbe<'_> {
         type Error = Mismatch;
@@ -198,17 +222,26 @@ fn field_names<T: DeserializeOwned>() -> &'static [&'static str] {
             fields: &'static [&'static str],
             visitor: V,
         ) -> Result<V::Value, Mismatch> {
-            *self.0 = fields;
+            *self.0 = Some(fields);
+            self.deserialize_any(visitor)
+        }
+
+        fn deserialize_newtype_struct<V: Visitor<'de>>(
+            self,
+            _: &'static str,
+            visitor: V,
+        ) -> Result<V::Value, Mismatch> {
+            *self.0 = None;
             self.deserialize_any(visitor)
         }
 
         forward_to_deserialize_any! {
             bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option unit unit_struct
-            newtype_struct seq tuple tuple_struct map enum identifier ignored_any
+            seq tuple tuple_struct map enum identifier ignored_any
         }
     }
 
-    let mut names: &[&str] = &[];
+    let mut names = Some(&[][..]);
     drop(T::deserialize(FieldProbe(&mut names)));
     names
 }

@@ -54,6 +54,7 @@ impl UnconnectedVariable {
             return declared.missing();
         }
         let remedy = match self.is_settable(workflow) {
+            true if workflow.inputs().is_some() => "connect it, or declare an input for it".to_owned(),
             true => format!(
                 "connect it, or pass the run parameter {}.{}",
                 workflow.nodes()[self.node].id,

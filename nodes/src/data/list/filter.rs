@@ -17,7 +17,7 @@ use serde::Deserialize;
 use super::item_expr::ItemExpr;
 use crate::data::{
     compare::{Operator, matches_by},
-    field::{CANCEL_CHECK_ITEMS, Field, at_item, record_columns},
+    field::{CANCEL_CHECK_ITEMS, Field, at_item, record_columns, with_streamed_item},
     static_input,
 };
 
@@ -168,8 +168,10 @@ fn filter_items(
         if index.is_multiple_of(CANCEL_CHECK_ITEMS) {
             cx.check()?;
         }
-        let with_location =
-            |error: Error| if error.place().is_some() { error } else { at_item(error, index) };
+        let with_location = |error: Error| {
+            let error = if error.place().is_some() { error } else { at_item(error, index) };
+            with_streamed_item(error, item, cx)
+        };
         if predicate.matches(item, index).map_err(with_location)? {
             selected.push(item.clone());
         }

@@ -15,7 +15,7 @@ use serde::Deserialize;
 
 use super::item_expr::ItemExpr;
 use crate::data::{
-    field::{CANCEL_CHECK_ITEMS, Field, at_item, record_columns},
+    field::{CANCEL_CHECK_ITEMS, Field, at_item, record_columns, with_streamed_item},
     static_input,
 };
 
@@ -117,7 +117,9 @@ impl Run for MapBody {
                 if (first + index).is_multiple_of(CANCEL_CHECK_ITEMS) {
                     cx.check()?;
                 }
-                bytes = bytes.saturating_add(transform.apply(&mut items[index], first + index, limit)?);
+                let applied = transform.apply(&mut items[index], first + index, limit);
+                bytes = bytes
+                    .saturating_add(applied.map_err(|error| with_streamed_item(error, &items[index], cx))?);
                 if bytes > limit {
                     return Err(Size::exceeded("the mapped items", limit));
                 }
