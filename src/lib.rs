@@ -1,6 +1,5 @@
 //!
 #![doc = include_str!("front_page.md")]
-#![expect(clippy::needless_doctest_main, reason = "the first example is a whole program")]
 
 pub use async_trait::async_trait;
 pub use kailash_derive::data;

@@ -214,6 +214,17 @@ macro_rules! runtime {
 
 /// A runtime that executes a run on the thread that awaits it: async nodes concurrently, compute nodes sequentially. A
 /// compute node with a timeout runs on a separate thread that can be abandoned, so that the run returns in time.
+///
+/// ```
+/// # use kailash_core::{Registry, Services, WorkflowBuilder, workflow::Params};
+/// # let mut registry = Registry::new();
+/// # registry.function("Double", |item: i64| item * 2)?;
+/// # let workflow = WorkflowBuilder::new("double").add_node("Double", "double", ()).build(&registry)?;
+/// let runtime = kailash_runtime::LocalRuntime::new(Services::default());
+/// let (results, _run_id) = runtime.execute(&workflow, Params::new().at("double.item", 21))?;
+/// assert_eq!(results.read::<i64>("double")?, 42);
+/// # Ok::<(), kailash_core::Error>(())
+/// ```
 #[derive(Clone)]
 pub struct LocalRuntime(Arc<Engine>);
 
@@ -235,6 +246,17 @@ impl LocalRuntime {
 }
 
 /// A runtime that uses all cores: compute nodes run on a thread pool, async nodes as tasks on the current executor.
+///
+/// ```
+/// # use kailash_core::{Registry, Services, WorkflowBuilder, workflow::Params};
+/// # let mut registry = Registry::new();
+/// # registry.function("Double", |item: i64| item * 2)?;
+/// # let workflow = WorkflowBuilder::new("double").add_node("Double", "double", ()).build(&registry)?;
+/// let runtime = kailash_runtime::ParallelRuntime::new(Services::default());
+/// let (results, _run_id) = runtime.execute(&workflow, Params::new().at("double.item", 21))?;
+/// assert_eq!(results.read::<i64>("double")?, 42);
+/// # Ok::<(), kailash_core::Error>(())
+/// ```
 #[cfg(feature = "parallel")]
 #[derive(Clone)]
 pub struct ParallelRuntime(Arc<Engine>);

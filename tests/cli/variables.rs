@@ -35,7 +35,7 @@ fn missing_variable_rejects_the_run_before_any_node_runs() {
 
 #[test]
 fn document_without_a_signature_gets_a_warning_before_the_start() {
-    let folder = Folder::with("w.yaml", &TOTAL.replace("outputs: { total: total.result }", ""));
+    let folder = Folder::with("w.yaml", TOTAL.replace("outputs: { total: total.result }", ""));
     for (command, code) in [("validate", 0), ("run", 1)] {
         let output = folder.kailash(&[command, "w.yaml"]);
         assert!(output.code == code && output.err.starts_with("warning[input.missing]"), "{output:?}");

@@ -89,9 +89,11 @@ async fn fake_needs_no_services_and_records_its_inputs() {
 fn fake_for_an_id_overrides_that_for_its_type() {
     let by_type = test(PRICE).fake("type:JSONReader", value!({"data": 1})).run().unwrap();
     assert_eq!(by_type.results().get("double", "result"), Some(&value!(2)));
-    let both =
-        test(PRICE).fake("read", value!({"data": 2})).fail("type:JSONReader", unavailable()).run().unwrap();
+    let by_id = test(PRICE).fake("read", value!({"data": 2}));
+    let both = by_id.clone().fake("type:JSONReader", value!({"data": 1})).run().unwrap();
     assert_eq!(both.results().get("double", "result"), Some(&value!(4)));
+    let without_effect = by_id.fail("type:JSONReader", unavailable()).run().unwrap_err();
+    assert_eq!(without_effect.code(), "test.fake");
 }
 
 #[test]

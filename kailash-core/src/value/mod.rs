@@ -49,6 +49,14 @@ pub const MAX_DEPTH: usize = 127;
 pub type List = Arc<Vec<Value>>;
 
 /// A value on a connection. Cloning never copies its contents.
+///
+/// ```
+/// # use kailash_core::{Value, value};
+/// let order = value!({"id": 7, "prices": [2.5, 4]});
+/// assert_eq!(order.get("id").and_then(Value::as_i64), Some(7));
+/// assert_eq!(order.to_json()?, r#"{"id":7,"prices":[2.5,4]}"#);
+/// # Ok::<(), kailash_core::Error>(())
+/// ```
 #[derive(Clone, Default)]
 pub enum Value {
     /// JSON `null`.

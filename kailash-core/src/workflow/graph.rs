@@ -14,6 +14,16 @@ use crate::{
 };
 
 /// A validated workflow that is ready to run. Clones share the same data.
+///
+/// ```
+/// # use kailash_core::{Registry, WorkflowBuilder, format::{Syntax, read}};
+/// # let mut registry = Registry::new();
+/// # registry.function("Double", |item: i64| item * 2)?;
+/// let text = r#"{"format": "1.0", "name": "double", "nodes": {"double": {"type": "Double"}}}"#;
+/// let workflow = WorkflowBuilder::from(read(text, Syntax::Json)?).build(&registry)?;
+/// assert_eq!(workflow.input_schema()["properties"]["double"]["required"][0], "item");
+/// # Ok::<(), kailash_core::Error>(())
+/// ```
 #[derive(Clone)]
 pub struct Workflow(Arc<WorkflowInner>);
 

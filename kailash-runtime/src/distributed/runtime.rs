@@ -16,6 +16,15 @@ use crate::run::{ComputeMode, Engine, Settings};
 /// Drives runs in this process and executes their compute and async nodes on remote workers. Needs Redis 7.0 or newer.
 ///
 /// Inline nodes, nodes that wait for time or signals, and nodes joined by stream connections run in this process.
+///
+/// ```
+/// # use kailash_core::{Services, Workflow, workflow::Params};
+/// # async fn run(workflow: &Workflow) -> kailash_core::Result<()> {
+/// let runtime = kailash_runtime::DistributedRuntime::connect("redis://127.0.0.1", Services::default()).await?;
+/// let (results, _run_id) = runtime.execute_async(workflow, Params::new()).await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct DistributedRuntime(pub(crate) Arc<Engine>, DriverParts);
 

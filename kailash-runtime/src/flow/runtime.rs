@@ -29,6 +29,22 @@ use crate::plan::{FlowPlan, colocation_groups};
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs workflows continuously, as flows.
+///
+/// ```
+/// # use kailash_core::{Registry, Services, workflow::Params};
+/// # use kailash_runtime::{FlowRuntime, System};
+/// # #[tokio::main]
+/// # async fn main() -> kailash_core::Result<()> {
+/// # let mut system = System::new("numbers", Registry::new());
+/// # let (numbers, sink) = (system.source("numbers", || 0_u64..), system.sink("sink", |_: u64| ()));
+/// # system.link(&numbers).to(&sink);
+/// # let workflow = system.workflow()?;
+/// let flow = FlowRuntime::new(Services::default()).start(&workflow, &Params::new())?;
+/// flow.control().stop();
+/// flow.wait().await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct FlowRuntime {
     services: Services,

@@ -198,7 +198,7 @@ impl JournaledRun {
                         );
                     }
                     JournalRecord::Suspended { unit, wake, attempt, .. } => {
-                        units.suspend(unit, wake, attempt)
+                        units.suspend(unit, wake, attempt);
                     }
                     JournalRecord::Woken { unit, signal } => {
                         let signal = match signal {

@@ -48,6 +48,22 @@ pub use timeline::TimelineEntry;
 pub(crate) use writer::{JournalWriter, RecordDetails, UnitAdmission};
 
 /// Storage for the journals of runs.
+///
+/// ```
+/// # use kailash_core::{Registry, Services, WorkflowBuilder, workflow::Params};
+/// # let mut registry = Registry::new();
+/// # registry.function("Double", |item: i64| item * 2)?;
+/// # let workflow = WorkflowBuilder::new("double").add_node("Double", "double", ()).build(&registry)?;
+/// # use std::sync::Arc;
+/// # use kailash_core::log::{Folder, FolderBlobStore, LogSettings, SegmentRunLog};
+/// # use kailash_runtime::{Journal, LocalRuntime, Settings};
+/// # let folder = tempfile::tempdir().unwrap();
+/// let log = SegmentRunLog::open(Folder::open(folder.path().join("log"))?, LogSettings::default())?;
+/// let journal = Journal::new(Arc::new(log), Arc::new(FolderBlobStore::open(folder.path().join("blobs"))?));
+/// let settings = Settings { journal: Some(journal), ..Settings::default() };
+/// LocalRuntime::with_settings(Services::default(), settings)?.execute(&workflow, Params::new().at("item", 21))?;
+/// # Ok::<(), kailash_core::Error>(())
+/// ```
 #[derive(Clone)]
 pub struct Journal {
     pub(crate) log: Arc<dyn RunLog>,

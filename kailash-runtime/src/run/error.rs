@@ -40,6 +40,23 @@ impl NodeError {
 ///
 /// `{:?}`, which `main` and `unwrap` use, prints each failed node as text, with its code, inputs and hint. `{:#?}` prints
 /// the fields. `?` converts it to an [`Error`].
+///
+/// ```
+/// # use kailash_core::{Registry, Services, WorkflowBuilder, workflow::Params};
+/// # let mut registry = Registry::new();
+/// # registry.function("Double", |item: i64| item * 2)?;
+/// # let workflow = WorkflowBuilder::new("double").add_node("Double", "double", ()).build(&registry)?;
+/// use kailash_runtime::{LocalRuntime, RunError};
+///
+/// let runtime = LocalRuntime::new(Services::default());
+/// let without_input = runtime.execute(&workflow, Params::new()).unwrap_err();
+/// assert!(matches!(without_input, RunError::Refused(_)));
+///
+/// let failed = runtime.execute(&workflow, Params::new().at("double.item", 0.5)).unwrap_err();
+/// assert_eq!(failed.errors()[0].node, "double");
+/// assert!(failed.partial().is_some());
+/// # Ok::<(), kailash_core::Error>(())
+/// ```
 #[derive(Clone)]
 pub enum RunError {
     /// The run never started because its parameters, services or plan were invalid.

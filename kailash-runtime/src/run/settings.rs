@@ -23,6 +23,14 @@ pub enum OutputRetention {
 
 /// The settings of a runtime. A workflow's own failure policy takes precedence. If both set a timeout, the shorter one
 /// applies.
+///
+/// ```
+/// # use std::time::Duration;
+/// # use kailash_runtime::{LocalRuntime, Settings};
+/// let settings = Settings { timeout: Some(Duration::from_secs(60)), ..Settings::default() };
+/// let runtime = LocalRuntime::with_settings(kailash_core::Services::default(), settings)?;
+/// # Ok::<(), kailash_core::Error>(())
+/// ```
 #[derive(Clone)]
 pub struct Settings {
     /// The maximum number of async nodes in flight per run.

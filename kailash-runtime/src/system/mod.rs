@@ -33,6 +33,20 @@ const INPUT_PORT: &str = "items";
 const OUTPUT_PORT: &str = "out";
 
 /// Assembles a flow.
+///
+/// ```
+/// # use kailash_core::{Registry, Services, workflow::Params};
+/// # use kailash_runtime::{FlowRuntime, System};
+/// # #[tokio::main]
+/// # async fn main() -> kailash_core::Result<()> {
+/// let mut system = System::new("squares", Registry::new());
+/// let numbers = system.source("numbers", || 1..=3);
+/// let print = system.sink("print", |n: u32| println!("{}", n * n));
+/// system.link(&numbers).to(&print);
+/// system.start(Services::default())?.wait().await?;
+/// # Ok(())
+/// # }
+/// ```
 pub struct System {
     builder: WorkflowBuilder,
     registry: Registry,

@@ -117,7 +117,7 @@ impl Signature {
 #[doc(hidden)]
 pub struct Arguments {
     /// The name of each field and whether it is required, if the argument is a struct.
-    fields: Option<Box<[(Box<str>, bool)]>>,
+    fields: Option<Vec<(String, bool)>>,
 }
 
 impl Arguments {
@@ -128,7 +128,7 @@ impl Arguments {
             fields.iter().enumerate().filter_map(|(index, (name, required))| {
                 // A null counts as no value, so that the default of the field applies.
                 let value = inputs.get(index).filter(|value| *required || !value.is_null())?;
-                Some((&**name, Coercing(value)))
+                Some((name.as_str(), Coercing(value)))
             })
         };
         deserialize_located(|| MapDeserializer::new(entries()), "input.kind")
