@@ -1,6 +1,6 @@
 //! The state behind a graph and its handles: a document whose nodes are addressed by index.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use kailash_core::{
     Registry, Text, Value, Workflow, WorkflowBuilder,
@@ -8,19 +8,28 @@ use kailash_core::{
     workflow::{ConnectionDraft, InputDraft, InputType, NodeDraft},
 };
 
+/// The nodes of a connection, and which of its ports are inferred.
+struct ConnectionEnds {
+    from: usize,
+    to: usize,
+    omits_output: bool,
+    omits_input: bool,
+}
+
 pub(super) struct GraphDraft {
     pub(super) builder: WorkflowBuilder,
     pub(super) registry: Registry,
     /// Mistakes that the document cannot hold. They are reported with those of validation.
     pub(super) issues: Vec<Issue>,
     /// The number of nodes of each type, for their default ids.
-    type_counts: HashMap<Text, usize>,
+    type_counts: BTreeMap<Text, usize>,
     /// For each node, the number of connections before it was added. Only later ones can refer to it.
     first_connections: Vec<usize>,
-    /// The two nodes of each connection, the nodes of each declared input, and the node of each declared output.
-    connection_nodes: Vec<(usize, usize)>,
+    connection_ends: Vec<ConnectionEnds>,
+    /// The nodes of each declared input, and the node of each declared output.
     input_nodes: Vec<Vec<usize>>,
     output_nodes: Vec<usize>,
+    was_built: bool,
 }
 
 impl GraphDraft {
@@ -29,11 +38,12 @@ impl GraphDraft {
             builder: WorkflowBuilder::new(name),
             registry,
             issues: Vec::new(),
-            type_counts: HashMap::new(),
+            type_counts: BTreeMap::new(),
             first_connections: Vec::new(),
-            connection_nodes: Vec::new(),
+            connection_ends: Vec::new(),
             input_nodes: Vec::new(),
             output_nodes: Vec::new(),
+            was_built: false,
         }
     }
 
@@ -56,10 +66,11 @@ impl GraphDraft {
     }
 
     /// Adds `connection` between the nodes at two indices.
-    pub(super) fn connect(&mut self, from: usize, to: usize, connection: ConnectionDraft) {
-        let connection = ConnectionDraft { from: self.id(from), to: self.id(to), ..connection };
+    pub(super) fn connect(&mut self, from: usize, to: usize, mut connection: ConnectionDraft) {
+        (connection.from, connection.to) = (self.id(from), self.id(to));
+        let (omits_output, omits_input) = (connection.output.is_empty(), connection.input.is_empty());
         self.builder.document_mut().connections.push(connection);
-        self.connection_nodes.push((from, to));
+        self.connection_ends.push(ConnectionEnds { from, to, omits_output, omits_input });
     }
 
     /// Changes the id of a node, and every reference to it. Another node may have the same id until it is renamed too.
@@ -67,8 +78,8 @@ impl GraphDraft {
         let document = self.builder.document_mut();
         let old = std::mem::replace(&mut document.nodes[node].id, new.clone());
         let first = self.first_connections[node];
-        for (connection, (from, to)) in
-            document.connections[first..].iter_mut().zip(&self.connection_nodes[first..])
+        for (connection, ConnectionEnds { from, to, .. }) in
+            document.connections[first..].iter_mut().zip(&self.connection_ends[first..])
         {
             for (id, _) in [(&mut connection.from, from), (&mut connection.to, to)]
                 .into_iter()
@@ -125,8 +136,22 @@ impl GraphDraft {
         })
     }
 
-    pub(super) fn build(&self) -> Result<Workflow, Issues> {
-        let built = self.builder.build(&self.registry);
+    /// Builds the workflow from the document itself, because a copy would add a quarter to the time.
+    pub(super) fn build(&mut self) -> Result<Workflow, Issues> {
+        // The graph may have changed since an earlier build named the omitted ports.
+        if std::mem::replace(&mut self.was_built, true) {
+            for (connection, ends) in
+                self.builder.document_mut().connections.iter_mut().zip(&self.connection_ends)
+            {
+                if ends.omits_output {
+                    connection.output = Text::default();
+                }
+                if ends.omits_input {
+                    connection.input = Text::default();
+                }
+            }
+        }
+        let built = self.builder.build_in_place(&self.registry);
         let mut issues: Vec<Issue> = self.issues.iter().cloned().chain(self.shadowed_ids()).collect();
         if issues.is_empty() {
             return built;

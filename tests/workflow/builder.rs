@@ -105,3 +105,14 @@ fn output_cannot_hide_another_node_from_its_handle() {
     let issues = net.then_fn("Gross", |n: u8| n + 1).declare_output("total").build().expect_err("ambiguous");
     assert_eq!(hints(&issues), [("output.name", "rename the output or the node")]);
 }
+
+#[test]
+fn graph_that_changes_after_a_build_infers_its_ports_again() -> Result<()> {
+    let read = Graph::new("twice").add("CSVReader", ());
+    let join = read.then("Join", value!({"on": "id"}));
+    let first = join.build()?;
+    let second = join.input("left", &read).build()?;
+    assert_eq!(connections(&first), ["CSVReader.data > Join.left"]);
+    assert_eq!(connections(&second), ["CSVReader.data > Join.right", "CSVReader.data > Join.left"]);
+    Ok(())
+}

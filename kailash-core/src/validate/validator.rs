@@ -23,17 +23,17 @@ const MAX_SUGGESTIONS: u32 = 50;
 const AMBIGUOUS: usize = usize::MAX;
 
 /// Validates `document` against the types of `registry`, at the nesting level `nesting`. `external_inputs` lists the
-/// (node, input) pairs that receive a value from outside.
+/// (node, input) pairs that receive a value from outside. A document that changes is copied first if it is shared.
 pub(crate) fn validate(
-    document: Arc<Document>,
+    document: &mut Arc<Document>,
     registry: &Registry,
     nesting: &Nesting,
     external_inputs: &[(Text, Text)],
 ) -> Result<Workflow, Issues> {
     nesting.enter(document.nodes.len()).map_err(|issue| Issues(vec![issue]))?;
-    let (mut document, issues) = translate_dialect(document, registry);
+    let issues = translate_dialect(document, registry);
     let mut validator = Validator {
-        document: &document,
+        document,
         issues,
         positions: HashMap::new(),
         cycles: Vec::new(),
@@ -63,7 +63,7 @@ pub(crate) fn validate(
     let edges = validator.check_connections(&mut nodes);
     validator.check_cycle_parents();
     for path in cycles::unmarked_cycles(nodes.len(), &edges) {
-        validator.issues.push(cycles::unmarked_issue(&path, &document).at("connections"));
+        validator.issues.push(cycles::unmarked_issue(&path, document).at("connections"));
     }
     validator.warn_multiple_connections(&nodes, &edges);
     validator.warn_connected_code(&nodes, &edges);
@@ -77,25 +77,22 @@ pub(crate) fn validate(
         return Err(Issues(issues));
     }
     // Journals store the document, so it names every port.
-    for (index, connection) in inferred {
-        Arc::make_mut(&mut document).connections[index] = connection;
+    if !inferred.is_empty() {
+        let connections = &mut Arc::make_mut(document).connections;
+        inferred.into_iter().for_each(|(index, connection)| connections[index] = connection);
     }
     let nodes: Vec<Node> = nodes.into_iter().flatten().collect();
     let is_nested = nesting.depth() > 0;
     if is_nested || inputs.is_some() {
-        let sources = VariableSources::new(&document, &nodes, &edges, inputs.as_deref());
+        let sources = VariableSources::new(document, &nodes, &edges, inputs.as_deref());
         issues.extend(sources.warnings(is_nested));
     }
-    Ok(Workflow::new(document, (nodes, edges, cycles), inputs, outputs, issues))
+    Ok(Workflow::new(Arc::clone(document), (nodes, edges, cycles), inputs, outputs, issues))
 }
 
-/// Translates `document` to the native dialect. Also returns issues for what cannot be translated.
-fn translate_dialect(mut document: Arc<Document>, registry: &Registry) -> (Arc<Document>, Vec<Issue>) {
-    if document.dialect == Dialect::Own {
-        return (document, Vec::new());
-    }
-    let issues = translate(Arc::make_mut(&mut document), registry);
-    (document, issues)
+/// Translates `document` to the native dialect. Returns issues for what cannot be translated.
+fn translate_dialect(document: &mut Arc<Document>, registry: &Registry) -> Vec<Issue> {
+    if document.dialect == Dialect::Own { Vec::new() } else { translate(Arc::make_mut(document), registry) }
 }
 
 pub(super) struct Validator<'d> {

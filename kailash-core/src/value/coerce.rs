@@ -42,15 +42,18 @@ impl Value {
 }
 
 /// Deserializes a `T`. Tracking the path allocates, so only a second pass after an error does it.
-#[inline]
+#[inline(always)]
 pub(crate) fn deserialize_located<'de, T: DeserializeOwned, D: Deserializer<'de, Error = Mismatch>>(
     source: impl Fn() -> D,
     code: &'static str,
 ) -> Result<T> {
-    T::deserialize(source()).map_err(|mismatch| {
-        let tracked = serde_path_to_error::deserialize::<_, T>(source());
-        located_error(code, &mismatch, tracked.err().map(|error| error.path().to_string()))
-    })
+    T::deserialize(source())
+        .map_err(|mismatch| located_error(code, &mismatch, mismatch_path::<T, D>(source())))
+}
+
+#[cold]
+fn mismatch_path<'de, T: DeserializeOwned, D: Deserializer<'de>>(source: D) -> Option<String> {
+    serde_path_to_error::deserialize::<_, T>(source).err().map(|error| error.path().to_string())
 }
 
 #[cold]
@@ -88,7 +91,7 @@ fn elements(array: &Array) -> impl Iterator<Item = Coercing<Value>> {
 
 macro_rules! deserialize_numbers {
     ($($method:ident)*) => {$(
-        #[inline]
+        #[inline(always)]
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
             match self.0.borrow() {
                 Value::Int(n) => visitor.visit_i64(*n),

@@ -189,7 +189,17 @@ impl WorkflowBuilder {
         nesting: &Nesting,
         external_inputs: &[(Text, Text)],
     ) -> Result<Workflow, Issues> {
-        let validated = validate(Arc::clone(&self.document), registry, nesting, external_inputs);
+        self.with_malformed(validate(&mut Arc::clone(&self.document), registry, nesting, external_inputs))
+    }
+
+    /// Like [`WorkflowBuilder::build`], but names the inferred ports in the builder's own document instead of a copy.
+    #[doc(hidden)]
+    pub fn build_in_place(&mut self, registry: &Registry) -> Result<Workflow, Issues> {
+        let validated = validate(&mut self.document, registry, &Nesting::default(), &[]);
+        self.with_malformed(validated)
+    }
+
+    fn with_malformed(&self, validated: Result<Workflow, Issues>) -> Result<Workflow, Issues> {
         if self.malformed.is_empty() {
             return validated;
         }

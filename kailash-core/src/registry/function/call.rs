@@ -5,10 +5,7 @@ use std::future::Future;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
-use super::{
-    FunctionOutput,
-    signature::{Arguments, Signature},
-};
+use super::{FunctionOutput, arguments::Arguments, signature::Signature};
 use crate::{
     Result,
     node::{Body, Context, Inputs},

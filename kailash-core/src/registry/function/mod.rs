@@ -1,14 +1,15 @@
 //! Function nodes: node types made from plain functions, whose ports and schema follow from their Rust types.
 
+mod arguments;
 mod call;
 mod returned;
 mod signature;
 
 use std::sync::Arc;
 
+pub use arguments::AsItem;
 pub use call::NodeFunction;
 pub use returned::{FunctionOutput, NodeResult};
-pub use signature::AsItem;
 pub(super) use signature::{FunctionTypes, Signature};
 
 use super::{RegisteredType, Registry};

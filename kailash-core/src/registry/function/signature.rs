@@ -1,33 +1,24 @@
-//! The ports of a function node, derived from the JSON Schemas of its types, and the reading of its argument.
+//! The ports of a function node, derived from the JSON Schemas of its types.
 
 use std::{
-    any::Any,
     collections::BTreeSet,
     sync::{Mutex, PoisonError},
 };
 
 use schemars::{JsonSchema, generate::SchemaSettings};
 use serde::{
-    Deserialize, Deserializer,
-    de::{DeserializeOwned, Error as _, Visitor, value::MapDeserializer},
+    Deserializer,
+    de::{DeserializeOwned, Error as _, Visitor},
     forward_to_deserialize_any,
 };
 use serde_json::{Map as JsonMap, Value as Json};
 
+use super::arguments::{Arguments, ITEM};
 use crate::{
-    Kind, Result, Value,
-    node::{Effect, Input, Inputs, Output, Spec},
-    value::{Coercing, Mismatch, deserialize_located},
+    Kind, Result,
+    node::{Effect, Input, Output, Spec},
+    value::Mismatch,
 };
-
-/// The input of a function whose argument is not a struct, named as in `Expression`.
-const ITEM: &str = "item";
-
-/// An argument of a function node that arrives whole at the input `item`, instead of field by field. Use it for the
-/// items of a stream, and for a struct that another function returns.
-#[derive(Debug, Deserialize, JsonSchema)]
-#[schemars(inline, description = "")]
-pub struct AsItem<T>(pub T);
 
 /// The schema ids of a function's argument, if that is a struct, and of its result.
 #[derive(Clone, Default)]
@@ -111,44 +102,6 @@ impl Signature {
         let fields = self.inputs.iter().map(|(input, _)| (input.name.as_str().into(), input.required));
         Arguments { fields: self.is_struct.then(|| fields.collect()) }
     }
-}
-
-/// Reads the argument of a function from the inputs of its node.
-#[doc(hidden)]
-pub struct Arguments {
-    /// The name of each field and whether it is required, if the argument is a struct.
-    fields: Option<Vec<(String, bool)>>,
-}
-
-impl Arguments {
-    #[inline]
-    pub(super) fn read<A: DeserializeOwned + 'static>(&self, inputs: &mut Inputs) -> Result<A> {
-        let Some(fields) = &self.fields else { return read_item(inputs.take(0).unwrap_or_default()) };
-        let entries = || {
-            fields.iter().enumerate().filter_map(|(index, (name, required))| {
-                // A null counts as no value, so that the default of the field applies.
-                let value = inputs.get(index).filter(|value| *required || !value.is_null())?;
-                Some((name.as_str(), Coercing(value)))
-            })
-        };
-        deserialize_located(|| MapDeserializer::new(entries()), "input.kind")
-    }
-}
-
-#[inline]
-fn read_item<A: DeserializeOwned + 'static>(item: Value) -> Result<A> {
-    // A `Value` is passed on without a copy.
-    let mut slot = Some(item);
-    if let Some(same) = (&mut slot as &mut dyn Any).downcast_mut::<Option<A>>().and_then(Option::take) {
-        return Ok(same);
-    }
-    let item = slot.unwrap_or_default();
-    deserialize_located(|| Coercing(&item), "input.kind").map_err(|error| {
-        let path = error.place().unwrap_or_default();
-        let dot = if path.is_empty() || path.starts_with('[') { "" } else { "." };
-        let place = format!("{ITEM}{dot}{path}");
-        error.at(place)
-    })
 }
 
 fn schema_of<T: JsonSchema>() -> (Json, JsonMap<String, Json>) {

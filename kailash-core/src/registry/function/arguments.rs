@@ -1,0 +1,90 @@
+//! Reads the argument of a function node from its inputs.
+
+use std::any::Any;
+
+use schemars::JsonSchema;
+use serde::{
+    Deserialize,
+    de::{
+        DeserializeOwned, DeserializeSeed, MapAccess,
+        value::{MapAccessDeserializer, StrDeserializer},
+    },
+};
+
+use crate::{
+    Result, Value,
+    node::Inputs,
+    value::{Coercing, Mismatch, deserialize_located},
+};
+
+/// The input of a function whose argument is not a struct, named as in `Expression`.
+pub(super) const ITEM: &str = "item";
+
+/// An argument of a function node that arrives whole at the input `item`, instead of field by field. Use it for the
+/// items of a stream, and for a struct that another function returns.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(inline, description = "")]
+pub struct AsItem<T>(pub T);
+
+/// Reads the argument of one function.
+#[doc(hidden)]
+pub struct Arguments {
+    /// The name of each field and whether it is required, if the argument is a struct.
+    pub(super) fields: Option<Vec<(String, bool)>>,
+}
+
+impl Arguments {
+    #[inline(always)]
+    pub(super) fn read<A: DeserializeOwned + 'static>(&self, inputs: &mut Inputs) -> Result<A> {
+        let Some(fields) = &self.fields else { return read_item(inputs.take(0).unwrap_or_default()) };
+        let entries = || InputEntries { fields, inputs, next: 0, value: &Value::Null };
+        deserialize_located(|| MapAccessDeserializer::new(entries()), "input.kind")
+    }
+}
+
+/// The inputs that have a value, as the entries of a map. serde's `MapDeserializer` adds a tenth to the cost of a node.
+struct InputEntries<'a> {
+    fields: &'a [(String, bool)],
+    inputs: &'a Inputs,
+    next: usize,
+    /// The value of the last key.
+    value: &'a Value,
+}
+
+impl<'de> MapAccess<'de> for InputEntries<'_> {
+    type Error = Mismatch;
+
+    #[inline(always)]
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Mismatch> {
+        while let Some((name, required)) = self.fields.get(self.next) {
+            self.next += 1;
+            // A null counts as no value, so that the default of the field applies.
+            if let Some(value) = self.inputs.get(self.next - 1).filter(|value| *required || !value.is_null())
+            {
+                self.value = value;
+                return seed.deserialize(StrDeserializer::new(name)).map(Some);
+            }
+        }
+        Ok(None)
+    }
+
+    #[inline(always)]
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Mismatch> {
+        seed.deserialize(Coercing(self.value))
+    }
+}
+
+fn read_item<A: DeserializeOwned + 'static>(item: Value) -> Result<A> {
+    // A `Value` is passed on without a copy.
+    let mut slot = Some(item);
+    if let Some(same) = (&mut slot as &mut dyn Any).downcast_mut::<Option<A>>().and_then(Option::take) {
+        return Ok(same);
+    }
+    let item = slot.unwrap_or_default();
+    deserialize_located(|| Coercing(&item), "input.kind").map_err(|error| {
+        let path = error.place().unwrap_or_default();
+        let dot = if path.is_empty() || path.starts_with('[') { "" } else { "." };
+        let place = format!("{ITEM}{dot}{path}");
+        error.at(place)
+    })
+}
