@@ -256,3 +256,37 @@ fn declared_input_leaves_the_other_one_to_the_connection() -> Result<()> {
     assert_eq!(results.read::<String>("label")?, "a: 2");
     Ok(())
 }
+
+#[test]
+fn fields_get_their_inputs_with_every_serde_attribute() -> Result<()> {
+    #[kailash::data]
+    struct Skipping {
+        z: u8,
+        #[serde(skip)]
+        skipped: u8,
+        #[serde(rename = "a", default)]
+        renamed: u8,
+    }
+    #[kailash::data]
+    struct Aliased {
+        #[serde(alias = "b")]
+        z: u8,
+        a: u8,
+    }
+    #[kailash::data]
+    struct Flattened {
+        #[serde(flatten)]
+        inner: Aliased,
+    }
+    let graph = Graph::new("attributes");
+    let nodes = [
+        graph.function("Skipping", |s: Skipping| [s.z + s.skipped, s.renamed]),
+        graph.function("Aliased", |a: Aliased| [a.z, a.a]),
+        graph.function("Flattened", |f: Flattened| [f.inner.z, f.inner.a]),
+    ];
+    let (results, _) = kailash::runtime()?.execute(&graph.build()?, Params::new().at("z", 1).at("a", 2))?;
+    for node in &nodes {
+        assert_eq!(results.read::<[u8; 2]>(node)?, [1, 2], "{node}");
+    }
+    Ok(())
+}

@@ -6,8 +6,8 @@ use schemars::JsonSchema;
 use serde::{
     Deserialize,
     de::{
-        DeserializeOwned, DeserializeSeed, MapAccess,
-        value::{MapAccessDeserializer, StrDeserializer},
+        DeserializeOwned, DeserializeSeed, MapAccess, SeqAccess,
+        value::{MapAccessDeserializer, SeqAccessDeserializer, StrDeserializer},
     },
 };
 
@@ -31,14 +31,43 @@ pub struct AsItem<T>(pub T);
 pub struct Arguments {
     /// The name of each field and whether it is required, if the argument is a struct.
     pub(super) fields: Option<Vec<(String, bool)>>,
+    /// Whether the inputs are exactly the fields of the struct, in their order.
+    pub(super) is_positional: bool,
 }
 
 impl Arguments {
     #[inline(always)]
     pub(super) fn read<A: DeserializeOwned + 'static>(&self, inputs: &mut Inputs) -> Result<A> {
         let Some(fields) = &self.fields else { return read_item(inputs.take(0).unwrap_or_default()) };
+        // By position no names are compared. An absent input needs its name, and so does the place of an error.
+        if self.is_positional
+            && (0..fields.len()).all(|index| inputs.get(index).is_some_and(|value| !value.is_null()))
+            && let Ok(argument) = A::deserialize(SeqAccessDeserializer::new(InputValues { inputs, next: 0 }))
+        {
+            return Ok(argument);
+        }
+        Self::read_by_name(fields, inputs)
+    }
+
+    fn read_by_name<A: DeserializeOwned>(fields: &[(String, bool)], inputs: &Inputs) -> Result<A> {
         let entries = || InputEntries { fields, inputs, next: 0, value: &Value::Null };
         deserialize_located(|| MapAccessDeserializer::new(entries()), "input.kind")
+    }
+}
+
+/// The inputs as a sequence.
+struct InputValues<'a> {
+    inputs: &'a Inputs,
+    next: usize,
+}
+
+impl<'de> SeqAccess<'de> for InputValues<'_> {
+    type Error = Mismatch;
+
+    #[inline(always)]
+    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Mismatch> {
+        self.next += 1;
+        self.inputs.get(self.next - 1).map(|value| seed.deserialize(Coercing(value))).transpose()
     }
 }
 

@@ -33,6 +33,8 @@ pub struct Signature {
     /// Each input with the schema of its type.
     inputs: Vec<(Input, Json)>,
     is_struct: bool,
+    /// False if a field has an alias, is flattened, or is missing from the schema.
+    is_positional: bool,
     /// The schemas of recursive types, which those of the inputs refer to.
     definitions: JsonMap<String, Json>,
     summary: &'static str,
@@ -50,6 +52,7 @@ impl Signature {
             inputs: Vec::new(),
             types: FunctionTypes { argument: None, result: Some(result.to_owned()) },
             is_struct: true,
+            is_positional: false,
             definitions: JsonMap::new(),
             summary: "A function of this program.",
             output: kind_of(&output),
@@ -74,7 +77,14 @@ impl Signature {
         inputs.sort_by_key(|(input, _)| declared.iter().position(|name| input.name == *name));
         let summary = schema["description"].as_str().or_else(|| schema["title"].as_str());
         let types = FunctionTypes { argument: Some(A::schema_id().into_owned()), ..signature.types };
-        Self { inputs, types, summary: summary.map_or(signature.summary, intern_summary), ..signature }
+        let is_positional = inputs.iter().map(|(input, _)| input.name.as_str()).eq(declared.iter().copied());
+        Self {
+            inputs,
+            is_positional,
+            types,
+            summary: summary.map_or(signature.summary, intern_summary),
+            ..signature
+        }
     }
 
     pub(super) fn spec(&self, name: &'static str) -> Spec {
@@ -100,7 +110,7 @@ impl Signature {
 
     pub(super) fn arguments(&self) -> Arguments {
         let fields = self.inputs.iter().map(|(input, _)| (input.name.as_str().into(), input.required));
-        Arguments { fields: self.is_struct.then(|| fields.collect()) }
+        Arguments { fields: self.is_struct.then(|| fields.collect()), is_positional: self.is_positional }
     }
 }
 
