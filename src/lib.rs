@@ -18,8 +18,8 @@ pub use kailash_runtime::{
     IntoItems, IntoSinkResult, Journal, JournaledRun, LinkTransport, Linker, LocalRuntime, NodeError,
     NodeRef, NodeStats, NodeStatus, OutputRetention, PeerConnector, Permit, Plan, Prepared, Results,
     ResumeCondition, RunControl, RunEnd, RunError, RunHandle, Runtime, SalvageOutcome, Salvaged, Settings,
-    StartOptions, SteadyTime, Summary, System, TimelineEntry, TimerClock, Unfinished, WarmupReport,
-    runtime_by_name,
+    StartOptions, SteadyTime, Summary, System, TimedHistoryEntry, TimelineEntry, TimerClock, Unfinished,
+    WarmupReport, runtime_by_name,
 };
 
 #[cfg(feature = "isolated")]
@@ -84,8 +84,8 @@ mod guides {
     mod outputs {}
     #[doc = include_str!("../guides/custom-tool.md")]
     mod custom_tool {}
-    #[doc = include_str!("../guides/functions.md")]
-    mod functions {}
+    #[doc = include_str!("../guides/function-nodes.md")]
+    mod function_nodes {}
     #[doc = include_str!("../guides/writing-a-node.md")]
     mod writing_a_node {}
     #[doc = include_str!("../README.md")]

@@ -33,7 +33,7 @@ pub use flow::{FlowPart, IsolatedControl, IsolatedFlow, IsolatedRuntime, SocketF
 pub use flow::{RedisListener, RedisSockets};
 pub use journal::{
     HistoryEntry, Journal, JournaledRun, LastRecord, ResumeCondition, RunEnd, SalvageOutcome, Salvaged,
-    Summary, TimelineEntry,
+    Summary, TimedHistoryEntry, TimelineEntry,
 };
 pub use plan::Plan;
 #[doc(hidden)]

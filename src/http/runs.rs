@@ -105,14 +105,14 @@ pub(super) async fn history(
 ) -> Result<Response, Problem> {
     let HistoryQuery { from, limit } = parse_query(params)?;
     let limit = page_limit(limit, PAGE_LIMITS.1)?;
-    let mut history = app.0.host.runs.history(resolve_run(&app, &run).await?, from, limit).await?;
+    let mut history = app.0.host.runs.timed_history(resolve_run(&app, &run).await?, from, limit).await?;
     if !caller.can_see_outputs() {
         history
             .iter_mut()
-            .filter_map(|entry| entry.message.as_mut())
+            .filter_map(|timed| timed.entry.message.as_mut())
             .for_each(|message| REDACTED_MESSAGE.clone_into(message));
     }
-    let next = history.last().filter(|_| history.len() == limit).map(|last| last.seq + 1);
+    let next = history.last().filter(|_| history.len() == limit).map(|last| last.entry.seq + 1);
     json_response(StatusCode::OK, &json!({ "history": history, "next": next }))
 }
 

@@ -136,7 +136,7 @@ guides! {
     flows_works_as_written: "flows.md";
     formats_works_as_written: "formats.md";
     former_names_works_as_written: "former-names.md";
-    functions_works_as_written: "functions.md";
+    function_nodes_works_as_written: "function-nodes.md";
     getting_started_works_as_written: "getting-started.md";
     glossary_works_as_written: "glossary.md";
     inputs_works_as_written: "inputs.md";

@@ -41,10 +41,11 @@ fn run_started_from_the_page_shows_its_outputs_and_timeline() {
     assert!(times.contains("skipped") && times.contains("ms"), "{times}");
     assert!(browser.text("main").contains("daily-report version 1"));
     browser.screenshot("run");
-    // After a reload the events are lost, and the timeline uses the order in the journal.
+    // After a reload the events are lost, and the timeline uses the times in the journal.
     browser.reload();
-    browser.wait_for_text("the journal stores no node timings");
-    assert!(browser.text(".timeline").contains("done"));
+    browser.wait_for_text("From the journal");
+    let times = browser.text(".timeline");
+    assert!(times.contains("pause") && times.contains("µs"), "{times}");
     assert_eq!(browser.take_errors(), [""; 0]);
 }
 

@@ -37,6 +37,37 @@ pub struct HistoryEntry {
     pub message: Option<String>,
 }
 
+/// A [`HistoryEntry`] with the time that its node ran.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct TimedHistoryEntry {
+    /// The entry.
+    #[serde(flatten)]
+    pub entry: HistoryEntry,
+    /// When a node that is `done`, `failed` or `suspended` started or was last woken. Release 0.1.0 did not record it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub started_at: Option<Timestamp>,
+    /// How long it ran since then, in milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub duration_ms: Option<f64>,
+}
+
+impl TimedHistoryEntry {
+    fn new(run: RunId, seq: u64, record: JournalRecord) -> Self {
+        let time = match &record {
+            JournalRecord::Done { time, .. }
+            | JournalRecord::Failed { time, .. }
+            | JournalRecord::Suspended { time, .. } => *time,
+            _ => None,
+        };
+        Self {
+            entry: to_entry(run, seq, record),
+            started_at: time.map(|time| time.started_at()),
+            duration_ms: time.map(|time| time.duration().as_secs_f64() * 1e3),
+        }
+    }
+}
+
 pub(super) async fn read(journal: &Journal, run: RunId) -> Result<Vec<HistoryEntry>> {
     let (mut records, mut history) = (RecordReader::new(journal, run), Vec::new());
     while let Some(page) = records.next_page().await? {
@@ -51,12 +82,15 @@ pub(super) async fn read_page(
     run: RunId,
     from: u64,
     limit: usize,
-) -> Result<Vec<HistoryEntry>> {
+) -> Result<Vec<TimedHistoryEntry>> {
     let entries = journal.log.read(run, from, limit).await?;
     if entries.is_empty() && journal.log.last(run).await?.is_none() {
         return Err(unknown_run_error(run));
     }
-    entries.iter().map(|entry| Ok(to_entry(run, entry.seq, JournalRecord::decode(&entry.body)?))).collect()
+    entries
+        .iter()
+        .map(|entry| Ok(TimedHistoryEntry::new(run, entry.seq, JournalRecord::decode(&entry.body)?)))
+        .collect()
 }
 
 /// Returns whether `record` is more than the driver's check of a cycle's time limit.

@@ -31,7 +31,7 @@ use kailash_core::{
 };
 
 pub(crate) use blocked_runs::{BlockedRunGuard, BlockedRuns};
-pub use history::HistoryEntry;
+pub use history::{HistoryEntry, TimedHistoryEntry};
 pub use journaled_run::{JournaledRun, RunEnd};
 pub(crate) use journaled_run::{
     PriorRun, RecordedResult, RecordedUnits, SuspensionState, in_doubt_error, run_ended_error,
@@ -115,6 +115,19 @@ impl Journal {
     /// # Errors
     /// Same as [`Journal::history`].
     pub async fn history_page(&self, run: RunId, from: u64, limit: usize) -> Result<Vec<HistoryEntry>> {
+        Ok(self.timed_history_page(run, from, limit).await?.into_iter().map(|timed| timed.entry).collect())
+    }
+
+    /// Like [`Journal::history_page`], with the times of the nodes.
+    ///
+    /// # Errors
+    /// Same as [`Journal::history`].
+    pub async fn timed_history_page(
+        &self,
+        run: RunId,
+        from: u64,
+        limit: usize,
+    ) -> Result<Vec<TimedHistoryEntry>> {
         history::read_page(self, run, from, limit).await
     }
 

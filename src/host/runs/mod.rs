@@ -71,7 +71,7 @@ use kailash_core::{
     Error, ErrorKind, Result, Retry, RunId, RunStatus, Text,
     exec::{Priority, Timestamp},
 };
-use kailash_runtime::{HistoryEntry, ResumeCondition, RunControl, Runtime};
+use kailash_runtime::{HistoryEntry, ResumeCondition, RunControl, Runtime, TimedHistoryEntry};
 use tokio::sync::{Notify, watch};
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
@@ -248,9 +248,19 @@ impl Runs {
     /// # Errors
     /// Kind `Missing` for an unknown run; damaged storage.
     pub async fn history(&self, run: RunId, from: u64, limit: usize) -> Result<Vec<HistoryEntry>> {
+        Ok(self.timed_history(run, from, limit).await?.into_iter().map(|timed| timed.entry).collect())
+    }
+
+    /// Like [`Runs::history`], with the times of the nodes.
+    pub(crate) async fn timed_history(
+        &self,
+        run: RunId,
+        from: u64,
+        limit: usize,
+    ) -> Result<Vec<TimedHistoryEntry>> {
         self.summary(run)?;
         match &self.0.storage {
-            Some(storage) => storage.journal.history_page(run, from, limit).await,
+            Some(storage) => storage.journal.timed_history_page(run, from, limit).await,
             None => Ok(Vec::new()),
         }
     }

@@ -191,6 +191,8 @@ pub(super) fn schemas() -> Json {
             "status": reference("RunStatus"),
             "code": { "type": "string", "description": "The stable code of the error." },
             "message": text,
-        }), &["unit", "at", "signal", "status", "code", "message"]),
+            "started_at": time("When the node started or was last woken."),
+            "duration_ms": { "type": "number", "description": "How long the node ran since then." },
+        }), &["unit", "at", "signal", "status", "code", "message", "started_at", "duration_ms"]),
     })
 }

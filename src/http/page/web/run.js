@@ -35,8 +35,8 @@ export async function runPage(main, { parts: [, id] }, signal) {
     if (live()) return;
     const { history } = await api(`${path}/history`, { signal });
     if (live() || !history.some(({ unit }) => unit)) return;
-    drawHistory(chart, history);
-    chartWith(h("p.quiet", "Order only: the journal stores no node timings."));
+    const hasTimes = drawHistory(chart, history);
+    chartWith(h("p.quiet", hasTimes ? "From the journal, without waits and skipped nodes." : "Order only: this journal has no times of nodes."));
   };
 
   const load = async () => {

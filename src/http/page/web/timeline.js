@@ -1,4 +1,4 @@
-// Gantt chart of a run from its events; from the journal, it shows only the order.
+// Gantt chart of a run from its events, or from its journal.
 
 import { fill, h } from "./dom.js";
 import { now, span } from "./format.js";
@@ -65,16 +65,42 @@ function rowsOf(events) {
 /** Draws a run's events into `target`; returns false if there are no rows. */
 export function drawEvents(target, events) {
   const { rows, begin, end } = rowsOf(events);
-  const last = end ?? now();
-  const all = Math.max(last - begin, 0.001);
-  const text = ({ state, took, units }) => (state === "done" ? (units.size > 1 ? `${units.size} × · ` : "") + span(took) : state);
-  const bar = ({ from, to, state }) => bit(state, (from - begin) / all, ((to ?? last) - from) / all);
-  if (rows.length > 0) fill(target, axis(all), items(rows, text, bar));
+  if (rows.length > 0) drawRows(target, rows, begin, end ?? now());
   return rows.length > 0;
 }
 
-/** Draws journal entries in order. */
+function drawRows(target, rows, begin, last) {
+  const all = Math.max(last - begin, 0.001);
+  const text = ({ state, took, units }) => (state === "done" ? (units.size > 1 ? `${units.size} × · ` : "") + span(took) : state);
+  const bar = ({ from, to, state }) => bit(state, (from - begin) / all, ((to ?? last) - from) / all);
+  fill(target, axis(all), items(rows, text, bar));
+}
+
+/** Draws journal entries; returns false if they have no times, so that only their order is drawn. */
 export function drawHistory(target, history) {
+  const timed = history.filter(({ started_at }) => started_at);
+  if (timed.length === 0) drawOrder(target, history);
+  else drawTimes(target, timed);
+  return timed.length > 0;
+}
+
+/** Parses a time with its fraction of a millisecond, which `Date` drops. */
+function preciseTime(text) {
+  return Date.parse(text) + Number(`0.${/\.\d{3}(\d+)/.exec(text)?.[1] ?? 0}`);
+}
+
+function drawTimes(target, entries) {
+  const rows = new Rows();
+  let [begin, end] = [Infinity, -Infinity];
+  for (const { type, unit, started_at, duration_ms, message = "" } of entries) {
+    const [row, state, from] = [rows.of(unit), OF_JOURNAL[type], preciseTime(started_at)];
+    Object.assign(row, { state, note: message, took: row.took + duration_ms }).bars.push({ from, to: from + duration_ms, state });
+    [begin, end] = [Math.min(begin, from), Math.max(end, from + duration_ms)];
+  }
+  drawRows(target, [...rows.values()], begin, end);
+}
+
+function drawOrder(target, history) {
   const rows = new Rows();
   history.forEach(({ type, unit, message = "" }, at) => {
     if (!unit) return;
