@@ -126,8 +126,11 @@ pub(super) fn run_properties() -> Json {
         "execution_time": { "type": "number", "minimum": 0, "description": "The duration of the run, in seconds." },
         "outputs": {
             "type": "object",
-            "description": "The outputs that the document declares, by name; one without a value is null. If it declares none, \
-                            the outputs by node and output name. NaN and infinite numbers are null.",
+            "description": "The outputs of the run. NaN and infinite numbers are null.",
+            "anyOf": [
+                { "description": "Without declared outputs: by node and output name.", "additionalProperties": { "type": "object" } },
+                { "description": "The outputs that the document declares, by name; one without a value is null." },
+            ],
         },
         "errors": { "type": "array", "minItems": 1, "items": reference("Failure") },
         "skipped": { "type": "array", "minItems": 1, "description": "Nodes that were not run.", "items": { "type": "string" } },
