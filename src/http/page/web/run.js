@@ -35,8 +35,7 @@ export async function runPage(main, { parts: [, id] }, signal) {
     if (live()) return;
     const { history } = await api(`${path}/history`, { signal });
     if (live() || !history.some(({ unit }) => unit)) return;
-    const hasTimes = drawHistory(chart, history);
-    chartWith(h("p.quiet", hasTimes ? "From the journal, without waits and skipped nodes." : "Order only: this journal has no times of nodes."));
+    chartWith(h("p.quiet", drawHistory(chart, history) ? "From the journal, without waits." : "Order only: this journal has no times."));
   };
 
   const load = async () => {

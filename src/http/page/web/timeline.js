@@ -69,46 +69,28 @@ export function drawEvents(target, events) {
   return rows.length > 0;
 }
 
-function drawRows(target, rows, begin, last) {
+function drawRows(target, rows, begin, last, timed = true) {
   const all = Math.max(last - begin, 0.001);
-  const text = ({ state, took, units }) => (state === "done" ? (units.size > 1 ? `${units.size} × · ` : "") + span(took) : state);
+  const text = ({ state, took, units }) => (timed && state === "done" ? (units.size > 1 ? `${units.size} × · ` : "") + span(took) : state);
   const bar = ({ from, to, state }) => bit(state, (from - begin) / all, ((to ?? last) - from) / all);
-  fill(target, axis(all), items(rows, text, bar));
+  fill(target, timed && axis(all), items(rows, text, bar));
 }
 
-/** Draws journal entries; returns false if they have no times, so that only their order is drawn. */
+/** Draws journal entries; returns false if they have no times, only an order. */
 export function drawHistory(target, history) {
-  const timed = history.filter(({ started_at }) => started_at);
-  if (timed.length === 0) drawOrder(target, history);
-  else drawTimes(target, timed);
-  return timed.length > 0;
-}
-
-/** Parses a time with its fraction of a millisecond, which `Date` drops. */
-function preciseTime(text) {
-  return Date.parse(text) + Number(`0.${/\.\d{3}(\d+)/.exec(text)?.[1] ?? 0}`);
-}
-
-function drawTimes(target, entries) {
   const rows = new Rows();
-  let [begin, end] = [Infinity, -Infinity];
-  for (const { type, unit, started_at, duration_ms, message = "" } of entries) {
-    const [row, state, from] = [rows.of(unit), OF_JOURNAL[type], preciseTime(started_at)];
-    Object.assign(row, { state, note: message, took: row.took + duration_ms }).bars.push({ from, to: from + duration_ms, state });
-    [begin, end] = [Math.min(begin, from), Math.max(end, from + duration_ms)];
-  }
-  drawRows(target, [...rows.values()], begin, end);
-}
-
-function drawOrder(target, history) {
-  const rows = new Rows();
-  history.forEach(({ type, unit, message = "" }, at) => {
-    if (!unit) return;
-    const state = OF_JOURNAL[type] ?? "done";
-    Object.assign(rows.of(unit), { state, note: message }).bars.push({ at, state });
+  const timed = history.some(({ started_at }) => started_at);
+  let [begin, end] = [Infinity, 0];
+  history.forEach(({ type, unit, started_at: at, duration_ms: took = 1, message: note = "" }, index) => {
+    if (!unit || (timed && !at)) return;
+    // Date drops the fraction of a millisecond.
+    const from = at ? Date.parse(at) + Number(`0.${/\.\d{3}(\d+)/.exec(at)?.[1] ?? 0}`) : index;
+    const [row, state] = [rows.of(unit), OF_JOURNAL[type]];
+    Object.assign(row, { state, note, took: row.took + took }).bars.push({ from, to: from + took, state });
+    [begin, end] = [Math.min(begin, from), Math.max(end, from + took)];
   });
-  const bar = ({ at, state }) => bit(state, at / history.length, 1 / history.length);
-  fill(target, items([...rows.values()], ({ state }) => state, bar));
+  drawRows(target, [...rows.values()], begin, end, timed);
+  return timed;
 }
 
 function items(rows, text, bar) {
