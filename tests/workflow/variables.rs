@@ -138,8 +138,8 @@ fn node_that_a_branch_may_skip_does_not_reject_the_run() {
     let switch = json!({ "type": "Switch", "config": { "input_data": 1, "operator": ">", "value": 5 } });
     let filter = json!({ "type": "Filter", "config": { "operator": ">" } });
     let nodes = json!({
-        "switch": switch, "one": expression("1"), "near": expression("nobody"), "far": expression("nobody"),
-        "filter": filter, "filtered": expression("nobody"),
+        "switch": switch, "one": expression("1"), "near": expression("absent"), "far": expression("absent"),
+        "filter": filter, "filtered": expression("absent"),
     });
     let mut connections = vec![
         ("switch.true_output", "near.item"),
@@ -160,7 +160,7 @@ fn node_on_an_empty_stream_does_not_reject_the_run() {
     let folder = tempfile::tempdir().expect("a folder");
     std::fs::write(folder.path().join("empty.jsonl"), "").expect("a file");
     let read = json!({ "type": "JSONLinesReader", "config": { "file_path": "empty.jsonl" } });
-    let mut streamed = document(&json!({ "read": read, "each": expression("nobody") }), &[]);
+    let mut streamed = document(&json!({ "read": read, "each": expression("absent") }), &[]);
     streamed["connections"] = json!([{ "from": "read.data", "to": "each.item", "stream": true }]);
     let runtime = LocalRuntime::new(kailash::services_in(folder.path()).expect("services"));
     runtime.execute(&build(&streamed), Params::new()).expect("the run completes");
@@ -191,19 +191,19 @@ fn input_of_a_nested_workflow_is_required_if_its_variable_is() {
 
 #[test]
 fn handled_failure_gives_a_warning_and_the_run_completes() {
-    let inner = inner_document(&json!({ "each": expression("nobody") }));
+    let inner = inner_document(&json!({ "each": expression("absent") }));
     let each = json!({ "type": "ForEach", "config": {
         "workflow": inner, "item": "each.item", "items": [1], "on_error": "null",
     } });
     let saga = json!({ "type": "SagaCoordinator", "config": {
-        "on_failure": "branch", "steps": [{ "id": "step", "action": expression("nobody") }],
+        "on_failure": "branch", "steps": [{ "id": "step", "action": expression("absent") }],
     } });
     for node in [each, saga] {
         let handled = document(&json!({ "node": node }), &[]);
         assert_completes(&handled);
         let warnings = warnings(&handled);
         let [warning] = &warnings[..] else { panic!("{warnings:?}") };
-        assert!(warning.starts_with("input.out_of_reach") && warning.contains("`nobody`"), "{warning}");
+        assert!(warning.starts_with("input.out_of_reach") && warning.contains("`absent`"), "{warning}");
     }
 }
 
