@@ -63,7 +63,7 @@ pub(super) fn main(args: &Args) -> Result<ExitCode> {
     };
     if dialect == Dialect::Own {
         // Untranslatable parts stay in the document so that nothing is lost. `kailash run` rejects them.
-        let mut issues = translate(&mut document, &load::registry()?);
+        let mut issues = translate(&mut document, &load::registry());
         issues.iter_mut().for_each(|issue| issue.severity = Severity::Warning);
         if !issues.is_empty() {
             Refusal::in_source(source, Issues(issues)).print()?;

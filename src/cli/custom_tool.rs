@@ -4,7 +4,7 @@ use std::{path::PathBuf, sync::OnceLock};
 
 use kailash_core::{Error, Registry, Result, validate::Issue};
 
-use super::{load, refusal::Refusal};
+use super::refusal::Refusal;
 
 /// Set before the command starts and never changed, like the arguments of the process.
 static INSTALLED: OnceLock<CustomTool> = OnceLock::new();
@@ -20,7 +20,7 @@ pub(super) struct CustomTool {
 impl CustomTool {
     /// Lets `register` add to the built-in types, and makes the result the registry of every command.
     pub(super) fn install(register: impl FnOnce(&mut Registry) -> Result<()>) -> Result<(), Refusal> {
-        let mut registry = load::built_in_types()?;
+        let mut registry = crate::catalog();
         register(&mut registry).map_err(|error| registration_refusal(&error))?;
         let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
         let name = program.file_name().and_then(|name| name.to_str()).unwrap_or("kailash").to_owned();

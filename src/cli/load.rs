@@ -52,20 +52,13 @@ pub(super) fn change_dir(folder: &Path) -> Result<(), Refusal> {
 }
 
 /// Returns a registry of all node types in this program: the built-in ones and those of a custom tool.
-pub(super) fn registry() -> Result<Registry> {
-    CustomTool::installed().map_or_else(built_in_types, |tool| Ok(tool.registry.clone()))
-}
-
-/// Returns a registry of the node types that Kailash's features provide.
-pub(super) fn built_in_types() -> Result<Registry> {
-    let mut registry = Registry::new();
-    kailash_nodes::register_all(&mut registry)?;
-    Ok(registry)
+pub(super) fn registry() -> Registry {
+    CustomTool::installed().map_or_else(crate::catalog, |tool| tool.registry.clone())
 }
 
 /// Returns all node types in this program and their services, both confined by `policy`.
 pub(super) fn confined_nodes(policy: NodePolicy) -> Result<(Registry, Services)> {
-    let mut registry = registry()?;
+    let mut registry = registry();
     policy.guard(&mut registry, None)?;
     Ok((registry, kailash_nodes::services(ServiceOptions { policy, ..ServiceOptions::default() })?))
 }
@@ -81,7 +74,7 @@ pub(super) fn document(path: &Path) -> Result<(SourceText, Document), Refusal> {
 
 /// Validates the document that was read from `source`, and builds its workflow.
 pub(super) fn workflow(source: SourceText, document: Document) -> Result<(SourceText, Workflow), Refusal> {
-    match WorkflowBuilder::from(document).build(&registry()?) {
+    match WorkflowBuilder::from(document).build(&registry()) {
         Ok(workflow) => Ok((source, workflow)),
         Err(issues) => Err(Refusal::in_source(source, issues)),
     }

@@ -44,10 +44,10 @@ pub(super) struct Args {
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let schema = match (&args.node, &args.inputs, &args.outputs) {
-        (Some(name), ..) => load::registry()?.get(name).map_err(Refusal::from)?.schema().clone(),
+        (Some(name), ..) => load::registry().get(name).map_err(Refusal::from)?.schema().clone(),
         (_, Some(path), _) => workflow(path)?.input_schema(),
         (.., Some(path)) => workflow(path)?.output_schema(),
-        (None, None, None) => document::schema(&load::registry()?),
+        (None, None, None) => document::schema(&load::registry()),
     };
     file::write(None, &format!("{schema:#}\n"))?;
     Ok(ExitCode::SUCCESS)

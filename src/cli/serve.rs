@@ -107,7 +107,7 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
         use std::io::Write;
         let tls = Tls::open(&config).map_err(Refusal::from)?;
         check_cluster_token(&config).map_err(Refusal::from)?;
-        let mut registry = super::load::registry()?;
+        let mut registry = super::load::registry();
         let folder = config.host.folder.as_deref();
         config.node_policy().and_then(|policy| policy.guard(&mut registry, folder)).map_err(Refusal::from)?;
         let issues: Vec<Issue> = check_files(&config, &registry).iter().map(Issue::from_error).collect();
@@ -177,7 +177,7 @@ async fn serve(mut config: Config) -> Result<ExitCode> {
     // Runs resume as soon as the host starts, so first do everything that can refuse the start.
     let keys = Keys::open_unchecked(&config.host.data);
     let socket = Socket::bind(&config.http, &keys).await.map_err(Refusal::from)?;
-    let registry = super::load::registry()?;
+    let registry = super::load::registry();
     let host = Arc::new(Host::start_with(config, registry).await.map_err(Refusal::from)?);
     let listener = Listener::on(socket, Arc::clone(&host)).map_err(Refusal::from)?;
     log_status(format, &format!("kailash serves {}", listener.url()))?;

@@ -73,9 +73,7 @@ impl Host {
     /// # Errors
     /// As [`Host::with`].
     pub async fn start(config: Config) -> Result<Self> {
-        let mut registry = Registry::new();
-        kailash_nodes::register_all(&mut registry)?;
-        Self::start_with(config, registry).await
+        Self::start_with(config, crate::catalog()).await
     }
 
     /// Builds a host with the node types of `registry`, and the services that `config` describes.

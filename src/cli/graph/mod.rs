@@ -52,7 +52,7 @@ enum GraphFormat {
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
     let (_, document) = load::document(&args.file)?;
-    let (picture, dangling) = Picture::of(&document, &load::registry()?);
+    let (picture, dangling) = Picture::of(&document, &load::registry());
     if dangling > 0 {
         let label = TermPainter::stderr().yellow("warning");
         let subject = if dangling == 1 { "connection leads" } else { "connections lead" };

@@ -51,7 +51,7 @@ pub(super) struct Args {
 
 /// Runs the command.
 pub(super) fn main(args: &Args) -> Result<ExitCode> {
-    let registry = load::registry()?;
+    let registry = load::registry();
     let mut out = out();
     if let Some(name) = &args.name {
         let registered = registry.get(name).map_err(Refusal::from)?;

@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn optional_enum_parameters_declare_a_default() {
-        let registry = load::registry().unwrap();
+        let registry = load::registry();
         for registered in registry.types() {
             let schema = registered.schema();
             for (name, property) in schema["properties"].as_object().into_iter().flatten() {

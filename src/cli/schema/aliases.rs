@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn every_row_finds_its_place_in_the_schema() {
-        let registry = crate::cli::load::registry().unwrap();
+        let registry = crate::cli::load::registry();
         for (types, usual, aliases) in KEYS.iter().chain(VALUES) {
             // A build may lack some of the types.
             for registered in types.iter().filter_map(|name| registry.get(name).ok()) {

@@ -156,7 +156,7 @@ mod tests {
     }
 
     fn schema_with_menu() -> Json {
-        let mut registry = crate::cli::load::registry().unwrap();
+        let mut registry = crate::cli::load::registry();
         registry.register::<Menu>().unwrap();
         schema(&registry)
     }
