@@ -52,7 +52,7 @@ impl DialectSpec {
 pub(super) const CYCLE_FIELDS: [&str; 5] =
     ["max_iterations", "convergence_check", "condition", "cycle_id", "parent_cycle"];
 
-/// The fields of a document in both dialects of the SDK. The last three are listed so that they are never written
+/// The fields of a document in both dialects of the SDK. The last four are listed so that they are never written
 /// from `extra`: a reader would take them for fields of the native dialect.
 const SDK_DOCUMENT_FIELDS: &[&str] = &[
     "name",
@@ -64,6 +64,7 @@ const SDK_DOCUMENT_FIELDS: &[&str] = &[
     "format",
     "inputs",
     "outputs",
+    "place",
 ];
 
 static NATIVE: DialectSpec = DialectSpec {
@@ -84,6 +85,7 @@ static NATIVE: DialectSpec = DialectSpec {
         "parameters",
         "inputs",
         "outputs",
+        "place",
         "on_failure",
         "timeout_ms",
         "nodes",

@@ -6,7 +6,7 @@ use super::{
     extra::{self, LevelWriter, PreservedFields},
     inputs,
     issue_collector::{DocumentLocation, IssueCollector},
-    nodes, outputs,
+    nodes, outputs, place,
     raw::{RawDocument, RawSection},
     signature, typed,
 };
@@ -79,7 +79,14 @@ fn read_fields(
                     preserved.record(field, value);
                 }
             }
-            inputs::INPUTS | outputs::OUTPUTS => signature::reject_unversioned(&field, issues),
+            place::PLACE if spec.strict => {
+                document.place = place::read(&value, issues);
+                let canonical = document.place.as_ref().map(place::write).transpose()?;
+                if canonical.as_ref() != Some(&value) {
+                    preserved.record(field, value);
+                }
+            }
+            inputs::INPUTS | outputs::OUTPUTS | place::PLACE => signature::reject_unversioned(&field, issues),
             "on_failure" | "timeout_ms" if value.is_null() => preserved.record(field, value),
             "on_failure" if value.as_str().is_some() => {
                 document.on_failure = typed::deserialize(&value, at, "on_failure", issues);
@@ -189,8 +196,8 @@ fn check_count(section: &RawSection, field: &str, max: usize, issues: &mut Issue
 ///
 /// # Errors
 /// Kind `Invalid`: code `node.id.duplicate` for a duplicate id in a map of nodes, code `document.tag` for a map that
-/// would be read as bytes, code `document.format` for `inputs` or `outputs` in a dialect other than the native
-/// one.
+/// would be read as bytes, code `document.format` for `inputs`, `outputs` or `place` in a dialect other than the
+/// native one.
 pub fn write(document: &Document, dialect: Dialect) -> Result<Value> {
     let spec = DialectSpec::for_dialect(dialect);
     let mut out = LevelWriter::new(&document.extra);
@@ -239,6 +246,10 @@ pub fn write(document: &Document, dialect: Dialect) -> Result<Value> {
     let canonical = (spec.writes_defaults || !is_empty).then_some(canonical);
     out.field("connections", canonical, is_empty, |original| {
         is_empty && (original.is_null() || original.as_list().is_some_and(<[Value]>::is_empty))
+    });
+    let section = document.place.as_ref();
+    out.field(place::PLACE, section.map(place::write).transpose()?, false, |original| {
+        section.is_some() && place::decode(original).as_ref() == section
     });
     out.finish(spec, spec.document_fields)
 }

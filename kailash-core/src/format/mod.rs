@@ -24,6 +24,7 @@ mod issue_collector;
 mod locate;
 mod nodes;
 mod outputs;
+mod place;
 #[cfg(feature = "yaml")]
 mod python_tags;
 mod raw;
@@ -45,6 +46,6 @@ pub use yaml_digits::keep_digits;
 
 use crate::FormatVersion;
 
-/// The version of the native format that this release writes, unless a document needs a later one: `inputs` and `outputs`
-/// need 1.1.
+/// The version of the native format that this release writes, unless a document needs a later one: `inputs`, `outputs`
+/// and `place` need 1.1.
 pub const FORMAT: FormatVersion = FormatVersion::new(1, 0);

@@ -9,7 +9,7 @@ use super::{inputs::InputForm, outputs::OutputForm};
 use crate::{
     Text,
     exec::{BreakerPolicy, FailurePolicy, FlowOptions, Priority, RetryPolicy},
-    workflow::{CycleDraft, Link, Qos},
+    workflow::{CycleDraft, Link, PlaceRules, Qos},
 };
 
 type JsonValue = serde_json::Value;
@@ -51,6 +51,9 @@ struct WorkflowForm {
     /// The values that a run returns to callers, by name. If absent, callers get the outputs of every node. Needs format
     /// 1.1.
     outputs: Option<BTreeMap<String, OutputForm>>,
+    /// The rules by which a cluster places the nodes of a flow, by node id or `*` for all nodes. `{}` places them without
+    /// rules. Runs ignore it. Needs format 1.1.
+    place: Option<BTreeMap<String, Option<PlaceRules>>>,
     /// The effect of a failed node on the rest of a run.
     on_failure: Option<FailurePolicy>,
     /// The timeout of a run, in milliseconds.
@@ -226,7 +229,10 @@ impl From<CycleForm> for CycleDraft {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{format::dialects::DialectSpec, workflow::Dialect};
+    use crate::{
+        format::{dialects::DialectSpec, place::RULES},
+        workflow::Dialect,
+    };
 
     fn properties(part: &JsonValue) -> Vec<&str> {
         let mut names: Vec<_> = part["properties"].as_object().unwrap().keys().map(String::as_str).collect();
@@ -246,5 +252,6 @@ mod tests {
         assert_eq!(properties(&schema), sorted(spec.document_fields));
         assert_eq!(properties(&schema["$defs"]["Node"]), sorted(spec.node_fields));
         assert_eq!(properties(&schema["$defs"]["Connection"]), sorted(spec.connection_fields));
+        assert_eq!(properties(&schema["$defs"]["PlaceRules"]), sorted(&RULES));
     }
 }

@@ -1,19 +1,25 @@
-//! The format version that a signature needs: the `inputs` and the `outputs` of a document.
+//! The format version that a document needs for its signature (`inputs` and `outputs`) and for `place`.
 //!
-//! An older reader would ignore them in a document without a version, and let callers set and see more than the author
-//! allows.
+//! An older reader would ignore them in a document without a version. It would let callers set and see more than the
+//! author allows, and run nodes on hosts that the rules exclude.
 
 use super::{
     FORMAT,
     inputs::{INPUTS, MIN_INPUTS_FORMAT},
     issue_collector::{DocumentLocation, IssueCollector},
     outputs::OUTPUTS,
+    place::PLACE,
 };
 use crate::{Error, FormatVersion, Result, validate::Issue, workflow::Document};
 
-/// Returns the first field of the signature that `document` has.
+/// Returns the first field of `document` that format 1.0 does not have.
 fn declared_field(document: &Document) -> Option<&'static str> {
-    document.inputs.as_ref().map(|_| INPUTS).or_else(|| document.outputs.as_ref().map(|_| OUTPUTS))
+    let fields = [
+        (INPUTS, document.inputs.is_some()),
+        (OUTPUTS, document.outputs.is_some()),
+        (PLACE, document.place.is_some()),
+    ];
+    fields.into_iter().find_map(|(field, is_present)| is_present.then_some(field))
 }
 
 /// Returns the version of the native format that `document` needs.
@@ -36,7 +42,7 @@ pub(super) fn check_unversioned(document: &Document) -> Result<()> {
         .with_hint(format!("convert `--to own`, or remove `{field}` first")))
 }
 
-/// Rejects a signature if the declared format version is too old for it.
+/// Rejects a document whose declared format version is too old for its fields.
 pub(super) fn check_format(version: FormatVersion, document: &Document, issues: &mut IssueCollector) {
     let needed = required_format(document);
     if version < needed {

@@ -33,6 +33,15 @@ impl StageState {
         Some(value)
     }
 
+    /// Sets or removes a saved entry without counting that as a change. Flows use it; a stage has no reason to.
+    #[doc(hidden)]
+    pub fn restore(&mut self, key: &Text, value: Option<Value>) {
+        match value {
+            Some(value) => self.entries.insert(key.clone(), value),
+            None => self.entries.remove(key),
+        };
+    }
+
     /// Iterates over all entries, in any order.
     pub fn iter(&self) -> impl Iterator<Item = (&Text, &Value)> {
         self.entries.iter()

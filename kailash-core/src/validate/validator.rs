@@ -7,7 +7,9 @@ use crate::{
     Registry, Text,
     exec::OnError,
     import::translate,
-    workflow::{ConnectionDraft, Cycle, Dialect, Document, Edge, Node, VariableSources, Workflow},
+    workflow::{
+        ConnectionDraft, Cycle, Dialect, Document, Edge, Node, VariableSources, Workflow, place_errors,
+    },
 };
 
 /// The maximum length of a node id.
@@ -70,6 +72,7 @@ pub(crate) fn validate(
     validator.warn_literal_secrets(&nodes);
     let inputs = validator.check_inputs(&mut nodes, &edges);
     let outputs = validator.check_outputs(&nodes, &edges);
+    validator.check_place(nesting);
     let Validator { mut issues, cycles, inferred, .. } = validator;
     issues.sort_by_key(|issue| !issue.is_error());
     issues.truncate(MAX_ISSUES);
@@ -169,6 +172,17 @@ impl<'d> Validator<'d> {
                 self.issues.extend(issues);
                 None
             }
+        }
+    }
+
+    fn check_place(&mut self, nesting: &Nesting) {
+        let Some(section) = &self.document.place else { return };
+        let ids = self.positions.keys().copied().collect();
+        self.issues.extend(place_errors(section, &ids).iter().map(Issue::from_error));
+        if nesting.depth() > 0 {
+            let message =
+                "`place` has no effect in a nested workflow: it runs on the host of the enclosing node";
+            self.issues.push(Issue::warning("place.nested", message).at("place"));
         }
     }
 

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use super::{ConnectionDraft, CycleDraft, Document, InputDraft, Link, NodeDraft, OutputDraft, Workflow};
+use super::{
+    ConnectionDraft, CycleDraft, Document, InputDraft, Link, NodeDraft, OutputDraft, PlaceRules, Workflow,
+};
 use crate::{
     Map, Registry, Text, Value,
     exec::{FailurePolicy, NodeOptions},
@@ -81,11 +83,16 @@ impl WorkflowBuilder {
         self.document_mut().nodes.iter_mut().find(|node| node.id == id).map(|node| &mut node.config)
     }
 
-    /// Adds the nodes and connections of `other`.
+    /// Adds the nodes and connections of `other`. Its nodes keep their placement rules.
     pub fn extend(&mut self, other: &Self) -> &mut Self {
         let document = self.document_mut();
         document.nodes.extend(other.document.nodes.iter().cloned());
         document.connections.extend(other.document.connections.iter().cloned());
+        if let Some(section) = &other.document.place {
+            let ids = other.document.nodes.iter().map(|node| &node.id);
+            let rules = ids.map(|id| (id.clone(), PlaceRules::of_node(section, id)));
+            document.place.get_or_insert_default().extend(rules);
+        }
         self.malformed.extend(other.malformed.iter().cloned());
         self
     }
@@ -155,6 +162,13 @@ impl WorkflowBuilder {
     /// Declares the output `name` of the workflow, whose value comes from `node.output`.
     pub fn output(&mut self, name: impl Into<Text>, from: impl Into<Text>) -> &mut Self {
         self.document_mut().outputs.get_or_insert_default().push(OutputDraft::new(name, from));
+        self
+    }
+
+    /// Sets the placement rules of `node`, or of every node for [`ALL_NODES`](super::ALL_NODES). A cluster applies them
+    /// when the workflow is deployed as a flow.
+    pub fn place(&mut self, node: impl Into<Text>, rules: PlaceRules) -> &mut Self {
+        self.document_mut().place.get_or_insert_default().insert(node.into(), rules);
         self
     }
 

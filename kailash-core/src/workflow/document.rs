@@ -1,6 +1,6 @@
 //! The document model: an unvalidated, lossless representation of a workflow as it was written.
 
-use super::{InputDraft, Link, OutputDraft};
+use super::{InputDraft, Link, OutputDraft, PlaceSection};
 use crate::{
     Map, Text, Value,
     exec::{FailurePolicy, NodeOptions},
@@ -34,6 +34,8 @@ pub struct Document {
     /// The values that a run returns to callers, if the document declares them. Otherwise, callers get the outputs of
     /// every node.
     pub outputs: Option<Vec<OutputDraft>>,
+    /// The rules by which a cluster places the nodes, if the workflow is deployed as a flow. Runs ignore them.
+    pub place: Option<PlaceSection>,
     /// How a failed node affects the rest of a run.
     pub on_failure: Option<FailurePolicy>,
     /// The timeout of a run, in milliseconds.

@@ -1,6 +1,7 @@
 //! The validated workflow graph: names resolved to indices, configs parsed and connections checked.
 
 use std::{
+    borrow::Cow,
     fmt,
     sync::{
         Arc, OnceLock,
@@ -124,10 +125,13 @@ impl Workflow {
 
     /// Returns the first 128 bits of the BLAKE3 hash of the document in the native dialect. Equal documents have equal
     /// fingerprints.
+    ///
+    /// `place` does not count. It changes no result, and the hosts of a flow must accept each other's links while new
+    /// rules roll out.
     #[must_use]
     pub fn fingerprint(&self) -> u128 {
         *self.0.fingerprint.get_or_init(|| {
-            let text = write(self.document(), Dialect::Own).and_then(|value| value.to_json());
+            let text = write(&without_place(self.document()), Dialect::Own).and_then(|value| value.to_json());
             // A document that cannot be serialized (NaN in a config) gets a unique fingerprint.
             let Ok(text) = text else { return self.number().into() };
             blake3::hash(text.as_bytes())
@@ -184,6 +188,16 @@ impl Workflow {
     pub fn warnings(&self) -> &[Issue] {
         &self.0.warnings
     }
+}
+
+fn without_place(document: &Document) -> Cow<'_, Document> {
+    if document.place.is_none() {
+        return Cow::Borrowed(document);
+    }
+    let mut unplaced = Document { place: None, ..document.clone() };
+    // `extra` holds the original spelling of the section.
+    unplaced.extra.remove("place");
+    Cow::Owned(unplaced)
 }
 
 impl fmt::Debug for Workflow {

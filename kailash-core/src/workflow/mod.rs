@@ -12,6 +12,10 @@ mod open_inputs;
 mod output_schema;
 mod outputs;
 mod params;
+mod place;
+mod place_combination;
+mod place_spellings;
+mod place_validation;
 mod result_kinds;
 mod variables;
 
@@ -24,6 +28,11 @@ pub use link::{Link, Qos};
 pub use open_inputs::{Closed, OpenInputs};
 pub use outputs::{DeclaredOutput, OutputDraft};
 pub use params::Params;
+pub use place::{
+    ALL_NODES, AllocationPolicy, Coordinates, PlaceRules, PlaceSection, PlacementGoal, ResourceAmounts,
+};
+pub(crate) use place_validation::place_errors;
+pub use place_validation::validate_place;
 pub(crate) use result_kinds::ResultKinds;
 pub use variables::UnconnectedVariable;
 pub(crate) use variables::VariableSources;

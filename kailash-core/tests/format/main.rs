@@ -8,6 +8,7 @@ mod limits;
 mod locate;
 mod native;
 mod outputs;
+mod place;
 mod properties;
 mod regressions;
 mod roundtrip;

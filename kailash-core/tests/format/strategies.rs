@@ -8,10 +8,14 @@ use kailash_core::{
     },
     workflow::{
         ConnectionDraft, CycleDraft, Dialect, Document, InputDraft, InputType, Link, NodeDraft, OutputDraft,
-        Qos,
+        PlaceRules, PlaceSection, Qos,
     },
 };
-use proptest::{collection::vec, option, prelude::*};
+use proptest::{
+    collection::{btree_map, vec},
+    option,
+    prelude::*,
+};
 
 /// Generates text that is difficult to parse and serialize.
 pub(crate) fn text() -> impl Strategy<Value = Text> {
@@ -254,13 +258,26 @@ fn outputs(dialect: Dialect) -> impl Strategy<Value = Option<Vec<OutputDraft>>> 
     })
 }
 
+/// Generates placement rules, which only the native dialect supports.
+fn place(dialect: Dialect) -> impl Strategy<Value = Option<PlaceSection>> {
+    let amounts = btree_map(text(), (0_u32..64).prop_map(|eighths| f64::from(eighths) / 8.0), 0..3);
+    let parts = (vec(text(), 0..3), btree_map(text(), text(), 0..3), amounts, option::of(any::<u8>()));
+    let rules = parts.prop_map(|(hosts, labels, resources, standbys)| {
+        let mut rules = PlaceRules::default();
+        (rules.hosts, rules.labels, rules.resources, rules.standbys) = (hosts, labels, resources, standbys);
+        rules
+    });
+    option::of(btree_map(text(), rules, 0..3))
+        .prop_map(move |place| place.filter(|_| dialect == Dialect::Own))
+}
+
 /// Generates any document of `dialect`.
 pub(crate) fn document(dialect: Dialect) -> impl Strategy<Value = Document> {
     let policies = [FailurePolicy::FailFast, FailurePolicy::SkipDependents, FailurePolicy::Continue];
     let policy = option::of(prop::sample::select(policies.to_vec()));
     let parts = (text(), map(), policy, option::of(any::<u64>()), vec(node(), 0..5), any::<bool>());
-    (parts, inputs(dialect), outputs(dialect), vec(connection(), 0..5), map()).prop_map(
-        move |(parts, inputs, outputs, connections, extra)| {
+    (parts, inputs(dialect), outputs(dialect), place(dialect), vec(connection(), 0..5), map()).prop_map(
+        move |(parts, inputs, outputs, place, connections, extra)| {
             let (name, parameters, on_failure, timeout_ms, mut nodes, nodes_as_list) = parts;
             let mut seen = std::collections::HashSet::new();
             nodes.retain(|node| seen.insert(node.id.clone()));
@@ -271,6 +288,7 @@ pub(crate) fn document(dialect: Dialect) -> impl Strategy<Value = Document> {
                 parameters,
                 inputs,
                 outputs,
+                place,
                 on_failure,
                 timeout_ms,
                 nodes,
