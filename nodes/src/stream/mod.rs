@@ -1,9 +1,11 @@
-//! Stream nodes for flows: a timer, time-based joins of streams, and rotating log files.
+//! Stream nodes for flows: a timer, a counter, time-based joins of streams, and rotating log files.
 
+mod counter;
 mod fuse;
 mod lines_log;
 mod timer;
 
+pub use counter::Counter;
 pub use fuse::Fuse;
 use kailash_core::{Registry, Result};
 pub use lines_log::JsonLinesLog;
@@ -15,6 +17,7 @@ pub use timer::Timer;
 /// Fails if a type name is already registered.
 pub fn register(registry: &mut Registry) -> Result<()> {
     registry.register::<Timer>()?;
+    registry.register::<Counter>()?;
     registry.register::<Fuse>()?;
     registry.register::<JsonLinesLog>()
 }

@@ -1,0 +1,8 @@
+# Numbers the visits of each page.
+format: "1.0"
+nodes:
+  visits:
+    type: Counter
+    config:
+      data: [{ page: home }, { page: prices }, { page: home }]
+      key: page
