@@ -62,7 +62,7 @@ pub(super) fn check(config: &Config) -> Result<()> {
     }
 }
 
-fn validate_id(id: &str) -> Result<String> {
+pub(super) fn validate_id(id: &str) -> Result<String> {
     let is_allowed =
         |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '_' | '.');
     if id.is_empty() || id.len() > 64 || !id.chars().all(is_allowed) {

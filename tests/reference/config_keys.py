@@ -22,6 +22,7 @@ class Table:
     name: str
     doc: str
     keys: list
+    is_list: bool
 
 
 class Schema:
@@ -50,7 +51,7 @@ class Schema:
         if missing := [f"{name}.{field.name}" for field in struct.members if not field.doc]:
             raise SystemExit(f"config keys without a doc comment: {', '.join(missing)}")
         keys = [field for field in struct.members if not self.item(field, "struct")]
-        yield Table(name, table_doc(member, struct), keys)
+        yield Table(name, table_doc(member, struct), keys, member.type.startswith("Vec<"))
         for field in struct.members:
             if self.item(field, "struct"):
                 yield from self.walk(f"{name}.{field.name}", field)

@@ -28,18 +28,22 @@ MINIMAL_CONFIG = f'[nodes]\n[schedules.{PLACEHOLDER}]\nworkflow = "example"\ncro
 # Defaults that `--check` prints, but that depend on the machine.
 MACHINE_DEFAULTS = {"nodes.python.max_processes": "the number of cores, at least 2"}
 # The default of a key that `--check` omits, by its Rust type.
-EMPTY_DEFAULTS = {"Option": "none", "Vec": "`[]`", "bool": "`false`", "Map": "`{}`"}
+EMPTY_DEFAULTS = {"Option": "none", "Vec": "`[]`", "bool": "`false`", "Map": "`{}`", "BTreeMap": "`{}`"}
+# Keys without a default in tables that `--check` does not print.
+REQUIRED_KEYS = {"discovery.hosts.id"}
 TYPES = {
     "bool": "boolean",
     "u32": "integer",
     "u64": "integer",
     "usize": "integer",
+    "f64": "number",
     "String": "string",
     "PathBuf": "path",
     "SocketAddr": "`IP:port`",
     "Endpoint": "URL",
     "SecretRef": "secret",
     "Map": "table",
+    "Coordinates": "`{ latitude, longitude }`",
     "FailedRunStatus": "`by_kind`, `500`",
 }
 
@@ -67,13 +71,15 @@ def describe_type(schema, key):
     *wrappers, inner = re.findall(r"\w+", key.type)
     if inner not in TYPES:
         raise SystemExit(f"the config key `{key.name}` has the type `{inner}`: add it to TYPES in {__file__}")
+    if "BTreeMap" in wrappers:
+        return f"table of {TYPES[inner]}s"
     return f"{TYPES[inner]} list" if "Vec" in wrappers else TYPES[inner]
 
 
 def describe_default(path, key, printed):
     if path in MACHINE_DEFAULTS:
         return MACHINE_DEFAULTS[path]
-    if PLACEHOLDER in path and f"\n{key.name} = " in MINIMAL_CONFIG:
+    if path in REQUIRED_KEYS or PLACEHOLDER in path and f"\n{key.name} = " in MINIMAL_CONFIG:
         return "required"
     if path in printed:
         return f"`{printed[path]}`" + (binary_size(int(printed[path])) if path.endswith("_bytes") else "")
@@ -106,7 +112,7 @@ def section(schema, table, printed):
         meaning = re.sub(r" The config key is .*? its former name\.", "", key.doc)
         rows.append((name, describe_type(schema, key), describe_default(path, key, printed), meaning))
     yield f"{'#' * (2 + heading(table).count('.'))} {heading(table)}"
-    yield f"`[{table.name}]`: {table.doc}"
+    yield f"`[[{table.name}]]`: {table.doc}" if table.is_list else f"`[{table.name}]`: {table.doc}"
     yield markup.table(("key", "type", "default", "meaning"), rows)
 
 

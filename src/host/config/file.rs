@@ -10,9 +10,9 @@ use kailash_nodes::policy::PolicySettings;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AuditSection, ClusterSection, Config, DistributedSection, FlowsSection, HostSection, HttpSection,
-    IdentitySection, JournalSection, MonitorSection, ResourcesSection, RunsSection, ScheduleSection,
-    TelemetrySection, WorkflowsSection, schedules::utc,
+    AuditSection, ClusterSection, Config, DiscoverySection, DistributedSection, FlowsSection, HostSection,
+    HttpSection, IdentitySection, JournalSection, MonitorSection, PlacementSection, ResourcesSection,
+    RunsSection, ScheduleSection, TelemetrySection, WorkflowsSection, schedules::utc,
 };
 
 #[derive(Serialize, Deserialize)]
@@ -66,6 +66,8 @@ config_file! {
     workflows: WorkflowsSection,
     identity: IdentitySection,
     cluster: ClusterSection,
+    placement: PlacementSection,
+    discovery: DiscoverySection,
     monitor: MonitorSection,
     resources: ResourcesSection,
     telemetry: TelemetrySection,

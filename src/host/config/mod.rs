@@ -9,12 +9,15 @@
 mod audit;
 mod cluster;
 mod cron;
+mod discovery;
 mod distributed;
 mod endpoint;
 mod failed_run_status;
 mod file;
 mod layers;
 mod monitor;
+mod placement;
+mod profile;
 mod renamed;
 mod schedules;
 mod sections;
@@ -23,11 +26,14 @@ mod validate;
 
 pub use audit::AuditSection;
 pub use cluster::{ClusterSection, ClusterTlsSection};
+pub use discovery::{DiscoverySection, StaticHostSection};
 pub use distributed::DistributedSection;
 pub use endpoint::Endpoint;
 pub use failed_run_status::FailedRunStatus;
 pub use layers::Layers;
 pub use monitor::MonitorSection;
+pub use placement::PlacementSection;
+pub(in crate::host) use profile::check_foreign_profile;
 pub use schedules::ScheduleSection;
 pub use sections::{
     Config, FlowsSection, HostSection, HttpSection, IdentitySection, JournalSection, JournalStorage,

@@ -6,13 +6,13 @@ use std::{
     path::PathBuf,
 };
 
-use kailash_core::path_text;
+use kailash_core::{path_text, workflow::Coordinates};
 use kailash_nodes::{SecretRef, policy::PolicySettings};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AuditSection, ClusterSection, DistributedSection, FailedRunStatus, MonitorSection, ScheduleSection,
-    TelemetrySection, file::ConfigFile,
+    AuditSection, ClusterSection, DiscoverySection, DistributedSection, FailedRunStatus, MonitorSection,
+    PlacementSection, ScheduleSection, TelemetrySection, file::ConfigFile, profile,
 };
 
 /// The complete config of a host.
@@ -37,10 +37,14 @@ pub struct Config {
     pub flows: FlowsSection,
     /// The workflows that are registered at startup.
     pub workflows: WorkflowsSection,
-    /// The id and the credentials of the host.
+    /// The id, the credentials and the description of the host.
     pub identity: IdentitySection,
     /// The cluster membership.
     pub cluster: ClusterSection,
+    /// The rebalancing of placed flows.
+    pub placement: PlacementSection,
+    /// The hosts outside the cluster.
+    pub discovery: DiscoverySection,
     /// Monitoring and alert notifications.
     pub monitor: MonitorSection,
     /// The prices of resources.
@@ -230,7 +234,7 @@ pub struct WorkflowsSection {
     pub folder: Option<PathBuf>,
 }
 
-/// The id and the credentials of the host.
+/// The id, the credentials and the description of the host.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct IdentitySection {
@@ -238,6 +242,31 @@ pub struct IdentitySection {
     pub id: Option<String>,
     /// Shared secret with which the hosts of a cluster authenticate each other.
     pub cluster_token: Option<SecretRef>,
+    /// Labels for the rule `labels` of `place`, such as `{ site = "berlin" }`. Numbers and booleans become strings.
+    #[serde(deserialize_with = "profile::labels", skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// Region of the host, such as `eu-west`.
+    pub region: Option<String>,
+    /// Position of the host in degrees, from which placement calculates distances.
+    pub location: Option<Coordinates>,
+    /// Compliance zones that the host is in, such as `gdpr`. Case is ignored.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub zones: Vec<String>,
+    /// Capabilities that nodes can require, such as `encryption_at_rest`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub capabilities: Vec<String>,
+    /// Resources that placed nodes may reserve: `cpu` in cores, `memory_mb`, `storage_mb`, `gpu` in devices,
+    /// `network_mbps`, or a custom name. By default, the first three are those of the machine or container, and the host
+    /// has no others.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub capacity: BTreeMap<String, f64>,
+    /// Model of the host's GPUs, such as `T4`.
+    pub gpu_type: Option<String>,
+    /// Cost of using the host for an hour, in a currency that all hosts share.
+    pub cost_per_hour: Option<f64>,
+    /// Whether the host is in maintenance. It then takes no placed nodes, and its nodes move to other hosts.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub maintenance: bool,
     /// Certificate and key of the host. If set, the HTTP API uses TLS.
     pub tls: TlsSection,
 }

@@ -8,7 +8,7 @@ use super::Config;
 
 /// The upper bounds of counts and of durations in seconds.
 const MAX_COUNT: usize = 1 << 24;
-const MAX_SECONDS: u64 = 366 * 24 * 60 * 60;
+pub(super) const MAX_SECONDS: u64 = 366 * 24 * 60 * 60;
 
 impl Config {
     /// Checks the ranges of the numbers, and that this build supports the settings.
@@ -50,6 +50,9 @@ impl Config {
         }
         self.distributed.validate(self.runs.runtime)?;
         self.cluster.validate(&self.identity)?;
+        self.identity.validate_profile()?;
+        self.placement.validate()?;
+        self.discovery.validate()?;
         self.monitor.validate()?;
         for (name, schedule) in &self.schedules {
             schedule.times().map_err(|error| error.at(format!("schedules.{name}")))?;

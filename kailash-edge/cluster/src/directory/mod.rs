@@ -1,0 +1,5 @@
+//! The directory of hosts: what each host is, where it is, and what it offers.
+
+mod profile;
+
+pub use profile::{HostLoad, HostProfile};
