@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// A script that finds text with too little contrast (WCAG 2.2, 1.4.3) and content that is wider than the viewport.
-const FIND_LAYOUT_FAULTS: &str = r"(() => {
+pub(crate) const FIND_LAYOUT_FAULTS: &str = r"(() => {
     const channels = (color) => color.match(/[\d.]+/g).map(Number);
     const luminance = ([r, g, b]) => [r, g, b].map((v) => v / 255).map((v) => (v <= 0.04045 ? v / 12.92 : ((v + 0.055) / 1.055) ** 2.4))
         .reduce((sum, v, at) => sum + v * [0.2126, 0.7152, 0.0722][at], 0);

@@ -7,6 +7,7 @@
 mod appearance;
 mod browser;
 mod events;
+mod flows;
 mod host;
 mod key;
 mod runs;

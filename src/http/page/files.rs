@@ -19,7 +19,7 @@ macro_rules! files {
     };
 }
 
-/// Every file but the first is served under `/page/`.
+/// The files that every visitor loads. All but the first are served under `/page/`.
 pub(super) static FILES: [StaticFile; 21] = files! {
     HTML "index.html"
     SVG "icon.svg"
@@ -44,6 +44,12 @@ pub(super) static FILES: [StaticFile; 21] = files! {
     SCRIPT "workflows.js"
 };
 
+/// The files that only the view of flows loads. They are served under `/page/`, too.
+pub(super) static ON_DEMAND_FILES: [StaticFile; 2] = files! {
+    SCRIPT "flows.js"
+    STYLE "flows.css"
+};
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -55,8 +61,14 @@ mod tests {
     }
 
     #[test]
+    fn files_on_demand_total_less_than_12_kb() {
+        let bytes: usize = ON_DEMAND_FILES.iter().map(|file| file.text.len()).sum();
+        assert!(bytes < 12_000, "{bytes} bytes");
+    }
+
+    #[test]
     fn files_use_no_markup_injection_inline_styles_or_external_urls() {
-        for file in &FILES {
+        for file in FILES.iter().chain(&ON_DEMAND_FILES) {
             for forbidden in
                 ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval(", "style=\""]
             {
@@ -67,10 +79,11 @@ mod tests {
         }
     }
 
+    /// A static import of a file on demand fails this test, because every visitor would load it.
     #[test]
     fn every_imported_module_is_served() {
         let names: Vec<&str> = FILES.iter().map(|file| file.name).collect();
-        for file in FILES.iter().filter(|file| file.media_type == SCRIPT) {
+        for file in FILES.iter().chain(&ON_DEMAND_FILES).filter(|file| file.media_type == SCRIPT) {
             for import in file.text.lines().filter(|line| line.starts_with("import ")) {
                 let name = import.split("\"./").nth(1).and_then(|rest| rest.split('"').next()).unwrap();
                 assert!(names.contains(&name), "{} imports {name}", file.name);

@@ -7,7 +7,7 @@ use axum::{
 };
 use kailash_core::Error;
 
-use super::files::{FILES, StaticFile};
+use super::files::{FILES, ON_DEMAND_FILES, StaticFile};
 use crate::http::problem::Problem;
 
 /// Allows scripts, styles and connections only from this host, and images also from blobs. Scripts cannot turn text
@@ -32,7 +32,7 @@ pub(in crate::http) async fn index(headers: HeaderMap) -> Response {
 
 /// `GET /page/{file}`: needs no key.
 pub(in crate::http) async fn file(Path(name): Path<String>, headers: HeaderMap) -> Result<Response, Problem> {
-    let found = FILES[1..].iter().find(|file| file.name == name);
+    let found = FILES[1..].iter().chain(&ON_DEMAND_FILES).find(|file| file.name == name);
     let file = found.ok_or_else(|| Error::missing("http.path", "the page has no such file"))?;
     Ok(file_response(file, &headers))
 }

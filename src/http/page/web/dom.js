@@ -1,5 +1,7 @@
 // DOM helpers. Strings are never parsed as markup.
 
+export const byId = (id) => document.getElementById(id);
+
 /** Creates `name.class#id`. An optional first object holds attributes and `on...` listeners.
  * Children are elements, strings, arrays of them, or null. */
 export function h(name, ...children) {
@@ -34,7 +36,7 @@ export function fill(element, ...children) {
 /** Disables autocomplete and spell checking. */
 export const RAW = { autocomplete: "off", spellcheck: "false" };
 
-export const fact = (name, value) => h("div", {}, h("dt", {}, name), h("dd", {}, value));
+export const fact = (name, value) => h("div", h("dt", name), h("dd", {}, value));
 
 /** The page heading, focused after navigation. */
 export const title = (...text) => h("h1", { tabindex: "-1" }, text);
@@ -48,7 +50,7 @@ export function link(parts, query = {}) {
 
 /** Announces `text` to screen readers. */
 export function announce(text) {
-  document.getElementById("said").textContent = text;
+  byId("said").textContent = text;
 }
 
 /** Coalesces calls of `act` to one per `pause` ms, until `signal` aborts. */

@@ -40,7 +40,7 @@ function node(id, schema, connected) {
     if (!connected.has(`${id}\n${name}`)) fields.set(name, field(name, of, schema.required.includes(name)));
   }
   const pairs = [];
-  const add = schema.additionalProperties && h("button", { type: "button", class: "plain", onclick: () => {
+  const add = schema.additionalProperties && h("button.plain", { type: "button", onclick: () => {
     const pair = named();
     pairs.push(pair);
     add.before(pair.element);

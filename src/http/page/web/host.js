@@ -1,7 +1,7 @@
 // Host status and connection state in the page header.
 
 import { api } from "./api.js";
-import { throttle, fill, h } from "./dom.js";
+import { byId, throttle, fill, h } from "./dom.js";
 import { bus, stream } from "./events.js";
 import { badge } from "./format.js";
 import { promptKey, setKey, key } from "./key.js";
@@ -9,7 +9,7 @@ import { promptKey, setKey, key } from "./key.js";
 /** The last `/ready` response: `{status, running, pending, suspended}`. */
 export const host = { status: "connecting" };
 
-const target = document.getElementById("standing");
+const target = byId("standing");
 
 function show() {
   const button = key() ? h("button.plain#forget", { onclick: forget }, "Forget the key")
@@ -42,5 +42,5 @@ export async function watchHost() {
   setInterval(() => document.hidden || soon(), 10_000);
   await poll();
   const health = await api("/health").catch(() => null);
-  if (health) fill(document.getElementById("foot"), `Kailash ${health.version}`);
+  if (health) fill(byId("foot"), `Kailash ${health.version}`);
 }

@@ -1,8 +1,10 @@
 // Prompts for the API key and stores it for this tab only.
 
+import { byId } from "./dom.js";
+
 const STORAGE_KEY = "kailash.key";
-const dialog = document.getElementById("key");
-const input = document.getElementById("key-input");
+const dialog = byId("key");
+const input = byId("key-input");
 let cached = null;
 let pending = null;
 
@@ -29,7 +31,7 @@ export function setKey(value) {
 export function promptKey() {
   pending ??= new Promise((resolve) => {
     const reason = key() ? "The host rejected the key." : "This host requires an API key.";
-    document.getElementById("key-why").textContent = reason;
+    byId("key-why").textContent = reason;
     dialog.returnValue = "";
     dialog.addEventListener("close", () => {
       const entered = dialog.returnValue && input.value.trim();
@@ -48,4 +50,4 @@ dialog.querySelector("form").addEventListener("submit", (event) => {
   event.preventDefault();
   dialog.close("given");
 });
-document.getElementById("key-not").addEventListener("click", () => dialog.close(""));
+byId("key-not").addEventListener("click", () => dialog.close(""));

@@ -1,5 +1,6 @@
 // Router: selects the page from the URL fragment.
 
+import { byId, fill, title } from "./dom.js";
 import { follow } from "./events.js";
 import { watchHost } from "./host.js";
 import { eventsPage } from "./live.js";
@@ -9,10 +10,16 @@ import { runsPage } from "./runs.js";
 import { workflowPage } from "./workflow.js";
 import { workflowsPage } from "./workflows.js";
 
-const main = document.getElementById("main");
+const main = byId("main");
 let shown = null;
 
+async function flowsPage(_, route, signal) {
+  fill(main, title(route.parts[1] || "Flows"));
+  await (await import("./flows.js")).flowsPage(main, route, signal);
+}
+
 function pageOf(first, second) {
+  if (first === "flows") return [flowsPage, second || "Flows"];
   if (first === "workflows" && second) return [workflowPage, second];
   if (first === "runs") return second ? [runPage, `Run ${second}`] : [runsPage, "Runs"];
   return first === "events" ? [eventsPage, "Events"] : [workflowsPage, "Workflows"];
@@ -24,10 +31,10 @@ async function show(moved) {
   const { signal } = shown;
   const [path, query] = location.hash.slice(2).split("?");
   const parts = path.split("/").map((part) => decodeURIComponent(part.replace(/%(?![\da-f]{2})/gi, "%25")));
-  const [page, title] = pageOf(...parts);
-  document.title = `${title} · Kailash`;
+  const [page, name] = pageOf(...parts);
+  document.title = `${name} · Kailash`;
   for (const link of document.querySelectorAll("nav a")) {
-    const here = link.hash.slice(2) === (/^(runs|events)$/.test(parts[0]) ? parts[0] : "");
+    const here = link.hash.slice(2) === (/^(runs|events|flows)$/.test(parts[0]) ? parts[0] : "");
     link.ariaCurrent = here ? "page" : null;
   }
   const done = page(main, { parts, query: new URLSearchParams(query) }, signal);
@@ -42,7 +49,7 @@ async function show(moved) {
   }
 }
 
-document.getElementById("skip").addEventListener("click", (event) => {
+byId("skip").addEventListener("click", (event) => {
   event.preventDefault();
   main.focus();
 });

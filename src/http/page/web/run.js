@@ -95,7 +95,7 @@ function signalForm(path, waits) {
       fill(notice, problem.body ? problemBox(problem) : h("p.fault", problem.message));
     }
   }
-  const form = h("form", { onsubmit: submit, class: "pair" },
+  const form = h("form.pair", { onsubmit: submit },
     h("div", h("label", { for: "signal" }, "Signal"), name, h("datalist#signals", signals.map((signal) => h("option", { value: signal })))),
     h("div", h("label", { for: "value" }, "Value, as JSON"), value), h("button", { class: waits && "first" }, "Send"));
   if (!waits) return h("details.sheet", h("summary", "Send a signal"), form, notice);

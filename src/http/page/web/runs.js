@@ -41,7 +41,7 @@ export async function followRuns(into, query, signal, head, after) {
 function row(run) {
   const took = run.execution_time;
   return h("tr", { "data-run": run.run_id }, h("td", badge(run.status)),
-    h("td", h("a", { href: link(["runs", run.run_id]), class: "mono", title: run.run_id }, short(run.run_id))),
+    h("td", h("a.mono", { href: link(["runs", run.run_id]), title: run.run_id }, short(run.run_id))),
     h("td", run.workflow_id, run.version > 0 && h("span.quiet", ` v${run.version}`)),
     h("td.quiet", ago(run.began)), h("td.quiet", took === undefined ? since(run.began) : span(took * 1000)));
 }

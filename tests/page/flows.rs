@@ -1,0 +1,154 @@
+//! Tests of the view of flows: where nodes run, and moving one to another host.
+
+use std::net::TcpListener;
+
+use serde_json::{Value, json};
+
+use crate::{appearance::FIND_LAYOUT_FAULTS, browser::Browser, host::TestHost};
+
+const COUNTER: (&str, &str) = (
+    "counter.yaml",
+    r#"
+format: "1.0"
+name: counter
+nodes:
+  clock: { type: Timer, config: { every: 0.02 } }
+  count: { type: Counter }
+  log: { type: JSONLinesLog, config: { folder: counts } }
+connections:
+  - { from: clock.ticks, to: count.data, stream: durable }
+  - { from: count.counts, to: log.data, stream: durable }
+"#,
+);
+
+/// Starts edge-1, edge-2 and edge-3 as a cluster.
+fn start_cluster() -> [TestHost; 3] {
+    let free_address = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let first = free_address();
+    [1, 2, 3].map(|number| {
+        let [listen, join] = match number {
+            1 => [format!("cluster.listen={first}"), "cluster.bootstrap_wait_ms=0".to_owned()],
+            _ => [format!("cluster.listen={}", free_address()), format!(r#"cluster.join=["{first}"]"#)],
+        };
+        let id = format!("identity.id=edge-{number}");
+        TestHost::with_settings(&[COUNTER], &[&id, &listen, &join, "placement.rebalance=false"])
+    })
+}
+
+/// Polls `path` until `condition`, an expression over the response `body`, holds.
+fn wait_for_api(browser: &mut Browser, path: &str, condition: &str) {
+    browser.js(&format!(
+        "(async () => {{
+            for (;;) {{
+                const body = await (await fetch('{path}')).json();
+                if ({condition}) return;
+                await new Promise((done) => setTimeout(done, 50));
+            }}
+        }})()"
+    ));
+}
+
+fn deploy(browser: &mut Browser, request: &Value) {
+    let flow = browser.js(&format!(
+        "fetch('/flows/counter', {{ method: 'PUT', headers: {{ 'content-type': 'application/json' }},
+            body: JSON.stringify({request}) }}).then((response) => response.json())"
+    ));
+    assert_eq!(flow["name"], "counter", "{flow}");
+}
+
+fn wait_for_count_on(browser: &mut Browser, host: &str) {
+    let part = format!("document.querySelector('[data-host={host}] [data-part=count]')");
+    browser.wait_until(&format!("{part}.querySelector('.badge').innerText === 'running'"));
+    browser.wait_until(&format!("parseInt({part}.querySelector('.counts').innerText) > 0"));
+}
+
+fn move_count_to(browser: &mut Browser, host: &str) {
+    browser.wait_until(&format!("document.querySelector('[data-part=count] option[value={host}]')"));
+    browser.js(&format!(
+        "(() => {{
+            const menu = document.querySelector('[data-part=count] select');
+            menu.value = '{host}';
+            menu.dispatchEvent(new Event('change'));
+        }})()"
+    ));
+    browser.click("[data-part=count] button");
+}
+
+#[test]
+fn node_of_a_placed_flow_moves_with_a_click() {
+    let hosts = start_cluster();
+    let mut browser = Browser::start();
+    browser.open(&hosts[0].url(""));
+    wait_for_api(&mut browser, "/cluster", "body.members?.filter((member) => member.voter).length === 3");
+    wait_for_api(&mut browser, "/hosts", "body.hosts?.filter((host) => !host.unavailable).length === 3");
+    deploy(
+        &mut browser,
+        &json!({ "place": { "count": { "prefer": ["edge-1"], "hosts": ["edge-1", "edge-2"] } } }),
+    );
+    // Requests may fail while the cluster forms.
+    browser.take_errors();
+    browser.click("nav a[href='#/flows']");
+    browser.wait_for_text("placed on edge-1");
+    browser.click(".card");
+    wait_for_count_on(&mut browser, "edge-1");
+    assert_eq!(browser.js("document.activeElement.innerText"), "counter", "the heading has the focus");
+    browser.wait_until(
+        "document.querySelector('[data-host=edge-2] [data-standby=count]').innerText.includes('in sync')",
+    );
+
+    move_count_to(&mut browser, "edge-3");
+    browser.wait_until("document.querySelector('[role=alert]').innerText.includes('place.rejected')");
+    let log = browser.take_errors();
+    assert!(log.len() == 1 && log[0].contains("status of 409"), "{log:?}");
+
+    move_count_to(&mut browser, "edge-2");
+    wait_for_count_on(&mut browser, "edge-2");
+    browser.wait_until("document.querySelector('#migrations .badge').innerText === 'completed'");
+    let migration = browser.text("#migrations li");
+    assert!(
+        migration.contains("counter/count from edge-1 to edge-2") && migration.contains("paused "),
+        "{migration}"
+    );
+    assert_eq!(browser.js("document.querySelector('[role=alert]')"), Value::Null);
+    assert_eq!(browser.js("document.activeElement.ariaLabel"), "Move count", "the focus follows the node");
+    for (device, width, height) in [("desk", 1200, 900), ("phone", 360, 740)] {
+        browser.set_viewport(width, height);
+        for (scheme, dark) in [("light", false), ("dark", true)] {
+            browser.set_dark_mode(dark);
+            browser.screenshot(&format!("{device}-{scheme}-flow"));
+            assert_eq!(browser.js(FIND_LAYOUT_FAULTS), json!([]), "{device} {scheme}");
+        }
+    }
+    assert_eq!(browser.take_errors(), [""; 0]);
+
+    let key = hosts[0].add_key("read");
+    browser.js(&format!("sessionStorage.setItem('kailash.key', '{key}')"));
+    browser.reload();
+    wait_for_count_on(&mut browser, "edge-2");
+    assert_eq!(browser.js("document.querySelectorAll('.move').length"), 0, "a reader cannot move nodes");
+}
+
+#[test]
+fn view_is_loaded_on_demand_and_shows_a_flow_of_one_host() {
+    let host = TestHost::with(&[COUNTER]);
+    let mut browser = Browser::start();
+    browser.open(&host.url(""));
+    browser.wait_until("document.querySelector('.card')");
+    let loaded =
+        "performance.getEntriesByType('resource').filter(({ name }) => name.includes('/page/flows.')).length";
+    assert_eq!(browser.js(loaded), 0);
+    browser.click("nav a[href='#/flows']");
+    browser.wait_for_text("No flow is deployed yet");
+    assert_eq!(browser.js(loaded), 2);
+    deploy(&mut browser, &json!({}));
+    browser.click(".card");
+    browser.wait_until("parseInt(document.querySelector('[data-part=count] .counts').innerText) > 0");
+    assert_eq!(browser.text("[data-host] h2"), "This host");
+    assert_eq!(browser.js("document.querySelectorAll('.move').length"), 0);
+    assert_eq!(browser.take_errors(), [""; 0]);
+
+    browser.js("location.hash = `#/flows/${encodeURIComponent('<img src=x>')}`");
+    browser.wait_for_text("there is no flow `<img src=x>`");
+    assert_eq!(browser.text("h1"), "<img src=x>");
+    assert_eq!(browser.js("document.images.length"), 0);
+}
