@@ -10,8 +10,8 @@ use axum::{
 use kailash_core::Error;
 
 use super::{
-    cluster, events, execute, flows, graph, guard::guard, monitor, nodes, openapi, page, problem::Problem,
-    runs, state::App, system, workflows,
+    cluster, events, execute, flows, graph, guard::guard, migrations, monitor, nodes, openapi, page,
+    placement, problem::Problem, runs, state::App, system, workflows,
 };
 
 /// A route: one method of one path.
@@ -74,6 +74,15 @@ pub(super) fn routes() -> Vec<ApiRoute> {
         route(GET, "/flows/{name}/links", flows::links),
         route(POST, "/flows/{name}/stop", flows::stop),
         route(POST, "/flows/{name}/restart", flows::restart),
+        route(GET, "/hosts", placement::hosts),
+        route(POST, "/placement", placement::explain),
+        route(GET, "/migrations", migrations::list),
+        route(POST, "/migrations", migrations::create),
+        route(GET, "/migrations/{id}", migrations::get),
+        route(POST, "/migrations/{id}/execute", migrations::execute),
+        route(POST, "/migrations/{id}/pause", migrations::pause),
+        route(POST, "/migrations/{id}/resume", migrations::resume),
+        route(POST, "/migrations/{id}/rollback", migrations::rollback),
         route(GET, "/monitor", monitor::summary),
         route(GET, "/monitor/health", monitor::health),
         route(GET, "/monitor/metrics", monitor::metrics),

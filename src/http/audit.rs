@@ -45,7 +45,7 @@ impl<'a> AuditedRequest<'a> {
             route,
             uri: request.uri().clone(),
             // A run is recorded when it starts, whatever happens to the request.
-            is_recorded: route.ends_with("/execute"),
+            is_recorded: starts_a_run(route),
         })
     }
 
@@ -59,7 +59,7 @@ impl<'a> AuditedRequest<'a> {
         let series = if response.status().is_client_error() { Series::Activity } else { self.series() };
         let mut entry = self.entry();
         entry.status = Some(response.status().as_u16());
-        // The header names the workflow and the version that were registered.
+        // The header names what was created: a version of a workflow, or a migration.
         if let Some(location) = response.headers().get(header::LOCATION).and_then(|value| value.to_str().ok())
         {
             entry.target = location.into();
@@ -70,7 +70,8 @@ impl<'a> AuditedRequest<'a> {
 
     fn series(&self) -> Series {
         let is_activity = has_cluster_entries(self.route)
-            || ["/execute", "/signal", "/cancel", "/acknowledge"]
+            || starts_a_run(self.route)
+            || ["/signal", "/cancel", "/acknowledge", "/placement"]
                 .iter()
                 .any(|action| self.route.ends_with(action));
         if is_activity { Series::Activity } else { Series::Changes }
@@ -88,6 +89,10 @@ impl<'a> AuditedRequest<'a> {
         entry.run = run.and_then(|(_, run)| run.parse().ok());
         entry
     }
+}
+
+fn starts_a_run(route: &str) -> bool {
+    matches!(route, "/execute" | "/workflows/{name}/execute")
 }
 
 impl Drop for AuditedRequest<'_> {

@@ -7,6 +7,7 @@ use axum::{
     http::{StatusCode, request::Parts},
 };
 use kailash_core::{Error, ErrorKind, RunId};
+use kailash_edge::orchestration::Workload;
 
 use super::{connections::ClientConnection, path::resolve_run, problem::Problem, state::App};
 use crate::host::{
@@ -52,6 +53,15 @@ impl Caller {
     pub(super) fn can_see_run(&self, app: &App, run: RunId) -> bool {
         !self.has_workflow_list()
             || app.0.host.runs.summary(run).is_ok_and(|summary| self.can_see_workflow(&summary.workflow))
+    }
+
+    /// Data sets and models belong to no workflow, so a key that lists its workflows does not see them.
+    pub(super) fn can_see_workload(&self, app: &App, workload: &Workload) -> bool {
+        match (workload, workload.flow()) {
+            (_, Some(flow)) => self.can_see_workflow(flow),
+            (Workload::Run(run), _) => self.can_see_run(app, *run),
+            _ => !self.has_workflow_list(),
+        }
     }
 
     /// Returns whether the caller may read outputs and error messages, which may quote values.
@@ -127,7 +137,8 @@ impl Caller {
 /// new route is closed by default.
 pub(super) fn is_filtered_by_workflow(route: &str) -> bool {
     let first = route.split('/').nth(1).unwrap_or_default();
-    ["workflows", "execute", "status", "runs", "flows", "events", "ws", "nodes"].contains(&first)
+    ["workflows", "execute", "status", "runs", "flows", "placement", "migrations", "events", "ws", "nodes"]
+        .contains(&first)
 }
 
 pub(super) fn has_cluster_entries(route: &str) -> bool {

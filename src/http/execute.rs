@@ -145,7 +145,7 @@ fn visible_names(app: &App, caller: &Caller) -> Vec<Text> {
     app.0.host.workflows.names().into_iter().filter(|name| caller.can_see_workflow(name)).collect()
 }
 
-fn find_workflow(app: &App, name: &str, version: Option<u32>) -> Result<(Workflow, u32), Problem> {
+pub(super) fn find_workflow(app: &App, name: &str, version: Option<u32>) -> Result<(Workflow, u32), Problem> {
     let workflows = &app.0.host.workflows;
     let selected = match version {
         Some(version) => workflows.version(name, version)?,

@@ -1,4 +1,4 @@
-//! Handlers for flows, the streaming workflows that the host keeps running.
+//! Handlers for flows, the streaming workflows that the host or its cluster keeps running.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use hyper_util::rt::TokioIo;
-use kailash_core::{Error, Map, Text};
+use kailash_core::{Error, ErrorKind, Map, Retry, Text, workflow::PlaceSection};
 use kailash_runtime::NodeStats;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -18,14 +18,18 @@ use super::{
     body::RequestBody,
     caller::{Caller, ManageAccess, ReadAccess},
     connections::ClientConnection,
-    execute::deserialize_version,
+    execute::{deserialize_version, find_workflow},
     path::PathParams,
     problem::Problem,
     run_response::json_response,
     state::App,
 };
 use crate::{
-    host::flows::{FlowState, Isolate, NodePlacement, PROTOCOL, RemoteNodes, SECRET_HEADER},
+    host::{
+        Host,
+        flows::{FlowState, Isolate, NodePlacement, PROTOCOL, RemoteNodes, SECRET_HEADER},
+        placement::{PartState, PlacedFlow},
+    },
     json::Lenient,
 };
 
@@ -45,6 +49,28 @@ pub(super) struct DeployFlowRequest {
     /// How the nodes are isolated from each other.
     #[serde(default)]
     isolate: Option<Isolate>,
+    /// Rules that override those of the document. With them, the cluster places the nodes.
+    #[serde(default)]
+    place: Option<PlaceSection>,
+}
+
+/// A flow of this host, or one whose nodes the cluster places.
+struct FlowReport {
+    flow: FlowState,
+    /// `None` for a flow of this host.
+    parts: Option<Vec<PartState>>,
+}
+
+impl From<FlowState> for FlowReport {
+    fn from(flow: FlowState) -> Self {
+        Self { flow, parts: None }
+    }
+}
+
+impl From<PlacedFlow> for FlowReport {
+    fn from(placed: PlacedFlow) -> Self {
+        Self { flow: placed.flow, parts: Some(placed.parts) }
+    }
 }
 
 /// `GET /flows`
@@ -52,8 +78,12 @@ pub(super) async fn list(
     ReadAccess { 0: caller }: ReadAccess,
     State(app): State<App>,
 ) -> Result<Response, Problem> {
-    let flows = app.0.host.flows.all().into_iter().filter(|flow| caller.can_see_workflow(&flow.name));
-    let flows: Vec<Json> = flows.map(|flow| summary_json(&redact(flow, &caller))).collect();
+    let placed = app.0.host.placement.flows().await.into_iter().map(FlowReport::from);
+    let mut reports: Vec<_> =
+        app.0.host.flows.all().into_iter().map(FlowReport::from).chain(placed).collect();
+    reports.retain(|report| caller.can_see_workflow(&report.flow.name));
+    reports.sort_by(|a, b| a.flow.name.cmp(&b.flow.name));
+    let flows: Vec<Json> = reports.into_iter().map(|report| summary_json(&redact(report, &caller))).collect();
     json_response(StatusCode::OK, &json!({ "flows": flows }))
 }
 
@@ -63,7 +93,12 @@ pub(super) async fn get(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
 ) -> Result<Response, Problem> {
-    flow_response(&redact(app.0.host.flows.get(&name)?, &caller))
+    let host = &app.0.host;
+    let report = match is_placed(host, &name) {
+        true => host.placement.flow(&name).await?.into(),
+        false => host.flows.get(&name)?.into(),
+    };
+    flow_response(&redact(report, &caller))
 }
 
 /// `PUT /flows/{name}`
@@ -73,9 +108,26 @@ pub(super) async fn deploy(
     PathParams(name): PathParams<String>,
     content: RequestBody,
 ) -> Result<Response, Problem> {
-    let DeployFlowRequest { version, parameters, hosts, secret, isolate } = content.json()?;
-    let placement = NodePlacement { elsewhere: RemoteNodes { hosts, secret }, isolate };
-    flow_response(&app.0.host.flows.deploy(&name, version, parameters, placement).await?)
+    let DeployFlowRequest { version, parameters, hosts, secret, isolate, place } = content.json()?;
+    let (host, (workflow, version)) = (&app.0.host, find_workflow(&app, &name, version)?);
+    let remove_first = format!("remove it first: `kailash flow remove {name}`");
+    if place.is_none() && workflow.document().place.is_none() {
+        if is_placed(host, &name) {
+            let hint = format!("update it with `--place`, or {remove_first}");
+            return Err(placement_conflict(format!("the cluster places the flow `{name}`"), hint));
+        }
+        let placement = NodePlacement { elsewhere: RemoteNodes { hosts, secret }, isolate };
+        return flow_response(&host.flows.deploy(&name, Some(version), parameters, placement).await?.into());
+    }
+    if !hosts.is_empty() || isolate.is_some() {
+        let message = format!("the cluster places the flow `{name}`, so it cannot have `hosts` or `isolate`");
+        return Err(placement_conflict(message, "omit them, or remove `place`".to_owned()));
+    }
+    if host.flows.get(&name).is_ok() {
+        let message = format!("this host already has a flow `{name}` that is not placed");
+        return Err(placement_conflict(message, remove_first));
+    }
+    flow_response(&host.placement.deploy(&workflow, parameters, place.unwrap_or_default()).await?.into())
 }
 
 /// `POST /flows/{name}/stop`
@@ -84,7 +136,11 @@ pub(super) async fn stop(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
 ) -> Result<Response, Problem> {
-    flow_response(&app.0.host.flows.stop(&name).await?)
+    let host = &app.0.host;
+    flow_response(&match is_placed(host, &name) {
+        true => host.placement.stop(&name).await?.into(),
+        false => host.flows.stop(&name).await?.into(),
+    })
 }
 
 /// `POST /flows/{name}/restart`
@@ -93,7 +149,11 @@ pub(super) async fn restart(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
 ) -> Result<Response, Problem> {
-    flow_response(&app.0.host.flows.restart(&name).await?)
+    let host = &app.0.host;
+    flow_response(&match is_placed(host, &name) {
+        true => host.placement.restart(&name).await?.into(),
+        false => host.flows.restart(&name).await?.into(),
+    })
 }
 
 /// `DELETE /flows/{name}`
@@ -102,8 +162,22 @@ pub(super) async fn remove(
     State(app): State<App>,
     PathParams(name): PathParams<String>,
 ) -> Result<Response, Problem> {
-    app.0.host.flows.remove(&name).await?;
+    let host = &app.0.host;
+    match is_placed(host, &name) {
+        true => host.placement.remove(&name).await?,
+        false => host.flows.remove(&name).await?,
+    }
     Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Returns whether `name` means a placed flow. Another member may have placed a flow under the name of one of this host.
+/// The name then means the local flow, which no other host could reach.
+fn is_placed(host: &Host, name: &str) -> bool {
+    host.placement.has_flow(name) && host.flows.get(name).is_err()
+}
+
+fn placement_conflict(message: String, hint: String) -> Problem {
+    Error::new(ErrorKind::Conflict, "flow.placed", message).with_retry(Retry::Never).with_hint(hint).into()
 }
 
 /// `GET /flows/{name}/links`: upgrades the connection to the link protocol and serves the flow's links to another host.
@@ -139,23 +213,38 @@ pub(super) async fn links(
 }
 
 /// Removes results, and messages that may quote values, if the caller may not read outputs.
-fn redact(mut flow: FlowState, caller: &Caller) -> FlowState {
+fn redact(mut report: FlowReport, caller: &Caller) -> FlowReport {
     if !caller.can_see_outputs() {
-        (flow.results, flow.notes) = Default::default();
-        flow.nodes.iter_mut().for_each(|node| node.error = None);
+        (report.flow.results, report.flow.notes) = Default::default();
+        report.flow.nodes.iter_mut().for_each(|node| node.error = None);
+        report.parts.iter_mut().flatten().for_each(|part| part.error = None);
     }
-    flow
+    report
 }
 
-fn summary_json(flow: &FlowState) -> Json {
-    json!({
+fn summary_json(FlowReport { flow, parts }: &FlowReport) -> Json {
+    let mut summary = json!({
         "name": flow.name, "version": flow.version, "status": flow.standing.as_str(), "since": flow.since,
         "restarts": flow.restarts, "note": flow.notes.last().map(|note| &note.what),
+    });
+    if let Some(parts) = parts {
+        summary["placed"] = true.into();
+        summary["hosts"] = json!(flow.hosts);
+        summary["parts"] = parts.iter().map(part_json).collect();
+    }
+    summary
+}
+
+fn part_json(part: &PartState) -> Json {
+    json!({
+        "name": part.name, "nodes": part.nodes, "host": part.host, "status": part.status.as_str(), "epoch": part.epoch,
+        "version": part.version, "standbys": part.standbys, "moving_to": part.moving_to,
+        "state_bytes": part.state_bytes, "error": part.error.as_ref().map(ToString::to_string),
     })
 }
 
-fn flow_response(flow: &FlowState) -> Result<Response, Problem> {
-    let mut body = summary_json(flow);
+fn flow_response(report: &FlowReport) -> Result<Response, Problem> {
+    let (flow, mut body) = (&report.flow, summary_json(report));
     let (results, replaced) = (flow.results.clone().into(), std::cell::Cell::new(0));
     body["hosts"] = json!(flow.hosts);
     body["results"] = json!(Lenient(&results, &replaced));

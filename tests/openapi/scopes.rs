@@ -19,7 +19,7 @@ fn each_operation_requires_exactly_its_documented_scope() {
     let mut requests = 0;
     for (path, methods) in document["paths"].as_object().expect("paths") {
         let path = path.replace("{run}", "01920000-0000-7000-8000-000000000000");
-        let path = path.replace("{name}", "nothing").replace("{type}", "Nothing");
+        let path = path.replace("{name}", "nothing").replace("{type}", "Nothing").replace("{id}", "1");
         for (method, operation) in methods.as_object().expect("methods") {
             let request_line = format!("{} {path} HTTP/1.1", method.to_uppercase());
             let documented = documented_scope(operation);

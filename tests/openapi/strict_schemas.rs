@@ -11,10 +11,14 @@ pub(crate) fn make_strict(document: &mut Json) {
         .for_each(make_schema_strict);
 }
 
+fn is_object_type(kind: &Json) -> bool {
+    kind == "object" || kind.as_array().is_some_and(|kinds| kinds.iter().any(is_object_type))
+}
+
 fn make_schema_strict(schema: &mut Json) {
     match schema {
         Json::Object(fields) => {
-            let is_fully_described = fields.get("type").is_some_and(|kind| kind == "object")
+            let is_fully_described = fields.get("type").is_some_and(is_object_type)
                 && fields.contains_key("properties")
                 && fields.contains_key("required")
                 // Documents in the SDK format have more fields than their schema lists.

@@ -19,7 +19,7 @@ use super::{
         caller::ReadAccess, events::event_stream, problem::Problem, state::App, streams::StreamPermit,
         workflows::parse_query,
     },
-    local_coordinator, query_integer,
+    is_hidden, local_coordinator, query_integer,
 };
 
 /// The query parameters of `GET /cluster/watch`.
@@ -127,7 +127,8 @@ fn change_json(change: &Change) -> Json {
     };
     let data = match &change.what {
         ChangeKind::Put { key, value: new_value, version } => {
-            json!({ "key": key, "value": value(new_value), "version": version })
+            let new_value = if is_hidden(key) { None } else { value(new_value) };
+            json!({ "key": key, "value": new_value, "version": version })
         }
         ChangeKind::Deleted { key, expired } => json!({ "key": key, "expired": expired }),
         ChangeKind::Granted { lease, holder, token, epoch } => {

@@ -20,8 +20,8 @@ use super::{
         state::App,
         workflows::parse_query,
     },
-    ConsistencyQuery, ListQuery, check_not_reserved, consistency, local_coordinator, optional_integer,
-    query_integer, required_integer, ttl_millis,
+    ConsistencyQuery, ListQuery, check_not_reserved, consistency, is_hidden, local_coordinator,
+    optional_integer, query_integer, required_integer, ttl_millis,
 };
 
 /// The body of `PUT /cluster/map/{key}`.
@@ -65,7 +65,7 @@ fn version_condition(version: Option<u64>) -> Expect {
 }
 
 fn entry_json(key: &str, entry: &Entry) -> Result<Json, Problem> {
-    let value = serde_json::to_value(entry.value.value()?);
+    let value = serde_json::to_value(if is_hidden(key) { Value::Null } else { entry.value.value()? });
     let value = value.map_err(|error| Error::internal(format!("cannot encode an entry: {error}")))?;
     #[expect(clippy::cast_precision_loss, reason = "a time to live is a year at most")]
     let ttl = entry.ttl.map(|millis| millis as f64 / 1e3);

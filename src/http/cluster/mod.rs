@@ -17,6 +17,7 @@ use futures_util::stream;
 use kailash_core::{Error, Retry};
 use kailash_edge::{
     coordination::{Consistency, Coordinator, MemberStatus, Status, is_reserved},
+    desired::DESIRED_PREFIX,
     lifecycle::State as Lifecycle,
 };
 use serde::{Deserialize, Deserializer, de::Error as _};
@@ -133,6 +134,12 @@ fn check_not_reserved(name: &str) -> Result<(), Problem> {
         .with_retry(Retry::Never)
         .with_hint("use EdgeStateMachine or EdgeCoordinationNode to change them")
         .into())
+}
+
+/// Returns whether the value of an entry is withheld from every caller. The desired state holds workflow documents with
+/// their secrets.
+fn is_hidden(key: &str) -> bool {
+    key.starts_with(DESIRED_PREFIX)
 }
 
 /// Returns the coordinator of this host's cluster member.

@@ -5,7 +5,8 @@ use serde_json::{Map as JsonMap, Value as Json, json};
 
 use super::{
     super::{caller::Caller, problem::Problem, run_response::json_response, state::App},
-    cluster, events, execute, flows, monitor, nodes, runs, schemas, system, workflow_operations, workflows,
+    cluster, events, execute, flows, migrations, monitor, nodes, placement, runs, schemas, system,
+    workflow_operations, workflows,
 };
 use crate::host::{config::FailedRunStatus, keys::Scope};
 
@@ -19,7 +20,7 @@ are rejected before they reach the API, without a problem body.
 A host on a loopback address needs no key until the first one is created; on any other address it always does. A key is \
 sent as `Authorization: Bearer KEY` or as `X-API-Key: KEY`, and has scopes: `read` (view), `execute` (execute registered \
 workflows, signal, cancel, acknowledge alerts, change entries and leases of the cluster) and `manage` (change workflows, \
-execute documents sent with a request, delete runs, change the membership of the cluster). A key without `manage` sets only \
+execute documents sent with a request, delete runs, migrate workloads, change the membership of the cluster). A key without `manage` sets only \
 those inputs of a workflow that its document leaves open. A \
 request with an invalid key is rejected on every path. So are cross-origin requests and requests whose Host header \
 does not name this host.";
@@ -46,6 +47,8 @@ pub(super) fn document(key_needed: bool, on_failure: FailedRunStatus) -> Json {
         execute::paths(on_failure),
         runs::paths(),
         flows::paths(),
+        placement::paths(),
+        migrations::paths(),
         monitor::paths(),
         events::paths(),
         cluster::paths(),
@@ -61,6 +64,8 @@ pub(super) fn document(key_needed: bool, on_failure: FailedRunStatus) -> Json {
         execute::schemas(),
         runs::schemas(),
         flows::schemas(),
+        placement::schemas(),
+        migrations::schemas(),
         monitor::schemas(),
         events::schemas(),
         cluster::schemas(),
@@ -77,6 +82,8 @@ pub(super) fn document(key_needed: bool, on_failure: FailedRunStatus) -> Json {
             { "name": "execute", "description": "Starting runs." },
             { "name": "runs", "description": "The status, outputs and control of runs." },
             { "name": "flows", "description": "Streaming workflows that the host keeps running." },
+            { "name": "placement", "description": "The hosts of the cluster, and why a node runs on one of them." },
+            { "name": "migrations", "description": "Moving nodes of flows, runs, data sets and models to another host." },
             { "name": "monitor", "description": "Samples, edge health and alerts." },
             { "name": "events", "description": "Live events of runs." },
             { "name": "cluster", "description": "Cluster members, the replicated map, leases and the stream of changes." },

@@ -3,7 +3,8 @@
 use serde_json::{Value as Json, json};
 
 use super::{
-    operation::{OperationBuilder, json_content, object, reference},
+    operation::{OperationBuilder, json_content, list_of, nullable, object, reference},
+    placement::place_section,
     schemas::{count, time},
     workflows::name_parameter,
 };
@@ -21,14 +22,14 @@ pub(super) fn paths() -> Json {
             .response(200, "The flow.", json_content("Flow"))
             .error_response(404, NOT_FOUND);
     let deploy = manage("deployFlow", "Deploy a registered workflow as a flow")
-        .description("A running flow is updated. If its links are unchanged, only the changed nodes restart; otherwise the whole flow does. Items in durable links are preserved. The flow starts whenever the host starts.")
+        .description("A running flow is updated. If its links are unchanged, only the changed nodes restart; otherwise the whole flow does. Items in durable links are preserved. The flow starts whenever the host starts.\n\nWith `place` in the request or in the document, the cluster places the nodes on its hosts, and every member serves the flow. Such a flow is updated part by part, and its nodes and links cannot change.")
         .parameters([name_parameter()])
         .body(json!({ "application/json": {
             "schema": reference("WantedFlow"), "example": { "parameters": { "read": { "file_path": "today.jsonl" } } },
         }}))
         .response(200, "The flow was started.", json_content("Flow"))
         .error_response(404, "There is no such workflow or version.")
-        .error_response(409, "The workflow cannot run as a flow with these parameters or hosts, or other durable links still hold items.");
+        .error_response(409, "The workflow cannot run as a flow with these parameters or hosts, or other durable links still hold items. A placed flow is refused without a cluster (`place.no_cluster`), if no host satisfies its rules, or if the name belongs to a flow of this host, and the reverse (`flow.placed`).");
     let links = OperationBuilder::unauthenticated("openLinks", "flows", "Open the links of a flow to another host")
         .description("Used by the other hosts of the flow, which authenticate with its secret and use a dedicated protocol.")
         .parameters([name_parameter()])
@@ -63,9 +64,15 @@ pub(super) fn schemas() -> Json {
         "since": time("When the flow entered this status."),
         "restarts": count("The number of restarts after a failure."),
         "note": { "type": ["string", "null"], "description": "The latest entry of the flow's log." },
+        "placed": { "const": true, "description": "Present if the cluster places the nodes." },
+        "hosts": {
+            "type": "object", "additionalProperties": { "type": "string" },
+            "description": "In a placed flow, the id of the host of each node. Otherwise the nodes that run on other hosts, each with the URL of its host.",
+        },
+        "parts": list_of("The parts of a placed flow, ordered by name.", &reference("FlowPart")),
     });
+    let text = |description: &str| json!({ "type": "string", "description": description });
     let mut details = summary.clone();
-    details["hosts"] = json!({ "type": "object", "description": "The nodes that run on other hosts, each with the URL of its host." });
     details["results"] = json!({ "type": "object", "description": "The declared outputs, or else the outputs by node and output name, if the flow has ended." });
     details["nodes"] = json!({ "type": "array", "items": reference("FlowNode") });
     details["notes"] = json!({
@@ -83,6 +90,7 @@ pub(super) fn schemas() -> Json {
                     "type": "object", "additionalProperties": { "type": "string" },
                     "description": "The nodes that run on other hosts, each with the URL of its host, or `redis` to connect through the configured Redis.",
                 },
+                "place": place_section("Placement rules by node or `*`, which override those of the document; `{}` places automatically. It excludes `hosts` and `isolate`."),
                 "isolate": { "enum": ["process", null], "description": "Whether each node runs in a separate process." },
                 "secret": {
                     "type": "string",
@@ -91,8 +99,23 @@ pub(super) fn schemas() -> Json {
             },
         },
         "Flows": object("All flows.", &json!({ "flows": { "type": "array", "items": reference("FlowGlance") } }), &[]),
-        "FlowGlance": object("The summary of a flow.", &summary, &[]),
-        "Flow": object("A flow.", &details, &[]),
+        "FlowGlance": object("The summary of a flow.", &summary, &["placed", "hosts", "parts"]),
+        "Flow": object("A flow.", &details, &["placed", "parts"]),
+        "FlowPart": object("The unit of placement: one node, or the nodes of a cycle.", &json!({
+            "name": text("The id of its first node."),
+            "nodes": list_of("The ids of its nodes.", &json!({ "type": "string" })),
+            "host": nullable(text("The host that owns it, once it is placed.")),
+            "status": { "enum": ["pending", "starting", "running", "stopped", "ended", "failed", "unreachable"] },
+            "epoch": count("The number of its starts, which is its fencing token."),
+            "version": nullable(count("The version of the flow that it runs.")),
+            "standbys": {
+                "type": "object", "additionalProperties": { "enum": ["in_sync", "joining", "failed"] },
+                "description": "The hosts with a standby copy. Only one that is in sync can take over.",
+            },
+            "moving_to": nullable(text("The host that a migration moves it to.")),
+            "state_bytes": count("The size of its stored state and durable links."),
+            "error": nullable(text("Why it does not run.")),
+        }), &[]),
         "FlowNode": object("The statistics of one node of a flow.", &json!({
             "node": { "type": "string" },
             "taken": count("The number of items received."),

@@ -1,7 +1,7 @@
 //! Builds the OpenAPI document of the HTTP API.
 //!
 //! ```text
-//! system nodes workflows execute runs flows monitor events cluster ──(paths, schemas)──> document ──> GET /openapi.json
+//! one module for each group of routes ──(paths, schemas)──> document ──> GET /openapi.json
 //! ```
 
 mod cluster;
@@ -9,9 +9,11 @@ mod document;
 mod events;
 mod execute;
 mod flows;
+mod migrations;
 mod monitor;
 mod nodes;
 mod operation;
+mod placement;
 mod runs;
 mod schemas;
 mod system;

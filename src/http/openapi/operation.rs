@@ -66,6 +66,13 @@ impl OperationBuilder {
         .error_response(422, "The request body is invalid; `place` or `issues` give the location.")
     }
 
+    /// Sets a request body that may be omitted.
+    pub(super) fn optional_body(self, content: Json) -> Self {
+        let Self(mut json) = self.body(content);
+        json["requestBody"]["required"] = false.into();
+        Self(json)
+    }
+
     /// Adds a response without a body.
     pub(super) fn empty_response(mut self, status: u16, description: &str) -> Self {
         self.0["responses"][status.to_string()] = json!({ "description": description });
@@ -139,6 +146,17 @@ pub(super) fn object(description: &str, properties: &Json, optional: &[&str]) ->
         object["description"] = description.into();
     }
     object
+}
+
+/// Returns an array schema.
+pub(super) fn list_of(description: &str, items: &Json) -> Json {
+    json!({ "type": "array", "description": description, "items": items })
+}
+
+/// Extends a schema of one type so that it also allows null.
+pub(super) fn nullable(mut schema: Json) -> Json {
+    schema["type"] = json!([schema["type"], "null"]);
+    schema
 }
 
 /// Returns a path parameter.
