@@ -4,7 +4,8 @@ use clap::{ArgAction, CommandFactory, Parser, Subcommand};
 
 use super::{
     audit, cluster, completions, convert, custom_tool::CustomTool, detect, flow, forecast, graph, keys, man,
-    monitor, new, nodes, resume, run, runs, schema, serve, simulate_warming, test, validate,
+    migrate, monitor, new, nodes, place, resume, run, runs, schema, serve, simulate_placement,
+    simulate_warming, test, validate,
 };
 #[cfg(feature = "redis")]
 use super::{fleet, worker};
@@ -50,6 +51,8 @@ pub(super) enum Command {
     #[cfg(feature = "redis")]
     Dlq(fleet::DlqArgs),
     Cluster(cluster::Args),
+    Place(place::Args),
+    Migrate(migrate::Args),
     Monitor(monitor::Args),
     Keys(keys::Args),
     Audit(audit::Args),
@@ -64,6 +67,7 @@ pub(super) enum Command {
     Forecast(forecast::Args),
     #[command(name = "simulate-warming", visible_alias = "warm-policy")]
     SimulateWarming(simulate_warming::Args),
+    SimulatePlacement(simulate_placement::Args),
     Completions(completions::Args),
     Man(man::Args),
 }

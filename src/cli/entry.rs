@@ -13,9 +13,9 @@ use super::{
     args::{Cli, Command, parser},
     audit, cluster, completions, convert,
     custom_tool::CustomTool,
-    detect, flow, forecast, graph, json_output, keys, logs, man, monitor, new, nodes,
+    detect, flow, forecast, graph, json_output, keys, logs, man, migrate, monitor, new, nodes, place,
     refusal::Refusal,
-    resume, run, runs, schema, serve, simulate_warming,
+    resume, run, runs, schema, serve, simulate_placement, simulate_warming,
     term::{TermPainter, err},
     test, validate,
 };
@@ -81,6 +81,8 @@ pub fn main() -> ExitCode {
         #[cfg(feature = "redis")]
         Command::Dlq(args) => fleet::dlq(args),
         Command::Cluster(args) => cluster::main(args),
+        Command::Place(args) => place::main(args),
+        Command::Migrate(args) => migrate::main(args),
         Command::Monitor(args) => monitor::main(args),
         Command::Keys(args) => keys::main(args),
         Command::Audit(args) => audit::main(args),
@@ -94,6 +96,7 @@ pub fn main() -> ExitCode {
         Command::Detect(args) => detect::main(args),
         Command::Forecast(args) => forecast::main(args),
         Command::SimulateWarming(args) => simulate_warming::main(args),
+        Command::SimulatePlacement(args) => simulate_placement::main(args),
         Command::Completions(args) => completions::main(args),
         Command::Man(args) => man::main(args),
     };

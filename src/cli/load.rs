@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use kailash_core::{
-    Registry, Result, Services, Workflow, WorkflowBuilder,
-    format::read,
+    Map, Registry, Result, Services, Workflow, WorkflowBuilder,
+    format::{read, write},
     validate::Issue,
-    workflow::{Document, Params},
+    workflow::{Dialect, Document, Params},
 };
 use kailash_nodes::{ServiceOptions, policy::NodePolicy};
 
@@ -40,6 +40,31 @@ impl WorkflowArgs {
         let (source, workflow) = workflow(source, document)?;
         let params = params.resolve(&workflow)?;
         Ok((source, workflow, params, output))
+    }
+}
+
+/// A validated workflow and its parameters, in the form in which a host takes them.
+pub(super) struct HostDocument {
+    pub(super) workflow: Workflow,
+    pub(super) document: serde_json::Value,
+    pub(super) parameters: Map,
+}
+
+impl HostDocument {
+    /// Reads the workflow at `path`. One without a name gets that of the file.
+    pub(super) fn load(path: &Path, params: &ParamArgs) -> anyhow::Result<Self> {
+        let (source, mut draft) = document(path)?;
+        if draft.name.is_empty() {
+            draft.name = path.file_stem().unwrap_or_default().to_string_lossy().as_ref().into();
+        }
+        let loaded = params.load_files()?;
+        let (_, workflow) = workflow(source, draft)?;
+        let params = loaded.resolve(&workflow)?;
+        let per_node = params.nodes().map(|(node, inputs)| (node.clone(), inputs.clone().into()));
+        let global = params.everywhere().iter().map(|(name, value)| (name.clone(), value.clone()));
+        let parameters = global.chain(per_node).collect();
+        let document = serde_json::to_value(write(workflow.document(), Dialect::Own)?)?;
+        Ok(Self { workflow, document, parameters })
     }
 }
 

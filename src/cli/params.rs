@@ -40,6 +40,11 @@ pub(super) struct LoadedParams<'a> {
 }
 
 impl ParamArgs {
+    /// Returns whether no values were given.
+    pub(super) fn is_empty(&self) -> bool {
+        self.param.is_empty() && self.params.is_none()
+    }
+
     /// Reads the parameters for `workflow`.
     ///
     /// # Errors

@@ -67,6 +67,13 @@ impl StopSignals {
         }
     }
 
+    /// Waits for a signal of any kind. Returns at once if a Ctrl-C or SIGTERM has already arrived.
+    pub(in crate::cli) async fn any(&mut self) {
+        if !self.stop_requested {
+            self.next().await;
+        }
+    }
+
     /// Waits for a signal that demands an immediate exit.
     pub(in crate::cli) async fn forced(&mut self) {
         while self.next().await != StopRequest::Forced {}

@@ -138,6 +138,32 @@ pub(super) fn one_line(text: &str, width: usize) -> String {
     line
 }
 
+/// Returns a line for each row, with its cells sanitized and aligned in columns.
+pub(super) fn aligned<const N: usize>(rows: impl IntoIterator<Item = [String; N]>) -> Vec<String> {
+    let clean = |cell: String| sanitize(&cell).replace(['\n', '\t'], " ");
+    let rows: Vec<[String; N]> = rows.into_iter().map(|row| row.map(clean)).collect();
+    let widths: [usize; N] =
+        std::array::from_fn(|at| rows.iter().map(|row| columns(&row[at])).max().unwrap_or(0));
+    let line = |row: &[String; N]| {
+        let cells: Vec<String> = row.iter().zip(widths).map(|(cell, width)| padded(cell, width)).collect();
+        cells.join("  ").trim_end().to_owned()
+    };
+    rows.iter().map(line).collect()
+}
+
+/// Formats a number of bytes in a suitable unit.
+pub(super) fn format_bytes(bytes: f64) -> String {
+    let (mut size, mut units) = (bytes, ["B", "kB", "MB", "GB"].into_iter());
+    let mut unit = units.next().unwrap_or_default();
+    for larger in units {
+        if size < 1000.0 {
+            break;
+        }
+        (size, unit) = (size / 1000.0, larger);
+    }
+    if unit == "B" || size >= 100.0 { format!("{size:.0} {unit}") } else { format!("{size:.1} {unit}") }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -146,6 +172,12 @@ mod tests {
     fn control_characters_are_escaped() {
         assert_eq!(sanitize("a\x1b[31mb\tc"), "a\\u{1b}[31mb\tc");
         assert_eq!(one_line("a\nb\u{7}", 80), "a b\\u{7}");
+    }
+
+    #[test]
+    fn byte_sizes_use_a_suitable_unit_and_precision() {
+        let sizes = [0.0, 999.0, 1500.0, 123_456.0, 7.3e9, 5e15].map(format_bytes);
+        assert_eq!(sizes, ["0 B", "999 B", "1.5 kB", "123 kB", "7.3 GB", "5000000 GB"]);
     }
 
     #[test]

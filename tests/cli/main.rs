@@ -40,6 +40,7 @@ mod outputs;
 mod own_nodes;
 mod params;
 mod pipes;
+mod placement;
 mod process;
 #[cfg(feature = "redis")]
 mod redis;

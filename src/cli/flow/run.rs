@@ -72,6 +72,13 @@ pub(super) fn main(args: &Args, verbose: u8) -> Result<ExitCode> {
     });
     let refused = match prepared {
         Ok((source, workflow, params, state_dir)) => {
+            if workflow.document().place.is_some() && !args.quiet {
+                let label = TermPainter::stderr().yellow("note");
+                writeln!(
+                    err(),
+                    "{label}: `place` is ignored: all nodes run here; `kailash flow deploy` places them"
+                )?;
+            }
             match execute(args, verbose, source, (&workflow, &params), &state_dir)? {
                 Ok(code) => return Ok(code),
                 Err(refused) => refused,

@@ -3,10 +3,10 @@
 use kailash_edge::monitor::{Severity, collect::ProcessUse};
 
 use super::{
-    rows::{HISTORY_COLUMNS, MetricRow, format_bytes, rows},
+    rows::{HISTORY_COLUMNS, MetricRow, rows},
     snapshot::{ActiveAlert, MachineSnapshot},
 };
-use crate::cli::term::{self, TermPainter, one_line, padded};
+use crate::cli::term::{self, TermPainter, format_bytes, one_line, padded};
 
 /// The widths of the bar, value and name columns.
 const MAX_BAR_WIDTH: usize = 20;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use kailash_edge::monitor::{MetricType, Severity, Thresholds};
 
 use super::snapshot::{HISTORY_MINUTES, MetricSample};
+use crate::cli::term::format_bytes;
 
 /// The time that one history column covers.
 pub(super) const COLUMN_SECONDS: i64 = 10;
@@ -124,19 +125,6 @@ fn build_row(kind: RowKind, name: String, values: &[(i64, f64)], now: i64) -> Op
     })
 }
 
-/// Formats a number of bytes in a suitable unit.
-pub(super) fn format_bytes(bytes: f64) -> String {
-    let (mut size, mut units) = (bytes, ["B", "kB", "MB", "GB"].into_iter());
-    let mut unit = units.next().unwrap_or_default();
-    for larger in units {
-        if size < 1000.0 {
-            break;
-        }
-        (size, unit) = (size / 1000.0, larger);
-    }
-    if unit == "B" || size >= 100.0 { format!("{size:.0} {unit}") } else { format!("{size:.1} {unit}") }
-}
-
 #[cfg(test)]
 mod tests {
     use kailash_core::exec::Timestamp;
@@ -181,11 +169,5 @@ mod tests {
         let rows = rows(&[cpu(1000, 0.1), cpu(1012, 0.9), cpu(1018, 0.2), cpu(1031, 0.3)]);
         assert_eq!(rows[0].history[HISTORY_COLUMNS - 4..], [Some(0.1), Some(0.9), None, Some(0.3)]);
         assert!(rows[0].history[..HISTORY_COLUMNS - 4].iter().all(Option::is_none));
-    }
-
-    #[test]
-    fn byte_sizes_use_a_suitable_unit_and_precision() {
-        let sizes = [0.0, 999.0, 1500.0, 123_456.0, 7.3e9, 5e15].map(format_bytes);
-        assert_eq!(sizes, ["0 B", "999 B", "1.5 kB", "123 kB", "7.3 GB", "5000000 GB"]);
     }
 }

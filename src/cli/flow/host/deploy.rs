@@ -1,15 +1,15 @@
-//! `kailash flow deploy`: deploys a flow to one host, or across several hosts.
+//! `kailash flow deploy`: deploys a flow to one host, across several hosts, or to a cluster that places its nodes.
 
 use std::{
     io::Write,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::ExitCode,
     time::{Duration, SystemTime},
 };
 
 use crate::host::random_hex;
 use anyhow::Result;
-use kailash_core::{ErrorKind, Map, Text, format::write, workflow::Dialect};
+use kailash_core::{Error, ErrorKind, Retry, Text, validate::Issue};
 use kailash_runtime::FlowRuntime;
 use reqwest::Method;
 use serde::de::IgnoredAny;
@@ -19,7 +19,9 @@ use super::{super::IsolationMode, engines::EngineOptions, print_status, response
 use crate::cli::{
     entry::report_error,
     journal::block_on,
-    load, params,
+    load::HostDocument,
+    params,
+    place::parse_rules,
     refusal::Refusal,
     remote::{ClientError, HostClient, encode_segment},
     term::err,
@@ -30,17 +32,24 @@ Examples:
   kailash flow deploy camera.yaml
   kailash flow deploy camera.yaml --watch              redeploy whenever the file changes
   kailash flow deploy camera.yaml --engines edge-1:8470,edge-2:8470 --at detect=edge-2:8470
+  kailash flow deploy camera.yaml --place              let the cluster choose the hosts
+  kailash flow deploy camera.yaml --place detect=edge-2 store.zones=gdpr '*.labels.site=berlin'
 
 If the flow is already running and its links are unchanged, only the changed nodes restart.
 
-Engines connect to each other at the given addresses. Durable links keep their items while an engine is down.";
+Engines connect to each other at the given addresses. Durable links keep their items while an engine is down.
+
+With --place, or with `place` in the document, the cluster places the nodes and restarts them elsewhere when a
+host fails. NODE=HOST prefers a host, and NODE.hosts=HOST requires it. `*` stands for all nodes. Lists are
+separated by commas. `kailash place FILE --explain` shows the choice in advance.";
 
 /// Deploy a flow to one or more hosts, which keep it running after this command exits and across restarts
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(in crate::cli::flow) struct DeployArgs {
     /// Workflow document, JSON or YAML; `-` reads stdin
-    file: PathBuf,
+    #[arg(required_unless_present = "place")]
+    file: Option<PathBuf>,
     #[command(flatten)]
     params: params::ParamArgs,
     #[command(flatten)]
@@ -54,9 +63,32 @@ pub(in crate::cli::flow) struct DeployArgs {
     /// Run each node in its own process, which is restarted if it dies
     #[arg(long, value_enum, value_name = "MODE", conflicts_with = "engines")]
     isolate: Option<IsolationMode>,
+    /// Let the cluster place the nodes; each rule overrides that of the document
+    #[arg(long, value_name = "NODE[.RULE]=VALUE", num_args = 0..)]
+    #[arg(conflicts_with_all = ["engines", "at", "over_redis", "isolate"])]
+    place: Option<Vec<PathBuf>>,
     /// Redeploy whenever the file changes, until Ctrl-C
     #[arg(long)]
     watch: bool,
+}
+
+impl DeployArgs {
+    /// Returns the file and the values of `--place`. That option also consumes a file that follows it, which is the last
+    /// value that does not look like a rule.
+    fn file_and_rules(&self) -> Result<(&Path, Option<Vec<String>>), Refusal> {
+        let is_file = |value: &Path| !value.to_string_lossy().contains('=') || value.is_file();
+        let mut values: Vec<&PathBuf> = self.place.iter().flatten().collect();
+        let file = self.file.as_ref().or_else(|| {
+            let at = values.iter().rposition(|value| is_file(value))?;
+            Some(values.remove(at))
+        });
+        let file = file.ok_or_else(|| {
+            let issue = Issue::error("cli.usage", "the workflow document is missing");
+            Refusal::from_issue(issue.hint("use `kailash flow deploy FILE --place`"))
+        })?;
+        let rules = values.iter().map(|value| value.to_string_lossy().into_owned()).collect();
+        Ok((file.as_path(), self.place.is_some().then_some(rules)))
+    }
 }
 
 fn parse_placement(text: &str) -> Result<(String, String), String> {
@@ -78,19 +110,20 @@ fn is_transient(error: &anyhow::Error) -> bool {
 
 /// Runs the command.
 pub(in crate::cli::flow) fn main(args: &DeployArgs) -> Result<ExitCode> {
-    let mut deployed_at = modified_time(args);
-    deploy(args)?;
+    let (file, rules) = args.file_and_rules()?;
+    let mut deployed_at = modified_time(file);
+    deploy(args, file, rules.as_deref())?;
     if !args.watch {
         return Ok(ExitCode::SUCCESS);
     }
     loop {
         pause(WATCH_POLL_INTERVAL)?;
-        let modified = modified_time(args);
+        let modified = modified_time(file);
         if modified.is_none() || modified == deployed_at {
             continue;
         }
         deployed_at = modified;
-        while let Err(error) = deploy(args) {
+        while let Err(error) = deploy(args, file, rules.as_deref()) {
             report_error(&error);
             if !is_transient(&error) {
                 writeln!(err(), "waiting for the next change of the file")?;
@@ -106,23 +139,44 @@ fn pause(duration: Duration) -> Result<()> {
 }
 
 /// Returns the modification time of the file, or `None` while it is missing, as when an editor replaces it.
-fn modified_time(args: &DeployArgs) -> Option<SystemTime> {
-    std::fs::metadata(&args.file).and_then(|file| file.modified()).ok()
+fn modified_time(file: &Path) -> Option<SystemTime> {
+    std::fs::metadata(file).and_then(|file| file.modified()).ok()
 }
 
-fn deploy(args: &DeployArgs) -> Result<()> {
-    let (source, mut document) = load::document(&args.file)?;
-    if document.name.is_empty() {
-        document.name = args.file.file_stem().unwrap_or_default().to_string_lossy().as_ref().into();
+fn deploy(args: &DeployArgs, file: &Path, rules: Option<&[String]>) -> Result<()> {
+    let loaded = HostDocument::load(file, &args.params)?;
+    match rules {
+        None if loaded.workflow.document().place.is_none() => deploy_to_engines(args, loaded),
+        rules => deploy_to_cluster(args, loaded, rules.unwrap_or_default()),
     }
-    let loaded = args.params.load_files()?;
-    let (_, workflow) = load::workflow(source, document)?;
-    let params = loaded.resolve(&workflow)?;
-    let per_node = params.nodes().map(|(node, inputs)| (node.clone(), inputs.clone().into()));
-    let global = params.everywhere().iter().map(|(name, value)| (name.clone(), value.clone()));
-    let parameters: Map = global.chain(per_node).collect();
-    let document = serde_json::to_value(write(workflow.document(), Dialect::Own)?)?;
+}
 
+/// Sends the flow to one member of a cluster, which places its nodes.
+fn deploy_to_cluster(args: &DeployArgs, loaded: HostDocument, rules: &[String]) -> Result<()> {
+    let HostDocument { workflow, document, parameters } = loaded;
+    if args.engines.has_engines() || !args.at.is_empty() || args.over_redis || args.isolate.is_some() {
+        let error = Error::new(
+            ErrorKind::Conflict,
+            "flow.placed",
+            "the document has `place`, so the cluster places it",
+        );
+        let hint = "omit --engines, --at, --over-redis and --isolate, or remove `place`";
+        return Err(Refusal::from(error.with_retry(Retry::Never).with_hint(hint)).into());
+    }
+    let place = parse_rules(&workflow, rules).map_err(Refusal::from)?;
+    let (clients, name) = (args.engines.clients()?, encode_segment(workflow.name()));
+    let deployed = async {
+        let (client, path) = (&clients[0], format!("flows/{name}"));
+        let _: IgnoredAny = client.send_json(Method::PUT, &format!("workflows/{name}"), &document).await?;
+        let request = json!({ "parameters": parameters, "place": place });
+        client.send_json::<FlowDetails>(Method::PUT, &path, &request).await
+    };
+    Ok(print_status(&block_on(deployed)?.map_err(Refusal::from)?.overview)?)
+}
+
+/// Assigns the nodes to the engines, and sends each engine its share.
+fn deploy_to_engines(args: &DeployArgs, loaded: HostDocument) -> Result<()> {
+    let HostDocument { workflow, document, parameters } = loaded;
     let nodes: Vec<Text> = workflow.nodes().iter().map(|node| node.id.clone()).collect();
     let placement = args
         .engines
@@ -191,9 +245,46 @@ async fn remove_if_ended(clients: &[HostClient], path: &str) -> Result<Vec<bool>
 
 #[cfg(test)]
 mod tests {
+    use clap::Parser;
     use reqwest::StatusCode;
 
     use super::*;
+
+    #[derive(Parser)]
+    struct DeployCommand {
+        #[command(flatten)]
+        args: DeployArgs,
+    }
+
+    /// Returns the file and the rules of a command line, or `None` if it is refused.
+    fn parsed(line: &str) -> Option<(String, Option<String>)> {
+        let command = DeployCommand::try_parse_from(["deploy"].into_iter().chain(line.split(' '))).ok()?;
+        let (file, rules) = command.args.file_and_rules().ok()?;
+        Some((file.display().to_string(), rules.map(|rules| rules.join(" "))))
+    }
+
+    #[test]
+    fn place_option_leaves_the_file_wherever_it_stands() {
+        for (line, rules) in [
+            ("a.yaml", None),
+            ("a.yaml --place", Some("")),
+            ("--place a.yaml", Some("")),
+            ("--place x=h a.yaml", Some("x=h")),
+            ("--place a.yaml --place x=h", Some("x=h")),
+            ("a.yaml --place x=h y.zones=z --watch --place typo", Some("x=h y.zones=z typo")),
+        ] {
+            assert_eq!(parsed(line), Some(("a.yaml".to_owned(), rules.map(str::to_owned))), "{line}");
+        }
+        for line in [
+            "--watch",
+            "--place",
+            "--place x=h",
+            "a.yaml --place --isolate process",
+            "a.yaml --place --at x=h",
+        ] {
+            assert_eq!(parsed(line), None, "{line}");
+        }
+    }
 
     #[test]
     fn watch_retries_only_transient_host_errors() {

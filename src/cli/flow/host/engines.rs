@@ -28,6 +28,11 @@ impl EngineOptions {
         self.urls().map(|url| self.host.client_at(&url)).collect()
     }
 
+    /// Returns whether `--engines` was given.
+    pub(super) fn has_engines(&self) -> bool {
+        !self.engines.is_empty()
+    }
+
     /// Returns the URLs of the hosts that share the nodes.
     fn urls(&self) -> impl Iterator<Item = String> {
         self.engines.iter().map(|engine| normalize_url(engine))

@@ -2,6 +2,7 @@
 
 mod deploy;
 mod engines;
+mod parts;
 mod response;
 
 use std::{io::Write, process::ExitCode};
@@ -82,9 +83,10 @@ pub(super) fn change(args: &FlowArgs, action: &str) -> Result<ExitCode> {
     first_error.map_or(Ok(ExitCode::SUCCESS), |error| Err(Refusal::from(error).into()))
 }
 
-/// Prints the status of a flow.
+/// Prints the status of a flow, and the hosts of a placed one.
 fn print_status(flow: &FlowOverview) -> std::io::Result<()> {
-    writeln!(err(), "{} (version {}) is {}", sanitize(&flow.name), flow.version, sanitize(&flow.status))
+    writeln!(err(), "{} (version {}) is {}", sanitize(&flow.name), flow.version, sanitize(&flow.status))?;
+    parts::lines(flow).iter().try_for_each(|line| writeln!(err(), "{line}"))
 }
 
 /// Runs `kailash flow list`.
@@ -116,6 +118,9 @@ pub(super) fn list(args: &ListArgs) -> Result<ExitCode> {
             paint.bold(name),
             one_line(&line, width().saturating_sub(name_width + 12))
         )?;
+        for line in parts::lines(flow) {
+            writeln!(out, "{}", one_line(&line, width()))?;
+        }
     }
     out.flush()?;
     Ok(ExitCode::SUCCESS)
@@ -136,6 +141,9 @@ pub(super) fn logs(args: &FlowArgs) -> Result<ExitCode> {
         };
         for FlowNote { at, what: message } in flow.notes {
             writeln!(out, "{}  {}", sanitize(&at), sanitize(&message))?;
+        }
+        for line in parts::lines(&flow.overview) {
+            writeln!(out, "node {}", line.trim_start())?;
         }
         for node in flow.nodes {
             if let Some(error) = node.error {
@@ -162,7 +170,11 @@ pub(super) fn top(args: &FlowArgs) -> Result<ExitCode> {
                 None => "unreachable".to_owned(),
             };
             let statuses: Vec<String> = flows.iter().map(describe).collect();
-            let heading = format!("{}: {}", sanitize(&args.name), statuses.join(", "));
+            let mut heading = vec![format!("{}: {}", sanitize(&args.name), statuses.join(", "))];
+            // Every member of a cluster reports the same parts.
+            let hosts = flows.iter().flatten().take(1).flat_map(|flow| parts::lines(&flow.overview));
+            heading.extend(hosts.map(|line| one_line(&line, width())));
+            let heading = heading.join("\n");
             let nodes: Vec<_> =
                 flows.into_iter().flatten().flat_map(|flow| flow.nodes).map(NodeStats::from).collect();
             let Some(live) = &mut live else {

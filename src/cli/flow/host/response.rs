@@ -1,10 +1,11 @@
 //! The JSON responses of a host's `/flows` routes.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use kailash_core::{Error, Text};
 use kailash_runtime::NodeStats;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map as JsonMap, Value as Json};
 
 #[derive(Deserialize, Serialize)]
 pub(super) struct FlowListResponse {
@@ -20,6 +21,27 @@ pub(super) struct FlowOverview {
     pub(super) since: String,
     pub(super) restarts: u32,
     pub(super) note: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    placed: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    hosts: Option<BTreeMap<String, String>>,
+    /// Empty unless the cluster places the flow.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) parts: Vec<PartResponse>,
+}
+
+/// One node of a placed flow, or the nodes of a cycle.
+#[derive(Deserialize, Serialize)]
+pub(super) struct PartResponse {
+    pub(super) nodes: Vec<String>,
+    pub(super) host: Option<String>,
+    pub(super) status: String,
+    pub(super) standbys: BTreeMap<String, String>,
+    pub(super) moving_to: Option<String>,
+    pub(super) error: Option<String>,
+    /// The fields that only `--json` prints.
+    #[serde(flatten)]
+    other: JsonMap<String, Json>,
 }
 
 #[derive(Deserialize)]
