@@ -18,6 +18,14 @@ use super::{
 /// How many outcomes a host without a journal retains.
 const MAX_RECENT_OUTCOMES: usize = 256;
 
+/// How a run has stopped being active on this host.
+#[derive(Clone)]
+pub(super) struct RunStop {
+    pub(super) outcome: Arc<RunOutcome>,
+    /// Whether it was suspended only to resume on another host.
+    pub(super) is_moving: bool,
+}
+
 /// A future that drives a run. If it is dropped early, a spawned task continues the run.
 pub(super) struct RunFuture {
     run: Option<BoxFuture<'static, Arc<RunOutcome>>>,
@@ -65,7 +73,7 @@ impl Runs {
     ) -> (ActiveRun, RunFuture) {
         let (sender, outcome) = watch::channel(None);
         let (control, run) = (prepared.control(), prepared.id());
-        let active = ActiveRun { control: control.clone(), outcome };
+        let active = ActiveRun { control: control.clone(), outcome, is_moving: false };
         {
             let mut state = self.lock();
             state.active.insert(run, active.clone());
@@ -86,12 +94,13 @@ impl Runs {
             if let Some(storage) = runs.0.storage.as_ref().filter(|_| resumed) {
                 storage.crashes.clear(run);
             }
-            let outcome = runs.record_outcome(run, version, parts, control.ended());
+            let stop = runs.record_outcome(run, version, parts, control.ended());
+            let outcome = Arc::clone(&stop.outcome);
             if !resumed {
                 runs.0.usage.record_end(&outcome);
             }
             // There may be no receiver.
-            sender.send_replace(Some(Arc::clone(&outcome)));
+            sender.send_replace(Some(stop));
             runs.0.changed.notify_waiters();
             drop((runs, token));
             outcome
@@ -128,11 +137,11 @@ impl Runs {
         version: u32,
         parts: OutcomeParts,
         at: Option<Timestamp>,
-    ) -> Arc<RunOutcome> {
+    ) -> RunStop {
         let OutcomeParts { status, results, error, errors, wait } = self.adjust_for_takeover(run, parts);
         let at = at.unwrap_or_else(|| self.now());
         let mut state = self.lock();
-        state.active.remove(&run);
+        let was_moving = state.active.remove(&run).is_some_and(|active| active.is_moving);
         match status {
             RunStatus::Suspended => {
                 let until = wait.as_ref().and_then(|wait| wait.until);
@@ -166,16 +175,19 @@ impl Runs {
             self.cluster().request_refresh(run);
         }
         self.0.metrics.record_run(&outcome);
-        outcome
+        RunStop { outcome, is_moving: was_moving && status == RunStatus::Suspended }
     }
 }
 
 /// Waits for the outcome of an active run.
-pub(super) async fn wait_for_outcome(
-    mut receiver: watch::Receiver<Option<Arc<RunOutcome>>>,
-) -> Result<Arc<RunOutcome>> {
-    let outcome = receiver.wait_for(Option::is_some).await.map(|outcome| outcome.clone());
-    outcome.ok().flatten().ok_or_else(|| {
+pub(super) async fn wait_for_outcome(receiver: watch::Receiver<Option<RunStop>>) -> Result<Arc<RunOutcome>> {
+    Ok(wait_for_stop(receiver).await?.outcome)
+}
+
+/// Waits until a run is no longer active on this host.
+pub(super) async fn wait_for_stop(mut receiver: watch::Receiver<Option<RunStop>>) -> Result<RunStop> {
+    let stop = receiver.wait_for(Option::is_some).await.map(|stop| stop.clone());
+    stop.ok().flatten().ok_or_else(|| {
         Error::new(ErrorKind::Unavailable, "run.lost", "the host stopped before the run ended")
     })
 }

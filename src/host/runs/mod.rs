@@ -77,13 +77,13 @@ use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
 pub(crate) use self::origin::Submitter;
 pub(super) use self::{backlog::BacklogRamp, run_storage::RunStorage};
+use self::{completion::RunStop, run_limiter::RunLimiter, table::RunTable};
 pub use self::{
     origin::RunOrigin,
     outcome::RunOutcome,
     submit::{ExecutedRun, Request, SubmitError, SubmittedRun},
     table::{Filter, RunSummary, SubmitKey},
 };
-use self::{run_limiter::RunLimiter, table::RunTable};
 use super::{
     audit::AuditLog, clock::HostClock, config::RunsSection, metrics::Metrics, run_usage::RunUsageRecorder,
     trace::Spans, workflows::Workflows,
@@ -156,7 +156,9 @@ struct RunsState {
 #[derive(Clone)]
 struct ActiveRun {
     control: RunControl,
-    outcome: watch::Receiver<Option<Arc<RunOutcome>>>,
+    outcome: watch::Receiver<Option<RunStop>>,
+    /// Whether a migration has asked the run to suspend.
+    is_moving: bool,
 }
 
 impl Runs {

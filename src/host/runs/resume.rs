@@ -26,6 +26,9 @@ const IDLE_SLEEP: Duration = Duration::from_secs(60);
 /// The delay before a due run is retried after a failed resume, in milliseconds.
 const RETRY_DELAY_MS: i64 = 5000;
 
+/// The delay before a due run is retried while it is offered to another host, in milliseconds.
+const MOVE_RETRY_DELAY_MS: i64 = 100;
+
 /// The result of looking up a run that has not ended.
 pub(super) enum RunLookup {
     Active(ActiveRun),
@@ -151,7 +154,10 @@ impl Runs {
         if let Err(error) = &resumed
             && error.code() == TAKEN_OVER
         {
-            self.return_to_suspended(run, None);
+            // No refresh restores the timer of a run that this host still owns, which it does until a move succeeds.
+            let retry_at = Timestamp::from_unix_millis(self.timer_now().unix_millis() + MOVE_RETRY_DELAY_MS);
+            let until = claim.until.filter(|_| matches!(self.cluster().is_lost(run), Ok(false)));
+            self.return_to_suspended(run, until.map(|until| until.max(retry_at)));
             self.cluster().request_refresh(run);
         } else if let Err(error) = &resumed {
             let retry_at = Timestamp::from_unix_millis(self.timer_now().unix_millis() + RETRY_DELAY_MS);
@@ -212,7 +218,7 @@ impl Runs {
 }
 
 /// Builds the error for a run whose document this release cannot build.
-fn document_error(error: &Error) -> Error {
+pub(super) fn document_error(error: &Error) -> Error {
     let message = format!("this release cannot build the run's document any more: {}", error.message());
     Error::new(ErrorKind::Conflict, "run.document", message)
         .with_retry(Retry::Never)

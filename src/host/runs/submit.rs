@@ -123,15 +123,14 @@ impl SubmittedRun {
         }
     }
 
-    /// Waits until the run ends or is suspended.
+    /// Waits until the run ends or is suspended. It follows a run that a migration moves to another host.
     ///
     /// # Errors
     /// Damaged storage, if the run had already ended.
     pub async fn ended(self) -> Result<Arc<RunOutcome>> {
-        match self.active_run().await? {
-            Some(active) => completion::wait_for_outcome(active.outcome).await,
-            None => self.runs.load_outcome(self.run).await,
-        }
+        let Some(active) = self.active_run().await? else { return self.runs.load_outcome(self.run).await };
+        let stop = completion::wait_for_stop(active.outcome).await?;
+        if stop.is_moving { Box::pin(self.runs.follow_moved(stop.outcome)).await } else { Ok(stop.outcome) }
     }
 }
 
@@ -174,8 +173,13 @@ impl Runs {
     ) -> Result<ExecutedRun, SubmitError> {
         let (submitted, future) = self.start(request, submitter).await?;
         let repeated = submitted.repeated;
-        let ended = match future {
-            Some(future) => future.await,
+        let outcome = match future {
+            // A suspended run may be moving to another host.
+            Some(future) => Some(future.await).filter(|outcome| outcome.status != RunStatus::Suspended),
+            None => None,
+        };
+        let ended = match outcome {
+            Some(outcome) => outcome,
             // Boxed, because few requests take this branch, and a future is as large as its largest branch.
             None => Box::pin(submitted.ended()).await?,
         };

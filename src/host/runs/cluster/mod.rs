@@ -8,12 +8,14 @@
 //! | `protocol` | The trait, and its empty implementation |
 //! | `storage` | The journals in the cluster, which implement the trait |
 //! | `ownership` | Takeover, release, and forwarding to the owner |
+//! | `hand_over` | The move of a run to a named host |
 //! | `remote_runs` | The task that copies the runs of other hosts into the table |
 //! | `key_reservation` | Idempotency keys across hosts |
 //! | `retention` | Deletion of old runs by the leader |
 //! | `errors` | The errors of the protocol |
 
 mod errors;
+mod hand_over;
 mod key_reservation;
 mod ownership;
 mod protocol;

@@ -36,9 +36,11 @@ impl ClusterStorage {
             ownership = journals.status(run)?.ok_or_else(|| unknown(run))?;
         }
         if ownership.driver == RunOwner::Here {
-            return Ok(());
+            return journals.check_successor(run).map(drop);
         }
         let tail = self.journal.tail(run).await?;
+        // After the tail, because a successor is named before the suspension that it is meant for.
+        journals.check_successor(run)?;
         let acquired = match (tail.end, &ownership.driver) {
             (Some(_), _) => Err(taken_over("the run has ended on another host")),
             (None, RunOwner::Elsewhere(host)) if tail.wait.is_none() => Err(owned_elsewhere(run, host)),

@@ -10,6 +10,7 @@ mod blobs;
 mod log;
 mod ownership;
 mod relay;
+mod successor;
 
 use std::{
     collections::BTreeMap,
