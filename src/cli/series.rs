@@ -23,7 +23,7 @@ pub(super) struct TimeColumn {
 /// Settings of the table reader. Unset options are detected from the file.
 #[derive(Debug, Default, clap::Args)]
 #[command(next_help_heading = "File format (detected by default)")]
-struct TableOptions {
+pub(super) struct TableOptions {
     /// Sheet of a workbook [default: the first visible sheet with a table]
     #[arg(long, value_name = "NAME")]
     sheet: Option<String>,
@@ -91,7 +91,7 @@ fn parse_date_format(name: &str) -> Result<DateFormat, String> {
 /// # Errors
 /// Fails if the file has no readable value, or if a cell with digits is not a number. The error names the line.
 pub(super) fn read(path: &Path, columns: &SeriesColumns) -> Result<Vec<SeriesPoint>> {
-    let mut table = open(path, &columns.time)?;
+    let mut table = open(path, &columns.time.table)?;
     let in_file = || format!("`{}`", path.display());
     let time = time_column(table.columns(), &columns.time).with_context(in_file)?;
     let value = value_column(table.columns(), time, columns.value.as_deref()).with_context(in_file)?;
@@ -141,7 +141,7 @@ pub(super) fn read_rows<T>(
     other: (&str, Option<&str>),
     parse_row: impl Fn(i64, &str) -> Option<T>,
 ) -> Result<Vec<T>> {
-    let mut table = open(path, columns)?;
+    let mut table = open(path, &columns.table)?;
     let time = time_column(table.columns(), columns).with_context(|| format!("`{}`", path.display()))?;
     let (default_name, requested) = other;
     let other = match requested {
@@ -163,8 +163,7 @@ pub(super) fn read_rows<T>(
 }
 
 /// Opens a table and reports its detected format on stderr.
-fn open(path: &Path, columns: &TimeColumn) -> Result<Table> {
-    let options = &columns.table;
+pub(super) fn open(path: &Path, options: &TableOptions) -> Result<Table> {
     let mut settings = TableSettings::default();
     settings.inference = Inference::Series;
     (settings.delimiter, settings.encoding) = (options.delimiter, options.encoding.clone());
@@ -209,7 +208,7 @@ fn for_each_batch(
 }
 
 /// Formats `error` for the command line: file, line, message and hint.
-fn file_error(path: &Path, error: &Error) -> anyhow::Error {
+pub(super) fn file_error(path: &Path, error: &Error) -> anyhow::Error {
     let path = path.display().to_string();
     let place = error.place().unwrap_or_default();
     let line = place.strip_prefix(&path).unwrap_or(place).trim();
@@ -280,7 +279,7 @@ fn position(columns: &[Column], name: &str) -> Option<usize> {
     columns.iter().position(|column| column.name().eq_ignore_ascii_case(name.trim()))
 }
 
-fn column_by_name(columns: &[Column], name: &str) -> Result<usize> {
+pub(super) fn column_by_name(columns: &[Column], name: &str) -> Result<usize> {
     position(columns, name)
         .ok_or_else(|| anyhow!("no column `{name}`; available columns: {}", column_names(columns)))
 }

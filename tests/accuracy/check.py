@@ -1,6 +1,9 @@
-"""Fails if the detector or the warming policy has regressed. Reads the --json output of the scorers."""
+"""Fails if the detector, the warming policy or the allocator has regressed. Reads the --json output of the scorers."""
 import json
 import sys
+
+# The least GPU allocation in percent, at 130 % demand with seed 42. Both are above what FGD reaches.
+MIN_ALLOCATION = {"gpuspec25": 95.8, "multigpu40": 97.0}
 
 rows = [json.loads(line) for line in sys.stdin if line.strip()]
 worse = []
@@ -9,6 +12,9 @@ for row in rows:
         score = row["standard"]["score"]
         print(f"nab: {score:.2f} at the product's threshold")
         worse += [row] if score < 79 else []
+    elif "alloc_at_130" in row:
+        print(f"{row['trace']}: {row['alloc_at_130']:.2f} % of the GPU capacity is allocated")
+        worse += [row] if row["alloc_at_130"] < MIN_ALLOCATION[row["trace"]] else []
     elif row["policy"] == "cmd":
         rival = next(r for r in rows if r.get("trace") == row["trace"] and r["policy"] == "hybrid240")
         figures = ", ".join(f"{name} {row[name]:.2f} ({rival[name]:.2f})" for name in ("cold_min", "p75_app", "waste_eq", "waste_mem"))
