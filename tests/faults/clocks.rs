@@ -25,7 +25,7 @@ pub(super) fn with_fake_clock(file: &Path) -> Launcher {
 }
 
 /// Returns the wall clock of the host in seconds since 1970, read from the start time of a run.
-async fn wall_clock(url: &str, http: &reqwest::Client) -> i64 {
+pub(super) async fn wall_clock(url: &str, http: &reqwest::Client) -> i64 {
     let put = http.put(format!("{url}/cluster/map/time")).json(&json!({ "value": 0, "ttl_s": 60 }));
     put.send().await.unwrap().error_for_status().unwrap();
     let run = json!({ "workflow": { "nodes": { "n": { "type": "Expression", "config": { "expression": "1" } } } } });

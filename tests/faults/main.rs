@@ -12,7 +12,9 @@
 
 mod clocks;
 mod damage;
+mod data_moves;
 mod disks;
+mod failover;
 mod harness;
 mod killed;
 mod links;

@@ -35,7 +35,7 @@ fn every_second(root: &Path, node: &str, overlap: bool) -> [String; 2] {
 }
 
 /// Sets a fake clock atomically, so that the process never reads a partial file.
-fn set_clock(clock: &Path, time: &str) {
+pub(super) fn set_clock(clock: &Path, time: &str) {
     let new = clock.with_extension("new");
     fs::write(&new, time).unwrap();
     fs::rename(new, clock).unwrap();

@@ -87,6 +87,12 @@ impl TestCluster {
         self.links.register_process(index, pid);
     }
 
+    /// Lets the process of the test connect to the hosts like a further one. Returns their cluster addresses.
+    pub(crate) fn admit_test_process(&self) -> &[String] {
+        self.links.register_process(self.hosts.len(), std::process::id());
+        &self.proxies
+    }
+
     /// Kills every host.
     pub(crate) async fn kill_all(&mut self) {
         for host in &mut self.hosts {

@@ -2,6 +2,7 @@
 
 use std::{
     fs::File,
+    io::{Read, Seek, SeekFrom},
     net::TcpListener,
     path::{Path, PathBuf},
     process::Stdio,
@@ -26,6 +27,8 @@ pub(crate) struct HostProcess {
     pub(crate) data: PathBuf,
     /// Its API, as `http://host:port`.
     pub(crate) url: String,
+    /// The program of another release, to run instead of the one under test.
+    pub(crate) program: Option<String>,
     pub(super) settings: Vec<String>,
     /// The wrapper program and the environment of the process.
     pub(super) launcher: Launcher,
@@ -51,7 +54,7 @@ impl HostProcess {
         let data = root.join(name);
         std::fs::create_dir_all(&data).unwrap();
         let url = format!("http://{}", free_address());
-        Self { name: name.into(), data, url, settings, launcher, child: None }
+        Self { name: name.into(), data, url, program: None, settings, launcher, child: None }
     }
 
     /// A host without a cluster, not yet started.
@@ -63,12 +66,14 @@ impl HostProcess {
     pub(crate) fn start(&mut self) -> u32 {
         assert!(self.child.is_none(), "{} is already running", self.name);
         let log = File::options().create(true).append(true).open(self.data.with_extension("log")).unwrap();
-        let program = env!("CARGO_BIN_EXE_kailash").to_owned();
+        let program = self.program.as_deref().unwrap_or(env!("CARGO_BIN_EXE_kailash")).to_owned();
         let arguments: Vec<String> = self.launcher.wrapper.iter().cloned().chain([program]).collect();
         let mut command = Command::new(&arguments[0]);
         command.args(&arguments[1..]).arg("serve").arg("--data").arg(&self.data);
-        // Hosts are killed so often that innocent runs would be quarantined.
-        command.args(["--set", "runs.max_crashes=0"]);
+        // Hosts are killed so often that innocent runs would be quarantined. Earlier releases lack the key.
+        if self.program.is_none() {
+            command.args(["--set", "runs.max_crashes=0"]);
+        }
         command.args(["--listen", self.url.trim_start_matches("http://")]);
         for setting in &self.settings {
             command.args(["--set", setting]);
@@ -139,6 +144,20 @@ impl HostProcess {
     /// Returns the log of the host.
     pub(crate) fn log(&self) -> String {
         std::fs::read_to_string(self.data.with_extension("log")).unwrap_or_default()
+    }
+
+    /// Returns the size of the log in bytes.
+    pub(crate) fn log_size(&self) -> u64 {
+        std::fs::metadata(self.data.with_extension("log")).map_or(0, |file| file.len())
+    }
+
+    /// Returns what the host has logged since its log had `size` bytes.
+    pub(crate) fn log_since(&self, size: u64) -> String {
+        let mut bytes = Vec::new();
+        if let Ok(mut file) = File::open(self.data.with_extension("log")) {
+            file.seek(SeekFrom::Start(size)).and_then(|_| file.read_to_end(&mut bytes)).unwrap();
+        }
+        String::from_utf8_lossy(&bytes).into_owned()
     }
 
     /// Waits until the log contains `text`, and returns the whole log.

@@ -1,15 +1,14 @@
 //! Fault-injecting proxies between hosts.
 //!
 //! Each host has a proxy, which identifies the sender of a connection. Each direction of each pair of hosts can be cut,
-//! delayed or made lossy.
+//! delayed or made lossy, and a byte of a stream can be damaged.
 
 use std::{
     collections::BTreeMap,
-    io,
     net::SocketAddr,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -31,6 +30,8 @@ use super::process::connection_owner;
 const MAX_CHUNKS_IN_FLIGHT: usize = 256;
 /// Delay before TCP retransmits a lost chunk: the minimum on Linux.
 const RETRANSMIT_DELAY: Duration = Duration::from_millis(200);
+/// The first bytes of a connection that carries a link, a standby copy or a transfer instead of Raft.
+const STREAM_PREFIX: &[u8] = b"KAILASH-STREAM";
 
 /// The fault of one direction of a link.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -60,6 +61,8 @@ struct LinksState {
     pids: Mutex<BTreeMap<u32, usize>>,
     /// Number of bytes that were blocked, lost or delayed.
     affected_bytes: AtomicU64,
+    /// The direction and the offset in a stream of the next byte to damage.
+    damage: Mutex<Option<((usize, usize), usize)>>,
 }
 
 impl FaultyLinks {
@@ -68,6 +71,7 @@ impl FaultyLinks {
             faults: watch::Sender::new(FaultMap::new()),
             pids: Mutex::default(),
             affected_bytes: AtomicU64::new(0),
+            damage: Mutex::default(),
         };
         Self(Arc::new(shared))
     }
@@ -95,6 +99,16 @@ impl FaultyLinks {
         self.0.affected_bytes.load(Ordering::SeqCst)
     }
 
+    /// Inverts the byte at `offset` of the next stream that carries that many bytes in `direction`.
+    pub(crate) fn damage_stream(&self, direction: (usize, usize), offset: usize) {
+        *self.0.damage.lock().unwrap() = Some((direction, offset));
+    }
+
+    /// Returns whether the byte of [`Self::damage_stream`] has yet to pass.
+    pub(crate) fn is_damage_pending(&self) -> bool {
+        self.0.damage.lock().unwrap().is_some()
+    }
+
     /// Starts the proxy for `host`, which listens on `backend`. Returns the address of the proxy.
     pub(super) async fn proxy(&self, host: usize, backend: SocketAddr) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -103,7 +117,9 @@ impl FaultyLinks {
         tokio::spawn(async move {
             while let Ok((client, from)) = listener.accept().await {
                 let pids = links.0.pids.lock().unwrap().clone();
-                let Some(from) = connection_owner(from.port(), address.port(), &pids) else { continue };
+                // A read of the kernel's table can skip a connection while others come and go.
+                let owner = (0..3).find_map(|_| connection_owner(from.port(), address.port(), &pids));
+                let Some(from) = owner else { continue };
                 tokio::spawn(links.clone().forward_connection(client, (from, host), backend));
             }
         });
@@ -119,31 +135,35 @@ impl FaultyLinks {
         }
         let ((client_read, client_write), (server_read, server_write)) =
             (client.into_split(), server.into_split());
-        let upstream = self.forward_bytes(client_read, server_write, (from, to));
-        let downstream = self.forward_bytes(server_read, client_write, (to, from));
-        // When either side closes, both directions end.
-        tokio::select! {
-            _ = upstream => {}
-            _ = downstream => {}
-        }
+        let is_stream = AtomicBool::new(false);
+        // Each direction ends by itself, so that a reply arrives although its sender closes right after it.
+        tokio::join!(
+            self.forward_bytes(client_read, server_write, (from, to), &is_stream),
+            self.forward_bytes(server_read, client_write, (to, from), &is_stream),
+        );
     }
 
-    /// Forwards the bytes of one direction and applies its fault.
+    /// Forwards the bytes of one direction and applies its fault, until the sender or the receiver closes.
     async fn forward_bytes(
         &self,
         mut from: OwnedReadHalf,
         mut to: OwnedWriteHalf,
         direction: (usize, usize),
-    ) -> io::Result<()> {
+        is_stream: &AtomicBool,
+    ) {
         let (sender, mut in_flight) = mpsc::channel::<(Instant, Vec<u8>)>(MAX_CHUNKS_IN_FLIGHT);
-        let reading = async {
+        let reading = async move {
             let mut buffer = vec![0; 1 << 16];
-            let mut last = Instant::now();
-            loop {
-                let count = from.read(&mut buffer).await?;
-                if count == 0 {
-                    return Ok::<(), io::Error>(());
+            let (mut last, mut position) = (Instant::now(), 0);
+            while let Ok(count @ 1..) = from.read(&mut buffer).await {
+                let chunk = &mut buffer[..count];
+                if position == 0 && chunk.starts_with(STREAM_PREFIX) {
+                    is_stream.store(true, Ordering::SeqCst);
                 }
+                if is_stream.load(Ordering::SeqCst) {
+                    self.apply_damage(direction, position, chunk);
+                }
+                position += count;
                 let fault = self.fault(direction);
                 let lost = fault.loss > 0.0 && rand::rng().random_bool(fault.loss);
                 let delay = fault.delay + if lost { RETRANSMIT_DELAY } else { Duration::ZERO };
@@ -152,22 +172,29 @@ impl FaultyLinks {
                 }
                 // Bytes arrive in order.
                 last = last.max(Instant::now() + delay);
-                if sender.send((last, buffer[..count].to_vec())).await.is_err() {
-                    return Ok(());
+                if sender.send((last, chunk.to_vec())).await.is_err() {
+                    break;
                 }
             }
         };
-        let writing = async {
+        let writing = async move {
             while let Some((due, bytes)) = in_flight.recv().await {
                 sleep_until(due).await;
                 self.wait_while_cut(direction, bytes.len() as u64).await;
-                to.write_all(&bytes).await?;
+                if to.write_all(&bytes).await.is_err() {
+                    break;
+                }
             }
-            Ok::<(), io::Error>(())
         };
-        tokio::select! {
-            result = reading => result,
-            result = writing => result,
+        tokio::join!(reading, writing);
+    }
+
+    /// Applies the pending damage if its byte is in `chunk`, which starts at `position` of a stream.
+    fn apply_damage(&self, direction: (usize, usize), position: usize, chunk: &mut [u8]) {
+        let range = position..position + chunk.len();
+        let mut damage = self.0.damage.lock().unwrap();
+        if let Some((_, offset)) = damage.take_if(|(at, offset)| *at == direction && range.contains(offset)) {
+            chunk[offset - position] ^= 0xff;
         }
     }
 
