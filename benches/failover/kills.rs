@@ -1,0 +1,101 @@
+//! Kills the host of the counter, and measures each step of the failover.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::{
+    arrivals::{millis_between, monotonic_ns},
+    cluster::{BenchCluster, GATEWAY, host_name, other_host, wait_until},
+    figures::{print_heading, print_row},
+    floors::synced_round_trips,
+};
+
+/// The interval at which the standby is asked. Detection and promotion are late by up to this and one request.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The times from a kill to each step, in milliseconds.
+struct FailoverSample {
+    was_leader: bool,
+    detection: f64,
+    promotion: f64,
+    first_item: f64,
+}
+
+pub(crate) async fn measure(cluster: &mut BenchCluster, rounds: usize) -> Result<()> {
+    let (mut owner, mut samples, mut round_trips) = (1, Vec::new(), Vec::new());
+    cluster.deploy(owner, true).await?;
+    for round in 0..rounds {
+        let kills_leader = round % 2 == 1;
+        let leader =
+            cluster.elect(|leader| if kills_leader { leader != GATEWAY } else { leader != owner }).await?;
+        if kills_leader && leader != owner {
+            cluster.migrate(leader, true).await?;
+            owner = leader;
+        }
+        cluster.wait_for_copies(owner, true).await?;
+        round_trips.extend(synced_round_trips(cluster.folder(), 20)?);
+        samples.push(fail_over(cluster, owner).await?);
+        cluster.start_host(owner)?;
+        owner = other_host(owner);
+        cluster.wait_for_members().await?;
+        cluster.wait_for_copies(owner, true).await?;
+    }
+
+    for (title, was_leader) in [("a follower", false), ("the leader", true)] {
+        let samples: Vec<_> = samples.iter().filter(|sample| sample.was_leader == was_leader).collect();
+        if samples.is_empty() {
+            continue;
+        }
+        print_heading(&format!("Failover after kill -9 of {title}, in ms"));
+        let column =
+            |field: fn(&FailoverSample) -> f64| samples.iter().copied().map(field).collect::<Vec<_>>();
+        print_row("kill to detection: the lease is gone", &column(|sample| sample.detection));
+        print_row(
+            "detection to promotion: the part has its new owner",
+            &column(|sample| sample.promotion - sample.detection),
+        );
+        print_row(
+            "detection to the first item at the sink",
+            &column(|sample| sample.first_item - sample.detection),
+        );
+        print_row("kill to the first item at the sink", &column(|sample| sample.first_item));
+    }
+    print_heading("Floors of a failover, in ms");
+    println!("  detection: what remains of the 2,000 ms of the lease; after a leader, an election too");
+    print_row("promotion: one fdatasync and a loopback round trip", &round_trips);
+    Ok(())
+}
+
+async fn fail_over(cluster: &mut BenchCluster, owner: usize) -> Result<FailoverSample> {
+    let standby = other_host(owner);
+    cluster.arrivals.until_steady().await?;
+    let was_leader = cluster.elect(|_| true).await? == owner;
+    ensure!(has_lease(cluster, standby, owner).await?, "the owner has no lease before the kill");
+
+    let killed_ns = monotonic_ns();
+    cluster.kill(owner).await?;
+    wait_until("the lease is gone", POLL_INTERVAL, async || Ok(!has_lease(cluster, standby, owner).await?))
+        .await?;
+    let detection = millis_between(killed_ns, monotonic_ns());
+    let is_promoted = async || Ok(cluster.counter(standby).await?["host"] == host_name(standby));
+    wait_until("the standby owns the counter", POLL_INTERVAL, is_promoted).await?;
+    let promotion = millis_between(killed_ns, monotonic_ns());
+
+    let (pid, (arrivals, _)) = (u64::from(cluster.pid(standby)?), cluster.arrivals.until_steady().await?);
+    let first =
+        arrivals.iter().find(|arrival| arrival.pid == pid).context("the standby has counted no item")?;
+    Ok(FailoverSample {
+        was_leader,
+        detection,
+        promotion,
+        first_item: millis_between(killed_ns, first.arrived_ns),
+    })
+}
+
+/// Returns whether `holder` has its lease in the local state of `observer`, which answers during an election too.
+async fn has_lease(cluster: &BenchCluster, observer: usize, holder: usize) -> Result<bool> {
+    let path = format!("/cluster/leases?stale_ok=true&prefix=desired/lease/{}", host_name(holder));
+    let response = cluster.get(observer, &path).await?;
+    Ok(!response["leases"].as_array().context("the response has no leases")?.is_empty())
+}
